@@ -237,11 +237,11 @@ const imageBuild: CliEnvironment['imageBuild'] = async (options) => {
 /** Aborts on SIGHUP, SIGINT and SIGTERM. A second SIGINT or SIGTERM ends the process immediately. */
 function interruptOnSignals(): AbortController {
   const controller = new AbortController()
-  let isSecond = false
+  let wasInterrupted = false
   for (const name of ['SIGINT', 'SIGTERM'] as const) {
     process.on(name, () => {
-      if (isSecond) process.exit(130)
-      isSecond = true
+      if (wasInterrupted) process.exit(130)
+      wasInterrupted = true
       controller.abort()
     })
   }

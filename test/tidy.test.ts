@@ -81,8 +81,8 @@ t.test('every function fits on a screen', (t) => {
     longFunctions(file.code, functionLinesMax).map(
       ({ line, lines }) => `${file.path}:${line}: a function of ${lines} lines`,
     )
-  const written = sources.filter(({ path: file }) => !file.includes('/generated/'))
-  const files = [...written, ...scripts, ...tests]
+  const handWritten = sources.filter(({ path: file }) => !file.includes('/generated/'))
+  const files = [...handWritten, ...scripts, ...tests]
   t.same(files.flatMap(longFunction), [])
   t.end()
 })

@@ -7,7 +7,7 @@ import { checkAndRecordHardware } from '../node/enrol/hardware.ts'
 import { finishIdentityChange, type IdentityFiles } from '../node/enrol/identity-files.ts'
 import { systemClock } from '../platform/clock.ts'
 import { lockDirectory } from '../platform/files/directory-lock.ts'
-import { exitInTime } from '../platform/runtime/exit-deadline.ts'
+import { forceExitAfterDeadline } from '../platform/runtime/exit-deadline.ts'
 import { raisePriority, nameProcess, systemHost } from '../platform/host/host.ts'
 import { setDaemonV8Flags, tuneGcWhenHeapIsLarge } from '../platform/runtime/large-heap.ts'
 import { openLog } from '../platform/log.ts'
@@ -55,7 +55,7 @@ export async function runDaemon(config: UpConfig, stop: AbortSignal): Promise<vo
   const end = new AbortController()
   const signal = AbortSignal.any([stop, end.signal])
   let node: RunningNode | undefined
-  exitInTime(signal, { log, flush, step: () => node?.shutdownStep ?? 'starting' })
+  forceExitAfterDeadline(signal, { log, flush, step: () => node?.shutdownStep ?? 'starting' })
   nameProcess('jangada')
   tuneGcWhenHeapIsLarge()
   if (!raisePriority())

@@ -1,6 +1,6 @@
 /**
  * `jangada docker-proxy ENGINE_SOCKET RUN_DIRECTORY`: a proxy in front of the container engine for host units (units
- * that systemd runs instead of a container). It labels each container that a host unit creates (`containerOfHostUnit`).
+ * that systemd runs instead of a container). It labels each container that a host unit creates (`labelHostUnitRequest`).
  * It also lets host units address a container that the agent runs by the `--name` in its unit file. Host units find the
  * proxy through `DOCKER_HOST`.
  *
@@ -14,7 +14,7 @@ import { type Duplex, pipeline } from 'node:stream'
 import type { HostConfig } from '../base/units/container-spec.ts'
 import { describeError } from '../base/errors.ts'
 import { fenceSliceOf, type HostUnitOwner } from '../base/units/host-units.ts'
-import { containerOfHostUnit, givenNameLabel, ownerOf } from '../core/reconcile/labels.ts'
+import { labelHostUnitRequest, givenNameLabel, ownerOf } from '../core/reconcile/labels.ts'
 import { systemClock } from '../platform/clock.ts'
 import { peerProcessOf } from '../platform/host-units/peer-process.ts'
 import { HostUnitRecords } from '../platform/host-units/records.ts'
@@ -100,7 +100,7 @@ export function dockerProxy(options: DockerProxyOptions): http.Server {
   server.maxConnections = connectionsMax
   server.on('upgrade', (request, client, head) => {
     client.on('error', () => undefined)
-    withEngineName(options.engineSocket, request.url ?? '').then(
+    resolveNameInUrl(options.engineSocket, request.url ?? '').then(
       (url) => relay(request, url, { client, head, engineSocket: options.engineSocket }),
       () => client.destroy(),
     )
@@ -140,15 +140,15 @@ async function forward(
   { engineSocket, unitOf }: DockerProxyOptions,
 ): Promise<void> {
   const { method, headers } = request
-  const url = await withEngineName(engineSocket, request.url ?? '')
+  const url = await resolveNameInUrl(engineSocket, request.url ?? '')
   const [, , container, action] = containerUrl.exec(url) ?? []
   let body: string | undefined
   if (method === 'POST' && container === 'create') {
     const unit = unitOf(request.socket)
     if (unit === undefined)
       throw new Error('this process belongs to no host unit: unset DOCKER_HOST')
-    const linked = await withEngineNames(engineSocket, await readJson(request))
-    body = JSON.stringify(containerOfHostUnit(linked, unit.name, unit.owner))
+    const linked = await resolveNamesInHostConfig(engineSocket, await readJson(request))
+    body = JSON.stringify(labelHostUnitRequest(linked, unit.name, unit.owner))
     delete headers['transfer-encoding']
     headers['content-length'] = String(Buffer.byteLength(body))
   }
@@ -213,14 +213,14 @@ async function engineNameOf(socketPath: string, name: string): Promise<string> {
   return Name === `/${name}` ? name : engineName
 }
 
-async function withEngineName(socketPath: string, url: string): Promise<string> {
+async function resolveNameInUrl(socketPath: string, url: string): Promise<string> {
   const [, prefix = '', name] = containerUrl.exec(url) ?? []
   if (name === undefined) return url
   return prefix + (await engineNameOf(socketPath, name)) + url.slice(prefix.length + name.length)
 }
 
 /** Replaces the names in `--link`, `--volumes-from` and `--network container:NAME`. */
-async function withEngineNames(
+async function resolveNamesInHostConfig(
   socketPath: string,
   request: { HostConfig?: HostConfig | null },
 ): Promise<object> {

@@ -28,7 +28,7 @@ import {
 import { enrol } from '../node/enrol/enrol.ts'
 import {
   checkRegistryLogin,
-  openRegistry,
+  decryptRegistryLogin,
   pullsFrom,
   type RegistryLogin,
 } from '../node/enrol/registries.ts'
@@ -124,7 +124,7 @@ export class NodeForwarder {
             ) {
               throw new JangadaError('JGD_FORBIDDEN', `no unit on this machine needs ${registry}`)
             }
-            return openRegistry(core.enrol, registry)
+            return decryptRegistryLogin(core.enrol, registry)
           },
         ],
         ['boot.boots', async () => this.#localBoots()],
@@ -305,7 +305,7 @@ export class NodeForwarder {
       return undefined
     }
     if (known?.revision === revision) return known.login
-    const local = (): Promise<unknown> => openRegistry(this.#options.core().enrol, registry)
+    const local = (): Promise<unknown> => decryptRegistryLogin(this.#options.core().enrol, registry)
     const login = checkRegistryLogin(
       await this.#callLocalOrMember(local, 'registry.open', { registry }),
     )

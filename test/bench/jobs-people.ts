@@ -44,7 +44,7 @@ interface Event {
   readonly atMs: number
 }
 
-interface Stage {
+interface BenchEnvironment {
   readonly layout: cgroups.CgroupLayout
   /** A temporary directory. */
   readonly directory: string
@@ -78,7 +78,7 @@ export async function benchPeople(options: PeopleOptions): Promise<Figure[]> {
   }
 }
 
-async function measure(stage: Stage, options: PeopleOptions): Promise<Figure[]> {
+async function measure(stage: BenchEnvironment, options: PeopleOptions): Promise<Figure[]> {
   const { people = 100, batch = 25, onProgress } = options
   const rows = (await readRows()).slice(0, people)
   // The page cache of a file is charged to the cgroup that read it first. In a cluster, that is the cgroup of Docker,
@@ -152,7 +152,7 @@ async function startChat(layout: cgroups.CgroupLayout): Promise<string> {
 
 /** Runs one batch, and resolves with the events of each person. */
 async function drive(
-  { layout, directory, target }: Stage,
+  { layout, directory, target }: BenchEnvironment,
   rows: readonly JobRow[],
   browserCgroup: keyof typeof cgroupNames,
 ): Promise<Event[][]> {

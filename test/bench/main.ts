@@ -88,59 +88,93 @@ async function measure(
   if (positionals.length !== 1) throw new Error(usage)
   switch (name) {
     case 'failover':
-      return { json, ...ofFigures(await failover(values, printProgress)) }
+      return { json, ...resultFromFigures(await failover(values, printProgress)) }
     case 'compose':
-      return { json, ...ofFigures(await benchCompose(count(values.runs), printProgress)) }
+      return {
+        json,
+        ...resultFromFigures(await benchCompose(parsePositiveInteger(values.runs), printProgress)),
+      }
     case 'dashboard':
-      return { json, ...ofFigures(await dashboard(values)) }
+      return { json, ...resultFromFigures(await dashboard(values)) }
     case 'jobs':
-      return { json, ...ofFigures(await jobs(values)) }
+      return { json, ...resultFromFigures(await jobs(values)) }
     case 'ports':
-      return { json, ...ofFigures(await benchPorts(count(values.runs), printProgress)) }
+      return {
+        json,
+        ...resultFromFigures(await benchPorts(parsePositiveInteger(values.runs), printProgress)),
+      }
     case 'leader-loss':
-      return { json, ...ofFigures(await benchLeaderLoss(count(values.cuts), printProgress)) }
+      return {
+        json,
+        ...resultFromFigures(
+          await benchLeaderLoss(parsePositiveInteger(values.cuts), printProgress),
+        ),
+      }
     case 'stability':
-      return { json, ...ofFigures(await benchStability(count(values.minutes), printProgress)) }
+      return {
+        json,
+        ...resultFromFigures(
+          await benchStability(parsePositiveInteger(values.minutes), printProgress),
+        ),
+      }
     case 'overload': {
       const { baseline, seconds = '20' } = values
       const loads = loadKinds.filter((kind) => values.loads.split(',').includes(kind))
-      const benchOptions = { seconds: count(seconds), loads, baseline }
-      return { json, ...ofFigures(await benchOverload(benchOptions, printProgress)) }
+      const benchOptions = { seconds: parsePositiveInteger(seconds), loads, baseline }
+      return { json, ...resultFromFigures(await benchOverload(benchOptions, printProgress)) }
     }
     case 'boot':
-      return { json, ...ofFigures(await benchBoot({ runs: count(values.runs) }, printProgress)) }
+      return {
+        json,
+        ...resultFromFigures(
+          await benchBoot({ runs: parsePositiveInteger(values.runs) }, printProgress),
+        ),
+      }
     case 'power-on': {
-      const benchOptions = { runs: count(values.runs), baseline: values.baseline }
-      return { json, ...ofFigures(await benchPowerOn(benchOptions, printProgress)) }
+      const benchOptions = { runs: parsePositiveInteger(values.runs), baseline: values.baseline }
+      return { json, ...resultFromFigures(await benchPowerOn(benchOptions, printProgress)) }
     }
     case 'footprint':
-      return { json, ...ofFigures(await benchFootprint(printProgress)) }
+      return { json, ...resultFromFigures(await benchFootprint(printProgress)) }
     case 'consensus': {
       if (values.peer !== 'etcd') throw new Error(usage)
-      const clients = values.clients.split(',').map(count)
-      const [runs, seconds] = [count(values.runs), count(values.seconds ?? '10')]
+      const clients = values.clients.split(',').map(parsePositiveInteger)
+      const [runs, seconds] = [
+        parsePositiveInteger(values.runs),
+        parsePositiveInteger(values.seconds ?? '10'),
+      ]
       const data = await benchConsensus({ runs, seconds, clients }, printProgress)
       return { json, data, lines: consensusLines(data) }
     }
     case 'etcd-api': {
-      const [runs, seconds] = [count(values.runs), count(values.seconds ?? '10')]
+      const [runs, seconds] = [
+        parsePositiveInteger(values.runs),
+        parsePositiveInteger(values.seconds ?? '10'),
+      ]
       return { json, ...(await benchEtcdApi({ runs, seconds }, printProgress)) }
     }
     case 'store-size': {
       if (values.peer !== 'etcd') throw new Error(usage)
-      const data = await benchStoreSize(count(values.puts), printProgress)
+      const data = await benchStoreSize(parsePositiveInteger(values.puts), printProgress)
       return { json, data, lines: storeSizeLines(data) }
     }
     case 'schedule': {
       const { out, picture } = values
-      const [sizes, seed] = [values.sizes.split(',').map(count), count(values.seed)]
-      const benchOptions = { sizes, seed, runs: count(values.runs), out, picture }
+      const [sizes, seed] = [
+        values.sizes.split(',').map(parsePositiveInteger),
+        parsePositiveInteger(values.seed),
+      ]
+      const benchOptions = { sizes, seed, runs: parsePositiveInteger(values.runs), out, picture }
       const data = await benchSchedule(benchOptions, printProgress)
       return { json, data, lines: [`seed ${seed}`, ...figureLines(data.figures)] }
     }
     case 'settled': {
       const { units, seconds = '120', changes, out } = values
-      const benchOptions = { units: count(units), seconds: count(seconds), changes: count(changes) }
+      const benchOptions = {
+        units: parsePositiveInteger(units),
+        seconds: parsePositiveInteger(seconds),
+        changes: parsePositiveInteger(changes),
+      }
       // If the file cannot be written, fail now, and not after the long run.
       if (out !== undefined) await appendFile(out, '')
       const runInfo = await readRunInfo()
@@ -173,28 +207,29 @@ function failover(
 ): Promise<readonly Figure[]> {
   const { baseline } = values
   if (baseline !== undefined) {
-    return benchFailoverAgainst({ cuts: count(values.cuts), baseline }, progress)
+    return benchFailoverAgainst({ cuts: parsePositiveInteger(values.cuts), baseline }, progress)
   }
-  const swarmCutCount = values['swarm-cuts'] === '0' ? 0 : count(values['swarm-cuts'])
-  return benchFailover({ cuts: count(values.cuts), swarmCutCount }, progress)
+  const swarmCutCount =
+    values['swarm-cuts'] === '0' ? 0 : parsePositiveInteger(values['swarm-cuts'])
+  return benchFailover({ cuts: parsePositiveInteger(values.cuts), swarmCutCount }, progress)
 }
 
 const dashboard = ({ runs, only }: { readonly runs: string; readonly only?: string | undefined }) =>
-  benchDashboard({ runs: count(runs), only: only?.split(',') }, printProgress)
+  benchDashboard({ runs: parsePositiveInteger(runs), only: only?.split(',') }, printProgress)
 
 async function jobs({ rows, only }: { readonly rows: string; readonly only?: string | undefined }) {
   return [
-    ...(only === 'people' ? [] : await benchJobRows(count(rows), printProgress)),
+    ...(only === 'people' ? [] : await benchJobRows(parsePositiveInteger(rows), printProgress)),
     ...(only === 'rows' ? [] : await benchPeople({ onProgress: printProgress })),
   ]
 }
 
-const ofFigures = (figures: readonly Figure[]): BenchResult => ({
+const resultFromFigures = (figures: readonly Figure[]): BenchResult => ({
   data: { figures },
   lines: figureLines(figures),
 })
 
-function count(text: string): number {
+function parsePositiveInteger(text: string): number {
   const value = Number(text)
   if (!Number.isSafeInteger(value) || value < 1) throw new Error(usage)
   return value

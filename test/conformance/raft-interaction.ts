@@ -20,7 +20,7 @@ import { stepsOf } from './raft-confchange.ts'
 import { ScriptNode, type Ready } from './raft-node.ts'
 import { type Level, levelOf, ScriptOutput } from './raft-output.ts'
 import { describeWork, packetOf, Threads, type ThreadWork } from './raft-threads.ts'
-import { responses, ScriptWire } from './raft-wire.ts'
+import { responseKinds, ScriptWire } from './raft-wire.ts'
 import { argOf, flagOf, UnknownCommand, valueOf, type Command } from './script.ts'
 
 const unlimited = Number.MAX_SAFE_INTEGER
@@ -63,7 +63,7 @@ export class InteractionSuite {
         this.#output.clear()
       },
       'add-nodes': () => this.#addNodes(command),
-      campaign: () => this.#firstNode(command).raft.step({ kind: 'campaign' }),
+      campaign: () => this.#nodeOfFirstArg(command).raft.step({ kind: 'campaign' }),
       propose: () => this.#propose(command),
       'propose-conf-change': () => this.#proposeChange(command),
       stabilize: () => this.#stabilize(this.#namedNodes(command)),
@@ -75,13 +75,14 @@ export class InteractionSuite {
       'send-snapshot': () => this.#sendSnapshot(command),
       'deliver-msgs': () => this.#deliverMessages(command),
       'raft-state': () => this.#raftState(),
-      'raft-log': () => this.#raftLog(this.#firstNode(command)),
-      status: () => this.#status(this.#firstNode(command)),
-      'tick-heartbeat': () => this.#firstNode(command).tick(1),
-      'tick-election': () => this.#firstNode(command).tick(this.#firstNode(command).electionTicks),
+      'raft-log': () => this.#raftLog(this.#nodeOfFirstArg(command)),
+      status: () => this.#status(this.#nodeOfFirstArg(command)),
+      'tick-heartbeat': () => this.#nodeOfFirstArg(command).tick(1),
+      'tick-election': () =>
+        this.#nodeOfFirstArg(command).tick(this.#nodeOfFirstArg(command).electionTicks),
       'set-randomized-election-timeout': () => this.#setTimeout(command),
       'transfer-leadership': () => this.#transfer(command),
-      'forget-leader': () => this.#firstNode(command).raft.step({ kind: 'forgetLeader' }),
+      'forget-leader': () => this.#nodeOfFirstArg(command).raft.step({ kind: 'forgetLeader' }),
       'report-unreachable': () => this.#reportUnreachable(command),
       compact: () => this.#compact(command),
     }
@@ -117,7 +118,7 @@ export class InteractionSuite {
   }
 
   /** The node whose number is the first argument of the command. */
-  #firstNode(command: Command): ScriptNode {
+  #nodeOfFirstArg(command: Command): ScriptNode {
     return this.#node(Number(assertPresent(command.args[0], 'a node').key))
   }
 
@@ -167,7 +168,7 @@ export class InteractionSuite {
   }
 
   #setTimeout(command: Command): void {
-    const node = this.#firstNode(command)
+    const node = this.#nodeOfFirstArg(command)
     // The core chooses a new election timeout only when the timers change, so change them twice.
     node.raft.step({ kind: 'setTimers', ...timers, electionTimeoutMs: 4 })
     node.timeout.next = Number(valueOf(command, 'timeout'))
@@ -181,12 +182,12 @@ export class InteractionSuite {
 
   #reportUnreachable(command: Command): void {
     const id = Number(assertPresent(command.args[1], 'the unreachable node').key) as MemberId
-    this.#firstNode(command).raft.step({ kind: 'unreachable', id })
+    this.#nodeOfFirstArg(command).raft.step({ kind: 'unreachable', id })
   }
 
   /** Sends a snapshot even if the leader would not send one. */
   #sendSnapshot(command: Command): void {
-    const { id: from, raft } = this.#firstNode(command)
+    const { id: from, raft } = this.#nodeOfFirstArg(command)
     const to = Number(assertPresent(command.args[1], 'a recipient').key) as MemberId
     const { term } = raft.status()
     const { snapshot } = raft
@@ -205,17 +206,17 @@ export class InteractionSuite {
   }
 
   #propose(command: Command): void {
-    this.#proposeData(this.#firstNode(command), command.args[1]?.key ?? '')
+    this.#proposeData(this.#nodeOfFirstArg(command), command.args[1]?.key ?? '')
   }
 
   #proposeData(node: ScriptNode, word: string): void {
     const data = utf8(word)
     const entry = { kind: 'normal', index: 0 as Index, term: 0 as Term, data } as const
     if (this.#forwardToLeader(node, entry, (to) => this.#proposeData(to, word))) return
-    if (!this.#appendsToLog(node, data)) this.#print(droppedMessage)
+    if (!this.#tryAppend(node, data)) this.#print(droppedMessage)
   }
 
-  #appendsToLog(node: ScriptNode, data: Uint8Array): boolean {
+  #tryAppend(node: ScriptNode, data: Uint8Array): boolean {
     const before = node.raft.status().lastIndex
     node.raft.step({ kind: 'propose', proposals: [{ proposalId: this.#proposalId(), data }] })
     return node.raft.status().lastIndex > before
@@ -228,7 +229,7 @@ export class InteractionSuite {
     const change = changeOf(steps, isV1, transition)
     if (isV1) this.#v1Changes.add(change)
     this.#proposeMemberChange(
-      this.#firstNode(command),
+      this.#nodeOfFirstArg(command),
       change,
       `${describeProto(steps, transition)} `,
     )
@@ -244,7 +245,7 @@ export class InteractionSuite {
     node.raft.step({ kind: 'changeMembers', proposalId: this.#proposalId(), change })
     if (node.raft.status().lastIndex > before) return
     // When a change is refused, etcd adds an empty entry to the log instead.
-    if (!this.#appendsToLog(node, utf8(''))) this.#print(droppedMessage)
+    if (!this.#tryAppend(node, utf8(''))) this.#print(droppedMessage)
   }
 
   /**
@@ -391,7 +392,7 @@ export class InteractionSuite {
 
   #step(node: ScriptNode, message: Message): void {
     const known = memberIds(node.raft.status().config).includes(message.from)
-    if (responses.has(message.kind) && !known) {
+    if (responseKinds.has(message.kind) && !known) {
       this.#print('raft: cannot step as peer not found')
       return
     }
@@ -421,7 +422,7 @@ export class InteractionSuite {
   }
 
   #compact(command: Command): void {
-    const node = this.#firstNode(command)
+    const node = this.#nodeOfFirstArg(command)
     node.compact(Number(assertPresent(command.args[1], 'an index').key) as Index)
     this.#raftLog(node)
   }

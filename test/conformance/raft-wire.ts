@@ -3,7 +3,7 @@ import type { MemberId } from '../../src/base/ids.ts'
 import type { Message, Session } from '../../src/core/raft/types.ts'
 import type { Packet } from './raft-node.ts'
 
-export const responses: ReadonlySet<Message['kind']> = new Set([
+export const responseKinds: ReadonlySet<Message['kind']> = new Set([
   'appendAccepted',
   'appendRejected',
   'newerTerm',
@@ -24,7 +24,7 @@ export class ScriptWire {
   transmit(packets: readonly Packet[]): void {
     for (const { message } of packets) {
       if (message === undefined || !('session' in message)) continue
-      if (responses.has(message.kind)) continue
+      if (responseKinds.has(message.kind)) continue
       this.#sessions.set(`${message.from}>${message.to}`, message.session)
     }
     this.#packets.push(...packets)

@@ -171,9 +171,9 @@ async function followsLinks(t: Test, crypto: Crypto): Promise<void> {
     t.equal((await crypto.readCertificate(sent, certificatePem))?.keyHash, keyHash)
   }
   t.same(crypto.issuerKeyHashes(leaf), [], 'a certificate without its chain names no issuers')
-  const stranger = await createCa(crypto)
-  t.equal(await crypto.readCertificate(sent, stranger.certificatePem), undefined)
-  const forged = joinPem([await issueFor(crypto, stranger, publicKeySpki), chain])
+  const unrelatedCa = await createCa(crypto)
+  t.equal(await crypto.readCertificate(sent, unrelatedCa.certificatePem), undefined)
+  const forged = joinPem([await issueFor(crypto, unrelatedCa, publicKeySpki), chain])
   t.same(crypto.issuerKeyHashes(forged), [], 'the chain of another CA is ignored')
   t.equal(await crypto.readCertificate(forged, last.certificatePem), undefined)
 }

@@ -34,10 +34,10 @@ async function contract(t: Test, files: SecretFiles): Promise<void> {
 }
 
 /** This is a tmpfs on every Linux system, even where `/run` is on a disk. */
-const memory = '/dev/shm'
+const tmpfsDirectory = '/dev/shm'
 
 function makeDirectory(t: Test): string {
-  const directory = mkdtempSync(path.join(memory, 'jangada-secrets-'))
+  const directory = mkdtempSync(path.join(tmpfsDirectory, 'jangada-secrets-'))
   t.teardown(() => rmSync(directory, { recursive: true, force: true }))
   return directory
 }

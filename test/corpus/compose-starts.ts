@@ -96,10 +96,10 @@ class StubRun {
     await this.#checkOrder()
     await this.#checkNames()
     await this.#checkPorts()
-    await this.#inVolumes((marker) => `touch '${marker}'`)
+    await this.#runOnVolumeMarkers((marker) => `touch '${marker}'`)
     await this.#compose('down')
     await this.#up(file)
-    this.#counts.volumes += await this.#inVolumes((marker) => `ls '${marker}'`)
+    this.#counts.volumes += await this.#runOnVolumeMarkers((marker) => `ls '${marker}'`)
   }
 
   async remove(): Promise<void> {
@@ -128,7 +128,7 @@ class StubRun {
     )
   }
 
-  #inside(service: string, script: string): Promise<string> {
+  #execInContainer(service: string, script: string): Promise<string> {
     const container = this.#containers.get(service) ?? ''
     return this.#rack.sh(host, ['docker', 'exec', '-u', '0', container, '/bin/sh', '-c', script])
   }
@@ -163,7 +163,7 @@ class StubRun {
           expected: `${each}=${shared.length > 0 ? other : ''}`,
         }))
       })
-      const lines = await this.#inside(
+      const lines = await this.#execInContainer(
         name,
         `${cases.map(({ command }) => command).join(' ')} wait`,
       )
@@ -187,13 +187,13 @@ class StubRun {
   }
 
   /** Runs a command on a marker file in each writable volume. Resolves with the number of volumes. */
-  async #inVolumes(commandFor: (marker: string) => string): Promise<number> {
+  async #runOnVolumeMarkers(commandFor: (marker: string) => string): Promise<number> {
     let count = 0
     for (const [name, { volumes = [] }] of this.#running()) {
       const commands = volumes
         .filter(({ type, read_only: isReadOnly }) => type === 'volume' && !isReadOnly)
         .map(({ target }) => `/bin/${commandFor(`${target}/marker-${this.#project}`)}`)
-      if (commands.length > 0) await this.#inside(name, commands.join(' && '))
+      if (commands.length > 0) await this.#execInContainer(name, commands.join(' && '))
       count += commands.length
     }
     return count

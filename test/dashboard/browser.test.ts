@@ -17,7 +17,7 @@ import {
   pendingId,
   runOn,
   sampleCluster,
-  tokenOf,
+  createTokenText,
 } from '../node/api/dashboard/sample-cluster.ts'
 import { silentLog } from '../node/api/fixture.ts'
 import {
@@ -170,7 +170,7 @@ t.test('a page says when its node is gone, and recovers by itself', async (t) =>
 })
 
 t.test('a person stops, starts and scales units', async (t) => {
-  const { page, problems } = await tabFor(t, await tokenOf(node, 'deploy'))
+  const { page, problems } = await tabFor(t, await createTokenText(node, 'deploy'))
   await page.goto(`${origin}/unit?name=db.service`)
   await press(page, 'Stop')
   await seeText(page, 'Stop db.service?')
@@ -237,7 +237,7 @@ t.test(
 )
 
 t.test('a person scales a Compose service, and rolls its project back', async (t) => {
-  const { page, problems } = await tabFor(t, await tokenOf(node, 'deploy'))
+  const { page, problems } = await tabFor(t, await createTokenText(node, 'deploy'))
   const current = async () => (await node.ask('GET', '/v1/projects/shop/revision')).value
   await page.goto(`${origin}/unit?name=shop-api@.service`)
   await seeText(page, '2 (current)')
@@ -256,7 +256,7 @@ t.test('a person scales a Compose service, and rolls its project back', async (t
 })
 
 t.test('a person watches a job, stops it, reruns it and removes it', async (t) => {
-  const { page, problems } = await tabFor(t, await tokenOf(node, 'deploy'))
+  const { page, problems } = await tabFor(t, await createTokenText(node, 'deploy'))
   const change = async (changes: Partial<JobStatusRecord>): Promise<void> => {
     const status = (await readLocalRecord(node.store, keyspace.jobStatuses, 'load'))!.value
     node.store.put(keyspace.jobStatuses.put({ ...status, ...changes }, 'load'))
@@ -282,7 +282,7 @@ t.test('a person watches a job, stops it, reruns it and removes it', async (t) =
 })
 
 t.test('a person drains a machine with the keyboard alone', async (t) => {
-  const { page, problems } = await tabFor(t, await tokenOf(node, 'deploy'))
+  const { page, problems } = await tabFor(t, await createTokenText(node, 'deploy'))
   const tabTo = async (text: string): Promise<void> => {
     const isFocused = `document.activeElement.innerText.split(/\\s/)[0] === '${text}'`
     for (let presses = 0; presses < 50 && !(await page.evaluate(isFocused)); presses += 1) {

@@ -7,7 +7,14 @@ import t from 'tap'
 import { documentedCommands } from '../etcd/compare.ts'
 import { runnableInlineCommands, inlineStory } from './inline-story.ts'
 import { longStories } from './long-stories.ts'
-import { type Command, isTestItself, parsePage, readPage, repository, userPages } from './pages.ts'
+import {
+  type Command,
+  isTestOrBenchmark,
+  parsePage,
+  readPage,
+  repository,
+  userPages,
+} from './pages.ts'
 import { parseJangada } from './parse.ts'
 import { quickStories } from './quick-stories.ts'
 import { commandsOf, keyOf, type Story } from './story.ts'
@@ -31,7 +38,7 @@ t.test(
       [],
     )
     t.same(
-      others.filter((each) => !isTestItself(each)).map(describe),
+      others.filter((each) => !isTestOrBenchmark(each)).map(describe),
       [],
       'add a story to test/docs/quick-stories.ts or long-stories.ts',
     )
@@ -67,7 +74,7 @@ t.test('a test runs each command of another program in inline code', async (t) =
   const groups = Object.groupBy(inline, (command) => {
     if (inStories.has(command.text)) return 'in test:long'
     if (compared.has(command.text)) return 'in test/etcd'
-    if (isTestItself(command)) return 'are tests themselves'
+    if (isTestOrBenchmark(command)) return 'are tests themselves'
     return command.isName ? 'are only names' : 'escape'
   })
   t.same(groups.escape?.map(describe) ?? [], [], 'add a story to test/docs/program-stories.ts')
@@ -78,9 +85,9 @@ t.test('a test runs each command of another program in inline code', async (t) =
 
 t.test('test/long/docs.ts runs each long story', async (t) => {
   const source = readFileSync(`${repository}/test/long/docs.ts`, 'utf8')
-  const told = [...source.matchAll(/longStories\.(\w+)/g)].map(([, name]) => name)
+  const storiesRun = [...source.matchAll(/longStories\.(\w+)/g)].map(([, name]) => name)
   t.same(
-    Object.keys(longStories).filter((name) => !told.includes(name)),
+    Object.keys(longStories).filter((name) => !storiesRun.includes(name)),
     [],
   )
 })
@@ -192,7 +199,7 @@ t.test('only commands that run the tests of this repository need no story', asyn
   ]
   const page = parsePage('a.md', ['```sh', ...tests, ...others, '```'].join('\n'))
   t.same(
-    page.commands.filter(isTestItself).map(({ text }) => text),
+    page.commands.filter(isTestOrBenchmark).map(({ text }) => text),
     tests,
   )
 })

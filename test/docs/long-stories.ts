@@ -59,7 +59,7 @@ const release: readonly Story[] = [
 ]
 
 const isAdmission = beginsWith(/^jangada (machines --pending|admit)/)
-const nodeAnswers = 'eventually jangada quorum'
+const waitForNode = 'eventually jangada quorum'
 
 /** Three hosts without Jangada become a cluster, which is then upgraded. */
 const installation: readonly Story[] = [
@@ -70,7 +70,7 @@ const installation: readonly Story[] = [
       !isAdmission(command) &&
       !/new machine/.test(command.text),
     steps: {
-      systemctl: { after: nodeAnswers },
+      systemctl: { after: waitForNode },
       'jangada token': { saves: 'token' },
     },
   },
@@ -83,7 +83,7 @@ const installation: readonly Story[] = [
         before: install,
         answers: { oken: '$(grep -om1 J1[.][^[:space:]]* token)' },
       },
-      systemctl: { on, after: nodeAnswers },
+      systemctl: { on, after: waitForNode },
     },
   })),
   {

@@ -44,7 +44,7 @@ export const userPages = ['README.md', ...globSync('docs/*.md', { cwd: repositor
  * Whether the command is `npm test`, or starts a benchmark or a file of `test/long`. The documentation tests skip such
  * commands.
  */
-export function isTestItself({ text }: Command): boolean {
+export function isTestOrBenchmark({ text }: Command): boolean {
   const [, script, name] =
     /^npm run (test:long|example|bench) -- ([\w-]+)[\w -]*(#.*)?$/.exec(text) ?? []
   if (name === undefined) return /^npm test *(#.*)?$/.test(text)

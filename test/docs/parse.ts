@@ -37,7 +37,7 @@ async function refusalOf(args: readonly string[]): Promise<string | undefined> {
 }
 
 /** A command has at most this many required arguments. */
-const missingMax = 4
+const missingArgumentsMax = 4
 
 export interface Parsed {
   /** The parser's message. Undefined if the command is valid. */
@@ -64,7 +64,7 @@ async function completeAndParse(text: string): Promise<Parsed> {
       return { refusal: undefined, isComplete: false }
     }
     const option = /^(?:the option|missing options:) ([\w-]+)(?: is missing|,)/.exec(refusal ?? '')
-    if (added === missingMax) return { refusal, isComplete: false }
+    if (added === missingArgumentsMax) return { refusal, isComplete: false }
     if (option !== null) args.push(`--${option[1]}`)
     else if (/^not enough arguments|needs a value$/.test(refusal ?? '')) args.push('1')
     else return { refusal, isComplete: added === 0 }

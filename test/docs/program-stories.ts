@@ -114,9 +114,9 @@ const docker: Story = {
   },
 }
 
-const loseDisk = `jangada stop database; umount /data; jangada start --no-block database
+const startWithoutDisk = `jangada stop database; umount /data; jangada start --no-block database
   ${hasStatus('database', 'waits until /data is mounted')}`
-const databaseRuns = hasStatus('database', 'active (running)')
+const waitForDatabase = hasStatus('database', 'active (running)')
 
 const missingDisk: Story = {
   page,
@@ -129,8 +129,8 @@ const missingDisk: Story = {
     mkdir -p /data; mount /data
     ${writeUnit('database', sleeper('-v /data/db:/db'))}; jangada start ./database.service`,
   steps: {
-    mount: { before: loseDisk, after: databaseRuns },
-    sed: { before: loseDisk, after: databaseRuns },
+    mount: { before: startWithoutDisk, after: waitForDatabase },
+    sed: { before: startWithoutDisk, after: waitForDatabase },
     fsck: { replace: { fsck: 'fsck -n /run/data.img' }, prints: /clean/ },
   },
   cleanUp: 'jangada destroy database',

@@ -5,15 +5,15 @@
 import type { Command } from './pages.ts'
 import { inSections, type Story } from './story.ts'
 
-const onHosts = ({ text }: Command): boolean => text.startsWith('jangada ')
-const outside =
+const isJangadaCommand = ({ text }: Command): boolean => text.startsWith('jangada ')
+const outsideSections =
   (...sections: readonly string[]) =>
   (command: Command): boolean =>
     !inSections(...sections)(command)
 
 const readme: Story = {
   page: 'README.md',
-  selects: (command) => command.section === 'Every day' && onHosts(command),
+  selects: (command) => command.section === 'Every day' && isJangadaCommand(command),
   // The units of this story keep running for the following ones.
   prepare: `jangada metadata n1 disk=hdd; jangada metadata n2 disk=ssd
     jangada start examples/{fast-disk,db-a,node-agent}.service`,
@@ -22,7 +22,7 @@ const readme: Story = {
 
 const gettingStarted: Story = {
   page: 'docs/getting-started.md',
-  selects: (command) => onHosts(command) && command.section !== 'Cut the power',
+  selects: (command) => isJangadaCommand(command) && command.section !== 'Cut the power',
   steps: { 'jangada logs': { prints: /greeter 1 runs on n\d/, retriesUntilSuccess: true } },
 }
 
@@ -97,7 +97,7 @@ const kv: Story = {
 
 const operations: Story = {
   page: 'docs/operations.md',
-  selects: outside('Upgrades', 'Upgrading the system image'),
+  selects: outsideSections('Upgrades', 'Upgrading the system image'),
   prepare: 'echo secret >token.txt',
   steps: {
     'jangada audit --follow': { outputTrigger: 'jangada kv put x 1' },
@@ -140,7 +140,7 @@ export const quickStories: readonly Story[] = [
   { page: 'docs/placement.md' },
   {
     page: 'docs/autoscaling.md',
-    selects: outside('A number from a URL'),
+    selects: outsideSections('A number from a URL'),
     prepare: 'jangada start examples/hello@.service hello@{1..2}',
   },
   {

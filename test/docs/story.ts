@@ -19,7 +19,7 @@ import { systemClock } from '../../src/platform/clock.ts'
 import type { RunResult } from '../../src/tools/rack/processes/processes.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { orUndefined, timeLimit, until } from '../../src/tools/rack/until.ts'
-import { type Command, isTestItself, readPage, repository } from './pages.ts'
+import { type Command, isTestOrBenchmark, readPage, repository } from './pages.ts'
 
 export interface Step {
   /**
@@ -81,7 +81,7 @@ export const inSections =
     sections.includes(section)
 
 export const commandsOf = ({ page, commands, selects = () => true }: Story): Command[] =>
-  (commands ?? readPage(page).commands).filter((each) => !isTestItself(each) && selects(each))
+  (commands ?? readPage(page).commands).filter((each) => !isTestOrBenchmark(each) && selects(each))
 
 /** Hosts share the repository with the computer, so a page has the same directory everywhere. */
 const workDirectory = path.join(repository, `.cache/docs-${process.pid}`)
@@ -108,7 +108,7 @@ export function prepareDirectory(page: string): string {
  * Runs the script `$2` in a new bash, restoring the working directory, variables and functions that the previous shell
  * saved in `$1`. The output goes through a file, because a command in the background would keep a pipe open.
  */
-const session = `
+const sessionScript = `
 exec >"$1.output" 2>&1
 export CURL_HOME=\${1%.*}
 inherited=$(export -p)
@@ -128,7 +128,7 @@ async function runScript(
   script: string,
 ): Promise<Result> {
   const state = `${prepareDirectory(page)}.${place}`
-  const argv = ['bash', '-c', session, 'bash', state, script]
+  const argv = ['bash', '-c', sessionScript, 'bash', state, script]
   const { timeoutMs } = stage
   const { code, timedOut } = await (place === 'computer'
     ? runOnComputer(argv, timeoutMs)

@@ -34,32 +34,37 @@ const key = fc
   .map(toBase64)
 const number = fc.constantFrom(0, 0, 1, 2, -1, '9223372036854775807', '-9223372036854775808')
 const choice = fc.integer({ min: 0, max: 5 })
-const some = (fields: Record<string, fc.Arbitrary<unknown>>) =>
+const someFieldsOf = (fields: Record<string, fc.Arbitrary<unknown>>) =>
   fc.record(fields, { requiredKeys: 'key' in fields ? ['key'] : [] })
 const flag = fc.boolean()
-const range = some({
+const range = someFieldsOf({
   ...{ key, range_end: key, limit: number, revision: number, min_mod_revision: number },
   ...{ sort_order: choice, sort_target: choice, keys_only: flag, serializable: flag },
 })
-const put = some({ key, value: key, lease: number, prev_kv: flag, ignore_value: flag })
-const deletion = some({ key, range_end: key, prev_kv: flag })
+const put = someFieldsOf({ key, value: key, lease: number, prev_kv: flag, ignore_value: flag })
+const deletion = someFieldsOf({ key, range_end: key, prev_kv: flag })
 const operations = fc.array(
-  some({ request_range: range, request_put: put, request_delete_range: deletion }),
+  someFieldsOf({ request_range: range, request_put: put, request_delete_range: deletion }),
   { maxLength: 3 },
 )
-const compare = some({ key, result: choice, target: choice, version: number, value: key })
-const lease = some({ ID: number, TTL: number, keys: flag })
-const watch = some({ key, range_end: key, start_revision: number, filters: fc.array(choice) })
+const compare = someFieldsOf({ key, result: choice, target: choice, version: number, value: key })
+const lease = someFieldsOf({ ID: number, TTL: number, keys: flag })
+const watch = someFieldsOf({
+  key,
+  range_end: key,
+  start_revision: number,
+  filters: fc.array(choice),
+})
 const requests: Readonly<Record<string, fc.Arbitrary<unknown>>> = {
   'KV/Range': range,
   'KV/Put': put,
   'KV/DeleteRange': deletion,
-  'KV/Txn': some({
+  'KV/Txn': someFieldsOf({
     compare: fc.array(compare, { maxLength: 2 }),
     success: operations,
     failure: operations,
   }),
-  'KV/Compact': some({ revision: number }),
+  'KV/Compact': someFieldsOf({ revision: number }),
   'Watch/Watch': fc.record({ create_request: watch }),
 }
 const validCall = fc

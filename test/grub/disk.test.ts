@@ -37,7 +37,7 @@ interface Surroundings {
  * Starts a machine with the given GRUB configurations in its slots, in place of the real ones that boot a kernel.
  * Returns the first `count` lines that contain `test:`.
  */
-async function linesOf(
+async function bootAndReadLines(
   slots: { a?: string; b?: string },
   count: number,
   firmware: Firmware = 'bios',
@@ -98,7 +98,7 @@ function networkOf(surroundings: Surroundings | undefined): string {
 
 t.test('GRUB switches slots after three boots in which the node did not start', async (t) => {
   const config = 'echo "test: $name $tries $machine"\nreboot\n'
-  t.same(await linesOf({ a: config, b: config }, 7), [
+  t.same(await bootAndReadLines({ a: config, b: config }, 7), [
     'test: a x x=1 y=2',
     'test: a xx x=1 y=2',
     'test: a xxx x=1 y=2',
@@ -111,7 +111,7 @@ t.test('GRUB switches slots after three boots in which the node did not start', 
 
 t.test('the other slot starts immediately if the kernel of the first one is missing', async (t) => {
   const damaged = 'if linux $directory/vmlinuz; then boot; fi\n'
-  t.same(await linesOf({ a: damaged, b: 'echo "test: $name"\nreboot\n' }, 1), ['test: b'])
+  t.same(await bootAndReadLines({ a: damaged, b: 'echo "test: $name"\nreboot\n' }, 1), ['test: b'])
 })
 
 t.test(
@@ -132,7 +132,7 @@ t.test(
       'grub/grub.cfg': renderGrubConfig(grub, port),
     }
     const slots = { a: 'echo "test: $name $tries"\nreboot\n' }
-    t.same(await linesOf(slots, 1, 'secure-boot', { files, bootFile: 'shimx64.efi' }), [
+    t.same(await bootAndReadLines(slots, 1, 'secure-boot', { files, bootFile: 'shimx64.efi' }), [
       'test: a x',
     ])
     t.match(paths, [
@@ -161,7 +161,7 @@ t.test(
       .replace('then reboot; fi', 'then echo "test: the machine restarts"; fi')
     const files = { ...Object.fromEntries(readBootLoaders()), 'grub/grub.cfg': config }
     const slots = { a: 'echo "test: $name $tries"\nreboot\n' }
-    t.same(await linesOf(slots, 1, 'secure-boot', { files, bootFile: 'shimx64.efi' }), [
+    t.same(await bootAndReadLines(slots, 1, 'secure-boot', { files, bootFile: 'shimx64.efi' }), [
       'test: a x',
     ])
     t.equal(requestCount, 2)
@@ -201,7 +201,7 @@ t.test(
       files: { 'boot.ipxe': bootScript },
       bootFile: 'tftp://10.0.2.2/boot.ipxe',
     }
-    t.same(await linesOf(slots, 1, 'bios', surroundings), ['test: a x'])
+    t.same(await bootAndReadLines(slots, 1, 'bios', surroundings), ['test: a x'])
   },
 )
 

@@ -7,7 +7,7 @@ import type { Rack } from '../../src/tools/rack/rack.ts'
 export const faultNames = ['kill', 'partition', 'pause'] as const
 export type FaultName = (typeof faultNames)[number]
 
-const leaderShare = 0.7
+const leaderFaultProbability = 0.7
 const durationMsMin = 700
 const durationMsMax = 2000
 /** The time between two faults, in which writes succeed again. */
@@ -52,7 +52,7 @@ export class Faults {
   async #inject(name: FaultName): Promise<void> {
     const { rack, random, leader, say } = this.#options
     const isFirst = Object.values(this.counts).every((count) => count === 0)
-    const isLeader = isFirst || random.chance(leaderShare)
+    const isLeader = isFirst || random.chance(leaderFaultProbability)
     const host = isLeader ? leader() : random.pick(this.#hosts)
     const durationMs = random.integer(durationMsMin, durationMsMax)
     switch (name) {

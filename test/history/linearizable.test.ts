@@ -232,7 +232,7 @@ t.test('the error for an invalid file has the line number', (t) => {
       message,
     })
   }
-  const busy = [validRead, { ...get('a', 5, 7), client: 9 }]
-  t.throws(() => parseHistory(formatHistory(busy)), { message: /client 9 begins/ })
+  const overlappingReads = [validRead, { ...get('a', 5, 7), client: 9 }]
+  t.throws(() => parseHistory(formatHistory(overlappingReads)), { message: /client 9 begins/ })
   t.end()
 })

@@ -32,7 +32,7 @@ const usageError = (what: string): JangadaError =>
   new JangadaError('JGD_USAGE', what, { hint: `usage: ${usage}` })
 const say = (line: string): void => void process.stdout.write(`${line}\n`)
 
-function count(name: string, text: string, min: number): number {
+function parseCount(name: string, text: string, min: number): number {
   const value = Number(text)
   if (Number.isSafeInteger(value) && value >= min) return value
   throw usageError(`--${name} must be a whole number from ${min}, not "${text}"`)
@@ -85,12 +85,12 @@ async function main(args: readonly string[]): Promise<boolean> {
     return checkAndPrint(parseHistory(await readFile(values.check, 'utf8')))
   const { out } = values
   if (out === undefined) throw usageError('--out FILE is missing')
-  const seconds = count('seconds', values.seconds, 1)
+  const seconds = parseCount('seconds', values.seconds, 1)
   const runOptions = {
     seconds,
     faults: faultsOf(values.faults),
-    clients: count('clients', values.clients, 1),
-    seed: count('seed', values.seed, 0),
+    clients: parseCount('clients', values.clients, 1),
+    seed: parseCount('seed', values.seed, 0),
     say,
   }
   // Import these modules late, because loading them takes longer than a whole `--check`.

@@ -57,8 +57,8 @@ export async function runHistory(rack: Rack, options: RunOptions): Promise<Run> 
     await pause(firstFaultMs)
     const isDisrupted = (): boolean => watch.leaders.size > 1 && clients.hasUnknownOutcome
     const isComplete = (): boolean => faults.haveAllHappened && (!needsDisruption || isDisrupted())
-    const isMissingFaults = (): boolean => !isComplete() && elapsedMs() < faultsMsMax
-    while (elapsedMs() < seconds * 1000 || isMissingFaults()) {
+    const needsMoreFaults = (): boolean => !isComplete() && elapsedMs() < faultsMsMax
+    while (elapsedMs() < seconds * 1000 || needsMoreFaults()) {
       await (options.faults.length > 0 ? faults.injectOne() : pause(pollMs))
     }
   } finally {

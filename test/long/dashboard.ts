@@ -49,12 +49,12 @@ const origin = `https://${rack.host('n2').address}:7381`
 const { page, problems } = await openTab(browser, origin)
 const { token } = JSON.parse(await requestNode(rack, 'n1', 'POST', '/v1/tokens', { role: 'admin' }))
 await signIn(page, origin, token)
-const running = async (prefix: string, on = hosts): Promise<number> =>
+const countRunning = async (prefix: string, on = hosts): Promise<number> =>
   (await Promise.all(on.map((host) => unitsOn(rack, host))))
     .flat()
     .filter((unit) => unit.startsWith(prefix)).length
 const waitForRunning = (prefix: string, count: number, on = hosts) =>
-  waitFor(rack, `${count} of ${prefix} run`, async () => (await running(prefix, on)) === count)
+  waitFor(rack, `${count} of ${prefix} run`, async () => (await countRunning(prefix, on)) === count)
 
 await t.test('a template is scaled, stopped and started, and shows its logs', async (t) => {
   await page.goto(`${origin}/unit?name=worker@.service`)

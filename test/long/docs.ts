@@ -58,9 +58,9 @@ async function onDefaultRack(t: Test, stories: readonly Story[]): Promise<void> 
 
 /** Removes Jangada from all hosts. */
 async function uninstall(rack: Rack): Promise<void> {
-  const asNew = `umount ${jangadaPath}; rm ${jangadaPath}; rm /lib/systemd/system/jangada.service
+  const uninstallScript = `umount ${jangadaPath}; rm ${jangadaPath}; rm /lib/systemd/system/jangada.service
     mkdir /etc/systemd/system; systemctl daemon-reload`
-  for (const { name } of rack.spec.hosts) await rack.sh(name, ['sh', '-ec', asNew])
+  for (const { name } of rack.spec.hosts) await rack.sh(name, ['sh', '-ec', uninstallScript])
 }
 
 async function lifecycle(t: Test): Promise<void> {
@@ -86,7 +86,7 @@ async function machines(t: Test): Promise<void> {
 
   const kernelArguments = `kernel-arguments=${emulationArguments.join(' ')}`
   await rack.sh('n1', ['jangada', 'profiles', 'set', 'default', kernelArguments])
-  await rack.blankUp('b1')
+  await rack.powerOnBlank('b1')
   const release = path.join(prepareDirectory('docs/operations.md'), 'release')
   mkdirSync(release, { recursive: true })
   const name = 'jangada-image.tar.zst'
@@ -173,12 +173,12 @@ async function disks(t: Test): Promise<void> {
 
   const disk = diskFile(serialLog(rack.spec, 'b1'))
   await writeForeignDisk(t, disk)
-  await rack.blankUp('b1')
+  await rack.powerOnBlank('b1')
   await runStories(t, longStories.foreignDisk, rack)
 
   await rack.powerOff('b1')
   rmSync(disk)
-  await rack.blankUp('b1')
+  await rack.powerOnBlank('b1')
   await runStories(t, [...longStories.emptyDisk, ...longStories.kernelLimits], rack)
   await runStories(t, longStories.onBlank, rack, 300_000)
 }

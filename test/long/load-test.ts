@@ -50,9 +50,9 @@ const steps = new Steps({
   isTerminal: process.stdout.isTTY,
   logFile,
   totalSteps: 9,
-  errorDetails: async () => (await running?.logs('n1')) ?? '',
+  errorDetails: async () => (await runningRack?.logs('n1')) ?? '',
 })
-let running: Rack | undefined
+let runningRack: Rack | undefined
 let isInterrupted = false
 
 /** No step begins after Ctrl-C. */
@@ -72,9 +72,9 @@ async function runExample(people: number): Promise<void> {
     loadTestBase((what) => steps.showActivity(`download Chromium: ${what}`)),
   )
   const rack = await step('start three hosts and form a cluster', async () => {
-    running = await startHosts(deps, { name: rackName, blank: false })
-    steps.showResult(await formCluster(running))
-    return running
+    runningRack = await startHosts(deps, { name: rackName, blank: false })
+    steps.showResult(await formCluster(runningRack))
+    return runningRack
   })
   await show('build the image on each host', async () => {
     await buildLoadTestImage(rack, base)
@@ -109,14 +109,14 @@ async function start(rack: Rack, people: number): Promise<string> {
   return host
 }
 
-interface Cut {
+interface PowerCut {
   readonly host: string
   /** The instances that ran on the host. */
   readonly units: readonly string[]
   readonly atMs: number
 }
 
-async function cutPower(rack: Rack, chatHost: string, people: number): Promise<Cut> {
+async function cutPower(rack: Rack, chatHost: string, people: number): Promise<PowerCut> {
   const wait = { what: 'all people are in the chat', timeoutMs: 3 * stallMs, pollMs: 5000 }
   await until(rack.clock, wait, async () => {
     const output = await jangada(rack, chatHost, 'logs', 'chat')
@@ -149,7 +149,12 @@ async function waitForJob(rack: Rack, host: string): Promise<string> {
   return `The job has ${job.state}: ${job.done} rows are done, and ${job.failed} have failed.`
 }
 
-async function checkResults(rack: Rack, host: string, people: number, cut: Cut): Promise<string> {
+async function checkResults(
+  rack: Rack,
+  host: string,
+  people: number,
+  cut: PowerCut,
+): Promise<string> {
   const report = await rack.sh(host, [
     process.execPath,
     `${example}/report/main.js`,

@@ -31,22 +31,22 @@ let changed: BugRun['changed'] = {}
 /** The files that get a fresh instance for the current bug. */
 let affected: ReadonlySet<string> = new Set()
 /** A cache of the unpatched files of `src` and `test`, converted to JavaScript and keyed by path. */
-const unchanged = new Map<string, string>()
+const javaScriptCache = new Map<string, string>()
 
 function javaScriptOf(file: string): string {
   const text = changed[file]
   if (text !== undefined) return stripTypeScriptTypes(text)
-  const known = unchanged.get(file)
+  const known = javaScriptCache.get(file)
   if (known !== undefined) return known
   const code = stripTypeScriptTypes(readFileSync(path.join(root, file), 'utf8'))
-  unchanged.set(file, code)
+  javaScriptCache.set(file, code)
   return code
 }
 
 const importsByFile = new Map<string, readonly string[]>()
 
 /** What a file imports at run time: files of the repository, and packages by their names. */
-function importedBy(file: string): readonly string[] {
+function runtimeImportsOf(file: string): readonly string[] {
   const imported =
     importsByFile.get(file) ??
     importsOf(file.endsWith('.ts') ? readFileSync(path.join(root, file), 'utf8') : '')
@@ -64,7 +64,7 @@ function findAffected(bugRun: BugRun): ReadonlySet<string> {
   const importers = new Map<string, string[]>([[bugRun.file, []]])
   // Both loops also visit the entries that they add.
   for (const file of importers.keys()) {
-    for (const imported of importedBy(file)) {
+    for (const imported of runtimeImportsOf(file)) {
       importers.set(imported, [...(importers.get(imported) ?? []), file])
     }
   }

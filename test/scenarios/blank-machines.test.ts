@@ -79,7 +79,7 @@ const consoleOf = (name: string): Promise<string> => readFile(serialLog(rack.spe
 
 await t.test('machines with UEFI boot by PXE with Secure Boot, and by HTTP', async (t) => {
   const bootUntilKernelRuns = async ({ name, mac, firmware }: BlankSpec): Promise<void> => {
-    await rack.blankUp(name)
+    await rack.powerOnBlank(name)
     const what = `the kernel of the machine with ${firmware} runs`
     await until(
       rack.clock,
@@ -90,7 +90,7 @@ await t.test('machines with UEFI boot by PXE with Secure Boot, and by HTTP', asy
     const stages = await retryJangada(rack, 'n1', 'boots', mac)
     t.match(stages, /firmware has an address[^]*has loaded grubx64\.efi[^]*has its boot script/)
     // From here on, the boot is the same as with BIOS, which the next test covers.
-    await rack.blankDown(name)
+    await rack.powerOffBlank(name)
   }
   // One at a time, because each boot takes a whole processor away from tests that run in parallel.
   for (const machine of blanksWithUefi) await bootUntilKernelRuns(machine)
@@ -99,7 +99,7 @@ await t.test('machines with UEFI boot by PXE with Secure Boot, and by HTTP', asy
 await t.test(
   'the blank machine asks to join, and gets no unit before it is admitted',
   async (t) => {
-    await rack.blankUp(blank.name)
+    await rack.powerOnBlank(blank.name)
     await until(
       rack.clock,
       { what: 'the blank machine waits', ...boot },

@@ -31,7 +31,7 @@ const [follower = '', otherFollower = ''] = hosts.filter((name) => name !== lead
 const onlyOn = (host: string): string => `MachineMetadata=hostname=${host}`
 
 /** Process 1 of this container is a shell, which ignores SIGTERM, so a stop takes the whole grace period. */
-const stubborn = (rules: string, graceSec: number, flags = ''): string =>
+const slowToStop = (rules: string, graceSec: number, flags = ''): string =>
   unitFile(rules, {
     service: `Restart=always`,
     flags: `--pull never ${flags}`,
@@ -46,7 +46,7 @@ await t.test(
     await client.submit('web@.service', unitFile('MinAvailable=5'))
     for (const name of web) await client.start(name)
     await client.waitUntilUnitsRunExactlyOnce(web)
-    await client.start('pinned.service', stubborn(onlyOn(follower), 1))
+    await client.start('pinned.service', slowToStop(onlyOn(follower), 1))
     await client.waitUntilUnitsRunExactlyOnce(['pinned.service'])
     t.ok((await unitsOn(rack, follower)).length > 1, `${follower} runs units`)
 
@@ -151,7 +151,7 @@ await t.test(
   async (t) => {
     const port = '--publish 8081:80'
     // The stop lasts until the test kills the container.
-    await client.start('old.service', stubborn(onlyOn(otherFollower), 600, port))
+    await client.start('old.service', slowToStop(onlyOn(otherFollower), 600, port))
     await client.waitUntilActive('old.service')
     await jangada(rack, leader, 'unload', '--no-block', 'old')
     await client.start(

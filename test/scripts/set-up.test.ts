@@ -100,12 +100,12 @@ t.test("Debian 13 has a separate package for Docker's command line", (t) => {
 
 t.test('programs in sbin are found even when PATH lacks sbin, as after `su`', async (t) => {
   const project = pathToFileURL(path.join(repository, 'scripts/lib/project.mjs')).href
-  const look = "capture('sh', ['-c', 'command -v debootstrap'])"
+  const findCommand = "capture('sh', ['-c', 'command -v debootstrap'])"
   const output = execFileSync(
     process.execPath,
     [
       '-e',
-      `import('${project}').then(({ capture }) => ${look}).then((r) => console.log(r.output))`,
+      `import('${project}').then(({ capture }) => ${findCommand}).then((r) => console.log(r.output))`,
     ],
     { encoding: 'utf8', env: { PATH: '/usr/local/bin:/usr/bin:/bin' } },
   )

@@ -86,9 +86,9 @@ export async function runSeed(seed: number, options: SeedOptions = {}): Promise<
   const { clients, holders, faults } = actors
   const { failure, recoveryMs } = await runToVerdict(cluster, actors, options.onLine !== undefined)
   for (const [name, count] of Object.entries(clients.counts)) {
-    cluster.timeline.digest(`${name} ${count}`)
+    cluster.timeline.addToHash(`${name} ${count}`)
   }
-  cluster.timeline.digest(cluster.records.digest)
+  cluster.timeline.addToHash(cluster.records.digest)
   const isStopped = failure === stopped
   const timeline = failure === undefined ? [] : cluster.timeline.tail(timelineLines)
   return {
@@ -213,16 +213,16 @@ async function runHistory(cluster: SimulatedCluster, actors: Actors): Promise<nu
 
 async function waitForRecovery(cluster: SimulatedCluster, actors: Actors): Promise<void> {
   const { clients, holders, workload } = actors
-  let areStarted = false
+  let areUnitsStarted = false
   void workload.startAll().then(() => {
-    areStarted = true
+    areUnitsStarted = true
   })
   const writesNeeded = clients.counts.written + writesAfterFaults
   const deadlineMs = cluster.time.nowMs + recoveryMsMax
   let missing = ['some units are not started']
   while (cluster.time.nowMs < deadlineMs) {
     await cluster.runFor(250)
-    missing = areStarted ? findProblems(cluster) : ['some units are not started']
+    missing = areUnitsStarted ? findProblems(cluster) : ['some units are not started']
     if (clients.counts.written < writesNeeded) missing.push('too few writes succeeded')
     if (!holders.areReleased) missing.push('some abandoned leases have not ended')
     if (missing.length === 0) return

@@ -21,14 +21,14 @@ export class Timeline {
   /** `who` is a machine or another actor, such as `network` or `client 2`. */
   addLine(who: string, what: string): void {
     const line = `${this.#nowMs().toFixed(3).padStart(12)}  ${who.padEnd(9)} ${what}`
-    this.digest(line)
+    this.addToHash(line)
     this.#lines.push(line)
     if (this.#lines.length > linesMax) this.#lines = this.#lines.slice(linesMax / 2)
     this.#onLine(line)
   }
 
   /** Adds `text` to the hash without showing it. */
-  digest(text: string): void {
+  addToHash(text: string): void {
     this.#hash.update(text).update('\n')
   }
 

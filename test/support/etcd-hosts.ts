@@ -71,12 +71,12 @@ export class Host {
   /** A temporary directory, and the working directory of all programs. */
   readonly directory = mkdtempSync(path.join(tmpdir(), 'jangada-etcd-'))
   /** The start of a command line that runs a program on this host. */
-  readonly inside: readonly string[]
+  readonly commandPrefix: readonly string[]
   readonly #programs: Program[] = []
 
   constructor(t: Scope, namespace: string, etcdDirectory: string) {
     const searchPath = `PATH=${etcdDirectory}:/usr/sbin:/usr/bin:/sbin:/bin`
-    this.inside = ['ip', 'netns', 'exec', namespace, 'env', '-C', this.directory, searchPath]
+    this.commandPrefix = ['ip', 'netns', 'exec', namespace, 'env', '-C', this.directory, searchPath]
     t.teardown(async () => {
       await Promise.all(this.#programs.map((program) => program.kill()))
       rmSync(this.directory, { recursive: true })
@@ -85,7 +85,7 @@ export class Host {
 
   /** Runs a line of bash to its end. Its standard error is part of `stdout`. */
   sh(script: string): Promise<RunResult> {
-    return run([...this.inside, 'bash', '-c', `exec 2>&1; ${script}`])
+    return run([...this.commandPrefix, 'bash', '-c', `exec 2>&1; ${script}`])
   }
 
   /** Resolves with the output of a line of bash. Rejects if it fails. */
@@ -97,7 +97,7 @@ export class Host {
 
   /** Starts a program, which is killed when the test ends. */
   start(...argv: readonly string[]): Program {
-    const program = new Program([...this.inside, ...argv])
+    const program = new Program([...this.commandPrefix, ...argv])
     this.#programs.push(program)
     return program
   }

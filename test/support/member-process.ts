@@ -16,7 +16,7 @@ export class MemberProcess {
   readonly acknowledged = new Map<string, number>()
   acknowledgements = 0
   #child: ChildProcessByStdio<Writable, Readable, Readable>
-  #isLimited = false
+  #hasFileLimit = false
   /** The process has exited, and all its events have been read. */
   #hasEnded = false
   #wake: () => void = () => undefined
@@ -31,7 +31,7 @@ export class MemberProcess {
     // The test runner loads code into every process. That code opens files too, and prints errors when it hits the open
     // file limit. So stderr is dropped after `limitFiles`.
     this.#child.stderr.on('data', (text: Uint8Array) => {
-      if (!this.#isLimited) process.stderr.write(text)
+      if (!this.#hasFileLimit) process.stderr.write(text)
     })
     createInterface({ input: this.#child.stdout }).on('line', (line) => this.#handleLine(line))
     void this.exited.then(() => {
@@ -77,7 +77,7 @@ export class MemberProcess {
 
   /** Limits the number of open files of the process from now on. */
   limitFiles(max: number): void {
-    this.#isLimited = true
+    this.#hasFileLimit = true
     execFileSync('prlimit', [`--pid=${this.#child.pid}`, `--nofile=${max}`])
   }
 

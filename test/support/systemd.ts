@@ -32,7 +32,7 @@ const timeoutMsDefault = 60_000
  * the mount options for each. The root is a tmpfs, so that systemd neither finds the machine's units nor can
  * change its files.
  */
-const boot = String.raw`
+const bootScript = String.raw`
 set -e
 hostname ${systemdHost.hostname}
 root=$1/root
@@ -142,7 +142,7 @@ export async function runSystemd({
     const shellCommand = [
       'sh',
       '-c',
-      boot,
+      bootScript,
       'boot',
       runDirectory,
       repository,

@@ -122,7 +122,7 @@ const secretFlags = '--user 1001 --secret key,uid=1001,mode=0400'
 const web = `[Service]
 ExecStart=/usr/bin/docker run --pull never -p ${publishedPort}:80 ${secretFlags} busybox:jangada sleep 1000
 `
-const unitWithoutRestart = `[Service]
+const fencedUnit = `[Service]
 ExecStart=/usr/bin/docker run --pull never busybox:jangada sleep 1000
 [X-Fleet]
 Fencing=stop
@@ -156,7 +156,7 @@ t.test('the node works as a hardened service', { skip: cannotRunSystemd }, async
       ['load-image.ts', loadImage],
       ['is-healthy.ts', isHealthy],
       ['web.service', web],
-      ['once.service', unitWithoutRestart],
+      ['once.service', fencedUnit],
     ]),
     script,
   })

@@ -7,7 +7,7 @@
 /** The number of items in one part. */
 const partMax = 16
 /** The number of items that are sorted or copied in one part. */
-const sortedMax = 128
+const sortPartMax = 128
 
 /** Runs a generator to its end, without letting the event loop run. */
 export function runWithoutYielding<T>(parts: Generator<undefined, T>): T {
@@ -49,8 +49,8 @@ export function* sortYielding<T>(
   compare: Compare<T>,
 ): Generator<undefined, T[]> {
   let runs: T[][] = []
-  for (let at = 0; at < items.length; at += sortedMax) {
-    runs.push(items.slice(at, at + sortedMax).toSorted(compare))
+  for (let at = 0; at < items.length; at += sortPartMax) {
+    runs.push(items.slice(at, at + sortPartMax).toSorted(compare))
     yield undefined
   }
   while (runs.length > 1) {
@@ -98,14 +98,14 @@ export function* mergeYielding<T>(
     const end = endOfRun(a, at, (other) => compare(other, item) <= 0)
     for (; at < end; at += 1) {
       merged.push(a[at] as T)
-      if (merged.length % sortedMax === 0) yield undefined
+      if (merged.length % sortPartMax === 0) yield undefined
     }
     merged.push(item)
-    if (merged.length % sortedMax === 0) yield undefined
+    if (merged.length % sortPartMax === 0) yield undefined
   }
   for (; at < a.length; at += 1) {
     merged.push(a[at] as T)
-    if (merged.length % sortedMax === 0) yield undefined
+    if (merged.length % sortPartMax === 0) yield undefined
   }
   return merged
 }

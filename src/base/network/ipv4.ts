@@ -74,7 +74,7 @@ export const isHostIn = (subnet: Subnet, address: Ipv4): boolean =>
 const prefixLengthMin = 8
 const prefixLengthMax = 29
 
-export const hasRoomForMachines = ({ prefixLength }: Subnet): boolean =>
+export const hasSupportedPrefixLength = ({ prefixLength }: Subnet): boolean =>
   prefixLength >= prefixLengthMin && prefixLength <= prefixLengthMax
 
 /**
@@ -86,7 +86,7 @@ export function parseSubnet(text: string): Subnet | undefined {
   const address = parseIpv4(addressText)
   if (address === undefined) return undefined
   const subnet = { address, prefixLength: Number(prefixText) }
-  return hasRoomForMachines(subnet) ? subnet : undefined
+  return hasSupportedPrefixLength(subnet) ? subnet : undefined
 }
 
 /** The network address and the prefix length: `10.77.0.0/24`. */

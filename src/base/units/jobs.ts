@@ -101,7 +101,7 @@ export const jobExistsError = (name: string): JangadaError =>
 export const startFailurePrefix = 'cannot start the container: '
 
 /** The longest time for which an agent delays writing the first state of an instance to the store. */
-export const instanceStateHoldMs = 5000
+export const instanceStateDelayMs = 5000
 
 /** The sub state of an instance that has ended, if its machine can no longer deliver the result. */
 export const resultLostSubState = 'result-lost'

@@ -86,7 +86,11 @@ export function* evaluate(input: EvaluationInput): Generator<undefined, Evaluati
       longestDueMs = Math.max(longestDueMs, dueForMs)
     }
   })
-  const { admitted, overflow } = admit(input, due, presentSinceMs.size - ongoing.size)
+  const { admitted, overflow } = selectProblemsToAlert(
+    input,
+    due,
+    presentSinceMs.size - ongoing.size,
+  )
   const isOverflowing = firing.has(overflowSubject)
   if (isOverflowing && overflow !== undefined) ongoing.set(overflowSubject, overflow)
   const group = overflow === undefined || isOverflowing ? admitted : [...admitted, overflow]
@@ -114,7 +118,7 @@ export function* evaluate(input: EvaluationInput): Generator<undefined, Evaluati
  * would go to the next problem and cause a notification. `waiting` is the number of problems without an alert,
  * including those that have not yet lasted for `forMs`.
  */
-function admit(
+function selectProblemsToAlert(
   { rule, firing, alertsMax }: EvaluationInput,
   due: readonly Problem[],
   waiting: number,

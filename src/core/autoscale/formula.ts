@@ -44,7 +44,12 @@ const roundUp = (count: number): number => Math.max(0, Math.ceil(count - roundin
  * Computes the reading for a total that all instances share, such as the length of a queue. `current` is the number of
  * instances, and can be 0.
  */
-export function readTotal(metric: Metric, total: number, target: number, current: number): Reading {
+export function readingFromTotal(
+  metric: Metric,
+  total: number,
+  target: number,
+  current: number,
+): Reading {
   const keepsCount = current > 0 && isTolerated(total / (target * current))
   const needed = keepsCount ? current : roundUp(total / target)
   return { metric, target, result: { value: total, needed }, note: '' }
@@ -55,7 +60,7 @@ export function readTotal(metric: Metric, total: number, target: number, current
  * larger: when scaling up, they count as idle. When scaling down, missing instances count as busy, and pending
  * instances are left out.
  */
-export function readUsage(goal: UsageGoal, samples: readonly Sample[]): Reading {
+export function readingFromUsage(goal: UsageGoal, samples: readonly Sample[]): Reading {
   const { metric, target, assumed } = goal
   const values = samples.filter((sample) => typeof sample === 'number')
   const missing = samples.filter((sample) => sample === 'missing').length

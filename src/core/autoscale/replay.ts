@@ -1,7 +1,7 @@
 /**
  * The autoscaler's dry run: replays its periodic decisions (rounds) against the recorded total usage of all instances.
  */
-import { type Reading, readUsage, type UsageGoal } from './formula.ts'
+import { type Reading, readingFromUsage, type UsageGoal } from './formula.ts'
 import { type Bound, roundMs, Scaler, type Scaling, type ScalingRules } from './scaler.ts'
 
 export interface RecordedUsage {
@@ -36,7 +36,10 @@ export function replay(rules: ScalingRules, usage: RecordedUsage): Replay | unde
   const readingsAt = (step: number, count: number): readonly Reading[] =>
     metrics.map(({ goal, totals }) => {
       const total = totals[step] ?? undefined
-      return readUsage(goal, Array(count).fill(total === undefined ? 'missing' : total / count))
+      return readingFromUsage(
+        goal,
+        Array(count).fill(total === undefined ? 'missing' : total / count),
+      )
     })
   const firstNeeds = readingsAt(first, 1).map(({ result }) => result?.needed ?? 0)
   const startCount = Math.min(rules.max, Math.max(rules.min, ...firstNeeds))
@@ -65,7 +68,10 @@ export function firstRound(
   const usage = metrics.map(({ goal, totals }) => {
     const latest = totals.slice(-Math.ceil(currentWithinMs / stepMs))
     const total = latest.findLast((each) => each !== null)
-    return readUsage(goal, Array(count).fill(total === undefined ? 'missing' : total / count))
+    return readingFromUsage(
+      goal,
+      Array(count).fill(total === undefined ? 'missing' : total / count),
+    )
   })
   const readiness = Array<boolean>(count).fill(true)
   const readings = url === null ? usage : [...usage, url]

@@ -1,6 +1,6 @@
 /** The keys `image` and `build` of a service. */
 import { isImageReference } from '../units/docker/run.ts'
-import { decodeFile, placeOfFile } from './load.ts'
+import { decodeFile, locationOfFile } from './load.ts'
 import { resolvePath, resolveWithHome } from './paths.ts'
 import type { BuildPlan, ServiceContext } from './plan.ts'
 import { type Field, Report } from './values.ts'
@@ -57,7 +57,7 @@ function readBuild(
   const dockerfilePath = resolvePath(path, build.get('dockerfile').text() ?? 'Dockerfile')
   const readText = (file: string): string | undefined => {
     const bytes = computer.read(file)
-    return bytes && decodeFile(bytes, placeOfFile(computer, file), report)
+    return bytes && decodeFile(bytes, locationOfFile(computer, file), report)
   }
   const dockerfile =
     build.get('dockerfile_inline').text() ??

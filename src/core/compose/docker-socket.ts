@@ -8,7 +8,7 @@ import type { ServiceContext } from './plan.ts'
 import type { Field } from './values.ts'
 
 /** Images that get the cluster's socket by default. They only read container labels, and were tested with it. */
-const labelReaders = /(?:^|\/)traefik(?::[^/]*)?(?:@.*)?$/
+const labelReadingImages = /(?:^|\/)traefik(?::[^/]*)?(?:@.*)?$/
 
 export const isDockerSocket = (source: string): boolean => source.endsWith('/docker.sock')
 
@@ -27,7 +27,7 @@ export function joinsOverlay(root: Field, service: Field): boolean {
 export const wantsClusterSocket = (root: Field, service: Field): boolean =>
   joinsOverlay(root, service) &&
   (service.get('x-cluster-socket').boolean() ??
-    labelReaders.test(service.get('image').text() ?? ''))
+    labelReadingImages.test(service.get('image').text() ?? ''))
 
 export function useClusterSocket(
   { service, plan }: ServiceContext,

@@ -9,7 +9,7 @@ import {
   Field,
   type Mapping,
   mappingOf,
-  type Place,
+  type SourceLocation,
   type Problem,
   Report,
   type Value,
@@ -20,7 +20,7 @@ import { parseYaml } from './yaml.ts'
 /** The options of the command line. Paths are relative to the working directory. */
 export interface LoadOptions {
   /**
-   * Empty means `$COMPOSE_FILE`, or else a file with one of the `usualNames` in the working directory or a parent
+   * Empty means `$COMPOSE_FILE`, or else a file with one of the `defaultFileNames` in the working directory or a parent
    * directory.
    */
   readonly files: readonly string[]
@@ -43,7 +43,12 @@ export interface LoadedProject {
 }
 
 /** In the order of precedence. */
-const usualNames = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml']
+const defaultFileNames = [
+  'compose.yaml',
+  'compose.yml',
+  'docker-compose.yml',
+  'docker-compose.yaml',
+]
 const overrideNames = ['compose', 'docker-compose'].flatMap((name) => [
   `${name}.override.yml`,
   `${name}.override.yaml`,
@@ -156,27 +161,28 @@ function findFiles(computer: LocalComputer, directory: string): readonly string[
       .map((name) => resolvePath(directory, name))
       .filter((path) => computer.kindOf(path) === 'file')
       .slice(0, 1)
-  const found = firstOf(usualNames)
+  const found = firstOf(defaultFileNames)
   if (found.length > 0) return [...found, ...firstOf(overrideNames)]
   return directory === '/' ? [] : findFiles(computer, directoryOf(directory))
 }
 
 /** The source location that refers to a file as a whole. */
-export const placeOfFile = (
+export const locationOfFile = (
   { workingDirectory }: LocalComputer,
   path: string,
   directory = directoryOf(path),
-): Place => ({
+): SourceLocation => ({
   file: relativePath(workingDirectory, path),
   line: 0,
   directory,
 })
 
 /** The variables that the Compose file of `at` sees. */
-export const lookupAt = (project: LoadedProject, at: Place): Lookup => at.lookup ?? project.lookup
+export const lookupAt = (project: LoadedProject, at: SourceLocation): Lookup =>
+  at.lookup ?? project.lookup
 
 /** Reports the first line that is not UTF-8, unless the whole line is a comment. */
-export function decodeFile(bytes: Uint8Array, file: Place, report: Report): string {
+export function decodeFile(bytes: Uint8Array, file: SourceLocation, report: Report): string {
   const line = findInvalidUtf8Line(bytes, /^\s*#/)
   if (line !== undefined) report.error({ ...file, line }, invalidUtf8Reason)
   return fromUtf8(bytes)
@@ -193,7 +199,7 @@ function withVariableFiles(
   const variables = new Map<string, string>()
   const combined: Lookup = (name) => lookup(name) ?? variables.get(name)
   for (const path of paths.length > 0 ? paths : [resolvePath(directory, '.env')]) {
-    const [bytes, at] = [computer.read(path), placeOfFile(computer, path)]
+    const [bytes, at] = [computer.read(path), locationOfFile(computer, path)]
     if (bytes === undefined && paths.length > 0) report.error(at, missingFileText(computer, path))
     const text = bytes === undefined ? '' : decodeFile(bytes, at, report)
     parseVariables(text, lookup, at, report, variables)
@@ -206,7 +212,7 @@ function loadFiles(paths: readonly string[], context: Context): Mapping {
   const documents = paths.flatMap((path) =>
     readDocuments(path, context).map((root) => withExtends(withIncludes(root, context), context)),
   )
-  const [first = mappingOf(placeOfFile(context.computer, paths[0] ?? '')), ...others] = documents
+  const [first = mappingOf(locationOfFile(context.computer, paths[0] ?? '')), ...others] = documents
   return withoutResets(others.reduce((merged, each) => mergeMappings(merged, each), first))
 }
 
@@ -214,13 +220,13 @@ function readDocuments(
   path: string,
   { computer, report, lookup, directory, depth, reads }: Context,
 ): readonly Mapping[] {
-  const at = { ...placeOfFile(computer, path, directory), lookup }
+  const at = { ...locationOfFile(computer, path, directory), lookup }
   reads.count += 1
-  const isBounded = depth <= depthMax && reads.count <= readsMax
-  const bytes = isBounded ? computer.read(path) : undefined
+  const isWithinLimits = depth <= depthMax && reads.count <= readsMax
+  const bytes = isWithinLimits ? computer.read(path) : undefined
   if (bytes !== undefined)
     return parseYaml(decodeFile(bytes, at, report), at, lookup, report).map(normalize)
-  if (isBounded) report.error(at, missingFileText(computer, path))
+  if (isWithinLimits) report.error(at, missingFileText(computer, path))
   else if (depth > depthMax) report.error(at, 'the file includes or extends itself')
   else report.error(at, `the project includes or extends files more than ${readsMax} times`)
   return []

@@ -240,7 +240,11 @@ function localPath(
 }
 
 /** A readable form of the path that is the same on every computer: `./conf`, `../data`, `~/.config`. */
-function labelOf({ directory, computer }: LoadedProject, path: string, written: string): string {
+function displayPathOf(
+  { directory, computer }: LoadedProject,
+  path: string,
+  written: string,
+): string {
   if (written.startsWith('~')) return `~/${relativePath(computer.homeDirectory, path)}`
   return relativePath(directory, path).replace(/^(?!\.\.?(?:\/|$))/, './')
 }
@@ -258,7 +262,7 @@ function addPath(context: ServiceContext, mount: Mount, base: string): void {
     return addVolumeFlag(context, mount, source)
   }
   const { computer } = project
-  const label = labelOf(project, path, source)
+  const label = displayPathOf(project, path, source)
   const volume = `${project.name}_${slugOf(label)}`
   const kind = computer.kindOf(path)
   const isChosen = options.volumePaths.some(
@@ -273,7 +277,7 @@ function addPath(context: ServiceContext, mount: Mount, base: string): void {
         `${label} is uploaded. What the container writes there is not kept when the files change or the service moves. Add :ro if it only reads`,
       )
     const blob: BlobSource = { kind: 'path', origin: `${project.name} ${label}`, path }
-    plan.blobMounts.push({ source: blob, label, at: field.at, target, isReadOnly })
+    plan.blobMounts.push({ source: blob, displayName: label, at: field.at, target, isReadOnly })
     return undefined
   }
   if (hasFiles && !isChosen)
@@ -350,7 +354,7 @@ function addConfigOrSecret(
   } else if (content !== undefined && kind === 'configs') {
     plan.blobMounts.push({
       source: { ...content, origin, access },
-      label: `the config ${key}`,
+      displayName: `the config ${key}`,
       at: item.at,
       target,
       isReadOnly: true,

@@ -70,7 +70,7 @@ function copyOf(
 ): ServicePlan {
   const kept = service.flags
     .filter((flag) => !replacedFlags.includes(flag.name))
-    .map((flag) => (flag.name === 'network' ? withoutAddresses(flag) : flag))
+    .map((flag) => (flag.name === 'network' ? withoutAliasesAndAddresses(flag) : flag))
   const own = [
     { name: 'name', value: containerName },
     // Reverse proxies that read labels skip containers with this label.
@@ -95,7 +95,7 @@ function copyOf(
   }
 }
 
-const withoutAddresses = ({ name, value }: Flag): Flag => ({
+const withoutAliasesAndAddresses = ({ name, value }: Flag): Flag => ({
   name,
   value: value?.replaceAll(/,(?:alias|ip|ip6)=[^,]*/g, ''),
 })

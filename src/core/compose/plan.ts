@@ -6,7 +6,7 @@ import { newDraft } from '../units/docker/draft.ts'
 import { longFlag } from '../units/docker/flags.ts'
 import type { RestartPolicy } from '../units/types.ts'
 import type { LoadedProject } from './load.ts'
-import type { Field, Place, Report } from './values.ts'
+import type { Field, SourceLocation, Report } from './values.ts'
 
 export interface ProjectPlan {
   readonly name: string
@@ -24,7 +24,7 @@ export interface ProjectPlan {
  */
 export interface ServicePlan {
   readonly name: string
-  readonly at: Place
+  readonly at: SourceLocation
   replicas: number | 'global'
   /** The value of `Group=`. Undefined for a service that may run apart from all others. */
   group: string | undefined
@@ -35,7 +35,7 @@ export interface ServicePlan {
   /** The number of words at the start of `command` that come from `entrypoint`. */
   entrypointLength?: number
   readonly blobMounts: BlobMountPlan[]
-  /** The paths on the user's computer that become volumes, in the format of `BlobMountPlan.label`. */
+  /** The paths on the user's computer that become volumes, in the format of `BlobMountPlan.displayName`. */
   readonly volumePaths: string[]
   readonly secrets: SecretPlan[]
   readonly networks: NetworkPlan[]
@@ -111,8 +111,8 @@ export interface BuildPlan {
 export interface BlobMountPlan {
   readonly source: BlobSource
   /** Identifies the source in messages: the path relative to the project, or the name of a config. */
-  readonly label: string
-  readonly at: Place
+  readonly displayName: string
+  readonly at: SourceLocation
   readonly target: string
   readonly isReadOnly: boolean
 }

@@ -6,7 +6,7 @@ import {
   parseEnvironmentFile,
   parseKeyValueFile,
 } from '../units/syntax/environment.ts'
-import { decodeFile, lookupAt, placeOfFile } from './load.ts'
+import { decodeFile, lookupAt, locationOfFile } from './load.ts'
 import { resolveWithHome } from './paths.ts'
 import { addFlag, type Flag, joinFields, type SecretPlan, type ServiceContext } from './plan.ts'
 import type { Field } from './values.ts'
@@ -266,7 +266,7 @@ function readVariableFile(
   const bytes = project.computer.read(path)
   if (bytes === undefined && isRequired)
     item.error(`the file ${written} does not exist. Create it, or write "required: false"`)
-  const at = placeOfFile(project.computer, path)
+  const at = locationOfFile(project.computer, path)
   const text = bytes === undefined ? '' : decodeFile(bytes, at, report)
   if (!isRaw) parseVariables(text, lookup, at, report, variables)
   else {

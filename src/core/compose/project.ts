@@ -232,7 +232,7 @@ function checkOneMachine(
     if (hasFixedPort(ports)) {
       service.replicas = 1
       fieldOf(service).warn(
-        `only 1 of ${replicas} replicas runs: replicas run on the same machine, and cannot publish the same port. For more, put a proxy before them`,
+        `only 1 of ${replicas} replicas runs: replicas run on the same machine, and cannot publish the same port. To run more replicas, put a proxy in front of them`,
       )
     } else
       fieldOf(service).warn(`all ${replicas} replicas run on the same machine, because ${together}`)
@@ -248,7 +248,7 @@ function checkGlobalServices(
     ({ replicas, networks }) => replicas === 'global' && networks.length > 0,
   )) {
     fieldOf(service).warn(
-      'the project is not spread, so its networks do not connect machines. Only one container of this global service can reach the other services by name',
+      'the project is not spread, so its networks do not connect machines. This global service can reach the other services by name only on the machine where they run',
     )
   }
 }
@@ -266,7 +266,7 @@ function checkPorts(
       if (owner === undefined) owners.set(hostPort, service.name)
       else
         fieldOf(service).warn(
-          `${owner} publishes ${hostPort} already, and a machine has each port once. Choose another port`,
+          `${owner} publishes ${hostPort} already, and only one container per machine can bind a port. Choose another port`,
         )
     }
   }
@@ -315,7 +315,7 @@ function singleMachineGroupOf(
   const [first, ...others] = declared
   for (const { name, field } of others.filter((each) => shared.includes(each.name))) {
     field.warn(
-      `the project runs beside the projects that use ${first?.name}. Those that use ${name} may be on other machines`,
+      `the project runs on the same machine as the projects that use the network ${first?.name}. It cannot always reach those that use the network ${name}, because they may be on other machines`,
     )
   }
   // The name is written into the unit file without quotes.
@@ -344,7 +344,7 @@ function checkSharedUploads(project: ProjectPlan, fieldOf: (service: ServicePlan
   const mounts = project.services.flatMap((service) =>
     service.blobMounts.map((mount) => ({ ...mount, service })),
   )
-  for (const [label, uses] of Map.groupBy(mounts, (each) => each.label)) {
+  for (const [label, uses] of Map.groupBy(mounts, (each) => each.displayName)) {
     const writer = uses.find(({ isReadOnly }) => !isReadOnly)?.service
     if (writer === undefined || uses.length === 1) continue
     const isPrivileged = isPrivilegedService(project, writer)

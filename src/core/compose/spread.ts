@@ -21,15 +21,15 @@ interface Obstacle {
  * file stays on one machine if it uses a feature that cannot work across machines.
  */
 export function decideSpread(project: string, root: Field, options: PlanOptions): boolean {
-  const withSpread = sharedNetworks(project, root, options, true)
+  const sharedWithSpreadProjects = sharedNetworks(project, root, options, true)
   const obstacles = sharedNetworks(project, root, options, false).map(({ field, name }) => ({
     field,
     reason: `it shares ${name} with a project that runs on one machine`,
     effect: `a project on ${name} is not spread, and cannot reach this one. Deploy it with --spread too`,
   }))
-  const isWanted = options.spread ?? (withSpread.length > 0 || isStack(root))
+  const isWanted = options.spread ?? (sharedWithSpreadProjects.length > 0 || isStack(root))
   const isSpread = isWanted && spreadsDespiteObstacles(root, obstacles, options.spread)
-  for (const { field, name } of isSpread ? [] : withSpread)
+  for (const { field, name } of isSpread ? [] : sharedWithSpreadProjects)
     field.warn(
       `a project on ${name} is spread, and cannot reach this one, which runs on one machine`,
     )

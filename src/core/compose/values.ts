@@ -1,7 +1,7 @@
 /** The values of a Compose file, each with its file and line, and a reader that checks their types. */
 import { nearestWord } from '../../base/text/nearest.ts'
 
-export interface Place {
+export interface SourceLocation {
   /** The path as messages show it. */
   readonly file: string
   /** 1-based. 0 refers to the whole file. */
@@ -13,7 +13,7 @@ export interface Place {
 }
 
 interface Common {
-  readonly at: Place
+  readonly at: SourceLocation
   /** From the tags `!reset` and `!override`: the value is not merged with that of an earlier file. */
   readonly tag?: 'reset' | 'override'
 }
@@ -39,7 +39,7 @@ export interface Mapping extends Common {
 export type Value = Scalar | List | Mapping
 
 export const mappingOf = (
-  at: Place,
+  at: SourceLocation,
   entries: Iterable<readonly [string, Value]> = [],
 ): Mapping => ({
   kind: 'mapping',
@@ -60,12 +60,12 @@ export class Report {
   readonly #warnings = new Map<string, Problem>()
 
   /** Records a problem that makes the project invalid. */
-  error({ file, line }: Place, reason: string): void {
+  error({ file, line }: SourceLocation, reason: string): void {
     this.#errors.set(`${file}:${line}:${reason}`, { file, line, reason })
   }
 
   /** Records a warning: the project still runs, but behaves differently than with Docker Compose. */
-  warn({ file, line }: Place, reason: string): void {
+  warn({ file, line }: SourceLocation, reason: string): void {
     this.#warnings.set(`${file}:${line}:${reason}`, { file, line, reason })
   }
 
@@ -89,13 +89,13 @@ const inFileOrder = (problems: ReadonlyMap<string, Problem>): Problem[] =>
  */
 export class Field {
   readonly value: Value | undefined
-  readonly at: Place
+  readonly at: SourceLocation
   /** For messages: `services.web.ports`. */
   readonly #path: string
   readonly #report: Report
   readonly #readKeys = new Set<string>()
 
-  constructor(value: Value | undefined, at: Place, path: string, report: Report) {
+  constructor(value: Value | undefined, at: SourceLocation, path: string, report: Report) {
     this.value = value?.kind === 'scalar' && value.text === null ? undefined : value
     this.at = value?.at ?? at
     this.#path = path

@@ -2,7 +2,7 @@
  * Variables in Compose files, and the files that define them (`.env`, `env_file`). Source: "Interpolation" and "Env_file
  * format" in the Compose specification.
  */
-import { type Place, Report } from './values.ts'
+import { type SourceLocation, Report } from './values.ts'
 
 export type Lookup = (name: string) => string | undefined
 
@@ -15,7 +15,12 @@ const charactersMax = 2 ** 20
 const depthMax = 32
 
 /** Expands `$NAME`, `${NAME}`, `${NAME:-default}` and the other operators. `$$` is a dollar sign. */
-export function interpolate(text: string, lookup: Lookup, at: Place, report: Report): string {
+export function interpolate(
+  text: string,
+  lookup: Lookup,
+  at: SourceLocation,
+  report: Report,
+): string {
   let result = ''
   let from = 0
   for (let dollar = text.indexOf('$'); dollar >= 0; dollar = text.indexOf('$', from)) {
@@ -48,7 +53,7 @@ function bracedAt(text: string): string | undefined {
   return undefined
 }
 
-function evaluate(expression: string, lookup: Lookup, at: Place, report: Report): string {
+function evaluate(expression: string, lookup: Lookup, at: SourceLocation, report: Report): string {
   const [, name, colon, operator, argument = ''] =
     /^([A-Za-z_]\w*)(?:(:?)([-?+])(.*))?$/s.exec(expression) ?? []
   if (name === undefined) {
@@ -91,7 +96,7 @@ const escapes: Readonly<Record<string, string>> = {
 export function parseVariables(
   written: string,
   lookup: Lookup,
-  file: Place,
+  file: SourceLocation,
   report: Report,
   variables = new Map<string, string>(),
 ): Map<string, string> {
@@ -109,7 +114,13 @@ export function parseVariables(
       return variables
     }
     const expand = (value: string): string =>
-      expandHidden(name, value, (other) => lookup(other) ?? variables.get(other), at, report)
+      interpolateSensitive(
+        name,
+        value,
+        (other) => lookup(other) ?? variables.get(other),
+        at,
+        report,
+      )
     const unescaped = doubleQuoted?.replaceAll(
       /\\(.)/gs,
       (all, letter: string) => escapes[letter] ?? all,
@@ -123,11 +134,11 @@ export function parseVariables(
 }
 
 /** Like `interpolate`, but its messages never quote the value, which may be a password. */
-function expandHidden(
+function interpolateSensitive(
   name: string,
   value: string,
   lookup: Lookup,
-  at: Place,
+  at: SourceLocation,
   report: Report,
 ): string {
   const hidden = new Report()

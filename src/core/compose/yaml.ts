@@ -3,7 +3,7 @@ import * as yaml from 'yaml'
 import {
   type Mapping,
   mappingOf,
-  type Place,
+  type SourceLocation,
   type Report,
   type Scalar,
   type Value,
@@ -21,7 +21,7 @@ const reparsedCharactersMax = 500_000
 interface Context {
   readonly anchored: ReadonlyMap<yaml.Alias, yaml.Node | undefined>
   readonly lineAt: (offset: number) => number
-  readonly file: Place
+  readonly file: SourceLocation
   readonly lookup: Lookup
   readonly report: Report
   valueCount: number
@@ -30,7 +30,7 @@ interface Context {
 /** Returns one mapping for each document of the file. Returns none after a syntax error. */
 export function parseYaml(
   text: string,
-  file: Place,
+  file: SourceLocation,
   lookup: Lookup,
   report: Report,
 ): readonly Mapping[] {
@@ -109,7 +109,7 @@ function resolveAliases(documents: readonly yaml.Document[]): Context['anchored'
 }
 
 /** `at` is the location of the value's key, because a message about a multi-line value should point to its key. */
-function toValue(written: unknown, at: Place, context: Context, depth: number): Value {
+function toValue(written: unknown, at: SourceLocation, context: Context, depth: number): Value {
   const node = resolve(written, at, context)
   context.valueCount +=
     1 + (yaml.isScalar(node) ? String(node.value).length / charactersPerValue : 0)
@@ -128,7 +128,7 @@ function toValue(written: unknown, at: Place, context: Context, depth: number): 
     const items: Value[] = []
     for (const item of node.items) {
       if (context.valueCount > valuesMax) break
-      items.push(toValue(item, placeOf(item, at, context), context, depth + 1))
+      items.push(toValue(item, locationOf(item, at, context), context, depth + 1))
     }
     return { kind: 'list', items, ...common }
   }
@@ -140,7 +140,7 @@ function toValue(written: unknown, at: Place, context: Context, depth: number): 
 }
 
 /** The node that an alias stands for. Reports an alias without an anchor. */
-function resolve(written: unknown, at: Place, { anchored, report }: Context): unknown {
+function resolve(written: unknown, at: SourceLocation, { anchored, report }: Context): unknown {
   if (!yaml.isAlias(written)) return written
   const node = anchored.get(written)
   if (node === undefined) {
@@ -149,17 +149,22 @@ function resolve(written: unknown, at: Place, { anchored, report }: Context): un
   return node
 }
 
-function placeOf(node: unknown, fallback: Place, { lineAt }: Context): Place {
+function locationOf(node: unknown, fallback: SourceLocation, { lineAt }: Context): SourceLocation {
   const offset = yaml.isNode(node) ? node.range?.[0] : undefined
   return offset === undefined ? fallback : { ...fallback, line: lineAt(offset) }
 }
 
-function toMapping(node: yaml.YAMLMap, at: Place, context: Context, depth: number): Mapping {
+function toMapping(
+  node: yaml.YAMLMap,
+  at: SourceLocation,
+  context: Context,
+  depth: number,
+): Mapping {
   const own = new Map<string, Value>()
   const inherited: (readonly [string, Value])[] = []
   for (const pair of node.items) {
     if (context.valueCount > valuesMax) break
-    const keyAt = placeOf(pair.key, at, context)
+    const keyAt = locationOf(pair.key, at, context)
     const key = String(resolve(pair.key, keyAt, context))
     const value = toValue(pair.value, keyAt, context, depth + 1)
     if (own.has(key)) context.report.error(value.at, `the key ${key} appears twice`)
@@ -177,7 +182,7 @@ function toMapping(node: yaml.YAMLMap, at: Place, context: Context, depth: numbe
 
 function toScalar(
   node: yaml.Scalar,
-  at: Place,
+  at: SourceLocation,
   { lookup, report }: Context,
 ): Pick<Scalar, 'text' | 'isNumber'> {
   const text = typeof node.value === 'string' ? node.value : ''

@@ -66,7 +66,7 @@ export const reusedKernelArguments = (commandLine: string): string[] =>
  * The archive's bytes before, between and after its two files, in the format that the kernel unpacks
  * (https://docs.kernel.org/driver-api/early-userspace/buffer-format.html).
  */
-export function archiveFrame(sizes: { readonly root: number; readonly binary: number }): {
+export function archiveFraming(sizes: { readonly root: number; readonly binary: number }): {
   readonly beforeRoot: Uint8Array
   readonly beforeBinary: Uint8Array
   readonly end: Uint8Array

@@ -106,8 +106,8 @@ function usableDisk(
   { permission, failures }: DiskInput,
 ): BlockDevice | undefined {
   if (found === undefined) return undefined
-  const isErased = labelOf(found)?.diskId === permission?.eraseDiskId
-  return failures.has(found.name) || found.isReadOnly || isErased ? undefined : found
+  const isMarkedForErase = labelOf(found)?.diskId === permission?.eraseDiskId
+  return failures.has(found.name) || found.isReadOnly || isMarkedForErase ? undefined : found
 }
 
 /** Why this disk must never be written to, regardless of its contents. Undefined if there is no such reason. */

@@ -34,8 +34,8 @@ export function newInstancesAllowed(parallel: number, counts: InstanceCounts): n
   // An instance that has ended frees its slot at once, unless results are stored more slowly than they arrive.
   const backlog = Math.max(0, ended - Math.max(parallel, unplacedMin))
   const free = parallel - placed - unplaced - paused - backlog
-  const mayWait = Math.max(unplacedMin, Math.floor(placed / 4)) - unplaced
-  return Math.max(0, Math.min(free, mayWait))
+  const unplacedAllowed = Math.max(unplacedMin, Math.floor(placed / 4)) - unplaced
+  return Math.max(0, Math.min(free, unplacedAllowed))
 }
 
 /**
@@ -53,7 +53,7 @@ const placementMsMax = 1000
  * `countHeldBack` covers at most this time, which is longer than a boot. Machines that are woken for even more starts
  * would sit idle, because the start rate still applies.
  */
-const dueMsMax = 300_000
+const heldBackMsMax = 300_000
 
 /** Spaces starts evenly. All times are monotonic. */
 export class StartRate {
@@ -85,7 +85,7 @@ export class StartRate {
    */
   countHeldBack(counts: Pick<InstanceCounts, 'unplaced'>, waitedMs: number): number {
     if (this.allowsMore(counts)) return 0
-    return Math.floor(Math.min(waitedMs, dueMsMax) / this.#intervalMs)
+    return Math.floor(Math.min(waitedMs, heldBackMsMax) / this.#intervalMs)
   }
 
   /** Call this when an instance gets a machine. If it had to wait, the interval to the next start begins now. */

@@ -22,9 +22,9 @@ type Machine = Pick<MachineRecord, 'id' | 'name' | 'status' | 'durable' | 'power
  * copies matters, because a machine without a disk keeps them in memory.
  */
 export function chooseSecondCopy(others: readonly Machine[], turn: number): SecondCopy {
-  const able = others.filter(({ status, supportsJobs }) => status === 'ready' && supportsJobs)
+  const eligible = others.filter(({ status, supportsJobs }) => status === 'ready' && supportsJobs)
   const candidates = [true, false].flatMap((hasDisk) => {
-    const ready = able.filter(({ durable }) => durable === hasDisk)
+    const ready = eligible.filter(({ durable }) => durable === hasDisk)
     const first = turn % ready.length
     return [...ready.slice(first), ...ready.slice(0, first)].slice(0, candidatesMax)
   })

@@ -44,16 +44,16 @@ export class BootIdentities {
 
   check(machine: MachineId, identity: BootIdentity): IdentityCheck {
     const accepted = this.#accepted.get(machine)
-    const isFirstKernel = accepted === undefined || accepted.bootId === identity.bootId
-    if (isFirstKernel && accepted !== undefined && identity.receivedMs < accepted.receivedMs)
+    const isAcceptedKernel = accepted === undefined || accepted.bootId === identity.bootId
+    if (isAcceptedKernel && accepted !== undefined && identity.receivedMs < accepted.receivedMs)
       return 'accepted'
     if (
-      isFirstKernel ||
+      isAcceptedKernel ||
       accepted.announcedStop ||
       identity.receivedMs - accepted.receivedMs > this.#fencedAfterMs()
     ) {
       this.#accepted.set(machine, identity)
-      if (!isFirstKernel) this.#pending.delete(machine)
+      if (!isAcceptedKernel) this.#pending.delete(machine)
       if (this.#accepted.size > trackedMachinesMax) this.#forgetOldest()
       return 'accepted'
     }

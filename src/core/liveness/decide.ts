@@ -30,7 +30,7 @@ export interface MachineLiveness {
  */
 const silenceFactor = 3
 /** The longest time until a machine is lost, in multiples of `hungMs`. */
-const silenceLimitMax = 15
+const hungLimitFactorMax = 15
 
 export interface LivenessView {
   readonly nowMs: number
@@ -91,7 +91,7 @@ export function decideLost(view: LivenessView): LivenessDecision {
     )
     const limitWithResponseMs = Math.min(
       Math.max(hungMs, silenceFactor * machine.agentSilenceMs),
-      silenceLimitMax * hungMs,
+      hungLimitFactorMax * hungMs,
     )
     const silenceLimitMs = machine.isProbeUnanswered ? limitWithoutResponseMs : limitWithResponseMs
     const lostAtMs = Math.max(silentSinceMs + silenceLimitMs, machine.silentUntilMs)

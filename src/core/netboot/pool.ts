@@ -47,7 +47,7 @@ export interface UnadmittedClients {
  * needed because each assigned address takes memory in the store of every member, and anybody on the link can send
  * requests with made-up MAC addresses.
  */
-const sharedPoolMax = 4096
+const countedPoolSizeMax = 4096
 
 /**
  * Whether another client without admission may get an address of the pool. Clients that do not boot from the
@@ -60,7 +60,7 @@ export function mayAddUnadmitted(
   clients: UnadmittedClients,
   isNetbootClient: boolean,
 ): boolean {
-  const size = Math.min(poolSize(pool), sharedPoolMax)
+  const size = Math.min(poolSize(pool), countedPoolSizeMax)
   const isBelow = (count: number, share: number): boolean =>
     count < Math.max(1, Math.floor(size * share))
   return isBelow(clients.all, 7 / 8) && (isNetbootClient || isBelow(clients.notBooting, 1 / 2))

@@ -56,8 +56,8 @@ export class WaitingUnits<T extends QueuedUnit> {
   #added: QueueEntry<T>[] = []
   #queue: PlacementQueue<T> | undefined
 
-  some(holds: (unit: SchedulerUnit) => boolean): boolean {
-    const isMatch = (entry: QueueEntry<T>): boolean => entry.isWaiting && holds(entry.item.unit)
+  some(predicate: (unit: SchedulerUnit) => boolean): boolean {
+    const isMatch = (entry: QueueEntry<T>): boolean => entry.isWaiting && predicate(entry.item.unit)
     return this.#sorted.slice(this.#start).some(isMatch) || this.#added.some(isMatch)
   }
 

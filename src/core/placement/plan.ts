@@ -162,7 +162,7 @@ class PlanBuilder {
     })
     yield* forEachYielding(this.#cluster.groups.takeChanged(), (group) => {
       const home = this.#retention.bestHome(group)
-      if (home !== undefined) this.#reunite(group, home)
+      if (home !== undefined) this.#consolidateGroup(group, home)
     })
     const onSeveralMachines = yield* sortYielding(
       [...this.#cluster.unitSets.onSeveralMachines],
@@ -185,7 +185,7 @@ class PlanBuilder {
   }
 
   /** Takes the units of a group off all machines but `home`, except machines that they are leaving anyway. */
-  #reunite(group: string, home: MachineId): void {
+  #consolidateGroup(group: string, home: MachineId): void {
     const { groups } = this.#cluster
     const obstacle = { kind: 'groupElsewhere', group, home } as const
     for (const unit of groups.membersOf(group)) {
@@ -203,7 +203,7 @@ class PlanBuilder {
     this.#displaceWhereRefused(unit)
     const machineIds = [...this.#cluster.machinesOf(unit.name)].toSorted()
     if (this.#cluster.isFinished(unit)) {
-      this.#removeAllBut(unit.endedOnMachine, unit, machineIds)
+      this.#keepEndedPlacement(unit.endedOnMachine, unit, machineIds)
       return
     }
     const suitable = machineIds.filter((id) => this.#retention.canStay(unit, id))
@@ -242,7 +242,7 @@ class PlanBuilder {
   /**
    * A unit that has ended keeps one placement: on the machine where it ended, if it is still placed there.
    */
-  #removeAllBut(
+  #keepEndedPlacement(
     endedOnMachine: MachineId | undefined,
     unit: SchedulerUnit,
     machineIds: readonly MachineId[],
@@ -368,14 +368,14 @@ class PlanBuilder {
       if (this.#cluster.displacedPlacements.waitsForTurn(unit)) this.#unplaced.delete(unit.name)
       else if (group !== undefined)
         hasPlaced = (yield* this.#placeWithGroup(unit, group)) || hasPlaced
-      else hasPlaced = (yield* this.#placeAtRate(unit)) || hasPlaced
+      else hasPlaced = (yield* this.#placeRateLimited(unit)) || hasPlaced
       yield undefined
     }
     return hasPlaced
   }
 
   /** Like `#placeOne`, but respects the rate limit on moving units off lost machines. */
-  *#placeAtRate(unit: SchedulerUnit): Generator<undefined, boolean> {
+  *#placeRateLimited(unit: SchedulerUnit): Generator<undefined, boolean> {
     if (this.#movesLeft < 1 && lostMachineOf(unit, this.#cluster) !== undefined) {
       this.#unplaced.set(unit.name, { rateLimited: 1 })
       return false
@@ -392,7 +392,7 @@ class PlanBuilder {
     const hasHome = (): boolean => groups.homesOf(group).length > 0
     const newHome = hasHome() ? newHomeAtVolume(group, this.#cluster) : undefined
     if (newHome !== undefined) {
-      this.#reunite(group, newHome)
+      this.#consolidateGroup(group, newHome)
       yield* this.#removeAllBroken()
     }
     if (hasHome()) return yield* this.#placeOne(unit)
@@ -400,7 +400,7 @@ class PlanBuilder {
       this.#unplaced.set(unit.name, { oldCopy: 1 })
       return newHome !== undefined
     }
-    if (!(yield* this.#placeAtRate(unit))) return newHome !== undefined
+    if (!(yield* this.#placeRateLimited(unit))) return newHome !== undefined
     for (const member of hasHome() ? groups.membersOf(group) : []) {
       if (this.#cluster.needsMachine(member)) yield* this.#placeOne(member)
     }

@@ -510,7 +510,7 @@ export class SchedulerState implements SchedulerView {
   #updateRelations(before: SchedulerUnit | undefined, after: SchedulerUnit | undefined): void {
     const { name } = assertPresent(after ?? before, 'a unit that changes')
     const isReplacesTarget = this.#replacesRelation?.isReplacesTarget(name) === true
-    this.#updateReplacements(before, after)
+    this.#invalidateReplacesRelation(before, after)
     if (before !== undefined) this.#replacingUnits.delete(before)
     if (after !== undefined && after.rules.replaces.length > 0) this.#replacingUnits.add(after)
     this.colocatedDependents.update(before, after)
@@ -522,7 +522,10 @@ export class SchedulerState implements SchedulerView {
    * Such a cycle can involve units on any machine, so all machines are checked
    * again.
    */
-  #updateReplacements(before: SchedulerUnit | undefined, after: SchedulerUnit | undefined): void {
+  #invalidateReplacesRelation(
+    before: SchedulerUnit | undefined,
+    after: SchedulerUnit | undefined,
+  ): void {
     const replacesRelation = this.#replacesRelation
     if (replacesRelation === undefined || before?.rules === after?.rules) return
     const unit = assertPresent(after ?? before, 'a unit that changes')

@@ -448,14 +448,14 @@ function* volumesIn(
   yield* forEachYielding(snapshot.volumes ?? [], ({ name, machine }) =>
     locations.create(name, machine),
   )
-  const users = new Map<UnitName, SchedulerUnit>()
+  const unitsWithVolumes = new Map<UnitName, SchedulerUnit>()
   yield* forEachYielding(snapshot.units, (unit) => {
-    if (unit.needs.volumes !== undefined) users.set(unit.name, unit)
+    if (unit.needs.volumes !== undefined) unitsWithVolumes.set(unit.name, unit)
   })
   yield* forEachYielding(
     withoutLeavingPlacements(snapshot).placements,
     ({ unit: name, machine, previousNeeds }) => {
-      const unit = users.get(name)
+      const unit = unitsWithVolumes.get(name)
       if (unit?.needs.volumes === undefined || machines.get(machine)?.status !== 'ready') return
       if (previousNeeds !== undefined) locations.willCreate(unit, machine)
       else for (const volume of unit.needs.volumes) locations.create(volume, machine)

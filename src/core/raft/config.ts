@@ -174,7 +174,7 @@ export function assertConfig(config: ConfState): void {
  */
 export function brokenInvariantOf(config: ConfState): string | undefined {
   const { voters, outgoing, learners, learnersNext, autoLeave } = config
-  if (![voters, outgoing, learners, learnersNext].every(ascends)) {
+  if (![voters, outgoing, learners, learnersNext].every(isAscending)) {
     return 'member lists ascend from 1'
   }
   if (learners.some((id) => isVoter(config, id))) {
@@ -201,5 +201,5 @@ export const isSameConfig = (config: ConfState, other: ConfState): boolean =>
 const isSameList = (list: readonly MemberId[], other: readonly MemberId[]): boolean =>
   list.length === other.length && list.every((id, at) => id === other[at])
 
-const ascends = (list: readonly MemberId[]): boolean =>
+const isAscending = (list: readonly MemberId[]): boolean =>
   list.every((id, at) => id > (list[at - 1] ?? noMember))

@@ -187,14 +187,14 @@ export class RaftLog {
       )
       this.#options.trace?.('info', `replace the unstable entries from index ${first}`)
       this.#window.truncate(first)
-      this.#voidFrom(first)
+      this.#markTruncatedFrom(first)
     }
     this.#window.append(entries)
     this.#check()
   }
 
   /** Records that the entries from `first` on were truncated: they are no longer treated as handed out or durable. */
-  #voidFrom(first: Index): void {
+  #markTruncatedFrom(first: Index): void {
     const before = (first - 1) as Index
     if (first <= this.#handedOut) {
       this.#truncateFrom = Math.min(this.#truncateFrom ?? first, first) as Index

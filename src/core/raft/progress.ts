@@ -84,7 +84,7 @@ export class Progress {
     const afterSnapshot = this.#state === 'snapshot' ? this.#pendingSnapshot + 1 : 0
     this.#enter('probe')
     this.#next = Math.max(this.#match + 1, afterSnapshot) as Index
-    this.#forgetCommitPastNext()
+    this.#capSentCommit()
     this.#check()
   }
 
@@ -178,7 +178,7 @@ export class Progress {
       if (this.#next - 1 !== rejected) return false
       this.#next = Math.max(Math.min(rejected, hint + 1), this.#match + 1) as Index
     }
-    this.#forgetCommitPastNext()
+    this.#capSentCommit()
     this.#paused = false
     this.#check()
     return true
@@ -219,7 +219,7 @@ export class Progress {
     this.inflights.reset()
   }
 
-  #forgetCommitPastNext(): void {
+  #capSentCommit(): void {
     this.#sentCommit = Math.min(this.#sentCommit, this.#next - 1) as Index
   }
 

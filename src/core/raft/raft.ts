@@ -20,7 +20,7 @@ import { receive, receiveFromSelf } from './receive.ts'
 import { handleSnapshotSent, sendCommitIndex, handleUnreachable } from './replication.ts'
 import { becomeFollower } from './roles.ts'
 import { RaftState } from './state.ts'
-import { assertTimers, needsNoTickUntilMs, setTimers, tick } from './timers.ts'
+import { assertTimers, nextTickAtMs, setTimers, tick } from './timers.ts'
 import { startTransfer } from './transfer.ts'
 import type {
   AppendToken,
@@ -136,7 +136,7 @@ export class Raft {
    * answered. A role change may move this time earlier.
    */
   get needsNoTickUntilMs(): number {
-    return needsNoTickUntilMs(this.#state)
+    return nextTickAtMs(this.#state)
   }
 
   status(): RaftStatus {

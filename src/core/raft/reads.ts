@@ -121,10 +121,16 @@ export function expireReads(state: RaftState): void {
 function respond(state: RaftState, read: Read, index: Index): void {
   const { readId, nonce } = read
   if (read.from === state.id) state.otherEffects.push({ kind: 'readReady', readId, index })
-  else reply(state, read.from, readId, nonce, index)
+  else sendReadResponse(state, read.from, readId, nonce, index)
 }
 
-function reply(state: RaftState, to: MemberId, readId: ReadId, nonce: number, index: Index): void {
+function sendReadResponse(
+  state: RaftState,
+  to: MemberId,
+  readId: ReadId,
+  nonce: number,
+  index: Index,
+): void {
   state.send({ kind: 'readResponse', from: state.id, to, term: state.term, readId, nonce, index })
 }
 

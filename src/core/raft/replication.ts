@@ -179,7 +179,7 @@ export function handleAppendAccepted(state: RaftState, progress: Progress, match
   const isOwn = progress.id === state.id
   const before = state.log.committed
   const committed = maybeCommit(state)
-  if (!state.options.delayCommitIndex || (committed && changesMembers(state, before))) {
+  if (!state.options.delayCommitIndex || (committed && hasCommittedMemberChange(state, before))) {
     if (committed) broadcastAppend(state)
     else if (!isOwn && progress.canBumpCommit(state.log.committed)) sendAppend(state, progress)
   }
@@ -193,7 +193,7 @@ export function handleAppendAccepted(state: RaftState, progress: Progress, match
  * a commit immediately: a member that does not know of the change would campaign and vote with the old
  * configuration.
  */
-function changesMembers({ log }: RaftState, previousCommit: Index): boolean {
+function hasCommittedMemberChange({ log }: RaftState, previousCommit: Index): boolean {
   return log
     .slice((previousCommit + 1) as Index, log.committed)
     .some(({ kind }) => kind === 'config')

@@ -23,7 +23,7 @@ export function tick(state: RaftState, nowMs: number): void {
  * Returns the time at which this member needs its next tick: a follower's election timeout, or a leader's next
  * heartbeat or quorum check. Candidates need every tick, because any tick may resend their requests.
  */
-export function needsNoTickUntilMs(state: RaftState): number {
+export function nextTickAtMs(state: RaftState): number {
   const { role, electionSinceMs, electionTimeoutMs, randomizedTimeoutMs } = state
   if (role === 'leader') {
     const heartbeatMs = state.options.skipHeartbeatsWhileAppending

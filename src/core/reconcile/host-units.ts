@@ -146,7 +146,7 @@ interface View {
 const retryMs = { min: 1000, max: 60_000 }
 const waitsForEngine = 'waits for the container engine'
 
-export const isBusy = ({ active, hasJob }: HostUnitStatus): boolean =>
+export const isRunningOrQueued = ({ active, hasJob }: HostUnitStatus): boolean =>
   hasJob || (active !== 'inactive' && active !== 'failed')
 
 /** The agent's record of having started the unit under the current placement; undefined if there is none. */
@@ -193,7 +193,7 @@ function dependencyStateOf(desired: DesiredHostUnit, facts: HostFacts): Dependen
   const work = facts.work.get(desired.name)
   if (work === 'stop' || work === 'remove' || status.active === 'deactivating') return 'ended'
   if (status.active === 'active') return 'active'
-  if (isBusy(status)) return 'starting'
+  if (isRunningOrQueued(status)) return 'starting'
   if (desired.ended !== undefined) return endedState
   if (status.loadError !== undefined) return 'ended'
   const start = startOf(installed, desired)
@@ -241,7 +241,7 @@ function updateHistory(name: string, input: HostReconcileInput): HostUnitHistory
     downSinceMs,
   } = known?.placement === placement ? known : {}
   const status = input.installed.get(name)?.status
-  const isDown = status !== undefined && !isBusy(status) && !input.work.has(name)
+  const isDown = status !== undefined && !isRunningOrQueued(status) && !input.work.has(name)
   const ranLong = (downSinceMs ?? nowMs) - lastStartMs > retryMs.max
   return {
     placement,
@@ -276,7 +276,7 @@ function decide(unit: UnitName, history: HostUnitHistory, input: HostReconcileIn
   if (rules === undefined || systemdRequires === undefined)
     return { unitState: states.fromSystemd(status) }
   const view = { desired, rules, installed, status, history, systemdRequires }
-  if (isBusy(status)) return decideWhileRunning(view, input)
+  if (isRunningOrQueued(status)) return decideWhileRunning(view, input)
   if (systemdRequires.join() !== owner.systemdRequires.join()) {
     // systemd stops a unit when a required unit is removed. Forget the start, so that the unit can start again.
     const hasLostUnit = owner.systemdRequires.some(

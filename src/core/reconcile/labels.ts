@@ -161,7 +161,7 @@ export function readLabels(labels: Readonly<Record<string, string>>): Ownership 
  * unit. With `Fencing=stop`, it also disables the engine's restart policy, and puts the container into a cgroup in
  * which the fencer process finds it.
  */
-export function containerOfHostUnit(
+export function labelHostUnitRequest(
   request: { readonly Labels?: object | null; readonly HostConfig?: object | null },
   unit: string,
   { clusterId, fence }: HostUnitOwner,

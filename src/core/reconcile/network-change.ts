@@ -7,7 +7,7 @@
 import type { LocalUnits } from './dependencies.ts'
 import { isRunning, type OwnedContainer, type UnitView } from './history.ts'
 import { hasNetworkLabels } from './labels.ts'
-import { missingPermit } from './start-conditions.ts'
+import { permitWaitReason } from './start-conditions.ts'
 
 /** Whether an old container of the unit must stop now, so that one of its networks can be recreated. */
 export const mustLeaveNetwork = (view: UnitView, localUnits: LocalUnits): boolean =>
@@ -54,7 +54,7 @@ function needsOtherSettings(
   const { networks, orderScope } = localUnits.rules.get(view.name) ?? {}
   if ((networks?.get(network) ?? settings) === settings) return false
   if (view.current !== undefined || view.desired?.ended !== undefined) return false
-  return orderScope !== 'cluster' || missingPermit(view) === undefined
+  return orderScope !== 'cluster' || permitWaitReason(view) === undefined
 }
 
 /** Call only for a unit that has a container on the network. */

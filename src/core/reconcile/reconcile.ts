@@ -36,10 +36,10 @@ import {
   markEngineDown,
 } from './history.ts'
 import { mustLeaveNetwork } from './network-change.ts'
-import { missingPermit, unmetCondition } from './start-conditions.ts'
-import { addressesOf, earlierContainer } from './start-first.ts'
+import { permitWaitReason, unmetCondition } from './start-conditions.ts'
+import { addressesOf, servingOldContainer } from './start-first.ts'
 import { finalStateDelayMs, remainsActive, restartDelayMs, shouldRestart } from './restart.ts'
-import { awaitsTurn, pausesUpdate, steadySinceMs, waitForTurn } from './rolling-update.ts'
+import { awaitsTurn, pausesUpdate, healthyContainerStartMs, waitForTurn } from './rolling-update.ts'
 import type {
   Action,
   ContainerToRemove,
@@ -232,12 +232,12 @@ function withBefore(rules: ReadonlyMap<string, UnitRules>): ReadonlyMap<string, 
 }
 
 /**
- * If a unit links to a container (`--link`), adds the unit of that container to `requires`. `ofHostUnits` has the names
+ * If a unit links to a container (`--link`), adds the unit of that container to `requires`. `hostUnitContainerNames` has the names
  * of existing containers that host units created. A link to one of them adds no requirement.
  */
 function withLinks(
   rules: ReadonlyMap<string, UnitRules>,
-  ofHostUnits: ReadonlySet<string>,
+  hostUnitContainerNames: ReadonlySet<string>,
 ): ReadonlyMap<string, UnitRules> {
   const linked = [...rules].filter(([, { links = [] }]) => links.length > 0)
   if (linked.length === 0) return rules
@@ -245,7 +245,8 @@ function withLinks(
   const merged = new Map(rules)
   for (const [unit, unitRules] of linked) {
     const needed = (unitRules.links ?? []).flatMap(
-      (name) => byName.get(name) ?? (ofHostUnits.has(name) ? [] : `a container named ${name}`),
+      (name) =>
+        byName.get(name) ?? (hostUnitContainerNames.has(name) ? [] : `a container named ${name}`),
     )
     merged.set(unit, { ...unitRules, requires: [...unitRules.requires, ...needed] })
   }
@@ -341,7 +342,7 @@ function updateInTurn(view: UnitView, localUnits: LocalUnits, nowMs: number): De
   const { update, orderScope } = localUnits.rules.get(view.name) ?? {}
   if (!awaitsTurn(view)) return undefined
   if (orderScope === 'cluster') {
-    const reason = missingPermit(view)
+    const reason = permitWaitReason(view)
     return reason === undefined ? undefined : { unitState: unitStates.waitingForTurn(view, reason) }
   }
   const wait = update && waitForTurn(view, update, localUnits, nowMs)
@@ -359,8 +360,8 @@ function startBesideOldContainer(
   nowMs: number,
 ): Decision | undefined {
   const rules = localUnits.rules.get(view.name)
-  const earlier = earlierContainer(view, rules)
-  const takeOverAtMs = steadySinceMs(view) + (rules?.update?.delayMs ?? Infinity)
+  const earlier = servingOldContainer(view, rules)
+  const takeOverAtMs = healthyContainerStartMs(view) + (rules?.update?.delayMs ?? Infinity)
   if (earlier === undefined || takeOverAtMs <= nowMs) return undefined
   const alone = { ...view, containers: view.containers.filter((each) => each !== earlier) }
   const surplus = alone.containers.filter((each) => isRunning(each) && each !== view.current)
@@ -427,7 +428,7 @@ function stateDuringWork(view: UnitView, rules: UnitRules | undefined): UnitStat
   if (work?.kind === 'start' && work.hash === desired?.hash) return unitStates.duringWork(view)
   if (desired?.desiredState === 'launched' && awaitsTurn({ ...view, work: undefined }))
     return unitStates.waitingForTurn(view, 'waits until the previous change is complete')
-  const isBesideEarlier = current !== undefined && earlierContainer(view, rules) !== undefined
+  const isBesideEarlier = current !== undefined && servingOldContainer(view, rules) !== undefined
   return isBesideEarlier ? unitStates.startingBesideOldContainer(view) : unitStates.duringWork(view)
 }
 

@@ -42,7 +42,7 @@ export function waitForTurn(
   const earlier = instances.filter(awaitsTurn)
   const unavailable = instances
     .filter((each) => !earlier.includes(each))
-    .map((each) => ({ name: each.name, atMs: steadySinceMs(each) + delayMs }))
+    .map((each) => ({ name: each.name, atMs: healthyContainerStartMs(each) + delayMs }))
     .filter(({ atMs }) => atMs > nowMs)
   const ahead = [...unavailable, ...earlier.slice(0, Math.max(0, earlier.indexOf(view)))]
   if (ahead[0] === undefined || ahead.length < parallelism) return undefined
@@ -67,7 +67,7 @@ export const awaitsTurn = ({ current, containers, history, work }: UnitView): bo
   )
 
 /** The start time of the instance's healthy container. Infinity if there is none, even if the unit has completed. */
-export function steadySinceMs({ current, history }: UnitView): number {
+export function healthyContainerStartMs({ current, history }: UnitView): number {
   const isHealthy = current !== undefined && (current.health?.status ?? 'healthy') === 'healthy'
   return isHealthy ? (history?.running?.sinceMs ?? Infinity) : Infinity
 }

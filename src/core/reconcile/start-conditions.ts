@@ -24,7 +24,7 @@ export function unmetCondition(
     ({ owner, state }) => owner.hash === desired?.hash && state !== 'created',
   )
   if (orderScope === 'cluster')
-    return hasRunHere || startConditions.length === 0 ? undefined : missingPermit(view)
+    return hasRunHere || startConditions.length === 0 ? undefined : permitWaitReason(view)
   for (const { unit, kind } of startConditions) {
     const dependencies = launchedUnitsMatching(unit, localUnits)
     if (dependencies.length === 0 && !hasRunHere)
@@ -41,7 +41,7 @@ export function unmetCondition(
 }
 
 /** Describes why the leader does not let the unit start yet; undefined when it does. */
-export const missingPermit = ({ desired }: UnitView): string | undefined =>
+export const permitWaitReason = ({ desired }: UnitView): string | undefined =>
   desired?.permit === undefined
     ? 'waits for the leader to allow its start'
     : desired.permit.wait?.message

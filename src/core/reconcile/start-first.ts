@@ -22,7 +22,7 @@ const keptContainers = ({ containers, history }: UnitView): readonly OwnedContai
  * The old container that serves traffic until the new one takes over: the oldest healthy one. Undefined if that
  * container already runs the desired unit file, as after a rollback.
  */
-export function earlierContainer(
+export function servingOldContainer(
   view: UnitView,
   rules: UnitRules | undefined,
 ): OwnedContainer | undefined {
@@ -41,7 +41,7 @@ export function addressesOf(
   view: UnitView,
   rules: UnitRules | undefined,
 ): readonly ContainerAddress[] {
-  const earlier = earlierContainer(view, rules)
+  const earlier = servingOldContainer(view, rules)
   return keptContainers(view).flatMap((container) => {
     const isReady = earlier === undefined ? isServing(container) : container === earlier
     const address = container.owner.overlay?.address

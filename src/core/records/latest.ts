@@ -80,15 +80,15 @@ const sortByAge = (items: readonly Item[]): Item[] =>
 
 function keyRangesOf(items: readonly Item[], wanted: ReadonlySet<Item>): KeyRange[] {
   const ranges: KeyRange[] = []
-  let isOpen = false
+  let isInRange = false
   for (const item of items) {
     const rangeEnd = `${item.key}\0`
     const last = ranges.at(-1)
-    if (!wanted.has(item)) isOpen = false
-    else if (isOpen && last !== undefined) ranges.splice(-1, 1, { key: last.key, rangeEnd })
+    if (!wanted.has(item)) isInRange = false
+    else if (isInRange && last !== undefined) ranges.splice(-1, 1, { key: last.key, rangeEnd })
     else {
       ranges.push({ key: item.key, rangeEnd })
-      isOpen = true
+      isInRange = true
     }
   }
   return ranges

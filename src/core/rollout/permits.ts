@@ -93,7 +93,7 @@ export function decidePermits(
       .filter(({ unit, instance, needsTurn }) => !needsTurn && !isAvailable(unit, instance))
       .map(({ unit }) => unit)
       // A displaced instance and its replacement share one turn.
-      .filter((unit, at, all) => unit !== all[at - 1] || !isMoving(unit))
+      .filter((unit, at, all) => unit !== all[at - 1] || !hasDisplacedInstance(unit))
       .concat(
         unplaced.filter((unit) => wasRemovedAfterTurn(unit, hash) || isAboutToStart(unit, hash)),
       )
@@ -121,17 +121,17 @@ export function decidePermits(
 /** Adds the unit to `unavailable` if it gets a turn. Otherwise returns what it waits for. */
 function takeTurn(unit: OrderedUnit, unavailable: string[]): Wait {
   const { name, update } = unit
-  const isCounted = isMoving(unit) && unavailable.includes(name)
+  const isCounted = hasDisplacedInstance(unit) && unavailable.includes(name)
   // With stop-first, a serving container still needs a turn: a drain or a lost machine begins a move without one.
   if (isCounted && update?.startsFirst === true) return undefined
   const ahead = isCounted ? unavailable.filter((each) => each !== name) : unavailable
   if (ahead.length >= (update?.parallelism ?? Infinity))
-    return turnAfter(ahead[0] === name ? undefined : ahead[0])
+    return waitForUpdateOf(ahead[0] === name ? undefined : ahead[0])
   if (!isCounted) unavailable.push(name)
   return undefined
 }
 
-const isMoving = ({ instances }: OrderedUnit): boolean =>
+const hasDisplacedInstance = ({ instances }: OrderedUnit): boolean =>
   instances.some(({ isDisplaced }) => isDisplaced === true)
 
 /**
@@ -157,7 +157,7 @@ const isAboutToStart = (unit: OrderedUnit, hash: string): boolean =>
   unit.mayBePlacedSoon === true && unit.hash === hash
 
 /** `other` is undefined for a global unit, whose instances have the same name. */
-const turnAfter = (other: string | undefined): Wait => ({
+const waitForUpdateOf = (other: string | undefined): Wait => ({
   kind: 'turn',
   message: `waits until ${other ?? 'its update on another machine'} is ready`,
 })
@@ -206,8 +206,10 @@ export class Dependencies {
       instances.some(({ state }) => runsEarlierFile(state, hash)),
     )
     if (hasEarlier && !isServing && kind !== 'completed') return undefined
-    const late = others.find((other) => !hasReached(other, kind))
-    return late && { kind: 'dependency', message: reasonToWaitFor(late, kind) }
+    const unmetDependency = others.find((other) => !hasReached(other, kind))
+    return (
+      unmetDependency && { kind: 'dependency', message: reasonToWaitFor(unmetDependency, kind) }
+    )
   }
 }
 

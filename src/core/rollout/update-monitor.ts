@@ -44,8 +44,8 @@ export class UpdateMonitor {
 
   /** `units`: the launched units that the update has replaced. */
   observe(units: readonly UpdatedUnit[], nowMs: number): UpdateOutcome {
-    const open = units.filter(({ name }) => !this.#finishedUnits.has(name))
-    for (const { name, hash, states, wasRunning = false } of open) {
+    const unfinished = units.filter(({ name }) => !this.#finishedUnits.has(name))
+    for (const { name, hash, states, wasRunning = false } of unfinished) {
       const keyOf = ({ machine }: UnitStateRecord): string => `${machine}/${name}`
       for (const state of states.filter((each) => each.hash === hash)) {
         const reason = this.#observeOne(keyOf(state), state, wasRunning, nowMs)
@@ -54,7 +54,7 @@ export class UpdateMonitor {
       if (states.length > 0 && states.every((state) => this.#passed.has(keyOf(state))))
         this.#finishedUnits.add(name)
     }
-    if (open.every(({ name }) => this.#finishedUnits.has(name))) return { kind: 'complete' }
+    if (unfinished.every(({ name }) => this.#finishedUnits.has(name))) return { kind: 'complete' }
     if (this.#progress?.count !== this.#passed.size)
       this.#progress = { count: this.#passed.size, atMs: nowMs }
     return { kind: nowMs - this.#progress.atMs > this.#monitorMs + stallMs ? 'stalled' : 'running' }

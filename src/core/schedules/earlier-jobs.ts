@@ -22,7 +22,7 @@ export function findOverlap(
 }
 
 /** How many jobs a schedule can have if its runs do not overlap: `keep`, its last success, and its latest job. */
-export const jobsHeldMax = ({ keep }: Pick<ScheduleSettings, 'keep'>): number => keep + 2
+export const retainedJobsMax = ({ keep }: Pick<ScheduleSettings, 'keep'>): number => keep + 2
 
 /**
  * `jobs`: all jobs of the schedule, oldest first. Running jobs and the newest successful job are never in `toRemove`.

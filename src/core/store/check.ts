@@ -17,9 +17,9 @@ export function faultOfCommand(command: Command): string | undefined {
     case 'leaseGrant':
       return faultOfLeaseId(command.id) ?? faultOfTtl(command.ttlMs)
     case 'leaseRevoke':
-      return faultOfLeaseId(command.id) ?? faultOfNatural(command.term, 'a term')
+      return faultOfLeaseId(command.id) ?? faultOfNonNegativeInteger(command.term, 'a term')
     case 'compact':
-      return faultOfNatural(command.revision, 'a revision')
+      return faultOfNonNegativeInteger(command.revision, 'a revision')
     default:
       return assertNever(command)
   }
@@ -37,7 +37,7 @@ export function faultOfTransaction(transaction: Transaction): string | undefined
     return `a transaction has at most ${bounds.maxTransactionBytes} bytes`
   }
   return (
-    faultOfNatural(transaction.term, 'a term') ??
+    faultOfNonNegativeInteger(transaction.term, 'a term') ??
     firstFault(compare, faultOfCompare) ??
     faultOfBranch(then) ??
     faultOfBranch(otherwise)
@@ -83,8 +83,8 @@ export function faultOfRange(range: RangeRequest): string | undefined {
   return (
     faultOfKey(range.key) ??
     faultOfRangeEnd(range.rangeEnd) ??
-    faultOfNatural(range.limit, 'a limit') ??
-    faultOfNatural(range.revision, 'a revision')
+    faultOfNonNegativeInteger(range.limit, 'a limit') ??
+    faultOfNonNegativeInteger(range.revision, 'a revision')
   )
 }
 
@@ -117,7 +117,7 @@ function faultOfCompare(compare: Compare): string | undefined {
   const fault = faultOfKey(compare.key)
   if (fault !== undefined) return fault
   if (compare.target === 'value') return faultOfValue(compare.to)
-  return faultOfNatural(compare.to, 'a compared number')
+  return faultOfNonNegativeInteger(compare.to, 'a compared number')
 }
 
 function faultOfValue({ length }: Uint8Array): string | undefined {
@@ -156,7 +156,7 @@ function faultOfTtl(ttlMs: number): string | undefined {
   return isWithin ? undefined : `the TTL of a lease is 1 to ${bounds.maxLeaseTtlMs} ms`
 }
 
-function faultOfNatural(value: number | undefined, what: string): string | undefined {
+function faultOfNonNegativeInteger(value: number | undefined, what: string): string | undefined {
   if (value === undefined || (Number.isSafeInteger(value) && value >= 0)) return undefined
   return `${what} must be an integer >= 0`
 }

@@ -35,7 +35,7 @@ const noBytes = new Uint8Array(0)
  * keys, values and per-item overhead. `isFirst`: no earlier range of the same request has returned anything. In that
  * case the first item is included even if it is larger, so that a caller that reads page by page makes progress.
  */
-export class RangeReading {
+export class RangeReader {
   readonly #request: RangeRequest
   readonly #maxBytes: number
   readonly #isFirst: boolean

@@ -81,33 +81,33 @@ export class SnapshotReader implements IterableIterator<Uint8Array> {
         if (!this.#writeKeys()) this.#phase = 'end'
         break
       default:
-        this.#begin(recordKinds.end)
+        this.#beginRecord(recordKinds.end)
         this.#record.varint(this.#leases.length)
         this.#record.varint(this.#versionCount)
-        this.#finish()
+        this.#finishRecord()
         this.return()
     }
   }
 
   #writeHeader(): void {
-    this.#begin(recordKinds.header)
+    this.#beginRecord(recordKinds.header)
     this.#record.uint8(snapshotFormat)
     this.#record.varint(this.revision)
     this.#record.varint(this.#pin.compactRevision)
     this.#record.varint(this.position.index)
     this.#record.varint(this.position.term)
-    this.#finish()
+    this.#finishRecord()
   }
 
   #writeLease(): boolean {
     const lease = this.#leases[this.#leaseAt]
     if (lease === undefined) return false
     this.#leaseAt += 1
-    this.#begin(recordKinds.lease)
+    this.#beginRecord(recordKinds.lease)
     this.#record.text(lease.id)
     this.#record.varint(lease.ttlMs)
     this.#record.uint8(lease.revoking ? 1 : 0)
-    this.#finish()
+    this.#finishRecord()
     return true
   }
 
@@ -120,7 +120,7 @@ export class SnapshotReader implements IterableIterator<Uint8Array> {
       this.#nextKey = `${key}\0`
       const version = versionAt(head, this.revision)
       if (version !== undefined && this.#isKept(version)) {
-        this.#begin(recordKinds.key)
+        this.#beginRecord(recordKinds.key)
         this.#record.text(key)
         this.#writeVersion(version)
         isFull = !this.#writeOlder()
@@ -136,7 +136,7 @@ export class SnapshotReader implements IterableIterator<Uint8Array> {
     for (let version = this.#older; version !== undefined; version = this.#older) {
       if (this.#chunk.length >= this.#chunkBytes) return false
       if (!this.#isKept(version)) break
-      this.#begin(recordKinds.older)
+      this.#beginRecord(recordKinds.older)
       this.#writeVersion(version)
     }
     this.#older = undefined
@@ -145,7 +145,7 @@ export class SnapshotReader implements IterableIterator<Uint8Array> {
 
   #writeVersion(version: Version): void {
     writeVersion(this.#record, version)
-    this.#finish()
+    this.#finishRecord()
     this.#versionCount += 1
     this.#older = version.revision >= this.#pin.compactRevision ? version.older : undefined
   }
@@ -158,12 +158,12 @@ export class SnapshotReader implements IterableIterator<Uint8Array> {
     return version.revision >= this.#pin.compactRevision || version.item !== undefined
   }
 
-  #begin(kind: number): void {
+  #beginRecord(kind: number): void {
     this.#record.clear()
     this.#record.uint8(kind)
   }
 
-  #finish(): void {
+  #finishRecord(): void {
     this.#chunk.uint32(this.#record.length)
     this.#chunk.raw(this.#record.view())
   }

@@ -10,7 +10,7 @@ import type { Index, Revision, Term } from '../../base/ids.ts'
 import { index as toIndex, term as toTerm } from '../../base/ids.ts'
 import { faultOfCommand } from './check.ts'
 import { Deletions } from './deletions.ts'
-import { compareHolds, RangeReading } from './evaluate.ts'
+import { compareHolds, RangeReader } from './evaluate.ts'
 import { toKeyValue } from './stored-value.ts'
 import { Leases } from './leases.ts'
 import { SnapshotReader } from './snapshot-reader.ts'
@@ -164,7 +164,7 @@ export class Store {
     const fault = this.#faultOfRevision(request.revision)
     if (fault === 'compacted') return { kind: 'compacted', compactRevision: this.compactRevision }
     if (fault === 'futureRevision') return { kind: 'futureRevision', revision: this.revision }
-    const reading = new RangeReading(request, bounds.maxRangeBytes)
+    const reading = new RangeReader(request, bounds.maxRangeBytes)
     reading.readMore(this.#versions, { left: Infinity })
     return { kind: 'range', result: reading.result }
   }
@@ -173,7 +173,7 @@ export class Store {
    * Like `range`, but examines at most `maxKeysExamined` keys. The caller repeats this until `reading` is
    * done.
    */
-  readMore(reading: RangeReading): 'compacted' | 'futureRevision' | undefined {
+  readMore(reading: RangeReader): 'compacted' | 'futureRevision' | undefined {
     const fault = this.#faultOfRevision(reading.revision)
     if (fault === undefined) reading.readMore(this.#versions, { left: bounds.maxKeysExamined })
     return fault
@@ -308,7 +308,7 @@ export class Store {
         case 'range': {
           const isFirst = bytesLeft === bounds.maxRangeBytes
           const range = withRowsBounded(operation.range)
-          const reading = new RangeReading(range, bytesLeft, isFirst)
+          const reading = new RangeReader(range, bytesLeft, isFirst)
           reading.readMore(this.#versions, budget)
           bytesLeft = Math.max(0, bytesLeft - reading.bytes)
           return { kind: 'range', result: reading.result }

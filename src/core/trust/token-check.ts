@@ -42,10 +42,14 @@ export function checkJoinToken(facts: TokenFacts): TokenCheck {
   const check = checkSecretAndDate(facts)
   if (check.kind === 'refused') return check
   if (check.record.scope !== 'machine') {
-    return refuse('JGD_FORBIDDEN', 'this is an API token; a machine needs a join token', newToken)
+    return refuse(
+      'JGD_FORBIDDEN',
+      'this is an API token; a machine needs a join token',
+      newTokenHint,
+    )
   }
   if (check.record.usesLeft === 0) {
-    return refuse('JGD_TOKEN_USED_UP', 'this join token has no uses left', newToken)
+    return refuse('JGD_TOKEN_USED_UP', 'this join token has no uses left', newTokenHint)
   }
   return check
 }
@@ -54,15 +58,19 @@ export function checkJoinToken(facts: TokenFacts): TokenCheck {
 export const isGenuine = (facts: TokenFacts): boolean =>
   facts.record !== undefined && facts.secretMatches
 
-const newToken = 'create a new one on any machine of the cluster: jangada token create'
+const newTokenHint = 'create a new one on any machine of the cluster: jangada token create'
 
 function checkSecretAndDate({ record, secretMatches, nowMs }: TokenFacts): TokenCheck {
   // An unknown id and a wrong secret get the same error, so as not to reveal which ids exist.
   if (record === undefined || !secretMatches) {
-    return refuse('JGD_TOKEN_INVALID', 'the token does not exist, or its secret is wrong', newToken)
+    return refuse(
+      'JGD_TOKEN_INVALID',
+      'the token does not exist, or its secret is wrong',
+      newTokenHint,
+    )
   }
   if (nowMs >= record.expiresMs) {
-    return refuse('JGD_TOKEN_EXPIRED', 'this token has expired', newToken)
+    return refuse('JGD_TOKEN_EXPIRED', 'this token has expired', newTokenHint)
   }
   return { kind: 'accepted', record }
 }

@@ -90,7 +90,7 @@ export function findLimitProblem(
     const setting = `${other[0]}=${other[1]}`
     return { message: `${name}: ${setting} affects other units`, hint: ownNamesHint(limits) }
   }
-  const volume = volumes.find((each) => !coversVolume(limits, each))
+  const volume = volumes.find((each) => !coversResourceName(limits, each))
   if (volume !== undefined) {
     return {
       message: `${name}: the volume ${volume} may hold the data of other units`,
@@ -116,13 +116,16 @@ function findSharingProblem(
     const hint = 'use an image of a registry, and no mount of type blob'
     return { message: `${name}: a blob may hold the files of other units`, hint }
   }
-  const network = networks.find((each) => !coversVolume(limits, each))
+  const network = networks.find((each) => !coversResourceName(limits, each))
   const shared =
-    group !== undefined && !coversVolume(limits, group)
+    group !== undefined && !coversResourceName(limits, group)
       ? `the group ${group}`
       : network && `the network ${network}`
   if (shared === undefined) return undefined
-  return { message: `${name}: ${shared} may have other units`, hint: ownNamesHint(limits) }
+  return {
+    message: `${name}: ${shared} may be shared with other units`,
+    hint: ownNamesHint(limits),
+  }
 }
 
 /** The problem of a request for a unit whose name the token does not cover. */
@@ -151,7 +154,7 @@ export const coversInstances = (limits: TokenLimits, template: string): boolean 
  * The patterns of unit names apply to volumes too: `web-*` covers the volume `web-data`, and `db.service`
  * covers the volume `db`. A token without such patterns covers no volume.
  */
-export const coversVolume = (limits: TokenLimits, volume: string): boolean =>
+export const coversResourceName = (limits: TokenLimits, volume: string): boolean =>
   limits.units !== undefined &&
   (allowsUnit(limits, volume) || allowsUnit(limits, `${volume}.service`))
 

@@ -25,13 +25,13 @@ export const rootNeedsNoToken =
 export const tokenIdBytes = 8
 export const tokenSecretBytes = 32
 
-const letters = { join: 'J1', api: 'A1' } as const
+const tokenPrefixes = { join: 'J1', api: 'A1' } as const
 const textShape = /^(J1|A1)\.([0-9a-f]{32})\.([0-9a-f]{64})\.([0-9a-f]{16})\.([0-9a-f]{64})$/
 const bearerShape = /^([0-9a-f]{16})\.([0-9a-f]{64})$/
 
 export function formatToken(token: TokenText): string {
   const { clusterId: cluster, pin, id, secret } = token
-  const text = [letters[token.use], cluster, pin, id, secret].join('.')
+  const text = [tokenPrefixes[token.use], cluster, pin, id, secret].join('.')
   assert(textShape.test(text), 'the new token can be parsed')
   return text
 }

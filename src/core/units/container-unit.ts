@@ -28,7 +28,7 @@ import { readClusterSocket, readForwardedPorts, readOverlay } from './sections/o
 import { readExclusions } from './sections/exclusions.ts'
 import { readFencing } from './sections/fencing.ts'
 import {
-  nameKeyOfFlag,
+  replaceFlagWithKey,
   hasContainerSection,
   readContainerSection,
   refuseQuadletFiles,
@@ -211,7 +211,7 @@ function readSettings(
   diagnostics: Diagnostics,
 ) {
   const report = diagnostics.error
-  service.readType(options, diagnostics)
+  service.checkType(options, diagnostics)
   readChoice(options, 'RunAs', ['container', 'host'], report)
   const environment = service.readEnvironment(options, name, diagnostics)
   const environmentFiles = service.readEnvironmentFiles(options, name, diagnostics)
@@ -267,7 +267,7 @@ function reportRunLine(
     diagnostics.errorOnSubmit(plan.line, reason)
   }
   for (const text of run.warnings) {
-    const { line, reason } = nameKeyOfFlag(text, plan)
+    const { line, reason } = replaceFlagWithKey(text, plan)
     diagnostics.warn(line, reason)
   }
   const { links } = run
@@ -281,7 +281,7 @@ function reportRunLine(
   }
   if (run.secrets.length > 0) diagnostics.requireFeature('secrets')
   if (run.hasUnknownSecret && kind !== 'template') {
-    const { line, reason } = nameKeyOfFlag(`--secret: ${unknownSecret}`, plan)
+    const { line, reason } = replaceFlagWithKey(`--secret: ${unknownSecret}`, plan)
     diagnostics.error(line, reason)
   }
 }
@@ -334,8 +334,9 @@ function readContainer(
   const used = words.flat().flatMap((part) => (part.kind === 'variable' ? part.name : []))
   for (const variable of new Set(used)) {
     if (knownVariables?.has(variable) !== false) continue
-    const ofJob = explainMissingColumn(options, variable)
-    const advice = ofJob === undefined ? 'Set it with Environment=, or write' : `${ofJob} Write`
+    const columnAdvice = explainMissingColumn(options, variable)
+    const advice =
+      columnAdvice === undefined ? 'Set it with Environment=, or write' : `${columnAdvice} Write`
     diagnostics.warn(
       start.line,
       `ExecStart=: \${${variable}} is not set, so it is empty. ${advice} ` +

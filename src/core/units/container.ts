@@ -14,7 +14,7 @@ import type { FileRead } from './docker/draft.ts'
 import { parseDockerRun } from './docker/run.ts'
 import type { RunLine } from './docker/run.ts'
 import { problemsMax } from './syntax/options.ts'
-import { nameKeyOfFlag } from './sections/quadlet.ts'
+import { replaceFlagWithKey } from './sections/quadlet.ts'
 import { stopRule } from './sections/service.ts'
 import type { ExpansionResult, MachineFacts, UnitProblem, ContainerUnitSpec } from './types.ts'
 import { expandValue, placeholderReason } from './syntax/words.ts'
@@ -205,7 +205,7 @@ function readVariables(
 const problemsOf = (unit: PlannedUnit, reasons: readonly string[]): UnitProblem[] =>
   reasons.slice(0, problemsMax).map((reason) => ({
     file: unit.container.file,
-    ...nameKeyOfFlag(reason, unit.container),
+    ...replaceFlagWithKey(reason, unit.container),
     code: 'JGD_UNIT_UNSUPPORTED',
   }))
 
@@ -234,18 +234,20 @@ export function checkAtSubmit(unit: Omit<PlannedUnit, 'steps'>): SubmitCheck {
       usesMachine = true
       return (letter === 'm' ? anyMachineIds : anyHostnames)[machine]
     }
-  const letters = checkFor(unit, specifiersOf(1))
+  const withLetterId = checkFor(unit, specifiersOf(1))
   // Without `%m` and `%H`, every machine gives the same result.
-  const digits = usesMachine ? checkFor(unit, specifiersOf(0)) : letters
-  if (!digits.result.ok) return digits
-  if (!letters.result.ok) return letters
+  const withDigitId = usesMachine ? checkFor(unit, specifiersOf(0)) : withLetterId
+  if (!withDigitId.result.ok) return withDigitId
+  if (!withLetterId.result.ok) return withLetterId
   const run = {
-    ...letters.result.run,
-    needs: withoutMachineVolumes(letters.result.run.needs, digits.result.run.needs),
-    hasUnknownSecret: letters.result.run.hasUnknownSecret || differInSecrets(letters, digits),
+    ...withLetterId.result.run,
+    needs: withoutMachineVolumes(withLetterId.result.run.needs, withDigitId.result.run.needs),
+    hasUnknownSecret:
+      withLetterId.result.run.hasUnknownSecret || differInSecrets(withLetterId, withDigitId),
   }
-  const hasPerMachineVolume = run.needs.volumes?.length !== letters.result.run.needs.volumes?.length
-  return { ...letters, result: { ok: true, run }, hasPerMachineVolume }
+  const hasPerMachineVolume =
+    run.needs.volumes?.length !== withLetterId.result.run.needs.volumes?.length
+  return { ...withLetterId, result: { ok: true, run }, hasPerMachineVolume }
 }
 
 /**

@@ -69,12 +69,12 @@ export function scriptRefusal(script: string, why: string): string {
   const advice = /\bdocker run\b/.test(script)
     ? 'a container unit needs a plain "docker run" line, with values from Environment= or EnvironmentFile='
     : 'a container unit needs the script in an image'
-  const address = findsAddress.test(script)
+  const address = addressCommandPattern.test(script)
     ? '. The variable ${COREOS_PRIVATE_IPV4} has the address of the machine'
     : ''
   return `${why}, which needs a shell; ${advice}${address}`
 }
 
 /** Matches commands that print the machine's own address, not that of the engine's bridge. */
-const findsAddress =
+const addressCommandPattern =
   /\bhostname -[iI]\b|\b(?:ifconfig|ip\b[^|;)]{0,40}\baddr\w*)(?![^|;)]{0,80}\bdocker0\b)/

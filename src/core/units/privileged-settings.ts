@@ -260,7 +260,7 @@ const rules: { readonly [Field in keyof Fields]: (value: Fields[Field]) => reado
 /**
  * A stand-in for the machine's files. It records each path that the unit reads, and returns `anyFile` as the content.
  */
-class ReadFiles extends Map<string, string> {
+class FileReadRecorder extends Map<string, string> {
   readonly paths = new Set<string>()
 
   override get(path: string): string {
@@ -279,7 +279,7 @@ export function privilegedSettings({ spec, options }: ParsedFile): readonly Priv
     const instance = anyInstance(spec, options)
     return instance === undefined ? [] : privilegedSettings(instance)
   }
-  const files = new ReadFiles()
+  const files = new FileReadRecorder()
   const result = engineRequest(spec, files)
   const uses = result.kind === 'ready' ? usesOf(result.container) : []
   const settings = [
@@ -307,7 +307,7 @@ export function namedVolumes({ spec, options }: ParsedFile): readonly string[] {
     const instance = anyInstance(spec, options)
     return instance === undefined ? [] : namedVolumes(instance)
   }
-  const result = engineRequest(spec, new ReadFiles())
+  const result = engineRequest(spec, new FileReadRecorder())
   if (result.kind !== 'ready') return []
   const { Binds = [], Mounts = [] } = result.container.HostConfig ?? {}
   return [
@@ -318,7 +318,7 @@ export function namedVolumes({ spec, options }: ParsedFile): readonly string[] {
 
 /** The mount points in a unit's container. Empty for a unit that cannot be checked. */
 export function mountTargets({ spec }: ParsedFile): readonly string[] {
-  const result = engineRequest(spec, new ReadFiles())
+  const result = engineRequest(spec, new FileReadRecorder())
   if (result.kind !== 'ready') return []
   const { Binds = [], Mounts = [], Tmpfs = {} } = result.container.HostConfig ?? {}
   return [
@@ -335,7 +335,7 @@ export function namedNetworks({ spec, options }: ParsedFile): readonly string[] 
     const instance = anyInstance(spec, options)
     return instance === undefined ? [] : namedNetworks(instance)
   }
-  const result = engineRequest(spec, new ReadFiles())
+  const result = engineRequest(spec, new FileReadRecorder())
   const { HostConfig, NetworkingConfig } = result.kind === 'ready' ? result.container : {}
   return [
     ...createdNetworks(spec).map(({ network }) => network.Name),
@@ -374,7 +374,7 @@ function anyInstance(
  * Builds the engine request for the placeholder machine. Empty variables are tolerated here, so that the rest of a
  * value that contains one is still checked.
  */
-const engineRequest = (spec: ContainerUnitSpec, files: ReadFiles): ExpansionResult =>
+const engineRequest = (spec: ContainerUnitSpec, files: FileReadRecorder): ExpansionResult =>
   containerFor({ ...spec, allowsUnsafeEmptyVariables: true }, { ...anyMachine, files })
 
 function usesOf({ HostConfig: host = {}, NetworkingConfig }: ContainerSpec): readonly Use[] {
@@ -404,7 +404,7 @@ const environmentFiles = (options: readonly LocatedOption[]): readonly Privilege
 /** Finds the uses of `--env-file` and `--label-file`, which are privileged because they read files of the machine. */
 function fileFlags(
   { container, environmentFiles: named }: ContainerUnitSpec,
-  { paths }: ReadFiles,
+  { paths }: FileReadRecorder,
   uses: readonly Use[],
 ) {
   const resolver: Resolver = {

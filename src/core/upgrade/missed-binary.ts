@@ -12,11 +12,14 @@ import { nextUpgradeStep, type UpgradeMachine } from './next-step.ts'
 export function inheritMissedBinary(replaced: UpgradeRecord): MissedBinary | undefined {
   const { image, missedBinary, to, attempt, source, absent, machine } = replaced
   if (image !== undefined) return missedBinary
-  return keepAbsent({ to, attempt, source, absent, ...(machine && { machine }) }, () => true)
+  return filterAbsentMachines(
+    { to, attempt, source, absent, ...(machine && { machine }) },
+    () => true,
+  )
 }
 
 /** Filters the list of absent machines with `isKept`. Undefined if the list becomes empty. */
-export function keepAbsent(
+export function filterAbsentMachines(
   { machine, ...missed }: MissedBinary,
   isKept: (id: string) => boolean,
 ): MissedBinary | undefined {

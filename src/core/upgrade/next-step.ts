@@ -94,7 +94,8 @@ export function nextUpgradeStep(
   }
   const [next] = sortForUpgrade(waiting, upgrade)
   if (next === undefined && upgrade.state === 'done') return { kind: 'none' }
-  const why = findUnhealthyMachine(upgrade, machines) ?? (next && findLostMajority(next, machines))
+  const why =
+    describeUnhealthyMachine(upgrade, machines) ?? (next && findQuorumRisk(next, machines))
   if (why !== undefined) return { kind: 'wait', why }
   return next === undefined ? { kind: 'finish' } : { kind: 'upgrade', machine: next }
 }
@@ -109,7 +110,7 @@ export function findRebootObstacle(
   machines: readonly UpgradeMachine[],
 ): string | undefined {
   const others = machines.filter((each) => each !== machine)
-  return findUnhealthyMachine(upgrade, others) ?? findLostMajority(machine, machines)
+  return describeUnhealthyMachine(upgrade, others) ?? findQuorumRisk(machine, machines)
 }
 
 /**
@@ -120,7 +121,7 @@ const isAbsent = ({ absent, machine, turn }: Progress, { id, status }: UpgradeMa
   (status === 'off' || (status === 'lost' && absent.includes(id))) &&
   !(id === machine && turn?.stage === 'reboot')
 
-function findUnhealthyMachine(
+function describeUnhealthyMachine(
   upgrade: Progress,
   machines: readonly UpgradeMachine[],
 ): string | undefined {
@@ -138,7 +139,7 @@ function findUnhealthyMachine(
  * Returns a reason to wait if restarting `next` would cost the quorum. A sole voter may always restart, because it
  * could not be upgraded otherwise.
  */
-function findLostMajority(
+function findQuorumRisk(
   next: UpgradeMachine,
   machines: readonly UpgradeMachine[],
 ): string | undefined {

@@ -31,7 +31,7 @@ export function startUpgrade(
   { featureLevel, lost }: UpgradeConditions,
 ): UpgradeRecord {
   requireMayStart(current, image)
-  if (image === undefined) requireLevel(to, featureLevel)
+  if (image === undefined) requireFeatureLevel(to, featureLevel)
   // An upgrade or rollback that stopped halfway can be replaced by an upgrade to a fixed release. A rollback then
   // still returns to the release that ran before both upgrades.
   const earlier = current?.isBack === true ? current.to : current?.from
@@ -176,7 +176,7 @@ export function revertUpgrade(
   if (to.sha256 === from.sha256) {
     throw new JangadaError('JGD_CONFLICT', 'the last upgrade did not change the release')
   }
-  if (image === undefined) requireLevel(from, featureLevel)
+  if (image === undefined) requireFeatureLevel(from, featureLevel)
   return {
     ...upgrade,
     ...(image !== undefined && { backUntilMs }),
@@ -238,7 +238,7 @@ const describeEnd = (upgrade: UpgradeRecord): string =>
 /**
  * Refuses a release whose feature level is below the cluster's, because it could not read the cluster's newer records.
  */
-function requireLevel({ version, featureLevel }: Release, clusterLevel: number): void {
+function requireFeatureLevel({ version, featureLevel }: Release, clusterLevel: number): void {
   if (featureLevel >= clusterLevel) return
   throw new JangadaError(
     'JGD_FEATURE_LEVEL',

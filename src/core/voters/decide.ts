@@ -35,7 +35,7 @@ export function decideVoters(view: VotersView): VotersStep {
     adjustVoterCount(states) ??
     replaceLostVoter(states) ??
     improveVoters(states) ??
-    keepStandbys(states) ??
+    adjustStandbyCount(states) ??
     none()
   )
 }
@@ -124,7 +124,7 @@ function replaceVoter(
   const reason = `${states.nameOf(removed)} ${removalReason(states, removed)}`
   const learner = bestLearner(states, kept)
   if (learner === undefined) return addLearner(states, kept, reason)
-  if (!states.isReady(learner)) {
+  if (!states.isAliveAndCaughtUp(learner)) {
     // Keep the voters until the learner has caught up. That way the cluster loses no voter if the learner dies first.
     return waitFor(states, learner)
   }
@@ -152,7 +152,9 @@ function replaceVoter(
 function addVoters(states: MemberStates, wantedCount: number): VotersStep | undefined {
   const { voters } = states.view
   const missing = wantedCount - voters.length
-  const ready = sortByValue(states, states.learners, voters).filter((id) => states.isReady(id))
+  const ready = sortByValue(states, states.learners, voters).filter((id) =>
+    states.isAliveAndCaughtUp(id),
+  )
   const count = voters.length % 2 === 0 ? 1 : 2
   if (ready.length >= count) {
     const add = ready.slice(0, count)
@@ -164,7 +166,7 @@ function addVoters(states: MemberStates, wantedCount: number): VotersStep | unde
     const step = addLearner(states, existing, `the cluster can have ${countText(wantedCount)}`)
     if (step.kind === 'addLearner') return step
   }
-  const unready = states.learners.find((id) => !states.isReady(id))
+  const unready = states.learners.find((id) => !states.isAliveAndCaughtUp(id))
   return unready === undefined ? undefined : waitFor(states, unready)
 }
 
@@ -179,7 +181,7 @@ function replaceLostVoter(states: MemberStates): VotersStep | undefined {
     const step = addLearner(states, remaining, reason)
     return step.kind === 'addLearner' ? step : undefined
   }
-  if (!states.isReady(learner)) return waitFor(states, learner)
+  if (!states.isAliveAndCaughtUp(learner)) return waitFor(states, learner)
   const why = `${reason}; ${states.nameOf(learner)} replaces it as voter`
   return changeVoters(states, { add: [learner], demote: [], remove: [removed], why })
 }
@@ -215,7 +217,7 @@ function improveVoters(states: MemberStates): VotersStep | undefined {
         ? `${machine.name} has a disk`
         : `${machine.name} is in another failure domain`
   if (learner === undefined) return { kind: 'addLearner', machine: machine.id, why: reason }
-  if (!states.isReady(learner)) return waitFor(states, learner)
+  if (!states.isAliveAndCaughtUp(learner)) return waitFor(states, learner)
   const why = `${reason}; it replaces ${states.nameOf(removed)} as voter`
   return changeVoters(states, { add: [learner], demote: [removed], remove: [], why })
 }
@@ -233,7 +235,7 @@ function distinctByCost(machines: readonly VoterMachine[]): readonly VoterMachin
   return [...distinct.values()]
 }
 
-function keepStandbys(states: MemberStates): VotersStep | undefined {
+function adjustStandbyCount(states: MemberStates): VotersStep | undefined {
   const { voters, desiredVoterCount } = states.view
   const { learners } = states
   if (learners.length > standbysMax) {
@@ -287,7 +289,9 @@ const hasLiveMajority = (states: MemberStates, voters: readonly MemberId[]): boo
 /** Returns the member that is ready to lead and has the most log entries. */
 function chooseSuccessor(states: MemberStates, ids: readonly MemberId[]): MemberId | undefined {
   const match = (id: MemberId): number => states.member(id)?.match ?? 0
-  return ids.filter((id) => states.isReady(id)).toSorted((a, b) => match(b) - match(a) || a - b)[0]
+  return ids
+    .filter((id) => states.isAliveAndCaughtUp(id))
+    .toSorted((a, b) => match(b) - match(a) || a - b)[0]
 }
 
 function addLearner(
@@ -311,7 +315,7 @@ const waitFor = (states: MemberStates, learner: MemberId): VotersStep =>
  */
 function bestLearner(states: MemberStates, remaining: readonly MemberId[]): MemberId | undefined {
   const ordered = sortByValue(states, states.learners, remaining)
-  return ordered.find((id) => states.isReady(id)) ?? ordered[0]
+  return ordered.find((id) => states.isAliveAndCaughtUp(id)) ?? ordered[0]
 }
 
 function sortByValue(

@@ -93,7 +93,7 @@ export class MemberStates {
     return this.view.learners.filter((id) => this.isAlive(id) && !this.shouldDropLearner(id))
   }
 
-  isReady(id: MemberId): boolean {
+  isAliveAndCaughtUp(id: MemberId): boolean {
     return this.isAlive(id) && this.#members.get(id)?.caughtUp === true
   }
 

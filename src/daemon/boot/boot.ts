@@ -5,7 +5,12 @@
 import { isDeepStrictEqual } from 'node:util'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { isKernelArgument } from '../../base/machines/kernel-argument.ts'
-import { formatIpv4, formatSubnet, hasRoomForMachines, parseIpv4 } from '../../base/network/ipv4.ts'
+import {
+  formatIpv4,
+  formatSubnet,
+  hasSupportedPrefixLength,
+  parseIpv4,
+} from '../../base/network/ipv4.ts'
 import type { Ipv4, Subnet } from '../../base/network/ipv4.ts'
 import type { NonceRequest } from '../../core/netboot/nonce.ts'
 import type { NodeNetwork, SubnetSettings } from '../../core/netboot/subnet-settings.ts'
@@ -323,7 +328,7 @@ function toBootLink(
     )
   }
   const subnet = { address, prefixLength: link.prefixLength }
-  if (!hasRoomForMachines(subnet)) {
+  if (!hasSupportedPrefixLength(subnet)) {
     throw new JangadaError(
       'JGD_LINK_UNKNOWN',
       `the subnet ${link.address}/${link.prefixLength} of link "${name}" has no addresses for machines`,

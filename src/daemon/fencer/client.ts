@@ -11,7 +11,7 @@ import { isBinary } from '../../platform/assets.ts'
 import { type Clock, sleep, type Timer } from '../../ports/clock.ts'
 import type { Fencer } from '../../ports/host/fencer.ts'
 import { kernelMonotonicMs } from '../../platform/clock.ts'
-import { LineReader, pidFile, readResponse, writeRequest } from './messages.ts'
+import { LineReader, pidFile, readResponse, encodeRequest } from './messages.ts'
 
 /** A fencer that does not answer in this time is considered dead; the agent starts another. */
 const responseTimeoutMs = 1000
@@ -64,7 +64,7 @@ export class FencerClient implements Fencer {
       socket.destroy(fencerDownError('it does not answer'))
     })
     try {
-      socket.write(writeRequest({ number, request }))
+      socket.write(encodeRequest({ number, request }))
       return await answered
     } finally {
       timer.cancel()

@@ -27,7 +27,7 @@ export interface NumberedRequest {
   readonly request: FencerRequest
 }
 
-export const writeRequest = ({ number, request }: NumberedRequest): string =>
+export const encodeRequest = ({ number, request }: NumberedRequest): string =>
   `${JSON.stringify({ number, ...request })}\n`
 
 /**

@@ -84,23 +84,23 @@ export async function setUpDisk(setup: DiskSetup): Promise<DiskReport> {
     // Fall back to another disk only if this one is defective. If the disk works and has this machine's state, but a
     // later step fails (for example, the engine does not stop), no other disk is tried: the machine can use this one
     // after a reboot.
-    let isGood = false
+    let isDiskWorking = false
     try {
       if (kind === 'prepare') {
         await prepareDisk(setup, name)
-        isGood = true
+        isDiskWorking = true
       } else {
         await requireOwnDisk(setup, name, input)
       }
       await devices.mount(name, paths.disk)
-      isGood = true
+      isDiskWorking = true
       await useMountedDisk(setup)
       return createReport(input, name, kind === 'prepare')
     } catch (error) {
       const isMoved = isJangadaError(error, 'JGD_OTHER_HARDWARE')
       const reason = isMoved ? 'this machine has other hardware' : describeError(error)
       failures.set(name, isMoved ? reason : `cannot be used: ${reason}`)
-      if (isGood) return createReport(input, undefined, false)
+      if (isDiskWorking) return createReport(input, undefined, false)
     }
   }
 }

@@ -40,7 +40,7 @@ export async function watchTrial(
       if (trial !== undefined) await writeTrial(disk, { ...trial, state: 'returned' })
     } finally {
       // Kill the nodes even if the write fails on a full disk. Otherwise a hung node would keep running.
-      await endNodes(clock, { dev, ino })
+      await killNodeProcesses(clock, { dev, ino })
     }
     return
   }
@@ -62,7 +62,7 @@ export async function resumeTrialWatch(
 }
 
 /** Kills the node processes that run `binary`. The service manager restarts them with the previous binary. */
-async function endNodes(clock: Clock, binary: Binary): Promise<void> {
+async function killNodeProcesses(clock: Clock, binary: Binary): Promise<void> {
   // SIGTERM comes first, so that a node that still handles signals can tell the cluster that it is restarting.
   for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
     for (const pid of await nodePids(binary)) endProcess(pid, signal)

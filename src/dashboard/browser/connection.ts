@@ -9,7 +9,7 @@ const retryMsMax = 8000
  * Runs `connect` again and again while the tab is visible, and returns a function that stops the loop. A browser opens
  * at most six connections to one node, so a hidden tab must close its connections. `connect` must not reject.
  */
-export function whileVisible(connect: (signal: AbortSignal) => Promise<void>): () => void {
+export function reconnectWhileVisible(connect: (signal: AbortSignal) => Promise<void>): () => void {
   let current: AbortController | undefined
   const repeat = async ({ signal }: AbortController): Promise<void> => {
     for (let pauseMs = retryMsMin; !signal.aborted; pauseMs = Math.min(2 * pauseMs, retryMsMax)) {

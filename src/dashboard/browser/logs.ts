@@ -1,7 +1,7 @@
 /** Follows `GET /v1/logs`. */
 import type { Browser, LogLine } from '../context.ts'
 import { sentence } from '../format.ts'
-import { request, whileVisible } from './connection.ts'
+import { request, reconnectWhileVisible } from './connection.ts'
 
 const linesMax = 500
 /** Longer lines are cut. */
@@ -38,7 +38,7 @@ export const followLogs: Browser['followLogs'] = (pattern, onLines) => {
     }, drawEveryMs)
   }
   const query = new URLSearchParams({ unit: pattern, follow: 'true', tail: '100' })
-  return whileVisible((signal) =>
+  return reconnectWhileVisible((signal) =>
     readRecords(`/v1/logs?${query.toString()}`, signal, add).catch(({ message }: Error) => {
       if (!signal.aborted && lines.at(-1)?.text !== sentence(message))
         add({ kind: 'notice', message })

@@ -5,7 +5,7 @@ import type { Screen, View } from '../../node/api/dashboard/views.ts'
 import { App, titleOf } from '../app.ts'
 import type { Browser } from '../context.ts'
 import { searchOf } from '../format.ts'
-import { request, whileVisible } from './connection.ts'
+import { request, reconnectWhileVisible } from './connection.ts'
 import { followLogs } from './logs.ts'
 import { actionPerformer } from './perform.ts'
 import { drawGraph } from './plot.ts'
@@ -86,5 +86,5 @@ function readEvents(signal: AbortSignal): Promise<void> {
 hydrate(h(App, { screen }), element('app'))
 draw()
 // If the cluster setting `status` hides this page, `node` is empty and there is no event stream.
-if (screen.view.frame.node !== '') whileVisible(followView)
+if (screen.view.frame.node !== '') reconnectWhileVisible(followView)
 setInterval(() => document.hidden || draw(), 1000)

@@ -92,7 +92,8 @@ function progressBar(job: JobItem): Markup {
 
 const speedText = ({ rowsPerSecond }: JobItem): string =>
   rowsPerSecond === null ? '–' : rateText(rowsPerSecond)
-const leftText = ({ leftMs }: JobItem): string => (leftMs === null ? '–' : longDurationText(leftMs))
+const timeLeftText = ({ leftMs }: JobItem): string =>
+  leftMs === null ? '–' : longDurationText(leftMs)
 const failedCount = ({ failed }: JobItem): Markup =>
   span({ class: failed > 0 ? 'status bad' : undefined }, numberText(failed))
 
@@ -118,7 +119,7 @@ export const jobTable = (jobs: readonly JobItem[]): Markup =>
       cell: (job) =>
         job.endedMs !== null
           ? join('ended ', age(job.endedMs, ' ago'))
-          : `${leftText(job)}${job.leftMs === null ? '' : ' left'}`,
+          : `${timeLeftText(job)}${job.leftMs === null ? '' : ' left'}`,
     },
   ])
 
@@ -191,7 +192,7 @@ function numbersOf(job: JobItem): Markup {
     ),
     number(endedMs === null ? 'Rate' : 'Mean rate', speedText(job)),
     endedMs === null
-      ? number('Time left', leftText(job))
+      ? number('Time left', timeLeftText(job))
       : number('Duration', longDurationText(endedMs - startedMs)),
   )
 }

@@ -115,10 +115,11 @@ export class Fence {
     }
     for (const id of this.#guarded.keys()) {
       const state = containersById.get(id)?.state
-      if ((state === undefined || hasEnded(state)) && !this.#isKept(id)) this.#drop(id)
+      if ((state === undefined || hasEnded(state)) && !this.#isStartingOrHostUnit(id))
+        this.#drop(id)
     }
     for (const id of this.#fenced.keys()) {
-      if (!containersById.has(id) && !this.#isKept(id)) this.#drop(id)
+      if (!containersById.has(id) && !this.#isStartingOrHostUnit(id)) this.#drop(id)
     }
     return this.#requestIfNeeded(hasUnitsWithFencing)
   }
@@ -133,11 +134,11 @@ export class Fence {
     this.#checkDeadline()
     this.#hostUnitIds = new Set(units.map(({ id }) => id))
     for (const unit of units) if (!this.#fenced.has(unit.id)) this.#guarded.set(unit.id, unit)
-    for (const id of earlierIds) if (!this.#isKept(id)) this.#drop(id)
+    for (const id of earlierIds) if (!this.#isStartingOrHostUnit(id)) this.#drop(id)
     return this.#requestIfNeeded(units.length > 0)
   }
 
-  #isKept(id: string): boolean {
+  #isStartingOrHostUnit(id: string): boolean {
     return this.#starting.has(id) || this.#hostUnitIds.has(id)
   }
 

@@ -18,7 +18,7 @@ import {
   type HostUnitAction,
   type HostUnitHistory,
   type HostUnitRules,
-  isBusy,
+  isRunningOrQueued,
   reconcileHostUnits,
 } from '../../core/reconcile/host-units.ts'
 import { hostUnitOf } from '../../core/reconcile/labels.ts'
@@ -68,11 +68,11 @@ export class HostUnitRunner {
   /** The files of the units that run as host units, as of the last `split`. */
   #specs: ReadonlyMap<string, HostUnitSpec> = new Map()
   #history: ReadonlyMap<string, HostUnitHistory> = new Map()
-  readonly #work = new Map<string, HostUnitAction['kind']>()
+  readonly #actionsInProgress = new Map<string, HostUnitAction['kind']>()
   readonly #failures = new Map<string, string>()
   /** The unit names that the latest listing looked up in systemd, whether or not the lookup succeeded. */
-  #asked: ReadonlySet<string> = new Set()
-  #hasAskedSystemd = false
+  #lookedUpNames: ReadonlySet<string> = new Set()
+  #hasSystemdAnswered = false
   #listing: Promise<void> = Promise.resolve()
   #nextListing: Promise<void> | undefined
   #resyncTimer: Timer | undefined
@@ -100,9 +100,9 @@ export class HostUnitRunner {
   /** The units that the agent has started and that still run, plus the units with an action in progress. */
   get busyUnits(): readonly string[] {
     const started = [...(this.#installed?.values() ?? [])].filter(
-      ({ owner, status }) => owner.start && status && isBusy(status),
+      ({ owner, status }) => owner.start && status && isRunningOrQueued(status),
     )
-    return [...started.map(({ name }) => name), ...this.#work.keys()]
+    return [...started.map(({ name }) => name), ...this.#actionsInProgress.keys()]
   }
 
   get installedUnits(): readonly string[] {
@@ -132,7 +132,7 @@ export class HostUnitRunner {
       const spec =
         placedUnits.hostSpecOf(name, hash) ??
         (isForSystemd ? placedUnits.specIfActivated(name, hash) : undefined)
-      const isPresent = installed.has(name) || this.#work.has(name)
+      const isPresent = installed.has(name) || this.#actionsInProgress.has(name)
       if (spec !== undefined) specs.set(name, spec)
       if (spec !== undefined || (isPresent && fileState.kind !== 'ready')) {
         // Keep a started unit running while unit files are still being read: a unit whose file is not read yet might
@@ -144,10 +144,10 @@ export class HostUnitRunner {
       } else if (!isPresent) containerUnits.push(unit)
     }
     this.#specs = specs
-    if (this.#namesToAsk().some((name) => !this.#asked.has(name))) void this.#refresh()
+    if (this.#namesToLookUp().some((name) => !this.#lookedUpNames.has(name))) void this.#refresh()
     return {
       containerUnits,
-      host: { desired, installed, machineUnits: this.#machineUnits, work: this.#work },
+      host: { desired, installed, machineUnits: this.#machineUnits, work: this.#actionsInProgress },
     }
   }
 
@@ -196,7 +196,7 @@ export class HostUnitRunner {
       if (!result.history.has(unit)) this.#failures.delete(unit)
     for (const action of result.actions) void this.#run(action, host.desired.get(action.unit))
     // Report no states until systemd has answered. Otherwise the units would be `unknown` after each agent restart.
-    return this.#hasAskedSystemd ? result : { ...result, unitStates: new Map() }
+    return this.#hasSystemdAnswered ? result : { ...result, unitStates: new Map() }
   }
 
   #runningUnitOf(container: ContainerFacts): string | undefined {
@@ -211,7 +211,7 @@ export class HostUnitRunner {
     const { clock, log, signal, onChange, fence } = this.#options
     const { unit, kind } = action
     const spec = this.#specs.get(unit)
-    this.#work.set(unit, kind)
+    this.#actionsInProgress.set(unit, kind)
     // Return to the caller first: it is still reconciling, and must not be called back until it has finished.
     await Promise.resolve()
     try {
@@ -228,7 +228,7 @@ export class HostUnitRunner {
     }
     await this.#refresh()
     if (kind === 'install') fence.startEnded(this.#fenceIdOf(unit))
-    this.#work.delete(unit)
+    this.#actionsInProgress.delete(unit)
     if (!signal.aborted) onChange()
   }
 
@@ -315,7 +315,7 @@ export class HostUnitRunner {
     await refreshContainers()
   }
 
-  #namesToAsk(): readonly string[] {
+  #namesToLookUp(): readonly string[] {
     return [
       ...new Set([...this.#specs].flatMap(([name, spec]) => [name, ...rulesOf(spec).required])),
     ]
@@ -339,8 +339,8 @@ export class HostUnitRunner {
       [...this.#machineUnits],
     ]
     const before = this.#installed && snapshot()
-    const names = this.#namesToAsk()
-    this.#asked = new Set(names)
+    const names = this.#namesToLookUp()
+    this.#lookedUpNames = new Set(names)
     const isOwn = ({ owner }: InstalledHostUnit): boolean => owner.clusterId === clusterId
     const byName = (all: readonly InstalledHostUnit[]) =>
       new Map(all.filter(isOwn).map((each) => [each.name, each]))
@@ -353,7 +353,7 @@ export class HostUnitRunner {
       }
       const all = await hostUnits.list()
       this.#installed = byName(all)
-      this.#hasAskedSystemd = true
+      this.#hasSystemdAnswered = true
       const ofMachine = names.length === 0 ? [] : await hostUnits.findMachineUnits(names)
       // The agent leaves the units of another cluster alone, as it does the machine's own units.
       const taken = new Set([

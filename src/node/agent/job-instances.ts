@@ -8,7 +8,7 @@ import type { ContainerSpec } from '../../base/units/container-spec.ts'
 import { describeError } from '../../base/errors.ts'
 import type { UnitName } from '../../base/ids.ts'
 import {
-  instanceStateHoldMs,
+  instanceStateDelayMs,
   jobLimits,
   resultsPath,
   startFailurePrefix,
@@ -44,7 +44,7 @@ const checkEveryMs = 2000
 const askEveryMs = 2000
 const retryMs = 250
 /** An instance has failed when its image could not be pulled this many times. */
-const pullsMax = 3
+const failedPullsMax = 3
 const outputLinesMax = 1000
 const outputTimeoutMs = 5000
 
@@ -65,7 +65,7 @@ export function stateHoldMs(
   if (spec?.job === undefined || spec.waitsForAttach || spec.overlay !== undefined) return 0
   if (spec.orderScope === 'cluster' || spec.placement.fencing === 'stop') return 0
   const hasEnded = containerId !== '' && (active === 'inactive' || active === 'failed')
-  return hasEnded ? instanceStateHoldMs : 2000
+  return hasEnded ? instanceStateDelayMs : 2000
 }
 
 /** The agent's calls to the leader. Both reject while there is no leader. */
@@ -112,7 +112,7 @@ export class JobInstances {
   readonly #directories = new Set<string>()
   /** The instances that have lost a container (see `hasLostContainer`), each with the hash of its unit file. */
   readonly #restarted = new Map<UnitName, string>()
-  #hasListed = false
+  #hasListedDirectories = false
 
   constructor(options: JobInstancesOptions) {
     this.#options = options
@@ -189,7 +189,7 @@ export class JobInstances {
       return true
     }
     const result = lastRun?.result
-    if (result === undefined || (isFailedPull(result) && shortRuns < pullsMax)) return false
+    if (result === undefined || (isFailedPull(result) && shortRuns < failedPullsMax)) return false
     const exited = result.kind === 'exited' ? find(result.containerId) : undefined
     const key = `report ${result.kind === 'exited' ? result.containerId : ''}`
     this.#begin(instance, key, (signal) => this.#report(instance, result, exited, signal))
@@ -335,8 +335,8 @@ export class JobInstances {
       log.warn('cannot remove the results directory of an instance', {
         cause: describeError(error),
       })
-    if (!this.#hasListed) {
-      this.#hasListed = true
+    if (!this.#hasListedDirectories) {
+      this.#hasListedDirectories = true
       resultDirectories.list().then((names) => {
         for (const name of names) this.#directories.add(name)
       }, warn)

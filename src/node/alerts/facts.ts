@@ -40,12 +40,12 @@ const ignoreChange = (): void => undefined
 
 export class FactSource {
   readonly #context: ControllerContext
-  readonly #leader: AlertSources
+  readonly #sources: AlertSources
   readonly #views
 
   constructor(context: ControllerContext, leaderTerm: LeaderTerm, leader: AlertSources) {
     this.#context = context
-    this.#leader = leader
+    this.#sources = leader
     this.#views = {
       states: watchRecords(context, suspectStates, leaderTerm, ignoreChange),
       members: watchRecords(context, members, leaderTerm, ignoreChange),
@@ -63,11 +63,11 @@ export class FactSource {
    * the cluster's feature level is too low for alerts.
    */
   read(): ClusterFacts | undefined {
-    const { records } = this.#leader.placement
+    const { records } = this.#sources.placement
     const level = records.resources.settings.get('cluster')?.value.featureLevel ?? firstFeatureLevel
     const isRead = Object.values(this.#views).every(({ revision }) => revision !== undefined)
-    if (!isRead || !this.#leader.placement.hasRecords || level < features.alerts) return undefined
-    const quorum = this.#leader.quorum()
+    if (!isRead || !this.#sources.placement.hasRecords || level < features.alerts) return undefined
+    const quorum = this.#sources.quorum()
     const machineOf = (member: number) => {
       const id = this.#views.members.get(String(member))?.value.machineId
       return id === undefined ? undefined : records.machines.get(id)?.value
@@ -116,12 +116,12 @@ export class FactSource {
 
   /** The name of the unit's job. Empty for a unit that is not a job instance. */
   #jobOf(unit: string): string {
-    const record = this.#leader.placement.records.units.get(unit)?.value
+    const record = this.#sources.placement.records.units.get(unit)?.value
     return (record && unitFileOf(record).job) ?? ''
   }
 
   *#unplaced(): Generator<{ unit: string; job: string; reason: string }, undefined> {
-    for (const [unit, counts] of this.#leader.placement.unplaced) {
+    for (const [unit, counts] of this.#sources.placement.unplaced) {
       // Skip units in crash-loop backoff or at their start limit: they are reported as failing instead. Also skip units
       // that only wait for the rate limit on replacements: they start without intervention.
       if (counts.crashPause ?? counts.startLimitHit ?? counts.rateLimited) continue
@@ -130,7 +130,7 @@ export class FactSource {
   }
 
   *#crashes(): ClusterFacts['crashes'] {
-    const { crashes, units } = this.#leader.placement.records
+    const { crashes, units } = this.#sources.placement.records
     for (const { value: crash } of crashes.items.values()) {
       const unit = units.get(crash.unit)?.value
       const isCurrent = unit?.desired === 'launched' && unit.hash === crash.hash
@@ -139,7 +139,7 @@ export class FactSource {
   }
 
   *#unitStates(): ClusterFacts['unitStates'] {
-    const { placements, machines } = this.#leader.placement.records
+    const { placements, machines } = this.#sources.placement.records
     for (const { value: state } of this.#views.states.items.values()) {
       const placement = placements.get(state.machine, state.unit)
       const machine = machines.get(state.machine)?.value

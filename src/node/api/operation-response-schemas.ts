@@ -321,7 +321,7 @@ export const admittedResponseSchema = namedSchema(
     caCertificatePem: 'The certificate of the CA.',
     roleCeiling: 'The highest role that the machine may have.',
     peers: 'The members, and the addresses of their peer ports.',
-    disk: 'Absent when the machine may not use a disk.',
+    disk: 'Absent when the machine is not allowed to use a disk.',
     cloudConfig: 'The cloud-config of a machine that booted over the network.',
     wallMs: "The cluster's time, in Unix milliseconds.",
   }),

@@ -11,7 +11,7 @@ import type { UnitRecord } from '../../core/records/schemas/unit.ts'
 import {
   coversMachine,
   allowsUnit,
-  coversVolume,
+  coversResourceName,
   findLimitProblem,
   type LimitProblem,
   limitsOf,
@@ -50,7 +50,7 @@ export interface Permissions {
    * The caller has only the scope `monitor`, as a dashboard does. Responses to it omit any text that may quote a unit
    * file or the output of a container.
    */
-  readonly hasMonitorScope: boolean
+  readonly hasOnlyMonitorScope: boolean
 }
 
 export function permissionsOf(caller: Caller): Permissions {
@@ -60,7 +60,7 @@ export function permissionsOf(caller: Caller): Permissions {
       isPrivileged: isRoot,
       mayUseHostUnits: isRoot,
       limits: undefined,
-      hasMonitorScope: false,
+      hasOnlyMonitorScope: false,
     }
   }
   const { scope, privileged, hostUnits } = caller.permissions
@@ -69,7 +69,7 @@ export function permissionsOf(caller: Caller): Permissions {
     isPrivileged: mayUseHostUnits || (scope === 'deploy' && privileged === true),
     mayUseHostUnits,
     limits: limitsOf(caller.permissions),
-    hasMonitorScope: scope === 'monitor',
+    hasOnlyMonitorScope: scope === 'monitor',
   }
 }
 
@@ -87,7 +87,7 @@ export function storablePermissions({
 export const restorePermissions = (stored: CallerPermissions): Permissions => ({
   ...stored,
   limits: stored.limits,
-  hasMonitorScope: false,
+  hasOnlyMonitorScope: false,
 })
 
 const forbiddenError = ({ message, hint }: LimitProblem, details?: unknown): JangadaError =>
@@ -293,7 +293,7 @@ export function visibleTo({ limits }: Permissions, all: ClusterRecords): Visible
     crashes: new Map([...all.crashes].filter(([, crash]) => hasVisibleUnit(crash))),
     leaving: all.leaving.filter(hasVisibleUnit),
     states: new Map([...all.states].filter(([, state]) => hasVisibleUnit(state))),
-    volumes: all.volumes.filter(({ name }) => coversVolume(limits, name)),
+    volumes: all.volumes.filter(({ name }) => coversResourceName(limits, name)),
   }
   return { visible, all, isVisible, redactOthers, visibleEvents }
 }

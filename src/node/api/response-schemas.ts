@@ -140,7 +140,11 @@ export const unitRowSchema = namedSchema(
     load: Type.Optional(
       oneOf(['loaded', 'not-found', 'error'], 'As in systemd; absent until the machine reports.'),
     ),
-    imageDigest: Type.Optional(string('The id of the image. A tag may differ between machines.')),
+    imageDigest: Type.Optional(
+      string(
+        'The id of the image. The same tag can refer to different images on different machines.',
+      ),
+    ),
     isHostUnit: flag('The systemd of the machine runs the unit.'),
     isDisplaced: flag(
       'An update moves the unit to another machine. This row shows its old container.',
@@ -195,7 +199,7 @@ export const bootRowSchema = namedSchema('BootRow', 'The latest network boot of 
   failedBoots: integer('The number of earlier boots that did not end with a ready machine.'),
   stages: list(
     Type.Object({
-      text: string('The stage, worded as `stage` is.'),
+      text: string('The stage, in the same wording as the field `stage`.'),
       state: oneOf(['running', 'done', 'failed']),
       beganMs: time('When the stage began.'),
       endedMs: nullable(time('When the stage ended.')),
@@ -440,7 +444,9 @@ const omissible = <Schema extends Type.TSchema>(schema: Schema) =>
 const label = { key: string(), value: string() }
 
 const placementRulesSchema = namedSchema('PlacementRules', 'The `[X-Fleet]` section of a unit.', {
-  machineId: omissible(string('The id of the only machine that may run the unit, or 8 digits.')),
+  machineId: omissible(
+    string('The id of the only machine that may run the unit, or the first 8 digits of that id.'),
+  ),
   global: isGlobalField,
   machineOf: strings('The unit runs only on a machine where all of these units are placed.'),
   conflicts: strings('Patterns of units that never share a machine with this unit.'),
@@ -620,7 +626,9 @@ export const quorumResponseSchema = namedSchema('QuorumResponse', 'The state of 
   targetVoters: integer('The number of voters that the settings ask for.'),
   majority: integer('The number of voters that must agree.'),
   failureTolerance: nullable(
-    integer('How many voters may still fail; negative while writes wait, null without a leader.'),
+    integer(
+      'How many more voters can fail without losing the quorum; negative while writes wait, null without a leader.',
+    ),
   ),
   featureLevel: integer('The feature level of the cluster.'),
   pendingChange: string('The change that the leader cannot make yet; empty when nothing waits.'),
@@ -648,7 +656,7 @@ export const secretRowSchema = namedSchema(
     allowed: nullable(strings('Patterns of the units that may use the secret; null: every unit.')),
     units: strings('The names of the units whose files name the secret.'),
     keptFor: strings(
-      '`project/NAME`, `job/NAME` or `schedule/NAME` for each that may need the secret for new units, as in a rollback.',
+      '`project/NAME`, `job/NAME` or `schedule/NAME` for each project, job or schedule that may need the secret for new units, as in a rollback.',
     ),
   },
 )

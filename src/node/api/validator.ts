@@ -19,7 +19,7 @@ interface Property {
 }
 
 /** Returns a function that checks a body that a handler has parsed itself. It throws JGD_BAD_REQUEST. */
-export function readBodyOf<Schema extends TSchema>(
+export function bodyValidatorFor<Schema extends TSchema>(
   schema: Schema,
 ): (body: unknown) => Static<Schema> {
   const validate = compileSchema({ schema })

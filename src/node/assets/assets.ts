@@ -303,7 +303,7 @@ export class Assets {
       const packed = parseImageManifest(await readText(first.value))
       const manifest = { ...packed, name: name ?? packed.name }
       checkManifest?.(manifest)
-      await this.#requireFreeSlot(manifest.name)
+      await this.#requireBelowImageLimit(manifest.name)
       await this.#requireSpace(manifest.files.reduce((sum, { size }) => sum + size, 0))
       for (const file of manifest.files) {
         await this.#receiveFile(await entries.next(), file, onProgress)
@@ -348,7 +348,7 @@ export class Assets {
     }
   }
 
-  async #requireFreeSlot(name: string): Promise<void> {
+  async #requireBelowImageLimit(name: string): Promise<void> {
     const names = (await this.images()).map((image) => image.manifest.name)
     if (names.includes(name) || names.length < imagesMax) return
     throw new JangadaError('JGD_TOO_MANY', `this node has ${imagesMax} images already`, {

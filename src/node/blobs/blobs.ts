@@ -103,7 +103,7 @@ export class Blobs {
   /** The machines whose `blob.listHeld` is in progress. */
   readonly #listing = new Set<string>()
   /** The member that most recently failed to store a copy. It is asked last, because its disk may hang. */
-  #lastRefusedBy: string | undefined
+  #lastFailedMember: string | undefined
   /**
    * True once this node has confirmed that the members have all of its used blobs. Always false while this node is a
    * member itself.
@@ -146,11 +146,11 @@ export class Blobs {
   async replicate(digest: string, timeoutMs = copyTimeoutMs): Promise<number> {
     const { machineId, members, log } = this.#options
     let copies = members().includes(machineId) && (await this.#ensureLocalCopy(digest, [])) ? 1 : 0
-    const isLast = (machine: string): number => Number(machine === this.#lastRefusedBy)
+    const isLast = (machine: string): number => Number(machine === this.#lastFailedMember)
     for (const machine of this.#otherMembers.toSorted((a, b) => isLast(a) - isLast(b))) {
       if (copies >= copiesMin) break
       if (await this.#ask(machine, 'blob.keep', digest, timeoutMs)) copies += 1
-      else this.#lastRefusedBy = machine
+      else this.#lastFailedMember = machine
     }
     if (copies === 0) throw missingBlobError(digest)
     if (copies < Math.min(copiesMin, members().length)) {

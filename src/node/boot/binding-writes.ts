@@ -67,7 +67,7 @@ export function replaceBindings(
  * Takes a `write` that deletes `left`, the binding that a machine gives up. Returns a write that quarantines the
  * address instead, so that DHCP does not offer it for one lease time.
  */
-export function withMovedAddress(
+export function withQuarantinedAddress(
   write: GuardedWrite,
   { reserved: _reserved, ...left }: BindingRecord,
   nowMs: number,

@@ -101,7 +101,7 @@ export async function decideBoot(
   if (bootFrom === 'disk' && drives > 0 && !hasJustFailed) {
     return { kind: 'own-disk', reason: `the profile ${name} prefers the disk of this machine` }
   }
-  const manifest = await completeImage(options, imageName)
+  const manifest = await readManifestIfComplete(options, imageName)
   if (manifest === undefined) {
     return wait(
       `this node has no system image named "${imageName}": see "jangada image ls"`,
@@ -157,7 +157,7 @@ function bootScript(
 }
 
 /** Undefined when this node does not have the whole image. */
-async function completeImage(
+async function readManifestIfComplete(
   { assets }: BootDecisionOptions,
   name: string,
 ): Promise<ImageManifest | undefined> {

@@ -88,7 +88,11 @@ export class BootsInProgress {
     const registrations = newValues(machines, registrationOf, ({ value }) =>
       this.#end(known.get(value.id)?.value.macs ?? []),
     )
-    void follow({ ...shared, range: admissions.range, copy: inOrder(known, enrolments, joins) })
+    void follow({
+      ...shared,
+      range: admissions.range,
+      copy: combineCopies(known, enrolments, joins),
+    })
     void follow({ ...shared, range: machines.range, copy: registrations })
   }
 
@@ -190,7 +194,7 @@ export class BootsInProgress {
   }
 }
 
-const inOrder = (...copies: readonly RangeCopy[]): RangeCopy => ({
+const combineCopies = (...copies: readonly RangeCopy[]): RangeCopy => ({
   reset: (...list) => copies.forEach((copy) => copy.reset(...list)),
   change: (...events) => copies.forEach((copy) => copy.change(...events)),
 })

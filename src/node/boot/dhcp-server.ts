@@ -124,7 +124,7 @@ class Server implements DhcpServer {
    * New machines that this node has left for another boot node to answer, the oldest first. Invariant: size <=
    * bindingsInFlightMax.
    */
-  readonly #leftToOthers = new Set<Mac>()
+  readonly #deferredMacs = new Set<Mac>()
   readonly #mode: DhcpModeDetector
   /** When a client last chose a foreign server, or else when this server opened. Monotonic. */
   #chosenMs: number
@@ -254,7 +254,7 @@ class Server implements DhcpServer {
       return
     }
     const isNetbootClient = classifyClient(packet.options).kind !== 'os'
-    if (this.#isLeftToOther(packet)) {
+    if (this.#defersToOtherNode(packet)) {
       // The machine may need this node later, if the other node fails.
       if (isNetbootClient) this.#options.boots.begin(mac, 'full')
       return this.#countDropped('left-to-other-node')
@@ -269,16 +269,16 @@ class Server implements DhcpServer {
    * cause no conflicting writes. That node may be down, so all nodes answer when the machine asks again. Relayed
    * packets are always answered, because a relay may send them only to this node.
    */
-  #isLeftToOther({ mac, messageType, subnet }: ClientPacket): boolean {
+  #defersToOtherNode({ mac, messageType, subnet }: ClientPacket): boolean {
     const { cluster, link } = this.#options
-    if (subnet !== link || messageType !== 'discover' || this.#leftToOthers.delete(mac))
+    if (subnet !== link || messageType !== 'discover' || this.#deferredMacs.delete(mac))
       return false
     const nodes = [link.address, ...cluster.otherBootNodes(link, [])]
     if (firstNodeFor(mac, nodes) === link.address) return false
-    this.#leftToOthers.add(mac)
-    const [oldest] = this.#leftToOthers
-    if (this.#leftToOthers.size > bindingsInFlightMax && oldest !== undefined) {
-      this.#leftToOthers.delete(oldest)
+    this.#deferredMacs.add(mac)
+    const [oldest] = this.#deferredMacs
+    if (this.#deferredMacs.size > bindingsInFlightMax && oldest !== undefined) {
+      this.#deferredMacs.delete(oldest)
     }
     return true
   }

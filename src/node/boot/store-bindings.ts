@@ -90,7 +90,7 @@ const poolFullEveryMs = 600_000
  * How long the reserved addresses are cached. The cache matters because reading this machine's own addresses takes as
  * long as all the other work for a new binding.
  */
-const reservedEveryMs = 1000
+const reservedCacheMs = 1000
 
 /** An address that this node is about to bind. */
 interface Claim {
@@ -447,7 +447,7 @@ export class StoreBindings implements Bindings {
       parseIpv4(declined[0]?.value.address ?? ''),
     )
     if (address !== undefined) return address
-    throw this.#poolFull(
+    throw this.#reportPoolFull(
       subnet,
       `DHCP has no free address on ${name}`,
       'widen the range (jangada subnets set), or free addresses (jangada leases ls)',
@@ -459,14 +459,14 @@ export class StoreBindings implements Bindings {
     if (this.#isAdmitted(mac)) return
     const count = this.#countUnadmitted(subnet)
     if (mayAddUnadmitted(subnet.settings().pool, count, isNetbootClient)) return
-    throw this.#poolFull(
+    throw this.#reportPoolFull(
       subnet,
       `${count.all} machines that are not admitted hold addresses of ${formatSubnet(subnet)}`,
       'admit them (jangada machines --pending), or widen the range (jangada subnets set)',
     )
   }
 
-  #poolFull(subnet: ServedSubnet, message: string, hint: string): JangadaError {
+  #reportPoolFull(subnet: ServedSubnet, message: string, hint: string): JangadaError {
     const nowMs = this.#options.clock.monotonicMs()
     if (nowMs - (this.#poolFullAtMs.get(subnet) ?? -Infinity) >= poolFullEveryMs) {
       this.#poolFullAtMs.set(subnet, nowMs)
@@ -480,7 +480,7 @@ export class StoreBindings implements Bindings {
     const settings = subnet.settings()
     const nowMs = this.#options.clock.monotonicMs()
     const last = this.#reserved.get(subnet)
-    if (last?.settings === settings && nowMs - last.readMs < reservedEveryMs) return last.addresses
+    if (last?.settings === settings && nowMs - last.readMs < reservedCacheMs) return last.addresses
     const { router, nameServers, timeServers, relays } = settings
     const known = [subnet.address, router, ...nameServers, ...timeServers, ...relays]
     const others = known.filter((address) => address !== undefined)

@@ -28,11 +28,12 @@ export async function findDrainObstacle(
         machine === id && !placed.has(unit) && (active === 'active' || active === 'deactivating'),
     )
   if (stopping !== undefined) return `${stopping.unit} is stopping on ${name}`
-  const unstored = placed.values().find((each) => {
+  const unitWithUnstoredResult = placed.values().find((each) => {
     const unit = records.units.get(each)
     return unit?.ended !== undefined && isJobInstance(unit)
   })
-  if (unstored !== undefined) return `the result of ${unstored} on ${name} is not stored yet`
+  if (unitWithUnstoredResult !== undefined)
+    return `the result of ${unitWithUnstoredResult} on ${name} is not stored yet`
   const candidates = [...placed].filter((unit) => isMovedByDrain(records.units.get(unit)))
   if (candidates.length === 0) return undefined
   const instance = candidates.find((unit) => waitsForJobs && isJobInstance(records.units.get(unit)))

@@ -70,9 +70,9 @@ async function withKnownFacts(
     // machines.
     if (admission !== undefined && !knownMacs.some((mac) => macs.includes(mac))) continue
     const machine = await readLocalRecord(store, machines, id)
-    const beforeRegistration = machine ?? (await readLocalRecord(store, labels, id))
-    const { overrides = {} } = beforeRegistration?.value ?? {}
-    if (admission === undefined && beforeRegistration === undefined) continue
+    const labelSource = machine ?? (await readLocalRecord(store, labels, id))
+    const { overrides = {} } = labelSource?.value ?? {}
+    if (admission === undefined && labelSource === undefined) continue
     return {
       macs: [...new Set([...macs, ...admittedMacs])],
       uuid: uuid ?? parseUuid(admission?.uuid ?? ''),

@@ -17,7 +17,7 @@ import {
   type SlotName,
 } from '../../core/disk-boot/boot-state.ts'
 import {
-  archiveFrame,
+  archiveFraming,
   hasSameImage,
   slotConfig,
   slotFiles,
@@ -219,7 +219,7 @@ export class BootSlots {
       await this.#requireSpace(streams.reduce((sum, { size }) => sum + size, 0))
       await this.#writeFile(`${slot}/${slotFiles.kernel}`, [kernel.chunks])
       await this.#writeFile(`${slot}/${slotFiles.initramfs}`, [initramfs.chunks])
-      const frame = archiveFrame({ root: root.size, binary: binary.size })
+      const frame = archiveFraming({ root: root.size, binary: binary.size })
       await this.#writeFile(`${slot}/${slotFiles.archive}`, [
         ...[frame.beforeRoot, root.chunks],
         ...[frame.beforeBinary, binary.chunks],

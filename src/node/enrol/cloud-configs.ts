@@ -37,7 +37,7 @@ export async function putCloudConfig(
  * The cloud-config of a machine's profile, falling back to the profile `default`. Undefined when there is none. Rejects
  * with JGD_NOT_LEADER when this machine does not hold the CA's key.
  */
-export async function openCloudConfig(
+export async function decryptCloudConfig(
   context: Pick<EnrolContext, 'store' | 'clusterKeys' | 'clock' | 'entropy'>,
   { record, defaults }: ProfileChoice,
 ): Promise<string | undefined> {

@@ -38,7 +38,7 @@ import {
   readRecord,
   unchanged,
 } from '../cluster-state/record-access.ts'
-import { openCloudConfig } from './cloud-configs.ts'
+import { decryptCloudConfig } from './cloud-configs.ts'
 import type { EnrolContext } from './context.ts'
 import type { ClusterCa } from './ca.ts'
 import { issueCertificate } from './issue.ts'
@@ -101,7 +101,7 @@ export async function enrol(
   })
   const response = await toResponse(context, ca, outcome, joining)
   if (response.state === 'pending' || proof.kind === 'token') return response
-  const cloudConfig = await openCloudConfig(context, outcome.profileChoice)
+  const cloudConfig = await decryptCloudConfig(context, outcome.profileChoice)
   return { ...response, ...(cloudConfig !== undefined && { cloudConfig }) }
 }
 
@@ -201,7 +201,7 @@ function toDecision(
       // containers can read it.
       const then =
         checked.kind === 'nonce'
-          ? [...checked.spend(machineId), ...changeLabels(before, profile)]
+          ? [...checked.spend(machineId), ...labelUpdatesFor(before, profile)]
           : []
       return { compare, then, value: { machineId, ...grantOf(before) } }
     }
@@ -251,7 +251,7 @@ function grantOfProfile(
  * Updates the admission with the profile's current labels, for a machine that boots again with the key stored on its
  * disk.
  */
-function changeLabels(
+function labelUpdatesFor(
   admission: AdmissionRecord | undefined,
   { labels }: Profile,
 ): readonly Operation[] {

@@ -72,7 +72,7 @@ const backoffMsMax = 15_000
 const pollMsMax = 10_000
 
 /** Transient errors. Any other refusal is final. */
-const temporaryErrors: ReadonlySet<ErrorCode> = new Set([
+const transientErrors: ReadonlySet<ErrorCode> = new Set([
   'JGD_UNREACHABLE',
   'JGD_NO_QUORUM',
   'JGD_NOT_LEADER',
@@ -184,7 +184,7 @@ async function join(
       throw new JangadaError('JGD_USAGE', 'no address of the cluster was given')
     const response = await sendRequest(deps, { ...address, pin }, body)
     if (response instanceof JangadaError) {
-      if (!temporaryErrors.has(response.code)) throw response
+      if (!transientErrors.has(response.code)) throw response
       failures += 1
       if (reported[index] !== response.message) input.onRetry?.(response)
       reported[index] = response.message

@@ -95,7 +95,7 @@ export async function pullsFrom(
  * does not hold the CA's key, and with JGD_NOT_FOUND when there are none or they were sealed by another
  * cluster.
  */
-export async function openRegistry(
+export async function decryptRegistryLogin(
   { store, clusterKeys }: Pick<EnrolContext, 'store' | 'clusterKeys'>,
   registry: string,
 ): Promise<RegistryLogin> {

@@ -159,17 +159,17 @@ export async function encryptSecretsAgain(
   const found = await readCa(context.store)
   const { secretsOutdated: isOutdated, ...current } = found.value
   if (isOutdated !== true) return
-  await encryptAgain(context, secretRecords)
-  await encryptAgain(context, registries)
-  await encryptAgain(context, cloudConfigs)
-  await encryptAgain(context, receivers)
-  await encryptAgain(context, autoscalers)
+  await reencryptRecords(context, secretRecords)
+  await reencryptRecords(context, registries)
+  await reencryptRecords(context, cloudConfigs)
+  await reencryptRecords(context, receivers)
+  await reencryptRecords(context, autoscalers)
   const then = [caCertificate.put(current, 'authority')]
   // If the CA's record has changed meanwhile, this writes nothing, and the caller retries.
   await context.store.transact({ compare: [unchanged(found.key, found)], then, otherwise: [] })
 }
 
-async function encryptAgain<T extends { readonly sealed?: string }>(
+async function reencryptRecords<T extends { readonly sealed?: string }>(
   { store, crypto, clusterKeys }: Pick<EnrolContext, 'store' | 'crypto' | 'clusterKeys'>,
   kind: RecordKind<T, readonly [name: string]>,
 ): Promise<void> {

@@ -7,7 +7,7 @@
 import { assertPresent } from '../../base/assert.ts'
 import type { Instance } from './instances.ts'
 
-export class InstanceEnds {
+export class EndedInstanceTracker {
   /** The machine on which each instance has ended. */
   readonly #machines = new Map<Instance, string>()
   /** The ended instances whose unit does not have the field `ended` yet. */
@@ -46,7 +46,7 @@ export class InstanceEnds {
     this.#unreported.delete(instance)
   }
 
-  /** Makes `takeToRecord` yield the ended instances whose unit does not have the field `ended` yet. */
+  /** Makes `takeUnrecorded` yield the ended instances whose unit does not have the field `ended` yet. */
   recordSoon(): void {
     this.#mustRecord = true
   }
@@ -55,12 +55,15 @@ export class InstanceEnds {
    * After `recordSoon`, yields each unrecorded instance with its machine. The caller must set `ended` for each yielded
    * instance in the current transaction, and may stop iterating early.
    */
-  *takeToRecord(): Generator<readonly [Instance, string]> {
+  *takeUnrecorded(): Generator<readonly [Instance, string]> {
     if (!this.#mustRecord) return
     for (const instance of this.#unrecorded) {
       this.#unrecorded.delete(instance)
       this.#committing.add(instance.unit)
-      yield [instance, assertPresent(this.#machines.get(instance), 'the machine of an end')]
+      yield [
+        instance,
+        assertPresent(this.#machines.get(instance), 'the machine of an ended instance'),
+      ]
     }
     this.#mustRecord = false
   }

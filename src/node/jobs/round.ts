@@ -10,7 +10,7 @@ import { describeError, isJangadaError } from '../../base/errors.ts'
 import { type Revision, unitName } from '../../base/ids.ts'
 import {
   instanceName,
-  instanceStateHoldMs,
+  instanceStateDelayMs,
   type JobInstance,
   jobLimits,
   type JobRow,
@@ -50,7 +50,7 @@ import { listAll, listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
 import type { JobsContext } from './context.ts'
 import { eventsBetween } from './events.ts'
-import { InstanceEnds } from './instance-ends.ts'
+import { EndedInstanceTracker } from './instance-ends.ts'
 import { hasEndedAt, keepsResultAt, readRemovedPlacements } from './instance-records.ts'
 import { findUnitProblem, firstAttempt, instanceRange, unitOf } from './instance-units.ts'
 import { type Instance, type InstancePlacements, Instances, type Phase } from './instances.ts'
@@ -75,7 +75,7 @@ const clocksRetryMs = 50
 /** Within this time, the agents repeat the reports that a previous leader had only in its memory. */
 const repeatedReportsMs = 3000
 /** Within this time after an instance has ended, its state is in the store. */
-const endedStateMs = instanceStateHoldMs + 1000
+const endedStateWrittenWithinMs = instanceStateDelayMs + 1000
 /** The timeout for a missing report from a ready machine. It restarts whenever the leader has to refuse a report. */
 const missingReportMs = 300_000
 /**
@@ -135,7 +135,7 @@ export class JobRound {
   /** See `JobInstance.id`. */
   readonly #id: string
   readonly #instances = new Instances()
-  readonly #ends = new InstanceEnds()
+  readonly #ends = new EndedInstanceTracker()
   /** Units whose names begin with `JOB@`, but which do not belong to this round. */
   readonly #foreignUnits = new Set<string>()
   /** The unit names of the instances that were created, ended or had their placements changed since the last step. */
@@ -292,7 +292,7 @@ export class JobRound {
     if (instance === undefined || !this.needsReport(key)) return
     if (!this.#isPlacedOn(instance, machine)) return
     this.#ends.add(instance, machine, { isReported: false })
-    this.#recordEndSoon(instance)
+    this.#markEndedSoon(instance)
   }
 
   /** Whether the scheduler is allowed to move the instance now; see `MayMoveInstance`. */
@@ -300,14 +300,14 @@ export class JobRound {
     if (this.#ends.isCommitting(unit)) return false
     const instance = this.#instances.get(unit)
     if (instance === undefined) return true
-    if (this.#ends.machineOf(instance) !== undefined) return !this.#recordEndSoon(instance)
+    if (this.#ends.machineOf(instance) !== undefined) return !this.#markEndedSoon(instance)
     return !awaitsReport || this.#context.clock.monotonicMs() >= this.#reportsRepeatedMs
   }
 
   /**
    * Requests a step that sets `ended` on the instance's unit record. Returns false if a transaction has set it already.
    */
-  #recordEndSoon(instance: Instance): boolean {
+  #markEndedSoon(instance: Instance): boolean {
     if (!this.#ends.isUnrecorded(instance)) return false
     this.#ends.recordSoon()
     this.#options.onChange()
@@ -390,7 +390,7 @@ export class JobRound {
     } else if (batch === undefined) await this.#windDown(ending, job, transaction, wallMs)
     else this.#stepAt(0)
     if (ending?.stopsInstances !== true) await this.#restartLostResults(transaction)
-    this.#recordEnds(transaction)
+    this.#markEndedUnits(transaction)
     if (transaction.isFull) this.#stepAt(0)
     await this.#commit(transaction, wallMs)
     this.#ends.committed()
@@ -546,11 +546,11 @@ export class JobRound {
   }
 
   /** Sets `ended` on the units of ended instances when needed, which pins each to the machine that has its result. */
-  #recordEnds(transaction: Transaction): void {
+  #markEndedUnits(transaction: Transaction): void {
     if (this.#writer.problem !== undefined) this.#ends.recordSoon()
     if (transaction.isFull) return
     const atMs = this.#context.clock.wallMs()
-    for (const [instance, machine] of this.#ends.takeToRecord()) {
+    for (const [instance, machine] of this.#ends.takeUnrecorded()) {
       const message = 'it has ended, and its result is not stored yet'
       const ended = { active: 'inactive', message, atMs, machine } as const
       transaction.add(keyspace.units.put({ ...this.#launchedUnit(instance), ended }, instance.unit))
@@ -782,7 +782,7 @@ export class JobRound {
    */
   get #reportsCompleteMs(): number {
     const refusedMs = Math.min(this.#reportRefusedMs, this.#windDownSinceMs)
-    return Math.max(this.#reportsRepeatedMs, refusedMs + endedStateMs)
+    return Math.max(this.#reportsRepeatedMs, refusedMs + endedStateWrittenWithinMs)
   }
 
   /**

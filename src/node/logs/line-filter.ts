@@ -33,8 +33,8 @@ export type SelectLines = (lines: readonly OutputLine[]) => Promise<readonly Out
  */
 export async function compileFilter(filter: LineFilter, clock: Clock): Promise<SelectLines> {
   const { sinceUs = 0, untilUs = Infinity, grep } = filter
-  const isInTime = ({ timeUs }: OutputLine): boolean => timeUs >= sinceUs && timeUs <= untilUs
-  if (grep === undefined) return async (lines) => lines.filter(isInTime)
+  const isInTimeRange = ({ timeUs }: OutputLine): boolean => timeUs >= sinceUs && timeUs <= untilUs
+  if (grep === undefined) return async (lines) => lines.filter(isInTimeRange)
   const matches = await compileGrep(grep)
   return async (lines) => {
     const slices = new TimeSlices(clock)
@@ -42,7 +42,7 @@ export async function compileFilter(filter: LineFilter, clock: Clock): Promise<S
     // Yield first. Many readers may get lines in the same turn of the event loop, and their searches would add up.
     await slices.yieldToEventLoop()
     for (const line of lines) {
-      if (isInTime(line) && matches(line.text)) selected.push(line)
+      if (isInTimeRange(line) && matches(line.text)) selected.push(line)
       if (slices.isSliceOver) await slices.yieldToEventLoop()
     }
     return selected

@@ -200,7 +200,7 @@ export class LogSource {
       const endsWhenStopped = !this.#isExpected
       const failure = await this.#followOnce(endsWhenStopped, call.signal, emit).catch(
         (error: unknown) => {
-          this.#wasDisconnected = isSilence(error)
+          this.#wasDisconnected = isNoResponseError(error)
           return this.#reasonOf(error)
         },
       )
@@ -307,7 +307,7 @@ export class LogSource {
     if (!isJangadaError(error)) throw error
     const { name } = this.machine
     if (error.code === 'JGD_ENGINE_DOWN') return `the container engine of ${name} does not answer`
-    return isSilence(error)
+    return isNoResponseError(error)
       ? `${name} does not answer`
       : `${name} answers "${cutText(error.message, reasonLengthMax)}"`
   }
@@ -325,7 +325,7 @@ export class LogSource {
   }
 }
 
-const isSilence = (error: unknown): boolean =>
+const isNoResponseError = (error: unknown): boolean =>
   isJangadaError(error, 'JGD_UNREACHABLE') || isJangadaError(error, 'JGD_OUTCOME_UNKNOWN')
 
 function lastOf(lines: readonly OutputLine[]): Pick<LogBatch, 'last'> {

@@ -151,7 +151,7 @@ export class NodeLogs implements LogAccess {
     type Handler = (body: unknown, context: CallContext) => Promise<unknown>
     return {
       calls: new Map<string, Handler>([
-        ['logs.keep', (body, { peer }) => this.#keep(peer.machineId, body)],
+        ['logs.keep', (body, { peer }) => this.#storeCopies(peer.machineId, body)],
         ['logs.list-copies', async (body) => this.#copies.list(checkNames(body))],
         ['logs.read-copy', async (body) => this.#copies.read(checkCopyKey(body))],
       ]),
@@ -170,13 +170,13 @@ export class NodeLogs implements LogAccess {
 
   read(machine: string, request: ReadRequest, signal: AbortSignal): AsyncIterable<LogBatch> {
     return machine === this.#options.machineId
-      ? this.#counted(readLocalLogs(this.#local(), request, signal))
+      ? this.#withReaderLimit(readLocalLogs(this.#local(), request, signal))
       : this.#stream(machine, 'logs.read', request, signal)
   }
 
   follow(machine: string, request: FollowRequest, signal: AbortSignal): AsyncIterable<LogBatch> {
     return machine === this.#options.machineId
-      ? this.#counted(followLocalLogs(this.#local(), request, signal))
+      ? this.#withReaderLimit(followLocalLogs(this.#local(), request, signal))
       : this.#stream(machine, 'logs.follow', request, signal)
   }
 
@@ -207,7 +207,7 @@ export class NodeLogs implements LogAccess {
     throw new JangadaError('JGD_UNREACHABLE', 'the agent is starting')
   }
 
-  async *#counted(batches: AsyncIterable<LogBatch>): AsyncGenerator<LogBatch> {
+  async *#withReaderLimit(batches: AsyncIterable<LogBatch>): AsyncGenerator<LogBatch> {
     if (this.#readers >= readersMax) {
       throw new JangadaError('JGD_OVERLOADED', `${readersMax} requests read output there already`)
     }
@@ -280,7 +280,7 @@ export class NodeLogs implements LogAccess {
    * unit is placed on that machine, or if it has the final lines of a run that is already stored. Resolves with the
    * units that were refused.
    */
-  async #keep(machine: string, body: unknown): Promise<readonly string[]> {
+  async #storeCopies(machine: string, body: unknown): Promise<readonly string[]> {
     const { core, clock } = this.#options
     const refused: string[] = []
     for (const copy of checkCopies(body)) {

@@ -38,7 +38,7 @@ const refusedMs = 60_000
  * The maximum number of units whose positions are kept. This is enough, because a machine keeps the output of fewer
  * stopped containers than this.
  */
-const stoppedUnitsMax = 4096
+const unitsWithPositionsMax = 4096
 /** `docker ps` shows a container's id with this length. */
 const shortIdLength = 12
 
@@ -154,7 +154,7 @@ export class SyslogForwarder {
     // The position of a finished job instance is dropped. It would push out the positions of other units, and an
     // instance has no previous run that could be sent twice.
     if (isJobInstance && isComplete) this.#positions.delete(unit)
-    else setNewest(this.#positions, unit, positions, stoppedUnitsMax)
+    else setNewest(this.#positions, unit, positions, unitsWithPositionsMax)
     this.#followedUnits.delete(unit)
     this.#followNewUnits()
   }

@@ -150,7 +150,8 @@ export class HistoryKeeper implements MetricsHistory {
     let memberSeenMs = clock.monotonicMs()
     while (!signal.aborted) {
       if (core().memberId !== noMember) memberSeenMs = clock.monotonicMs()
-      if (core().memberStore !== undefined) await this.#tolerate('update', () => this.#update())
+      if (core().memberStore !== undefined)
+        await this.#runLoggingErrors('update', () => this.#update())
       else if (clock.monotonicMs() - memberSeenMs > withoutMemberMsMax) {
         this.#history.clear()
         await this.#files.save([])
@@ -164,7 +165,7 @@ export class HistoryKeeper implements MetricsHistory {
   /** Sends the report of this machine to the leader. A report that does not arrive is lost. */
   report(report: Report): Promise<void> {
     const { core, machineId } = this.#options
-    return this.#tolerate('report to', () =>
+    return this.#runLoggingErrors('report to', () =>
       core().memberStore === undefined
         ? this.#callMember('metrics.report', report)
         : this.#passToLeader(machineId, report),
@@ -295,7 +296,7 @@ export class HistoryKeeper implements MetricsHistory {
       const members = core().knownMembers()
       const others = members.map((member) => member.machineId).filter((id) => !copied.has(id))
       for (const other of others) {
-        await this.#tolerate('copy', async () => {
+        await this.#runLoggingErrors('copy', async () => {
           await this.#copyFrames(other)
           copied.add(other)
         })
@@ -404,7 +405,7 @@ export class HistoryKeeper implements MetricsHistory {
   }
 
   /** Logs and ignores errors. An election, a silent member or an older release only leaves a gap or delays a copy. */
-  async #tolerate(verb: string, work: () => Promise<unknown>): Promise<void> {
+  async #runLoggingErrors(verb: string, work: () => Promise<unknown>): Promise<void> {
     try {
       await work()
     } catch (error) {

@@ -15,7 +15,10 @@ import { findJobThatNeeds } from './job-copies.ts'
  * Returns a unit that keeps the machine on, if there is one (`PowerFacts.unit`). It reads few records, so it is a cheap
  * first check for many machines.
  */
-export async function findUnitOn(store: RecordReader, id: string): Promise<string | undefined> {
+export async function findUnitKeepingMachineOn(
+  store: RecordReader,
+  id: string,
+): Promise<string | undefined> {
   for (const { value } of await listRecords(store, keyspace.placements, 'local', { under: [id] })) {
     const unit = (await readLocalRecord(store, keyspace.units, value.unit))?.value
     if (unit === undefined || keepsMachineOn(unit)) return value.unit
@@ -55,7 +58,7 @@ export class PowerFactsReader {
       upgrade,
       isUpgraded: upgrade !== undefined && hasTargetBinary(upgrade, machine, upgraded),
       needsApproval: needsApprovalAfterReboot(admission?.value, machine, policy),
-      unit: await findUnitOn(store, id),
+      unit: await findUnitKeepingMachineOn(store, id),
     }
   }
 

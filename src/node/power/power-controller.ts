@@ -34,7 +34,7 @@ const pausePerPlanTime = 10
  * While `wakeDemand` is unchanged, the plan is repeated at this interval. Its result may still change, because backoffs
  * end and other units start or stop.
  */
-const samePlanMs = 30_000
+const replanEveryMs = 30_000
 /** The maximum number of machines whose steps run at the same time. */
 const concurrentStepsMax = 32
 
@@ -163,7 +163,7 @@ export class PowerController {
     const heldBack = jobs.heldBackUnits()
     const demand = `${waiting}/${sumOf(heldBack, ({ names }) => names.length)}`
     const last = this.#lastPlan
-    if (demand === last.demand && nowMs - last.endMs < samePlanMs) return last.reserved
+    if (demand === last.demand && nowMs - last.endMs < replanEveryMs) return last.reserved
     if (nowMs - last.endMs < pausePerPlanTime * last.tookMs) return undefined
     const { reserved } = await this.#wakes.planAndBegin(heldBack)
     const endMs = context.clock.monotonicMs()

@@ -16,7 +16,7 @@ import type { ChangeTrackingView } from '../cluster-state/record-view.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 import { watchRecordChanges, type ControllerContext, type LeaderTerm } from '../leader/context.ts'
 import { deletePlacement } from '../leader/placement/fence.ts'
-import { findUnitOn, PowerFactsReader } from './facts.ts'
+import { findUnitKeepingMachineOn, PowerFactsReader } from './facts.ts'
 import type { MachinePower } from './machine-power.ts'
 import type { PowerRecords, StoredMachine } from './power-records.ts'
 
@@ -72,7 +72,8 @@ export class Shutdowns {
       // Restart the idle timer, so that a machine that stays on is not examined again until another idle time has
       // passed.
       this.#idleTimes.markUsed(id, context.clock.monotonicMs())
-      if (reserved.has(machineId(id)) || (await findUnitOn(store, id)) !== undefined) continue
+      if (reserved.has(machineId(id)) || (await findUnitKeepingMachineOn(store, id)) !== undefined)
+        continue
       checks += 1
       await this.#switchOffIfIdle(machineId(id), reader)
     }

@@ -28,7 +28,7 @@ const retryMs = 100
  * Three heartbeat intervals. An older heartbeat with a different boot id is no sign of a running copy: it came from
  * this machine before its reboot, or the copy is off.
  */
-const silentMs = 750
+const staleHeartbeatAgeMs = 750
 /**
  * The maximum transit time of a heartbeat. A heartbeat that arrives more than this long after the check started must
  * have been sent after the start.
@@ -87,7 +87,7 @@ export async function requireUnusedIdentity(options: IdentityCheckOptions): Prom
         details: { address: other.address },
       })
     }
-    if (heartbeats.every(({ ageMs }) => ageMs > silentMs)) return
+    if (heartbeats.every(({ ageMs }) => ageMs > staleHeartbeatAgeMs)) return
     await sleep(clock, retryMs)
   }
 }

@@ -8,7 +8,7 @@ import { sumOf } from '../../base/collections/sum.ts'
 import { schedules, scheduleStatuses } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { ScheduleRecord, ScheduleStatusRecord } from '../../core/records/schemas/schedule.ts'
-import { jobsHeldMax } from '../../core/schedules/earlier-jobs.ts'
+import { retainedJobsMax } from '../../core/schedules/earlier-jobs.ts'
 import type { Compare, Operation } from '../../core/store/types.ts'
 import { type EventWriter, type NewEvent, putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
@@ -75,7 +75,7 @@ export async function decidePut(
   found: FoundSchedule | undefined,
 ): Promise<Decision<ScheduleRecord>> {
   const { name, settings } = fields
-  await requireRoom(context.store, name, jobsHeldMax(settings))
+  await requireRoom(context.store, name, retainedJobsMax(settings))
   const before = found?.schedule.value
   const hasSameTimes =
     before?.settings.cron === settings.cron && before.settings.timeZone === settings.timeZone
@@ -99,7 +99,9 @@ export async function decidePut(
 
 async function requireRoom(store: RecordReader, name: string, needed: number): Promise<void> {
   const all = await listRecords(store, schedules, 'local')
-  const kept = sumOf(all, ({ value }) => (value.name === name ? 0 : jobsHeldMax(value.settings)))
+  const kept = sumOf(all, ({ value }) =>
+    value.name === name ? 0 : retainedJobsMax(value.settings),
+  )
   if (kept + needed <= scheduleLimits.keptByAll) return
   const message = `all schedules together may keep ${scheduleLimits.keptByAll} jobs. The other schedules reserve ${kept}, and this one needs ${needed}`
   throw new JangadaError('JGD_TOO_MANY', message, {

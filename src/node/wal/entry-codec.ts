@@ -16,7 +16,7 @@ import type { ConfState, Entry, MemberChange, MemberStep } from '../../core/raft
  */
 export const maxEntryDataBytes = 8 * 1024 * 1024
 /** The maximum number of entries in one sequence. */
-export const maxEntriesTogether = 65_536
+export const maxEntriesPerSequence = 65_536
 /** The maximum number of steps in one change, and of ids in one list of members. */
 const maxMembers = 64
 
@@ -28,7 +28,7 @@ export function encodeEntries(entries: readonly Entry[]): Uint8Array {
   let bytes = 16
   for (const entry of entries) bytes += 32 + (entry.kind === 'normal' ? entry.data.length : 64)
   const writer = new ByteWriter(bytes)
-  assert(entries.length <= maxEntriesTogether, 'a sequence of entries is within its size limit')
+  assert(entries.length <= maxEntriesPerSequence, 'a sequence of entries is within its size limit')
   writer.varint(entries.length)
   for (const entry of entries) writeEntry(writer, entry)
   return writer.view()
@@ -41,7 +41,7 @@ export function encodeEntries(entries: readonly Entry[]): Uint8Array {
 export function decodeEntries(bytes: Uint8Array): readonly Entry[] | undefined {
   const result = readWhole(bytes, (reader) => {
     const entries: Entry[] = []
-    const count = reader.count(maxEntriesTogether)
+    const count = reader.count(maxEntriesPerSequence)
     for (let i = 0; i < count; i += 1) entries.push(readEntry(reader))
     return entries
   })
@@ -72,12 +72,12 @@ export function writeEntry(writer: ByteWriter, entry: Entry): void {
 export function readEntry(reader: ByteReader): Entry {
   const kind = reader.uint8()
   const at = index(reader.varint())
-  const ofTerm = term(reader.varint())
+  const entryTerm = term(reader.varint())
   if (kind === kindOfEntry.normal) {
-    return { kind: 'normal', index: at, term: ofTerm, data: reader.bytes(maxEntryDataBytes) }
+    return { kind: 'normal', index: at, term: entryTerm, data: reader.bytes(maxEntryDataBytes) }
   }
   if (kind === kindOfEntry.config)
-    return { kind: 'config', index: at, term: ofTerm, change: readChange(reader) }
+    return { kind: 'config', index: at, term: entryTerm, change: readChange(reader) }
   throw new MalformedBytesError(`an entry has the unknown kind ${kind}`)
 }
 

@@ -186,8 +186,9 @@ export class LogWriter {
     let count = 0
     let bytes = 0
     for (const { request, bytes: size } of this.#waiting) {
-      const isTooMuch = bytes + size > this.#options.maxBatchBytes || request.snapshot !== undefined
-      if (count > 0 && isTooMuch) break
+      const needsNewBatch =
+        bytes + size > this.#options.maxBatchBytes || request.snapshot !== undefined
+      if (count > 0 && needsNewBatch) break
       bytes += size
       count += 1
     }

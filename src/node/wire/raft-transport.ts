@@ -15,7 +15,7 @@ import { frameKind } from './kinds.ts'
 import { decodeRaftMessage, encodeRaftMessage, type FramedMessage } from './raft-codec.ts'
 
 /** An append with more entry bytes than this uses the bulk stream. */
-const bulkFromBytes = 64 * 1024
+const bulkThresholdBytes = 64 * 1024
 /** A stream with more buffered bytes than this takes no messages until it drains. */
 const maxBufferedBytes = 8 * 1024 * 1024
 /**
@@ -209,7 +209,7 @@ function purposeOf(message: FramedMessage): Purpose {
   if (message.kind !== 'append') return 'control'
   let bytes = 0
   for (const entry of message.entries) bytes += entry.kind === 'normal' ? entry.data.length : 64
-  return bytes > bulkFromBytes ? 'bulk' : 'control'
+  return bytes > bulkThresholdBytes ? 'bulk' : 'control'
 }
 
 /**

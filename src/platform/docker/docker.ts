@@ -28,7 +28,7 @@ import { DockerImages } from './images.ts'
 import { DockerLogs } from './logs.ts'
 import { jsonLines } from './streams.ts'
 import { ContainerUsageReader } from '../host/kernel-usage.ts'
-import { engineError, isAbsent, statusOf } from './errors.ts'
+import { engineError, isNotFoundError, statusOf } from './errors.ts'
 
 export interface DockerOptions {
   readonly socketPath?: string
@@ -123,12 +123,12 @@ class DockerEngine implements Containers {
 
   constructor(
     connection: DockerConnection,
-    newConnections: DockerConnection,
+    unpooledConnection: DockerConnection,
     images: DockerImages,
     root: string,
   ) {
     this.#connection = connection
-    this.#unpooledConnection = newConnections
+    this.#unpooledConnection = unpooledConnection
     this.#images = images
     this.#logs = new DockerLogs(connection, root)
     this.#root = root
@@ -165,7 +165,7 @@ class DockerEngine implements Containers {
         docker.getNetwork('bridge').inspect()
       return (await this.#unpooledConnection.read(inspect)).Id
     } catch (error) {
-      if (!isAbsent(error)) throw error
+      if (!isNotFoundError(error)) throw error
       return undefined
     }
   }
@@ -296,7 +296,7 @@ class DockerEngine implements Containers {
     try {
       await this.#kill(id, signal)
     } catch (error) {
-      if (!isAbsent(error)) throw error
+      if (!isNotFoundError(error)) throw error
     }
   }
 
@@ -316,7 +316,7 @@ class DockerEngine implements Containers {
         )
       }
     } catch (error) {
-      if (!isAbsent(error)) throw error
+      if (!isNotFoundError(error)) throw error
     } finally {
       this.#inspected.delete(id)
     }
@@ -329,7 +329,7 @@ class DockerEngine implements Containers {
       )
     } catch (error) {
       // 409: another client is removing the container at this moment.
-      if (!isAbsent(error) && statusOf(error) !== 409) throw error
+      if (!isNotFoundError(error) && statusOf(error) !== 409) throw error
     } finally {
       this.#inspected.delete(id)
     }
@@ -343,7 +343,7 @@ class DockerEngine implements Containers {
     } catch (error) {
       // 409: the container is running, or another client is removing it at this moment.
       if (statusOf(error) === 409) return false
-      if (!isAbsent(error)) throw error
+      if (!isNotFoundError(error)) throw error
     }
     this.#inspected.delete(id)
     return true
@@ -364,7 +364,7 @@ class DockerEngine implements Containers {
       )
       return { exists: true, disk }
     } catch (error) {
-      if (!isAbsent(error)) throw error
+      if (!isNotFoundError(error)) throw error
       return { exists: false, disk }
     }
   }
@@ -428,7 +428,7 @@ class DockerEngine implements Containers {
       if (this.#pendingInspections.get(id) === token) this.#inspected.set(id, facts)
       return facts
     } catch (error) {
-      if (!isAbsent(error)) throw error
+      if (!isNotFoundError(error)) throw error
       this.#inspected.delete(id)
       return undefined
     } finally {
@@ -514,7 +514,7 @@ class DockerEngine implements Containers {
     } catch (error) {
       if (abort.aborted) throw error
       if (deadline.aborted) return false
-      if (isAbsent(error)) return true
+      if (isNotFoundError(error)) return true
       throw error
     } finally {
       abort.removeEventListener('abort', end)

@@ -8,7 +8,7 @@ export function statusOf(error: unknown): number | undefined {
   return typeof statusCode === 'number' ? statusCode : undefined
 }
 
-export const isAbsent = (error: unknown): boolean => statusOf(error) === 404
+export const isNotFoundError = (error: unknown): boolean => statusOf(error) === 404
 
 /**
  * Converts an error of dockerode to a `JangadaError`. An error without an HTTP status means that the engine does not

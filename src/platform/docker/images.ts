@@ -8,7 +8,7 @@ import type { DiskSpace, ImageFacts, Images } from '../../ports/engine/images.ts
 import type { RegistryCredentials } from '../../ports/engine/registry-auth.ts'
 import { dockerHubKey } from './config.ts'
 import type { DockerConnection } from './connection.ts'
-import { engineError, isAbsent } from './errors.ts'
+import { engineError, isNotFoundError } from './errors.ts'
 import { jsonLines } from './streams.ts'
 import { readDiskSpace } from '../host/limits.ts'
 import { PullTimeouts, type PullReport } from './pull-timeouts.ts'
@@ -127,7 +127,7 @@ export class DockerImages {
     } catch (error) {
       // This reference may already be gone: removing the last name removes the image, and removing the last tag
       // removes the digest.
-      if (!isAbsent(error)) throw error
+      if (!isNotFoundError(error)) throw error
     }
   }
 
@@ -189,7 +189,7 @@ export class DockerImages {
     try {
       return await this.#connection.read((docker) => docker.getImage(reference).inspect())
     } catch (error) {
-      if (isAbsent(error)) return undefined
+      if (isNotFoundError(error)) return undefined
       throw error
     }
   }

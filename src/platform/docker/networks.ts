@@ -5,7 +5,7 @@ import type { Networks } from '../../ports/engine/networks.ts'
 import { sha256OfText } from '../crypto/digest.ts'
 import { bridgeNameOption, jangadaBridgePrefix } from './bridges.ts'
 import type { DockerConnection } from './connection.ts'
-import { isAbsent, statusOf } from './errors.ts'
+import { isNotFoundError, statusOf } from './errors.ts'
 
 /** The kernel's limit for the name of an interface. */
 const interfaceNameMax = 15
@@ -31,8 +31,8 @@ export function dockerNetworks(connection: DockerConnection): Networks {
         return true
       } catch (error) {
         // 403: the network has active endpoints.
-        if (statusOf(error) !== 403 && !isAbsent(error)) throw error
-        return isAbsent(error)
+        if (statusOf(error) !== 403 && !isNotFoundError(error)) throw error
+        return isNotFoundError(error)
       }
     },
   }

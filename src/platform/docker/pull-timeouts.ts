@@ -65,8 +65,8 @@ export class PullTimeouts {
    */
   handleReport({ id, status = '', progressDetail }: PullReport): void {
     // In the first report, `id` is the tag of the image, not a layer.
-    const isOfLayer = id !== undefined && !status.startsWith('Pulling from')
-    if (isOfLayer) {
+    const isLayerReport = id !== undefined && !status.startsWith('Pulling from')
+    if (isLayerReport) {
       const bytes = progressDetail?.current ?? 0
       const known = this.#layers.get(id)
       if (known?.status === status && known.bytes === bytes) return

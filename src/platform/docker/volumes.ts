@@ -1,7 +1,7 @@
 /** Implements `ports/Volumes` with a Docker engine. */
 import type { Volumes } from '../../ports/engine/volumes.ts'
 import type { DockerConnection } from './connection.ts'
-import { isAbsent, statusOf } from './errors.ts'
+import { isNotFoundError, statusOf } from './errors.ts'
 
 export function dockerVolumes(connection: DockerConnection): Volumes {
   return {
@@ -10,7 +10,7 @@ export function dockerVolumes(connection: DockerConnection): Volumes {
         const { Config } = await connection.read((docker) => docker.getImage(image).inspect())
         return Object.keys(Config?.Volumes ?? {})
       } catch (error) {
-        if (!isAbsent(error)) throw error
+        if (!isNotFoundError(error)) throw error
         return []
       }
     },
@@ -27,8 +27,8 @@ export function dockerVolumes(connection: DockerConnection): Volumes {
         return true
       } catch (error) {
         // 409: a container is using the volume.
-        if (statusOf(error) !== 409 && !isAbsent(error)) throw error
-        return isAbsent(error)
+        if (statusOf(error) !== 409 && !isNotFoundError(error)) throw error
+        return isNotFoundError(error)
       }
     },
   }

@@ -4,7 +4,7 @@
  */
 import { closeSync, constants, openSync, readdirSync, readFileSync, writeSync } from 'node:fs'
 
-export interface KernelTree {
+export interface KernelAccess {
   /** The path of `/proc`. */
   readonly proc: string
   /** The path of the cgroup hierarchies. */
@@ -12,7 +12,7 @@ export interface KernelTree {
   readonly kill: (pid: number, signal: 'SIGTERM' | 'SIGKILL') => void
 }
 
-const realTree: KernelTree = {
+const realTree: KernelAccess = {
   proc: '/proc',
   cgroups: '/sys/fs/cgroup',
   kill: (pid, signal) => process.kill(pid, signal),
@@ -35,9 +35,9 @@ interface ContainerProcesses {
 }
 
 export class ContainerKiller {
-  readonly #tree: KernelTree
+  readonly #tree: KernelAccess
 
-  constructor(tree: KernelTree = realTree) {
+  constructor(tree: KernelAccess = realTree) {
     this.#tree = tree
   }
 

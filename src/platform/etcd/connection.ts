@@ -34,7 +34,7 @@ export function withToken(client: EtcdClient, authorization: unknown): EtcdClien
 
 /**
  * Resolves when `chunk` has been passed on to the kernel, or when `signal` aborts. Never rejects. Until then, the chunk
- * counts against the port's memory limit: `held.hold` sets the request's total bytes, so passing 0 releases them.
+ * counts against the port's memory limit: `held.setBytes` sets the request's total bytes, so passing 0 releases them.
  */
 export function writeChunk(
   output: Writable,
@@ -42,11 +42,11 @@ export function writeChunk(
   held: HeldRequest,
   signal: AbortSignal,
 ): Promise<void> {
-  held.hold(chunk.length)
+  held.setBytes(chunk.length)
   return new Promise((resolve) => {
     const finish = (): void => {
       signal.removeEventListener('abort', finish)
-      held.hold(0)
+      held.setBytes(0)
       resolve()
     }
     if (signal.aborted) return finish()

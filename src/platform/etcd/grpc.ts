@@ -90,16 +90,16 @@ function serveUnary(
   held: HeldRequest,
 ): void {
   const reader = new GrpcFrameReader(grpcRequestBytesMax)
-  let isRead = false
+  let hasReadRequest = false
   const respond = (response: Uint8Array): void => {
-    held.hold(response.length)
+    held.setBytes(response.length)
     if (isClosed(stream)) return
     stream.respond(responseHeaders, responseOptions)
     endWithTrailers(stream, okTrailers, grpcFrame(response))
   }
   stream.on('data', (chunk: Buffer) => {
-    if (isRead) return
-    held.hold(reader.bufferedBytes + chunk.length)
+    if (hasReadRequest) return
+    held.setBytes(reader.bufferedBytes + chunk.length)
     try {
       const [request] = reader.read(plainBytes(chunk))
       if (request === undefined) return
@@ -107,10 +107,11 @@ function serveUnary(
     } catch (error) {
       fail(stream, error)
     }
-    isRead = true
+    hasReadRequest = true
   })
   stream.on('end', () => {
-    if (!isRead) fail(stream, new GrpcError(grpcCodes.internal, 'grpc: the call has no message'))
+    if (!hasReadRequest)
+      fail(stream, new GrpcError(grpcCodes.internal, 'grpc: the call has no message'))
   })
 }
 
@@ -127,13 +128,13 @@ async function serveStream(
   let unreadBytes = 0
   const output: HeldRequest = {
     ...held,
-    hold: (bytes) => held.hold(reader.bufferedBytes + (unreadBytes = bytes)),
+    setBytes: (bytes) => held.setBytes(reader.bufferedBytes + (unreadBytes = bytes)),
   }
   async function* requests(): AsyncGenerator<Uint8Array> {
     // A client may close its sending half of the stream and continue to read.
     for await (const chunk of stream.iterator({ destroyOnReturn: false })) {
       const messages = reader.read(chunk as Buffer)
-      output.hold(unreadBytes)
+      output.setBytes(unreadBytes)
       yield* messages
     }
   }

@@ -66,12 +66,12 @@ export class EtcdHttpServer {
     response.statusCode = result.status
     for (const [name, value] of Object.entries(result.headers)) response.setHeader(name, value)
     if (typeof result.body === 'string') {
-      held.hold(result.body.length)
+      held.setBytes(result.body.length)
       return void response.end(result.body)
     }
     response.flushHeaders()
     // A watch keeps its request body in memory, so count the body together with the unsent output.
-    const output: HeldRequest = { ...held, hold: (bytes) => held.hold(body.length + bytes) }
+    const output: HeldRequest = { ...held, setBytes: (bytes) => held.setBytes(body.length + bytes) }
     for await (const chunk of result.body) await writeChunk(response, chunk, output, signal)
     response.end()
   }
@@ -128,7 +128,7 @@ async function readBody(
     bytes += chunk.length
     if (bytes > httpBodyBytesMax) continue
     body.append(chunk)
-    held.hold(bytes)
+    held.setBytes(bytes)
   }
   return bytes > httpBodyBytesMax ? undefined : body.bytes
 }

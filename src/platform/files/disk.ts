@@ -35,32 +35,34 @@ export function directoryDisk(root: string): Disk {
       const flags = options.create
         ? constants.O_RDWR | constants.O_CREAT | constants.O_EXCL
         : constants.O_RDWR
-      const handle = await attempt('open', name, () => open(resolve(name), flags, fileMode))
+      const handle = await withDiskError('open', name, () => open(resolve(name), flags, fileMode))
       return new DirectoryFile(name, handle)
     },
-    readFile: async (name) => attempt('read', name, async () => await readFile(resolve(name))),
+    readFile: async (name) =>
+      withDiskError('read', name, async () => await readFile(resolve(name))),
     list: (name) =>
-      attempt('list', name, async () => {
+      withDiskError('list', name, async () => {
         const names = await ifAbsent([], () => readdir(resolve(name)))
         return names.toSorted()
       }),
     exists: (name) =>
-      attempt('read', name, () =>
+      withDiskError('read', name, () =>
         ifAbsent(false, async () => {
           await stat(resolve(name))
           return true
         }),
       ),
     makeDirectory: (name) =>
-      attempt('create directory', name, async () => {
+      withDiskError('create directory', name, async () => {
         await mkdir(resolve(name), { recursive: true, mode: directoryMode })
       }),
-    rename: (from, to) => attempt('rename', from, () => rename(resolve(from), resolve(to))),
+    rename: (from, to) => withDiskError('rename', from, () => rename(resolve(from), resolve(to))),
     remove: (name) =>
-      attempt('remove', name, () => rm(resolve(name), { recursive: true, force: true })),
-    syncDirectory: (name) => attempt('sync directory', name, () => syncDirectory(resolve(name))),
+      withDiskError('remove', name, () => rm(resolve(name), { recursive: true, force: true })),
+    syncDirectory: (name) =>
+      withDiskError('sync directory', name, () => syncDirectory(resolve(name))),
     freeBytes: () =>
-      attempt('read', '', async () => {
+      withDiskError('read', '', async () => {
         const { bavail, bsize } = await statfs(root)
         return bavail * bsize
       }),
@@ -69,7 +71,7 @@ export function directoryDisk(root: string): Disk {
 
 /** Opens a file at any path for reading only; writes to it fail. Rejects with a `DiskError`. */
 export async function openForReading(file: string): Promise<DiskFile> {
-  const handle = await attempt('open', file, () => open(file, constants.O_RDONLY))
+  const handle = await withDiskError('open', file, () => open(file, constants.O_RDONLY))
   return new DirectoryFile(file, handle)
 }
 
@@ -84,7 +86,7 @@ class DirectoryFile implements DiskFile {
   }
 
   read(offset: number, length: number): Promise<Uint8Array> {
-    return attempt('read', this.path, async () => {
+    return withDiskError('read', this.path, async () => {
       const bytes = new Uint8Array(length)
       let filled = 0
       while (filled < length) {
@@ -102,7 +104,7 @@ class DirectoryFile implements DiskFile {
   }
 
   write(offset: number, bytes: Uint8Array): Promise<void> {
-    return attempt('write', this.path, async () => {
+    return withDiskError('write', this.path, async () => {
       const fromMs = performance.now()
       if (!this.#syncWrites.mayWriteSynchronously(bytes.length, fromMs)) {
         await this.#writeAll(offset, bytes)
@@ -119,7 +121,7 @@ class DirectoryFile implements DiskFile {
    * has no metadata to flush.
    */
   allocate(length: number): Promise<void> {
-    return attempt('allocate', this.path, async () => {
+    return withDiskError('allocate', this.path, async () => {
       let at = (await this.#handle.stat()).size
       const zeros = new Uint8Array(Math.max(0, Math.min(zeroChunkBytes, length - at)))
       while (at < length) {
@@ -131,15 +133,15 @@ class DirectoryFile implements DiskFile {
   }
 
   truncate(length: number): Promise<void> {
-    return attempt('truncate', this.path, () => this.#handle.truncate(length))
+    return withDiskError('truncate', this.path, () => this.#handle.truncate(length))
   }
 
   size(): Promise<number> {
-    return attempt('read', this.path, async () => (await this.#handle.stat()).size)
+    return withDiskError('read', this.path, async () => (await this.#handle.stat()).size)
   }
 
   sync(): Promise<void> {
-    return attempt('sync', this.path, async () => {
+    return withDiskError('sync', this.path, async () => {
       const fromMs = performance.now()
       this.#syncWrites.syncStarted()
       await dataSync(this.#handle.fd)
@@ -148,7 +150,7 @@ class DirectoryFile implements DiskFile {
   }
 
   close(): Promise<void> {
-    return attempt('close', this.path, () => this.#handle.close())
+    return withDiskError('close', this.path, () => this.#handle.close())
   }
 
   #writeSynchronously(offset: number, bytes: Uint8Array): void {
@@ -202,7 +204,11 @@ function staysInside(relative: string): boolean {
 }
 
 /** Runs `work`. An error of the system becomes a `DiskError` with the system's error code. */
-async function attempt<T>(operation: string, name: string, work: () => Promise<T>): Promise<T> {
+async function withDiskError<T>(
+  operation: string,
+  name: string,
+  work: () => Promise<T>,
+): Promise<T> {
   try {
     return await work()
   } catch (error) {

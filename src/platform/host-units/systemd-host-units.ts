@@ -97,14 +97,14 @@ export class SystemdHostUnits implements HostUnits {
 
   async findMachineUnits(names: readonly string[]): Promise<ReadonlySet<string>> {
     const owners = await this.#readOwners()
-    const isOfMachine = async (name: string): Promise<boolean> =>
+    const isMachineOwnUnit = async (name: string): Promise<boolean> =>
       !owners.has(name) &&
       (name === proxySocket ||
         name === proxyService ||
         (await this.#loadable.get(name, () => this.#manager.canLoad(name)))) &&
       !owners.has(name)
     const found = await Promise.all(
-      names.map(async (name) => ((await isOfMachine(name)) ? [name] : [])),
+      names.map(async (name) => ((await isMachineOwnUnit(name)) ? [name] : [])),
     )
     return new Set(found.flat())
   }
@@ -132,7 +132,7 @@ export class SystemdHostUnits implements HostUnits {
 
   async start(name: string): Promise<void> {
     try {
-      await this.#shareProxy()
+      await this.#copySocketPermissions()
       await this.#manager.call('ResetFailedUnit', name)
       await this.#manager.call('StartUnit', name, 'replace')
     } finally {
@@ -223,7 +223,7 @@ export class SystemdHostUnits implements HostUnits {
   }
 
   /** Gives the proxy's socket the group and mode of the engine's socket, so that the same users may connect to both. */
-  async #shareProxy(): Promise<void> {
+  async #copySocketPermissions(): Promise<void> {
     try {
       const { gid, mode } = await stat(this.#options.engineSocket)
       await chown(this.dockerSocket, 0, gid)

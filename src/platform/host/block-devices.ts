@@ -158,7 +158,7 @@ async function nvmeTransports(name: string): Promise<readonly string[]> {
 type Content = Pick<BlockDevice, 'isInUse' | 'signatures' | 'hasUnknownData' | 'label'>
 
 async function readContent(name: string, bytes: number): Promise<Content> {
-  const isInUse = await hasOtherUser(name)
+  const isInUse = await isDeviceBusy(name)
   const unreadable = { isInUse, signatures: undefined, hasUnknownData: false, label: undefined }
   try {
     const output = await run('wipefs', '--json', '--no-act', pathOf(name))
@@ -182,7 +182,7 @@ async function readContent(name: string, bytes: number): Promise<Content> {
  * The kernel opens a disk exclusively only if neither the disk nor one of its partitions is mounted, is used
  * for swap, or belongs to a volume group or a RAID.
  */
-async function hasOtherUser(name: string): Promise<boolean> {
+async function isDeviceBusy(name: string): Promise<boolean> {
   try {
     await withDevice(pathOf(name), constants.O_RDONLY | constants.O_EXCL, async () => undefined)
     return false

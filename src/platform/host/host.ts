@@ -71,8 +71,8 @@ const urgentPriority = -14
  */
 export function raisePriority(): boolean {
   // The main thread has the same id as the process.
-  if (!raiseThread(process.pid)) return false
-  for (const thread of readdirSync('/proc/self/task')) raiseThread(Number(thread))
+  if (!raiseThreadPriority(process.pid)) return false
+  for (const thread of readdirSync('/proc/self/task')) raiseThreadPriority(Number(thread))
   return true
 }
 
@@ -88,7 +88,7 @@ export function nameProcess(name: string): void {
 /**
  * Raises the priority of one thread. Returns false when the system does not allow that, or when the thread has ended.
  */
-function raiseThread(thread: number): boolean {
+function raiseThreadPriority(thread: number): boolean {
   try {
     os.setPriority(thread, urgentPriority)
     return true

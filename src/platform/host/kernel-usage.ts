@@ -138,7 +138,7 @@ export async function readMachineUsage(root: string): Promise<MachineUsage | und
     memoryBytes: totalBytes - availableBytes,
     disk: await readDisks(root),
   }
-  const network = sumLinks(await outerLinks(root))
+  const network = sumLinks(await readExternalLinks(root))
   return { ...usage, network, cpus: os.availableParallelism(), totalMemoryBytes: totalBytes }
 }
 
@@ -252,7 +252,7 @@ async function readLinks(root: string, pid: string): Promise<readonly Link[]> {
  * The network cards, without the bonds and VLANs on top of them. A machine that is a container has no card, so all its
  * links except those of container engines are returned.
  */
-async function outerLinks(root: string): Promise<readonly Link[]> {
+async function readExternalLinks(root: string): Promise<readonly Link[]> {
   const links = (await readLinks(root, 'self')).filter(({ name }) => !virtualLink.test(name))
   const cards: Link[] = []
   for (const link of links) {

@@ -57,7 +57,7 @@ const padToMultiple = (bytes: Buffer, to: number): Buffer =>
 const fixedHeaderBytes = 16
 const [methodReturn, errorReply] = [2, 3]
 
-function getProperty(property: string): Buffer {
+function encodeGetPropertyCall(property: string): Buffer {
   const body = Buffer.concat([
     padToMultiple(stringBytes('org.freedesktop.systemd1.Manager'), 4),
     stringBytes(property),
@@ -81,7 +81,7 @@ function getProperty(property: string): Buffer {
   return Buffer.concat([padToMultiple(Buffer.concat([...header, fields]), 8), body])
 }
 
-const request = getProperty('SystemState')
+const request = encodeGetPropertyCall('SystemState')
 
 type ReplyStep =
   | { readonly kind: 'more' | 'accepted' }

@@ -50,7 +50,7 @@ export const bodyBytesMax = 1_048_576
 /**
  * The largest body for routes without authentication. A machine's request to join is only a few thousand bytes long.
  */
-const openBodyBytesMax = 65_536
+const unauthenticatedBodyBytesMax = 65_536
 /** Longer than any name in a URL. */
 const parameterLengthMax = 4096
 /** An upload that sends fewer bytes than this in `bodyDeadlineMs` (normally 15 s) has stalled. */
@@ -78,7 +78,7 @@ export async function createApp(
     // These errors occur before a route is found: for example, the path has invalid percent-encoding.
     frameworkErrors: (error, request: FastifyRequest, reply: FastifyReply) => {
       const group = api.groups.findLast(({ prefix }) => request.url.startsWith(prefix))
-      reply.send(group?.toErrorBody(codedError(error, request), request, reply))
+      reply.send(group?.toErrorBody(toJangadaError(error, request), request, reply))
     },
   })
   app.addHook('onRequest', ignoreAfterClose)
@@ -135,7 +135,7 @@ function registerErrorHandlers(scope: FastifyInstance, group: RouteGroup): void 
   scope.setErrorHandler((error, request, reply) => {
     // If a stream failed before its first byte, its handler has already set another type.
     reply.type('application/json; charset=utf-8')
-    return group.toErrorBody(codedError(error, request), request, reply)
+    return group.toErrorBody(toJangadaError(error, request), request, reply)
   })
   scope.setNotFoundHandler((request) => {
     const [url = ''] = request.url.split('?', 1)
@@ -157,7 +157,7 @@ function addRoute(
     schema,
     config: { sendsFiles },
     exposeHeadRoute: answersHead && method === 'GET',
-    bodyLimit: access === 'open' ? openBodyBytesMax : bodyBytesMax,
+    bodyLimit: access === 'open' ? unauthenticatedBodyBytesMax : bodyBytesMax,
     // Authorize before the body is read, so that the body of an unauthorized request is never buffered.
     onRequest: async (request: FastifyRequest) => {
       request.caller = await api.authorize(request.client, route)
@@ -291,7 +291,7 @@ function dropUnreadBody(
   if (!raw.complete && !(payload instanceof Readable)) {
     raw.resume()
     reply.header('connection', 'close')
-    closeGently(raw.socket)
+    enableLingeringClose(raw.socket)
   }
   done(null, payload)
 }
@@ -300,14 +300,14 @@ function dropUnreadBody(
  * Node closes the socket as soon as the response is sent. The client's next write would then fail, and most clients
  * report that error instead of the response. So the socket is read a little longer (RFC 9112, section 9.6).
  */
-function closeGently(socket: Socket): void {
+function enableLingeringClose(socket: Socket): void {
   socket.destroySoon = () => {
     socket.end()
     setTimeout(() => socket.destroy(), lingerMs).unref()
   }
 }
 
-/** A request that arrives after `closeGently` must not be executed, because it would get no response. */
+/** A request that arrives after `enableLingeringClose` must not be executed, because it would get no response. */
 function ignoreAfterClose({ raw }: FastifyRequest, reply: FastifyReply, done: () => void): void {
   if (!raw.socket.writableEnded) return done()
   reply.hijack()
@@ -333,7 +333,7 @@ function streamOf(
 }
 
 /** Converts fastify's own errors to Jangada error codes. */
-function codedError(error: unknown, { url, routeOptions }: FastifyRequest): unknown {
+function toJangadaError(error: unknown, { url, routeOptions }: FastifyRequest): unknown {
   const { code, statusCode, message } = error as Partial<FastifyError>
   switch (code) {
     case 'FST_ERR_BAD_URL':

@@ -11,7 +11,7 @@ export const requestOverheadBytes = 8192
 
 export interface HeldRequest {
   /** Sets the number of bytes that the request holds now. May close this or another request. */
-  readonly hold: (bytes: number) => void
+  readonly setBytes: (bytes: number) => void
   /** Idempotent. */
   readonly release: () => void
 }
@@ -59,7 +59,7 @@ export class HeldBytes {
       while (this.#bytes > this.#bytesMax) this.#closeLargest()
     }
     hold(0)
-    return { hold, release: () => this.#remove(address, share, entry) }
+    return { setBytes: hold, release: () => this.#remove(address, share, entry) }
   }
 
   #resize(share: AddressShare, entry: Entry, bytes: number): void {

@@ -22,11 +22,11 @@ const responseWaitMs = 100
 const discardPort = 9
 const payload = new Uint8Array(1)
 /**
- * The limit of probes within `entryMs`. The kernel keeps the entry of an unanswered address for about three seconds.
+ * The limit of probes within `arpEntryLifetimeMs`. The kernel keeps the entry of an unanswered address for about three seconds.
  * Its table has 1024 entries by default, and this machine needs some of them for its own connections.
  */
 const probesMax = 256
-const entryMs = 3000
+const arpEntryLifetimeMs = 3000
 
 /** The first probe may write a temporary file to `codeDirectory`, which must not be mounted noexec. */
 export function arpProbe(codeDirectory: string): AddressProbe {
@@ -37,7 +37,7 @@ export function arpProbe(codeDirectory: string): AddressProbe {
       probes += 1
       setTimeout(() => {
         probes -= 1
-      }, entryMs).unref()
+      }, arpEntryLifetimeMs).unref()
       const socket = connectTo(codeDirectory, address, device)
       if (socket === undefined) return undefined
       try {

@@ -26,7 +26,7 @@ import {
   nftTable,
   routesTo,
   rulePriority,
-  staleConnections,
+  staleConnectionDeletions,
 } from './rules.ts'
 import { connectWireguardPeers, isWireguardIntact, setUpWireguard } from './wireguard.ts'
 import { parseRoutes } from '../network/routes.ts'
@@ -87,7 +87,7 @@ export class KernelOverlay implements OverlayDevice {
         await connectWireguardPeers(tables)
       }
     }
-    for (const line of staleConnections(this.#tables ?? tables, tables))
+    for (const line of staleConnectionDeletions(this.#tables ?? tables, tables))
       this.#staleConnections.add(line)
     this.#deleteTask.request()
     this.#applied = wanted
@@ -133,7 +133,7 @@ export class KernelOverlay implements OverlayDevice {
 async function matchesKernel(tables: OverlayTables): Promise<boolean> {
   const { peers, publicKey } = tables
   // Check the routes and rules, because systemd-networkd removes those of other programs when it restarts.
-  const [routes, { marks }] = await Promise.all([listRoutes(), listRules()])
+  const [routes, { marks }] = await Promise.all([listRoutes(), listRoutingRules()])
   return (
     routes.length === peers.length &&
     marks.length === peers.length &&
@@ -196,7 +196,10 @@ async function listRoutes(): Promise<readonly string[]> {
   return (await run('ip', `-4 route show dev ${vxlanDevice}`)).match(/^\S+\/\d+/gm) ?? []
 }
 
-async function listRules(): Promise<{ marks: readonly number[]; priorities: ReadonlySet<number> }> {
+async function listRoutingRules(): Promise<{
+  marks: readonly number[]
+  priorities: ReadonlySet<number>
+}> {
   const rules = await run('ip', '-4 rule show')
   const marks = rules.matchAll(new RegExp(`^${rulePriority}:.* fwmark (0x\\w+)`, 'gm'))
   return {
@@ -206,7 +209,7 @@ async function listRules(): Promise<{ marks: readonly number[]; priorities: Read
 }
 
 async function connectPeers({ own, peers }: OverlayTables): Promise<void> {
-  const [routes, { marks, priorities }] = await Promise.all([listRoutes(), listRules()])
+  const [routes, { marks, priorities }] = await Promise.all([listRoutes(), listRoutingRules()])
   const [wantedSubnets, wantedMarks] = [
     new Set(peers.map(({ subnet }) => subnet)),
     new Set(peers.map(markOf)),

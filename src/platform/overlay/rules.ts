@@ -206,7 +206,10 @@ export function forwardingTo(peer: OverlayPeer): string {
  * until it gives up, and a UDP flow would never move. kube-proxy deletes UDP entries for the same reason. Open TCP
  * connections stay.
  */
-export function staleConnections(before: OverlayTables, after: OverlayTables): readonly string[] {
+export function staleConnectionDeletions(
+  before: OverlayTables,
+  after: OverlayTables,
+): readonly string[] {
   const backendsOf = ({ ports }: OverlayTables): ReadonlySet<string> =>
     new Set(
       ports.flatMap(({ protocol, backends }) => {

@@ -12,7 +12,7 @@ const flags = [
 ]
 
 /** A node that handles this many operations within one second is busy. */
-export const busyOperations = 100
+export const busyOperationsPerSecond = 100
 
 /** Invariant: the flags are set at most once, and stay set. */
 export class EarlyOptimization {
@@ -28,7 +28,7 @@ export class EarlyOptimization {
   update(total: number): void {
     const operations = total - (this.#previousTotal ?? total)
     this.#previousTotal = total
-    if (this.#isOn || operations < busyOperations) return
+    if (this.#isOn || operations < busyOperationsPerSecond) return
     this.#isOn = true
     for (const flag of flags) this.#setFlag(flag)
   }

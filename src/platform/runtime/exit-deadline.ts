@@ -16,7 +16,10 @@ export interface ExitDeadline {
 }
 
 /** Ends the process `exitMs` after `signal` aborts, unless the process has ended by itself. */
-export function exitInTime(signal: AbortSignal, { log, flush, step }: ExitDeadline): void {
+export function forceExitAfterDeadline(
+  signal: AbortSignal,
+  { log, flush, step }: ExitDeadline,
+): void {
   const end = (): void => {
     log.warn('the node exits now, although some work has not finished', {
       step: step(),

@@ -36,14 +36,14 @@ export function setDaemonV8Flags(): void {
  * - `--no-memory-reducer-favors-memory`: V8 keeps freed memory for later. Otherwise it returns this memory to the
  *   kernel when the process becomes idle, also in one pause: 160 ms for 500 MB.
  */
-export const flagsOfLargeHeap = ['--heap-growing-percent=100', '--no-memory-reducer-favors-memory']
+export const largeHeapV8Flags = ['--heap-growing-percent=100', '--no-memory-reducer-favors-memory']
 
 /** Changes V8's settings as soon as the heap of this process is large. */
 export function tuneGcWhenHeapIsLarge(): void {
   const timer = setInterval(() => {
     if (getHeapStatistics().total_heap_size < largeHeapBytes) return
     clearInterval(timer)
-    for (const flag of flagsOfLargeHeap) setFlagsFromString(flag)
+    for (const flag of largeHeapV8Flags) setFlagsFromString(flag)
   }, checkMs)
   timer.unref()
 }

@@ -14,7 +14,7 @@ import {
 import { downloadPackages } from './apt-download.ts'
 import type { AptSource } from './apt-sources.ts'
 import type { KernelModules } from './kernel.ts'
-import { packagesFile, listArchives, sourceLines, unpack } from './packages.ts'
+import { packagesFile, listPackageFiles, sourceLines, unpack } from './packages.ts'
 
 const copyMsMax = 10 * 60_000
 const modinfoMsMax = 60_000
@@ -46,7 +46,7 @@ export async function downloadFirmware(
     )
     await removeTree(unpacked)
   }
-  await writeText(path.join(directory, packagesFile), await listArchives(debs))
+  await writeText(path.join(directory, packagesFile), await listPackageFiles(debs))
   await removeTree(apt)
 }
 

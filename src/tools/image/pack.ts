@@ -39,7 +39,7 @@ export async function packImage(
     ['initrd.img', options.initramfs],
     ...options.files.map((file) => [path.basename(file), file] as const),
   ])
-  const kernel = kernelVersionOf(await readStart(options.kernel))
+  const kernel = kernelVersionOf(await readHead(options.kernel))
   if (kernel === undefined) {
     throw new JangadaError('JGD_IMAGE_FORMAT', `${options.kernel} is not a Linux kernel for x86`, {
       hint: 'use the file that the system itself boots, often called vmlinuz or bzImage',
@@ -83,7 +83,7 @@ export async function packImage(
 /** Enough to include the kernel's version string, whose offset is a 16-bit number. */
 const headBytes = 0x10200 + 256
 
-async function readStart(file: string): Promise<Uint8Array> {
+async function readHead(file: string): Promise<Uint8Array> {
   const { chunks } = await openFile(file)
   const parts: Uint8Array[] = []
   for await (const chunk of chunks) {

@@ -131,11 +131,11 @@ async function listPackages(directory: string, debs: readonly string[]): Promise
   const database = path.join(directory, 'root/var/lib/dpkg')
   const query = [`--admindir=${database}`, '--show', `--showformat=${packageFormat}`]
   const installed = await runCommand('dpkg-query', query, { timeoutMs: unpackMsMax })
-  return installed + (await listArchives(debs))
+  return installed + (await listPackageFiles(debs))
 }
 
 /** One line for each package file, for `readPackages`. */
-export async function listArchives(debs: readonly string[]): Promise<string> {
+export async function listPackageFiles(debs: readonly string[]): Promise<string> {
   const lines: string[] = []
   for (const deb of debs) {
     const show = ['--show', `--showformat=${packageFormat}`, deb]

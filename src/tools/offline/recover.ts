@@ -16,7 +16,7 @@ import { Store } from '../../core/store/store.ts'
 import type { Operation } from '../../core/store/types.ts'
 import { putEvent } from '../../node/cluster-state/events.ts'
 import { readIdentity } from '../../node/enrol/identity-files.ts'
-import { asidePrefix, nameAside, walDirectory } from '../../node/replica/log/directory.ts'
+import { asidePrefix, nextAsideName, walDirectory } from '../../node/replica/log/directory.ts'
 import { readLogIdentity, Wal } from '../../node/wal/wal.ts'
 import { systemClock } from '../../platform/clock.ts'
 import { directoryDisk } from '../../platform/files/disk.ts'
@@ -120,7 +120,7 @@ export async function recover(
   // Skip the indexes and terms that the lost majority may have used after the last entry of this log.
   const lastTerm = store.appliedTerm + termsSkipped
   store.advance({ index: index(plan.newMember), term: term(lastTerm) })
-  const aside = await nameAside(disk, deps.clock.wallMs())
+  const aside = await nextAsideName(disk, deps.clock.wallMs())
   const newIdentity = { clusterId: identity.clusterId, memberId: id, incarnation }
   await createLog(disk, newIdentity, store, plan.log === walDirectory ? aside : undefined)
   return plan
@@ -131,7 +131,7 @@ async function loadLog(stateDirectory: string, logDirectory = walDirectory): Pro
   const identity = await readIdentity(stateDisk)
   if (identity === undefined) throw notInitializedError(stateDirectory)
   await requireNotInUse(await realpath(stateDirectory))
-  if (logDirectory !== walDirectory) await requireNoMember(stateDisk)
+  if (logDirectory !== walDirectory) await requireNoCurrentLog(stateDisk)
   const disk = copyOnWriteDisk(stateDisk)
   const walIdentity = await readLogIdentity(disk, logDirectory)
   if (walIdentity === undefined) throw await noLogError(stateDisk, logDirectory)
@@ -234,7 +234,7 @@ async function requireNotInUse(stateDirectory: string): Promise<void> {
 /**
  * Refuses to recover from a set-aside log if the machine also has a current log in `wal`, because that log is newer.
  */
-async function requireNoMember(disk: Disk): Promise<void> {
+async function requireNoCurrentLog(disk: Disk): Promise<void> {
   if ((await readLogIdentity(disk, walDirectory)) === undefined) return
   throw new JangadaError('JGD_CONFLICT', 'this machine has a member, but --log names another log', {
     hint: 'omit --log to recover from the member, or move its directory "wal" away first',

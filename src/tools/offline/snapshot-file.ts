@@ -36,14 +36,14 @@ export interface SnapshotReport extends StateReport {
   readonly sha256: string
 }
 
-export interface ReadSnapshot {
+export interface LoadedSnapshot {
   readonly clusterId: ClusterId
   readonly snapshot: SnapshotRef
   readonly store: Store
 }
 
 /** Rejects with JGD_WAL_DAMAGED, JGD_WAL_VERSION or, when there is no such file, JGD_NOT_FOUND. */
-export async function readSnapshotFile(path: string): Promise<ReadSnapshot> {
+export async function readSnapshotFile(path: string): Promise<LoadedSnapshot> {
   try {
     const file = await openForReading(path)
     try {

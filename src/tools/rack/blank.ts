@@ -29,7 +29,7 @@ const startTimeoutMs = 60_000
  * real one, but its services have the same time limits, and would exceed them on a busy computer without this extra
  * weight.
  */
-const processorShare = 4
+const cpuWeightFactor = 4
 
 /** Kernel arguments that make an emulated machine faster. */
 export const emulationArguments = [
@@ -109,7 +109,7 @@ export async function startBlank(
   await mkdir(directory, { recursive: true })
   await enableControllers(layout)
   await createCgroups(layout, cgroup)
-  await raiseCpuWeight(layout, cgroup, processorShare)
+  await raiseCpuWeight(layout, cgroup, cpuWeightFactor)
   await removePort(rack.switch.pid, blank.name)
   await addTap(rack.switch.pid, blank.name)
   const serialFile = serialLog(rack, blank.name)

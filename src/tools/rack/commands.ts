@@ -108,7 +108,7 @@ async function build({ deps, print }: RackCommandContext, args: RackUpArguments)
     await bringUpCluster(rack, args.blanks > 0 ? { bootLink: 'eth0' } : {})
     print(`formed a cluster of the hosts (${seconds()} s)`)
   }
-  for (const blank of rack.spec.blanks) await rack.blankUp(blank.name)
+  for (const blank of rack.spec.blanks) await rack.powerOnBlank(blank.name)
   if (args.blanks > 0) print(`switched on ${args.blanks} blank machines (${seconds()} s)`)
   const nameOption = args.name === undefined ? '' : ` --name ${args.name}`
   const locationOptions =

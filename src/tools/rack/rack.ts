@@ -120,7 +120,7 @@ export class Rack {
   }
 
   /** Switches a virtual machine on and resolves when its firmware runs. */
-  async blankUp(name: string): Promise<void> {
+  async powerOnBlank(name: string): Promise<void> {
     const machine = this.machine(name)
     if (machine.kind !== 'blank') {
       throw new JangadaError('JGD_USAGE', `"${name}" is a host`, { hint: 'Use power-on.' })
@@ -134,7 +134,7 @@ export class Rack {
   }
 
   async powerOn(name: string): Promise<void> {
-    if (this.machine(name).kind === 'blank') await this.blankUp(name)
+    if (this.machine(name).kind === 'blank') await this.powerOnBlank(name)
     else await this.hostUp(name)
   }
 
@@ -160,7 +160,7 @@ export class Rack {
     await this.powerOff(this.host(name).name)
   }
 
-  async blankDown(name: string): Promise<void> {
+  async powerOffBlank(name: string): Promise<void> {
     await this.powerOff(name)
   }
 

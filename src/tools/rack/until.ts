@@ -26,7 +26,7 @@ export interface Wait {
 const pollMsDefault = 20
 /** At most this many progress items extend a wait, so that a state that keeps changing cannot extend it forever. */
 const progressItemsMax = 1000
-const overloadMax = 10
+const loadFactorMax = 10
 
 /**
  * Extends a time limit on an overloaded computer. The time limits of the test cluster assume a computer with idle
@@ -34,7 +34,7 @@ const overloadMax = 10
  */
 export const timeLimit = (idleMs: number): number => {
   const [load = 0] = loadavg()
-  return Math.round(idleMs * Math.min(overloadMax, Math.max(1, load / availableParallelism())))
+  return Math.round(idleMs * Math.min(loadFactorMax, Math.max(1, load / availableParallelism())))
 }
 
 /**

@@ -77,7 +77,7 @@ const addressOf = (at: number): string => `10.90.0.${at + 1}`
 async function startClientsNamespace(rack: Rack, name: string): Promise<number> {
   const argv = ['unshare', '--net', '--', 'sleep', 'infinity']
   const log = path.join(rack.spec.stateDir, `${name}-clients.log`)
-  const { pid } = await startDetached(await besideSwitch(rack, argv), log)
+  const { pid } = await startDetached(await inSwitchCgroups(rack, argv), log)
   const own = await namespaceOf(process.pid, 'net')
   const wait = { what: 'the clients have a network namespace', timeoutMs: 10_000 }
   await until(rack.clock, wait, async () => {
@@ -88,7 +88,7 @@ async function startClientsNamespace(rack: Rack, name: string): Promise<number> 
 }
 
 /** Returns a command line that runs `argv` in the cgroups of the rack's switch. */
-async function besideSwitch(rack: Rack, argv: readonly string[]): Promise<readonly string[]> {
+async function inSwitchCgroups(rack: Rack, argv: readonly string[]): Promise<readonly string[]> {
   const layout = await readCgroupLayout()
   return withCgroups(cgroupDirs(layout, cgroupName(rack.spec.name, switchName)), argv)
 }
@@ -123,7 +123,7 @@ export async function measureServers(
   ) as [string[], string[]]
   const setShare = (share: number): Promise<unknown> =>
     Promise.all(all.map((group) => raiseCpuWeight(layout, group, share)))
-  const clients = await besideSwitch(rack, [...inNetwork(clientsPid), ...argv])
+  const clients = await inSwitchCgroups(rack, [...inNetwork(clientsPid), ...argv])
   await setShare(processorShare)
   try {
     const processorBefore = await processorSeconds(layout, serverGroups)

@@ -25,7 +25,7 @@ import { withRack } from '../rack.ts'
 
 const goals = { timeRatio: 0.6, megabytes: 195 }
 const logFile = path.join(import.meta.dirname, '../../../.cache/bench-image.log')
-const blank = 'b1'
+const blankMachine = 'b1'
 const wait = { timeoutMs: 600_000, pollMs: 250 }
 /** The unit of the times in /proc/PID/stat. */
 const ticksPerSecond = 100
@@ -63,9 +63,9 @@ export async function benchPowerOn(
   // Always rebuild the image. An existing one could be outdated, or be a larger variant left by the tests or the demo.
   onProgress(`building the system image; see ${logFile}`)
   await startScript('build-image.mjs', { logFile }).finished
-  const own = buildIn('this build', path.dirname(binaryFile))
+  const own = findBuild('this build', path.dirname(binaryFile))
   const other =
-    baseline === undefined ? undefined : buildIn('baseline', path.resolve(baseline, 'dist'))
+    baseline === undefined ? undefined : findBuild('baseline', path.resolve(baseline, 'dist'))
   for (let run = 1; run <= runs; run += 1) {
     for (const build of other === undefined ? [own] : [other, own]) {
       const options = { hosts: 3, blanks: 1, bootLink: 'eth0', binary: build.binary }
@@ -83,7 +83,7 @@ export async function benchPowerOn(
   return figuresOf(own, other)
 }
 
-function buildIn(name: string, directory: string): Build {
+function findBuild(name: string, directory: string): Build {
   const binary = path.join(directory, path.basename(binaryFile))
   const image = path.join(directory, path.basename(imageFile))
   for (const file of [binary, image]) {
@@ -113,9 +113,9 @@ async function prepareBootFiles(rack: Rack, image: string): Promise<void> {
 async function measureBoot(rack: Rack): Promise<Boot> {
   const hosts = hostNames(rack)
   const startedMs = rack.clock.monotonicMs()
-  await rack.blankUp(blank)
-  const errorDetails = () => tail(serialLog(rack.spec, blank), 20)
-  await until(rack.clock, { what: `${blank} is ready`, errorDetails, ...wait }, async () => {
+  await rack.powerOnBlank(blankMachine)
+  const errorDetails = () => tail(serialLog(rack.spec, blankMachine), 20)
+  await until(rack.clock, { what: `${blankMachine} is ready`, errorDetails, ...wait }, async () => {
     const { machines } = await statusOf(rack, 'n1')
     return machines.find(({ name, status }) => status === 'ready' && !hosts.includes(name))
   })
@@ -140,7 +140,7 @@ async function qemuProcessorSeconds(rack: Rack): Promise<number> {
  * The bytes that the switch has sent to the machine. Its port is recreated at each power-on, so this covers one boot.
  */
 async function receivedBytes(rack: Rack): Promise<number> {
-  const show = ['ip', '-json', '-statistics', 'link', 'show', portName(blank)]
+  const show = ['ip', '-json', '-statistics', 'link', 'show', portName(blankMachine)]
   const output = await runOrThrow([...inNetwork(rack.spec.switch.pid), ...show])
   const [port] = JSON.parse(output) as { stats64: { tx: { bytes: number } } }[]
   return assertPresent(port, 'the port of the machine').stats64.tx.bytes

@@ -22,14 +22,14 @@ interface Waiter {
 
 class HttpConnection implements Connection {
   readonly #socket: Socket
-  readonly #common: string
+  readonly #commonHeaders: string
   #waiter: Waiter | undefined
   #unread: Buffer = Buffer.alloc(0)
 
   constructor(socket: Socket, token: string | undefined) {
     this.#socket = socket
     const authorization = token === undefined ? '' : `authorization: Bearer ${token}\r\n`
-    this.#common = `host: jangada\r\n${authorization}`
+    this.#commonHeaders = `host: jangada\r\n${authorization}`
     socket.on('data', (bytes: Buffer) => this.#handleBytes(bytes))
     socket.on('error', (error) => this.#fail(error))
     socket.on('close', () => this.#fail(new Error('the connection was closed')))
@@ -40,7 +40,7 @@ class HttpConnection implements Connection {
     return new Promise((resolve, reject) => {
       this.#waiter = { resolve, reject }
       if (value === undefined) {
-        this.#socket.write(`GET ${path} HTTP/1.1\r\n${this.#common}\r\n`)
+        this.#socket.write(`GET ${path} HTTP/1.1\r\n${this.#commonHeaders}\r\n`)
       } else if (keys.length === 1) this.#send('PUT', path, { value })
       else
         this.#send('POST', '/v1/kv/txn', { then: keys.map((key) => ({ op: 'put', key, value })) })
@@ -50,7 +50,9 @@ class HttpConnection implements Connection {
   #send(method: string, path: string, content: object): void {
     const body = JSON.stringify(content)
     const bodyHeaders = `content-type: application/json\r\ncontent-length: ${body.length}\r\n`
-    this.#socket.write(`${method} ${path} HTTP/1.1\r\n${this.#common}${bodyHeaders}\r\n${body}`)
+    this.#socket.write(
+      `${method} ${path} HTTP/1.1\r\n${this.#commonHeaders}${bodyHeaders}\r\n${body}`,
+    )
   }
 
   close(): void {

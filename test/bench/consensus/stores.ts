@@ -80,7 +80,8 @@ async function startJangada(rack: Rack, security: Security): Promise<RunningStor
     name: 'jangada',
     service: nodeService,
     directory: clusterStateDir,
-    load: (request) => generate(rack, { ...request, ...bearer, store: 'jangada', endpoints }),
+    load: (request) =>
+      runLoadGenerator(rack, { ...request, ...bearer, store: 'jangada', endpoints }),
     killAllAndRestart: async () => {
       await killAll(rack, nodeService)
       await start()
@@ -119,7 +120,7 @@ async function startEtcd(rack: Rack, security: Security): Promise<RunningStore> 
     name: 'etcd',
     service: etcdService,
     directory: etcdDirectory,
-    load: (request) => generate(rack, { ...request, store: 'etcd', endpoints }),
+    load: (request) => runLoadGenerator(rack, { ...request, store: 'etcd', endpoints }),
     killAllAndRestart: async () => {
       await killAll(rack, etcdService)
       await start()
@@ -174,7 +175,7 @@ async function endpointsOf(
  * Runs the load generator in the network namespace of its host. It reaches the sockets of the
  * members through `/proc`.
  */
-async function generate(rack: Rack, request: LoadRequest): Promise<LoadReport> {
+async function runLoadGenerator(rack: Rack, request: LoadRequest): Promise<LoadReport> {
   const generator = path.join(import.meta.dirname, 'generator.ts')
   const inside = ['nsenter', '-t', String(await rack.initPid(loadHost)), '-n', '--']
   const argv = [...inside, process.execPath, generator, JSON.stringify(request)]

@@ -31,11 +31,11 @@ async function cpuWhileChanging({ cpuMs, changeUnit }: CostOptions): Promise<num
 /** Call this before any dashboard is opened: after a visit, the node keeps watching the records for ten minutes. */
 export const measureWithoutDashboards = cpuWhileChanging
 
-/** `without`: the result of `measureWithoutDashboards`. */
+/** `percentWithoutDashboards`: the result of `measureWithoutDashboards`. */
 export async function measureCost(
   name: string,
   options: CostOptions,
-  without: number,
+  percentWithoutDashboards: number,
 ): Promise<Figure[]> {
   const { origin, token, pages, prefix } = options
   const script = path.join(import.meta.dirname, 'viewers.ts')
@@ -61,14 +61,14 @@ export async function measureCost(
       {
         name: `${name}: node without dashboards`,
         unit: '%',
-        value: without,
+        value: percentWithoutDashboards,
         goal: Infinity,
         samples: [],
       },
       {
         name: `${name}: ${viewers} dashboards add`,
         unit: '%',
-        value: used - without,
+        value: used - percentWithoutDashboards,
         goal: 5,
         samples: [],
       },

@@ -76,10 +76,10 @@ async function measure(
   const hosts = await connectHosts(scope, 4)
   const loadHost = assertPresent(hosts.pop(), 'the host of the generator')
   const credentials = await start(hosts, mode)
-  const members = hosts.map((host) => (mode === 'tls' ? host.address : host.inside))
+  const members = hosts.map((host) => (mode === 'tls' ? host.address : host.commandPrefix))
   const request: GeneratorRequest = { members, clients, seconds, ...credentials }
   const generator = [process.execPath, path.join(import.meta.dirname, 'generator.ts')]
-  const argv = [...loadHost.inside, ...generator, JSON.stringify(request)]
+  const argv = [...loadHost.commandPrefix, ...generator, JSON.stringify(request)]
   return JSON.parse(await runOrThrow(argv, { timeoutMs: generatorTimeoutMs })) as GeneratorReport
 }
 

@@ -40,7 +40,7 @@ const observeEveryMs = 500
 /** The pause before each load, in which connections end and memory is released. */
 const settleMs = 5000
 /** The latency target for `/health`. */
-const inTimeMs = 100
+const healthLatencyGoalMs = 100
 
 const unitFile = `[Unit]
 Description=A unit that does not run
@@ -202,7 +202,7 @@ async function writeWatchedKey(rack: Rack, untilMs: number): Promise<void> {
 }
 
 const shareInTime = ({ health }: LoadFigures): number =>
-  health.filter((ms) => typeof ms === 'number' && ms <= inTimeMs).length / health.length
+  health.filter((ms) => typeof ms === 'number' && ms <= healthLatencyGoalMs).length / health.length
 
 function lineOf(result: LoadFigures): string {
   const { kind, health, elections, lost, grownMb, responses } = result
@@ -215,7 +215,7 @@ function lineOf(result: LoadFigures): string {
   const failed = [...failures].map(([reason, { length }]) => `, ${length} failed: ${reason}`)
   const p99 = quantile(times, 0.99).toFixed(0)
   return (
-    `${kind}: ${share} % of /health within ${inTimeMs} ms, p99 ${p99} ms${failed.join('')}, ` +
+    `${kind}: ${share} % of /health within ${healthLatencyGoalMs} ms, p99 ${p99} ms${failed.join('')}, ` +
     `${elections} elections, lost: ${lost.join(' ') || 'none'}, ${grownMb.toFixed(0)} MB more` +
     (responses === 0 ? '' : `, ${responses} responses`)
   )
@@ -233,7 +233,7 @@ function figuresOf(build: string, result: LoadFigures, hasGoals: boolean): Figur
   })
   const latePercent = (1 - shareInTime(result)) * 100
   return [
-    newFigure(`/health later than ${inTimeMs} ms or never`, '%', latePercent, 1),
+    newFigure(`/health later than ${healthLatencyGoalMs} ms or never`, '%', latePercent, 1),
     newFigure('elections', '', elections, 0),
     newFigure('machines declared lost', '', lost.length, 0),
     newFigure('memory growth', 'MB', grownMb, 60),

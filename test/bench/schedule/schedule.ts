@@ -47,9 +47,9 @@ export async function benchSchedule(
   const delivery: DeliveryFigures[] = []
   for (const units of sizes) {
     progress(`planning ${units} units`)
-    const isLast = units === Math.max(...sizes)
+    const isLargest = units === Math.max(...sizes)
     const args = [units, seed, runs].map(String)
-    const toFile = isLast && out !== undefined ? [out] : []
+    const toFile = isLargest && out !== undefined ? [out] : []
     measured.push(await run<SizeFigures>(planFlags, 'one-size.ts', [...args, ...toFile]))
     if (units > storeUnitsMax) continue
     progress(`the same cluster with a store and ${measured.at(-1)?.machines ?? 0} agents`)

@@ -15,7 +15,7 @@ import type { Rack } from '../../../src/tools/rack/rack.ts'
 import { type Figure, median, worst } from '../figures.ts'
 import { withRack } from '../rack.ts'
 import { requireCapacity } from './capacity.ts'
-import { change, runningOn, startAll, unitNames } from './units.ts'
+import { changeUnitState, hostsByRunningContainer, startAll, unitNames } from './units.ts'
 import { type HostUsage, type Kind, kinds, type Usage, usageOf } from './usage.ts'
 import {
   retryRequest,
@@ -106,7 +106,7 @@ async function measureIdle(
   seconds: number,
   progress: (line: string) => void,
 ): Promise<IdleFigures> {
-  const containers = await runningOn(rack)
+  const containers = await hostsByRunningContainer(rack)
   progress(`watching ${containers.size} containers for ${seconds} s`)
   const countersBefore = await readCounters(rack)
   const fromMs = rack.clock.monotonicMs()
@@ -115,7 +115,7 @@ async function measureIdle(
   const after = await usageOf(rack)
   const tookMs = rack.clock.monotonicMs() - fromMs
   const countersAfter = await readCounters(rack)
-  const running = await runningOn(rack)
+  const running = await hostsByRunningContainer(rack)
   const ended = [...containers.keys()].filter((id) => !running.has(id))
   if (ended.length > 0)
     throw new Error(`${ended.length} containers ended while nothing was changed`)
@@ -195,7 +195,7 @@ async function changeOneByOne(
     // Neighbouring names are on different hosts, so each pair also uses another host.
     const name = names[(Math.floor((pair * names.length) / pairs) + pair) % names.length] ?? ''
     const newState = at % 2 === 0 ? 'stopped' : 'started'
-    await change(rack, name, newState)
+    await changeUnitState(rack, name, newState)
     const after = await waitUntilIdle(rack)
     const activeAgents = activityBetween(before, after)
     before = after

@@ -80,7 +80,7 @@ async function untilAllRun(rack: Rack, names: readonly string[]): Promise<void> 
   const { clock } = rack
   let [mostRunning, progressMs] = [-1, clock.monotonicMs()]
   for (;;) {
-    const missing = await missingOf(rack, names)
+    const missing = await unitsNotRunning(rack, names)
     const nowMs = clock.monotonicMs()
     const running = missing === undefined ? mostRunning : names.length - missing.length
     if (running > mostRunning) [mostRunning, progressMs] = [running, nowMs]
@@ -93,7 +93,10 @@ async function untilAllRun(rack: Rack, names: readonly string[]): Promise<void> 
 /**
  * The units that are not running, according to the first node that responds. Undefined when no node responds in time.
  */
-async function missingOf(rack: Rack, names: readonly string[]): Promise<UnitRow[] | undefined> {
+async function unitsNotRunning(
+  rack: Rack,
+  names: readonly string[],
+): Promise<UnitRow[] | undefined> {
   const nameSet = new Set(names)
   for (const host of hostNames(rack)) {
     try {
@@ -120,14 +123,14 @@ function stalledError(running: number, all: number, missing: readonly UnitRow[])
 }
 
 /** Maps the id of each running container to its host, as the engines report it. */
-export async function runningOn(rack: Rack): Promise<Map<string, string>> {
+export async function hostsByRunningContainer(rack: Rack): Promise<Map<string, string>> {
   const wait = { what: 'every engine lists its containers', timeoutMs: listTimeoutMs }
   const all = await until(rack.clock, wait, () => containersOn(rack, hostNames(rack)))
   return new Map(all.filter(isRunning).map(({ id, machine }) => [id, machine]))
 }
 
 /** Starts or stops a unit. Resolves when its engine reports the new state. */
-export async function change(
+export async function changeUnitState(
   rack: Rack,
   name: string,
   newState: 'stopped' | 'started',

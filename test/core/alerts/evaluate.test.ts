@@ -21,7 +21,7 @@ class Leader {
   }
 
   /** Simulates an election: the new leader has only the stored records, and no in-memory state. */
-  replace(): void {
+  simulateElection(): void {
     this.#timers = restoreTimers(this.saved, this.#nowMs)
     this.#lastGroupMs = { firing: -Infinity, resolved: -Infinity }
   }
@@ -103,7 +103,7 @@ t.test('ten thousand problems that end slowly cause a few notifications', async 
   t.same(leader.run(80, all), ['firing: 10000 units are not placed'])
   t.equal(leader.firing.size, alertsPerRuleMax)
   t.match(leader.firing.get(overflowSubject)?.description, '9745 more units are not placed')
-  leader.replace()
+  leader.simulateElection()
   t.same(leader.run(80, all), [], 'a new leader keeps the overflow alert')
   for (let placed = 1000; placed <= 10_000; placed += 1000) leader.run(80, all.slice(placed))
   t.same(leader.notifications.slice(1), [
@@ -126,7 +126,7 @@ t.test(
 t.test('neither a new leader nor a changed description repeats a notification', async (t) => {
   const leader = new Leader()
   leader.run(80, ['a'], 'first cause')
-  leader.replace()
+  leader.simulateElection()
   t.same(leader.run(10, []), [], 'a new leader might see the problem late')
   t.same(leader.run(600, ['a'], 'second cause'), [])
   t.match(leader.firing.get('a'), { description: 'second cause', sinceMs: 0 })
@@ -148,7 +148,7 @@ t.test(
     const leader = new Leader()
     const runTerms = (subjects: readonly string[]): string[] =>
       names(10).flatMap((_, term) => {
-        leader.replace()
+        leader.simulateElection()
         // Each leader may list the problems in another order.
         return leader.run(15, term % 2 === 0 ? subjects : subjects.toReversed())
       })

@@ -1,11 +1,15 @@
 import t from 'tap'
-import { readTotal, readUsage, type Sample } from '../../../src/core/autoscale/formula.ts'
+import {
+  readingFromTotal,
+  readingFromUsage,
+  type Sample,
+} from '../../../src/core/autoscale/formula.ts'
 
 /**
  * The number of instances needed for these CPU samples. Each instance reserves one processor, and the target is 50 %.
  */
 const needed = (...samples: Sample[]): number | undefined =>
-  readUsage({ metric: 'cpu', target: 0.5, assumed: 1 }, samples).result?.needed
+  readingFromUsage({ metric: 'cpu', target: 0.5, assumed: 1 }, samples).result?.needed
 const times = (count: number, sample: Sample): Sample[] => Array<Sample>(count).fill(sample)
 
 t.test(
@@ -40,7 +44,7 @@ t.test('a running instance without a measurement is assumed busy when scaling do
 })
 
 t.test('a metric without any measurement has no result, and says why', async (t) => {
-  t.match(readUsage({ metric: 'memory', target: 1, assumed: 1 }, ['pending', 'missing']), {
+  t.match(readingFromUsage({ metric: 'memory', target: 1, assumed: 1 }, ['pending', 'missing']), {
     result: null,
     note: '1 of 2 not ready, 1 of 2 not measured yet',
   })
@@ -48,7 +52,7 @@ t.test('a metric without any measurement has no result, and says why', async (t)
 
 t.test('a total is divided by the target value per instance', async (t) => {
   const forTotal = (total: number, current: number) =>
-    readTotal('url', total, 10, current).result?.needed
+    readingFromTotal('url', total, 10, current).result?.needed
   t.equal(forTotal(101, 2), 11)
   t.equal(forTotal(110, 10), 10, 'the tolerance applies')
   t.equal(forTotal(1, 0), 1)

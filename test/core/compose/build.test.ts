@@ -1,5 +1,5 @@
 import t from 'tap'
-import { compose, lines } from './helpers.ts'
+import { compose, joinLines } from './helpers.ts'
 
 t.test('a build has its context, its arguments and the images that it needs', (t) => {
   const dockerfile = `# syntax=docker/dockerfile:1
@@ -43,7 +43,7 @@ t.test('a build that cannot run is refused', (t) => {
     const { errors } = compose(`services: {web: {build: ${build}}}`, {
       files: { dockerfile: 'FROM a' },
     })
-    t.match(lines(errors), message, build)
+    t.match(joinLines(errors), message, build)
   }
   t.end()
 })

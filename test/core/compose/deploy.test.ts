@@ -1,5 +1,5 @@
 import t from 'tap'
-import { compose, lines, composeWeb } from './helpers.ts'
+import { compose, joinLines, composeWeb } from './helpers.ts'
 
 t.test('restart and restart_policy set the restart policy', (t) => {
   for (const [keys, expected] of [
@@ -38,7 +38,7 @@ t.test(
     t.same(compose(text).service().dependencies, [])
     const { service, warnings } = compose(text, { profiles: ['db'] })
     t.same(service().dependencies, [{ service: 'db', kind: 'healthy' }])
-    t.match(lines(warnings), /waits for it even when it fails/)
+    t.match(joinLines(warnings), /waits for it even when it fails/)
     t.end()
   },
 )
@@ -87,7 +87,7 @@ t.test(
   'a != constraint is refused if it contradicts an == constraint for the same machine',
   (t) => {
     const errorsOf = (first: string, second: string, mode = 'replicated', spread = false): string =>
-      lines(
+      joinLines(
         compose(
           `services:
       a: {image: a, deploy: {mode: ${mode}, placement: {constraints: [${first}]}}}
@@ -117,6 +117,6 @@ t.test('on one machine, only one replica runs if the service publishes a fixed p
     composeWeb('scale: 3, ports: [80]', { spread: false }),
   ]
   t.same([fixed.service().replicas, any.service().replicas], [1, 3])
-  t.match(lines(fixed.warnings), /only 1 of 3 replicas runs/)
+  t.match(joinLines(fixed.warnings), /only 1 of 3 replicas runs/)
   t.end()
 })

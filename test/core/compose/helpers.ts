@@ -124,4 +124,4 @@ function containerOf(unit: string, file: string): ContainerSpec {
 }
 
 /** All messages in one text, for a regular expression. */
-export const lines = (messages: readonly string[]): string => messages.join('\n')
+export const joinLines = (messages: readonly string[]): string => messages.join('\n')

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { compose, lines, composeWeb } from './helpers.ts'
+import { compose, joinLines, composeWeb } from './helpers.ts'
 
 t.test('COMPOSE_PROJECT_NAME expands to the project name, whatever its source', (t) => {
   const shell = { COMPOSE_PROJECT_NAME: 'shell' }
@@ -16,7 +16,7 @@ t.test('COMPOSE_PROJECT_NAME expands to the project name, whatever its source', 
     t.same([plan.name, ...flags('hostname')], [name, name])
   }
   t.match(
-    lines(composeWeb('', { load: { projectName: 'A b' } }).errors),
+    joinLines(composeWeb('', { load: { projectName: 'A b' } }).errors),
     /not a name for a project/,
   )
   t.end()
@@ -83,7 +83,7 @@ t.test('a service extends a chain of services in another file', (t) => {
   )
   const { Cmd, Env, User } = container()
   t.same([Cmd, Env, User], [['c'], ['A=a', 'B=own'], undefined])
-  t.equal(service().blobMounts[0]?.label, './lib/conf')
+  t.equal(service().blobMounts[0]?.displayName, './lib/conf')
   t.end()
 })
 
@@ -98,7 +98,7 @@ t.test('cycles and missing targets in include and extends are refused', (t) => {
     ['services: {a: {extends: {file: compose.yaml, service: a}}}', /^[^\n]*extends itself$/],
     ['services: {a: {extends: b}}', /^compose.yaml:1: extends: this file has no service b$/],
   ] as const)
-    t.match(lines(compose(text).errors), message, text)
+    t.match(joinLines(compose(text).errors), message, text)
   t.end()
 })
 
@@ -108,7 +108,7 @@ t.test('a chain of includes that grows exponentially is refused', (t) => {
     (_, at) => [`f${at}`, `include: [f${at + 1}, f${at + 1}]`] as const,
   )
   const files = { ...Object.fromEntries(chain), f30: '' }
-  t.match(lines(compose('include: [f0]', { files }).errors), /more than 2000 times/)
+  t.match(joinLines(compose('include: [f0]', { files }).errors), /more than 2000 times/)
   t.end()
 })
 

@@ -88,7 +88,7 @@ t.test('the same relative path in a service and in its base names two files', (t
   )
   t.equal(new TextDecoder().decode(service().secrets[0]?.value), 'A="own"\nB="base"\n')
   t.same(
-    service().blobMounts.map(({ label }) => label),
+    service().blobMounts.map(({ displayName: label }) => label),
     ['./conf'],
   )
   t.end()

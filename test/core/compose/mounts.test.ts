@@ -1,6 +1,6 @@
 import t from 'tap'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
-import { compose, lines, type Outcome, type Setup, composeWeb } from './helpers.ts'
+import { compose, joinLines, type Outcome, type Setup, composeWeb } from './helpers.ts'
 
 const mount = (text: string, setup?: Setup): Outcome => composeWeb(`volumes: [${text}]`, setup)
 /**
@@ -41,7 +41,7 @@ t.test('a relative path with files is uploaded, with a warning if it is writable
   ])
   t.same([readOnly.flags('volume'), readOnly.warnings], [[], []])
   t.match(
-    lines(mount('"./data:/d"', { files }).warnings),
+    joinLines(mount('"./data:/d"', { files }).warnings),
     /What the container writes there is not kept/,
   )
   t.end()
@@ -51,7 +51,7 @@ t.test(
   'a warning says that privileged and unprivileged services do not share uploaded files',
   async (t) => {
     const warningsOf = (web: string, proxy: string): string =>
-      lines(
+      joinLines(
         compose(`services: {web: {image: a, ${web}}, proxy: {image: a, ${proxy}}}`, {
           files: { 'data/a': '' },
         }).warnings,
@@ -69,7 +69,7 @@ t.test('a path that has become a volume stays one when files appear in it', (t) 
   const setup = { files: { 'data/a': '' }, existingVolumes: new Set([dataVolume]) }
   const { flags, warnings } = mount('"./data:/d"', setup)
   t.same(flags('volume'), [`${dataVolume}:/d`])
-  t.match(lines(warnings), /is not uploaded, because it is the volume/)
+  t.match(joinLines(warnings), /is not uploaded, because it is the volume/)
   t.end()
 })
 
@@ -99,7 +99,7 @@ t.test('a declared volume has the name that Docker Compose gives it', (t) => {
   t.same(declared('{name: other}').flags('volume'), ['other:/d:ro'])
   t.same(declared('{external: true}').flags('volume'), ['db:/d:ro'])
   t.match(
-    lines(declared('{external: true}').warnings),
+    joinLines(declared('{external: true}').warnings),
     /does not know the volume db, so it starts empty/,
   )
   t.same(declared('{driver_opts: {type: none, o: bind, device: ./data}}').flags('volume'), [
@@ -129,7 +129,7 @@ t.test('a mount that might not work as its author expects gets a warning', (t) =
     ['"./data:/d:readonly"', /"readonly" is not an option.*write ro/],
     ['"./data:/d", "./data/db:/e"', /data and .\/data\/db become separate volumes/],
   ] as const)
-    t.match(lines(mount(text, { files: { 'docs/README.md': '' } }).warnings), message, text)
+    t.match(joinLines(mount(text, { files: { 'docs/README.md': '' } }).warnings), message, text)
   t.end()
 })
 
@@ -141,7 +141,7 @@ t.test('a mount with a missing part is refused', (t) => {
     ['{source: /a, target: /d}', /"type" is missing/],
     ['"db:/d"', /db is not declared/],
   ] as const)
-    t.match(lines(mount(text).errors), message, text)
+    t.match(joinLines(mount(text).errors), message, text)
   t.end()
 })
 
@@ -184,8 +184,11 @@ t.test('a fractional tmpfs size becomes bytes, because the kernel reads no fract
 t.test('bind options that the cluster cannot follow are reported', (t) => {
   const bind = (keys: string): Outcome =>
     mount(`{type: bind, source: /dev/x, target: /x, bind: {${keys}}}`)
-  t.match(lines(bind('create_host_path: false').warnings), /create_host_path: this has no effect/)
+  t.match(
+    joinLines(bind('create_host_path: false').warnings),
+    /create_host_path: this has no effect/,
+  )
   t.same(bind('create_host_path: true, recursive: enabled').warnings, [])
-  t.match(lines(bind('recursive: readonly').errors), /recursive: this is not supported/)
+  t.match(joinLines(bind('recursive: readonly').errors), /recursive: this is not supported/)
   t.end()
 })

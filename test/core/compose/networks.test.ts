@@ -1,5 +1,5 @@
 import t from 'tap'
-import { compose, lines, composeWeb } from './helpers.ts'
+import { compose, joinLines, composeWeb } from './helpers.ts'
 
 t.test(
   'a service name, its container name and its links become aliases on the project network',
@@ -77,7 +77,7 @@ t.test('a port or a link that cannot work as written gets a warning', (t) => {
     const { warnings } = compose(
       `services: {web: {image: a, ${keys}}, db: {image: a, ports: ["5432:5432"]}}`,
     )
-    t.match(lines(warnings), message, keys)
+    t.match(joinLines(warnings), message, keys)
   }
   t.end()
 })

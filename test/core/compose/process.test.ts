@@ -1,7 +1,7 @@
 import t from 'tap'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { parseEnvironmentFile } from '../../../src/core/units/syntax/environment.ts'
-import { lines, type Outcome, composeWeb } from './helpers.ts'
+import { joinLines, type Outcome, composeWeb } from './helpers.ts'
 
 const withCommand = (text: string): Outcome =>
   composeWeb('command: "$TEXT"', { shell: { TEXT: text } })
@@ -17,7 +17,7 @@ t.test('a command is split into words as in Docker Compose', (t) => {
     const { container, warnings } = withCommand(text)
     t.same([container().Cmd, warnings], [words, []], text)
   }
-  t.match(lines(withCommand('echo "a').errors), /command: a quote is not closed/)
+  t.match(joinLines(withCommand('echo "a').errors), /command: a quote is not closed/)
   t.end()
 })
 
@@ -25,7 +25,7 @@ t.test('a command ends at a shell operator, with a warning', (t) => {
   for (const text of ['a b && c', 'a b; c', 'a b|c', 'a b 2>/dev/null']) {
     const { container, warnings } = withCommand(text)
     t.same(container().Cmd, ['a', 'b'], text)
-    t.match(lines(warnings), /no shell reads this command.*sh -c/)
+    t.match(joinLines(warnings), /no shell reads this command.*sh -c/)
   }
   t.end()
 })
@@ -34,7 +34,7 @@ t.test('the words of the entry point come before those of the command', (t) => {
   const { Entrypoint, Cmd } = composeWeb('entrypoint: sh -c, command: ["a b"]').container()
   t.same([Entrypoint, Cmd], [['sh'], ['-c', 'a b']])
   t.same(composeWeb('entrypoint: [], command: a').warnings, [])
-  t.match(lines(composeWeb('entrypoint: []').warnings), /also removes the command of the image/)
+  t.match(joinLines(composeWeb('entrypoint: []').warnings), /also removes the command of the image/)
   t.end()
 })
 
@@ -73,7 +73,7 @@ t.test('a variable of env_file that cannot be a secret gets a warning', (t) => {
     files: { 'a.env': 'db.password=hunter2' },
   })
   t.same(container().Env, ['db.password=hunter2'])
-  t.match(lines(warnings), /the value of db.password is visible in the unit file/)
+  t.match(joinLines(warnings), /the value of db.password is visible in the unit file/)
   t.end()
 })
 
@@ -123,7 +123,7 @@ t.test('a raw env_file may have indented lines and names without values', (t) =>
     ['SHELL_ONLY', 's'],
   ])
   const broken = composeWeb('env_file: [{path: raw, format: raw}]', { files: { raw: 'A B=1' } })
-  t.match(lines(broken.errors), /^raw:0: line 1 has spaces in the name/)
+  t.match(joinLines(broken.errors), /^raw:0: line 1 has spaces in the name/)
   t.end()
 })
 

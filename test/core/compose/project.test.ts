@@ -1,5 +1,5 @@
 import t from 'tap'
-import { compose, lines, type Setup, composeWeb } from './helpers.ts'
+import { compose, joinLines, type Setup, composeWeb } from './helpers.ts'
 
 t.test(
   'profiles and service names select the services, and dependencies are ordered first',
@@ -57,7 +57,7 @@ t.test('services that cannot run together are refused', (t) => {
     ['pid: "service:b"', 'deploy: {mode: global}', /a global service cannot share a namespace/],
   ] as const) {
     t.match(
-      lines(compose(`services: {a: {image: a, ${first}}, b: {image: a, ${second}}}`).errors),
+      joinLines(compose(`services: {a: {image: a, ${first}}, b: {image: a, ${second}}}`).errors),
       message,
     )
   }
@@ -87,7 +87,7 @@ const mappings = [
 t.test('an unknown key is refused at every depth', (t) => {
   for (const keys of mappings)
     t.match(
-      lines(composeWeb(keys.replace('@', 'unknown: 1')).errors),
+      joinLines(composeWeb(keys.replace('@', 'unknown: 1')).errors),
       /\.unknown: Compose has no such key/,
       keys,
     )

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { compose, lines, composeWeb } from './helpers.ts'
+import { compose, joinLines, composeWeb } from './helpers.ts'
 
 t.test('a project is spread over several machines if it uses multi-machine features', async (t) => {
   for (const keys of ['scale: 2', 'deploy: {mode: global}', 'deploy: {update_config: {delay: 1s}}'])
@@ -19,7 +19,7 @@ t.test('a stack stays on one machine if it uses a feature that cannot span machi
     const plan = (spread?: true) =>
       composeWeb(`scale: 2, ${keys}`, { spread }, `networks: ${networks}`)
     t.notOk(plan().plan.isSpread)
-    t.match(lines(plan().warnings), reason)
+    t.match(joinLines(plan().warnings), reason)
     t.equal(plan(true).errors.length === 0, isPossible, `--spread with ${reason}`)
   }
 })
@@ -28,7 +28,10 @@ t.test('a spread service stays inside the overlay if all its networks are intern
   const plan = (networks: string) =>
     composeWeb(`scale: 2, networks: ${networks}`, {}, 'networks: {front: , back: {internal: true}}')
   t.match(plan('[back]').unitFile(), 'OverlayInternal=true')
-  t.match(lines(plan('[back]').warnings), /all spread containers can reach this network by address/)
+  t.match(
+    joinLines(plan('[back]').warnings),
+    /all spread containers can reach this network by address/,
+  )
   t.notMatch(plan('[front, back]').unitFile(), 'OverlayInternal')
 })
 
@@ -55,7 +58,7 @@ t.test(
         { otherNetworks, spread },
         'networks: {default: {external: true, name: edge}}',
       )
-      return [outcome.plan.isSpread, lines(outcome.warnings)]
+      return [outcome.plan.isSpread, joinLines(outcome.warnings)]
     }
     t.same(plan('scale: 2'), [true, ''], 'for the first project, only its file matters')
     t.same(plan(''), [false, ''])
@@ -108,7 +111,7 @@ t.test('a stack whose proxy would miss containers stays on one machine', async (
   const vpn = planOf(
     `web: {image: traefik, ${socket}, scale: 2}, app: {image: a, network_mode: host, labels: [a]}`,
   )
-  t.match(lines(vpn.warnings), /one machine, because a proxy could not find app/)
+  t.match(joinLines(vpn.warnings), /one machine, because a proxy could not find app/)
   const relayed = planOf(`web: {image: a/docker-socket-proxy, ${socket}, deploy: {mode: global}}`)
   t.notOk(relayed.plan.isSpread)
   const onHost = planOf(`web: {image: traefik, ${socket}, networks: [h], deploy: {mode: global}}`)
@@ -163,5 +166,5 @@ t.test('start-first is used where two containers can run side by side', async (t
     'KeepAnonymousVolumes',
     'anonymous volumes are not kept, because the old and the new container would share them',
   )
-  t.match(lines(composeWeb(keys, { spread: false }).warnings), /cannot publish the same port/)
+  t.match(joinLines(composeWeb(keys, { spread: false }).warnings), /cannot publish the same port/)
 })

@@ -1,6 +1,6 @@
 import t from 'tap'
 import fc, { anyCodePoint } from '../../support/fast-check.ts'
-import { compose, lines, composeWeb } from './helpers.ts'
+import { compose, joinLines, composeWeb } from './helpers.ts'
 
 t.test('a service becomes a unit file that does not depend on the number of replicas', (t) => {
   const keys = 'restart: always, stop_grace_period: 1m, ports: [80], command: [echo, "5% of $$A"]'
@@ -77,8 +77,8 @@ t.test('any text reaches the container unchanged', (t) => {
 t.test('a value that a unit file cannot hold is refused, and not shown in the error', (t) => {
   for (const escape of ['\\0', '\\uE000']) {
     const { errors } = composeWeb(`environment: {A: "hunter2${escape}"}`)
-    t.match(lines(errors), /^compose.yaml:1: services.web/, escape)
-    t.notMatch(lines(errors), /hunter2/)
+    t.match(joinLines(errors), /^compose.yaml:1: services.web/, escape)
+    t.notMatch(joinLines(errors), /hunter2/)
   }
   t.end()
 })
@@ -94,9 +94,9 @@ t.test('no value can inject a line or a rule into the unit file', (t) => {
     [`deploy: {placement: {constraints: ['node.labels.a == b" "c=d']}}`, '', /without quotes/],
     ['', `networks: {unused: {name: "a${line}"}}`, /is not a name for a network/],
   ] as const)
-    t.match(lines(composeWeb(keys, {}, topLevel).errors), message)
+    t.match(joinLines(composeWeb(keys, {}, topLevel).errors), message)
   t.match(
-    lines(compose(`services: {"a${line}": {image: a}}`).errors),
+    joinLines(compose(`services: {"a${line}": {image: a}}`).errors),
     /the name of a service has only/,
   )
   t.end()

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { toYaml } from '../../../src/core/compose/yaml.ts'
-import { compose, lines, composeWeb } from './helpers.ts'
+import { compose, joinLines, composeWeb } from './helpers.ts'
 
 t.test('unquoted values are interpreted as in Docker Compose', (t) => {
   const { Env } = composeWeb(
@@ -49,7 +49,7 @@ t.test('a YAML error is reported with its line', (t) => {
     ['services:\n  *web : {image: a}', /^compose.yaml:2: the anchor &web is not defined/],
     ['- web', /^compose.yaml:1: expected keys/],
   ] as const)
-    t.match(lines(compose(text).errors), message)
+    t.match(joinLines(compose(text).errors), message)
   t.end()
 })
 
@@ -64,7 +64,7 @@ t.test('aliases cannot make a small file huge', (t) => {
     'a long text': `x-0: &a0 ${'a'.repeat(50_000)}\n${levels(4)}`,
     'an alias within its anchor': 'x-0: &a [*a, *a]',
   }))
-    t.match(lines(compose(text).errors), /too large after its aliases/, name)
+    t.match(joinLines(compose(text).errors), /too large after its aliases/, name)
   t.end()
 })
 
@@ -91,7 +91,7 @@ t.test('the later lines of a list, a mapping or a quoted string need no indentat
   }
   for (const open of ['[a,', '"a'])
     t.match(
-      lines(compose(`services:\n  web:\n    x-a: ${open}\n    image: a\n`).errors),
+      joinLines(compose(`services:\n  web:\n    x-a: ${open}\n    image: a\n`).errors),
       /^compose.yaml:[45]: this is not valid YAML/,
     )
   t.end()

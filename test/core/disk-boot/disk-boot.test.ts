@@ -11,7 +11,7 @@ import {
 } from '../../../src/core/disk-boot/boot-state.ts'
 import { machineArguments } from '../../../src/core/disk-boot/machine-arguments.ts'
 import {
-  archiveFrame,
+  archiveFraming,
   reusedKernelArguments,
   slotConfig,
   type SlotVersion,
@@ -92,7 +92,7 @@ t.test('cpio unpacks the archive with the root image and the binary', (t) => {
     ['', 'abc'],
   ] as const) {
     const directory = t.testdir()
-    const frame = archiveFrame({ root: root.length, binary: binary.length })
+    const frame = archiveFraming({ root: root.length, binary: binary.length })
     const archive = path.join(directory, 'local.img')
     const parts = [frame.beforeRoot, utf8(root), frame.beforeBinary, utf8(binary), frame.end]
     writeFileSync(archive, concat(parts))

@@ -10,7 +10,7 @@ import {
   mergeBoots,
   stagesMax,
   stageText,
-  withRecords,
+  withRecordedStages,
   applyBootStep,
 } from '../../../src/core/netboot/boots/boot.ts'
 import { findProblem, problemRules } from '../../../src/core/netboot/boots/problems.ts'
@@ -108,7 +108,7 @@ t.test('a boot is a list of stages, from the first packet until the machine is r
   const boot = bootOf(wholeBoot)
   t.same(stageTexts(boot), stagesOfWholeBoot)
   t.match(boot.stages[0], { beganMs: 100 * second, lastMs: 101 * second })
-  const joined = withRecords(boot, admission(), machine('ready', 151))
+  const joined = withRecordedStages(boot, admission(), machine('ready', 151))
   t.same(stageTexts(joined), [...stagesOfWholeBoot, 'is admitted', 'is ready'])
   t.equal(findProblem(joined, 1e12), undefined, 'a ready machine has no problem')
   t.end()
@@ -195,7 +195,7 @@ t.test('a boot loop is diagnosed by the stage at which each boot ended', (t) => 
   t.match(findProblem(next, 271 * second), { cause: /no driver/ })
   const joined = admission({ decidedMs: 275 * second, requestedMs: 275 * second })
   t.same(
-    withRecords(next, joined, undefined).earlierEnds,
+    withRecordedStages(next, joined, undefined).earlierEnds,
     [],
     'joining clears the earlier failed boots',
   )
@@ -223,13 +223,13 @@ t.test('records from before the current boot are ignored', (t) => {
   const boot = bootOf(untilKernel)
   const earlier = admission({ requestedMs: 1, decidedMs: 2 })
   const lostDuringTheBoot = machine('lost', 102)
-  t.same(withRecords(boot, earlier, lostDuringTheBoot).stages, boot.stages)
+  t.same(withRecordedStages(boot, earlier, lostDuringTheBoot).stages, boot.stages)
   const refused = bootOf([[130, { kind: 'refused', code: 'JGD_MACHINE_LIVE' }]], boot)
   t.equal(
-    stageText(currentStage(withRecords(refused, earlier, machine('ready', 3)))),
+    stageText(currentStage(withRecordedStages(refused, earlier, machine('ready', 3)))),
     'may not join',
   )
-  const withDisk = withRecords(boot, earlier, machine('ready', 140))
+  const withDisk = withRecordedStages(boot, earlier, machine('ready', 140))
   t.equal(
     stageText(currentStage(withDisk)),
     'is ready',
@@ -289,7 +289,7 @@ t.test('a machine is not stuck if its image is not meant to join the cluster', (
   ])
   t.equal(findProblem(boot as Boot, 60 * minute), undefined)
   const before = { status: 'lost', statusSinceMs: 30 * minute } as MachineRecord
-  const known = withRecords(boot as Boot, { state: 'joined' } as AdmissionRecord, before)
+  const known = withRecordedStages(boot as Boot, { state: 'joined' } as AdmissionRecord, before)
   t.equal(
     stageText(currentStage(known)),
     started,

@@ -8,7 +8,7 @@ import { decodeTftp } from '../../../src/core/netboot/tftp/packet.ts'
 import { Transfer } from '../../../src/core/netboot/tftp/transfer.ts'
 import type { TransferEffect } from '../../../src/core/netboot/tftp/transfer.ts'
 
-interface ClientHabits {
+interface ClientBehaviour {
   readonly name: string
   readonly fileBytes: number
   readonly options: string
@@ -24,7 +24,7 @@ interface ClientHabits {
 /** The sizes of undionly.kpxe, and of shimx64.efi, which only UEFI loads. */
 const [loaderBytes, uefiLoaderBytes] = [70_000, 1_000_000]
 
-const clients: readonly ClientHabits[] = [
+const clients: readonly ClientBehaviour[] = [
   {
     name: 'EDK2',
     fileBytes: uefiLoaderBytes,
@@ -77,14 +77,14 @@ class Client {
   isDone = false
   /** When the client repeats its last packet or gives up. */
   deadlineMs = 0
-  readonly #habits: ClientHabits
+  readonly #habits: ClientBehaviour
   readonly #blockBytes: number
   #unacknowledged = 0
   #copies = 0
   #waits = 0
   #lastPacket: Uint8Array
 
-  constructor(habits: ClientHabits, blockBytes: number, request: Uint8Array) {
+  constructor(habits: ClientBehaviour, blockBytes: number, request: Uint8Array) {
     this.#habits = habits
     this.#blockBytes = blockBytes
     this.#lastPacket = request
@@ -140,7 +140,7 @@ interface Outcome {
   readonly sentPerBlock: number
 }
 
-function download(habits: ClientHabits, content: Uint8Array, seed: number): Outcome {
+function download(habits: ClientBehaviour, content: Uint8Array, seed: number): Outcome {
   const random = new SeededRandom(seed)
   const requestBytes = concat([new Uint8Array([0, 1]), utf8(`f\0octet\0${habits.options}`)])
   const request = decodeTftp(requestBytes)

@@ -33,7 +33,7 @@ const upToTwo = <T>(items: readonly T[]): fc.Arbitrary<T[]> =>
     { weight: 4, arbitrary: fc.constant<T[]>([]) },
     { weight: 1, arbitrary: fc.subarray([...items], { minLength: 1, maxLength: 2 }) },
   )
-const mostly = <T>(value: fc.Arbitrary<T>, otherwise: T): fc.Arbitrary<T> =>
+const rarely = <T>(value: fc.Arbitrary<T>, otherwise: T): fc.Arbitrary<T> =>
   fc.oneof({ weight: 5, arbitrary: fc.constant(otherwise) }, { weight: 1, arbitrary: value })
 
 export const machineArbitrary: fc.Arbitrary<SchedulerMachine> = fc
@@ -41,12 +41,12 @@ export const machineArbitrary: fc.Arbitrary<SchedulerMachine> = fc
     n: fc.integer({ min: 1, max: machinesMax }),
     zone: fc.constantFrom('a', 'b', 'c'),
     disk: fc.constantFrom({ disk: 'ssd' }, {}),
-    status: mostly(fc.constant<'ready' | 'lost'>('lost'), 'ready'),
-    drain: mostly(fc.constantFrom<SchedulerMachine['drain']>('replacing', 'now'), 'none'),
+    status: rarely(fc.constant<'ready' | 'lost'>('lost'), 'ready'),
+    drain: rarely(fc.constantFrom<SchedulerMachine['drain']>('replacing', 'now'), 'none'),
     memoryGib: fc.integer({ min: 1, max: 4 }),
-    engineDown: mostly(fc.constant(true), false),
-    readonlyFilesystem: mostly(fc.constant(true), false),
-    hasPressure: mostly(fc.constant(true), false),
+    engineDown: rarely(fc.constant(true), false),
+    readonlyFilesystem: rarely(fc.constant(true), false),
+    hasPressure: rarely(fc.constant(true), false),
   })
   .map(
     ({ n, zone, disk, status, drain, memoryGib, engineDown, readonlyFilesystem, hasPressure }) => ({
@@ -61,12 +61,12 @@ export const machineArbitrary: fc.Arbitrary<SchedulerMachine> = fc
 export const unitArbitrary: fc.Arbitrary<SchedulerUnit> = fc
   .record({
     name: fc.constantFrom(...names),
-    wanted: mostly(fc.constant(false), true),
-    machineId: mostly<string | undefined>(
+    wanted: rarely(fc.constant(false), true),
+    machineId: rarely<string | undefined>(
       fc.oneof(fc.integer({ min: 1, max: 3 }).map(id), fc.constant('00000000')),
       undefined,
     ),
-    global: mostly(fc.constant(true), false),
+    global: rarely(fc.constant(true), false),
     machineOf: upToTwo(names),
     conflicts: upToTwo(patterns),
     replaces: upToTwo(patterns),
@@ -87,9 +87,9 @@ export const unitArbitrary: fc.Arbitrary<SchedulerUnit> = fc
       { key: 'zone', value: 'a', weight: 50 },
       { key: 'disk', value: 'ssd', weight: -20 },
     ]),
-    strategy: mostly<'spread' | 'pack'>(fc.constant('pack'), 'spread'),
+    strategy: rarely<'spread' | 'pack'>(fc.constant('pack'), 'spread'),
     priority: fc.constantFrom(30, 50, 50, 70),
-    fencing: mostly<'keep' | 'stop'>(fc.constant('stop'), 'keep'),
+    fencing: rarely<'keep' | 'stop'>(fc.constant('stop'), 'keep'),
     minAvailable: fc.constantFrom(0, 0, 0, 1, 2),
     volumes: upToTwo(volumeNames),
     memoryGib: fc.constantFrom(0, 0, 1, 2),
@@ -97,15 +97,15 @@ export const unitArbitrary: fc.Arbitrary<SchedulerUnit> = fc
       { port: '80/tcp', ip: '' },
       { port: '81/tcp', ip: '10.0.0.1' },
     ]),
-    crashes: mostly<SchedulerUnit['crashes']>(
+    crashes: rarely<SchedulerUnit['crashes']>(
       fc.record({
         hold: fc.constantFrom('none', 'pause', 'startLimitHit'),
         failedOn: fc.integer({ min: 1, max: 3 }).map((n) => new Map([[id(n), n]])),
       }),
       undefined,
     ),
-    endedOnMachine: mostly(fc.integer({ min: 1, max: machinesMax }), undefined),
-    isJobInstance: mostly(fc.constant(true), false),
+    endedOnMachine: rarely(fc.integer({ min: 1, max: machinesMax }), undefined),
+    isJobInstance: rarely(fc.constant(true), false),
   })
   .map(
     ({
@@ -130,8 +130,8 @@ const placementArbitrary: fc.Arbitrary<SchedulerPlacement> = fc
   .record({
     name: fc.constantFrom(...names),
     n: fc.integer({ min: 1, max: machinesMax }),
-    isMoving: mostly(fc.constant(true), false),
-    fence: mostly<SchedulerPlacement['fence']>(
+    isMoving: rarely(fc.constant(true), false),
+    fence: rarely<SchedulerPlacement['fence']>(
       fc.record({ isLeaving: fc.boolean(), hasStopped: fc.boolean() }),
       undefined,
     ),
@@ -219,8 +219,8 @@ export const histories = (units = unitArbitrary): fc.Arbitrary<Step[]> =>
         arbitrary: fc.record({
           kind: fc.constant('plan' as const),
           committedPart: fc.constantFrom(0, 0.5, 1, 1, 1),
-          movesMax: mostly<number | undefined>(fc.integer({ min: 0, max: 2 }), undefined),
-          decisionsMax: mostly<number | undefined>(fc.integer({ min: 1, max: 3 }), undefined),
+          movesMax: rarely<number | undefined>(fc.integer({ min: 0, max: 2 }), undefined),
+          decisionsMax: rarely<number | undefined>(fc.integer({ min: 1, max: 3 }), undefined),
         }),
       },
     ),
@@ -294,11 +294,11 @@ class Comparison {
         units.delete(step.unit)
         return this.#scheduler.update({ unitsGone: [step.unit] })
       case 'placement':
-        this.#reportActualState()
+        this.#correctAssumedDecisions()
         placements.set(keyOf(step.placement), step.placement)
         return this.#scheduler.update({ placements: [step.placement] })
       case 'placementGone':
-        this.#reportActualState()
+        this.#correctAssumedDecisions()
         placements.delete(keyOf(step.placement))
         return this.#scheduler.update({ placementsGone: [step.placement] })
       case 'running':
@@ -312,7 +312,7 @@ class Comparison {
         volumes.delete(volumeKey(step.volume))
         return this.#scheduler.update({ volumesGone: [step.volume] })
       case 'containerGone':
-        this.#reportActualState()
+        this.#correctAssumedDecisions()
         this.#cluster.leaving = this.#cluster.leaving.filter(
           (each) => keyOf(each) !== keyOf(step.placement),
         )
@@ -323,7 +323,7 @@ class Comparison {
   }
 
   #plan({ committedPart, movesMax, decisionsMax }: Extract<Step, { kind: 'plan' }>): void {
-    this.#reportActualState()
+    this.#correctAssumedDecisions()
     const cluster = this.#cluster
     const snapshot = cluster.snapshot({ movesMax, decisionsMax })
     const result = this.#scheduler.plan({ runStates: cluster.runStates, movesMax, decisionsMax })
@@ -345,7 +345,7 @@ class Comparison {
     this.#scheduler.update({ placements: cluster.placements.values() })
   }
 
-  #reportActualState(): void {
+  #correctAssumedDecisions(): void {
     for (const decision of this.#assumedDecisions) {
       const machines = [decision.machine, ...(decision.kind === 'move' ? [decision.from] : [])]
       for (const at of machines) {

@@ -14,7 +14,7 @@ const off = (n: number, changes: Partial<SchedulerMachine> = {}): SchedulerMachi
   ...changes,
 })
 const range = (count: number): number[] => Array.from({ length: count }, (_, at) => at + 1)
-const needing = (gibs: number, count: number) =>
+const unitsNeedingGib = (gibs: number, count: number) =>
   range(count).map((n) => unit(`app@${n}.service`, {}, true, { memoryBytes: gibs * gib }))
 
 const planOf = (snapshot: Partial<Snapshot>, input: Partial<WakeInput> = {}) =>
@@ -29,24 +29,28 @@ const woken = (...args: Parameters<typeof planOf>): number[] =>
 
 t.test('only as many machines are woken as the waiting units fill', async (t) => {
   const machines = [machine(1), off(2), off(3), off(4)]
-  t.same(woken({ machines, units: needing(2, 2) }), [])
-  t.same(woken({ machines, units: needing(2, 4) }), [2])
-  t.same(woken({ machines, units: needing(2, 5) }), [2, 3])
-  t.same(woken({ machines, units: needing(5, 1) }), [], 'an oversized unit wakes nothing')
+  t.same(woken({ machines, units: unitsNeedingGib(2, 2) }), [])
+  t.same(woken({ machines, units: unitsNeedingGib(2, 4) }), [2])
+  t.same(woken({ machines, units: unitsNeedingGib(2, 5) }), [2, 3])
+  t.same(woken({ machines, units: unitsNeedingGib(5, 1) }), [], 'an oversized unit wakes nothing')
   const large = off(5, { capacity: { memoryBytes: 16 * gib, nanoCpus: 2e9 } })
-  t.same(woken({ machines: [...machines, large], units: needing(2, 7) }), [5])
+  t.same(woken({ machines: [...machines, large], units: unitsNeedingGib(2, 7) }), [5])
   const farm = range(2 * wakesMax).map((n) => off(n))
-  t.equal(woken({ machines: farm, units: needing(4, 100) }).length, wakesMax)
+  t.equal(woken({ machines: farm, units: unitsNeedingGib(4, 100) }).length, wakesMax)
 })
 
 t.test(
   'held-back job instances wake machines as if they were copies of the waiting instance',
   async (t) => {
     const machines = range(4).map((n) => off(n))
-    const [like, ...names] = needing(4, 3).map(({ name }) => name)
+    const [like, ...names] = unitsNeedingGib(4, 3).map(({ name }) => name)
     const heldBack = [{ like: like!, names }]
-    t.same(woken({ machines, units: needing(4, 1) }, { heldBack }), [1, 2, 3])
-    t.same(woken({ machines, units: needing(5, 1) }, { heldBack }), [], 'oversized ones wake none')
+    t.same(woken({ machines, units: unitsNeedingGib(4, 1) }, { heldBack }), [1, 2, 3])
+    t.same(
+      woken({ machines, units: unitsNeedingGib(5, 1) }, { heldBack }),
+      [],
+      'oversized ones wake none',
+    )
     t.same(woken({ machines }, { heldBack }), [], 'the instance was deleted meanwhile')
     const inGroup = unit(like!, { group: 'row-1' }, true, { memoryBytes: 4 * gib })
     t.same(woken({ machines, units: [inGroup] }, { heldBack }), [1], 'a group member is not copied')
@@ -76,22 +80,22 @@ t.test('a global unit wakes no machine, but takes capacity on a woken one', asyn
   })
   const machines = [off(1), off(2)]
   t.same(woken({ machines, units: [everywhere] }), [])
-  t.same(woken({ machines, units: [everywhere, ...needing(2, 2)] }), [1, 2])
+  t.same(woken({ machines, units: [everywhere, ...unitsNeedingGib(2, 2)] }), [1, 2])
 })
 
 t.test('lost, drained and unreachable machines are not woken', async (t) => {
   const machines = [machine(1, {}, 'lost'), off(2, { drain: 'replacing' }), off(3), off(4)]
-  t.same(woken({ machines, units: needing(4, 4) }, { unreachable: new Set([id(3)]) }), [4])
+  t.same(woken({ machines, units: unitsNeedingGib(4, 4) }, { unreachable: new Set([id(3)]) }), [4])
 })
 
 t.test('no machine is woken if capacity will be free soon', async (t) => {
-  const units = needing(4, 1)
+  const units = unitsNeedingGib(4, 1)
   t.same(woken({ machines: [off(1), off(2, { power: 'waking' })], units }), [])
   const machines = [off(1), { ...machine(2), engineDown: true } as const]
   t.same(woken({ machines, units }), [1])
   const whileStarting = planOf({ machines, units }, { starting: new Set([id(2)]) })
   t.same(whileStarting, { wakes: [], reserved: new Set([id(2)]) }, 'a starting engine is awaited')
-  const { name, needs } = needing(4, 2)[1]!
+  const { name, needs } = unitsNeedingGib(4, 2)[1]!
   const leaving = [{ unit: name, machine: id(2), needs }]
   t.same(
     woken({ machines: [off(1), machine(2)], units, leaving }),
@@ -113,7 +117,7 @@ t.test('a machine is woken for capacity that a displaced container still holds',
   const place = { unit: tooLarge.name, machine: id(1) }
   const snapshot = {
     machines: [machine(1), off(2)],
-    units: [tooLarge, ...needing(2, 1)],
+    units: [tooLarge, ...unitsNeedingGib(2, 1)],
     leaving: [{ ...place, needs: { ...tooLarge.needs, memoryBytes: 3 * gib } }],
   }
   t.same(woken({ ...snapshot, placements: [{ ...place, displaced: 'hasTurn' }] }), [2])

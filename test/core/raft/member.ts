@@ -49,7 +49,7 @@ export class TestMember {
   /** The texts of the applied entries, by index - 1. */
   appliedTexts: string[]
   /** The in-memory log: all entries appended so far, durable or not. */
-  memory: Entry[]
+  memoryLog: Entry[]
   /** Pending writes, oldest first. */
   unwritten: AppendEffect[] = []
   /** The state machines of snapshots that arrived, by index. */
@@ -72,7 +72,7 @@ export class TestMember {
     const { hardState, snapshot, entries } = restored
     const appliedTexts = Array.from({ length: snapshot.index }, () => '')
     this.disk = { hardState, snapshot, entries: [...entries], appliedTexts }
-    this.memory = [...entries]
+    this.memoryLog = [...entries]
     this.appliedTexts = [...appliedTexts]
     this.raft = new Raft(options, this.disk, random, nowMs)
   }
@@ -102,7 +102,7 @@ export class TestMember {
         this.#watcher.recordSent(this, effect.message, this.disk.appliedTexts)
         return
       case 'append':
-        this.memory = entriesAfter(this.memory, effect)
+        this.memoryLog = entriesAfter(this.memoryLog, effect)
         this.unwritten.push(effect)
         return
       case 'apply':
@@ -174,7 +174,7 @@ export class TestMember {
     this.disk.snapshot = snapshot
     this.disk.appliedTexts = this.appliedTexts.slice(0, snapshot.index)
     this.disk.entries = this.disk.entries.filter((entry) => entry.index > upto)
-    this.memory = this.memory.filter((entry) => entry.index > upto)
+    this.memoryLog = this.memoryLog.filter((entry) => entry.index > upto)
     this.step({ kind: 'compacted', snapshot, upto })
   }
 
@@ -182,7 +182,7 @@ export class TestMember {
   restart(nowMs: number, written = 0): void {
     for (const effect of this.unwritten.splice(0, written)) this.#write(effect)
     this.unwritten = []
-    this.memory = [...this.disk.entries]
+    this.memoryLog = [...this.disk.entries]
     this.appliedTexts = [...this.disk.appliedTexts]
     this.raft = new Raft(this.#options, this.disk, this.#random, nowMs)
   }

@@ -49,7 +49,7 @@ export class Safety {
   }
 
   #assertLeaderIsComplete(member: TestMember, term: Term): void {
-    const entries = new Map(member.memory.map((entry) => [entry.index, entry] as const))
+    const entries = new Map(member.memoryLog.map((entry) => [entry.index, entry] as const))
     const { snapshot } = member.disk
     for (const [index, committedEntry] of this.committed) {
       if (index <= snapshot.index) continue
@@ -74,7 +74,7 @@ export class Safety {
 
   /** Checks log matching: logs with an entry of the same index and term agree on it and on its predecessor. */
   logChanged(member: TestMember): void {
-    const { memory } = member
+    const { memoryLog: memory } = member
     for (let i = Math.max(0, memory.length - 32); i < memory.length; i += 1) {
       const entry = memory[i] as Entry
       const before = memory[i - 1]?.term

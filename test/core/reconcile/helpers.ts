@@ -16,7 +16,7 @@ import type {
 
 export const clusterId = 'c'.repeat(32)
 
-export const anyRules: UnitRules = {
+export const defaultRules: UnitRules = {
   restart: 'no',
   restartDelayMs: 100,
   startLimit: { burst: 5, resetAfterMs: 60_000 },
@@ -59,7 +59,7 @@ export class TestMachine {
       isLeaving: options.isLeaving ?? false,
       ended: options.ended,
       ...(options.stopReason !== undefined && { stopReason: options.stopReason }),
-      fileState: { kind: 'ready', rules: { ...anyRules, ...options.rules } },
+      fileState: { kind: 'ready', rules: { ...defaultRules, ...options.rules } },
     })
   }
 
@@ -205,7 +205,7 @@ export class TestMachine {
   failStart(unit: string, message: string): void {
     const history = this.history.get(unit as UnitName) as UnitHistory
     const failure = { timedOut: false, isImageFailure: false, message }
-    const desired = { fileState: { kind: 'ready' as const, rules: anyRules } }
+    const desired = { fileState: { kind: 'ready' as const, rules: defaultRules } }
     const updated = recordFailedStart(history, failure, desired, this.nowMs)
     this.history = new Map([...this.history, [unit as UnitName, updated]])
   }

@@ -19,7 +19,7 @@ const startFailed = (timedOut: boolean): RunResult => ({
  * failed. Each case was run under every `Restart=`, with `sh -c 'exit N'` in place of the
  * docker client.
  */
-const systemd: readonly {
+const systemdCases: readonly {
   readonly description: string
   readonly results: readonly RunResult[]
   readonly isFailure: boolean
@@ -69,7 +69,7 @@ t.test('a unit restarts in the cases in which systemd restarts it', async (t) =>
   ]
   const policiesThatRestart = (result: RunResult, ignoreFailure: boolean): string =>
     policies.filter((restart) => shouldRestart(result, { restart, ignoreFailure })).join(' ')
-  for (const { description, results, isFailure, restartedBy: expected } of systemd) {
+  for (const { description, results, isFailure, restartedBy: expected } of systemdCases) {
     for (const each of results) {
       const what = `${description} ${each.kind === 'exited' ? each.exitCode : ''}`
       t.equal(policiesThatRestart(each, false), expected, what)

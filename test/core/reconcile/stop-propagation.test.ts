@@ -3,7 +3,7 @@ import { unitName } from '../../../src/base/ids.ts'
 import { stoppedRequirementMessage } from '../../../src/base/units/waiting-messages.ts'
 import { propagateStops } from '../../../src/core/reconcile/stop-propagation.ts'
 import type { DesiredUnit } from '../../../src/core/reconcile/types.ts'
-import { anyRules, summarize, TestMachine } from './helpers.ts'
+import { defaultRules, summarize, TestMachine } from './helpers.ts'
 
 const web = unitName('web.service')
 const stopReason = stoppedRequirementMessage('db.service')
@@ -12,7 +12,7 @@ const unitOf = (name: string, requires: string[], fields: Partial<DesiredUnit>) 
   ({
     name,
     desiredState: 'loaded',
-    fileState: { kind: 'ready', rules: { ...anyRules, requires } },
+    fileState: { kind: 'ready', rules: { ...defaultRules, requires } },
     ...fields,
   }) as DesiredUnit
 

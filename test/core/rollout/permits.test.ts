@@ -16,7 +16,7 @@ const state = (hash: string, more: Partial<UnitStateRecord> = {}) =>
     restarts: 0,
     ...more,
   }) as UnitStateRecord
-const on = (machine: string, more: Partial<Instance> = {}): Instance => ({
+const instanceOn = (machine: string, more: Partial<Instance> = {}): Instance => ({
   machine,
   state: undefined,
   readyForMs: undefined,
@@ -26,7 +26,7 @@ const on = (machine: string, more: Partial<Instance> = {}): Instance => ({
 const unit = (name: string, more: Partial<OrderedUnit> = {}): OrderedUnit => ({
   name,
   hash: 'new',
-  instances: [on('a')],
+  instances: [instanceOn('a')],
   ended: undefined,
   startConditions: [],
   update: undefined,
@@ -42,11 +42,12 @@ const outcomesOf = (service: readonly OrderedUnit[], others: readonly OrderedUni
   )
 
 const app = unit('app', { startConditions: [{ unit: 'db', kind: 'healthy' }] })
-const db = (reported: UnitStateRecord) => unit('db', { instances: [on('b', { state: reported })] })
+const db = (reported: UnitStateRecord) =>
+  unit('db', { instances: [instanceOn('b', { state: reported })] })
 
 t.test('a unit waits until its dependency runs the current unit file', async (t) => {
   t.same(outcomesOf([app]), ['needs db, which is not launched'])
-  const serving = { ...app, instances: [on('a', { state: state('old') })] }
+  const serving = { ...app, instances: [instanceOn('a', { state: state('old') })] }
   t.same(outcomesOf([serving], [db(state('old', { health: 'healthy' }))]), [
     'waits until db is healthy',
   ])
@@ -67,11 +68,15 @@ t.test('a unit that moves does not wait for its dependencies again', async (t) =
 
 const update = { parallelism: 1, delayMs: 5000, startsFirst: false }
 const old = (name: string, reported = state('old')) =>
-  unit(name, { update, instances: [on('a', { state: reported })], permits: [permit(name, 'old')] })
+  unit(name, {
+    update,
+    instances: [instanceOn('a', { state: reported })],
+    permits: [permit(name, 'old')],
+  })
 const updated = (name: string, readyForMs: number) =>
   unit(name, {
     update,
-    instances: [on('a', { state: state('new'), readyForMs })],
+    instances: [instanceOn('a', { state: state('new'), readyForMs })],
     permits: [permit(name, 'new')],
   })
 
@@ -108,8 +113,11 @@ t.test('an unhealthy instance is updated first, and the healthy ones wait for it
 t.test(
   'an instance without a start permit also waits for its turn, and a canary waits only for canaries',
   async (t) => {
-    const returned = { ...old('web@2'), permits: [] }
-    t.same(outcomesOf([updated('web@1', 0), returned]), ['starts', 'waits until web@1 is ready'])
+    const withoutPermit = { ...old('web@2'), permits: [] }
+    t.same(outcomesOf([updated('web@1', 0), withoutPermit]), [
+      'starts',
+      'waits until web@1 is ready',
+    ])
     const broken = { ...old('web@2', state('old', { health: 'unhealthy' })), hash: 'old' }
     t.same(outcomesOf([old('web@1'), broken]), ['starts', 'starts'])
   },
@@ -123,7 +131,7 @@ t.test('a dependency is checked once for all instances', async (t) => {
 })
 
 t.test('a global unit is updated one machine at a time', async (t) => {
-  const instances = ['a', 'b'].map((machine) => on(machine, { state: state('old') }))
+  const instances = ['a', 'b'].map((machine) => instanceOn(machine, { state: state('old') }))
   const permits = ['a', 'b'].map((machine) => permit('agent', 'old', machine))
   t.match(outcomesOf([unit('agent', { update, instances, permits })]), [
     'starts',
@@ -133,20 +141,22 @@ t.test('a global unit is updated one machine at a time', async (t) => {
 
 const displaced = (name: string, ...others: readonly Instance[]) => ({
   ...old(name),
-  instances: [on('a', { state: state('old'), isDisplaced: true }), ...others],
+  instances: [instanceOn('a', { state: state('old'), isDisplaced: true }), ...others],
 })
 const replacedIn = (...service: readonly OrderedUnit[]) =>
   decidePermits(service, new Dependencies(() => [])).flatMap((each) =>
     each.isReplaced ? each.unit : [],
   )
 const readyOn = (machine: string, readyForMs: number) =>
-  on(machine, { state: state('new'), readyForMs })
+  instanceOn(machine, { state: state('new'), readyForMs })
 
 t.test('a displaced instance and its replacement share one turn', async (t) => {
-  const inPairs = [displaced('web@1', on('b')), old('web@2'), displaced('web@3')].map((each) => ({
-    ...each,
-    update: { ...update, parallelism: 2 },
-  }))
+  const inPairs = [displaced('web@1', instanceOn('b')), old('web@2'), displaced('web@3')].map(
+    (each) => ({
+      ...each,
+      update: { ...update, parallelism: 2 },
+    }),
+  )
   t.same(outcomesOf(inPairs), ['starts', 'starts', 'starts', 'waits until web@1 is ready'])
 })
 
@@ -155,19 +165,19 @@ t.test('with start-first, a replacement takes over after the delay', async (t) =
     ...displaced('web@1', replacement),
     update: { ...update, startsFirst: true },
   })
-  t.same(replacedIn(startingFirst(on('b'))), [])
+  t.same(replacedIn(startingFirst(instanceOn('b'))), [])
   t.same(replacedIn(startingFirst(readyOn('b', 4999))), [])
   t.same(replacedIn(startingFirst(readyOn('b', 5000))), ['web@1'])
 })
 
 t.test('with stop-first, the old container stops once its replacement is placed', async (t) => {
   t.same(replacedIn(displaced('web@1')), [])
-  t.same(replacedIn(displaced('web@1', on('b'))), ['web@1'])
+  t.same(replacedIn(displaced('web@1', instanceOn('b'))), ['web@1'])
 })
 
 t.test('with stop-first, a replacement placed out of turn must be ready first', async (t) => {
   const failing = updated('web@1', 0)
-  t.same(replacedIn(failing, displaced('web@2', on('b'))), [])
+  t.same(replacedIn(failing, displaced('web@2', instanceOn('b'))), [])
   t.same(replacedIn(failing, displaced('web@2', readyOn('b', 5000))), ['web@2'])
 })
 
@@ -192,7 +202,10 @@ t.test(
 t.test(
   'with stop-first, a displaced placement without a container gives no turn to the other one',
   async (t) => {
-    const instances = [on('a', { state: state('old') }), on('b', { isDisplaced: true })]
+    const instances = [
+      instanceOn('a', { state: state('old') }),
+      instanceOn('b', { isDisplaced: true }),
+    ]
     const [, serving] = outcomesOf([updated('web@1', 0), { ...old('web@2'), instances }])
     t.equal(serving, 'waits until web@1 is ready')
   },

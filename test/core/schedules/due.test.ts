@@ -12,7 +12,7 @@ const hourly: Calendar = {
 }
 
 /** Checks an hourly schedule with a grace time of 15 minutes at each of these clock times, given in hours. */
-function follow(
+function simulateSchedule(
   missed: ScheduleSettings['missed'],
   hours: readonly number[],
   activeSince = hours[0] ?? 0,
@@ -32,15 +32,18 @@ function follow(
 t.test(
   'a new schedule first runs at the next scheduled time, and runs once for each time',
   async (t) => {
-    t.same(follow('run-once', [10.1, 10.5, 11, 11, 11.1, 12.25]), { runs: [11, 12], missed: [] })
+    t.same(simulateSchedule('run-once', [10.1, 10.5, 11, 11, 11.1, 12.25]), {
+      runs: [11, 12],
+      missed: [],
+    })
   },
 )
 
 t.test('a leader that sees a new schedule late starts its first run', async (t) => {
-  t.same(follow('skip', [11.1, 11.2, 12], 10.9), { runs: [11, 12], missed: [] })
+  t.same(simulateSchedule('skip', [11.1, 11.2, 12], 10.9), { runs: [11, 12], missed: [] })
   for (const wrongHour of [3, year]) {
     t.same(
-      follow('run-once', [11.1, 12], wrongHour),
+      simulateSchedule('run-once', [11.1, 12], wrongHour),
       { runs: [12], missed: [] },
       'a wrong start time is ignored',
     )
@@ -48,22 +51,25 @@ t.test('a leader that sees a new schedule late starts its first run', async (t) 
 })
 
 t.test('the policy decides whether the latest missed run starts', async (t) => {
-  t.same(follow('skip', [10.5, 13.5, 13.6, 14]), { runs: [14], missed: [[11, 13]] })
-  t.same(follow('run-once', [10.5, 13.5, 13.6, 14]), { runs: [13, 14], missed: [[11, 12]] })
+  t.same(simulateSchedule('skip', [10.5, 13.5, 13.6, 14]), { runs: [14], missed: [[11, 13]] })
+  t.same(simulateSchedule('run-once', [10.5, 13.5, 13.6, 14]), {
+    runs: [13, 14],
+    missed: [[11, 12]],
+  })
   t.same(
-    follow('skip', [10.5, 13.1]),
+    simulateSchedule('skip', [10.5, 13.1]),
     { runs: [13], missed: [[11, 12]] },
     'a run within the grace time starts',
   )
 })
 
 t.test('a clock that goes back repeats no run', async (t) => {
-  t.same(follow('run-once', [10.5, 11, 12, 10.9, 11, 11.5, 12, 13]), {
+  t.same(simulateSchedule('run-once', [10.5, 11, 12, 10.9, 11, 11.5, 12, 13]), {
     runs: [11, 12, 13],
     missed: [],
   })
   t.same(
-    follow('run-once', [year - 0.5, year, 0.2, year + 0.5, year + 1]),
+    simulateSchedule('run-once', [year - 0.5, year, 0.2, year + 0.5, year + 1]),
     { runs: [year, year + 1], missed: [] },
     'a jump to 1970 and back repeats no run',
   )
@@ -71,11 +77,11 @@ t.test('a clock that goes back repeats no run', async (t) => {
 
 t.test('the schedule keeps running after the clock was ahead', async (t) => {
   t.same(
-    follow('skip', [10.5, 11, 11 + year, 11.5, 12, 11 + year]).runs,
+    simulateSchedule('skip', [10.5, 11, 11 + year, 11.5, 12, 11 + year]).runs,
     [11, 11 + year, 12, 11 + year],
     'the run a year later is not lost',
   )
-  t.same(follow('skip', [10.5, 11, 13, 11.5, 12, 13, 14]).runs, [11, 13, 12, 14])
+  t.same(simulateSchedule('skip', [10.5, 11, 13, 11.5, 12, 13, 14]).runs, [11, 13, 12, 14])
 })
 
 t.test('no scheduled run starts twice while the clock jumps within a day', async () => {
@@ -84,7 +90,7 @@ t.test('no scheduled run starts twice while the clock jumps within a day', async
     { maxLength: 16, size: 'max' },
   )
   const property = fc.property(fc.constantFrom('skip', 'run-once'), hours, (missed, clock) => {
-    const { runs } = follow(missed, clock)
+    const { runs } = simulateSchedule(missed, clock)
     equal(new Set(runs).size, runs.length)
   })
   fc.assert(property, { numRuns: 1000 })

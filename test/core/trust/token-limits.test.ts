@@ -5,7 +5,7 @@ import { SeededRandom } from '../../../src/base/random.ts'
 import {
   coversMachine,
   allowsUnit,
-  coversVolume,
+  coversResourceName,
   findLimitProblem,
   parseUnitPattern,
   permissionsText,
@@ -39,7 +39,7 @@ t.test('a limited token covers only machines with an allowed value for every lab
   t.equal(required({ disk: ['ssd'], zone: ['a'] }), undefined)
   t.match(required({ disk: ['ssd'] }), { hint: /"disk=ssd" "disk=nvme" "zone=a"$/ })
   t.ok(required({ disk: ['ssd', 'hdd'], zone: ['a'] }))
-  t.notOk(coversVolume(limits, 'data'), 'a token without unit names covers no volume')
+  t.notOk(coversResourceName(limits, 'data'), 'a token without unit names covers no volume')
 })
 
 t.test('no pattern lets a unit refer to units outside the limits of its token', async (t) => {
@@ -67,7 +67,7 @@ t.test(
     const problemOf = (group: string, more: object = {}) =>
       findLimitProblem({ units: ['a.service', 'a-*'] }, { ...unit({ group }), ...more })?.message
     t.equal(problemOf('a', { networks: ['a', 'a-back'] }), undefined)
-    t.match(problemOf('b'), /the group b may have other units/)
+    t.match(problemOf('b'), /the group b may be shared with other units/)
     t.match(problemOf('a', { networks: ['a-back', 'b-back'] }), /the network b-back may have/)
     t.match(problemOf('a', { blobs: ['0'.repeat(64)] }), /a blob may hold the files of other units/)
     t.ok(

@@ -3,12 +3,12 @@ import t from 'tap'
 import { createdNetworks } from '../../../src/core/units/docker/network-create.ts'
 import { dockerRun, refusals, specOf, withFleet, withService } from './helpers.ts'
 
-const creating = (words: string, prefix = ''): string =>
+const unitCreatingNetwork = (words: string, prefix = ''): string =>
   withService(`ExecStartPre=${prefix}/usr/bin/docker network create ${words}`)
 
 t.test('a unit creates a network with the flags of "docker network create"', async (t) => {
   const flags = '--internal --subnet 10.9.0.0/24 --gateway=10.9.0.1 --label team=shop'
-  t.match(createdNetworks(specOf(creating(`${flags} back`))), [
+  t.match(createdNetworks(specOf(unitCreatingNetwork(`${flags} back`))), [
     {
       acceptsExisting: false,
       network: {
@@ -20,7 +20,7 @@ t.test('a unit creates a network with the flags of "docker network create"', asy
       },
     },
   ])
-  t.match(createdNetworks(specOf(creating('back', '-'))), [{ acceptsExisting: true }])
+  t.match(createdNetworks(specOf(unitCreatingNetwork('back', '-'))), [{ acceptsExisting: true }])
 })
 
 t.test('a network that cannot work is refused, with the reason', async (t) => {
@@ -34,7 +34,8 @@ t.test('a network that cannot work is refused, with the reason', async (t) => {
     ['net-%m', /cannot depend on the machine/],
     ['--label host=%H back', /cannot depend on the machine/],
   ]
-  for (const [words, reason] of cases) t.match(refusals(creating(words)).join(), reason, words)
+  for (const [words, reason] of cases)
+    t.match(refusals(unitCreatingNetwork(words)).join(), reason, words)
   const afterStop = withService('ExecStopPost=/usr/bin/docker network create back')
   t.match(refusals(afterStop).join(), /only ExecStartPre= can create a network/)
 })

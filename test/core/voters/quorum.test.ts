@@ -36,13 +36,13 @@ for (const row of table) {
         )
         const { failureTolerance, summary } = describeQuorum(voters, [])
         t.equal(failureTolerance, row.toleratedFailures - lost)
-        const promise =
+        const expectedPhrase =
           failureTolerance > 0
             ? `can lose ${failureTolerance}`
             : failureTolerance === 0
               ? 'can lose none'
               : 'writes wait for'
-        t.ok(summary.includes(promise), summary)
+        t.ok(summary.includes(expectedPhrase), summary)
         t.equal(
           hasQuorumWithout(row.voters, lost),
           failureTolerance >= 0,

@@ -47,14 +47,14 @@ class Machine {
     })
   }
 
-  at(file: string): string {
+  pathOf(file: string): string {
     return path.join(this.directory, file)
   }
 
   /** Joins a cluster, by default a new one, with its state in memory. */
   async join(existing?: DiskRequest): Promise<this> {
-    run('mkdir', '-p', this.at('state'), this.at('engine'))
-    const created = await newCluster(this.at('state'))
+    run('mkdir', '-p', this.pathOf('state'), this.pathOf('engine'))
+    const created = await newCluster(this.pathOf('state'))
     const { clusterId, machineId } = existing ?? created
     this.member = { clusterId, machineId }
     return this
@@ -64,7 +64,11 @@ class Machine {
     return setUpDisk({
       devices: this.devices,
       host: this.host,
-      paths: { disk: this.at('disk'), state: this.at('state'), engine: this.at('engine') },
+      paths: {
+        disk: this.pathOf('disk'),
+        state: this.pathOf('state'),
+        engine: this.pathOf('engine'),
+      },
       bootCluster: this.member.clusterId,
       request,
       clock: { wallMs: () => this.#preparations++ },
@@ -83,15 +87,15 @@ class Machine {
   }
 
   boot(): Promise<DiskReport> {
-    run('mkdir', '-p', this.at('state'), this.at('engine'))
+    run('mkdir', '-p', this.pathOf('state'), this.pathOf('engine'))
     return this.#setUp(undefined)
   }
 
   /** Everything that is not on a disk is lost. */
   cutPower(): void {
     for (const name of ['state', 'engine', 'disk']) {
-      if (isMounted(this.at(name))) run('umount', this.at(name))
-      rmSync(this.at(name), { recursive: true, force: true })
+      if (isMounted(this.pathOf(name))) run('umount', this.pathOf(name))
+      rmSync(this.pathOf(name), { recursive: true, force: true })
     }
   }
 }
@@ -112,7 +116,7 @@ async function prepareUsedDisk(): Promise<{ machine: Machine; disk: EmptyDisk }>
   const machine = await new Machine(t, [disk]).join()
   const { disks, problem } = await machine.useDisk()
   if (disks[0]?.status !== 'used') throw new Error(problem)
-  writeFileSync(machine.at('engine/volume'), 'data of a container')
+  writeFileSync(machine.pathOf('engine/volume'), 'data of a container')
   machine.cutPower()
   return { machine, disk }
 }
@@ -127,10 +131,10 @@ function makeUsedDisk(t: Test): { machine: Machine; disk: EmptyDisk } {
 
 t.test('the state and the data of containers survive a power cut', async (t) => {
   const { machine } = makeUsedDisk(t)
-  t.notOk(existsSync(machine.at('state')))
+  t.notOk(existsSync(machine.pathOf('state')))
   t.match(await machine.boot(), { isNew: false, problem: undefined, disks: [{ status: 'used' }] })
-  t.match(readFileSync(machine.at('state/identity.json'), 'utf8'), machine.member.clusterId)
-  t.equal(readFileSync(machine.at('engine/volume'), 'utf8'), 'data of a container')
+  t.match(readFileSync(machine.pathOf('state/identity.json'), 'utf8'), machine.member.clusterId)
+  t.equal(readFileSync(machine.pathOf('engine/volume'), 'utf8'), 'data of a container')
 })
 
 t.test('without a permission, an empty disk stays empty', async (t) => {
@@ -166,7 +170,7 @@ t.test('a disk of another cluster is left alone until an operator has it erased'
   t.match(await machine.boot(), { disks: [{ status: 'labelled' }] })
   t.equal(sectorsWritten(disk), before, 'nothing was written')
   t.match(await machine.useDisk(disks[0]?.diskId), { isNew: true, disks: [{ status: 'used' }] })
-  t.notOk(existsSync(machine.at('engine/volume')))
+  t.notOk(existsSync(machine.pathOf('engine/volume')))
 })
 
 t.test('a disk that was moved to another machine is not used', async (t) => {
@@ -180,7 +184,7 @@ t.test('a disk that was moved to another machine is not used', async (t) => {
     problem: /has the data of machine .*this machine has other hardware/,
   })
   t.equal(sectorsWritten(disk), before, 'nothing was written, because the other machine may use it')
-  t.notOk(isMounted(machine.at('disk')))
+  t.notOk(isMounted(machine.pathOf('disk')))
   // With a new mainboard, the machine still has its network card.
   machine.host = { ...machine.host, facts: async () => ({ ...facts, smbiosUuid }) }
   t.match(await machine.boot(), { disks: [{ status: 'used' }] })
@@ -208,7 +212,7 @@ t.test('when the engine does not stop, the machine prepares no second disk', asy
   const { problem, disks: reports } = await machine.useDisk()
   t.match(problem, /docker.service does not stop/)
   t.same(reports.map(({ status }) => status).toSorted(), ['empty', 'unusable'])
-  t.notOk(isMounted(machine.at('disk')))
+  t.notOk(isMounted(machine.pathOf('disk')))
   machine.cutPower()
   const after = await machine.boot()
   t.same(after.disks.map(({ status }) => status).toSorted(), ['empty', 'used'])
@@ -235,7 +239,7 @@ t.test(
     machine.cutPower()
     machine.devices = systemBlockDevices({ names: [empty.name, disk.name] })
     await machine.boot()
-    t.equal(readFileSync(machine.at('engine/volume'), 'utf8'), 'data of a container')
+    t.equal(readFileSync(machine.pathOf('engine/volume'), 'utf8'), 'data of a container')
   },
 )
 
@@ -269,7 +273,7 @@ t.test('a damaged disk is reported, and another one can replace it', async (t) =
   t.match((await machine.boot()).disks, [{ status: 'labelled' }, { status: 'used' }])
 })
 
-const identityOf = (machine: Machine) => readIdentity(directoryDisk(machine.at('state')))
+const identityOf = (machine: Machine) => readIdentity(directoryDisk(machine.pathOf('state')))
 
 /** Unlike `cutPower` alone, this loses the writes that are not synced. The machine continues with the returned disk. */
 function crash(t: Test, machine: Machine, disk: EmptyDisk): EmptyDisk {
@@ -294,7 +298,7 @@ t.test('the next boot completes an interrupted copy of a new key', async (t) => 
   await machine.join(machine.member)
   const identity = await identityOf(machine)
   // A directory in the place of the key makes the copy fail after it has replaced other files.
-  const key = machine.at('disk/state/machine-key.pem')
+  const key = machine.pathOf('disk/state/machine-key.pem')
   machine.withoutEngine = async (work) => {
     rmSync(key)
     run('mkdir', key)
@@ -315,8 +319,8 @@ t.test(
     const changed = { ...facts, smbiosUuid, macs: ['00:00:00:00:00:01', ...facts.macs] }
     machine.host = { ...machine.host, facts: async () => changed }
     await machine.boot()
-    for (const step of ['--freeze', '--unfreeze']) run('fsfreeze', step, machine.at('disk'))
-    await writeCertificate(directoryDisk(machine.at('state')), 'renewed')
+    for (const step of ['--freeze', '--unfreeze']) run('fsfreeze', step, machine.pathOf('disk'))
+    await writeCertificate(directoryDisk(machine.pathOf('state')), 'renewed')
     const copy = crash(t, machine, disk)
     // Simulate that the directory's block was written to the disk, while the new file's inode is only in the journal.
     const [from, to] = [`/dev/${disk.name}p3`, `/dev/${copy.name}p3`]
@@ -331,7 +335,7 @@ t.test('a power cut does not leave a new key with the old certificate', async (t
   const { machine } = makeUsedDisk(t)
   await machine.boot()
   const next = { ...(await identityOf(machine))!, privateKeyPem: 'key', certificatePem: 'new' }
-  const state = directoryDisk(machine.at('state'))
+  const state = directoryDisk(machine.pathOf('state'))
   const rename = state.rename.bind(state)
   state.rename = (from, to) =>
     to === 'machine-cert.pem' ? Promise.reject(new Error('the power is cut')) : rename(from, to)

@@ -85,7 +85,7 @@ await t.test('an event shows how to accept the relay', async (t) => {
 })
 
 await t.test('the machine boots behind the router, and joins', async (t) => {
-  await rack.blankUp(blank.name)
+  await rack.powerOnBlank(blank.name)
   onRouter('link', 'set', portName(blank.name), 'master', 'lan5')
   const pending = await until(
     rack.clock,

@@ -40,8 +40,8 @@ await importImage(rack, 'n1')
 
 for (const { name, mac, uuid, firmware } of rack.spec.blanks) {
   await t.test(`a machine with ${firmware} joins`, async (t) => {
-    await rack.blankUp(name)
-    t.teardown(() => rack.blankDown(name))
+    await rack.powerOnBlank(name)
+    t.teardown(() => rack.powerOffBlank(name))
     const { address } = await until(rack.clock, { what: `${name} is ready`, ...wait }, async () => {
       const { machines } = await statusOf(rack, 'n1')
       return machines.find(

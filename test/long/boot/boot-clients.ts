@@ -22,7 +22,7 @@ import { unpackPackages } from '../../support/debian-packages.ts'
 t.setTimeout(0)
 const selected = process.argv.slice(2)
 
-interface Place {
+interface ClientEnvironment {
   readonly network: RoutedNetwork
   readonly node: BootNode
   readonly lan: Lan
@@ -51,7 +51,7 @@ exec "$@"`
 const networkdSettings = '[Match]\nName=eth0\n[Network]\nDHCP=ipv4\n'
 
 /** The clients run until they are killed. */
-const systemClients: Readonly<Record<string, (place: Place) => readonly string[]>> = {
+const systemClients: Readonly<Record<string, (place: ClientEnvironment) => readonly string[]>> = {
   udhcpc: ({ directory }) => {
     const script = path.join(directory, 'lease.sh')
     return ['busybox', 'udhcpc', '-i', 'eth0', '-f', '-s', script]
@@ -74,7 +74,7 @@ const systemClients: Readonly<Record<string, (place: Place) => readonly string[]
 }
 
 /** Waits until the client has renewed its lease of one minute. */
-async function runSystemClient(t: Test, name: string, place: Place): Promise<string> {
+async function runSystemClient(t: Test, name: string, place: ClientEnvironment): Promise<string> {
   const { network, node, lan, directory } = place
   const machine = network.connect(lan, `p${lan.slice(3)}${name.slice(0, 8)}`)
   const ip = (...args: string[]) =>
@@ -90,27 +90,30 @@ async function runSystemClient(t: Test, name: string, place: Place): Promise<str
     stream.on('data', (text: Buffer) => (output += text.toString()))
   }
   const { address: mac } = JSON.parse(ip('-j', 'link', 'show', 'eth0'))[0] as { address: string }
-  const acknowledged = (): number =>
+  const ackCount = (): number =>
     node.lines.filter((line) => line['mac'] === mac && line['kind'] === 'ack').length
   const until = Date.now() + 120_000
-  while (acknowledged() < 2 && Date.now() < until) await pause(500)
+  while (ackCount() < 2 && Date.now() < until) await pause(500)
   const address = / inet ([\d.]+)\/24/.exec(ip('-4', 'address', 'show', 'dev', 'eth0'))?.[1]
   const gateway = /default via ([\d.]+)/.exec(ip('route'))?.[1]
   t.equal(gateway, `10.${lan.slice(3)}.0.1`, `${name} has a default route`)
-  const isRenewed = acknowledged() >= 2
+  const isRenewed = ackCount() >= 2
   if (!t.ok(isRenewed && address !== undefined, `${name} renews its lease`)) t.comment(output)
-  return isRenewed ? 'address, renewal' : `only ${acknowledged()} leases`
+  return isRenewed ? 'address, renewal' : `only ${ackCount()} leases`
 }
 
 interface Firmware {
-  readonly arguments: (place: Place, mac: string) => Promise<readonly string[]>
+  readonly arguments: (place: ClientEnvironment, mac: string) => Promise<readonly string[]>
   /** The last file that the machine loads from the boot node. */
   readonly lastFile: string
 }
 
 const machineArguments = ['-m', '256', '-display', 'none', '-nodefaults', '-serial', 'stdio']
 
-async function uefiArguments({ directory }: Place, mac: string): Promise<readonly string[]> {
+async function uefiArguments(
+  { directory }: ClientEnvironment,
+  mac: string,
+): Promise<readonly string[]> {
   const own = path.join(directory, mac.replaceAll(':', ''))
   mkdirSync(own, { recursive: true })
   const serialFile = path.join(own, 'serial')
@@ -174,7 +177,7 @@ const firmware: Readonly<Record<string, Firmware>> = {
 const bootMsMax = 900_000
 
 /** Waits until the machine has loaded its last file. */
-async function runFirmware(t: Test, name: string, place: Place): Promise<string> {
+async function runFirmware(t: Test, name: string, place: ClientEnvironment): Promise<string> {
   const { network, node, lan } = place
   const number = Object.keys(firmware).indexOf(name)
   const mac = `52:54:00:00:0${lan.slice(3, 4)}:0${number}`
@@ -228,7 +231,7 @@ t.test('clients on the link and behind a relay', { timeout: 0 }, async (t) => {
   const isSelected = (name: string): boolean => selected.length === 0 || selected.includes(name)
   const run = async (
     names: readonly string[],
-    runOne: (t: Test, name: string, place: Place) => Promise<string>,
+    runOne: (t: Test, name: string, place: ClientEnvironment) => Promise<string>,
   ): Promise<void> => {
     const rows = names.filter(isSelected).map(async (name) => {
       const results = lans

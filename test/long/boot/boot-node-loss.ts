@@ -61,7 +61,7 @@ const waitForConsoleOutput = (what: string, pattern: RegExp): Promise<RegExpExec
 
 await t.test('a machine boots although two boot nodes lose their power', async (t) => {
   await rack.powerOff('n1')
-  await rack.blankUp(blank.name)
+  await rack.powerOnBlank(blank.name)
   const [, address] = await waitForConsoleOutput(
     'the boot script',
     /Jangada: booting \S+ from ([0-9.]+):/,

@@ -34,9 +34,9 @@ const startedMs = rack.clock.monotonicMs()
 const say = (what: string): void =>
   t.comment(`${((rack.clock.monotonicMs() - startedMs) / 1000).toFixed(0)} s: ${what}`)
 
-const memberOf = async () =>
+const readMember = async () =>
   (await statusOf(rack, 'n1')).members.find(({ machineId }) => machineId === id)
-const machineOf = async () => {
+const readMachine = async () => {
   const { machines } = JSON.parse(
     await jangada(rack, 'n1', 'machines', '--json'),
   ) as MachinesResponse
@@ -44,7 +44,7 @@ const machineOf = async () => {
 }
 
 await t.test('an operator sees the disk, and admits the machine with it', async (t) => {
-  await rack.blankUp(blank.name)
+  await rack.powerOnBlank(blank.name)
   const pending = await until(
     rack.clock,
     { what: 'the machine asks for admission', ...wait },
@@ -61,16 +61,16 @@ await t.test('an operator sees the disk, and admits the machine with it', async 
 let memberId = 0
 await t.test('the machine keeps its state on the disk, and becomes a voter', async (t) => {
   const voter = await until(rack.clock, { what: 'the machine votes', ...wait }, async () => {
-    const member = await memberOf()
+    const member = await readMember()
     return member?.role === 'voter' ? member : undefined
   })
   say('the machine votes')
   memberId = voter.id
-  t.match(await machineOf(), { durable: true, disks: [{ status: 'used' }] })
+  t.match(await readMachine(), { durable: true, disks: [{ status: 'used' }] })
 })
 
 /** The container's start count, which it keeps in a volume. NaN while there is no output. */
-const startsOf = async (): Promise<number> => {
+const readStartCount = async (): Promise<number> => {
   const output = await jangada(rack, 'n1', 'logs', 'counter.service').catch(() => '')
   const lines = output.split('\n')
   return Number(/start (\d+)/.exec(lines.findLast((line) => line.includes('start ')) ?? '')?.[1])
@@ -87,7 +87,11 @@ await t.test('a container writes to a volume', async (t) => {
   )
   await retryJangada(rack, 'n1', 'start', '--no-block', file)
   const what = 'the container has started once'
-  await until(rack.clock, { what, ...wait }, async () => (await startsOf()) === 1 || undefined)
+  await until(
+    rack.clock,
+    { what, ...wait },
+    async () => (await readStartCount()) === 1 || undefined,
+  )
   say(what)
   t.pass(what)
 })
@@ -95,14 +99,18 @@ await t.test('a container writes to a volume', async (t) => {
 await t.test('after a power cut, it is the same member with the same data', async (t) => {
   await rack.powerOff(blank.name)
   await until(rack.clock, { what: 'the machine is lost', ...wait }, async () =>
-    (await machineOf())?.status === 'lost' ? true : undefined,
+    (await readMachine())?.status === 'lost' ? true : undefined,
   )
-  await rack.blankUp(blank.name)
+  await rack.powerOnBlank(blank.name)
   const what = 'the container has started twice'
-  await until(rack.clock, { what, ...wait }, async () => (await startsOf()) === 2 || undefined)
+  await until(
+    rack.clock,
+    { what, ...wait },
+    async () => (await readStartCount()) === 2 || undefined,
+  )
   say(what)
-  t.match(await machineOf(), { status: 'ready', durable: true, disks: [{ status: 'used' }] })
-  t.match(await memberOf(), { id: memberId, role: 'voter' })
+  t.match(await readMachine(), { status: 'ready', durable: true, disks: [{ status: 'used' }] })
+  t.match(await readMember(), { id: memberId, role: 'voter' })
   const pending = await jangada(rack, 'n1', 'machines', '--pending', '--json')
   t.same((JSON.parse(pending) as { machines: readonly PendingMachine[] }).machines, [])
 })

@@ -78,7 +78,7 @@ await t.test('a machine boots a live system, as its profile says', async (t) => 
   await retryJangada(rack, 'n1', 'profiles', 'set', 'workstation', ...settings)
   say('the image and the profile are ready')
 
-  await rack.blankUp(blank.name)
+  await rack.powerOnBlank(blank.name)
   await until(rack.clock, { what: 'the live system starts', timeoutMs, pollMs: 500 }, async () => {
     const text = await readFile(serialLog(rack.spec, blank.name), 'utf8').catch(() => '')
     return / login: /.test(text) || undefined

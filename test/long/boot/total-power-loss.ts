@@ -51,20 +51,20 @@ const waitForConsole = (what: string, pattern: RegExp, from = 0): Promise<RegExp
     return pattern.exec(text) ?? undefined
   })
 
-const machineOf = async () => {
+const readMachine = async () => {
   const response = await retryJangada(rack, 'n1', 'machines', '--json')
   const { machines } = JSON.parse(response) as MachinesResponse
   return machines.find((machine) => machine.id === id)
 }
 
 /** The record says `ready` until the cluster notices that the machine is off. Only a new boot id proves a reboot. */
-const bootIdOf = async (): Promise<string> => {
+const readBootId = async (): Promise<string> => {
   const record = await retryJangada(rack, 'n1', 'kv', 'get', machineRecords.key(id))
   return (JSON.parse(record) as MachineRecord).bootId
 }
 
 await t.test('a machine with a disk stores the system that it runs', async (t) => {
-  await rack.blankUp(blank.name)
+  await rack.powerOnBlank(blank.name)
   await until(rack.clock, { what: 'the machine asks for admission', ...wait }, async () => {
     const response = await jangada(rack, 'n1', 'machines', '--pending', '--json')
     return (JSON.parse(response) as { machines: readonly PendingMachine[] }).machines[0]
@@ -77,12 +77,12 @@ await t.test('a machine with a disk stores the system that it runs', async (t) =
 })
 
 await t.test('after all machines lose power, the machine boots on its own', async (t) => {
-  const address = (await machineOf())?.address
-  const earlierBootId = await bootIdOf()
+  const address = (await readMachine())?.address
+  const earlierBootId = await readBootId()
   await Promise.all([rack.powerOff('n1'), rack.powerOff(blank.name)])
   const from = (await readFile(serialLog(rack.spec, blank.name), 'utf8')).length
   say('all machines are off')
-  await rack.blankUp(blank.name)
+  await rack.powerOnBlank(blank.name)
   await waitForConsole('GRUB starts a slot', /starting slot a of this machine's disk/, from)
   say('GRUB starts')
   await waitForConsole('the slot is complete', /the files of slot a are complete/, from)
@@ -91,9 +91,9 @@ await t.test('after all machines lose power, the machine boots on its own', asyn
   await rack.powerOn('n1')
   say('the other machine is on')
   await until(rack.clock, { what: 'the machine is ready again', ...wait }, async () => {
-    const isNewStart = (await bootIdOf()) !== earlierBootId
-    return (isNewStart && (await machineOf())?.status === 'ready') || undefined
+    const isNewStart = (await readBootId()) !== earlierBootId
+    return (isNewStart && (await readMachine())?.status === 'ready') || undefined
   })
   say('the machine is ready again')
-  t.match(await machineOf(), { durable: true, disks: [{ status: 'used' }] })
+  t.match(await readMachine(), { durable: true, disks: [{ status: 'used' }] })
 })

@@ -39,7 +39,7 @@ const rack = await startRack(t, {
 const laptop = 'n1'
 const [first, second, third, fourth] = rack.spec.blanks
 if (!first || !second || !third || !fourth) throw new Error('the rack has four blank machines')
-const racked = [first, second, third]
+const firstThree = [first, second, third]
 const idOf = ({ uuid }: { readonly uuid: string }): string => uuid.replaceAll('-', '')
 await ip(rack.spec.switch.pid, ['address add 10.77.0.250/24 dev br0'])
 await bringUpCluster(rack, { bootLink: 'eth0', admission: 'sticky', kernelArguments })
@@ -59,7 +59,7 @@ function say(what: string): void {
 const countStarts =
   'echo x >> /data/starts; echo "container start $(wc -l < /data/starts)" > /dev/ttyS0; exec sleep 1000000'
 
-const startsOn = async (name: string): Promise<number> => {
+const startCountOn = async (name: string): Promise<number> => {
   const output = await readFile(serialLog(rack.spec, name), 'utf8')
   return Number([...output.matchAll(/container start (\d+)/g)].at(-1)?.[1] ?? 0)
 }
@@ -67,7 +67,7 @@ const startsOn = async (name: string): Promise<number> => {
 /** The addresses of the three machines that stay in the rack. They do not change. */
 let addresses: readonly string[] = []
 
-const fetchFirst = `
+const fetchStatusScript = `
   const answers = process.argv.slice(1).map(async (address) => {
     const answer = await fetch('http://' + address + ':7380/status', { signal: AbortSignal.timeout(5000) })
     const status = await answer.json()
@@ -82,7 +82,7 @@ const waitForStatus = async (
   accepts: (status: StatusReport) => boolean,
 ): Promise<StatusReport> => {
   const status = await until(rack.clock, { what, ...wait }, async () => {
-    const text = await onNetwork(rack, fetchFirst, addresses).catch(() => undefined)
+    const text = await onNetwork(rack, fetchStatusScript, addresses).catch(() => undefined)
     const response = text === undefined ? undefined : (JSON.parse(text) as StatusReport)
     return response !== undefined && accepts(response) ? response : undefined
   })
@@ -91,19 +91,19 @@ const waitForStatus = async (
 }
 
 const runsOnAll = ({ units }: StatusReport): boolean =>
-  racked.every((machine) =>
+  firstThree.every((machine) =>
     units.some((unit) => unit.machine === idOf(machine) && unit.sub === 'running'),
   )
 
 await t.test('three blank machines join with their disks, and run a unit', async (t) => {
-  for (const { name } of racked) await rack.blankUp(name)
+  for (const { name } of firstThree) await rack.powerOnBlank(name)
   await until(rack.clock, { what: 'three machines ask to join', ...wait }, async () => {
     const response = await jangada(rack, laptop, 'machines', '--pending', '--json')
     const { machines } = JSON.parse(response) as { machines: readonly PendingMachine[] }
-    return machines.length === racked.length ? true : undefined
+    return machines.length === firstThree.length ? true : undefined
   })
   say('three machines ask to join')
-  for (const machine of racked) await jangada(rack, laptop, 'admit', idOf(machine), '--disk')
+  for (const machine of firstThree) await jangada(rack, laptop, 'admit', idOf(machine), '--disk')
   const registryImage = await serveRegistry(rack, laptop)
   const file = path.join(rack.spec.stateDir, 'everywhere.service')
   const options = '--init -v starts:/data --device /dev/ttyS0'
@@ -116,11 +116,11 @@ await t.test('three blank machines join with their disks, and run a unit', async
   )
   say('the unit runs on all three')
   const { machines } = await statusOf(rack, laptop)
-  addresses = racked.map(
+  addresses = firstThree.map(
     (machine) => machines.find(({ id }) => id === idOf(machine))?.address ?? '',
   )
   await jangada(rack, laptop, 'settings', 'admission=auto')
-  for (const { name } of racked) {
+  for (const { name } of firstThree) {
     await until(rack.clock, { what: `${name} can start from its disk`, ...wait }, async () => {
       const text = await readFile(serialLog(rack.spec, name), 'utf8')
       return text.includes('this machine can start from its disk') ? true : undefined
@@ -134,10 +134,10 @@ await t.test('without the laptop, the machines run everything and boot a fourth'
   await rack.powerOff(laptop)
   say('the laptop is unplugged')
   const status = await waitForStatus('one of the three leads', ({ leader }) =>
-    racked.some((machine) => leader?.machineId === idOf(machine)),
+    firstThree.some((machine) => leader?.machineId === idOf(machine)),
   )
   t.ok(runsOnAll(status), 'the unit still runs on all three')
-  await rack.blankUp(fourth.name)
+  await rack.powerOnBlank(fourth.name)
   await waitForStatus('the fourth machine has joined', ({ machines }) =>
     machines.some(({ id, status: state }) => id === idOf(fourth) && state === 'ready'),
   )
@@ -147,14 +147,18 @@ await t.test('after a power cut of all machines, the cluster is back by itself',
   const before = await waitForStatus('the cluster has a leader', () => true)
   await Promise.all(rack.spec.blanks.map(({ name }) => rack.powerOff(name)))
   say('all machines are off')
-  for (const { name } of rack.spec.blanks) await rack.blankUp(name)
+  for (const { name } of rack.spec.blanks) await rack.powerOnBlank(name)
   const after = await waitForStatus('a leader is elected', ({ term }) => term > before.term)
   t.equal(after.cluster, before.cluster, 'it is the same cluster')
   t.ok(after.revision >= before.revision, 'no write is lost')
   // The records still say that the units run. Only the containers' own output proves that they have restarted.
-  for (const { name } of racked) {
+  for (const { name } of firstThree) {
     const what = `the container on ${name} runs again, with its data`
-    await until(rack.clock, { what, ...wait }, async () => (await startsOn(name)) > 1 || undefined)
+    await until(
+      rack.clock,
+      { what, ...wait },
+      async () => (await startCountOn(name)) > 1 || undefined,
+    )
     say(what)
   }
   await waitForStatus('the unit runs on all three again', runsOnAll)

@@ -32,8 +32,8 @@ const { values: options } = parseArgs({
   },
 })
 /** Firmware with UEFI waits for the network for more than four minutes before it tries the disk. */
-const startMsMax = 900_000
-const lastAddress = '10.77.0.130/24'
+const bootMsMax = 900_000
+const previousAddress = '10.77.0.130/24'
 const mac = '02:77:00:00:01:01'
 
 const testAgent = `#!/bin/sh
@@ -47,13 +47,13 @@ echo 'test: done'
 exec sleep infinity
 `
 
-interface StartCase {
+interface BootCase {
   readonly name: string
   readonly firmware: Firmware
   readonly first: 'network' | 'disk'
 }
 
-const cases: readonly StartCase[] = [
+const cases: readonly BootCase[] = [
   { name: 'BIOS, network first', firmware: 'bios', first: 'network' },
   { name: 'UEFI with Secure Boot, disk first', firmware: 'secure-boot', first: 'disk' },
   { name: 'UEFI, network first', firmware: 'uefi', first: 'network' },
@@ -62,7 +62,7 @@ const cases: readonly StartCase[] = [
 const expected: readonly RegExp[] = [
   /Jangada: starting slot a of this machine's disk/,
   /jangada-boot: .* the files of slot a are complete/,
-  new RegExp(`test: started as n7 with ${lastAddress}`),
+  new RegExp(`test: started as n7 with ${previousAddress}`),
   /test: route default via 10\.77\.0\.254/,
   new RegExp(`test: date ${new Date().getFullYear()}, name server nameserver 10.77.0.253`),
 ]
@@ -116,7 +116,7 @@ async function createDisk(directory: string): Promise<string> {
   )
   await slots.markBootSuccessful([
     `jangada.clock=${Math.floor(Date.now() / 1000)}`,
-    `jangada.address=${lastAddress}`,
+    `jangada.address=${previousAddress}`,
     ...['jangada.router=10.77.0.254', 'jangada.dns=10.77.0.253', 'jangada.hostname=n7'],
   ])
   const file = path.join(directory, 'disk.img')
@@ -126,7 +126,7 @@ async function createDisk(directory: string): Promise<string> {
 }
 
 /** Returns the lines of the console, with the seconds since the machine was switched on. */
-async function start({ firmware, first }: StartCase, disk: string, directory: string) {
+async function start({ firmware, first }: BootCase, disk: string, directory: string) {
   const serialFile = path.join(directory, firmware, 'serial')
   mkdirSync(path.dirname(serialFile))
   await prepareFirmware(firmware, serialFile)
@@ -143,7 +143,7 @@ async function start({ firmware, first }: StartCase, disk: string, directory: st
   ]
   const qemu = spawn('qemu-system-x86_64', args, { stdio: ['ignore', 'pipe', 'inherit'] })
   const startedMs = performance.now()
-  const timeout = setTimeout(() => qemu.kill('SIGKILL'), startMsMax)
+  const timeout = setTimeout(() => qemu.kill('SIGKILL'), bootMsMax)
   const lines: string[] = []
   for await (const line of createInterface({ input: qemu.stdout })) {
     const seconds = ((performance.now() - startedMs) / 1000).toFixed(1).padStart(6)

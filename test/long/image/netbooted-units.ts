@@ -28,7 +28,7 @@ const cluster = { bootLink: 'eth0', admission: 'sticky', kernelArguments } as co
 const blanks = [{ memoryMb: 2048, cpus: 1, diskBytes: 8 * 2 ** 30 }]
 const rack = await startRack(t, { hosts: 1, blanks, cluster, slowdown: 3 })
 await importImage(rack, host)
-await rack.blankUp('b1')
+await rack.powerOnBlank('b1')
 const image = await serveRegistry(rack, host)
 await jangada(rack, host, 'settings', 'host-units=on')
 const key = path.join(rack.spec.stateDir, 'ssh-key')

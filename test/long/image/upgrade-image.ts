@@ -75,7 +75,7 @@ function followUpgrade(): Promise<string> {
   })
 }
 
-await rack.blankUp(blank.name)
+await rack.powerOnBlank(blank.name)
 const secondImage = path.join(rack.spec.stateDir, 'second.tar.zst')
 const secondRoot = await deriveImage(image, secondImage)
 

@@ -47,17 +47,17 @@ const fastBoot = [
   ...unusedUnits.map((unit) => `systemd.mask=${unit}`),
 ]
 
-const placeOf = (number: number) => ({
+const addressesOf = (number: number) => ({
   name: `n${number}`,
   address: `10.77.0.${number}`,
   overlayAddress: `10.192.${number * 4}.0`,
   gateway: `10.192.${number * 4 + 2}.1`,
   container: `10.192.${number * 4 + 2}.2`,
 })
-type Place = ReturnType<typeof placeOf>
-type Guest = Place & DebianMachine
+type GuestAddresses = ReturnType<typeof addressesOf>
+type Guest = GuestAddresses & DebianMachine
 
-const setUpScript = ({ address, gateway, container }: Place): string => `set -e
+const setUpScript = ({ address, gateway, container }: GuestAddresses): string => `set -e
 echo 1 >/proc/sys/net/ipv4/conf/all/rp_filter
 echo 1 >/proc/sys/net/ipv4/ip_forward
 ip netns add container
@@ -116,7 +116,7 @@ function onLan(script: string): Promise<string> {
 }
 
 async function boot(number: number): Promise<Guest> {
-  const place = placeOf(number)
+  const place = addressesOf(number)
   lan.addTap(place.name)
   const machine = await bootDebian({
     lan,
@@ -149,7 +149,7 @@ async function runTestProgram(guest: Guest, records?: ProgramRecords): Promise<P
   return JSON.parse(output) as ProgramResult
 }
 
-const subnetOf = ({ name, overlayAddress }: Place): OverlaySubnetRecord => ({
+const subnetOf = ({ name, overlayAddress }: GuestAddresses): OverlaySubnetRecord => ({
   v: 1,
   machine: name,
   subnet: `${overlayAddress}/22`,
@@ -174,7 +174,7 @@ const endpoint: EndpointRecord = {
 async function exchangeKeys(): Promise<ProgramResult['setup']> {
   const [first, second] = await Promise.all([runTestProgram(n1), runTestProgram(n2)])
   // A hostile third machine reports a low-order point as its key, with which no handshake can succeed.
-  const hostile = placeOf(3)
+  const hostile = addressesOf(3)
   const subnets = [
     { ...subnetOf(n1), encryption: first.setup },
     { ...subnetOf(n2), encryption: second.setup },

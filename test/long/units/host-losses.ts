@@ -103,7 +103,7 @@ interface Loss {
    * The time until the last of these units ran elsewhere; undefined when some did not start during the
    * outage.
    */
-  readonly elsewhereMs: number | undefined
+  readonly failoverMs: number | undefined
 }
 
 /** Hosts that are coming back after a loss. An engine with many old containers needs some time. */
@@ -164,7 +164,7 @@ async function loseHost(rack: Rack, kind: 'power' | 'cable'): Promise<Loss> {
       ? 'not all units started elsewhere'
       : `all started elsewhere in ${seconds(elsewhereMs)} s`
   say(`${lostHost}, ${kind}: ${lost.length} units, ${outcome}`)
-  return { units: lost.length, elsewhereMs }
+  return { units: lost.length, failoverMs: elsewhereMs }
 }
 
 const seconds = (ms: number): string => (ms / 1000).toFixed(1)
@@ -200,7 +200,9 @@ async function main(rack: Rack): Promise<void> {
 }
 
 function printTotals(losses: readonly Loss[], settledMs: number, stuckCount: number): void {
-  const durations = losses.flatMap(({ elsewhereMs }) => elsewhereMs ?? []).toSorted((a, b) => a - b)
+  const durations = losses
+    .flatMap(({ failoverMs: elsewhereMs }) => elsewhereMs ?? [])
+    .toSorted((a, b) => a - b)
   const units = losses.reduce((sum, { units: each }) => sum + each, 0)
   say(
     `seed ${options.seed}: ${losses.length} hosts lost with ${units} units; after ${durations.length} of these losses ` +

@@ -44,7 +44,7 @@ const write = (files: Readonly<Record<string, string>>): Promise<string[]> =>
 const start = async (files: Readonly<Record<string, string>>): Promise<string> =>
   jangada(rack, 'n1', 'start', '--no-block', ...(await write(files)))
 
-const waitForRow = (
+const waitForUnitState = (
   unit: string,
   state: RegExp,
   through = 'n1',
@@ -96,14 +96,14 @@ ExecStop=etcdctl rm /services/web/%i
 MachineOf=web@%i.service
 `,
   })
-  const { machineAddress } = await waitForRow('announce@1.service', /^active\/running/)
+  const { machineAddress } = await waitForUnitState('announce@1.service', /^active\/running/)
   const get = ['env', 'ETCDCTL_API=2', 'etcdctl', 'get', '/services/web/1']
   t.equal(await waitForOutput('n2', get, /:80/), `${machineAddress}:80\n`)
   await waitForOutput('n3', ['jangada', 'logs', 'announce@1'], /^[\d.]+:80$/m)
   t.match(await jangada(rack, 'n2', 'status', 'announce@1'), /Runs as: host unit/)
   await jangada(rack, 'n1', 'destroy', 'web@1')
   await waitForOutput('n2', get, /Key not found/)
-  await waitForRow('announce@1.service', /waiting|unplaced/)
+  await waitForUnitState('announce@1.service', /waiting|unplaced/)
 })
 
 await t.test("--env-file=/etc/environment gives a container the machine's address", async (t) => {
@@ -116,7 +116,7 @@ ExecStart=docker run --rm --env-file=/etc/environment busybox:jangada sh -c "ech
 ExecStart=/bin/sh -c ": >/etc/environment"
 `,
   })
-  const { machineAddress } = await waitForRow('addresses.service', /^active\/exited/)
+  const { machineAddress } = await waitForUnitState('addresses.service', /^active\/exited/)
   const output = await waitForOutput('n1', ['jangada', 'logs', 'addresses'], /^[\d. ]+$/m)
   t.match(output, `${machineAddress} 192.0.2.1.`, 'a value in the file wins')
   await jangada(rack, 'n1', 'destroy', 'addresses')
@@ -145,13 +145,13 @@ await t.test(
       'run-scratch.mount': '[Mount]\nWhat=tmpfs\nWhere=/run/scratch\nType=tmpfs\n',
     })
     await waitForOutput('n1', ['jangada', 'logs', 'tick'], /^from a container$/m)
-    const watcher = await waitForRow('seen.path', /^active\/waiting/)
+    const watcher = await waitForUnitState('seen.path', /^active\/waiting/)
     await rack.sh(watcher.host, ['touch', '/run/flag'])
     await waitForOutput(watcher.host, ['ls', '/run'], /flag-seen/)
-    const listener = await waitForRow('knock.socket', /^active\/listening/)
+    const listener = await waitForUnitState('knock.socket', /^active\/listening/)
     await rack.sh(listener.host, ['bash', '-c', ': >/dev/tcp/127.0.0.1/9009'])
     await waitForOutput('n1', ['jangada', 'logs', 'knock'], /knocked/)
-    const { host } = await waitForRow('run-scratch.mount', /^active\/mounted/)
+    const { host } = await waitForUnitState('run-scratch.mount', /^active\/mounted/)
     await jangada(rack, 'n1', 'destroy', 'run-scratch.mount', 'tick*', 'seen*', 'knock*')
     t.notMatch(await rack.sh(host, ['findmnt', '--list']), '/run/scratch')
     await waitFor(rack, 'no host has a file of these units', async () => {
@@ -172,10 +172,13 @@ await t.test(
       'loop.service': '[Service]\nRestart=always\nExecStart=/bin/false\n',
       'once.service': '[Service]\nType=oneshot\nExecStart=/bin/sh -c "echo ran >>/run/once"\n',
     })
-    await waitForRow('missing.service', /^failed.*its program does not exist/)
-    await waitForRow('dbus.service', /^failed.*the machine has a unit dbus.service of its own/)
+    await waitForUnitState('missing.service', /^failed.*its program does not exist/)
+    await waitForUnitState(
+      'dbus.service',
+      /^failed.*the machine has a unit dbus.service of its own/,
+    )
     await waitForOutput('n1', ['jangada', 'events'], /loop.service fails repeatedly/)
-    const { host } = await waitForRow('once.service', /^inactive\/dead/)
+    const { host } = await waitForUnitState('once.service', /^inactive\/dead/)
     await waitForOutput(host, ['ls', '/run'], /^once$/m)
     await restartNode(rack, host, 'KILL')
     await retryJangada(rack, 'n1', 'destroy', 'missing', 'dbus', 'loop')
@@ -193,7 +196,7 @@ await t.test(
       'exec docker run --init --name attached busybox:jangada sleep 1000',
     ]
     await start({ 'script.service': `[Service]\nExecStart=/bin/sh -c "${script.join('; ')}"\n` })
-    const { host, containerId } = await waitForRow('script.service', /^active/)
+    const { host, containerId } = await waitForUnitState('script.service', /^active/)
     await waitForOutput(host, runningNames, /attached/)
     await waitForOutput(host, ['jangada', 'logs', 'script'], /^out$/m)
     await start({
@@ -204,7 +207,7 @@ await t.test(
     await jangada(rack, 'n1', 'destroy', 'linked')
     await restartNode(rack, host, 'TERM')
     t.match(
-      await waitForRow('script.service', /^active/),
+      await waitForUnitState('script.service', /^active/),
       { containerId },
       'the script was not restarted',
     )
@@ -234,7 +237,7 @@ await t.test(
       )
       return (await Promise.all(files)).join('').split('\n').filter(Boolean).map(Number)
     }
-    const { host: old } = await waitForRow('only.service', /^active/)
+    const { host: old } = await waitForUnitState('only.service', /^active/)
     await waitForOutput(old, ['ls', '/run/trace'], /container\nscript/)
     await pauseService(rack, old, 'docker')
     await pauseService(rack, old, 'jangada')

@@ -22,7 +22,7 @@ t.setTimeout(300_000)
 const longMs = 20_000
 const daemon = (rules = '', unit = ''): string =>
   `[Unit]\n${unit}\n[Service]\nRestart=always\nExecStart=/opt/bin/agent\n[X-Fleet]\n${rules}\n`
-const job = '[Service]\nType=oneshot\nExecStart=/bin/true\n'
+const oneshotFile = '[Service]\nType=oneshot\nExecStart=/bin/true\n'
 
 const setHostUnits = (cluster: SimulatedCluster, value: string): Promise<unknown> =>
   request(cluster, 'PATCH', '/v1/settings', { settings: { 'host-units': value } })
@@ -35,7 +35,7 @@ async function startWithHostUnits(machines = 3): Promise<SimulatedCluster> {
 
 const activeOn = (cluster: SimulatedCluster, unit: string): SimulatedMachine[] =>
   cluster.machines.filter(({ systemd }) => systemd.isActive(unit))
-const runsOf = (cluster: SimulatedCluster, unit: string): number =>
+const runCountOf = (cluster: SimulatedCluster, unit: string): number =>
   cluster.machines.flatMap(({ systemd }) => systemd.runs).filter((each) => each === unit).length
 
 async function until(
@@ -46,7 +46,10 @@ async function until(
   if (!(await cluster.runUntil(condition, timeoutMs))) throw new Error(`not true in time: ${what}`)
 }
 
-async function machineOf(cluster: SimulatedCluster, unit: string): Promise<SimulatedMachine> {
+async function waitForActiveMachine(
+  cluster: SimulatedCluster,
+  unit: string,
+): Promise<SimulatedMachine> {
   await until(cluster, `${unit} is active`, () => activeOn(cluster, unit).length === 1)
   return activeOn(cluster, unit)[0]!
 }
@@ -67,7 +70,7 @@ t.test(
     )
     await setHostUnits(cluster, 'on')
     await startUnit(cluster, 'agent.service', daemon())
-    await machineOf(cluster, 'agent.service')
+    await waitForActiveMachine(cluster, 'agent.service')
     await setHostUnits(cluster, 'off')
     t.equal(await stateOf(cluster, 'agent.service'), 'active/running')
     await setDesiredState(cluster, 'agent.service', 'loaded')
@@ -84,13 +87,13 @@ t.test(
   async (t) => {
     const cluster = await startWithHostUnits()
     await startUnit(cluster, 'agent.service', daemon())
-    const first = await machineOf(cluster, 'agent.service')
+    const first = await waitForActiveMachine(cluster, 'agent.service')
     first.crash()
     first.start()
     await cluster.runFor(longMs)
-    t.equal(runsOf(cluster, 'agent.service'), 1)
+    t.equal(runCountOf(cluster, 'agent.service'), 1)
     first.losePower()
-    const second = await machineOf(cluster, 'agent.service')
+    const second = await waitForActiveMachine(cluster, 'agent.service')
     first.restorePower()
     await cluster.runFor(longMs)
     t.same(
@@ -112,7 +115,7 @@ t.test(
     const cluster = await startWithHostUnits(5)
     await startUnit(cluster, 'only.service', daemon('Fencing=stop'))
     for (const killsAgent of [false, true, false]) {
-      const machine = await machineOf(cluster, 'only.service')
+      const machine = await waitForActiveMachine(cluster, 'only.service')
       const others = cluster.machines.filter((each) => each !== machine)
       cluster.network.partition(
         [machine.host],
@@ -141,16 +144,16 @@ t.test('a fenced unit starts again on its machine when no other machine may take
   const cluster = await startWithHostUnits()
   const [machine, ...others] = cluster.machines as [SimulatedMachine, ...SimulatedMachine[]]
   await startUnit(cluster, 'only.service', daemon(`Fencing=stop\nMachineID=${machine.id}`))
-  await machineOf(cluster, 'only.service')
+  await waitForActiveMachine(cluster, 'only.service')
   cluster.network.partition(
     [machine.host],
     others.map(({ host }) => host),
   )
   await until(cluster, 'it is killed', () => !machine.systemd.isActive('only.service'))
   cluster.network.healAll()
-  await machineOf(cluster, 'only.service')
+  await waitForActiveMachine(cluster, 'only.service')
   await cluster.runFor(longMs)
-  t.equal(runsOf(cluster, 'only.service'), 2)
+  t.equal(runCountOf(cluster, 'only.service'), 2)
 })
 
 t.test(
@@ -167,14 +170,14 @@ t.test(
       'web.service',
       `[Unit]\nRequires=announce.service\nBefore=announce.service\n${unitFile('')}`,
     )
-    const machine = await machineOf(cluster, 'announce.service')
+    const machine = await waitForActiveMachine(cluster, 'announce.service')
     t.same(machinesRunning(cluster, 'web.service'), [machine.name])
     t.match(machine.systemd.fileOf('announce.service'), /^BindsTo=$/m)
     await setDesiredState(cluster, 'web.service', 'loaded')
     t.match(await stateOf(cluster, 'announce.service'), /waiting needs web.service/)
     t.same(activeOn(cluster, 'announce.service'), [])
     await setDesiredState(cluster, 'web.service', 'launched')
-    await machineOf(cluster, 'announce.service')
+    await waitForActiveMachine(cluster, 'announce.service')
   },
 )
 
@@ -182,19 +185,19 @@ t.test(
   'a container waits for the oneshot service that it requires, which runs only once',
   async (t) => {
     const cluster = await startWithHostUnits()
-    await startUnit(cluster, 'prepare.service', job)
+    await startUnit(cluster, 'prepare.service', oneshotFile)
     await startUnit(
       cluster,
       'web.service',
       `[Unit]\nRequires=prepare.service\n${unitFile('MachineOf=prepare.service')}`,
     )
     await until(cluster, 'web runs', () => machinesRunning(cluster, 'web.service').length === 1)
-    t.equal(runsOf(cluster, 'prepare.service'), 1)
+    t.equal(runCountOf(cluster, 'prepare.service'), 1)
     await destroyUnit(cluster, 'web.service')
     await cluster.runFor(5000)
     cluster.machines.find(({ systemd }) => systemd.runs.length > 0)?.losePower()
     await cluster.runFor(longMs)
-    t.equal(runsOf(cluster, 'prepare.service'), 1)
+    t.equal(runCountOf(cluster, 'prepare.service'), 1)
   },
 )
 
@@ -214,16 +217,16 @@ t.test(
   async (t) => {
     const cluster = await startWithHostUnits()
     await startUnit(cluster, 'agent.service', daemon())
-    const { systemd } = await machineOf(cluster, 'agent.service')
+    const { systemd } = await waitForActiveMachine(cluster, 'agent.service')
     systemd.stop('agent.service')
-    await machineOf(cluster, 'agent.service')
+    await waitForActiveMachine(cluster, 'agent.service')
     systemd.isAnswering = false
     await cluster.runFor(longMs)
     t.equal(await stateOf(cluster, 'agent.service'), 'unknown/unknown systemd does not answer')
     systemd.isAnswering = true
     await cluster.runFor(longMs)
     t.equal(await stateOf(cluster, 'agent.service'), 'active/running')
-    t.equal(runsOf(cluster, 'agent.service'), 2)
+    t.equal(runCountOf(cluster, 'agent.service'), 2)
   },
 )
 
@@ -237,7 +240,7 @@ t.test(
       file: unitFile('MachineOf=backup.timer\nFencing=stop'),
       desired: 'loaded',
     })
-    const { systemd } = await machineOf(cluster, 'backup.timer')
+    const { systemd } = await waitForActiveMachine(cluster, 'backup.timer')
     t.equal(await stateOf(cluster, 'backup.service'), 'inactive/dead')
     systemd.start('backup.service')
     await cluster.runFor(longMs)
@@ -311,7 +314,7 @@ t.test(
     t.same(machine.process?.agent?.busyUnits(), [])
     machine.losePower()
     await cluster.runFor(longMs)
-    t.equal(runsOf(cluster, 'job.service'), 1)
+    t.equal(runCountOf(cluster, 'job.service'), 1)
   },
 )
 
@@ -322,7 +325,7 @@ t.test(
     const [machine] = cluster.machines as [SimulatedMachine]
     const script = `[Unit]\nRequires=docker.service\n[Service]\nExecStart=/opt/bin/run-docker\n[X-Fleet]\nMachineID=${machine.id}\n`
     await startUnit(cluster, 'script.service', script)
-    await machineOf(cluster, 'script.service')
+    await waitForActiveMachine(cluster, 'script.service')
     machine.engine.crash()
     machine.systemd.stop('script.service')
     t.equal(
@@ -331,7 +334,7 @@ t.test(
     )
     await cluster.runFor(longMs)
     machine.engine.restart()
-    await machineOf(cluster, 'script.service')
+    await waitForActiveMachine(cluster, 'script.service')
   },
 )
 
@@ -356,7 +359,7 @@ t.test(
     await cluster.runFor(longMs)
     t.same(activeOn(cluster, 'web.service'), [])
     machine.engine.restart()
-    await machineOf(cluster, 'web.service')
+    await waitForActiveMachine(cluster, 'web.service')
     t.same(machinesRunning(cluster, 'web.service'), [])
   },
 )
@@ -366,7 +369,7 @@ t.test('a container starts the loaded sidekick that it requires, as under fleet'
   const file = daemon('MachineOf=web.service', 'BindsTo=web.service\nAfter=web.service')
   await request(cluster, 'PUT', '/v1/units/announce.service', { file, desired: 'loaded' })
   await startUnit(cluster, 'web.service', `[Unit]\nRequires=announce.service\n${unitFile('')}`)
-  await machineOf(cluster, 'announce.service')
+  await waitForActiveMachine(cluster, 'announce.service')
   await setDesiredState(cluster, 'web.service', 'loaded')
   t.equal(await stateOf(cluster, 'announce.service'), 'inactive/dead')
 })
@@ -381,7 +384,7 @@ t.test(
       'app.service',
       daemon('MachineOf=cache.service', 'Requires=cache.service'),
     )
-    await machineOf(cluster, 'cache.service')
+    await waitForActiveMachine(cluster, 'cache.service')
     await setDesiredState(cluster, 'cache.service', 'loaded')
     t.equal(await stateOf(cluster, 'cache.service'), 'active/running')
     await setDesiredState(cluster, 'cache.service', 'inactive')
@@ -434,18 +437,18 @@ t.test('starting a container also starts the stopped sidekick that it requires',
     daemon('MachineOf=web.service', 'BindsTo=web.service'),
   )
   await startUnit(cluster, 'web.service', kinds.container('', 'Requires=announce.service'))
-  await machineOf(cluster, 'announce.service')
+  await waitForActiveMachine(cluster, 'announce.service')
   await setDesiredState(cluster, 'web.service', 'loaded')
   await setDesiredState(cluster, 'announce.service', 'loaded')
   t.equal(await stateOf(cluster, 'announce.service'), 'inactive/dead')
   await setDesiredState(cluster, 'web.service', 'launched')
-  await machineOf(cluster, 'announce.service')
+  await waitForActiveMachine(cluster, 'announce.service')
   t.equal(await stateOf(cluster, 'web.service'), 'active/running')
 })
 
 t.test('stopping a finished oneshot unit does not stop the unit that requires it', async (t) => {
   const cluster = await startWithHostUnits()
-  await startUnit(cluster, 'prepare.service', job)
+  await startUnit(cluster, 'prepare.service', oneshotFile)
   await startUnit(
     cluster,
     'web.service',
@@ -454,13 +457,13 @@ t.test('stopping a finished oneshot unit does not stop the unit that requires it
   await cluster.runFor(longMs)
   await setDesiredState(cluster, 'prepare.service', 'loaded')
   t.equal(await stateOf(cluster, 'web.service'), 'active/running')
-  t.equal(runsOf(cluster, 'prepare.service'), 1)
+  t.equal(runCountOf(cluster, 'prepare.service'), 1)
 })
 
 t.test('oneshot units do not run again when a user restarts a related unit', async (t) => {
   const cluster = await startWithHostUnits()
   const here = `MachineID=${cluster.machines[0]!.id}`
-  const file = `${job}[X-Fleet]\n${here}\n`
+  const file = `${oneshotFile}[X-Fleet]\n${here}\n`
   await startUnit(cluster, 'db.service', kinds.container(here))
   await request(cluster, 'PUT', '/v1/units/prepare.service', { file, desired: 'loaded' })
   await startUnit(
@@ -470,18 +473,18 @@ t.test('oneshot units do not run again when a user restarts a related unit', asy
   )
   await cluster.runFor(longMs)
   await startUnit(cluster, 'migrate.service', `[Unit]\nRequires=db.service\n${file}`)
-  await until(cluster, 'the job runs', () => runsOf(cluster, 'migrate.service') === 1)
+  await until(cluster, 'the job runs', () => runCountOf(cluster, 'migrate.service') === 1)
   for (const desired of ['loaded', 'launched'] as const) {
     await setDesiredState(cluster, 'db.service', desired)
     await cluster.runFor(longMs)
   }
   t.equal(
-    runsOf(cluster, 'migrate.service'),
+    runCountOf(cluster, 'migrate.service'),
     1,
     'it ran once, although its exit was not recorded before db.service stopped',
   )
   t.equal(
-    runsOf(cluster, 'prepare.service'),
+    runCountOf(cluster, 'prepare.service'),
     1,
     'it ran once, although the container that requires it was stopped',
   )
@@ -494,10 +497,10 @@ t.test('a oneshot unit that a host unit requires runs only once', async (t) => {
     'app.service',
     daemon('MachineOf=migrate.service', 'Requires=migrate.service'),
   )
-  await startUnit(cluster, 'migrate.service', job)
-  await machineOf(cluster, 'app.service')
+  await startUnit(cluster, 'migrate.service', oneshotFile)
+  await waitForActiveMachine(cluster, 'app.service')
   await cluster.runFor(longMs)
-  t.equal(runsOf(cluster, 'migrate.service'), 1)
+  t.equal(runCountOf(cluster, 'migrate.service'), 1)
 })
 
 t.test(
@@ -505,14 +508,14 @@ t.test(
   async (t) => {
     const cluster = await startWithHostUnits()
     await startUnit(cluster, 'web.service', daemon())
-    const sidekick = `[Unit]\nBindsTo=web.service\n${job}RemainAfterExit=yes\n[X-Fleet]\nMachineOf=web.service\n`
+    const sidekick = `[Unit]\nBindsTo=web.service\n${oneshotFile}RemainAfterExit=yes\n[X-Fleet]\nMachineOf=web.service\n`
     await startUnit(cluster, 'announce.service', sidekick)
-    const { systemd } = await machineOf(cluster, 'announce.service')
+    const { systemd } = await waitForActiveMachine(cluster, 'announce.service')
     systemd.stop('web.service')
     systemd.start('web.service')
     await cluster.runFor(longMs)
     t.equal(await stateOf(cluster, 'announce.service'), 'active/exited')
-    t.equal(runsOf(cluster, 'announce.service'), 2)
+    t.equal(runCountOf(cluster, 'announce.service'), 2)
   },
 )
 
@@ -521,7 +524,7 @@ t.test('a sidekick stays stopped after its service has ended permanently', async
   await startUnit(cluster, 'web.service', '[Service]\nExecStart=/bin/true\n')
   // Wait until the service has ended. If the sidekick started just as the service ends, systemd itself would start the
   // service again.
-  await cluster.runUntil(() => runsOf(cluster, 'web.service') === 1, timeoutMs)
+  await cluster.runUntil(() => runCountOf(cluster, 'web.service') === 1, timeoutMs)
   await cluster.runFor(100)
   await startUnit(
     cluster,
@@ -530,7 +533,7 @@ t.test('a sidekick stays stopped after its service has ended permanently', async
   )
   await cluster.runFor(longMs)
   t.equal(await stateOf(cluster, 'announce.service'), 'activating/waiting waits for web.service')
-  t.equal(runsOf(cluster, 'web.service'), 1)
+  t.equal(runCountOf(cluster, 'web.service'), 1)
 })
 
 t.test(

@@ -101,11 +101,11 @@ let agent = makeAgent()
 t.teardown(() => agent.stop())
 agent.start()
 
-const subState = (unit: string): string => {
+const stateText = (unit: string): string => {
   const state = agent.unitStates().find((each) => each.unit === unit)
   return state === undefined ? '' : `${state.active}/${state.sub}`
 }
-const untilSubState = (unit: string, expected: string): Promise<true> =>
+const untilState = (unit: string, expected: string): Promise<true> =>
   until(
     deps.clock,
     {
@@ -113,7 +113,7 @@ const untilSubState = (unit: string, expected: string): Promise<true> =>
       timeoutMs,
       errorDetails: () => Promise.resolve(JSON.stringify(agent.unitStates())),
     },
-    async () => (subState(unit) === expected ? true : undefined),
+    async () => (stateText(unit) === expected ? true : undefined),
   )
 
 await t.test('placed units run, as `docker ps` confirms', async (t) => {
@@ -122,7 +122,7 @@ await t.test('placed units run, as `docker ps` confirms', async (t) => {
     place(unit, 'busybox:jangada sleep 1000', ['ExecStop=/usr/bin/docker stop -t 1 main'])
   }
   for (const unit of ['a.service', 'b.service', 'c.service']) {
-    await untilSubState(unit, 'active/running')
+    await untilState(unit, 'active/running')
   }
   t.comment(`three units ran after ${Math.round(deps.clock.monotonicMs() - startedMs)} ms`)
   const format = '{{.Label "jangada.unit"}} {{.State}}'
@@ -139,7 +139,7 @@ await t.test('placed units run, as `docker ps` confirms', async (t) => {
 
 await t.test('a container gets the JANGADA_ variables, and its output can be read', async (t) => {
   place('say.service', "busybox:jangada sh -c 'env; echo printed; sleep 1000'")
-  await untilSubState('say.service', 'active/running')
+  await untilState('say.service', 'active/running')
   const { generation } = agent.unitStates().find(({ unit }) => unit === 'say.service') ?? {}
   const wait = { what: 'the container has printed its variables', timeoutMs }
   const text = await until(deps.clock, wait, async () => {
@@ -164,7 +164,7 @@ await t.test('a failure is reported with the last output of the unit', async (t)
 
 await t.test('a command runs in the container of a unit', async (t) => {
   place('shell.service', '--user 1001 -e A=unit -e B=unit busybox:jangada sleep 1000')
-  await untilSubState('shell.service', 'active/running')
+  await untilState('shell.service', 'active/running')
   const peer: ExecPeer = {
     call: (_method, body) => agent.exec.input(body),
     streamingCall: (_method, body, signal) => agent.exec.run(body, signal),
@@ -220,10 +220,9 @@ await t.test('the unit state shows a failing health check and a lack of memory',
   place('parent.service', whenReleased('tail /dev/zero; echo went on; sleep 1000'))
   const flags = "--init --health-cmd 'false || kill 1' --health-interval 1s"
   place('exits.service', `${flags} busybox:jangada sleep 1000`, ['Restart=always'])
-  for (const unit of ['greedy.service', 'parent.service'])
-    await untilSubState(unit, 'active/running')
+  for (const unit of ['greedy.service', 'parent.service']) await untilState(unit, 'active/running')
   await rack.sh('n1', ['touch', '/run/gate/open'])
-  await untilSubState('greedy.service', 'failed/failed')
+  await untilState('greedy.service', 'failed/failed')
   const find = (unit: string): UnitStateRecord | undefined =>
     agent.unitStates().find((each) => each.unit === unit)
   const errorDetails = (): Promise<string> => Promise.resolve(JSON.stringify(agent.unitStates()))
@@ -260,7 +259,7 @@ await t.test('the unit state shows a failing health check and a lack of memory',
   }
   const what = 'all events are recorded, including an OOM kill of a child process'
   await until(deps.clock, { what, timeoutMs, errorDetails }, allRecorded)
-  t.equal(subState('parent.service'), 'active/running')
+  t.equal(stateText('parent.service'), 'active/running')
   const restarted = {
     what: 'a container killed by its health check is restarted',
     timeoutMs,
@@ -279,11 +278,11 @@ await t.test('a new agent adopts all containers, and restarts those that die', a
   await agent.stop()
   agent = makeAgent()
   agent.start()
-  await untilSubState('a.service', 'active/running')
+  await untilState('a.service', 'active/running')
   t.equal(await ids(), idsBeforeRestart)
 
   place('again.service', 'busybox:jangada sleep 1000', ['Restart=always'])
-  await untilSubState('again.service', 'active/running')
+  await untilState('again.service', 'active/running')
   const oldId = agent.unitStates().find(({ unit }) => unit === 'again.service')?.containerId ?? ''
   await rack.sh('n1', ['docker', 'kill', oldId])
   const wait = { what: 'it runs again', timeoutMs }
@@ -297,7 +296,7 @@ await t.test('a container that only inherits the label of a unit is not removed'
   place('committed.service', 'busybox:jangada sleep 1000', [
     'ExecStop=/usr/bin/docker stop -t 1 main',
   ])
-  await untilSubState('committed.service', 'active/running')
+  await untilState('committed.service', 'active/running')
   const unitContainer =
     agent.unitStates().find(({ unit }) => unit === 'committed.service')?.containerId ?? ''
   await rack.sh('n1', ['docker', 'commit', unitContainer, 'debug:1'])
@@ -309,11 +308,11 @@ await t.test('a container that only inherits the label of a unit is not removed'
   await agent.stop()
   agent = makeAgent()
   agent.start()
-  await untilSubState('committed.service', 'active/running')
+  await untilState('committed.service', 'active/running')
   store.put({ kind: 'delete', key: keyspace.placements.key(ownId, 'committed.service') })
   const wait = { what: 'the unit is gone', timeoutMs }
   await until(deps.clock, wait, async () =>
-    subState('committed.service') === '' ? true : undefined,
+    stateText('committed.service') === '' ? true : undefined,
   )
   const running = await rack.sh('n1', ['docker', 'ps', '--quiet', '--no-trunc'])
   t.ok(running.includes(userContainer))
@@ -332,7 +331,7 @@ await t.test('a read-only container can write only to its tmpfs', async (t) => {
     ...['ReadOnly=true', 'Tmpfs=/cache:size=1m'],
   ])
   const runInContainer = async (unit: string, ...command: readonly string[]) => {
-    await untilSubState(unit, 'active/running')
+    await untilState(unit, 'active/running')
     return rack.exec('n1', ['docker', 'exec', stateOf(unit)?.containerId ?? '', ...command])
   }
   for (const [unit, writable] of [
@@ -361,7 +360,7 @@ await t.test(
     ]
     placeFile('reader.service', run('--volumes-from owner:ro'))
     placeFile('owner.service', run('--name owner --volume shared:/named --volume /unnamed'))
-    await untilSubState('reader.service', 'active/running')
+    await untilState('reader.service', 'active/running')
     const shell = (unit: string, script: string) =>
       rack.exec('n1', ['docker', 'exec', stateOf(unit)?.containerId ?? '', 'sh', '-c', script])
     await shell('owner.service', 'echo a >/named/file; echo b >/unnamed/file')
@@ -462,7 +461,7 @@ t.test('a cancelled pull releases the download slots of the engine', async (t) =
   const images = ['docker', 'images', '--quiet', '127.0.0.1:5000/whole/app']
   t.equal(await rack.sh('n1', images), '', 'it gets no download slot')
   unplace('stalled.service')
-  await untilSubState('whole.service', 'active/running')
+  await untilState('whole.service', 'active/running')
 })
 
 t.test('a container is stopped as ExecStop= in its unit file says', async (t) => {
@@ -474,13 +473,13 @@ t.test('a container is stopped as ExecStop= in its unit file says', async (t) =>
     return `${flags} busybox:jangada sh -c '${traps.join('; ')}; touch /output/ready; while :; do sleep 0.1; done'`
   }
   const outputAtStop = async (unit: string): Promise<string> => {
-    await untilSubState(unit, 'active/running')
+    await untilState(unit, 'active/running')
     // Process 1 ignores signals until it has set its traps.
     await until(deps.clock, { what: `${unit} has set its traps`, timeoutMs }, () =>
       rack.sh('n1', ['ls', `/run/${unit}/ready`]),
     )
     store.put({ kind: 'delete', key: keyspace.placements.key(ownId, unit) })
-    await untilSubState(unit, '')
+    await untilState(unit, '')
     return rack.sh('n1', ['cat', `/run/${unit}/log`])
   }
   // The flush takes 11 s, longer than the default `docker stop` timeout of 10 s.
@@ -497,7 +496,7 @@ t.test('a container is stopped as ExecStop= in its unit file says', async (t) =>
 t.test('a unit runs again even if its old container cannot be removed', async (t) => {
   const command = "busybox:jangada sh -c 'echo > /busy; sleep 1000'"
   place('volume.service', `--volume db:/data ${command}`, ['Restart=always'])
-  await untilSubState('volume.service', 'active/running')
+  await untilState('volume.service', 'active/running')
   const old = stateOf('volume.service')?.containerId ?? ''
   const layer = '{{.GraphDriver.Data.UpperDir}}/busy'
   const file = (await rack.sh('n1', ['docker', 'inspect', '--format', layer, old])).trim()
@@ -571,7 +570,7 @@ t.test('a container has its secrets before its first process starts', async (t) 
     `Exec=${command.replace('busybox:jangada ', '')}`,
   ])
   for (const unit of ['secret.service', 'secret-keys.service']) {
-    await untilSubState(unit, 'active/running')
+    await untilState(unit, 'active/running')
     const wait = { what: 'it has read them', timeoutMs, errorDetails: () => outputOf(unit) }
     const read = (times: number) => async (): Promise<string | undefined> => {
       const text = await outputOf(unit)

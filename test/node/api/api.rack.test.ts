@@ -54,7 +54,7 @@ async function callUntil(
   return result.response
 }
 
-const tokenOf = async (role: string): Promise<string> =>
+const newToken = async (role: string): Promise<string> =>
   (await api.call('createToken', { body: { role } })).token
 
 const web = { path: ['web.service'] }
@@ -114,7 +114,7 @@ await t.test('status, for each audience', async (t) => {
   await api.call('getPrometheusMetrics', { transport: plain })
   await api.call('getPublicStatus', { transport: plain })
   await api.call('getStatus')
-  const monitor = { token: await tokenOf('monitor'), transport: tls }
+  const monitor = { token: await newToken('monitor'), transport: tls }
   for (const id of ['getStatus', 'listUnits', 'listEvents']) await api.call(id, monitor)
   await api.call('changeSettings', { body: { settings: { status: 'counts' } } })
   t.ok((await api.call('getPublicStatus', { transport: plain })).counts)
@@ -280,9 +280,9 @@ await t.test('credentials', async (t) => {
 
 await t.test('each operation refuses a client without the scope that it declares', async (t) => {
   const insufficientTokenByScope: Readonly<Record<string, string>> = {
-    read: await tokenOf('monitor'),
-    deploy: await tokenOf('read'),
-    admin: await tokenOf('deploy'),
+    read: await newToken('monitor'),
+    deploy: await newToken('read'),
+    admin: await newToken('deploy'),
   }
   for (const { operationId, security } of api.operations) {
     const scope = security[0]?.['token']?.[0]
@@ -298,7 +298,7 @@ await t.test('each operation refuses a client without the scope that it declares
 })
 
 await t.test('a machine joins and renews its certificate', async (t) => {
-  const [id, secret] = (await tokenOf('machine')).split('.').slice(-2)
+  const [id, secret] = (await newToken('machine')).split('.').slice(-2)
   const key = await crypto.generateKey()
   const csrPem = await crypto.createCsr(key, 'n9')
   const facts = {

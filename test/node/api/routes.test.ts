@@ -8,7 +8,7 @@ import { type AskOptions, ids, machine, makeNode, type TestResponse, type Node }
 const tls: AskOptions = { listener: 'tls' }
 const codeOf = ({ value }: TestResponse): string => value?.error?.code
 
-async function tokenFor(node: Node, scope: 'read' | 'deploy' | 'admin' | 'machine') {
+async function newToken(node: Node, scope: 'read' | 'deploy' | 'admin' | 'machine') {
   const { init, context } = node
   const request = { scope, roleCeiling: 'worker', uses: 1, lifetimeMs: 60_000 } as const
   return createToken(context, init.files.caCertificatePem, request)
@@ -34,9 +34,9 @@ t.test('a token gives the access of its scope, and no more', async (t) => {
   const { ask } = node
   node.store.put(machine(ids.n1, 'n1'))
   t.equal(codeOf(await ask('GET', '/v1/units', undefined, tls)), 'JGD_UNAUTHENTICATED')
-  const read = (await tokenFor(node, 'read')).text
-  const deploy = (await tokenFor(node, 'deploy')).text
-  const machineToken = (await tokenFor(node, 'machine')).text
+  const read = (await newToken(node, 'read')).text
+  const deploy = (await newToken(node, 'deploy')).text
+  const machineToken = (await newToken(node, 'machine')).text
   const withToken = (bearer: string): AskOptions => ({ ...tls, bearer })
   t.equal((await ask('GET', '/v1/units', undefined, withToken(read))).status, 200)
   const idAndSecret = read.split('.').slice(-2).join('.')
@@ -60,7 +60,7 @@ t.test('a token gives the access of its scope, and no more', async (t) => {
 
 t.test('a known token is checked again when its record changes', async (t) => {
   const node = await makeNode()
-  const { text: bearer } = await tokenFor(node, 'deploy')
+  const { text: bearer } = await newToken(node, 'deploy')
   const as = { ...tls, bearer }
   for (let n = 0; n < 3; n += 1) {
     t.equal((await node.ask('GET', '/v1/units', undefined, as)).status, 200)

@@ -2,15 +2,15 @@ import type { Clock } from '../../../src/ports/clock.ts'
 import { clock as system } from './fixture.ts'
 
 /**
- * A clock that advances by `readingMs` each time `monotonicMs` is called. It counts how often the code that
+ * A clock that advances by `msPerRead` each time `monotonicMs` is called. It counts how often the code that
  * uses it releases the event loop.
  */
-export function slowClock(readingMs: number): Clock & { loopReleases: number } {
+export function slowClock(msPerRead: number): Clock & { loopReleases: number } {
   let nowMs = 0
   const clock = {
     loopReleases: 0,
     wallMs: () => nowMs,
-    monotonicMs: () => (nowMs += readingMs),
+    monotonicMs: () => (nowMs += msPerRead),
     atEndOfLoopTurn: (then: () => void) => {
       clock.loopReleases += 1
       system.atEndOfLoopTurn(then)

@@ -252,7 +252,7 @@ t.test('after a power cut at any moment, every listed image is complete', async 
   for (let seed = 1; seed <= 60; seed += 1) {
     const medium = new SimulatedDisk(new SeededRandom(seed))
     let calls = new SeededRandom(seed).integer(1, 120)
-    const disk = cutAfter(medium.mount(), () => {
+    const disk = withPowerCut(medium.mount(), () => {
       calls -= 1
       if (calls === 0) medium.losePower()
       return calls <= 0
@@ -280,7 +280,7 @@ t.test('after a power cut at any moment, every listed image is complete', async 
 /**
  * Wraps `disk` to simulate a power cut just before the first call for which `isCut` returns true.
  */
-function cutAfter(disk: Disk, isCut: () => boolean): { disk: Disk; died: Promise<void> } {
+function withPowerCut(disk: Disk, isCut: () => boolean): { disk: Disk; died: Promise<void> } {
   let die = (): void => undefined
   const died = new Promise<void>((resolve) => (die = resolve))
   const wrap = <T extends object>(target: T): T =>

@@ -80,7 +80,7 @@ export interface Node {
   readonly ask: (request: Partial<BootRequest>) => Promise<BootResponse>
 }
 
-export function bootsOf(isInProgress: boolean): BootHttpOptions['boots'] {
+export function fakeBoots(isInProgress: boolean): BootHttpOptions['boots'] {
   const otherSystems = new Set<Mac>()
   return {
     isInProgress: () => isInProgress,
@@ -134,7 +134,7 @@ export function makeBootNode(changes: Partial<BootHttpOptions> = {}): Node {
     templates: readScriptTemplates(),
     clock,
     log: quietLog,
-    boots: bootsOf(true),
+    boots: fakeBoots(true),
     createNonce: async (machine) => makeNonce(crypto, nonceKey, machine, 1_700_000_000),
     isUnusedNonce: async () => false,
     downloads: new Downloads(),

@@ -8,7 +8,16 @@ import { Downloads } from '../../../src/node/boot/downloads.ts'
 import { readRange } from '../../../src/node/boot/http.ts'
 import type { BootResponse } from '../../../src/node/boot/http.ts'
 import { mac } from '../../core/netboot/clients.ts'
-import { address, assets, binary, bootsOf, clock, cluster, crypto, digestOf } from './boot-http.ts'
+import {
+  address,
+  assets,
+  binary,
+  fakeBoots,
+  clock,
+  cluster,
+  crypto,
+  digestOf,
+} from './boot-http.ts'
 import { machineWithDisk, kernelPath, makeBootNode, nonceKey, pieces } from './boot-http.ts'
 
 async function text({ body }: BootResponse): Promise<string> {
@@ -48,7 +57,10 @@ t.test('GRUB gets the same responses as iPXE, as a GRUB script', async (t) => {
   t.match(script, `'jangada.nonce=N1.525400123456.`)
   t.same(stages(), ['has its boot script'])
   // iPXE would repeat its DHCP request here. GRUB cannot, so its script reports a failure.
-  t.match(await text(await makeBootNode({ boots: bootsOf(false) }).ask(grub)), "set next='failed'")
+  t.match(
+    await text(await makeBootNode({ boots: fakeBoots(false) }).ask(grub)),
+    "set next='failed'",
+  )
   const unknown = await makeBootNode().ask({ ...grub, remoteAddress: '10.77.0.151' })
   t.match(await text(unknown), "set next='failed'", 'the node has forgotten the address')
   const noImage = makeBootNode({ assets: { ...assets, image: async () => undefined } })
@@ -119,7 +131,7 @@ t.test('without a quorum, a machine with its state on a disk starts from it', as
 
 t.test('only a machine with its state on disk can fall back to booting from disk', async (t) => {
   t.teardown(() => (machineWithDisk.mac = undefined))
-  const notBooting = makeBootNode({ boots: bootsOf(false) })
+  const notBooting = makeBootNode({ boots: fakeBoots(false) })
   for (const { ask } of [makeBootNode(), notBooting]) {
     machineWithDisk.mac = undefined
     t.notMatch(await text(await ask({})), 'sanboot')
@@ -212,7 +224,7 @@ t.test('a machine is asked for its serial number when a profile depends on it', 
 })
 
 t.test('a machine without a boot in progress gets neither a nonce nor files', async (t) => {
-  const { ask } = makeBootNode({ boots: bootsOf(false) })
+  const { ask } = makeBootNode({ boots: fakeBoots(false) })
   t.notMatch(await text(await ask({})), 'jangada.nonce')
   for (const name of [kernelPath, `/boot/${digestOf('b')}/jangada`, '/boot/grubx64.efi']) {
     t.equal((await ask({ path: name })).status, 403, name)
@@ -227,7 +239,7 @@ t.test(
     const nonce = makeNonce(crypto, nonceKey, { mac, uuid: undefined, address }, 1_700_000_000)
     const checked: string[] = []
     let isUnused = true
-    const boots = bootsOf(false)
+    const boots = fakeBoots(false)
     const { ask } = makeBootNode({
       boots,
       isUnusedNonce: async (asked) => {
@@ -381,7 +393,7 @@ t.test(
       t.equal((await ask({ path: `/boot/report/${word}` })).status, 404, word)
     }
     t.same(stages(), ['starts the system'], 'no other text gets into the timeline')
-    const running = makeBootNode({ boots: bootsOf(false) })
+    const running = makeBootNode({ boots: fakeBoots(false) })
     t.equal(
       (await running.ask({ path: '/boot/report/no-memory' })).status,
       403,

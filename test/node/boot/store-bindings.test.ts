@@ -327,7 +327,7 @@ t.test('the expired address of a client that was never admitted is reused', asyn
   const { bindings, advanceClock } = makeBootNode(t, cluster.access)
   await runLoopTurns()
   for (let day = 0; day < 300; day += 1) {
-    await bindings.bind({ mac: macNumber(day), isNetbootClient: false, subnet: smallLink })
+    await bindings.bind({ mac: bulkMacOf(day), isNetbootClient: false, subnet: smallLink })
     advanceClock(24 * hourMs)
   }
   t.equal(readBindings(t, cluster).length, 3, 'only the pool limits the number of records')
@@ -345,7 +345,7 @@ t.test(
     await runLoopTurns()
     await Promise.all([mac, macOf(1)].map(bind))
     advanceClock(hourMs)
-    await Promise.all(Array.from({ length: 300 }, (_, at) => bind(macNumber(at))))
+    await Promise.all(Array.from({ length: 300 }, (_, at) => bind(bulkMacOf(at))))
     advanceClock(hourMs)
     await bind(macOf(2))
     await runLoopTurns()
@@ -370,7 +370,7 @@ t.test('a node with a wrong wall clock deletes no bindings', async (t) => {
     const wideLink = makeBootLink('10.76.0.1', 16)
     const bind = (client: Mac) =>
       bindings.bind({ mac: client, isNetbootClient: false, subnet: wideLink })
-    await Promise.all(Array.from({ length: 300 }, (_, at) => bind(macNumber(at))))
+    await Promise.all(Array.from({ length: 300 }, (_, at) => bind(bulkMacOf(at))))
     shiftWallClock(errorMs)
     for (const client of [macOf(1), macOf(2)]) {
       advanceClock(hourMs / 4)
@@ -438,7 +438,7 @@ t.test('an admitted machine keeps its address forever', async (t) => {
   advanceClock(1000 * 24 * hourMs)
   t.same(bindings.lookup(mac, smallLink), binding)
   for (let day = 0; day < 10; day += 1) {
-    const visitor = { mac: macNumber(day), isNetbootClient: false, subnet: smallLink }
+    const visitor = { mac: bulkMacOf(day), isNetbootClient: false, subnet: smallLink }
     t.not((await bindings.bind(visitor)).address, binding.address)
     advanceClock(24 * hourMs)
   }
@@ -572,15 +572,15 @@ t.test('50 netbooting machines still get addresses after 50 BMCs have got theirs
   const { bindings } = makeBootNode(t, cluster.access)
   await runLoopTurns()
   for (let number = 0; number < 50; number += 1) {
-    await bindings.bind({ mac: macNumber(number), isNetbootClient: false, subnet })
+    await bindings.bind({ mac: bulkMacOf(number), isNetbootClient: false, subnet })
   }
   for (let number = 50; number < 100; number += 1) {
-    await bindings.bind({ mac: macNumber(number), isNetbootClient: true, subnet })
+    await bindings.bind({ mac: bulkMacOf(number), isNetbootClient: true, subnet })
   }
   t.equal(readBindings(t, cluster).length, 100)
   const flood = Array.from({ length: 100 }, (_, at) =>
     bindings
-      .bind({ mac: macNumber(100 + at), isNetbootClient: true, subnet })
+      .bind({ mac: bulkMacOf(100 + at), isNetbootClient: true, subnet })
       .catch(() => undefined),
   )
   const added = (await Promise.all(flood)).filter((binding) => binding !== undefined)
@@ -595,7 +595,7 @@ t.test('phones that return after their leases have expired get only half the ran
   const countBound = async (first: number, count: number, isNetbootClient: boolean) => {
     const results = await Promise.allSettled(
       Array.from({ length: count }, (_, at) =>
-        bindings.bind({ mac: macNumber(first + at), isNetbootClient, subnet }),
+        bindings.bind({ mac: bulkMacOf(first + at), isNetbootClient, subnet }),
       ),
     )
     return results.filter(({ status }) => status === 'fulfilled').length
@@ -622,7 +622,7 @@ t.test('a thousand new machines are bound in a few transactions', async (t) => {
   // Three nodes serve the link, and each of them receives the requests of every machine.
   const nodes = [1, 2, 3].map(() => makeBootNode(t, access))
   await runLoopTurns()
-  const macs = Array.from({ length: 1000 }, (_, at) => macNumber(at))
+  const macs = Array.from({ length: 1000 }, (_, at) => bulkMacOf(at))
   const bound = await Promise.all(
     macs.map(async (each) => {
       const responses = await Promise.all(
@@ -707,7 +707,7 @@ t.test(
   },
 )
 
-const macNumber = (number: number): Mac =>
+const bulkMacOf = (number: number): Mac =>
   `52:54:00:01:${[number >> 8, number & 0xff].map((byte) => byte.toString(16).padStart(2, '0')).join(':')}` as Mac
 
 /** Writes the record of one machine that an operator has admitted, and that has all these network cards. */

@@ -86,7 +86,7 @@ const inGroup = (name: string, flags = '', desired: UnitRecord['desired'] = 'lau
  * The rule violations that the verifier finds in a plan that places `web.service` on `target`. The placement and the
  * volume of `other`, if any, are on the machine `id`.
  */
-function findings(
+function violationDetails(
   target: string,
   other: UnitRecord,
   { isPlaced = false, volume = '' },
@@ -114,18 +114,18 @@ function findings(
 
 t.test('the verifier refuses a plan that places a unit away from its group', async (t) => {
   const db = inGroup('db.service')
-  t.same(findings(otherId, db, { isPlaced: true }), ['its group is on another machine'])
-  t.same(findings(id, db, { isPlaced: true }), [])
+  t.same(violationDetails(otherId, db, { isPlaced: true }), ['its group is on another machine'])
+  t.same(violationDetails(id, db, { isPlaced: true }), [])
 })
 
 t.test('the verifier refuses a plan that places a group away from its volume', async (t) => {
   for (const desired of ['launched', 'inactive'] as const) {
     const db = inGroup('db.service', '-v data:/data', desired)
     t.same(
-      findings(otherId, db, { volume: 'data' }),
+      violationDetails(otherId, db, { volume: 'data' }),
       ['data of its group is on another machine'],
       `the unit with the volume is ${desired}`,
     )
-    t.same(findings(id, db, { volume: 'data' }), [])
+    t.same(violationDetails(id, db, { volume: 'data' }), [])
   }
 })

@@ -94,13 +94,13 @@ t.test('a failed GRUB installation is retried later', async (t) => {
   const disk = new SimulatedDisk(new SeededRandom(1))
   const failing = bootSlots(disk.mount(), () => Promise.reject(new Error('no GRUB')))
   await t.rejects(failing.store(first, open), /no GRUB/)
-  let settled = 0
-  const settle = async (): Promise<void> => void (settled += 1)
+  let flushCount = 0
+  const settle = async (): Promise<void> => void (flushCount += 1)
   const next = bootSlots(disk.mount(), settle)
   t.equal(await next.store(first, open), 'present', 'the files are complete')
-  t.equal(settled, 1)
+  t.equal(flushCount, 1)
   await next.store(first, open)
-  t.equal(settled, 1)
+  t.equal(flushCount, 1)
 })
 
 t.test('a slot that GRUB abandoned after failed boots is not used again', async (t) => {
@@ -212,18 +212,19 @@ for (const [situation, kept] of [
 t.test('GRUB never starts a slot that is being written', async (t) => {
   const disk = new SimulatedDisk(new SeededRandom(1))
   const mounted = disk.mount()
-  const unsettled = new Set<string>()
+  const unflushedSlots = new Set<string>()
   const check = (when: string): void => {
     const state = parseBootState(disk.contentOf('grubenv'))
     const named = [state?.slot ?? '', state?.other ?? '']
     t.notOk(
-      named.some((slot) => unsettled.has(slot)),
+      named.some((slot) => unflushedSlots.has(slot)),
       when,
     )
   }
   const watched: Disk = new Proxy(mounted, {
     get: (_, name) => (path: string, options: { create: boolean }) => {
-      if (name === 'remove' || (name === 'open' && options.create)) unsettled.add(path[0] ?? '')
+      if (name === 'remove' || (name === 'open' && options.create))
+        unflushedSlots.add(path[0] ?? '')
       check(`${String(name)} ${path}`)
       return Reflect.apply(Reflect.get(mounted, name) as () => unknown, mounted, [path, options])
     },
@@ -231,7 +232,7 @@ t.test('GRUB never starts a slot that is being written', async (t) => {
   await bootSlots(mounted).store(first, open)
   const slots = bootSlots(watched, async () => {
     check('settle')
-    unsettled.clear()
+    unflushedSlots.clear()
   })
   for (const version of [second, third, first]) {
     await slots.store(version, open, { isRunning: version === second })

@@ -670,8 +670,8 @@ t.test('the first admin token gives access to the API; a changed one does not', 
   })
   const { items } = await cluster.access.range({ key: '/', rangeEnd: '0' }, 'local')
   const secret = parseToken(adminToken)?.secret ?? ''
-  const holds = items.some(({ value }) => Buffer.from(value).includes(secret))
-  t.notOk(holds, 'the store holds only its hash')
+  const containsSecret = items.some(({ value }) => Buffer.from(value).includes(secret))
+  t.notOk(containsSecret, 'the store holds only its hash')
 })
 
 t.test('two clusters share no keys and no ids', async (t) => {

@@ -7,7 +7,7 @@ import { revoke } from '../../../src/node/enrol/admit.ts'
 import { readCa } from '../../../src/node/enrol/ca.ts'
 import { joinWithNonce, joinWithToken, type JoinOutcome } from '../../../src/node/enrol/join.ts'
 import type { MachineFacts } from '../../../src/node/enrol/messages.ts'
-import { openRegistry, saveRegistry } from '../../../src/node/enrol/registries.ts'
+import { decryptRegistryLogin, saveRegistry } from '../../../src/node/enrol/registries.ts'
 import { encryptSecretsAgain, rotateCa } from '../../../src/node/enrol/rotate-ca.ts'
 import { ClusterKeys, sealKeysForNewVoter } from '../../../src/node/enrol/cluster-keys.ts'
 import { createToken } from '../../../src/node/enrol/tokens.ts'
@@ -73,7 +73,7 @@ t.test(
     const { key: stolen } = await context.clusterKeys.requireCa()
     for (const _ of [1, 2]) {
       t.same(await rotate(cluster), { isNewRotation: true })
-      t.same(await openRegistry(context, registry), login)
+      t.same(await decryptRegistryLogin(context, registry), login)
       t.equal(await readSecret(), 'password\0hunter2')
       const secondRotation = rotateCa(context, { force: true })
       await t.rejects(
@@ -83,7 +83,7 @@ t.test(
       )
       await encryptSecretsAgain(context)
       await encryptSecretsAgain(context)
-      t.same(await openRegistry(context, registry), login)
+      t.same(await decryptRegistryLogin(context, registry), login)
       t.equal(await readSecret(), 'password\0hunter2')
     }
     const sealed = (await readRecord(access, keyspace.secrets, 'password'))?.value.sealed ?? ''

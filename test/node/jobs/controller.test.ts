@@ -177,7 +177,7 @@ for (const [ending, state, given] of [
 }
 
 /** The only row has ended, the job is blocked, and then the row's machine is lost. */
-async function farmWithoutMachineOfResult(): Promise<Farm> {
+async function farmAfterLosingResultMachine(): Promise<Farm> {
   const farm = new Farm(3)
   farm.blobs.copies = 1
   await farm.start(1)
@@ -188,7 +188,7 @@ async function farmWithoutMachineOfResult(): Promise<Farm> {
 }
 
 t.test('a row does not run elsewhere while the leader has its unstored result', async (t) => {
-  const farm = await farmWithoutMachineOfResult()
+  const farm = await farmAfterLosingResultMachine()
   t.equal(farm.starts.length, 1)
   farm.blobs.copies = 2
   t.has(await farm.finish(), { state: 'succeeded', done: 1, interruptions: 0 })
@@ -202,7 +202,7 @@ for (const [state, done] of [
   t.test(
     `a job whose result is lost with its machine and the leader ends as ${state}`,
     async (t) => {
-      const farm = await farmWithoutMachineOfResult()
+      const farm = await farmAfterLosingResultMachine()
       const { store } = farm
       const starts = farm.starts.length
       if (state === 'stopped') {

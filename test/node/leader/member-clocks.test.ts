@@ -9,17 +9,17 @@ t.test('a new leader waits until most members agree on the time, but not forever
     { clock, machineId: 'a', memberMachines: () => ['a', 'b', 'c'] },
     0,
   )
-  const hear = (machine: string): void =>
+  const receiveHeartbeat = (machine: string): void =>
     clocks.receive({
       machine,
       ageMs: 0,
       heartbeat: { wallMs: 100_000 + nowMs },
     } as RelayedHeartbeat)
   t.equal(clocks.wallMs(), undefined)
-  for (const machine of ['b', 'worker-1', 'worker-2']) hear(machine)
+  for (const machine of ['b', 'worker-1', 'worker-2']) receiveHeartbeat(machine)
   t.equal(clocks.wallMs(), undefined, 'the clocks of workers are ignored')
   nowMs = 5000
   t.equal(clocks.wallMs(), 905_000, 'without a majority, the leader uses its own clock')
-  hear('c')
+  receiveHeartbeat('c')
   t.equal(clocks.wallMs(), 105_000)
 })

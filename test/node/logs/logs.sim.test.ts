@@ -113,7 +113,7 @@ const engineReads = ({ counters }: SimulatedMachine): number | undefined =>
 const numbered = (first: number, last: number): string[] =>
   Array.from({ length: last - first + 1 }, (_, at) => `line ${first + at}`)
 
-const runnerOf = (cluster: SimulatedCluster, unit: string): SimulatedMachine =>
+const machineRunning = (cluster: SimulatedCluster, unit: string): SimulatedMachine =>
   cluster.machineNamed(machinesRunning(cluster, unit)[0] ?? '')!
 
 /** Starts a unit on `machine`. The unit requires a label named after it, such as `web=yes`, which `machine` gets. */
@@ -436,7 +436,7 @@ t.test('the previous run is found on the machine that the unit has left', async 
   await allow(cluster, n2, web)
   await allow(cluster, n1, web, 'no')
   await cluster.runFor(5000)
-  print(runnerOf(cluster, web), web, 'second run')
+  print(machineRunning(cluster, web), web, 'second run')
   t.same((await read(cluster, n3, 'unit=web.service')).texts, ['first run', 'second run'])
   t.same((await read(cluster, n3, 'unit=web.service&previous')).texts, ['first run'])
 })
@@ -606,7 +606,7 @@ t.test('the log copy of a running row is kept while its engine is down', async (
   const row = 'load@1.service'
   await startJob(cluster, 'load', { file: jobFile('echo begins;sleep 60'), table: range(1) })
   await cluster.runFor(4000)
-  runnerOf(cluster, row).engine.crash()
+  machineRunning(cluster, row).engine.crash()
   await cluster.runFor(6000)
   t.equal((await holdersOf(cluster, row)).length, 2)
 })

@@ -117,7 +117,7 @@ t.test('a new cluster has graphs on every machine within half a minute', async (
 t.test('the history survives the loss of the leader and the move of a unit', async (t) => {
   const cluster = await startCluster(5)
   const leader = cluster.leader!.machine
-  const withoutMember = cluster.machines.find((each) => each.process?.core?.memberId === 0)!
+  const nonMember = cluster.machines.find((each) => each.process?.core?.memberId === 0)!
   await submitUnit(cluster, 'web@.service', unitFile('Conflicts=web@*.service'))
   const names = [1, 2, 3, 4, 5].map((number) => `web@${number}.service`)
   for (const name of names) await startUnit(cluster, name)
@@ -132,7 +132,7 @@ t.test('the history survives the loss of the leader and the move of a unit', asy
   const scopes = ['', `/machines/${leader.name}`, `/units/${unit}`]
   const read = async (): Promise<[number, number][][]> => {
     const graphs: TimeSeries[] = []
-    for (const scope of scopes) graphs.push(await historyOn(cluster, withoutMember, scope))
+    for (const scope of scopes) graphs.push(await historyOn(cluster, nonMember, scope))
     return graphs.map((graph) => pointsOf(graph, 'memoryBytes'))
   }
   const before = await read()
@@ -153,7 +153,7 @@ t.test('the history survives the loss of the leader and the move of a unit', asy
     after[0]?.slice(before[0]?.length).some(([, bytes]) => bytes < 4 * gibibyte),
     'the new leader records no sum before all machines have reported to it',
   )
-  t.equal(latest(await historyOn(cluster, withoutMember), 'machinesLost'), 1)
+  t.equal(latest(await historyOn(cluster, nonMember), 'machinesLost'), 1)
 })
 
 t.test('the history survives a full restart, even if only the last member up has it', async (t) => {

@@ -67,8 +67,10 @@ const waitUntilOff = (cluster: SimulatedCluster, ...machines: SimulatedMachine[]
 const powerOff = (cluster: SimulatedCluster, { name }: SimulatedMachine, body = {}) =>
   requestFrom(cluster, cluster.leader!.machine, 'POST', `/v1/machines/${name}/power-off`, body)
 
-const change = (cluster: SimulatedCluster, settings: Record<string, string>): Promise<unknown> =>
-  request(cluster, 'PATCH', '/v1/settings', { settings })
+const changeSettings = (
+  cluster: SimulatedCluster,
+  settings: Record<string, string>,
+): Promise<unknown> => request(cluster, 'PATCH', '/v1/settings', { settings })
 
 /** Restarts only the leader's node. No machine loses power. */
 async function changeLeader(cluster: SimulatedCluster): Promise<void> {
@@ -84,7 +86,7 @@ t.test('idle machines go off, and only as many wake as the waiting units need', 
   await startUnit(cluster, 'everywhere.service', unitFile('Global=true'))
   await startUnit(cluster, 'large@0.service')
   await waitUntilUnitsRunExactlyOnce(cluster, 'large@0.service')
-  await change(cluster, { 'power-off-idle-seconds': '4' })
+  await changeSettings(cluster, { 'power-off-idle-seconds': '4' })
   await waitUntilOff(cluster, ...farm.slice(1))
   t.equal(statuses(cluster, cluster.machines), 'ready ready ready ready off off off')
   t.same(
@@ -133,7 +135,7 @@ t.test(
   async (t) => {
     const { cluster, farm } = await startFarm(2, 3)
     const [deaf, second, third] = farm as [SimulatedMachine, SimulatedMachine, SimulatedMachine]
-    await change(cluster, { 'power-on-timeout-seconds': '10' })
+    await changeSettings(cluster, { 'power-on-timeout-seconds': '10' })
     for (const machine of farm) t.equal((await powerOff(cluster, machine)).status, 200)
     await waitUntil(cluster, 'a shutdown', () => recordOf(cluster, third).power?.state === 'off')
     await changeLeader(cluster)
@@ -180,12 +182,12 @@ t.test(
     const { cluster, farm } = await startFarm(8, 6)
     for (const machine of farm) await powerOff(cluster, machine)
     await waitUntilOff(cluster, ...farm)
-    await change(cluster, { 'power-on-timeout-seconds': '20' })
+    await changeSettings(cluster, { 'power-on-timeout-seconds': '20' })
     for (const { power } of cluster.machines.slice(0, 2)) power.shouldDropWakePackets = true
     await startUnit(cluster, 'large@0.service')
     await waitUntilUnitsRunExactlyOnce(cluster, 'large@0.service')
 
-    await change(cluster, { 'power-on-timeout-seconds': '10' })
+    await changeSettings(cluster, { 'power-on-timeout-seconds': '10' })
     for (const { power } of farm) power.ignoresPackets = true
     for (const number of [1, 2, 3, 4]) await startUnit(cluster, `large@${number}.service`)
     await cluster.runFor(18_000)
@@ -198,7 +200,7 @@ t.test(
 
 t.test('a job wakes the workers, and they stay on between its short rows', async (t) => {
   const { cluster, farm } = await startFarm(7, 2)
-  await change(cluster, { 'power-off-idle-seconds': '2' })
+  await changeSettings(cluster, { 'power-off-idle-seconds': '2' })
   await waitUntilOff(cluster, ...farm)
   const file = jobFile('sleep 1', '--memory 1200m', 'MachineMetadata=pool=farm')
   await startJob(cluster, 'load', { file, table: range(8) })
@@ -245,7 +247,7 @@ t.test('a unit that arrives just before an idle power-off keeps the machine on',
   const response = Promise.withResolvers<undefined>()
   let isAsked = false
   machine.power.enableWakeOnLan = () => ((isAsked = true), response.promise)
-  await change(cluster, { 'power-off-idle-seconds': '1' })
+  await changeSettings(cluster, { 'power-off-idle-seconds': '1' })
   await waitUntil(cluster, 'the request to enable Wake-on-LAN', () => isAsked)
   await startUnit(cluster, 'large@1.service')
   await waitUntilUnitsRunExactlyOnce(cluster, 'large@1.service')
@@ -264,7 +266,7 @@ t.test('machines stay on if they lack Wake-on-LAN or cannot shut down', async (t
   oldCard.power.problem = 'its network card eth0 does not support Wake-on-LAN'
   broken.power.powerOffError = new Error('systemctl ended with 1')
   await startUnit(cluster, 'everywhere.service', unitFile('Global=true'))
-  await change(cluster, { 'power-off-idle-seconds': '1' })
+  await changeSettings(cluster, { 'power-off-idle-seconds': '1' })
   await cluster.runFor(10_000)
   t.same(await eventMessages(cluster, 'machine.stays-on'), [
     `m4 is idle, but stays on: ${oldCard.power.problem}`,
@@ -350,6 +352,6 @@ t.test('an upgrade and a rotation of the CA reach a machine when it is woken', a
   )
 
   await destroyUnit(cluster, 'large@1.service')
-  await change(cluster, { 'power-off-idle-seconds': '1' })
+  await changeSettings(cluster, { 'power-off-idle-seconds': '1' })
   await waitUntilOff(cluster, first)
 })

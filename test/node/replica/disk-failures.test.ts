@@ -28,7 +28,7 @@ const firstWrites = 200
 const pauseAfterFirstWrites = { writesBeforePause: firstWrites / clients }
 
 /** A member that has acknowledged some writes, on its own disk. */
-async function writingMember(
+async function startWritingMember(
   t: Tap.Test,
   diskOptions: LoopDiskOptions,
   options: Partial<SingleMemberOptions> = {},
@@ -100,7 +100,7 @@ t.test(
   'after a power cut, a torn tail is truncated and no acknowledged write is lost',
   { skip },
   async (t) => {
-    const { disk, member, restart } = await writingMember(t, smallDisk)
+    const { disk, member, restart } = await startWritingMember(t, smallDisk)
     disk.shutdown()
     await member.exited
     disk.unmount()
@@ -113,7 +113,7 @@ t.test(
   'a write that was torn in the middle is truncated, and the member reports it',
   { skip },
   async (t) => {
-    const { disk, member, restart, segments } = await writingMember(
+    const { disk, member, restart, segments } = await startWritingMember(
       t,
       smallDisk,
       pauseAfterFirstWrites,
@@ -138,7 +138,7 @@ t.test(
 )
 
 t.test('a log that is damaged in the middle is set aside', { skip }, async (t) => {
-  const { member, restart, logs, segments } = await writingMember(
+  const { member, restart, logs, segments } = await startWritingMember(
     t,
     smallDisk,
     pauseAfterFirstWrites,
@@ -152,7 +152,7 @@ t.test('a log that is damaged in the middle is set aside', { skip }, async (t) =
 })
 
 t.test('a log with a missing segment is set aside', { skip }, async (t) => {
-  const { member, restart, logs, segments } = await writingMember(
+  const { member, restart, logs, segments } = await startWritingMember(
     t,
     { megabytes: 128 },
     manySegments,
@@ -165,7 +165,11 @@ t.test('a log with a missing segment is set aside', { skip }, async (t) => {
 })
 
 t.test('a log with the identity file of another member is set aside', { skip }, async (t) => {
-  const { member, restart, logs, at } = await writingMember(t, smallDisk, pauseAfterFirstWrites)
+  const { member, restart, logs, at } = await startWritingMember(
+    t,
+    smallDisk,
+    pauseAfterFirstWrites,
+  )
   await member.stop()
   const [line = ''] = readFileSync(at('wal/identity'), 'utf8').split('\n')
   const other = line.replace('"memberId":1', '"memberId":2')
@@ -179,7 +183,11 @@ t.test(
   'a log without its identity file is set aside, not mistaken for a new log',
   { skip },
   async (t) => {
-    const { member, restart, logs, at } = await writingMember(t, smallDisk, pauseAfterFirstWrites)
+    const { member, restart, logs, at } = await startWritingMember(
+      t,
+      smallDisk,
+      pauseAfterFirstWrites,
+    )
     await member.stop()
     rmSync(at('wal/identity'))
     await expectLogSetAside(t, restart(), logs, 'JGD_WAL_DAMAGED')
@@ -190,7 +198,7 @@ t.test(
   'on a full disk the member stops, waits for space, and returns with the same id',
   { skip },
   async (t) => {
-    const { disk, member, restart, logs } = await writingMember(t, smallDisk)
+    const { disk, member, restart, logs } = await startWritingMember(t, smallDisk)
     const freeSpace = disk.fill()
     const { reason } = await member.firstEvent('fatal')
     t.match(reason, /JGD_DISK_FULL.*Free space/)
@@ -208,7 +216,7 @@ t.test(
   'a process that runs out of file descriptors keeps its log for the next process',
   { skip },
   async (t) => {
-    const { member, restart, logs } = await writingMember(t, { megabytes: 128 }, manySegments)
+    const { member, restart, logs } = await startWritingMember(t, { megabytes: 128 }, manySegments)
     member.limitFiles(3)
     member.resume()
     const { reason } = await member.firstEvent('fatal')
@@ -223,7 +231,7 @@ t.test(
   'on a read-only file system the log stays, and is opened after a repair',
   { skip },
   async (t) => {
-    const { disk, member, restart, logs } = await writingMember(t, smallDisk)
+    const { disk, member, restart, logs } = await startWritingMember(t, smallDisk)
     disk.abort()
     const { reason } = await member.firstEvent('fatal')
     t.match(reason, /JGD_DISK_READ_ONLY|JGD_DISK_FAILED/)
@@ -241,7 +249,10 @@ t.test(
 
 t.test('after a failed sync the log is set aside, whatever its content', { skip }, async (t) => {
   // The file system has free space, but its backing device is full: writes succeed, syncs fail.
-  const { disk, member, logs } = await writingMember(t, { megabytes: 128, backingMegabytes: 16 })
+  const { disk, member, logs } = await startWritingMember(t, {
+    megabytes: 128,
+    backingMegabytes: 16,
+  })
   await member.firstEvent('fatal')
   await member.exited
   const [failed] = member.logged.filter(({ message }) => message === 'the log failed')

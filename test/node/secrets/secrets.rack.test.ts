@@ -20,11 +20,12 @@ const unit = 'db.service'
 const canary = 'canary-5f1d9a7c'
 
 /** The secret in plain text and in base64. Inside a longer text, its base64 depends on its offset modulo 3. */
-const forms = [
+const canaryEncodings = [
   canary,
   ...[0, 1, 2].map((offset) => toBase64(utf8('x'.repeat(offset) + canary)).slice(4, -4)),
 ]
-const includesCanary = (text: string): boolean => forms.some((form) => text.includes(form))
+const includesCanary = (text: string): boolean =>
+  canaryEncodings.some((form) => text.includes(form))
 
 const setSecret = (value: string): Promise<string> =>
   rack.sh('n1', [jangadaPath, 'secret', 'set', 'password'], { input: value })
@@ -89,7 +90,7 @@ await t.test('the secret appears in no log and in no file of a state directory',
   const filesWith = async (host: string, text: string): Promise<string> =>
     (await rack.exec(host, ['grep', '-raFl', text, clusterStateDir])).stdout
   for (const host of hosts) {
-    t.equal(await filesWith(host, forms.join('\n')), '', host)
+    t.equal(await filesWith(host, canaryEncodings.join('\n')), '', host)
     const log = await rack.logs(host, 'jangada', 1_000_000)
     t.notOk(includesCanary(log), host)
     t.match(log, 'this machine is registered as ready')

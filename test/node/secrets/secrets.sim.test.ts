@@ -24,7 +24,7 @@ async function machineOfUnit(cluster: SimulatedCluster): Promise<SimulatedMachin
 }
 
 /** Requests the secret from a voter, even if the agent of this machine would not request it. */
-async function ask(
+async function requestSecret(
   cluster: SimulatedCluster,
   machine: SimulatedMachine,
   name = 'password',
@@ -53,8 +53,12 @@ t.test('only the machine that runs the unit can read its secret', async (t) => {
   t.equal(mountedSecret(first), 'hunter2')
   for (const machine of cluster.machines) {
     const expected = machine === first ? 'hunter2' : 'JGD_FORBIDDEN'
-    t.equal(await ask(cluster, machine), expected, machine.name)
-    t.equal(await ask(cluster, machine, 'other'), 'JGD_FORBIDDEN', 'no unit uses this secret')
+    t.equal(await requestSecret(cluster, machine), expected, machine.name)
+    t.equal(
+      await requestSecret(cluster, machine, 'other'),
+      'JGD_FORBIDDEN',
+      'no unit uses this secret',
+    )
   }
 
   first.losePower()
@@ -64,7 +68,7 @@ t.test('only the machine that runs the unit can read its secret', async (t) => {
   t.same(await first.secretFiles.units(), [], 'nothing is left on the machine')
   first.restorePower()
   await cluster.runFor(timeoutMs)
-  t.equal(await ask(cluster, first), 'JGD_FORBIDDEN')
+  t.equal(await requestSecret(cluster, first), 'JGD_FORBIDDEN')
 })
 
 t.test('without a quorum, containers with secrets keep running, and can restart', async (t) => {
@@ -94,6 +98,6 @@ t.test(
     await request(cluster, 'PUT', `/v1/units/${unit}`, { file, replace: true })
     await cluster.runFor(2000)
     t.same(machinesRunning(cluster, unit), [machine.name])
-    t.equal(await ask(cluster, machine), 'JGD_FORBIDDEN')
+    t.equal(await requestSecret(cluster, machine), 'JGD_FORBIDDEN')
   },
 )

@@ -32,7 +32,7 @@ async function digestOn(host: string, file: string): Promise<string> {
   for await (const chunk of chunks) hash.update(chunk as Buffer)
   return hash.digest('hex')
 }
-const runningOn = async (host: string): Promise<string> =>
+const runningBinaryDigestOn = async (host: string): Promise<string> =>
   digestOn(host, `/proc/${await rack.servicePid(host, 'jangada')}/exe`)
 /** The command waits for three copies of the binary and three restarts, so it gets a longer timeout. */
 const upgrade = (host: string, ...words: string[]): Promise<string> =>
@@ -53,14 +53,17 @@ await t.test(
     const second = await digestOn('n1', '/tmp/next')
     const command = ['/tmp/next', '--sha256', second, '--interval', '0s']
     t.match(await upgrade('n1', ...command), /3 machines would change to/)
-    for (const host of hosts) t.equal(await runningOn(host), first, 'a dry run changes nothing')
+    for (const host of hosts)
+      t.equal(await runningBinaryDigestOn(host), first, 'a dry run changes nothing')
 
     t.match(await upgrade('n1', ...command, '--yes'), /complete/)
-    for (const host of hosts) t.equal(await runningOn(host), second, `${host} has the other build`)
+    for (const host of hosts)
+      t.equal(await runningBinaryDigestOn(host), second, `${host} has the other build`)
     t.same(await containerStarts(rack, hosts), before, 'no container has restarted')
 
     t.match(await upgrade('n2', 'back'), /complete/)
-    for (const host of hosts) t.equal(await runningOn(host), first, `${host} has the first build`)
+    for (const host of hosts)
+      t.equal(await runningBinaryDigestOn(host), first, `${host} has the first build`)
     t.same(await containerStarts(rack, hosts), before, 'no container has restarted')
   },
 )

@@ -52,7 +52,7 @@ t.test('a torn write loses only its own data, wherever it is torn', async (t) =>
   t.ok(end > before + 700)
 
   for (let offset = end - 1; offset >= before; offset -= 1) {
-    await restore(mount, firstSegment, whole)
+    await overwriteFile(mount, firstSegment, whole)
     await zeroFrom(mount, firstSegment, offset)
     const { wal: reopened, restored } = await open(mount)
     // A write that is cut inside its end mark still holds all of its content.
@@ -80,7 +80,7 @@ t.test('sectors of a torn write that arrived out of order are cut off too', asyn
   for (let sector = Math.floor(before / 512); sector < 7; sector += 1) {
     const torn = whole.slice()
     torn.fill(0, Math.max(before, sector * 512), (sector + 1) * 512)
-    await restore(mount, firstSegment, torn)
+    await overwriteFile(mount, firstSegment, torn)
     const { wal: reopened, restored, repairs } = await open(mount)
     t.same(indexesOf(restored.entries), [1, 2, 3])
     t.match(repairs, [/incomplete write/])
@@ -116,7 +116,7 @@ t.test('a flipped bit in acknowledged data is never ignored', async (t) => {
         if (!['JGD_WAL_DAMAGED', 'JGD_WAL_VERSION'].includes(code)) t.fail(`${code} at ${offset}`)
       }
       await removeSpares(mount, paths)
-      await restore(mount, path, whole)
+      await overwriteFile(mount, path, whole)
     }
   }
   t.ok(refused > 3000, `${refused} refusals`)
@@ -152,7 +152,7 @@ t.test('a missing segment is detected, whichever it is', async (t) => {
     await mount.remove(path)
     t.equal(await codeOf(open(mount, smallSegments())), 'JGD_WAL_DAMAGED', name)
     await (await mount.open(path, { create: true })).close()
-    await restore(mount, path, whole)
+    await overwriteFile(mount, path, whole)
   }
   t.equal(await codeOf(open(mount, smallSegments())), undefined)
 })
@@ -186,7 +186,11 @@ t.test('a segment of another member is refused', async (t) => {
     await wal.append({ entries: [entry(1)] })
     await wal.close()
   }
-  await restore(ownDisk.mount(), firstSegment, await foreignDisk.mount().readFile(firstSegment))
+  await overwriteFile(
+    ownDisk.mount(),
+    firstSegment,
+    await foreignDisk.mount().readFile(firstSegment),
+  )
   t.equal(await codeOf(open(ownDisk.mount())), 'JGD_WAL_FOREIGN')
 })
 
@@ -429,7 +433,7 @@ function timedDisk(seed: number) {
   return { disk, time, settle }
 }
 
-async function restore(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
+async function overwriteFile(disk: Disk, path: string, bytes: Uint8Array): Promise<void> {
   const file = await disk.open(path, { create: false })
   await file.write(0, bytes)
   await file.sync()

@@ -48,7 +48,7 @@ t.test('frames are read completely, however the bytes are split', (t) => {
   t.end()
 })
 
-const neverCalled: CallMethods = { calls: new Map(), streamingCalls: new Map() }
+const noMethods: CallMethods = { calls: new Map(), streamingCalls: new Map() }
 
 const keyStatusOf = (): KeyStatus => 'unknown'
 
@@ -109,7 +109,7 @@ async function connectedPeers(methods: CallMethods) {
     })
   }
   const server = await make('10.0.0.1', 'a'.repeat(32), methods)
-  const client = await make('10.0.0.2', 'b'.repeat(32), neverCalled)
+  const client = await make('10.0.0.2', 'b'.repeat(32), noMethods)
   await time.runUntilSettled(server.listen({ host: '10.0.0.1', port: 7382 }), 100)
   const calls = await time.runUntilSettled(client.callStreamTo('a'.repeat(32)), 5000)
   return { time, network, calls, client, server, clocks }
@@ -266,13 +266,13 @@ t.test('calls to a peer that loses power without a FIN have an unknown outcome',
 })
 
 t.test('a machine that stalls for seconds keeps the connection that it has opened', async (t) => {
-  const peers = await connectedPeers(neverCalled)
+  const peers = await connectedPeers(noMethods)
   await stall(peers, '10.0.0.2', 5000)
   t.notOk(peers.calls.closed)
 })
 
 t.test('a transfer continues after its source has stalled for seconds', async (t) => {
-  const peers = await connectedPeers(neverCalled)
+  const peers = await connectedPeers(noMethods)
   const { time, network, calls, client } = peers
   const transfer = await time.runUntilSettled(client.openTransferTo('a'.repeat(32)), 5000)
   await stall(peers, '10.0.0.1', 5000)
@@ -301,7 +301,7 @@ t.test('a machine keeps sending keepalives while it receives a long response', a
   const handshake = { stream, hello: {}, attach } as unknown as ConstructorParameters<
     typeof CallStream
   >[0]
-  const calls = new CallStream(handshake, { methods: neverCalled, clock, idleTimeoutMs: 1200 })
+  const calls = new CallStream(handshake, { methods: noMethods, clock, idleTimeoutMs: 1200 })
   // Part of a frame arrives every 50 ms. The peer's pings are queued behind this frame, so they trigger no pongs.
   const frame = encodeFrame(0, new Uint8Array(100_000))
   for (let part = 0; part < 40; part += 1) {

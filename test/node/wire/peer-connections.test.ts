@@ -36,7 +36,7 @@ async function connectPeers(options: {
   const lifetime = { notBeforeMs: 0, notAfterMs: 4e12 }
   const caCertificatePem = await crypto.createCaCertificate(ca, { clusterId, ...lifetime })
   const acceptedStreams: HandshakeResult[] = []
-  const make = async (
+  const createPeer = async (
     host: string,
     machineId: string,
     member: number,
@@ -85,8 +85,8 @@ async function connectPeers(options: {
       onRaftStream: (handshake) => acceptedStreams.push(handshake),
     })
   }
-  const server = await make(address.host, a, 1, options.known)
-  const client = await make('10.0.0.2', b, options.claims, options.knownToDialer ?? new Map())
+  const server = await createPeer(address.host, a, 1, options.known)
+  const client = await createPeer('10.0.0.2', b, options.claims, options.knownToDialer ?? new Map())
   await time.runUntilSettled(server.listen(address), 100)
   const dial = (): Promise<HandshakeResult> =>
     time.runUntilSettled(client.raftStreamTo(a, 'control', memberId(1)), 5000)

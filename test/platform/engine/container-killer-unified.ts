@@ -23,7 +23,10 @@ const count = (name: string): number =>
     .flatMap((directory) => readFileSync(path.join(directory, 'cgroup.procs'), 'utf8').split('\n'))
     .filter((line) => line !== '').length
 
-async function settle(name: string, is: (processes: number) => boolean): Promise<number> {
+async function waitForProcessCount(
+  name: string,
+  is: (processes: number) => boolean,
+): Promise<number> {
   for (let attempt = 0; attempt < 2000 && !is(count(name)); attempt += 1) await sleep(clock, 5)
   return count(name)
 }
@@ -50,16 +53,16 @@ const killer = new ContainerKiller({
   },
 })
 try {
-  await settle(target, (processes) => processes > 10)
-  await settle(other, (processes) => processes > 10)
+  await waitForProcessCount(target, (processes) => processes > 10)
+  await waitForProcessCount(other, (processes) => processes > 10)
   const killed = [...killer.kill([target])]
-  const remaining = await settle(target, (processes) => processes === 0)
+  const remaining = await waitForProcessCount(target, (processes) => processes === 0)
   const others = count(other)
   process.stdout.write(JSON.stringify({ killed, remaining, others }))
 } finally {
   for (const name of [target, other]) {
     writeFileSync(path.join(cgroupOf(name), 'cgroup.kill'), '1')
-    await settle(name, (processes) => processes === 0)
+    await waitForProcessCount(name, (processes) => processes === 0)
     for (const directory of [innerCgroupOf(name), cgroupOf(name)]) rmdirSync(directory)
   }
   for (const child of running) child.kill('SIGKILL')

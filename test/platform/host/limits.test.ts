@@ -72,19 +72,22 @@ t.test('neither a writable directory nor a missing directory is a fault', async 
 })
 
 t.test('ports are added to ip_local_reserved_ports', async (t) => {
-  const reserved = (before: string, ports: readonly number[]): string => {
+  const reservedPortsAfter = (before: string, ports: readonly number[]): string => {
     const ipv4 = { ip_local_port_range: '32768\t60999\n', ip_local_reserved_ports: before }
     const root = t.testdir({ proc: { sys: { net: { ipv4 } } } })
     reserveLocalPorts(root, ports)
     return readFileSync(path.join(root, 'proc/sys/net/ipv4/ip_local_reserved_ports'), 'utf8')
   }
   t.equal(
-    reserved('\n', [40_000, 80, 40_000, 61_000]),
+    reservedPortsAfter('\n', [40_000, 80, 40_000, 61_000]),
     '40000\n',
     'ports outside the ephemeral range need no reservation',
   )
-  t.equal(reserved('35000-35010,50000\n', [35_005, 50_000, 40_000]), '35000-35010,50000,40000\n')
-  t.equal(reserved('35000\n', [35_000]), '35000\n')
+  t.equal(
+    reservedPortsAfter('35000-35010,50000\n', [35_005, 50_000, 40_000]),
+    '35000-35010,50000,40000\n',
+  )
+  t.equal(reservedPortsAfter('35000\n', [35_000]), '35000\n')
 })
 
 t.test('half of the ephemeral ports stay unreserved', async (t) => {
@@ -99,13 +102,13 @@ t.test('half of the ephemeral ports stay unreserved', async (t) => {
 })
 
 t.test('an engine creates iptables rules unless it is configured not to', async (t) => {
-  const makes = (daemonArguments: readonly string[], daemonJson = ''): boolean =>
+  const createsRules = (daemonArguments: readonly string[], daemonJson = ''): boolean =>
     createsIptablesRules({ daemonArguments, daemonJson })
-  t.equal(makes(['dockerd', '--live-restore']), true)
-  t.equal(makes(['dockerd'], '{ "iptables": true, "bridge": "br1" }'), true)
-  t.equal(makes([]), false, 'the engine does not run')
-  t.equal(makes(['dockerd', '--iptables=false']), false)
-  t.equal(makes(['dockerd'], '{"iptables": false}'), false)
-  t.equal(makes(['dockerd'], '{"firewall-backend": "nftables"}'), false)
-  t.equal(makes(['dockerd', '--bridge', 'none']), false)
+  t.equal(createsRules(['dockerd', '--live-restore']), true)
+  t.equal(createsRules(['dockerd'], '{ "iptables": true, "bridge": "br1" }'), true)
+  t.equal(createsRules([]), false, 'the engine does not run')
+  t.equal(createsRules(['dockerd', '--iptables=false']), false)
+  t.equal(createsRules(['dockerd'], '{"iptables": false}'), false)
+  t.equal(createsRules(['dockerd'], '{"firewall-backend": "nftables"}'), false)
+  t.equal(createsRules(['dockerd', '--bridge', 'none']), false)
 })

@@ -366,7 +366,7 @@ t.test('an idle exec terminal stays connected', async (t) => {
     { unitExec },
     limits,
   )
-  await withUnit(node)
+  await placeUnit(node)
   async function* typing(): AsyncGenerator<Uint8Array> {
     yield* encodeExecJson('open', { command: ['sh'] })
     await hasWaited
@@ -458,7 +458,7 @@ function endlessLogs(): { logs: ApiContext['logs']; ended: Promise<void>; sent: 
   return { logs: fixedLogs({ follow }), ended, sent: () => sent }
 }
 
-const withUnit = async ({ ask, store }: Node): Promise<void> => {
+const placeUnit = async ({ ask, store }: Node): Promise<void> => {
   store.put(machine(ids.n1, 'n1'))
   await ask('PUT', '/v1/units/a.service', { file: unitFile(), desired: 'launched' })
   store.put(placement('a.service', ids.n1))
@@ -475,7 +475,7 @@ t.test('a slow stream that fails before its first byte returns its error code', 
     yield await failed
   }
   const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), { unitExec })
-  await withUnit(node)
+  await placeUnit(node)
   const client = openHttpClient({ kind: 'socket', path: socketFile })
   const body = {
     kind: 'stream',
@@ -494,7 +494,7 @@ t.test('a stream ends when its reader disconnects', async (t) => {
   const socketFile = socketPath(t)
   const { logs, ended } = endlessLogs()
   const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), { logs })
-  await withUnit(node)
+  await placeUnit(node)
   const client = openHttpClient({ kind: 'socket', path: socketFile })
   const { chunks } = await client.request({
     method: 'GET',
@@ -519,7 +519,7 @@ t.test('a HEAD request for a stream leaves nothing open', async (t) => {
   }
   const changes = { logs, saveSnapshot: copy }
   const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), changes)
-  await withUnit(node)
+  await placeUnit(node)
   const ask = (what: string) =>
     responseTo(
       t,
@@ -536,7 +536,7 @@ t.test('a client that stops reading applies backpressure to the source', async (
   const socketFile = socketPath(t)
   const { logs, ended, sent } = endlessLogs()
   const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), { logs })
-  await withUnit(node)
+  await placeUnit(node)
   const socket = connect({ path: socketFile })
   t.teardown(() => socket.destroy())
   socket.pause()
@@ -609,7 +609,7 @@ t.test('all responses buffered for slow clients share one memory limit', async (
   const changes = { logs }
   const limits = { unreadBytesMax: 100_000, slowAfterMs: 0, checkEveryMs: 10 }
   const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), changes, limits)
-  await withUnit(node)
+  await placeUnit(node)
   for (let count = 0; count < 20; count += 1) requestLogsAndStall(t, socketFile)
   while (sent() < 20 * 3) await new Promise((resolve) => setImmediate(resolve))
   const client = openHttpClient({ kind: 'socket', path: socketFile })
@@ -624,7 +624,7 @@ t.test('a client that has just read a piece does not count as slow', async (t) =
   const changes = { logs }
   const limits = { unreadBytesMax: 100_000, slowAfterMs: 60_000, checkEveryMs: 1 }
   const { node } = await serve(t, () => ({ kind: 'socket', path: socketFile }), changes, limits)
-  await withUnit(node)
+  await placeUnit(node)
   for (let count = 0; count < 20; count += 1) requestLogsAndStall(t, socketFile)
   while (sent() < 20 * 3) await new Promise((resolve) => setImmediate(resolve))
   let isDisconnected = false
@@ -642,7 +642,7 @@ t.test('closing the listener ends streams and does not wait for idle connections
   const { node, listener } = await serve(t, () => ({ kind: 'socket', path: socketFile }), {
     logs,
   })
-  await withUnit(node)
+  await placeUnit(node)
   const idle = connect({ path: socketFile })
   const closed = new Promise<void>((resolve) => {
     idle.once('close', () => resolve())

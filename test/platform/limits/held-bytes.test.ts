@@ -21,10 +21,10 @@ t.test('at the limit, the newest requests of the busiest address are closed', as
 t.test('an unread response is closed before the small requests of its address', async (t) => {
   const { open, closed } = withRequestCapacity(10)
   const unread = open('127.0.0.1', 'unread')
-  unread.hold(8 * requestOverheadBytes)
+  unread.setBytes(8 * requestOverheadBytes)
   open('127.0.0.1', 'first')
   open('127.0.0.1', 'second')
-  unread.hold(100 * requestOverheadBytes)
+  unread.setBytes(100 * requestOverheadBytes)
   unread.release()
   t.same(closed, ['unread'])
 })

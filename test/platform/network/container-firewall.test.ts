@@ -11,14 +11,14 @@ import { cannotMakeNamespaces } from '../../node/boot/namespaces.ts'
 
 const timeoutMs = 60_000
 /** Another machine of the cluster. The container's own host has the address 10.77.0.1. */
-const machine = '10.77.0.2'
+const machineAddress = '10.77.0.2'
 /** A host that does not belong to the cluster. */
 const otherHost = '10.77.0.3'
 const config: ContainerFirewallConfig = {
   bridges: ['docker0'],
   peerPort: 7382,
-  machines: ['10.77.0.1', machine],
-  bootNodes: [machine],
+  machines: ['10.77.0.1', machineAddress],
+  bootNodes: [machineAddress],
   servesBoot: false,
   hasRelays: false,
 }
@@ -56,7 +56,7 @@ async function makeMachines(t: Test): Promise<Machines> {
     [host, 'docker0', '172.17.0.1/16'],
     [container, 'eth0', '172.17.0.2/16'],
     [host, 'eth0', '10.77.0.1/24'],
-    [others, 'eth0', `${machine}/24`],
+    [others, 'eth0', `${machineAddress}/24`],
     [others, 'eth0', `${otherHost}/24`],
   ] as const) {
     await ip('-n', name, 'address', 'add', address, 'dev', link)
@@ -92,15 +92,15 @@ t.test(
   async (t) => {
     const { onHost, reaches, isDropped } = await makeMachines(t)
     const closed = [
-      ['tcp', machine, 7382],
-      ['udp', machine, 7382],
-      ['udp', machine, 67],
-      ['udp', machine, 69],
+      ['tcp', machineAddress, 7382],
+      ['udp', machineAddress, 7382],
+      ['udp', machineAddress, 67],
+      ['udp', machineAddress, 69],
       ['tcp', '10.77.0.1', 7382],
       ['tcp', '172.17.0.1', 7382],
     ] as const
     const open = [
-      ['tcp', machine, 7380],
+      ['tcp', machineAddress, 7380],
       ['tcp', otherHost, 7382],
       ['udp', otherHost, 67],
       ['udp', otherHost, 69],

@@ -25,7 +25,7 @@ const shell = (namespace: string, script: string): string =>
   execFileSync('ip', ['netns', 'exec', namespace, 'sh', '-ec', script], { encoding: 'utf8' })
 
 /** Starts Node.js in a namespace. The process must end when its input is closed. */
-function startNode(namespace: string, args: readonly string[]) {
+function startNodeJs(namespace: string, args: readonly string[]) {
   const child = spawn('ip', ['netns', 'exec', namespace, process.execPath, ...args], {
     stdio: ['pipe', 'pipe', 'inherit'],
   })
@@ -64,7 +64,7 @@ void (async () => {
 })()`
 
 async function startUdp(namespace: string, ...ports: readonly number[]) {
-  const { read, write } = startNode(namespace, ['-e', udpProgram, ...ports.map(String)])
+  const { read, write } = startNodeJs(namespace, ['-e', udpProgram, ...ports.map(String)])
   await read()
   const send = (text: string, from: string, to: string): void =>
     write([...from.split(':'), ...to.split(':'), text].join(' '))
@@ -85,7 +85,7 @@ const machineOf = (number: number) => ({
   overlayAddress: `10.192.${number * 4}.0`,
   address: `10.77.0.${number}`,
 })
-const containerOf = (number: number): string => `10.192.${number * 4 + 2}.2`
+const containerAddressOf = (number: number): string => `10.192.${number * 4 + 2}.2`
 
 /** The container of the second machine is the only instance of the service. */
 async function startMachine(number: 1 | 2) {
@@ -100,10 +100,10 @@ async function startMachine(number: 1 | 2) {
   const container = connectClient(t, namespace, 'jgd-o1')
   const gateway = `10.192.${number * 4 + 2}.1`
   addAddress(namespace, 'jgd-o1', `${gateway}/23`)
-  addAddress(container, 'eth0', `${containerOf(number)}/23`)
+  addAddress(container, 'eth0', `${containerAddressOf(number)}/23`)
   shell(container, `ip route add default via ${gateway}`)
   await untilLinkRuns(namespace, 'jgd-o1')
-  const backends = [{ address: containerOf(2), port: containerPort }]
+  const backends = [{ address: containerAddressOf(2), port: containerPort }]
   const tables: OverlayTables = {
     own,
     publicKey: undefined,
@@ -111,7 +111,7 @@ async function startMachine(number: 1 | 2) {
     ports: [{ protocol: 'udp', port: servicePort, backends }],
   }
   const program = path.join(import.meta.dirname, 'overlay-process.ts')
-  const node = startNode(namespace, [program, JSON.stringify(tables)])
+  const node = startNodeJs(namespace, [program, JSON.stringify(tables)])
   await node.read()
   const check = (changes: Partial<OverlayTables> = {}): Promise<unknown> => {
     node.write(JSON.stringify(changes))
@@ -137,8 +137,11 @@ const inContainer = `0.0.0.0:${containerPort}`
 await t.test(
   'containers reach each other, although their machines have two addresses',
   async (t) => {
-    first.container.send('hello', inContainer, `${containerOf(2)}:${containerPort}`)
-    t.equal(await second.container.receive(), `hello from ${containerOf(1)}:${containerPort}`)
+    first.container.send('hello', inContainer, `${containerAddressOf(2)}:${containerPort}`)
+    t.equal(
+      await second.container.receive(),
+      `hello from ${containerAddressOf(1)}:${containerPort}`,
+    )
   },
 )
 
@@ -150,8 +153,8 @@ await t.test('a UDP service port preserves the client address across machines', 
 })
 
 await t.test('a host outside the cluster cannot use the address of a container', async (t) => {
-  addAddress(outside, 'lo', `${containerOf(1)}/32`)
-  client.send('forged', `${containerOf(1)}:4001`, `10.77.0.2:${servicePort}`)
+  addAddress(outside, 'lo', `${containerAddressOf(1)}/32`)
+  client.send('forged', `${containerAddressOf(1)}:4001`, `10.77.0.2:${servicePort}`)
   client.send('honest', `${outsideAddress}:4001`, `10.77.0.2:${servicePort}`)
   t.equal(await second.container.receive(), `honest from ${outsideAddress}:4001`)
 })
@@ -178,12 +181,15 @@ async function untilTracked(text: string, isTracked = true): Promise<void> {
 
 await t.test('an open connection survives the removal of its service port', async (t) => {
   const server = `require('net').createServer((socket) => socket.unref().pipe(socket)).listen(5003, () => console.log('listening')).unref(); process.stdin.resume()`
-  await startNode(second.containerNamespace, ['-e', server]).read()
+  await startNodeJs(second.containerNamespace, ['-e', server]).read()
   const receiver = await startUdp(second.containerNamespace, 5003)
-  const ports = [routeTo('tcp', containerOf(2), 5003), routeTo('udp', containerOf(2), 5003)]
+  const ports = [
+    routeTo('tcp', containerAddressOf(2), 5003),
+    routeTo('udp', containerAddressOf(2), 5003),
+  ]
   await first.check({ ports: ports.flatMap((each) => each.ports ?? []) })
   const connect = `process.stdin.pipe(require('net').connect(${servicePort}, '10.77.0.1')).pipe(process.stdout)`
-  const connection = startNode(outside, ['-e', connect])
+  const connection = startNodeJs(outside, ['-e', connect])
   connection.write('before')
   await connection.read()
   // Also create a UDP conntrack entry. The node deletes it last, so its deletion shows that the node has finished.
@@ -199,12 +205,12 @@ await t.test(
   'a client that is connecting to a dead container is redirected to another',
   async (t) => {
     const server = `require('net').createServer((socket) => socket.end('welcome\\n')).listen(${containerPort}, () => console.log('listening')).unref(); process.stdin.resume()`
-    await startNode(second.containerNamespace, ['-e', server]).read()
+    await startNodeJs(second.containerNamespace, ['-e', server]).read()
     await first.check(routeTo('tcp', deadContainer))
     const connect = `require('net').connect(${servicePort}, '10.77.0.1').on('error', (error) => console.log(error.code)).pipe(process.stdout)`
-    const waiting = startNode(outside, ['-e', connect])
+    const waiting = startNodeJs(outside, ['-e', connect])
     await untilTracked('SYN_SENT')
-    await first.check(routeTo('tcp', containerOf(2)))
+    await first.check(routeTo('tcp', containerAddressOf(2)))
     t.equal(await waiting.read(), 'welcome')
   },
 )
@@ -220,7 +226,7 @@ for (const [title, before, port] of [
     const ticks = setInterval(() => client.send('tick', from, `10.77.0.1:${servicePort}`), 50)
     t.teardown(() => clearInterval(ticks))
     await untilTracked(`sport=${port} dport=${servicePort}`)
-    await first.check(routeTo('udp', containerOf(2), port))
+    await first.check(routeTo('udp', containerAddressOf(2), port))
     t.equal(await receiver.receive(), `tick from ${from}`)
     clearInterval(ticks)
     await first.check()

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process'
 import t from 'tap'
 import {
-  busyOperations,
+  busyOperationsPerSecond,
   EarlyOptimization,
 } from '../../../src/platform/runtime/early-optimization.ts'
 
@@ -17,7 +17,7 @@ t.test('a node with few operations keeps the defaults, however long its log is',
 })
 
 t.test('a busy node sets each flag once, and this Node.js version accepts the flags', async (t) => {
-  const flags = flagsAfter([0, busyOperations, 5 * busyOperations])
+  const flags = flagsAfter([0, busyOperationsPerSecond, 5 * busyOperationsPerSecond])
   t.equal(new Set(flags).size, flags.length)
   t.ok(flags.length > 0)
   t.equal(spawnSync(process.execPath, [...flags, '-e', '0']).status, 0)

@@ -39,7 +39,7 @@ function diskWithBug(disk: Disk, bug: InjectedBug): Disk {
 }
 
 /** Creates a machine whose member is the only one of its cluster. */
-async function machine(t: Tap.Test) {
+async function createMachine(t: Tap.Test) {
   const random = new SeededRandom(5)
   const time = new SimulatedTime(random.fork())
   const simulated = new SimulatedDisk(random.fork(), { after: (ms, fire) => time.after(ms, fire) })
@@ -78,7 +78,8 @@ async function machine(t: Tap.Test) {
  * others. But a bug in the binary affects every member, and no member would have kept the state.
  */
 t.test('a bug in writing the log does not set the log aside', async (t) => {
-  const { time, disk, bug, untilSettled, newReplica, put, readKeys, countExits } = await machine(t)
+  const { time, disk, bug, untilSettled, newReplica, put, readKeys, countExits } =
+    await createMachine(t)
   const replica = newReplica()
   await untilSettled(replica.open())
   await time.runFor(1000)
@@ -98,7 +99,7 @@ t.test('a bug in writing the log does not set the log aside', async (t) => {
 })
 
 t.test('a bug in reading the log does not set the log aside', async (t) => {
-  const { time, disk, bug, untilSettled, newReplica, put, readKeys } = await machine(t)
+  const { time, disk, bug, untilSettled, newReplica, put, readKeys } = await createMachine(t)
   const replica = newReplica()
   await untilSettled(replica.open())
   await time.runFor(1000)

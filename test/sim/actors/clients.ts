@@ -105,7 +105,7 @@ export class Clients {
       if (outcome.kind === 'read') this.#lastSeen.set(request.key, outcome.modRevision)
       this.counts[outcome.kind] += 1
       const operation = { client, node, request, knownRevision, outcome }
-      this.#cluster.timeline.digest(JSON.stringify(operation))
+      this.#cluster.timeline.addToHash(JSON.stringify(operation))
       for (const listener of this.#onDone) listener(operation)
       this.#scheduleRequest(client)
     }

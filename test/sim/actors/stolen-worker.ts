@@ -28,7 +28,7 @@ import { Violation } from '../invariants/invariant.ts'
 import type { SimulatedMachine } from '../machine.ts'
 
 /** The probability that a cluster with workers has a stolen worker. */
-const stolenShare = 0.7
+const stolenWorkerProbability = 0.7
 const startMsMax = 20_000
 const pauseMsMax = 400
 const callTimeoutMs = 1000
@@ -39,7 +39,7 @@ export const inventedMessage = 'invented by a stolen worker'
  * The codes with which the cluster refuses an attacker. Any other error, such as a lost connection, does not show
  * whether the cluster would have refused the call.
  */
-const refusals: ReadonlySet<string> = new Set([
+const refusalCodes: ReadonlySet<string> = new Set([
   'JGD_FORBIDDEN',
   'JGD_MACHINE_LIVE',
   'JGD_NONCE_INVALID',
@@ -70,7 +70,7 @@ export type ForgeryKind = (typeof forgeryKinds)[number]
 /** Thrown when the process of this worker has ended, or the call has timed out. */
 class Unanswered extends Error {}
 
-const accepted = (what: string): Violation =>
+const forgeryAcceptedError = (what: string): Violation =>
   new Violation('stolen worker', `the cluster has let it ${what}`)
 
 export class StolenWorker {
@@ -96,13 +96,13 @@ export class StolenWorker {
 
   /**
    * Chooses a worker at random. Undefined in a cluster without workers, and by chance in other clusters (see
-   * `stolenShare`).
+   * `stolenWorkerProbability`).
    */
   static choose(cluster: SimulatedCluster): StolenWorker | undefined {
     const workers = cluster.machines.filter(({ spec }) => spec.roleCeiling === 'worker')
     // Avoids `cluster.random`, because this choice must not change the history of clusters without a stolen worker.
     const random = new SeededRandom(cluster.seed + 1_000_000_007)
-    if (workers.length === 0 || !random.chance(stolenShare)) return undefined
+    if (workers.length === 0 || !random.chance(stolenWorkerProbability)) return undefined
     return new StolenWorker(cluster, random.pick(workers), random)
   }
 
@@ -125,7 +125,7 @@ export class StolenWorker {
         if (this.#canCall) await this.#sendForgery(kind)
       } catch (error) {
         if (isJangadaError(error)) {
-          if (refusals.has(error.code)) this.#countRefusal(kind)
+          if (refusalCodes.has(error.code)) this.#countRefusal(kind)
         } else if (!(error instanceof StreamError || error instanceof Unanswered)) {
           this.#cluster.failWith(error)
           return
@@ -235,7 +235,7 @@ export class StolenWorker {
     // If the record has changed in the meantime, the comparison fails and `then` is not carried out.
     const { succeeded } = result as { readonly succeeded?: boolean }
     if (succeeded === false && transaction.otherwise.length === 0) return
-    throw accepted(what)
+    throw forgeryAcceptedError(what)
   }
 
   async #relayHeartbeat({ id, name }: SimulatedMachine): Promise<void> {
@@ -243,7 +243,7 @@ export class StolenWorker {
     const silentForMs = this.#random.pick([0, 60_000])
     const heartbeat = { bootId, memberId: 0, silentForMs, reports: [] }
     await this.#call('heartbeat.relay', { heartbeats: [{ machine: id, ageMs: 0, heartbeat }] })
-    throw accepted(`relay a heartbeat of ${name}`)
+    throw forgeryAcceptedError(`relay a heartbeat of ${name}`)
   }
 
   /** Reports that a unit of another machine has failed or ended, as if this worker ran it. */
@@ -301,7 +301,7 @@ export class StolenWorker {
       ['enrol.renew', await this.#renewalOf(id)],
     ] as const)
     await this.#call(method, body)
-    throw accepted(`call ${method}`)
+    throw forgeryAcceptedError(`call ${method}`)
   }
 
   /** Forwards a request as if a user had sent it. The token is missing or invented. */
@@ -331,7 +331,7 @@ export class StolenWorker {
     const response = calls.streamingCall('api.request', request, new AbortController().signal)
     const { value } = await this.#untilTimeout(response.next())
     const { status } = value as { readonly status: number }
-    if (status < 400) throw accepted(`${method} ${route}`)
+    if (status < 400) throw forgeryAcceptedError(`${method} ${route}`)
     if (status === 401 || status === 403) this.#countRefusal('request without permissions')
   }
 
@@ -356,8 +356,9 @@ export class StolenWorker {
     const proof = this.#random.pick(proofs)
     const key = await this.#enrol.crypto.generateKey()
     const code = await this.#enrolWith(key, proof, facts)
-    if (code === undefined) throw accepted(`join with a ${proof.kind} that was used before`)
-    if (refusals.has(code)) this.#countRefusal('repeated admission')
+    if (code === undefined)
+      throw forgeryAcceptedError(`join with a ${proof.kind} that was used before`)
+    if (refusalCodes.has(code)) this.#countRefusal('repeated admission')
   }
 
   /**

@@ -47,7 +47,7 @@ export class Stack {
    * If true, every backend address in each machine's forwarding tables must belong to a healthy container. This holds
    * only without faults.
    */
-  checksTables = false
+  checksBackendsHealthy = false
   readonly #options: StackOptions
   #replicas = 3
   /**
@@ -163,14 +163,14 @@ export class Stack {
   }
 
   #check(): void {
-    const inputs: unknown[] = [this.#healthyMin, this.checksTables]
+    const inputs: unknown[] = [this.#healthyMin, this.checksBackendsHealthy]
     for (const { engine, overlay } of this.cluster.machines)
       inputs.push(engine.running, overlay.tables)
     if (inputs.every((input, at) => input === this.#checkedInputs[at])) return
     this.#checkedInputs = inputs
     const units = new Set(this.#healthy().map(({ labels }) => readLabels(labels)?.unit))
     assertHolds(units.size >= this.#healthyMin, 'stack', `only ${units.size} instances are healthy`)
-    if (!this.checksTables) return
+    if (!this.checksBackendsHealthy) return
     const healthy = this.#healthyAddresses()
     for (const machine of this.cluster.machines) {
       const backends = backendsOn(machine)

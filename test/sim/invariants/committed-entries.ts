@@ -19,7 +19,7 @@ export function committedEntries(cluster: SimulatedCluster): Invariant {
       const from = (checkedUpto.get(member) ?? status.firstIndex - 1) + 1
       // Entries that were committed under the previous configuration are not checked against the current
       // voters.
-      const isSteady = configs.get(member) === config
+      const isConfigUnchanged = configs.get(member) === config
       for (let at = from; at <= commit; at += 1) {
         const term = raftLogs.termOf(member.id, at)
         if (term === undefined) continue
@@ -29,7 +29,8 @@ export function committedEntries(cluster: SimulatedCluster): Invariant {
         assertHolds(knownTerm === undefined || knownTerm === term, name, text)
         if (knownTerm !== undefined) continue
         terms.set(at, term)
-        if (isSteady && status.role === 'leader') requireMajority(cluster, config, at, term)
+        if (isConfigUnchanged && status.role === 'leader')
+          requireMajority(cluster, config, at, term)
       }
       checkedUpto.set(member, commit)
       configs.set(member, config)

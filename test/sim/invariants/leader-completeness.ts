@@ -7,7 +7,7 @@ import { assertHolds, type Invariant } from './invariant.ts'
 interface NewLeader {
   readonly machine: SimulatedMachine
   /** The newest committed revision at the start of the leader term. */
-  readonly atLeast: number
+  readonly requiredRevision: number
 }
 
 export function leaderCompleteness({ records }: SimulatedCluster): Invariant {
@@ -15,7 +15,10 @@ export function leaderCompleteness({ records }: SimulatedCluster): Invariant {
   const known = new WeakSet<LeaderControllers>()
   /** The leader terms that have not been checked yet. */
   const unchecked = new Map<LeaderControllers, NewLeader>()
-  const check = ({ machine, atLeast }: NewLeader, controllers: LeaderControllers): void => {
+  const check = (
+    { machine, requiredRevision: atLeast }: NewLeader,
+    controllers: LeaderControllers,
+  ): void => {
     const core = machine.process?.core
     if (core?.leaderControllers !== controllers) unchecked.delete(controllers)
     // `handleHeartbeats` is undefined until the leader has applied the first entry of its term.
@@ -32,7 +35,7 @@ export function leaderCompleteness({ records }: SimulatedCluster): Invariant {
       const controllers = machine.process?.core?.leaderControllers
       if (controllers === undefined || known.has(controllers)) return
       known.add(controllers)
-      unchecked.set(controllers, { machine, atLeast: records.newestRevision })
+      unchecked.set(controllers, { machine, requiredRevision: records.newestRevision })
     },
     always: () => {
       if (unchecked.size > 0) unchecked.forEach(check)

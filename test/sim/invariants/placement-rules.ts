@@ -12,7 +12,7 @@ import type { SimulatedCluster } from '../cluster.ts'
 import { assertHolds, type Invariant } from './invariant.ts'
 
 /** Only changes of these records can break or repair a rule. */
-const kinds = [machines, units, placements]
+const relevantRecordKinds = [machines, units, placements]
 
 /** The scheduler's input for the current records. Several invariants need it after the same revision. */
 export function snapshotOf(records: CommittedRecords): Snapshot {
@@ -88,7 +88,8 @@ export function placementRules({ records }: SimulatedCluster): Invariant {
         assertHolds(eventRecord?.kind !== 'placement.stuck', name, eventRecord?.message ?? '')
       }
       const keys = batch.events.map(keyOf)
-      if (!keys.some((key) => kinds.some(({ prefix }) => key.startsWith(prefix)))) return
+      if (!keys.some((key) => relevantRecordKinds.some(({ prefix }) => key.startsWith(prefix))))
+        return
       const changedPlacements = keys.filter((key) => key.startsWith(placements.prefix))
       const brokenBefore = broken
       broken = findBroken()

@@ -191,14 +191,17 @@ t.test('each client sees the alerts that its permissions allow', async (t) => {
     /^SINCE.*\n.*critical +JangadaMachineLost +n2 is lost\n.*mine.service is failing\n/,
   )
   t.match((await jangada('alerts --full')).out, 'Next: logs')
-  const as = async (permissions: string, line: string) => {
+  const runWithToken = async (permissions: string, line: string) => {
     const token = (await jangada(`token create ${permissions}`)).out.trim()
     return jangada(`${line} --token-file -`, { terminal: pipedTerminal(token) })
   }
-  t.match((await as('--scope monitor', 'alerts --full')).out, /^(?![^]*Next)[^]*n2 is lost/)
+  t.match(
+    (await runWithToken('--scope monitor', 'alerts --full')).out,
+    /^(?![^]*Next)[^]*n2 is lost/,
+  )
   t.equal(
-    (await as('--scope read --units mine*', 'alerts --no-legend --fields problem')).out,
+    (await runWithToken('--scope read --units mine*', 'alerts --no-legend --fields problem')).out,
     'mine.service is failing\n',
   )
-  t.match((await as('--scope deploy', 'alerts receivers ls')).err, 'JGD_FORBIDDEN')
+  t.match((await runWithToken('--scope deploy', 'alerts receivers ls')).err, 'JGD_FORBIDDEN')
 })

@@ -108,7 +108,7 @@ t.test(
           '',
           `${macs.n5}, ${macs.n6}`,
           '  problem: another DHCP server answers .*',
-          '  next: leave the addresses to it: .*',
+          '  next: let the other server assign the addresses: .*',
           '',
           'n4',
           '  problem: an operator has to admit the machine',

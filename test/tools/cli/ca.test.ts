@@ -25,7 +25,7 @@ async function withRotation(t: Parameters<typeof makeTestCluster>[0]) {
   created.node = node
   const member = { v: 1, memberId: 1, machineId: ids.n1, address: '', incarnation: '' } as const
   node.store.put(members.put({ ...member, addedMs: 1 }, '1'))
-  const report = async ({
+  const reportCertificates = async ({
     newCertificateOn,
     isN2Lost = false,
   }: {
@@ -48,7 +48,7 @@ async function withRotation(t: Parameters<typeof makeTestCluster>[0]) {
     )
   }
   const encrypt = async (): Promise<void> => encryptSecretsAgain(await context())
-  return { ...cluster, report, encrypt }
+  return { ...cluster, report: reportCertificates, encrypt }
 }
 
 t.test(

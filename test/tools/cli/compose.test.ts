@@ -23,8 +23,8 @@ import { ids, machine, type Node, putUnitState } from '../../node/api/fixture.ts
 import { memoryBlobs } from '../../node/jobs/memory-blobs.ts'
 import { makeTestCluster, pipedTerminal, simulateAgents } from './fixture.ts'
 
-/** Sets up a cluster and a directory for the Compose project `shop`. Time passes only while a command sleeps. */
-async function shop(
+/** Sets up a cluster and a directory for the Compose project `setUpShop`. Time passes only while a command sleeps. */
+async function setUpShop(
   t: Test,
   outcome?: Parameters<typeof simulateAgents>[2],
   api: Partial<ApiContext> = {},
@@ -71,7 +71,7 @@ const web = 'web: {image: "web:1", ports: ["8080:80"]}'
 const db = 'db: {image: "db:1"}'
 
 t.test('"up" replaces only what has changed, and "rollback" undoes the change', async (t) => {
-  const { write, compose, jangada } = await shop(t)
+  const { write, compose, jangada } = await setUpShop(t)
   write(web, db)
   t.match(await compose('up -d'), {
     code: 0,
@@ -90,7 +90,7 @@ t.test('"up" replaces only what has changed, and "rollback" undoes the change', 
 })
 
 t.test('"up --canary" updates the first containers, and the next "up" the others', async (t) => {
-  const { write, compose, jangada } = await shop(t)
+  const { write, compose, jangada } = await setUpShop(t)
   const images = () =>
     Promise.all(
       [1, 2, 3].map(async (n) => /db:\d/.exec((await jangada(`cat shop-db@${n}`)).out)?.[0]),
@@ -114,7 +114,7 @@ async function autoscaleDb({ context, store }: Node, count: number): Promise<voi
 }
 
 t.test('"up", canaries and "rollback" keep the replica count of an autoscaler', async (t) => {
-  const { write, compose, jangada, node } = await shop(t)
+  const { write, compose, jangada, node } = await setUpShop(t)
   write(db)
   await compose('up')
   await jangada('autoscale set shop/db --max 9 --memory 1G')
@@ -131,7 +131,7 @@ t.test('"up", canaries and "rollback" keep the replica count of an autoscaler', 
 })
 
 t.test('"stop" pauses the autoscaler of a service without containers', async (t) => {
-  const { write, compose, jangada, node } = await shop(t)
+  const { write, compose, jangada, node } = await setUpShop(t)
   write(db)
   await compose('up')
   await jangada('autoscale set shop/db --max 9 --memory 1G')
@@ -146,7 +146,7 @@ t.test('"stop" pauses the autoscaler of a service without containers', async (t)
 t.test('"up" does not wait for a container that an autoscaler has removed', async (t) => {
   const replaced = Promise.withResolvers<void>()
   let isUpdating = false
-  const { write, compose, jangada, node } = await shop(t, (name) => {
+  const { write, compose, jangada, node } = await setUpShop(t, (name) => {
     if (name !== 'shop-db@2.service') return 'runs'
     if (isUpdating) replaced.resolve()
     return 'waits'
@@ -161,7 +161,7 @@ t.test('"up" does not wait for a container that an autoscaler has removed', asyn
 })
 
 t.test('a later "up" keeps --spread, and conflicts with another project are refused', async (t) => {
-  const { write, compose } = await shop(t)
+  const { write, compose } = await setUpShop(t)
   write(web)
   t.match(await compose('up --spread'), { code: 0, out: /\*:8080->80/ })
   t.notMatch((await compose('up')).err, 'replaced')
@@ -174,7 +174,7 @@ t.test('a later "up" keeps --spread, and conflicts with another project are refu
 })
 
 t.test('a service that is no longer in the file runs until the user removes it', async (t) => {
-  const { write, compose } = await shop(t)
+  const { write, compose } = await setUpShop(t)
   write(web, db)
   await compose('up')
   write(web)
@@ -183,14 +183,14 @@ t.test('a service that is no longer in the file runs until the user removes it',
 })
 
 t.test('a file with a mistake changes nothing, and the error names its line', async (t) => {
-  const { write, compose } = await shop(t)
+  const { write, compose } = await setUpShop(t)
   write(db, 'web: {image: "web:1", prots: ["80:80"]}')
   t.match(await compose('up'), { code: 1, err: /compose\.yaml:4: .*prots/ })
   t.match((await compose('ls --json')).out, /"projects": ?\[\]/)
 })
 
 t.test('a constraint with != excludes every machine of that name', async (t) => {
-  const { node, write, compose, jangada } = await shop(t)
+  const { node, write, compose, jangada } = await setUpShop(t)
   const twin = machineId('e'.repeat(32))
   node.store.put(machine(twin, 'n2'))
   const awayFrom = (name: string): string =>
@@ -204,7 +204,7 @@ t.test('a constraint with != excludes every machine of that name', async (t) => 
 })
 
 t.test('"scale" refuses containers that would need the same port', async (t) => {
-  const { write, compose } = await shop(t)
+  const { write, compose } = await setUpShop(t)
   write(web, db)
   await compose('up')
   t.match(await compose('scale web=2'), { code: 2, err: /cannot publish the same port/ })
@@ -213,13 +213,13 @@ t.test('"scale" refuses containers that would need the same port', async (t) => 
 })
 
 t.test('"up" fails when a service fails, and says what to do next', async (t) => {
-  const { write, compose } = await shop(t, (name) => (name.includes('db') ? 'fails' : 'runs'))
+  const { write, compose } = await setUpShop(t, (name) => (name.includes('db') ? 'fails' : 'runs'))
   write(web, db)
   t.match(await compose('up'), { code: 1, err: /db-1 has failed.*\nnext: jangada compose logs db/ })
 })
 
 t.test('"up --force-recreate" replaces a service that has not changed', async (t) => {
-  const { write, compose } = await shop(t)
+  const { write, compose } = await setUpShop(t)
   write(db)
   await compose('up')
   t.notMatch((await compose('up')).err, 'replaced')
@@ -229,7 +229,7 @@ t.test('"up --force-recreate" replaces a service that has not changed', async (t
 const withLabel = (value: string): string => `\nnetworks: {default: {labels: {a: ${value}}}}`
 
 t.test('"up SERVICE" refuses to change a network that another service uses', async (t) => {
-  const { write, compose, jangada } = await shop(t)
+  const { write, compose, jangada } = await setUpShop(t)
   write(web, db, withLabel('one'))
   await compose('up')
   write(web, db, withLabel('two'))
@@ -242,7 +242,7 @@ t.test('"up SERVICE" refuses to change a network that another service uses', asy
 
 t.test('a privileged service reuses no image that an unprivileged token recorded', async (t) => {
   const [built, foreign] = ['a'.repeat(64), 'b'.repeat(64)]
-  const { node, write, compose, jangada, directory } = await shop(t, undefined, {
+  const { node, write, compose, jangada, directory } = await setUpShop(t, undefined, {
     blobs: { ...memoryBlobs(), exists: async () => true, replicate: async () => 2 },
     builds: { run: async () => built },
   })
@@ -281,7 +281,7 @@ t.test('a privileged service reuses no image that an unprivileged token recorded
 })
 
 t.test('a large path is not uploaded until the user chooses --upload or --volume', async (t) => {
-  const { write, compose, directory } = await shop(t)
+  const { write, compose, directory } = await setUpShop(t)
   write('db: {image: "db:1", volumes: ["./dump:/dump:ro"]}')
   writeFileSync(path.join(directory, 'dump'), Buffer.alloc(17 * 2 ** 20))
   t.match(await compose('up'), { code: 1, err: /--upload \.\/dump.*--volume \.\/dump/ })
@@ -289,7 +289,7 @@ t.test('a large path is not uploaded until the user chooses --upload or --volume
 })
 
 t.test('the advice for a large path works from another directory', async (t) => {
-  const { compose, directory } = await shop(t)
+  const { compose, directory } = await setUpShop(t)
   mkdirSync(path.join(directory, 'app'))
   const file = 'services: {db: {image: "db:1", volumes: ["./dump:/dump:ro"]}}'
   writeFileSync(path.join(directory, 'app/compose.yaml'), file)
@@ -299,7 +299,7 @@ t.test('the advice for a large path works from another directory', async (t) => 
 })
 
 t.test('"exec" passes on the variables, the user and the directory', async (t) => {
-  const { node, write, compose, commands } = await shop(t)
+  const { node, write, compose, commands } = await setUpShop(t)
   node.store.put(machine(ids.n1, 'n1', { featureLevel: binaryFeatureLevel }))
   write(db)
   await compose('up')
@@ -322,7 +322,7 @@ t.test('"exec" passes on the variables, the user and the directory', async (t) =
 })
 
 t.test('"stop" stops the other containers if one was destroyed by hand', async (t) => {
-  const { write, compose, jangada } = await shop(t)
+  const { write, compose, jangada } = await setUpShop(t)
   write(web, db)
   await compose('up')
   await jangada('destroy shop-db@1')
@@ -330,7 +330,7 @@ t.test('"stop" stops the other containers if one was destroyed by hand', async (
 })
 
 t.test('"down" never deletes data', async (t) => {
-  const { write, compose } = await shop(t)
+  const { write, compose } = await setUpShop(t)
   write(db)
   await compose('up')
   t.match(await compose('down -v'), { code: 2, err: /never deletes data/ })
@@ -355,7 +355,7 @@ t.test('command lines mean the same as in Docker Compose', async (t) => {
 
 t.test('"run -e NAME" copies the variable from the shell', async (t) => {
   let file = ''
-  const { write, compose, jangada } = await shop(t, () => 'waits', {
+  const { write, compose, jangada } = await setUpShop(t, () => 'waits', {
     async *unitExec({ unit }) {
       file = (await jangada(`cat ${unit}`)).out
       yield { kind: 'exit', code: 0 }
@@ -368,7 +368,7 @@ t.test('"run -e NAME" copies the variable from the shell', async (t) => {
 
 t.test('"run" attaches again if its node restarts during the start', async (t) => {
   let attempts = 0
-  const { write, compose, jangada } = await shop(t, () => 'waits', {
+  const { write, compose, jangada } = await setUpShop(t, () => 'waits', {
     async *unitExec() {
       if (++attempts === 1) throw new JangadaError('JGD_UNREACHABLE', 'the node restarts')
       yield { kind: 'stdout', bytes: utf8('done') }
@@ -381,7 +381,7 @@ t.test('"run" attaches again if its node restarts during the start', async (t) =
 })
 
 t.test('"run" lets a command finish after the connection has broken, and then fails', async (t) => {
-  const { node, write, compose } = await shop(t, () => 'waits', {
+  const { node, write, compose } = await setUpShop(t, () => 'waits', {
     async *unitExec({ unit }) {
       yield { kind: 'stdout', bytes: utf8('half of a dump') }
       const { hash } = (await node.ask('GET', `/v1/units/${unit}`)).value.states[0]
@@ -399,7 +399,7 @@ t.test('"run" lets a command finish after the connection has broken, and then fa
 t.test(
   '"job" runs a service on the machine of its project; "down" keeps its secrets',
   async (t) => {
-    const { node, write, compose, jangada, directory } = await shop(t, undefined, {
+    const { node, write, compose, jangada, directory } = await setUpShop(t, undefined, {
       blobs: { ...memoryBlobs(), exists: async () => true },
     })
     writeFileSync(path.join(directory, 'job.env'), 'KEY=secret')
@@ -433,7 +433,7 @@ t.test(
 )
 
 t.test('"job" runs a replicated-job service once for each replica, on any machine', async (t) => {
-  const { node, write, compose } = await shop(t, undefined, {
+  const { node, write, compose } = await setUpShop(t, undefined, {
     blobs: { ...memoryBlobs(), exists: async () => true },
   })
   write('load: {image: "load:1", deploy: {mode: replicated-job, replicas: 4, restart_policy: {}}}')
@@ -450,7 +450,7 @@ t.test('"job" runs a replicated-job service once for each replica, on any machin
 })
 
 t.test('a project that joins the network of a --spread project is spread too', async (t) => {
-  const { write, compose, jangada } = await shop(t)
+  const { write, compose, jangada } = await setUpShop(t)
   const network = '\nnetworks: {default: {name: edge, external: true}}'
   write(`db: {image: "db:1"}${network}`)
   await compose('-p first up --spread')
@@ -460,7 +460,7 @@ t.test('a project that joins the network of a --spread project is spread too', a
 
 t.test('"run" does not attach again after its machine has restarted', async (t) => {
   let attempts = 0
-  const { node, write, compose } = await shop(t, () => 'waits', {
+  const { node, write, compose } = await setUpShop(t, () => 'waits', {
     async *unitExec({ unit }) {
       if (++attempts > 1) return yield { kind: 'exit', code: 0 }
       const { hash } = (await node.ask('GET', `/v1/units/${unit}`)).value.states[0]
@@ -474,7 +474,7 @@ t.test('"run" does not attach again after its machine has restarted', async (t) 
 })
 
 t.test('"down" removes the container of a killed "run" only with --remove-orphans', async (t) => {
-  const { node, write, compose, jangada } = await shop(t)
+  const { node, write, compose, jangada } = await setUpShop(t)
   write(web)
   await compose('up')
   const { out: file } = await jangada('cat shop-web@1')
@@ -486,7 +486,7 @@ t.test('"down" removes the container of a killed "run" only with --remove-orphan
 })
 
 t.test('"down" removes nothing if an error makes the name of the project uncertain', async (t) => {
-  const { write, compose, directory } = await shop(t)
+  const { write, compose, directory } = await setUpShop(t)
   write(web)
   await compose('up')
   writeFileSync(path.join(directory, 'broken.yaml'), 'name: test\nservices: {')
@@ -523,7 +523,7 @@ t.test('an interrupted restart still pauses between its attempts to start', asyn
 })
 
 t.test('"restart" starts the services again even if the node is briefly down', async (t) => {
-  const { node, write, compose, jangada } = await shop(t)
+  const { node, write, compose, jangada } = await setUpShop(t)
   write(web)
   await compose('up')
   const transact = node.store.transact.bind(node.store)
@@ -543,7 +543,7 @@ t.test('"restart" stops nothing if the cluster would refuse the start', async (t
     if (hasBlobs) return 2
     throw new JangadaError('JGD_NOT_FOUND', 'no member has the blob')
   }
-  const { node, write, compose, jangada } = await shop(t, undefined, {
+  const { node, write, compose, jangada } = await setUpShop(t, undefined, {
     blobs: { ...memoryBlobs(), exists: async () => true, replicate },
   })
   const desiredStates = async () => (await jangada('unit-files --fields dstate')).out
@@ -561,7 +561,7 @@ t.test('"restart" stops nothing if the cluster would refuse the start', async (t
 })
 
 /** Runs `other` once, just before the command's first request to `method` and `url` after its stop. */
-function before(
+function beforeRequest(
   method: string,
   url: string,
   other: () => Promise<unknown>,
@@ -581,11 +581,11 @@ function before(
 }
 
 t.test('"restart" does not undo an "up" that comes between its stop and its start', async (t) => {
-  const { write, compose, jangada } = await shop(t)
+  const { write, compose, jangada } = await setUpShop(t)
   write(db)
   await compose('up')
   write(db.replace('db:1', 'db:2'))
-  const up = before('PUT', '/v1/projects/shop', () => compose('up'))
+  const up = beforeRequest('PUT', '/v1/projects/shop', () => compose('up'))
   t.match(await compose('restart', up), { code: 0, out: /db-1 .*running/ })
   t.match((await jangada('cat shop-db@1')).out, 'db:2')
 })
@@ -593,10 +593,10 @@ t.test('"restart" does not undo an "up" that comes between its stop and its star
 t.test(
   '"restart" does not wait for the stop of a service that another command has started',
   async (t) => {
-    const { write, compose } = await shop(t)
+    const { write, compose } = await setUpShop(t)
     write(db)
     await compose('up')
-    const start = before('GET', '/v1/units', () => compose('start'))
+    const start = beforeRequest('GET', '/v1/units', () => compose('start'))
     const { code, out, err } = await compose('restart', start)
     t.match({ code, out }, { code: 1, out: /db-1 .*running/ })
     t.match(err, 'db-1: another command has started it again')
@@ -605,10 +605,10 @@ t.test(
 )
 
 t.test('"restart" does not bring back a project that "down" has removed meanwhile', async (t) => {
-  const { write, compose, jangada } = await shop(t)
+  const { write, compose, jangada } = await setUpShop(t)
   write(db)
   await compose('up')
-  const down = before('PUT', '/v1/projects/shop', () => compose('down'))
+  const down = beforeRequest('PUT', '/v1/projects/shop', () => compose('down'))
   const { code, err } = await compose('restart', down)
   t.match({ code, err }, { code: 1, err: /the project shop does not exist/ })
   t.notMatch(err, 'when the cluster answers again')
@@ -616,7 +616,7 @@ t.test('"restart" does not bring back a project that "down" has removed meanwhil
 })
 
 t.test('a refused "job" starts no dependency, and a refused "run" says why', async (t) => {
-  const { write, compose, jangada } = await shop(t)
+  const { write, compose, jangada } = await setUpShop(t)
   write(db, 'load: {image: "load:1", depends_on: [db]}')
   t.match(await compose('job load --table typo.csv'), { code: 2, err: /typo.csv/ })
   t.notMatch((await jangada('unit-files')).out, 'shop-db')
@@ -626,7 +626,7 @@ t.test('a refused "job" starts no dependency, and a refused "run" says why', asy
 })
 
 t.test('"up --no-deps" leaves the dependencies as they are', async (t) => {
-  const { write, compose } = await shop(t)
+  const { write, compose } = await setUpShop(t)
   const both = [web.replace('}', ', depends_on: [db]}'), db]
   write(...both)
   await compose('up')
@@ -635,7 +635,7 @@ t.test('"up --no-deps" leaves the dependencies as they are', async (t) => {
 })
 
 t.test('commands and options that only Docker Compose has say what to do instead', async (t) => {
-  const { write, compose } = await shop(t)
+  const { write, compose } = await setUpShop(t)
   write(web)
   for (const options of [
     '-v ./a:/a',
@@ -655,7 +655,7 @@ t.test('commands and options that only Docker Compose has say what to do instead
 })
 
 t.test('"ps -q" prints only the ids of running containers', async (t) => {
-  const { node, write, compose } = await shop(t)
+  const { node, write, compose } = await setUpShop(t)
   write(web, db)
   await compose('up -d')
   node.store.put(
@@ -668,7 +668,7 @@ t.test('"ps -q" prints only the ids of running containers', async (t) => {
 })
 
 t.test('a command with a mistake in its options stores no secret', async (t) => {
-  const { write, compose, jangada, directory } = await shop(t)
+  const { write, compose, jangada, directory } = await setUpShop(t)
   const secrets = async () => (await jangada('secret ls')).out.match(/shop_\S+/g) ?? []
   const setKey = (value: string) => writeFileSync(path.join(directory, 'app.env'), `KEY=${value}`)
   const app = 'app: {image: "app:1", env_file: app.env}'
@@ -697,7 +697,7 @@ t.test('a command with a mistake in its options stores no secret', async (t) => 
 t.test(
   '"-f -" reads standard input, and uses the working directory as the project directory',
   async (t) => {
-    const { write, compose, jangada, directory } = await shop(t)
+    const { write, compose, jangada, directory } = await setUpShop(t)
     const piped = (text: string) => ({ terminal: pipedTerminal(text) })
     writeFileSync(path.join(directory, '.env'), 'TAG=7')
     const file = piped('name: shop\nservices:\n  db: {image: "db:${TAG}"}')
@@ -712,7 +712,7 @@ t.test(
 )
 
 t.test('"-f -" refuses input that is missing, cut off or needed for something else', async (t) => {
-  const { compose } = await shop(t)
+  const { compose } = await setUpShop(t)
   const file = () => pipedTerminal(`services: {${db}}`)
   for (const [line, changes, err] of [
     ['down', {}, /standard input is empty/],

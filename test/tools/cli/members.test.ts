@@ -40,7 +40,7 @@ const reportOf = (...list: MemberReport[]): QuorumReport => ({
   pendingChange: '',
 })
 
-const settingsAt = (cluster: TestCluster, changes: Partial<ClusterSettingsRecord>) =>
+const putSettings = (cluster: TestCluster, changes: Partial<ClusterSettingsRecord>) =>
   clusterSettings.put(
     {
       v: 1,
@@ -68,7 +68,7 @@ async function threeVoters(
   const { store } = cluster.node
   const all = [ids.n1, ids.n2, ids.n3]
   store.put(
-    settingsAt(cluster, {}),
+    putSettings(cluster, {}),
     ...all.map((id, at) =>
       machine(id, `n${at + 1}`, { roleCeiling: 'voter', durable: true, featureLevel: 2 }),
     ),
@@ -175,7 +175,7 @@ t.test(
     const { jangada, node } = cluster
     t.match(await jangada('leave n2 --force'), { code: 1, err: /JGD_FEATURE_LEVEL/ })
     node.store.put(
-      settingsAt(cluster, { featureLevel: binaryFeatureLevel }),
+      putSettings(cluster, { featureLevel: binaryFeatureLevel }),
       ...[ids.n1, ids.n2, ids.n3].map((id, at) =>
         machine(id, `n${at + 1}`, {
           roleCeiling: 'voter',
@@ -264,7 +264,7 @@ async function withFourthMachine(
   const cluster = await threeVoters(t)
   const id = machineId('4'.repeat(32))
   cluster.node.store.put(
-    settingsAt(cluster, { featureLevel: binaryFeatureLevel }),
+    putSettings(cluster, { featureLevel: binaryFeatureLevel }),
     machine(id, 'n4', changes),
     placement('db.service', id, placed),
   )
@@ -301,7 +301,7 @@ t.test('"leave" shows how many files await copying; after Ctrl-C the machine sta
   const cluster = await threeVoters(t, undefined, { blobs })
   const { jangada, node } = cluster
   node.store.put(
-    settingsAt(cluster, { featureLevel: binaryFeatureLevel }),
+    putSettings(cluster, { featureLevel: binaryFeatureLevel }),
     machine(machineId('4'.repeat(32)), 'n4', { featureLevel: binaryFeatureLevel }),
   )
   const waiting = (files: string): string =>
@@ -370,7 +370,7 @@ t.test(
 t.test('a promotion is refused while a member runs the previous release', async (t) => {
   const cluster = await threeVoters(t)
   cluster.node.store.put(
-    settingsAt(cluster, { featureLevel: 1 }),
+    putSettings(cluster, { featureLevel: 1 }),
     machine(ids.n3, 'n3', { roleCeiling: 'voter', durable: true }),
   )
   const { code, err } = await cluster.jangada('members promote n2')

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { registries, systemPrefix } from '../../../src/core/records/keyspace.ts'
-import { openRegistry } from '../../../src/node/enrol/registries.ts'
+import { decryptRegistryLogin } from '../../../src/node/enrol/registries.ts'
 import { ClusterKeys } from '../../../src/node/enrol/cluster-keys.ts'
 import { crypto, ids, type Node } from '../../node/api/fixture.ts'
 import { makeTestCluster, pipedTerminal } from './fixture.ts'
@@ -10,7 +10,7 @@ import { makeTestCluster, pipedTerminal } from './fixture.ts'
 async function openCredentials({ store, init }: Node, registry: string): Promise<unknown> {
   const key = await crypto.importKey(init.files.privateKeyPem)
   const clusterKeys = new ClusterKeys({ machineId: ids.n1, key, store, crypto })
-  return openRegistry({ store, clusterKeys }, registry)
+  return decryptRegistryLogin({ store, clusterKeys }, registry)
 }
 
 const password = 'correct horse: battery'

@@ -7,7 +7,7 @@ import { projectFiles } from '../../../src/platform/files/project-files.ts'
 import { makeTestCluster } from './fixture.ts'
 
 /** Creates a test cluster whose commands read real files from a temporary directory. */
-async function withFiles(t: Test) {
+async function clusterWithRealFiles(t: Test) {
   const { jangada } = await makeTestCluster(t)
   const directory = t.testdir()
   return {
@@ -25,7 +25,7 @@ async function withFiles(t: Test) {
 const service = '[Service]\nExecStart=/usr/bin/docker run busybox\n'
 
 t.test('a unit file that is not UTF-8 is refused with the line number', async (t) => {
-  const { write, run } = await withFiles(t)
+  const { write, run } = await clusterWithRealFiles(t)
   write('good.service', service)
   for (const name of ['web.service', 'web@.service']) write(name, `${service}Environment=A=café\n`)
   for (const line of [
@@ -42,7 +42,7 @@ t.test('a unit file that is not UTF-8 is refused with the line number', async (t
 })
 
 t.test('as in systemd, comments may have any bytes, and U+FFFD is a valid character', async (t) => {
-  const { write, run } = await withFiles(t)
+  const { write, run } = await clusterWithRealFiles(t)
   write('comments.service', `# café\n${service}Environment=A=1 \\\n ; café\n B=2\n`)
   write('valid.service', `\uFEFF${service}Environment=A=é\uFFFD\n`, 'utf8')
   t.match(await run('submit comments.service valid.service'), { code: 0 })
@@ -50,7 +50,7 @@ t.test('as in systemd, comments may have any bytes, and U+FFFD is a valid charac
 })
 
 t.test('a cloud-config or a transaction that is not UTF-8 is refused too', async (t) => {
-  const { write, run } = await withFiles(t)
+  const { write, run } = await clusterWithRealFiles(t)
   write('config.yaml', '#cloud-config\nhostname: café\n')
   write('txn.json', '{"then":\n[{"op": "put", "key": "a", "value": "café"}]}')
   for (const line of ['profiles set gpu --cloud-config config.yaml', 'kv txn txn.json'])
@@ -58,7 +58,7 @@ t.test('a cloud-config or a transaction that is not UTF-8 is refused too', async
 })
 
 t.test('the files of a Compose project must be UTF-8, except in comments', async (t) => {
-  const { write, run } = await withFiles(t)
+  const { write, run } = await clusterWithRealFiles(t)
   const files = {
     'compose.yaml': 'name: shop\nservices: {web: {build: ., env_file: web.env, command: café}}',
     '.env': 'A=1\nB=café',

@@ -14,11 +14,11 @@ import { machine, ids } from '../../node/api/fixture.ts'
 import { fakeSystemImage } from '../../sim/system-images.ts'
 import { makeTestCluster } from './fixture.ts'
 
-const running = 'a'.repeat(64)
-const next = 'b'.repeat(64)
+const runningSha256 = 'a'.repeat(64)
+const nextSha256 = 'b'.repeat(64)
 
 const program: Program = {
-  running: async () => ({ sha256: running, size: 1, read: () => readNext() }),
+  running: async () => ({ sha256: runningSha256, size: 1, read: () => readNext() }),
   find: async () => undefined,
   stage: async (chunks) => {
     for await (const _ of chunks) continue
@@ -33,7 +33,7 @@ async function* readNext(): AsyncGenerator<Uint8Array> {
 }
 
 const files = {
-  openBinary: async () => ({ sha256: next, readVersion: async () => '0.2.0' }),
+  openBinary: async () => ({ sha256: nextSha256, readVersion: async () => '0.2.0' }),
   openFile: async () => ({ bytes: 4, chunks: readNext() }),
 }
 
@@ -42,9 +42,9 @@ t.test('the plan shows the order, and only --yes begins the upgrade', async (t) 
   node.store.put(machine(ids.n2, 'n2', { status: 'lost' }))
   const command = 'upgrade release/jangada'
   t.match(await jangada(command, files), { code: 2, err: /release\/SHA256SUMS does not exist/ })
-  known.set('release/SHA256SUMS', `${running}  jangada\n`)
+  known.set('release/SHA256SUMS', `${runningSha256}  jangada\n`)
   t.match(await jangada(command, files), { code: 1, err: /release\/jangada has sha256 b+, not a+/ })
-  known.set('release/SHA256SUMS', `${running}  other\n${next}  jangada\n`)
+  known.set('release/SHA256SUMS', `${runningSha256}  other\n${nextSha256}  jangada\n`)
   t.match(await jangada(command, files), {
     code: 0,
     out: /n1 [^]*2 machines would change to 0\.2\.0[^]*lost, and upgraded when they come back: n2/,
@@ -63,7 +63,7 @@ t.test(
   'the status says why an upgrade has stopped, and how long a rollback is possible',
   async (t) => {
     const { jangada, node } = await makeTestCluster(t, { program })
-    await jangada(`upgrade jangada --sha256 ${next} --yes --no-block`, files)
+    await jangada(`upgrade jangada --sha256 ${nextSha256} --yes --no-block`, files)
     const item = node.store.store.get(upgrades.key('current'))
     const record = item && upgrades.read(item)?.value
     if (record === undefined) throw new Error('there is no upgrade')
@@ -113,7 +113,7 @@ const netbooted = (id: MachineId, name: string, { sticky }: { readonly sticky: b
     {
       ...{ v: 1, machineId: id, name, sticky, state: 'joined', roleCeiling: 'worker', by: 'nonce' },
       ...{
-        keyHash: running,
+        keyHash: runningSha256,
         publicKey: '',
         macs: [],
         uuid: '',
@@ -148,7 +148,7 @@ t.test('the plan for a system image names the machines that an operator must reb
     status: 'full',
   } as const
   node.store.put(clusterSettings.put({ ...settings, featureLevel: binaryFeatureLevel }, 'cluster'))
-  known.set('image.tar.zst.sha256', `${next}  image.tar.zst\n`)
+  known.set('image.tar.zst.sha256', `${nextSha256}  image.tar.zst\n`)
   const image = { ...files, readImageManifest: async () => imageWith(2).manifest }
   const command = 'upgrade image.tar.zst'
   t.match(await jangada(command, image), { code: 1, err: /there is no image jangada/ })
@@ -174,10 +174,10 @@ t.test('the plan for a system image names the machines that an operator must reb
     code: 0,
     out: /n2 .* waiting\n[^]*upgrade of the image jangada from version-1 to version-2 is in progress/,
   })
-  t.match(await jangada(`upgrade jangada --sha256 ${next}`, files), {
+  t.match(await jangada(`upgrade jangada --sha256 ${nextSha256}`, files), {
     out: /3 machines would change/,
   })
-  t.match(await jangada(`upgrade jangada --sha256 ${next} --name x`, files), {
+  t.match(await jangada(`upgrade jangada --sha256 ${nextSha256} --name x`, files), {
     code: 2,
     err: /--name is only for system images/,
   })
@@ -185,11 +185,11 @@ t.test('the plan for a system image names the machines that an operator must reb
 
 t.test('an upgrade warns about machines that the previous upgrade missed', async (t) => {
   const { jangada, node } = await makeTestCluster(t, { program })
-  const to = { sha256: next, size: 1, version: 'version-2', featureLevel: 0 }
+  const to = { sha256: nextSha256, size: 1, version: 'version-2', featureLevel: 0 }
   const progress = { state: 'done' as const, reason: '', attempt: 1, absent: [ids.n2] }
   const times = { intervalMs: 0, startedMs: 1 }
   const record = { v: 1 as const, to, from: to, source: ids.n1, ...progress, ...times }
-  const command = `upgrade jangada --sha256 ${next}`
+  const command = `upgrade jangada --sha256 ${nextSha256}`
   node.store.put(upgrades.put(record, 'current'), ...netbooted(ids.n2, 'n2', { sticky: true }))
   const rootImage = rootImageOf(imageWith(1).manifest) ?? ''
   node.store.put(machine(ids.n2, 'n2', { status: 'lost', rootImage }))

@@ -32,11 +32,11 @@ interface Network {
   readonly onMachine: (...args: string[]) => string
 }
 
-let networks = 0
+let networkCount = 0
 
 function makeNetwork(t: Test, ...bridgeOptions: string[]): Network {
-  networks += 1
-  const [lan, machine] = ['s', 'm'].map((side) => `jgi-${process.pid}-${networks}${side}`) as [
+  networkCount += 1
+  const [lan, machine] = ['s', 'm'].map((side) => `jgi-${process.pid}-${networkCount}${side}`) as [
     string,
     string,
   ]

@@ -30,7 +30,7 @@ async function serve(
 }
 
 /** Serves `file` with support for ranges, and records the start offset of each response. */
-const complete =
+const serveWholeFile =
   (starts: number[], content: Uint8Array = file): RequestListener =>
   (request, response) => {
     const start = Number(/^bytes=(\d+)-$/.exec(request.headers.range ?? '')?.[1] ?? 0)
@@ -62,7 +62,7 @@ t.test('a download continues at another node when the first one stops', { skip }
     response.write(file.subarray(0, halfLength), () => response.destroy())
     first.server.close()
   })
-  const second = await serve(t, complete(starts))
+  const second = await serve(t, serveWholeFile(starts))
   const shell = await initramfsShell(t)
   const { code, output } = await shell.run(
     `fetch http://${first.host}/boot/1/root.squashfs?nonce=N1 /tmp/root ${sha256}`,
@@ -78,7 +78,7 @@ t.test('a download switches away from a node that has gone silent', { skip }, as
     response.writeHead(200, { 'content-length': file.length })
     response.write(file.subarray(0, halfLength))
   })
-  const second = await serve(t, complete(starts))
+  const second = await serve(t, serveWholeFile(starts))
   const shell = await initramfsShell(t)
   const isSilent = `[ $server = ${silent.host} ] && [ $(size_of /tmp/root) = ${halfLength} ]`
   const { code, output } = await shell.run(
@@ -128,7 +128,7 @@ t.test('a download fails when no node answers for too long', { skip }, async (t)
 })
 
 t.test('a compressed file that cannot be unpacked is refused', { skip }, async (t) => {
-  const node = await serve(t, complete([], zstdCompressSync(file)))
+  const node = await serve(t, serveWholeFile([], zstdCompressSync(file)))
   const shell = await initramfsShell(t)
   // A directory at the target path simulates a target that cannot be written, as when the memory is full.
   const { code } = await shell.run(
@@ -141,7 +141,7 @@ t.test('a file with a wrong digest is refused after five downloads', { skip }, a
   const starts: number[] = []
   const changed = Buffer.from(file)
   changed[halfLength] = (changed[halfLength] ?? 0) ^ 1
-  const node = await serve(t, complete(starts, changed))
+  const node = await serve(t, serveWholeFile(starts, changed))
   const shell = await initramfsShell(t)
   const { code, output } = await shell.run(`fetch http://${node.host}/root /tmp/root ${sha256}`)
   t.not(code, 0)
@@ -150,7 +150,7 @@ t.test('a file with a wrong digest is refused after five downloads', { skip }, a
 })
 
 t.test('a compressed file is unpacked, and its content is checked', { skip }, async (t) => {
-  const node = await serve(t, complete([], zstdCompressSync(file)))
+  const node = await serve(t, serveWholeFile([], zstdCompressSync(file)))
   const shell = await initramfsShell(t)
   const { code, output } = await shell.run(
     `fetch http://${node.host}/jangada.zst /tmp/jangada.zst ${sha256} && sha256sum </tmp/jangada`,
@@ -161,7 +161,7 @@ t.test('a compressed file is unpacked, and its content is checked', { skip }, as
 
 t.test('a machine without enough memory reports it to the boot node', { skip }, async (t) => {
   const paths: string[] = []
-  const respond = complete([])
+  const respond = serveWholeFile([])
   const node = await serve(t, (request, response) => {
     paths.push(request.url ?? '')
     respond(request, response)

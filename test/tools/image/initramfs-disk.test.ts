@@ -8,8 +8,8 @@ import { untilLinkRuns } from '../../node/boot/namespaces.ts'
 import { initramfsShell } from './initramfs-shell.ts'
 
 const skip = process.getuid?.() === 0 ? false : 'mounts and network namespaces need root'
-const begin = '. /lib/initramfs-disk; fail() { echo "FAILED: $*"; exit 1; }; links=eth0;'
-const lastAddress = [
+const preamble = '. /lib/initramfs-disk; fail() { echo "FAILED: $*"; exit 1; }; links=eth0;'
+const savedAddressArguments = [
   'jangada.address=10.77.0.130/24',
   'jangada.router=10.77.0.254',
   'jangada.dns=9.9.9.9,1.1.1.1',
@@ -29,8 +29,8 @@ t.test('without a DHCP server, the machine reuses its previous address', { skip 
   for (const name of [machine, other]) await untilLinkRuns(name, 'eth0')
   const shell = await initramfsShell(t)
   const use = () =>
-    shell.run(`${begin} use_last_address && cat /tmp/hostname /tmp/resolv.conf`, {
-      kernelArguments: lastAddress,
+    shell.run(`${preamble} use_last_address && cat /tmp/hostname /tmp/resolv.conf`, {
+      kernelArguments: savedAddressArguments,
       namespace: machine,
     })
   ip('-n', other, 'address', 'add', '10.77.0.130/24', 'dev', 'eth0')
@@ -53,7 +53,7 @@ t.test('a damaged file in the on-disk copy of the system is not used', { skip },
   const file = path.join(shell.root, 'local/jangada')
   const take = (text: string) => {
     writeFileSync(file, text)
-    const script = `${begin} take jangada /tmp/jangada ${sha256OfText('whole')}; cat /tmp/jangada`
+    const script = `${preamble} take jangada /tmp/jangada ${sha256OfText('whole')}; cat /tmp/jangada`
     return shell.run(script, { kernelArguments: 'jangada.slot=b' })
   }
   t.match(await take('whole'), { code: 0, output: 'whole' })

@@ -129,7 +129,7 @@ t.test('the cluster is stopped', stop)
 
 t.test('a flipped byte or a truncation is always detected', async (t) => {
   const whole = readFileSync(at('a.snapshot'))
-  const codeWith = async (bytes: Uint8Array): Promise<string> => {
+  const verifyOutcomeOf = async (bytes: Uint8Array): Promise<string> => {
     writeFileSync(at('c.snapshot'), bytes)
     return verifySnapshot(at('c.snapshot')).then(
       () => 'passed',
@@ -140,13 +140,13 @@ t.test('a flipped byte or a truncation is always detected', async (t) => {
   for (let offset = 0; offset < whole.length; offset += 997) {
     const bytes = Buffer.from(whole)
     bytes[offset] = (bytes[offset] ?? 0) ^ 0x10
-    codes.add(await codeWith(bytes))
+    codes.add(await verifyOutcomeOf(bytes))
   }
   for (const length of [0, 10, 100, whole.length - 9, whole.length - 1]) {
-    codes.add(await codeWith(whole.subarray(0, length)))
+    codes.add(await verifyOutcomeOf(whole.subarray(0, length)))
   }
   t.same([...codes], ['JGD_WAL_DAMAGED'])
-  t.equal(await codeWith(whole), 'passed')
+  t.equal(await verifyOutcomeOf(whole), 'passed')
   await t.rejects(verifySnapshot(at('none')), { code: 'JGD_NOT_FOUND' })
 })
 

@@ -353,7 +353,7 @@ await t.test('a blank machine (a VM without an OS) boots only over the network',
     "require('node:dgram').createSocket('udp4').on('message', " +
     "(m) => require('node:fs').appendFileSync('/run/dhcp', m.toString('hex') + ' ')).bind(67)"
   await rack.startService('n1', 'dhcp', ['jangada', '-e', listenForDhcp])
-  await rack.blankUp('b1')
+  await rack.powerOnBlank('b1')
   const dhcpRequests = async (): Promise<string> =>
     (await rack.exec('n1', ['cat', '/run/dhcp'])).stdout
   await waitUntil('n1 receives its DHCP request', async () => (await dhcpRequests()) !== '')
@@ -367,7 +367,7 @@ await t.test('a blank machine (a VM without an OS) boots only over the network',
   t.match(await rack.logs('b1'), /iPXE/, 'its screen output is in its log')
   const [status] = (await rack.ls()).blanks
   t.match(status, { name: 'b1', state: 'running', link: 'up', uuid: blankUuid })
-  await rack.blankDown('b1')
+  await rack.powerOffBlank('b1')
   t.match((await rack.ls()).blanks[0], { state: 'off', link: 'none', qemuPid: null })
 })
 

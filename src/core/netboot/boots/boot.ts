@@ -311,7 +311,7 @@ const progressOfState: Readonly<Record<BootStage['state'], number>> = {
  * Adds the stages after the kernel has started, which are in the cluster's records, and removes what the boot
  * nodes saw before or after this boot.
  */
-export function withRecords(
+export function withRecordedStages(
   boot: Boot,
   admission: AdmissionRecord | undefined,
   machine: MachineRecord | undefined,
@@ -347,7 +347,7 @@ export function withRecords(
  * Builds a boot from the admission record alone, for a machine that waits for admission and whose boot no boot node has
  * recorded.
  */
-export const bootOfRecords = (admission: AdmissionRecord): Boot => ({
+export const bootFromAdmission = (admission: AdmissionRecord): Boot => ({
   mac: admission.macs[0] ?? '',
   stages: admissionStage(admission),
   earlierEnds: [],

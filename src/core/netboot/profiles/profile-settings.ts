@@ -224,9 +224,9 @@ export function findInheritanceFault(
   if (before?.name !== defaultProfileName || before.disk !== true || after.disk === true) {
     return undefined
   }
-  const heir = others.find(({ voter, disk }) => voter === true && disk === undefined)
-  if (heir === undefined) return undefined
-  return `the profile ${heir.name} inherits disk=yes from ${defaultProfileName} and needs it for voter=yes. First run "jangada profiles set ${heir.name} disk=yes"`
+  const inheritingProfile = others.find(({ voter, disk }) => voter === true && disk === undefined)
+  if (inheritingProfile === undefined) return undefined
+  return `the profile ${inheritingProfile.name} inherits disk=yes from ${defaultProfileName} and needs it for voter=yes. First run "jangada profiles set ${inheritingProfile.name} disk=yes"`
 }
 
 /**

@@ -21,7 +21,8 @@ const initrd = ['initrd=initrd.img']
 /** `drives` is the number of disks to try if the network boot fails (`countBootDrives`). */
 export function createIpxeWriter(templates: IpxeTemplates, drives: number): ScriptWriter {
   // What the machine does when it cannot boot over the network now.
-  const end = drives === 0 ? templates.retry : render(templates.disk, { drives: String(drives) })
+  const fallbackScript =
+    drives === 0 ? templates.retry : render(templates.disk, { drives: String(drives) })
   return {
     boot: (boot) =>
       render(templates.boot, {
@@ -30,11 +31,11 @@ export function createIpxeWriter(templates: IpxeTemplates, drives: number): Scri
         kernel: `http://${boot.server}${pathOf(boot, boot.image.kernel)}`,
         initramfs: `http://${boot.server}${pathOf(boot, boot.image.initramfs)}`,
         arguments: kernelArguments(boot, { initrd, loaderBytes: 0 }).join(' '),
-      }) + end,
+      }) + fallbackScript,
     // `new-boot` is the same as `retry` here, because iPXE repeats its DHCP request before each new attempt.
     wait: (reason, next) =>
-      render(templates.wait, { reason, next: next === 'disk' ? 'disk' : 'retry' }) + end,
-    askWithSerial: () => templates.serial + end,
+      render(templates.wait, { reason, next: next === 'disk' ? 'disk' : 'retry' }) + fallbackScript,
+    askWithSerial: () => templates.serial + fallbackScript,
   }
 }
 

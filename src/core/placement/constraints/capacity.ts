@@ -29,7 +29,7 @@ export type CapacityObstacle =
       readonly stopping: boolean
     }
   | {
-      readonly kind: Amount
+      readonly kind: Resource
       readonly wanted: number
       /** The capacity that can still be reserved on the machine. */
       readonly free: number
@@ -37,8 +37,8 @@ export type CapacityObstacle =
       readonly stopping: number
     }
 
-const amounts = ['memoryBytes', 'nanoCpus'] as const
-type Amount = (typeof amounts)[number]
+const resources = ['memoryBytes', 'nanoCpus'] as const
+type Resource = (typeof resources)[number]
 
 export const capacity: Constraint<CapacityObstacle> = {
   enforced: 'atPlacement',
@@ -49,14 +49,14 @@ export const capacity: Constraint<CapacityObstacle> = {
   },
   findObstacle(unit, state, cluster) {
     if (reservesNothing(unit.needs)) return undefined
-    return capacityObstacle(unit, state, replacedBy(unit, state, cluster))
+    return capacityObstacle(unit, state, unitsReplacedBy(unit, state, cluster))
   },
   /**
    * Checks only the resources whose reservation has grown compared with `before`. Units that are being stopped there,
    * or that leave because of this unit, count as gone.
    */
   obstacleAfterChange(unit, state, cluster, before) {
-    const freed = [unit, ...replacedBy(unit, state, cluster), ...state.reserved.leaving]
+    const freed = [unit, ...unitsReplacedBy(unit, state, cluster), ...state.reserved.leaving]
     return capacityObstacle({ ...unit, needs: increasedNeeds(before, unit.needs) }, state, freed)
   },
   describe(obstacle) {
@@ -92,7 +92,7 @@ export const capacity: Constraint<CapacityObstacle> = {
       : obstacle.free + obstacle.stopping >= obstacle.wanted,
   findViolation({ name, needs }, { machine, units, leaving }) {
     const presentUnits = [...units, ...leaving]
-    for (const resource of amounts) {
+    for (const resource of resources) {
       if (needs[resource] <= 0) continue
       const reserved = presentUnits.reduce((sum, other) => sum + other.needs[resource], 0)
       if (reserved > machine.capacity[resource]) return `${resource}: ${reserved}`
@@ -121,7 +121,7 @@ export const lacksCapacity = (
 ): boolean =>
   counts.port !== undefined || counts.memoryBytes !== undefined || counts.nanoCpus !== undefined
 
-const replacedBy = (
+const unitsReplacedBy = (
   unit: SchedulerUnit,
   state: MachineState,
   cluster: SchedulerView,
@@ -152,7 +152,7 @@ export function capacityObstacle(
     needs.nanoCpus <= machine.capacity.nanoCpus - reserved.nanoCpus
   // A fast path for the usual case. The loop below is several times slower.
   if (fits) return undefined
-  for (const resource of amounts) {
+  for (const resource of resources) {
     const free = machine.capacity[resource] - reserved[resource] + sumOf(freed, resource)
     if (needs[resource] > 0 && needs[resource] > free) {
       const others = reserved.leaving.filter((each) => !isSameUnit(each))
@@ -163,7 +163,7 @@ export function capacityObstacle(
   return undefined
 }
 
-const sumOf = (holders: readonly ReservingUnit[], resource: Amount): number =>
+const sumOf = (holders: readonly ReservingUnit[], resource: Resource): number =>
   holders.reduce((sum, { needs }) => sum + needs[resource], 0)
 
 /** Whether the machine will have room once the units that are being stopped there are gone. */
@@ -182,7 +182,7 @@ export function willHaveCapacity(
 
 /** Returns the full new amount of each resource whose reservation has grown, and 0 for the others. */
 function increasedNeeds(before: Needs, needs: Needs): Needs {
-  const ifIncreased = (resource: Amount): number =>
+  const ifIncreased = (resource: Resource): number =>
     needs[resource] > before[resource] ? needs[resource] : 0
   const isNew = ({ port, ip }: HostPort): boolean =>
     !before.ports.some((other) => other.port === port && other.ip === ip)

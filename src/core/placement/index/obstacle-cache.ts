@@ -144,14 +144,14 @@ export class ObstacleCache {
     else {
       // `eligible`: the machines that match `MachineMetadata=`; undefined means all machines.
       // `eligibleCount`: the number of requested machines that match.
-      // `allowed`: the number of other ready machines that match. `MachineOf=` or `Group=` excludes them.
+      // `otherEligibleCount`: the number of other ready machines that match. `MachineOf=` or `Group=` excludes them.
       const eligible = machineTable.metadataIndex.eligible(unit.rules)
       const eligibleCount = requested.filter(
         (state) => eligible?.has(machineTable.positionOf(state)) ?? true,
       ).length
-      const allowed = machineTable.readyCount(eligible) - eligibleCount
-      count('metadata', others - allowed)
-      count(unit.rules.group === undefined ? 'peerElsewhere' : 'groupElsewhere', allowed)
+      const otherEligibleCount = machineTable.readyCount(eligible) - eligibleCount
+      count('metadata', others - otherEligibleCount)
+      count(unit.rules.group === undefined ? 'peerElsewhere' : 'groupElsewhere', otherEligibleCount)
     }
     return counts
   }

@@ -43,7 +43,7 @@ export const withoutMarks = (word: string): string =>
  * port or a directory is missing. Returns the variable's name. An empty variable at the end of a name (`web${SUFFIX}`)
  * is not reported.
  */
-export function missingPart(value: string): string | undefined {
+export function findEmptyFieldVariable(value: string): string | undefined {
   if (value.startsWith(omittedWord)) return value.slice(omittedWord.length)
   const variable = `${mark}(\\w*)${mark}`
   // Several empty variables in a row also leave the part empty.

@@ -12,7 +12,7 @@ import { newDraft } from './draft.ts'
 import type { Draft, RunContext } from './draft.ts'
 import { containerInMode, isUserDefinedNetwork, toRecord } from './setters.ts'
 import { type SecretUse, secretConflicts } from '../secret-uses.ts'
-import { isOmittedWord, missingPart, withoutMarks } from './empty-variables.ts'
+import { isOmittedWord, findEmptyFieldVariable, withoutMarks } from './empty-variables.ts'
 import { localVolumesOf } from './volumes.ts'
 import type { PullPolicy } from '../types.ts'
 import { unknownValue } from '../syntax/words.ts'
@@ -233,11 +233,11 @@ class FlagReader {
       return true
     }
     const isChecked = restrictingFlags.has(flag.name) || isOmittedWord(value)
-    const missing = isChecked ? missingPart(value) : undefined
+    const missing = isChecked ? findEmptyFieldVariable(value) : undefined
     if (missing !== undefined && !this.#namedVariables.has(missing)) {
       this.#namedVariables.add(missing)
       this.unsafeEmptyVariables.push(
-        `${written}: \${${missing}} is empty, and the flag would then allow more: ` +
+        `${written}: \${${missing}} is empty, so the flag would give more access than intended: ` +
           'set the variable with Environment= or EnvironmentFile=, or write the value',
       )
     }
@@ -277,23 +277,23 @@ function firstWithValue(letters: readonly (DockerFlag | undefined)[]): number {
 }
 
 /** The word has an unpaired backquote. A shell would have joined the words between the two backquotes. */
-const isHalfQuoted = (word: string): boolean => word.split('`').length % 2 === 0
+const hasUnpairedBackquote = (word: string): boolean => word.split('`').length % 2 === 0
 
 /**
  * Whether the word contains a command substitution. Backquotes directly inside parentheses are ignored, because some
  * programs use them as quotes, as in Traefik's labels: "Host(`example.com`)".
  */
-function runsCommand(word: string): boolean {
+function hasCommandSubstitution(word: string): boolean {
   const from = word.indexOf('(`')
   const to = word.lastIndexOf('`)')
   const isRule = from >= 0 && to > from + 1 && word[from - 1] !== '$'
   const rest = isRule ? word.slice(0, from) + word.slice(to + 2) : word
-  return isHalfQuoted(rest) || /`.+`|\$\(/.test(rest)
+  return hasUnpairedBackquote(rest) || /`.+`|\$\(/.test(rest)
 }
 
 function shellInFlags(values: FlagReader['values'], image = ''): string[] {
-  const flag = values.find(({ value }) => runsCommand(value))
-  if (flag === undefined && !runsCommand(image)) return []
+  const flag = values.find(({ value }) => hasCommandSubstitution(value))
+  if (flag === undefined && !hasCommandSubstitution(image)) return []
   const found = flag?.text ?? withoutMarks(image)
   return [
     `${found}: only a shell replaces \`…\` and $(…) by the output of a command, and this line does not run in a shell: ` +
@@ -308,7 +308,8 @@ function shellInFlags(values: FlagReader['values'], image = ''): string[] {
 function shellInCommand(command: readonly string[]): string[] {
   const found = command.find(
     (word) =>
-      /^(?:&|\||&&|\|\||[12]?>&[12]|[12&]?>>?|[12&]?>>?\/.+)$/.test(word) || isHalfQuoted(word),
+      /^(?:&|\||&&|\|\||[12]?>&[12]|[12&]?>>?|[12&]?>>?\/.+)$/.test(word) ||
+      hasUnpairedBackquote(word),
   )
   if (found === undefined) return []
   return [

@@ -120,7 +120,7 @@ export function setPublish(draft: Draft, value: string): FlagError | undefined {
 function countPorts(draft: Draft, { range: [from, to] }: ContainerPorts): FlagError | undefined {
   draft.portsNamed += to - from + 1
   if (draft.portsNamed <= portsMax) return undefined
-  return `a unit can have at most ${portsMax} ports; for more, use --network=host`
+  return `a unit can have at most ${portsMax} ports; if it needs more, use --network=host`
 }
 
 /** Converts the long form, `published=80,target=8080,protocol=tcp`, to the short form. */

@@ -185,7 +185,7 @@ const unknownSpecifier = /%[\dekxzFKOQXZ]/
 
 const usesBashSyntax = /^[-@:+!]*(?:\S*\/)?sh\s.*(?:[\s"';]source\s|\[\[\s|<<<)/
 
-const keepDockerHost =
+const keepDockerHostReason =
   'without DOCKER_HOST, the containers are hidden from the cluster: keep this variable'
 
 const scriptTokens =
@@ -226,9 +226,9 @@ const untrackedProcessSettings = [
   {
     key: /^Exec/,
     value: /\b(?:unset +(?:\w+ +){0,8}|env +(?:-u *|--unset[= ]))DOCKER_HOST\b/,
-    reason: keepDockerHost,
+    reason: keepDockerHostReason,
   },
-  { key: /^UnsetEnvironment$/, value: /\bDOCKER_HOST\b/, reason: keepDockerHost },
+  { key: /^UnsetEnvironment$/, value: /\bDOCKER_HOST\b/, reason: keepDockerHostReason },
   {
     key: /^PAMName$/,
     value: /./,

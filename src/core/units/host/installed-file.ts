@@ -29,7 +29,7 @@ export interface InstallFacts {
 /** systemd refuses to start a unit if it cannot load a unit in one of these keys. */
 const requirementKeys: ReadonlySet<string> = new Set(['Requires', 'BindsTo', 'BindTo'])
 /** These keys would keep the agent from starting and stopping the unit. */
-const refusalKeys: ReadonlySet<string> = new Set(['RefuseManualStart', 'RefuseManualStop'])
+const refuseManualKeys: ReadonlySet<string> = new Set(['RefuseManualStart', 'RefuseManualStop'])
 
 /** The units that the file requires, and that systemd might not have. */
 export const requiredUnits = ({ dependencies }: HostUnitSpec): readonly string[] => [
@@ -43,7 +43,7 @@ export function installedFile(spec: HostUnitSpec, facts: InstallFacts): string {
   const leftToAgent = new Set([...unknown, ...servicesOnEveryMachine])
   const own = spec.options
     .filter(({ section }) => section !== 'X-Fleet' && section !== 'Install')
-    .filter(({ section, name }) => section !== 'Unit' || !refusalKeys.has(name))
+    .filter(({ section, name }) => section !== 'Unit' || !refuseManualKeys.has(name))
     .map(({ section, name, value }): UnitOption => {
       const withId = value.replaceAll(/%[%m]/g, (found) =>
         found === '%m' ? facts.machineId : found,

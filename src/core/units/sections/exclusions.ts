@@ -28,8 +28,8 @@ export function readExclusions(
     return values
   }
   const excludedMachineIds = read('ExcludeMachineID').map(({ value, line }) => {
-    const isPending = name.kind === 'template' && value.includes('%')
-    if (!isPending && !isMachineId(value) && !isShortMachineId(value)) {
+    const hasUnexpandedSpecifier = name.kind === 'template' && value.includes('%')
+    if (!hasUnexpandedSpecifier && !isMachineId(value) && !isShortMachineId(value)) {
       report(line, `ExcludeMachineID=${value}: expected 32 lower-case hex digits, or the first 8`)
     }
     return value

@@ -40,8 +40,8 @@ export function readGroup(
   const option = valuesOfKey(options, 'X-Fleet', 'Group').at(-1)
   const group = option && valuesOf(option, name, report)?.at(-1)
   if (option === undefined || group === undefined) return { group: undefined }
-  const isPending = name.kind === 'template' && group.includes('%')
-  if (!isPending && !/^[a-zA-Z0-9][\w.-]{0,127}$/.test(group)) {
+  const hasUnexpandedSpecifier = name.kind === 'template' && group.includes('%')
+  if (!hasUnexpandedSpecifier && !/^[a-zA-Z0-9][\w.-]{0,127}$/.test(group)) {
     report(option.line, `Group=${group}: use up to 128 letters, digits, "_", "." and "-"`)
   }
   const others = { Global: global, MachineOf: machineOf.length > 0, Replaces: replaces.length > 0 }

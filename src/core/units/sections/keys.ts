@@ -71,7 +71,7 @@ const failureKeys: ReadonlySet<string> = new Set([
  */
 const shellText = /["'][^"']*[^"'$]\$[A-Za-z_]|(["']);\1/
 /** Plain systemd keys that appear in units written for fleet, but that earlier Jangada releases refuse. */
-const fleetUnitKeys: ReadonlySet<string> = new Set([
+const systemdKeysOfFleetUnits: ReadonlySet<string> = new Set([
   ...['Unit.Before', 'Service.Type', 'Service.RemainAfterExit'],
 ])
 
@@ -85,8 +85,9 @@ export function featureOfKey({ section, name, value }: UnitOption): Feature | un
   }
   if (section === 'X-Fleet' && name === 'RunAs') return 'hostUnits'
   if (failureKeys.has(`${section}.${name}`)) return 'failureKeys'
-  const isFleetKey = fleetUnitKeys.has(`${section}.${name}`) || isOldKeyName(section, name)
-  if (isFleetKey || reasonIgnored(section, name) !== undefined) return 'fleetUnits'
+  const isUsedInFleetUnits =
+    systemdKeysOfFleetUnits.has(`${section}.${name}`) || isOldKeyName(section, name)
+  if (isUsedInFleetUnits || reasonIgnored(section, name) !== undefined) return 'fleetUnits'
   if (
     section === 'X-Compose' ||
     (section === 'X-Fleet' && [...groupKeys, ...overlayKeys].includes(name))

@@ -88,11 +88,12 @@ function clearEarlierValues(collected: Collected, key: string): void {
  */
 function writtenValues({ name, value: line }: LocatedOption): readonly string[] | string {
   const key = fleetKeys[name]
-  const isMany = line.startsWith('"') && line.endsWith('"')
-  if (!isMany && line.startsWith('"')) return 'write either all values or no value in double quotes'
+  const isQuotedList = line.startsWith('"') && line.endsWith('"')
+  if (!isQuotedList && line.startsWith('"'))
+    return 'write either all values or no value in double quotes'
   // Only `Conflicts=` accepts several values without quotes (fleet `splitCombine`).
-  if (!isMany && key === 'Conflicts') return line.split(/[ \t]+/)
-  if (!isMany) {
+  if (!isQuotedList && key === 'Conflicts') return line.split(/[ \t]+/)
+  if (!isQuotedList) {
     const isOneLabel = key === 'MachineMetadata' && line.split('=').length === 2
     return /\s/.test(line) && !isOneLabel
       ? 'write each value in double quotes, or each value on its own line'
@@ -176,11 +177,11 @@ function readValue(
   name: ParsedUnitName,
   report: Report,
 ): void {
-  const isPending = name.kind === 'template' && value.includes('%')
+  const hasUnexpandedSpecifier = name.kind === 'template' && value.includes('%')
   switch (key) {
     case 'MachineID':
       collected.machineIds.push({ value, line })
-      if (!isPending && !isMachineId(value) && !isShortMachineId(value)) {
+      if (!hasUnexpandedSpecifier && !isMachineId(value) && !isShortMachineId(value)) {
         report(line, `MachineID=${value}: expected 32 lower-case hex digits, or the first 8`)
       }
       return
@@ -201,7 +202,7 @@ function readValue(
       return
     }
     case 'MachineOf': {
-      const other = isPending ? undefined : parseUnitName(value)
+      const other = hasUnexpandedSpecifier ? undefined : parseUnitName(value)
       if (other?.ok === false) report(line, `MachineOf=${value}: ${other.reason}`)
       else if (other?.ok === true && other.name.kind === 'template') {
         report(line, `MachineOf=${value}: a template does not run; write one of its instances`)

@@ -346,9 +346,11 @@ class SectionReader {
   #keepUnset(option: LocatedOption, part: ValuePart): ValuePart {
     if (part.kind !== 'variable' || this.#variables?.has(part.name) !== false) return part
     const text = formatUnexpanded([part])
-    const ofJob = explainMissingColumn(this.#options, part.name)
+    const missingColumnHint = explainMissingColumn(this.#options, part.name)
     const advice =
-      ofJob === undefined ? 'Set it there with Environment=, or write' : `${ofJob} Write`
+      missingColumnHint === undefined
+        ? 'Set it there with Environment=, or write'
+        : `${missingColumnHint} Write`
     this.#diagnostics.errorOnSubmit(
       option.line,
       `${option.name}=${option.value}: ${text} is not set in [Service] and would be empty. ${advice} ` +
@@ -388,7 +390,7 @@ class SectionReader {
 }
 
 /** Rewrites an error from `docker/run.ts` so that it names the `[Container]` key instead of the flag. */
-export function nameKeyOfFlag(
+export function replaceFlagWithKey(
   reason: string,
   { flagOrigins = [], line }: UnexpandedRunCommand,
 ): { readonly reason: string; readonly line: number } {

@@ -204,7 +204,7 @@ export function readKillMode(
  */
 const types: readonly string[] = ['simple', 'exec', 'idle', 'notify', 'forking', 'oneshot']
 
-export function readType(
+export function checkType(
   options: readonly LocatedOption[],
   { error, warn }: Pick<Diagnostics, 'error' | 'warn'>,
 ): void {

@@ -150,7 +150,7 @@ function byteAt(written: string, index: number): number {
 }
 
 /** The lowest code point for each number of bytes (RFC 3629). */
-const leastOfLength = [0, 0, 0x80, 0x800, 0x1_0000]
+const lowestCodePointByLength = [0, 0, 0x80, 0x800, 0x1_0000]
 
 /**
  * Undefined when the `length` bytes are not a valid character. Using a `TextDecoder` for each would take ten
@@ -166,7 +166,9 @@ function codePointOf(written: string, length: number): number | undefined {
     code = (code << 6) | (byte & 0x3f)
   }
   const isSurrogate = code >= 0xd800 && code < 0xe000
-  return code < (leastOfLength[length] ?? 0) || code > 0x10_ffff || isSurrogate ? undefined : code
+  return code < (lowestCodePointByLength[length] ?? 0) || code > 0x10_ffff || isSurrogate
+    ? undefined
+    : code
 }
 
 export type UnexpandedResult =

@@ -33,7 +33,7 @@ export class UnitRuns implements LocalRuns {
   #installedHostUnits: ReadonlySet<string> = new Set()
   #isEngineReachable = false
   /** A fingerprint of the last `update` arguments, used to skip updates that change nothing. */
-  #summary = ''
+  #fingerprint = ''
 
   constructor(options: UnitRunsOptions) {
     this.#options = options
@@ -42,8 +42,8 @@ export class UnitRuns implements LocalRuns {
   /** `containers` is undefined while the engine does not answer. */
   update(containers: readonly ContainerFacts[] | undefined, hostUnits: readonly string[]): void {
     const summary = `${containers?.map(({ id, state }) => id + state).join() ?? '-'} ${hostUnits.join()}`
-    if (summary === this.#summary) return
-    this.#summary = summary
+    if (summary === this.#fingerprint) return
+    this.#fingerprint = summary
     const started = (containers ?? [])
       .filter(({ state }) => state !== 'created')
       .toSorted((a, b) => (a.startedAtMs ?? 0) - (b.startedAtMs ?? 0))

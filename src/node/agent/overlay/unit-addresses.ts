@@ -54,7 +54,7 @@ export class UnitAddresses {
   /** The containers that the engine last listed, by address. The map is kept while the engine does not answer. */
   #listed: ReadonlyMap<string, Attachment> = new Map()
   /** The latest network creation. Each creation waits for the previous one. Never rejects. */
-  #lastChange: Promise<unknown> = Promise.resolve()
+  #lastNetworkCreation: Promise<unknown> = Promise.resolve()
   readonly #prepareTask = new CoalescedTask(() => this.#prepareBridges())
   /**
    * The ids of the running containers at the last `update`. A new container adds a bridge port, which must be
@@ -121,11 +121,17 @@ export class UnitAddresses {
       throw new StartNotAllowed(`it waits for the overlay network: ${status.reason}`)
     const { isInternal = false } = overlay
     const setsHostname = (container.Hostname ?? '') !== ''
-    const { address, network } = this.#choose({ subnet: status.subnet, setsHostname, isInternal })
+    const { address, network } = this.#chooseAddress({
+      subnet: status.subnet,
+      setsHostname,
+      isInternal,
+    })
     const attachment = { address, networks: overlay.networks.map(({ name }) => name) }
     this.#reserved.set(unit, attachment)
-    const created = this.#lastChange.then(() => this.#createNetwork(network, status.subnet))
-    this.#lastChange = created.catch(() => undefined)
+    const created = this.#lastNetworkCreation.then(() =>
+      this.#createNetwork(network, status.subnet),
+    )
+    this.#lastNetworkCreation = created.catch(() => undefined)
     await created
     // An internal network cannot reach the machine's name servers, and queries to them would take seconds to fail.
     const others =
@@ -166,7 +172,7 @@ export class UnitAddresses {
     )
   }
 
-  #choose(
+  #chooseAddress(
     request: Omit<AddressRequest, 'isUsed' | 'sequence'>,
   ): NonNullable<ReturnType<typeof chooseAddress>> {
     this.#sequence = (this.#sequence ?? this.#options.entropy.integer(0, 1000)) + 1

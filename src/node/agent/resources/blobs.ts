@@ -45,7 +45,7 @@ interface UnitMounts {
 export class UnitBlobs {
   readonly #options: UnitBlobsOptions
   /** Serializes the changes to each copy of a blob, because several units may mount the same copy. */
-  readonly #changes = new KeyedQueues()
+  readonly #copyQueues = new KeyedQueues()
   /**
    * The latest download. Downloads run one after the other, because a member sends at most two files to a machine at a
    * time. Never rejects.
@@ -102,7 +102,7 @@ export class UnitBlobs {
       for (const { digest } of blobMounts) {
         const copy = copyName(digest, isPrivileged)
         this.#changedCopies.delete(copy)
-        await this.#changes.run(copy, async () => {
+        await this.#copyQueues.run(copy, async () => {
           if ((await blobs.directories.list()).includes(copy)) return
           const download = this.#lastDownload.then(() =>
             blobs.read(digest, (archive) => blobs.directories.unpack(copy, archive), signal),
@@ -128,7 +128,7 @@ export class UnitBlobs {
   async #removeUnused(): Promise<boolean> {
     let isComplete = true
     for (const copy of await this.#options.blobs.directories.list()) {
-      if (!(await this.#changes.run(copy, () => this.#removeIfUnused(copy)))) isComplete = false
+      if (!(await this.#copyQueues.run(copy, () => this.#removeIfUnused(copy)))) isComplete = false
     }
     return isComplete
   }

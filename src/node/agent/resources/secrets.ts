@@ -60,7 +60,10 @@ export class UnitSecrets {
     try {
       for (const unit of await secretFiles.units()) {
         const files = await secretFiles.read(unit)
-        this.#lastValues.set(unit, new Map([...files].filter(([name]) => !name.includes(useMark))))
+        this.#lastValues.set(
+          unit,
+          new Map([...files].filter(([name]) => !name.includes(useIndexSeparator))),
+        )
       }
     } catch (error) {
       log.warn('cannot read the secrets of units in memory', { cause: describeError(error) })
@@ -203,10 +206,10 @@ export class UnitSecrets {
 }
 
 /** Files for mounts are named `SECRET@INDEX`, with the index of this use in the unit. */
-const useMark = '@'
+const useIndexSeparator = '@'
 const rootOnly = { uid: 0, gid: 0, mode: 0o400 }
 
-const fileNameOf = ({ name }: SecretUse, at: number): string => `${name}${useMark}${at}`
+const fileNameOf = ({ name }: SecretUse, at: number): string => `${name}${useIndexSeparator}${at}`
 
 const valueOf = (values: Values, { name }: SecretUse): Uint8Array =>
   values.get(name) ?? new Uint8Array()

@@ -26,10 +26,11 @@ export function stateOf(
     lastReported.sub === unitState.sub &&
     lastReported.containerId === unitState.containerId
   // A container keeps running, and keeps its address and its readiness, while its engine does not answer.
-  const isUnknown = unitState.active === 'unknown' && unitState.containerId !== ''
-  const staysNotReady = isUnknown && lastReported !== undefined && !mayGetTraffic(lastReported)
+  const isContainerStateUnknown = unitState.active === 'unknown' && unitState.containerId !== ''
+  const staysNotReady =
+    isContainerStateUnknown && lastReported !== undefined && !mayGetTraffic(lastReported)
   const addresses = (
-    unitState.addresses ?? (isUnknown ? lastReported?.addresses : undefined)
+    unitState.addresses ?? (isContainerStateUnknown ? lastReported?.addresses : undefined)
   )?.slice(0, containerAddressesMax)
   return {
     v: 1,

@@ -57,9 +57,9 @@ export interface LocalUnit {
  * The instances of a job share one entry of the file. Otherwise a job with many instances would evict the entries of
  * all other units.
  */
-const entryOf = ({ unit, job }: LocalUnit): string =>
+const entryKeyOf = ({ unit, job }: LocalUnit): string =>
   job === undefined ? unit : templateOfJob(job)
-const isShared = (entry: string): boolean => entry.endsWith(templateOfJob(''))
+const isJobEntry = (entry: string): boolean => entry.endsWith(templateOfJob(''))
 
 export interface RunningUnit extends LocalUnit {
   /** Host paths that are mounted into the unit's container. */
@@ -102,7 +102,7 @@ export class DataMounts {
     await this.#rememberRunning(mounted)
     const recorded = await this.#read()
     const points = [
-      ...placedUnits().flatMap((each) => recorded.get(entryOf(each)) ?? []),
+      ...placedUnits().flatMap((each) => recorded.get(entryKeyOf(each)) ?? []),
       ...this.#awaitedMounts.values(),
     ]
     return [...new Set(points)].filter((point) => !mounted.includes(point)).toSorted()
@@ -117,8 +117,8 @@ export class DataMounts {
     const recorded = await this.#read()
     const newUnits = this.#options
       .runningUnits()
-      .filter((each) => !recorded.has(entryOf(each)))
-      .map((each) => [entryOf(each), this.#mountPointsOf(each.hostPaths, mounted)] as const)
+      .filter((each) => !recorded.has(entryKeyOf(each)))
+      .map((each) => [entryKeyOf(each), this.#mountPointsOf(each.hostPaths, mounted)] as const)
     if (newUnits.length > 0) await this.#remember(new Map(newUnits), mounted)
   }
 
@@ -173,7 +173,7 @@ export class DataMounts {
         .find((point) => point !== undefined)
       if (missingMount === undefined) {
         return this.#remember(
-          new Map([[entryOf(local), this.#mountPointsOf(paths, mounted)]]),
+          new Map([[entryKeyOf(local), this.#mountPointsOf(paths, mounted)]]),
           mounted,
         )
       }
@@ -199,7 +199,7 @@ export class DataMounts {
     const recorded = await this.#read()
     const changed = [...found].flatMap(([unit, points]) => {
       const oldPoints = recorded.get(unit)
-      const kept = (oldPoints ?? []).filter((point) => isShared(unit) || !mounted.includes(point))
+      const kept = (oldPoints ?? []).filter((point) => isJobEntry(unit) || !mounted.includes(point))
       const newPoints = [...new Set([...points, ...kept])].slice(0, mountPointsMax).toSorted()
       return oldPoints?.join('\n') === newPoints.join('\n') ? [] : [[unit, newPoints] as const]
     })
@@ -207,8 +207,8 @@ export class DataMounts {
     const others = [...recorded].filter(([unit]) => !changed.some(([each]) => each === unit))
     const all = [...others, ...changed].map(([unit, mountPoints]) => ({ unit, mountPoints }))
     const units = [
-      ...all.filter(({ unit }) => !isShared(unit)).slice(-unitsMax),
-      ...all.filter(({ unit }) => isShared(unit)).slice(-jobsMax),
+      ...all.filter(({ unit }) => !isJobEntry(unit)).slice(-unitsMax),
+      ...all.filter(({ unit }) => isJobEntry(unit)).slice(-jobsMax),
     ]
     try {
       await replaceFile(this.#options.disk, file, utf8(JSON.stringify({ v: 1, units })))

@@ -85,7 +85,7 @@ export class VolumeGuard {
     } catch (error) {
       this.#options.log.debug('cannot read the record of a volume', { cause: describeError(error) })
       throw new StartNotAllowed(
-        `it waits until the agent can read the record of its volume ${name}`,
+        `the unit waits until the agent can read the record of the volume ${name}`,
       )
     }
   }

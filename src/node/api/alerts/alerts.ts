@@ -122,7 +122,7 @@ async function listAlerts(context: ApiContext, permissions: Permissions): Promis
   return {
     revision,
     stale,
-    alerts: sortAlerts(visible.map(permissions.hasMonitorScope ? publicAlertRow : alertRow)),
+    alerts: sortAlerts(visible.map(permissions.hasOnlyMonitorScope ? publicAlertRow : alertRow)),
   }
 }
 

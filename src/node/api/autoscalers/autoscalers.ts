@@ -36,7 +36,7 @@ import { readScaleTarget, requireProjectAccess, usageGoals } from './target.ts'
 
 /** The default wait before scaling down. Kubernetes has the same default. */
 const defaultDownWindowMs = 300_000
-const dryRunMs = 3_600_000
+const dryRunRangeMs = 3_600_000
 const seriesOf = { cpu: 'cpuCores', memory: 'memoryBytes' } as const
 
 export const autoscalerRoutes = (context: ApiContext): Route[] => [
@@ -277,7 +277,7 @@ async function dryRun(
   const { url } = settings
   const { startMs, stepMs, series } = await context.metricsHistory.read({
     scope: { kind: 'unit', name },
-    rangeMs: dryRunMs,
+    rangeMs: dryRunRangeMs,
   })
   const withTotals = (goal: UsageGoal) => ({ goal, totals: series[seriesOf[goal.metric]] ?? [] })
   const usage = { startMs, stepMs, metrics: goals.map(withTotals) }

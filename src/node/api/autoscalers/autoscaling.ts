@@ -91,19 +91,19 @@ export class Autoscaling implements LeaderAutoscalers {
   }
 
   async lastRounds(): Promise<readonly NamedRound[]> {
-    const calls = await this.#callsToLeader()
+    const calls = await this.#callStreamToLeader()
     if (calls === undefined) return this.#ownRounds()
     return checkRounds(await calls.call(roundsMethod, {}, callTimeoutMs))
   }
 
   async readUrl(request: UrlRequest): Promise<UrlMetric> {
-    const calls = await this.#callsToLeader()
+    const calls = await this.#callStreamToLeader()
     if (calls === undefined) return this.#readHere(request)
     return checkUrlMetric(await calls.call(urlMethod, request, readTimeoutMs + callTimeoutMs))
   }
 
   /** Undefined when this machine leads. */
-  async #callsToLeader() {
+  async #callStreamToLeader() {
     const { leaderMachine, machineId, connections } = this.#options
     const leader = await leaderMachine()
     return leader === machineId ? undefined : connections().callStreamTo(leader)

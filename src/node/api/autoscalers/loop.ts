@@ -3,7 +3,11 @@
  * until the leader's term ends or the autoscaler's record changes.
  */
 import { describeError, isJangadaError } from '../../../base/errors.ts'
-import { type Reading, readTotal, readUsage } from '../../../core/autoscale/formula.ts'
+import {
+  type Reading,
+  readingFromTotal,
+  readingFromUsage,
+} from '../../../core/autoscale/formula.ts'
 import { roundMs, Scaler, type Scaling } from '../../../core/autoscale/scaler.ts'
 import type { UrlMetric } from '../../../core/autoscale/url-metric.ts'
 import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.ts'
@@ -32,7 +36,7 @@ type Outcome = Omit<AutoscalerRound, 'ageMs'>
 
 export const urlReading = (found: UrlMetric, target: number, current: number): Reading =>
   found.kind === 'number'
-    ? readTotal('url', found.value, target, current)
+    ? readingFromTotal('url', found.value, target, current)
     : { metric: 'url', target, result: null, note: found.reason }
 
 export class AutoscalerLoop {
@@ -140,7 +144,7 @@ export class AutoscalerLoop {
     return {
       readiness: states.map((state) => state !== undefined && state.health !== 'unhealthy'),
       usage: goals.map((goal) =>
-        readUsage(
+        readingFromUsage(
           goal,
           states.map((state, at) => sampleOf(goal.metric, state, { usage: usages[at], warm })),
         ),

@@ -65,9 +65,9 @@ const cannotScale = (message: string, hint: string): JangadaError =>
 /** `name` is a template name. Reads this node's copy of the store. Rejects with JGD_NOT_FOUND or JGD_CONFLICT. */
 export async function readScaleTarget(context: StoreContext, name: string): Promise<ScaleTarget> {
   const existing = await readNumberedInstances(context, name)
-  const ofJob = existing.find((record) => unitFileOf(record).job !== undefined)
-  if (ofJob !== undefined) {
-    throw cannotScale(`${ofJob.name} belongs to a job`, 'give the template another name')
+  const jobInstance = existing.find((record) => unitFileOf(record).job !== undefined)
+  if (jobInstance !== undefined) {
+    throw cannotScale(`${jobInstance.name} belongs to a job`, 'give the template another name')
   }
   const found = await findService(context, name)
   if (found !== undefined) return serviceTarget(context, found, existing)

@@ -116,7 +116,7 @@ export const eventRoutes = (context: ApiContext): Route[] => [
     handler: async (request, reply) => {
       const permissions = permissionsOf(request.caller)
       const matches = await matcherOf(context, permissions, request.query)
-      const after = startOf(request) ?? (await context.store.view()).revision
+      const after = startRevisionOf(request) ?? (await context.store.view()).revision
       const chunks = streamEvents(
         context,
         { permissions, matches, after },
@@ -176,12 +176,14 @@ async function findMachineId(
     ({ metadata }) => limits === undefined || coversMachine(limits, metadata),
   )
   const ids = new Set(records.map(({ id }) => id))
-  const applicants = (limits === undefined ? await listRecords(store, admissions, 'local') : [])
+  const unregisteredMachines = (
+    limits === undefined ? await listRecords(store, admissions, 'local') : []
+  )
     .map(({ value }) => namesOf(value))
     .filter(({ id }) => !ids.has(id))
   const current = covered.filter(({ status }) => status !== 'left')
   const isCurrentName = current.some(({ name }) => name === text)
-  const candidates = isCurrentName ? current : [...covered, ...applicants]
+  const candidates = isCurrentName ? current : [...covered, ...unregisteredMachines]
   const texts = { noMatch: `the cluster has no machine ${text}`, hint: 'jangada machines --full' }
   return findByIdOrName(candidates, text, (each) => each, texts).id
 }
@@ -195,11 +197,14 @@ function rowsOf(
   return readVisibleEvents(
     timeSlicedReader(context),
     permissions,
-    permissions.hasMonitorScope ? rows.map(publicEventRow) : rows,
+    permissions.hasOnlyMonitorScope ? rows.map(publicEventRow) : rows,
   )
 }
 
-function startOf({ headers, query }: ApiRequest<string, typeof watchQuery>): Revision | undefined {
+function startRevisionOf({
+  headers,
+  query,
+}: ApiRequest<string, typeof watchQuery>): Revision | undefined {
   const lastEventId = headers['last-event-id'] ?? ''
   if (lastEventId === '') return query.after === undefined ? undefined : revision(query.after)
   if (typeof lastEventId === 'string' && /^\d{1,15}$/.test(lastEventId))

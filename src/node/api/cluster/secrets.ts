@@ -22,11 +22,11 @@ import { removedSchema, secretsResponseSchema } from '../operation-response-sche
  * The length of the largest secret in base64, which encodes three bytes as four characters. A longer text is refused
  * before it is decoded.
  */
-const textMax = Math.ceil(secretBytesMax / 3) * 4
+const base64LengthMax = Math.ceil(secretBytesMax / 3) * 4
 
 const secretSchema = Type.Object({
   value: Type.Optional(
-    Type.String({ maxLength: textMax, description: 'If absent, only `allowed` changes.' }),
+    Type.String({ maxLength: base64LengthMax, description: 'If absent, only `allowed` changes.' }),
   ),
   encoding: Type.Optional(
     Type.Enum(['utf8', 'base64'], {
@@ -141,15 +141,15 @@ async function requireUnused(context: ApiContext, name: string): Promise<void> {
   }
 }
 
-type UsersOf = (secret: string) => Pick<SecretRow, 'units' | 'keptFor'>
+type ConsumersOf = (secret: string) => Pick<SecretRow, 'units' | 'keptFor'>
 
-async function readSecretConsumers(context: ApiContext): Promise<UsersOf> {
+async function readSecretConsumers(context: ApiContext): Promise<ConsumersOf> {
   const { store } = context
   const { units } = await readClusterWithFiles(context, 'linearizable')
-  const unitsOf = usersBySecret(
+  const unitsOf = consumersBySecret(
     [...units.values()].map((unit) => [unit.name, unitFileOf(unit).secrets]),
   )
-  const keptFor = usersBySecret([
+  const keptFor = consumersBySecret([
     ...(await listRecords(store, projects, 'local')).map(({ value }): Use => [
       `project/${value.name}`,
       value.revisions.flatMap((each) => each.secrets),
@@ -168,13 +168,13 @@ async function readSecretConsumers(context: ApiContext): Promise<UsersOf> {
 
 type Use = readonly [user: string, secrets: readonly string[]]
 
-function usersBySecret(uses: readonly Use[]): (secret: string) => readonly string[] {
+function consumersBySecret(uses: readonly Use[]): (secret: string) => readonly string[] {
   const pairs = uses.flatMap(([user, names]) => [...new Set(names)].map((name) => ({ name, user })))
   const byName = Map.groupBy(pairs, ({ name }) => name)
   return (secret) => byName.get(secret)?.map(({ user }) => user) ?? []
 }
 
-const rowOf = ({ name, changedMs, units }: SecretRecord, usersOf: UsersOf): SecretRow => ({
+const rowOf = ({ name, changedMs, units }: SecretRecord, usersOf: ConsumersOf): SecretRow => ({
   name,
   changedMs,
   allowed: units ?? null,

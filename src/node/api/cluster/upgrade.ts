@@ -289,7 +289,7 @@ async function planImageUpgrade(
   // cluster.
   toRelease(await requireUpgradableImage(context, image))
   const to = { sha256: root }
-  const rows = await readRows(context, { image, to, state: 'running', absent: [] })
+  const rows = await readMachineRows(context, { image, to, state: 'running', absent: [] })
   const ids = new Set(rows.map(({ id }) => id))
   const units = await findUnmovableUnits(await readClusterWithFiles(context), ids, context.clock)
   return { machines: rows.map((row) => ({ ...row, unmovableUnits: units.get(row.id) ?? [] })) }
@@ -376,7 +376,7 @@ async function reportMissedMachines(
   { image }: UpgradeRecord,
 ): Promise<readonly Operation[]> {
   if (replaced?.image === undefined || replaced.image === image) return []
-  const names = (await readRows(context, replaced)).flatMap(({ id, name, isUpgraded }) =>
+  const names = (await readMachineRows(context, replaced)).flatMap(({ id, name, isUpgraded }) =>
     !isUpgraded && replaced.absent.includes(id) ? [name] : [],
   )
   if (names.length === 0) return []
@@ -399,14 +399,14 @@ async function readUpgrade(context: ApiContext, { isPlan = false } = {}): Promis
   const upgrade = (await readLocalRecord(context.store, upgrades, 'current'))?.value
   return {
     upgrade: upgrade === undefined ? null : toRow(upgrade),
-    machines: await readRows(context, isPlan ? undefined : upgrade),
+    machines: await readMachineRows(context, isPlan ? undefined : upgrade),
   }
 }
 
 type Progress = UpgradeTarget & Pick<UpgradeRecord, 'image' | 'isBack' | 'machine' | 'turn'>
 
 /** The machines that the upgrade is for. */
-async function readRows(
+async function readMachineRows(
   context: ApiContext,
   upgrade: Progress | undefined,
 ): Promise<UpgradeResponse['machines']> {

@@ -62,7 +62,7 @@ export class ApiCache {
   readonly #routes: readonly Route[]
   readonly #onResponse: (isUrgent: boolean) => void
   readonly #entries = new Map<string, Entry>()
-  readonly #starts: TokenBucket
+  readonly #rateLimit: TokenBucket
   #running = 0
 
   constructor(
@@ -73,7 +73,7 @@ export class ApiCache {
     this.#context = context
     this.#routes = routes
     this.#onResponse = onResponse
-    this.#starts = new TokenBucket(requestsPerSecond, requestsBurst, context.clock.monotonicMs())
+    this.#rateLimit = new TokenBucket(requestsPerSecond, requestsBurst, context.clock.monotonicMs())
   }
 
   /**
@@ -93,7 +93,7 @@ export class ApiCache {
     const nowMs = this.#context.clock.monotonicMs()
     const isStale = nowMs >= entry.staleAtMs || dependsOn !== entry.dependsOn
     const isDue = isStale && nowMs >= entry.noRefreshBeforeMs && !entry.isRunning
-    if (isDue && this.#running < runningMax && this.#starts.take(nowMs)) {
+    if (isDue && this.#running < runningMax && this.#rateLimit.take(nowMs)) {
       void this.#refresh(entry, request, () => call(route, permissions, request))
     }
     return { ...(entry.response as CachedResponse<T>), isRefreshing: entry.isRunning }
@@ -119,7 +119,8 @@ export class ApiCache {
   ): Promise<void> {
     const { clock } = this.#context
     const startMs = clock.monotonicMs()
-    const isRenewal = entry.response.value !== undefined && entry.dependsOn === request.dependsOn
+    const isRoutineRefresh =
+      entry.response.value !== undefined && entry.dependsOn === request.dependsOn
     entry.isRunning = true
     this.#running += 1
     const response: CachedResponse<unknown> = await read().then(
@@ -138,7 +139,7 @@ export class ApiCache {
       entry.staleAtMs = startMs + request.maxAgeMs
       entry.noRefreshBeforeMs = startMs + refreshIntervalFactor * (endMs - startMs)
     }
-    this.#onResponse(!isRenewal || request.maxAgeMs < slowMaxAgeMs)
+    this.#onResponse(!isRoutineRefresh || request.maxAgeMs < slowMaxAgeMs)
   }
 }
 

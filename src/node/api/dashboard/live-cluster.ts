@@ -15,7 +15,7 @@ import { ChangeTrackingView, RecordView } from '../../cluster-state/record-view.
 import type { PublicEvent } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { eventRow } from '../rows.ts'
-import { LiveUnits, type SharedRecords, type UnitKind, unitKinds } from './live-units.ts'
+import { LiveUnits, type SharedRecords, type UnitRecordKind, unitKinds } from './live-units.ts'
 import { byName } from './names.ts'
 
 export class LiveCluster {
@@ -38,7 +38,7 @@ export class LiveCluster {
   readonly jobHistories = this.#add(new RecordView(keyspace.jobHistories, () => undefined))
   readonly units = new LiveUnits()
   /** The record kinds that have been loaded completely into `units`. */
-  readonly #listedKinds = new Set<UnitKind>()
+  readonly #listedKinds = new Set<UnitRecordKind>()
   /** True if a record that belongs to no unit has changed since the last call of `onChange`. */
   #hasSharedChanged = true
 
@@ -66,7 +66,7 @@ export class LiveCluster {
     void Promise.all(this.#views.map((view) => start(view.kind.range, view))).then(() => {
       this.#progress = 'machines'
       onChange()
-      for (const kind of Object.keys(unitKinds) as UnitKind[]) {
+      for (const kind of Object.keys(unitKinds) as UnitRecordKind[]) {
         void start(unitKinds[kind].range, this.#copyForUnits(kind))
       }
     })
@@ -126,7 +126,7 @@ export class LiveCluster {
     return view
   }
 
-  #copyForUnits(kind: UnitKind): RangeCopy {
+  #copyForUnits(kind: UnitRecordKind): RangeCopy {
     const [units, listed, update] = [this.units, this.#listedKinds, this.#update]
     const put = (item: KeyValue): void => units.set(kind, item.key, unitKinds[kind].read(item))
     function* resetYielding(items: readonly KeyValue[]): Generator<undefined> {

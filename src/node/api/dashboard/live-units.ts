@@ -38,10 +38,10 @@ interface Records {
   readonly states: UnitStateRecord
   readonly leaving: LeavingRecord
 }
-export type UnitKind = keyof Records
+export type UnitRecordKind = keyof Records
 
 export const unitKinds: {
-  readonly [Kind in UnitKind]: Pick<RecordKind<Records[Kind], []>, 'range' | 'read'>
+  readonly [Kind in UnitRecordKind]: Pick<RecordKind<Records[Kind], []>, 'range' | 'read'>
 } = {
   units: keyspace.units,
   crashes: keyspace.crashes,
@@ -51,9 +51,9 @@ export const unitKinds: {
 }
 
 /** The records that belong to no unit. */
-export type SharedRecords = Omit<ClusterRecords, UnitKind>
+export type SharedRecords = Omit<ClusterRecords, UnitRecordKind>
 
-type OwnRecords = { [Kind in UnitKind]: readonly Stored<Records[Kind]>[] }
+type OwnRecords = { [Kind in UnitRecordKind]: readonly Stored<Records[Kind]>[] }
 const none: readonly never[] = []
 
 class LiveUnit implements ListedUnit {
@@ -102,7 +102,7 @@ export class LiveUnits {
   }
 
   /** Stores a new or changed record. If `stored` is undefined, removes the record. */
-  set<Kind extends UnitKind>(
+  set<Kind extends UnitRecordKind>(
     kind: Kind,
     key: string,
     stored: Stored<Records[Kind]> | undefined,
@@ -116,7 +116,7 @@ export class LiveUnits {
     this.#changed.add(unit)
   }
 
-  *clear(kind: UnitKind): Generator<undefined> {
+  *clear(kind: UnitRecordKind): Generator<undefined> {
     yield* forEachYielding(this.#byName.values(), (unit) => {
       unit.own[kind] = none
       this.#changed.add(unit)
@@ -128,12 +128,14 @@ export class LiveUnits {
    * a volume, because their rows may depend on any machine or volume.
    */
   *noteChanged(machines: ReadonlySet<string>): Generator<undefined> {
-    const isConcerned = ({ value }: Stored<{ machine: string }>): boolean =>
+    const isOnChangedMachine = ({ value }: Stored<{ machine: string }>): boolean =>
       machines.has(value.machine)
     yield* forEachYielding(this.#byName.values(), (unit) => {
       const { own, record } = unit
       if (
-        [own.placements, own.states, own.leaving].some((records) => records.some(isConcerned)) ||
+        [own.placements, own.states, own.leaving].some((records) =>
+          records.some(isOnChangedMachine),
+        ) ||
         (record !== undefined && unitFileOf(record).needs.volumes !== undefined)
       ) {
         this.#changed.add(unit)

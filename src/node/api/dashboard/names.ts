@@ -2,7 +2,7 @@
 
 const isDigit = (code: number): boolean => code >= 48 && code <= 57
 
-function digitsFrom(text: string, start: number): number {
+function countDigitsAt(text: string, start: number): number {
   let end = start
   while (isDigit(text.charCodeAt(end))) end += 1
   return end - start
@@ -12,7 +12,7 @@ function digitsFrom(text: string, start: number): number {
 export function compareNames(a: string, b: string): number {
   let at = 0
   while (at < a.length && a.charCodeAt(at) === b.charCodeAt(at)) at += 1
-  const [inA, inB] = [digitsFrom(a, at), digitsFrom(b, at)]
+  const [inA, inB] = [countDigitsAt(a, at), countDigitsAt(b, at)]
   const isNumber = (inA > 0 && inB > 0) || isDigit(a.charCodeAt(at - 1))
   if (isNumber && inA !== inB) return inA - inB
   return (a.charCodeAt(at) || 0) - (b.charCodeAt(at) || 0)

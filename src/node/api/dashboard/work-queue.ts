@@ -17,7 +17,7 @@ export class WorkQueue {
   /**
    * The monotonic time at which the queue's average use of the thread is back down to `share`, if no more work runs.
    */
-  #paidAtMs = -Infinity
+  #backWithinShareAtMs = -Infinity
 
   constructor(clock: Clock) {
     this.#clock = clock
@@ -38,7 +38,7 @@ export class WorkQueue {
   }
 
   async #runInTurn<T>(work: () => T): Promise<T> {
-    const pauseMs = this.#paidAtMs - this.#clock.monotonicMs() - burstMs / share
+    const pauseMs = this.#backWithinShareAtMs - this.#clock.monotonicMs() - burstMs / share
     if (pauseMs > 0) await sleep(this.#clock, pauseMs)
     return this.#slices.runPiece(() => {
       const startMs = this.#clock.monotonicMs()
@@ -46,7 +46,7 @@ export class WorkQueue {
         return work()
       } finally {
         const tookMs = this.#clock.monotonicMs() - startMs
-        this.#paidAtMs = Math.max(this.#paidAtMs, startMs) + tookMs / share
+        this.#backWithinShareAtMs = Math.max(this.#backWithinShareAtMs, startMs) + tookMs / share
       }
     })
   }

@@ -11,7 +11,7 @@ import type { ApiClient, Caller } from '../route.ts'
 import type { EtcdClient } from './exchange.ts'
 
 /** A request as the audit log records it. The URL must not contain the value of a key. */
-export interface Action {
+export interface EtcdAction {
   readonly client: EtcdClient
   readonly method: string
   readonly url: string
@@ -30,7 +30,7 @@ export class EtcdAccess {
   }
 
   /** Rejects like `authorize` of `auth.ts`, and records the refusal. */
-  async authorize(action: Action, scope: ApiScope): Promise<Caller> {
+  async authorize(action: EtcdAction, scope: ApiScope): Promise<Caller> {
     const { client } = action
     if (client.mode === 'local') return localCaller
     try {
@@ -68,7 +68,7 @@ export class EtcdAccess {
 
   /** Runs a write and records it. The writes of local clients are only counted, because they have no identity. */
   audited<T>(
-    action: Action,
+    action: EtcdAction,
     caller: Caller,
     write: () => Promise<T>,
     resultOf?: (value: T) => string,
@@ -78,7 +78,7 @@ export class EtcdAccess {
   }
 }
 
-const requestOf = ({ client, method, url }: Action): Omit<AuditedRequest, 'caller'> => ({
+const requestOf = ({ client, method, url }: EtcdAction): Omit<AuditedRequest, 'caller'> => ({
   method,
   url,
   client: apiClientOf(client),

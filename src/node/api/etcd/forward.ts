@@ -41,7 +41,7 @@ const requestsMax = 1024
  * The bytes of requests and unread responses that a member buffers per worker. Beyond this, requests and responses
  * larger than `pieceBytes` are refused.
  */
-const heldBytesMax = 2 * responseBytesMax
+const bufferedBytesMax = 2 * responseBytesMax
 /** The client's address is cut to this length, so that the worker's own address also fits into an audit log entry. */
 const addressLengthMax = 32
 
@@ -105,7 +105,7 @@ interface ForwardedRequestContext {
   /** Throws JGD_UNREACHABLE if the worker and this member have different values of the setting `etcd`. */
   clientOf(sent: Type.Static<typeof clientSchema>): EtcdClient
   /** Sets the number of bytes that are currently buffered for the request. Throws JGD_OVERLOADED. */
-  hold(bytes: number): void
+  setBufferedBytes(bytes: number): void
 }
 
 type StreamingHandler = NonNullable<ReturnType<CallMethods['streamingCalls']['get']>>
@@ -236,11 +236,11 @@ export class EtcdForwarder {
     if (usage.requests >= requestsMax) throw overloadedError()
     this.#usage.set(peer.machineId, usage)
     usage.requests += 1
-    let heldBytes = 0
+    let bufferedBytes = 0
     const hold = (bytes: number): void => {
-      usage.bytes += bytes - heldBytes
-      heldBytes = bytes
-      if (bytes > pieceBytes && usage.bytes > heldBytesMax) throw overloadedError()
+      usage.bytes += bytes - bufferedBytes
+      bufferedBytes = bytes
+      if (bytes > pieceBytes && usage.bytes > bufferedBytesMax) throw overloadedError()
     }
     const clientOf: ForwardedRequestContext['clientOf'] = ({ mode, address, url, bearer }) => {
       // While the setting changes, a remote client on the worker's TLS port must not be treated as a local process.
@@ -258,7 +258,13 @@ export class EtcdForwarder {
     const end = (): void => ended.abort('closed')
     for (const each of [signal, served.signal]) each.addEventListener('abort', end)
     try {
-      yield* respond(body, { api: served.api, signal: ended.signal, callsToPeer, clientOf, hold })
+      yield* respond(body, {
+        api: served.api,
+        signal: ended.signal,
+        callsToPeer,
+        clientOf,
+        setBufferedBytes: hold,
+      })
       if (served.signal.aborted) throw settingChangedError()
     } finally {
       for (const each of [signal, served.signal]) each.removeEventListener('abort', end)
@@ -274,22 +280,23 @@ export class EtcdForwarder {
 async function* answerHttp(sent: unknown, answering: ForwardedRequestContext): AsyncGenerator {
   const { method, path, query, contentType, ...request } = checkHttp(sent)
   const body = requireBytes(request.body, httpBodyBytesMax)
-  answering.hold(body.length)
+  answering.setBufferedBytes(body.length)
   const { api, signal } = answering
   const client = answering.clientOf(request.client)
   const response = await api.http({ method, path, query, contentType, body, client, signal })
   const chunks = typeof response.body === 'string' ? [response.body] : response.body
-  if (typeof response.body === 'string') answering.hold(body.length + response.body.length)
+  if (typeof response.body === 'string')
+    answering.setBufferedBytes(body.length + response.body.length)
   yield { status: response.status, headers: response.headers }
   for await (const chunk of chunks) {
-    answering.hold(body.length + chunk.length)
+    answering.setBufferedBytes(body.length + chunk.length)
     for (let at = 0; at < chunk.length;) {
       // A piece must not end between the halves of a surrogate pair.
       const end = at + pieceBytes + ((chunk.codePointAt(at + pieceBytes - 1) ?? 0) > 0xffff ? 1 : 0)
       yield chunk.slice(at, end)
       at = end
     }
-    answering.hold(body.length)
+    answering.setBufferedBytes(body.length)
   }
 }
 
@@ -303,7 +310,7 @@ async function* answerGrpc(sent: unknown, answering: ForwardedRequestContext): A
     for await (const item of items) yield requireBytes(item, grpcStreamRequestBytesMax)
   }
   const answerUnary = (request: Uint8Array): Promise<Uint8Array> => {
-    answering.hold(request.length)
+    answering.setBufferedBytes(request.length)
     return api.unary(call, request)
   }
   try {
@@ -311,11 +318,11 @@ async function* answerGrpc(sent: unknown, answering: ForwardedRequestContext): A
       ? api.stream(call, requests(), signal)
       : [await answerUnary(requireBytes(input, grpcRequestBytesMax))]
     for await (const response of responses) {
-      answering.hold(response.length)
+      answering.setBufferedBytes(response.length)
       const frame = grpcFrame(response)
       for (let at = 0; at < frame.length; at += pieceBytes)
         yield frame.subarray(at, at + pieceBytes)
-      answering.hold(0)
+      answering.setBufferedBytes(0)
     }
   } catch (error) {
     if (!(error instanceof GrpcError)) throw error

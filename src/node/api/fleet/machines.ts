@@ -8,7 +8,7 @@ import type { ApiContext } from '../context.ts'
 import { decideLabels, type LabelChanges, labelNameMax, labelValueMax } from '../machines/labels.ts'
 import { permissionsOf, visibleTo } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
-import { readBodyOf } from '../validator.ts'
+import { bodyValidatorFor } from '../validator.ts'
 import { pageOf, pageQuery } from './pages.ts'
 import { FleetError, fleetJson, readJson } from './replies.ts'
 import { type FleetMachine, machinePageSchema } from './response-schemas.ts'
@@ -26,7 +26,7 @@ const patchSchema = Type.Array(
   }),
   { maxItems: opsMax },
 )
-const readPatch = readBodyOf(patchSchema)
+const readPatch = bodyValidatorFor(patchSchema)
 type Patch = ReturnType<typeof readPatch>[number]
 
 export const machineRoutes = (context: ApiContext): Route[] => [

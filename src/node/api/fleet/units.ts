@@ -30,7 +30,7 @@ import {
 } from '../units/decisions.ts'
 import { findNameError } from './names.ts'
 import { type ApiRequest, type Route, route } from '../route.ts'
-import { readBodyOf } from '../validator.ts'
+import { bodyValidatorFor } from '../validator.ts'
 import { pageOf, pageQuery } from './pages.ts'
 import { FleetError, fleetJson, readUnitName, readJson } from './replies.ts'
 import { type FleetUnit, unitPageSchema, unitSchema } from './response-schemas.ts'
@@ -47,7 +47,7 @@ const entitySchema = Type.Object({
     Type.Array(Type.Object({ section: nullableText, name: nullableText, value: nullableText })),
   ),
 })
-const readEntity = readBodyOf(entitySchema)
+const readEntity = bodyValidatorFor(entitySchema)
 
 interface RequestedUnit {
   readonly desired: DesiredState | undefined

@@ -47,7 +47,7 @@ export function requireInstanceAllowed(owner: JobPermissions, parsed: ParsedFile
   const { isPrivileged, limits, submitterLimits, secrets } = owner
   const { name, secrets: used } = parsed.spec
   authorizeSubmit(
-    { isPrivileged, limits, mayUseHostUnits: false, hasMonitorScope: false },
+    { isPrivileged, limits, mayUseHostUnits: false, hasOnlyMonitorScope: false },
     parsed,
     name,
   )

@@ -42,10 +42,10 @@ export const messageWithoutDetails = ({ isBlocked, message }: JobStatusRecord): 
   isBlocked ? message.replace(/:.*/s, '') : message
 
 const visibleStatus = (
-  { hasMonitorScope }: Permissions,
+  { hasOnlyMonitorScope }: Permissions,
   status: JobStatusRecord,
 ): JobStatusRecord =>
-  hasMonitorScope ? { ...status, message: messageWithoutDetails(status) } : status
+  hasOnlyMonitorScope ? { ...status, message: messageWithoutDetails(status) } : status
 
 /** Reads linearizably. Rejects with JGD_BAD_REQUEST, JGD_FORBIDDEN or JGD_NOT_FOUND. */
 export async function findAccessibleJob(
@@ -60,7 +60,7 @@ export async function findAccessibleJob(
   return found
 }
 
-export async function readListing(context: ApiContext): Promise<Listing> {
+export async function readRevisionAndStaleness(context: ApiContext): Promise<Listing> {
   const view = await readMemberView(context)
   return { revision: view.revision, stale: stalenessOf(view) }
 }
@@ -69,7 +69,7 @@ export async function listJobs(
   context: ApiContext,
   permissions: Permissions,
 ): Promise<JobsResponse> {
-  const [listing, store] = [await readListing(context), timeSlicedReader(context)]
+  const [listing, store] = [await readRevisionAndStaleness(context), timeSlicedReader(context)]
   const summaries: JobSummary[] = []
   for (const { value: job } of await listRecords(store, jobs, 'local')) {
     if (job.desired === 'removed' || !hasJobAccess(permissions, job.name, job)) continue
@@ -91,7 +91,7 @@ export async function readJob(
   const { store, clock } = context
   requireJobName(name)
   requireJobAccess(permissions, name)
-  const listing = await readListing(context)
+  const listing = await readRevisionAndStaleness(context)
   const found = (await findLocalJob(store, name)) ?? (await findJob(store, name))
   const [job, status] = [found.job.value, visibleStatus(permissions, found.status.value)]
   requireJobAccess(permissions, name, job)
@@ -100,8 +100,8 @@ export async function readJob(
     ...listing,
     job: jobSummary({ job, status }, history, clock.wallMs()),
     settings: settingsOf(job.spec),
-    file: permissions.hasMonitorScope ? '' : job.spec.file,
-    columns: permissions.hasMonitorScope ? [] : columnsOf(job.spec),
+    file: permissions.hasOnlyMonitorScope ? '' : job.spec.file,
+    columns: permissions.hasOnlyMonitorScope ? [] : columnsOf(job.spec),
     history: history?.round === status.round ? history.samples : [],
   }
 }

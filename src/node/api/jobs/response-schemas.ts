@@ -33,7 +33,8 @@ export const jobSettingsSchema = namedSchema(
   'JobSettings',
   'How a job runs its rows.',
   fieldsOf(jobSpecSchema, {
-    batch: 'The most rows of one instance. If absent, each instance gets one row, as variables.',
+    batch:
+      'The maximum number of rows that one instance runs. If absent, each instance gets one row, as variables.',
     parallel: 'The most instances at a time. The default is one for each processor of the cluster.',
     ratePerSecond: 'The most instances that start in a second.',
     attempts: 'How many times a row is tried before it has failed. The default is 1.',

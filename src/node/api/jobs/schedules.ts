@@ -26,7 +26,7 @@ import { hasJobAccess, type Permissions, permissionsOf } from '../permissions.ts
 import { type Route, route } from '../route.ts'
 import { requireJobAccess, requireMayRerun } from './access.ts'
 import { checkNewJob } from './new-job.ts'
-import { readListing } from './reads.ts'
+import { readRevisionAndStaleness } from './reads.ts'
 import {
   type NewSchedule,
   newScheduleSchema,
@@ -80,7 +80,7 @@ const listRoute = (context: ApiContext): Route =>
       responses: { 200: schedulesResponseSchema },
     },
     handler: async ({ caller }) => {
-      const [listing, store] = [await readListing(context), timeSlicedReader(context)]
+      const [listing, store] = [await readRevisionAndStaleness(context), timeSlicedReader(context)]
       const rows: ScheduleRow[] = []
       for (const { value } of await listRecords(store, schedules, 'local')) {
         if (!hasJobAccess(permissionsOf(caller), allJobsOf(value.name), value)) continue

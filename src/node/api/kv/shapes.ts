@@ -48,8 +48,8 @@ export function selectionOf({ key, prefix, from, end }: RequestedSelection): Sel
   if (prefix !== undefined) {
     const start = prefix === '' ? smallestKey : prefix
     // `prefixEnd` increments the last character. The result must not be half of a surrogate pair.
-    const isPlain = prefix !== '' && prefix.charCodeAt(prefix.length - 1) < 0xd7ff
-    return { key: start, rangeEnd: isPlain ? prefixEnd(prefix) : endAfterPrefix(prefix) }
+    const canIncrement = prefix !== '' && prefix.charCodeAt(prefix.length - 1) < 0xd7ff
+    return { key: start, rangeEnd: canIncrement ? prefixEnd(prefix) : endAfterPrefix(prefix) }
   }
   return {
     key: from === undefined || from === '' ? smallestKey : from,

@@ -3,12 +3,12 @@ import * as Type from 'typebox'
 import type { MachineId } from '../../../base/ids.ts'
 import {
   type Boot,
-  bootOfRecords,
+  bootFromAdmission,
   currentStage,
   mergeBoots,
   sinceMsOf,
   stageText,
-  withRecords,
+  withRecordedStages,
 } from '../../../core/netboot/boots/boot.ts'
 import { findProblem } from '../../../core/netboot/boots/problems.ts'
 import { parseMac } from '../../../core/netboot/hardware.ts'
@@ -60,7 +60,9 @@ export const bootRoutes = (context: ApiContext): Route[] => {
         const isAdmitted =
           records.some(({ value }) => value.status !== 'left' && value.name === machine) ||
           admitted.some((each) => hasNameOrMac(each, machine))
-        const candidates = isAdmitted ? bootsOf(admitted, response.boots) : response.boots
+        const candidates = isAdmitted
+          ? withoutPendingMachines(admitted, response.boots)
+          : response.boots
         return { ...response, boots: [findBoot(candidates, machine)] }
       },
     }),
@@ -74,7 +76,7 @@ const hasNameOrMac = (admission: AdmissionRecord, text: string): boolean =>
  * Leaves out the boots of machines that wait for admission, because they can claim the name or MAC address of an
  * admitted machine.
  */
-function bootsOf(
+function withoutPendingMachines(
   admitted: readonly AdmissionRecord[],
   boots: readonly BootRow[],
 ): readonly BootRow[] {
@@ -155,12 +157,12 @@ export class BootsSource {
 }
 
 /** A smaller clock skew does not matter, and looks the same as network latency. */
-const clockDifferenceMsMin = 1000
+const clockSkewMsMin = 1000
 
 /** Converts the times of the boots to this node's clock. `nowMs` is when the response arrived. */
 function withLocalTimes({ wallMs, boots }: BootsOfNode, nowMs: number): readonly Boot[] {
   // Rounded, so that the times stay the same from one response to the next.
-  const aheadMs = Math.round((wallMs - nowMs) / clockDifferenceMsMin) * clockDifferenceMsMin
+  const aheadMs = Math.round((wallMs - nowMs) / clockSkewMsMin) * clockSkewMsMin
   const shift = <T extends { readonly beganMs: number; readonly lastMs: number }>(stage: T): T => ({
     ...stage,
     beganMs: stage.beganMs - aheadMs,
@@ -189,11 +191,11 @@ export function bootRows(
   const merged = [...bootsByMachine.values()].map((all) => mergeBoots(all as [Boot, ...Boot[]]))
   return [
     ...merged.map((boot) => ({ boot, admission: admissionOf.get(boot.mac) })),
-    ...waiting.map((admission) => ({ boot: bootOfRecords(admission), admission })),
+    ...waiting.map((admission) => ({ boot: bootFromAdmission(admission), admission })),
   ]
     .map(({ boot, admission }) => {
       const machine = machinesById.get(admission?.machineId ?? '')
-      return bootRow(withRecords(boot, admission, machine), admission, machine, nowMs)
+      return bootRow(withRecordedStages(boot, admission, machine), admission, machine, nowMs)
     })
     .toSorted((a, b) => (a.stages[0]?.beganMs ?? 0) - (b.stages[0]?.beganMs ?? 0))
 }

@@ -33,7 +33,7 @@ const drainSchema = Type.Object({
   leaves: Type.Optional(
     Type.Boolean({
       description:
-        'The client will remove the machine from the cluster after the drain. If the machine may not leave, the drain is refused.',
+        'The client will remove the machine from the cluster after the drain. If the machine would not be allowed to leave, the drain is refused.',
     }),
   ),
 })

@@ -48,7 +48,7 @@ const admitSchema = Type.Object({
       },
       {
         description:
-          'The machine may keep its state on an empty disk, or on the disk whose id begins with `eraseId`. That disk is erased only if `isConfirmed` is set. Otherwise the request fails with an error that says whose data is on it.',
+          'Allows the machine to store its state on an empty disk, or to erase and use the disk whose id begins with `eraseId`. Erasing also needs `isConfirmed`. Without it, the request fails with an error that says whose data is on the disk.',
       },
     ),
   ),

@@ -34,7 +34,7 @@ const powerOffSchema = Type.Object({
   force: Type.Optional(
     Type.Boolean({
       description:
-        'Switch the machine off even if it may not wake again, others need it to boot or wake, or its volumes are only in memory.',
+        'Switch the machine off even if it might not wake again, others need it to boot or wake, or its volumes are only in memory.',
     }),
   ),
 })

@@ -47,8 +47,8 @@ async function powerOn(
   const { macs, addresses, ...target } = await findTarget(context, all, text)
   const response = { ...target, sentMs: context.clock.wallMs() }
   if (target.isReady) {
-    const leaving = all.find(({ id, power }) => id === target.machine && power !== undefined)
-    if (leaving !== undefined) await cancelPowerOff(context, caller, leaving.id)
+    const switchingOff = all.find(({ id, power }) => id === target.machine && power !== undefined)
+    if (switchingOff !== undefined) await cancelPowerOff(context, caller, switchingOff.id)
     return { ...response, sender: null, links: [] }
   }
   const sent = await sendWake(context, readySenders(all).nearestTo(addresses), { macs, addresses })
@@ -75,11 +75,11 @@ async function findTarget(
   text: string,
 ): Promise<Target> {
   const machinesById = new Map(all.map((record) => [record.id, record]))
-  const admitted = (await listRecords(timeSlicedReader(context), admissions, 'local')).map(
+  const admissionRecords = (await listRecords(timeSlicedReader(context), admissions, 'local')).map(
     ({ value }) => value,
   )
   const mac = parseMac(text)
-  const byMac = mac && admissionsByMac(admitted).get(mac)
+  const byMac = mac && admissionsByMac(admissionRecords).get(mac)
   if (mac !== undefined && byMac === undefined) {
     const target = await readWakeTarget(context.store, [mac], [])
     if (target.addresses.length === 0) throw unknownMachineError(text)
@@ -88,10 +88,10 @@ async function findTarget(
   const found =
     byMac ??
     findByIdOrName(
-      admitted,
+      admissionRecords,
       text,
       (each) => ({ ...namesOf(each), name: machinesById.get(each.machineId)?.name ?? each.name }),
-      { noMatch: `the cluster knows no machine ${text}`, hint: knownMachines },
+      { noMatch: `the cluster knows no machine ${text}`, hint: listMachinesHint },
     )
   const record = machinesById.get(machineId(found.machineId))
   return {
@@ -102,7 +102,9 @@ async function findTarget(
   }
 }
 
-const knownMachines = 'see "jangada machines" and "jangada boots"'
+const listMachinesHint = 'see "jangada machines" and "jangada boots"'
 
 const unknownMachineError = (text: string): JangadaError =>
-  new JangadaError('JGD_NOT_FOUND', `the cluster knows no machine ${text}`, { hint: knownMachines })
+  new JangadaError('JGD_NOT_FOUND', `the cluster knows no machine ${text}`, {
+    hint: listMachinesHint,
+  })

@@ -10,7 +10,11 @@ import type { BindingRecord } from '../../../core/records/schemas/boot.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { admissionsByMac, isApproved } from '../../../core/trust/admission.ts'
 import type { StoredBinding } from '../../boot/binding-copy.ts'
-import { type GuardedWrite, replaceBindings, withMovedAddress } from '../../boot/binding-writes.ts'
+import {
+  type GuardedWrite,
+  replaceBindings,
+  withQuarantinedAddress,
+} from '../../boot/binding-writes.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
@@ -177,7 +181,7 @@ async function decideReservation(
   const holder = all.find(({ value }) => value.address === text)
   const own = holder?.value.mac === mac ? holder.value : undefined
   if (own === undefined || own.declinedMs !== undefined) {
-    await requireNoOtherUser(context, mac, text, holder?.value)
+    await requireAddressUnused(context, mac, text, holder?.value)
   }
   const currentBinding = all.find(
     ({ value }) =>
@@ -199,7 +203,7 @@ async function decideReservation(
   // The card uses its old address until it renews its lease or restarts, so that address must not be given out yet.
   const old = currentBinding?.value
   if (old !== undefined && old.address !== text && old.seenMs !== 0) {
-    write = withMovedAddress(write, old, clock.wallMs())
+    write = withQuarantinedAddress(write, old, clock.wallMs())
   }
   return toDecision(context, text, [write], `${text} is reserved for ${mac}`)
 }
@@ -208,7 +212,7 @@ async function decideReservation(
  * Rejects if another card has a lease for the address, or if a ready machine uses the address and the card `mac` does
  * not belong to that machine.
  */
-async function requireNoOtherUser(
+async function requireAddressUnused(
   { store }: ApiContext,
   mac: string,
   address: string,

@@ -103,15 +103,15 @@ async function readUnits(
   update: Update,
   allStates: readonly UnitStateRecord[],
 ): Promise<readonly UpdatedUnit[]> {
-  const alive: UnitStateRecord[] = []
+  const usableStates: UnitStateRecord[] = []
   for (const state of allStates) {
     // Any machine can report a state for any unit, so use only the reports of machines on which the unit is placed.
     const isPlaced =
       (await readLocalRecord(store, placements, state.machine, state.unit)) !== undefined
     const machine = isPlaced ? await readLocalRecord(store, machines, state.machine) : undefined
-    if (machine?.value.status === 'ready') alive.push(state)
+    if (machine?.value.status === 'ready') usableStates.push(state)
   }
-  const byUnit = Map.groupBy(alive, ({ unit }) => unit)
+  const byUnit = Map.groupBy(usableStates, ({ unit }) => unit)
   const found: UpdatedUnit[] = []
   for (const name of update.units) {
     const { desired, hash = '' } = (await readLocalRecord(store, units, name))?.value ?? {}
@@ -150,7 +150,7 @@ async function buildRollbackTransaction(
     isPrivileged: update?.isPrivileged === true,
     mayUseHostUnits: false,
     limits: undefined,
-    hasMonitorScope: false,
+    hasOnlyMonitorScope: false,
   }
   const report = (severity: 'warning' | 'alarm', result: string) => {
     const message = `revision ${current} of the project ${name} ${result}`

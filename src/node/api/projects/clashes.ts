@@ -11,7 +11,7 @@ import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { StoreContext } from '../context.ts'
 
-interface Claims {
+interface UsedPortsAndNetworks {
   /** The service ports, which every machine forwards to a service's containers. In the format of `portKey`. */
   readonly ports: readonly string[]
   /**
@@ -24,7 +24,10 @@ interface Claims {
   readonly sharedBridges: readonly string[]
 }
 
-function claimsOf(project: string, { name, replicas, file }: ServiceRecord): Claims {
+function portsAndNetworksOf(
+  project: string,
+  { name, replicas, file }: ServiceRecord,
+): UsedPortsAndNetworks {
   const [unit = ''] = unitsOfService(project, {
     name,
     replicas: replicas === 'global' ? replicas : 1,
@@ -52,8 +55,8 @@ export async function requireNoClash(
   project: string,
   services: readonly ServiceRecord[],
 ): Promise<void> {
-  const claims = services.flatMap(versionsOf).map((service) => claimsOf(project, service))
-  const own = (key: keyof Claims): ReadonlySet<string> =>
+  const claims = services.flatMap(versionsOf).map((service) => portsAndNetworksOf(project, service))
+  const own = (key: keyof UsedPortsAndNetworks): ReadonlySet<string> =>
     new Set(claims.flatMap((each) => each[key]))
   const [ports, overlayNetworks, bridges] = [
     own('ports'),
@@ -68,7 +71,7 @@ export async function requireNoClash(
     const number = String(other.revisions.at(-1)?.number)
     const revision = await readLocalRecord(store, projectRevisions, other.name, number)
     for (const service of revision?.value.services.flatMap(versionsOf) ?? []) {
-      const theirs = claimsOf(other.name, service)
+      const theirs = portsAndNetworksOf(other.name, service)
       const port =
         theirs.ports.find((each) => ports.has(each) || machinePorts.has(each)) ??
         theirs.machinePorts.find((each) => ports.has(each))

@@ -271,7 +271,7 @@ export async function decideDeployment(
   const all = [...(current.stored?.value.revisions ?? []), summaryOf(context, deployment, number)]
   const revisions = all.slice(-revisionsKept)
   const dropped = all.slice(0, -revisionsKept)
-  const restored = await findRevision(context, requested, current.stored?.value)
+  const restored = await findIdenticalRevision(context, requested, current.stored?.value)
   const decision = combine({ ...response, number }, unitDecisions, {
     compare: current.guards,
     then: [
@@ -554,7 +554,7 @@ const deleteKey = (key: string): Operation => ({ kind: 'delete', key })
  * The number of the latest revision with the same services as the deployment. If one exists, the deployment is a
  * rollback to it.
  */
-async function findRevision(
+async function findIdenticalRevision(
   { store }: StoreContext,
   { project, services }: Deployment,
   record: ProjectRecord | undefined,

@@ -141,7 +141,7 @@ function renderStatusFor(
   permissions: Permissions,
   snapshot: StatusSnapshot,
 ): Promise<Uint8Array> {
-  const audience = permissions.hasMonitorScope ? 'monitors' : 'readers'
+  const audience = permissions.hasOnlyMonitorScope ? 'monitors' : 'readers'
   if (permissions.limits === undefined) return text.json(snapshot, audience)
   const { visible, visibleEvents } = visibleTo(permissions, snapshot.records)
   const filtered = { ...snapshot, records: visible, events: visibleEvents(snapshot.events) }

@@ -68,10 +68,10 @@ export class StatusText {
 
   #headOf(snapshot: StatusSnapshot, audience: Audience, boots: string): string {
     const head = statusHead(this.#context, snapshot)
-    if (showsCounts(snapshot, audience)) return fieldsOf(head)
+    if (showsCounts(snapshot, audience)) return jsonWithoutBraces(head)
     const { records, view } = snapshot
     const members = memberRows(records, view)
-    const fields = fieldsOf({ ...head, store: storeStatus(snapshot), members })
+    const fields = jsonWithoutBraces({ ...head, store: storeStatus(snapshot), members })
     return `${fields},"boots":${boots}`
   }
 
@@ -102,7 +102,8 @@ function* listsYielding(
 ): Generator<undefined, string> {
   const { records, events } = snapshot
   const rows = yield* unitRowsYielding(records)
-  if (showsCounts(snapshot, audience)) return fieldsOf({ counts: countRows(records, rows) })
+  if (showsCounts(snapshot, audience))
+    return jsonWithoutBraces({ counts: countRows(records, rows) })
   const shouldRedactMessages = audience !== 'readers'
   const units: string[] = []
   yield* forEachYielding(rows, (row) => {
@@ -110,7 +111,7 @@ function* listsYielding(
   })
   const machines = machineRows(records)
   yield undefined
-  const otherFields = fieldsOf({
+  const otherFields = jsonWithoutBraces({
     machines,
     events: shouldRedactMessages ? events.map(publicEventRow) : events,
   })
@@ -118,4 +119,4 @@ function* listsYielding(
 }
 
 /** A JSON object with at least one field, without its braces. */
-const fieldsOf = (value: object): string => JSON.stringify(value).slice(1, -1)
+const jsonWithoutBraces = (value: object): string => JSON.stringify(value).slice(1, -1)

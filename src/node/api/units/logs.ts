@@ -100,7 +100,7 @@ function pack(records: readonly LogRecord[]): SentLogRecord[] {
 export function logRoutes(context: ApiContext): Route[] {
   /** The open requests, by the id of their token or user. Root has the empty id. */
   const open = new Set<{ readonly id: string }>()
-  const requireRoom = (id: string): void => {
+  const requireBelowRequestLimits = (id: string): void => {
     const own = open
       .values()
       .filter((each) => each.id === id)
@@ -116,7 +116,7 @@ export function logRoutes(context: ApiContext): Route[] {
     isPacked: boolean,
   ): AsyncGenerator<Uint8Array> {
     // Check the limits again: other requests may have begun since the handler checked them.
-    requireRoom(id)
+    requireBelowRequestLimits(id)
     const request = { id }
     open.add(request)
     try {
@@ -145,7 +145,7 @@ export function logRoutes(context: ApiContext): Route[] {
       },
       handler: async ({ query, caller, client }, reply) => {
         const id = 'id' in caller ? `${caller.kind} ${caller.id}` : ''
-        requireRoom(id)
+        requireBelowRequestLimits(id)
         const logQuery = await toLogQuery(context, permissionsOf(caller), query)
         const batches = await openLogs(context, logQuery, client.disconnectSignal)
         return reply.type('application/x-ndjson').stream(encode(batches, id, query.packed === true))

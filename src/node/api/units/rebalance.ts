@@ -33,7 +33,7 @@ import { type Route, route } from '../route.ts'
 const movesDefault = 100
 const movesMax = 1000
 /** The timeout of a move. If the leader finds no other machine in this time, the unit stays where it is. */
-const movingMs = 300_000
+const moveTimeoutMs = 300_000
 
 const rebalanceQuery = Type.Object({
   max: Type.Integer({
@@ -145,7 +145,7 @@ async function decideMove(
   }
   await readAndRequireFeature(context.store, 'moving')
   const { machine } = placed.value
-  const moving = { untilMs: nowMs + movingMs }
+  const moving = { untilMs: nowMs + moveTimeoutMs }
   const from = records.machines.get(machine)?.name ?? machine.slice(0, 8)
   const message = `${name} moves away from ${from}: it stops there when its replacement runs`
   const event = { kind: 'unit.moving', severity: 'info', message, unit: name, machine } as const
@@ -154,7 +154,7 @@ async function decideMove(
       unit: name,
       from: { id: machine, name: from },
       untilMs: moving.untilMs,
-      forMs: movingMs,
+      forMs: moveTimeoutMs,
     },
     compare: [unchanged(placed.key, placed)],
     then: [placements.put({ ...placed.value, moving }, machine, name), putEvent(context, event)],

@@ -54,7 +54,10 @@ export const unitRoutes = (context: ApiContext): Route[] => [
       const permissions = permissionsOf(caller)
       const { records, listing } = await readVisible(context, permissions)
       const units = unitRows(records.visible)
-      return { ...listing, units: permissions.hasMonitorScope ? units.map(monitorUnitRow) : units }
+      return {
+        ...listing,
+        units: permissions.hasOnlyMonitorScope ? units.map(monitorUnitRow) : units,
+      }
     },
   }),
   route({

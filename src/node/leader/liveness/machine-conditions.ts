@@ -102,7 +102,7 @@ export class MachineConditions {
     if (isHealthy && stored.value.conditions === undefined && !this.#clockErrors.get(id)) return
     const before = stored.value.conditions ?? []
     const after = this.#conditionsOf(id, stored.value)
-    if (isSame(before, after) || !this.#mayWrite(id)) return
+    if (areSameConditions(before, after) || !this.#mayWrite(id)) return
     this.#writing.add(id)
     try {
       const { conditions: _, ...rest } = stored.value
@@ -199,5 +199,5 @@ const codeByCondition: Readonly<Record<string, string>> = {
   InodePressure: 'JGD_ENGINE_DISK',
 }
 
-const isSame = (a: readonly ConditionRecord[], b: readonly ConditionRecord[]): boolean =>
+const areSameConditions = (a: readonly ConditionRecord[], b: readonly ConditionRecord[]): boolean =>
   a.length === b.length && a.every((each) => b.includes(each))

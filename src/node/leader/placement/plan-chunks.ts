@@ -33,7 +33,7 @@ export function* decisionChunks(
   needsOf: NeedsOf = () => undefined,
 ): Generator<readonly Decision[]> {
   let chunk: Decision[] = []
-  let touchedUnits = new Set<string>()
+  let touchedPlacementKeys = new Set<string>()
   let cost = 0
   let bytes = 0
   for (const decision of decisions) {
@@ -49,15 +49,15 @@ export function* decisionChunks(
     cost += ownCost
     bytes += ownBytes
     const isFull = cost > maxOperationsPerTransaction || bytes > valueBytesMax
-    if (chunk.length > 0 && (isFull || keys.some((key) => touchedUnits.has(key)))) {
+    if (chunk.length > 0 && (isFull || keys.some((key) => touchedPlacementKeys.has(key)))) {
       yield chunk
       chunk = []
-      touchedUnits = new Set()
+      touchedPlacementKeys = new Set()
       cost = ownCost
       bytes = ownBytes
     }
     chunk.push(decision)
-    for (const key of keys) touchedUnits.add(key)
+    for (const key of keys) touchedPlacementKeys.add(key)
   }
   if (chunk.length > 0) yield chunk
 }

@@ -145,13 +145,13 @@ export class OverlayAndPermitController {
     const endpoints = this.#decideEndpoints(views, byUnit, subnets)
     const socketUnits = this.#coordinated.values.filter((unit) => unitFileOf(unit).hasClusterSocket)
     const readers = socketUnits.flatMap(({ name }) => byUnit.get(name) ?? [])
-    const shown = new Set(
+    const socketNetworks = new Set(
       socketUnits
         .flatMap((unit) => unitFileOf(unit).overlay?.networks ?? [])
         .map(({ name }) => name),
     )
     const described = endpoints.filter(({ networks }) =>
-      networks.some(({ name }) => shown.has(name)),
+      networks.some(({ name }) => socketNetworks.has(name)),
     )
     const descriptions = await slices.runToEnd(this.#decideDescriptions(views, described))
     const permits = await slices.runToEnd(this.#decidePermits(views, byUnit))

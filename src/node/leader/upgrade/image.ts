@@ -71,7 +71,7 @@ export class ImageSteps {
   readonly #options: ImageStepsOptions
   readonly #drains: DrainDeadlines
   /** When the timeout for the machine's current attempt started. A step without a time limit resets it. */
-  #limit: { readonly key: string; readonly sinceMs: number } | undefined
+  #timeoutStart: { readonly key: string; readonly sinceMs: number } | undefined
 
   constructor(options: ImageStepsOptions) {
     this.#options = options
@@ -82,8 +82,8 @@ export class ImageSteps {
     const { upgrade, turn, id } = current
     const { store, clock } = this.#options.context
     const key = `${id} ${upgrade.value.attempt}`
-    if (this.#limit?.key !== key) this.#limit = { key, sinceMs: clock.monotonicMs() }
-    const { sinceMs } = this.#limit
+    if (this.#timeoutStart?.key !== key) this.#timeoutStart = { key, sinceMs: clock.monotonicMs() }
+    const { sinceMs } = this.#timeoutStart
     const before = await this.#readMachine(id)
     const bootId = turn.stage === 'reboot' ? turn.bootId : before.value.bootId
     const targetDigest = upgrade.value.to.sha256
@@ -116,7 +116,7 @@ export class ImageSteps {
       waitedMs: clock.monotonicMs() - sinceMs,
     })
     const hasLimit = step.kind === 'reboot' || (step.kind === 'wait' && step.hasLimit)
-    if (!hasLimit) this.#limit = undefined
+    if (!hasLimit) this.#timeoutStart = undefined
     return this.#carryOut(step, current, stored)
   }
 

@@ -19,7 +19,7 @@ import type { RecordKind, Stored } from '../../../core/records/record.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { silentMsMax } from '../../../core/upgrade/image-turn.ts'
 import { findTargetImage, renamesAtCompletion } from '../../../core/upgrade/image-versions.ts'
-import { keepAbsent, nextForMissedBinary } from '../../../core/upgrade/missed-binary.ts'
+import { filterAbsentMachines, nextForMissedBinary } from '../../../core/upgrade/missed-binary.ts'
 import { nextUpgradeStep, type UpgradeMachine } from '../../../core/upgrade/next-step.ts'
 import {
   completeUpgrade,
@@ -40,7 +40,7 @@ import { type ImageMachine, readImageMachines, toUpgradeMachines } from './machi
 
 const checkEveryMs = 250
 /** The pause between two checks when no upgrade is in progress, or when the upgrade is blocked. */
-const waitMs = 1000
+const idleCheckEveryMs = 1000
 /** An obstacle that lasts for this long is reported in an event, in case nobody is watching the upgrade. */
 const reportObstacleAfterMs = 10 * 60_000
 /**
@@ -97,7 +97,7 @@ export class UpgradeController {
       try {
         const item = context.store.member.store.get(upgrades.key('current'))
         const upgrade = item && upgrades.read(item)
-        if (upgrade === undefined || !(await this.#continue(upgrade))) pauseMs = waitMs
+        if (upgrade === undefined || !(await this.#continue(upgrade))) pauseMs = idleCheckEveryMs
       } catch (error) {
         context.log.debug('cannot continue the upgrade yet', { cause: describeError(error) })
       }
@@ -365,7 +365,7 @@ export class UpgradeController {
       return true
     }
     const names = new Map(all.map(({ id, name }) => [id, name]))
-    const inCluster = keepAbsent(missed, (id) => names.has(id))
+    const inCluster = filterAbsentMachines(missed, (id) => names.has(id))
     if (inCluster?.absent.length !== missed.absent.length) return write(inCluster)
     const machine = nextForMissedBinary(upgrade.value, missed, all)
     if (machine === undefined) {
@@ -380,7 +380,7 @@ export class UpgradeController {
     const { state, reason } = await this.#requestBinary(missed, machine, all)
     if (state === 'working') return true
     this.#upgradedMs = context.clock.monotonicMs()
-    if (state === 'done') return write(keepAbsent(missed, (each) => each !== id))
+    if (state === 'done') return write(filterAbsentMachines(missed, (each) => each !== id))
     // As in any upgrade, no other machine gets the binary after a failure.
     const message =
       `the upgrade to ${describeTarget(missed)} has stopped: ${reason}. ` +

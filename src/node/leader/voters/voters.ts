@@ -141,7 +141,7 @@ export class VotersController {
       try {
         // The same loop raises the feature level and adds members, so a member with a lower level cannot be added
         // while the level is being raised.
-        if (!(await this.#raiseLevel())) await this.#runStep(decideVoters(this.#view()))
+        if (!(await this.#raiseFeatureLevel())) await this.#runStep(decideVoters(this.#view()))
       } catch (error) {
         if (!leaderTerm.signal.aborted) {
           context.log.info('cannot change the voters; trying again', {
@@ -298,7 +298,7 @@ export class VotersController {
    * Raises the cluster's feature level to what all members support. Returns true if it attempted the write. The caller
    * then skips this check, so that the next step is decided with the new settings.
    */
-  async #raiseLevel(): Promise<boolean> {
+  async #raiseFeatureLevel(): Promise<boolean> {
     const { context, leaderTerm, featureLevel } = this.#options
     const stored = this.#storedSettings
     if (stored === undefined || this.#holdsFeatureLevelForRollback()) return false

@@ -26,7 +26,7 @@ export const asideHint =
  * Returns a name for the log that is about to be set aside. Its timestamp is later than that of every other set-aside
  * log, whatever the clock says.
  */
-export async function nameAside(disk: Disk, wallMs: number): Promise<string> {
+export async function nextAsideName(disk: Disk, wallMs: number): Promise<string> {
   const newest = (await asideTimestamps(disk)).at(-1) ?? -1
   return `${asidePrefix}${Math.max(Math.floor(wallMs), newest + 1)}`
 }
@@ -39,7 +39,7 @@ export async function nameAside(disk: Disk, wallMs: number): Promise<string> {
 export async function setLogAside(disk: Disk, wallMs: number, log: Log): Promise<void> {
   try {
     if (!(await disk.exists(walDirectory))) return
-    await disk.rename(walDirectory, await nameAside(disk, wallMs))
+    await disk.rename(walDirectory, await nextAsideName(disk, wallMs))
     await disk.syncDirectory('')
     const old = (await asideTimestamps(disk)).slice(0, -asideMax)
     for (const stamp of old) await disk.remove(`${asidePrefix}${stamp}`)

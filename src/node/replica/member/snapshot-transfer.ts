@@ -79,16 +79,16 @@ export interface SnapshotSending {
 export async function sendSnapshot(sending: SnapshotSending): Promise<void> {
   const { isWanted, clock } = sending
   const progress = { reached: 0 }
-  let breaks = 0
+  let disconnects = 0
   for (let mayResume = true; ;) {
     const reachedBefore = progress.reached
     try {
       if (await sendOnce(sending, mayResume, progress)) return
       mayResume = false
     } catch (error) {
-      breaks = progress.reached > reachedBefore ? 1 : breaks + 1
+      disconnects = progress.reached > reachedBefore ? 1 : disconnects + 1
       const isBroken = error instanceof JangadaError && disconnectCodes.has(error.code)
-      if (!isBroken || breaks > consecutiveDisconnectsMax || !isWanted()) throw error
+      if (!isBroken || disconnects > consecutiveDisconnectsMax || !isWanted()) throw error
       mayResume = true
       await sleep(clock, pauseAfterDisconnectMs)
     }

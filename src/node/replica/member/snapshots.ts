@@ -39,13 +39,13 @@ const bytesBetweenSnapshots = 64 * 1024 * 1024
  */
 const entriesKeptShare = 0.2
 /** The maximum bytes of entries that stay in memory for slow followers. */
-const bytesKeptBehind = 16 * 1024 * 1024
+const bytesKeptForSlowFollowers = 16 * 1024 * 1024
 /**
  * The maximum bytes of entries that are kept for a member that is catching up. Under load, the leader writes its
  * next snapshot before the member has received and restored the previous one. Without the entries since the
  * previous snapshot, the transfer would begin again.
  */
-const bytesKeptForOthers = 128 * 1024 * 1024
+const bytesKeptForCatchUp = 128 * 1024 * 1024
 /** The memory that even an empty entry uses. */
 const entryBytesMin = 256
 
@@ -333,10 +333,10 @@ export class Snapshots {
 
   /** The last entry that may be evicted from memory now that there is a snapshot at `at`. */
   #lastReleasable(at: Index, bytesEach: number): Index {
-    const byBytes = Math.floor(bytesKeptBehind / Math.max(1, bytesEach))
+    const byBytes = Math.floor(bytesKeptForSlowFollowers / Math.max(1, bytesEach))
     const between = this.#entriesBetween ?? entriesBetweenSnapshots
     const usualEntries = Math.min(Math.floor(between * entriesKeptShare), byBytes)
-    const maxEntries = Math.floor(bytesKeptForOthers / Math.max(entryBytesMin, bytesEach))
+    const maxEntries = Math.floor(bytesKeptForCatchUp / Math.max(entryBytesMin, bytesEach))
     const neededEntries = at - (this.#options.neededFrom() ?? at)
     return index(Math.max(0, at - Math.max(usualEntries, Math.min(neededEntries, maxEntries))))
   }

@@ -3,7 +3,7 @@
  * find few. Callers read a long list as many short ranges, and this function also yields to the event loop between
  * those calls.
  */
-import { RangeReading } from '../../../core/store/evaluate.ts'
+import { RangeReader } from '../../../core/store/evaluate.ts'
 import type { Store } from '../../../core/store/store.ts'
 import { maxRangeBytes, type RangeRequest, type RangeResult } from '../../../core/store/types.ts'
 import type { TimeSlices } from '../../../ports/time-slices.ts'
@@ -19,7 +19,7 @@ export async function rangeYielding(
   slices: TimeSlices,
 ): Promise<RangeResult> {
   for (;;) {
-    const reading = new RangeReading(request, maxRangeBytes)
+    const reading = new RangeReader(request, maxRangeBytes)
     let fault = await slices.runPiece(() => store().readMore(reading))
     while (fault === undefined && !reading.isDone) {
       await slices.yieldToEventLoop()

@@ -72,7 +72,7 @@ export class RemoteStore extends StoreWrites {
    * Notes a revision that was seen through another store. Responses from older revisions are not accepted
    * from now on.
    */
-  setNewestRevision(at: Revision): void {
+  raiseNewestRevision(at: Revision): void {
     this.#newestRevision = laterRevision(this.#newestRevision, at)
   }
 
@@ -136,7 +136,7 @@ export class RemoteStore extends StoreWrites {
       this.#callMembers('store.propose', body),
     )) as ApplyResult
     // From now on, members that do not have this write yet decline this machine's reads.
-    if ('revision' in result) this.setNewestRevision(result.revision)
+    if ('revision' in result) this.raiseNewestRevision(result.revision)
     return result
   }
 

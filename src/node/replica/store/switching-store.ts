@@ -62,7 +62,7 @@ export class SwitchingStore implements StoreAccess {
    */
   #releaseLocal(): void {
     if (this.#caughtUp === undefined) return
-    this.#remote.setNewestRevision(this.#caughtUp.member.store.revision)
+    this.#remote.raiseNewestRevision(this.#caughtUp.member.store.revision)
     this.#caughtUp = undefined
   }
 

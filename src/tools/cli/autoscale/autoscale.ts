@@ -13,7 +13,7 @@ import type { TableArguments } from '../output.ts'
 import { set } from './set.ts'
 import { metricsText, readingColumns, targetPositional, templateOf } from './targets.ts'
 
-const noRound = 'the leader has not reported a decision yet'
+const noDecisionText = 'the leader has not reported a decision yet'
 
 const countsText = ({ from, to }: AutoscalerRound): string =>
   from === to ? String(to) : `${from}->${to}`
@@ -37,7 +37,7 @@ const columns: readonly Column<AutoscalerRow>[] = [
   },
   { name: 'metrics', isExtra: true, cell: metricsText },
   { name: 'down-after', isExtra: true, cell: ({ downWindowMs }) => durationText(downWindowMs) },
-  { name: 'decision', cell: ({ lastRound }) => lastRound?.reason ?? noRound },
+  { name: 'decision', cell: ({ lastRound }) => lastRound?.reason ?? noDecisionText },
 ]
 
 const show = defineCommand({
@@ -69,7 +69,7 @@ const show = defineCommand({
         ['Metrics:', metricsText(row)],
         ['Down after:', durationText(row.downWindowMs)],
         ['State:', round?.state ?? 'unknown'],
-        ['Decision:', decision ?? noRound],
+        ['Decision:', decision ?? noDecisionText],
         ['History:', `jangada events --unit ${name}`],
       ]),
     )

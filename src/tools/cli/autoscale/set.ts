@@ -20,7 +20,7 @@ const setOptions = {
   memory: text('Target for each instance: a size such as 512M, or 70% of its reservation'),
   url: text('URL of a number that all instances share; - reads it from standard input'),
   field: text("Keys that lead to the number in the URL's JSON, such as queue.length"),
-  'per-instance': text('Share of the value read from the URL that one instance handles'),
+  'per-instance': text('How much of the number from --url one instance can handle'),
   'down-after': duration(
     'Remove instances when they have not been needed for this long (default 5m)',
   ),

@@ -31,7 +31,7 @@ export function findPosition(program: Definition, words: readonly string[]): Pos
       openOption = undefined
     } else if (/^-./.test(word)) {
       const [flag, value] = splitOption(word)
-      const option = findValueOption(withDefault(scope).options, flag)
+      const option = findValueOption(withDefaultSubcommand(scope).options, flag)
       if (value === undefined) openOption = option
       else if (option !== undefined) addValue(option, value)
     } else {
@@ -40,7 +40,7 @@ export function findPosition(program: Definition, words: readonly string[]): Pos
       scope = subcommand === undefined ? afterArgument(scope) : enter(scope, subcommand)
     }
   }
-  const { options, positionals } = withDefault(scope)
+  const { options, positionals } = withDefaultSubcommand(scope)
   return {
     options,
     subcommands: scope.subcommands,
@@ -69,7 +69,7 @@ export function findValueOption(
 
 /** The part of the definition that remains after a positional argument. */
 function afterArgument(scope: Definition): Definition {
-  const { options, positionals } = withDefault(scope)
+  const { options, positionals } = withDefaultSubcommand(scope)
   const remaining = positionals[0]?.array === true ? positionals : positionals.slice(1)
   return { options, positionals: remaining, subcommands: [] }
 }
@@ -80,7 +80,7 @@ function enter(parent: Definition, subcommand: CommandModule): Definition {
 }
 
 /** `jangada token` means `jangada token create`, so it takes the arguments of that subcommand. */
-function withDefault(scope: Definition): Definition {
+function withDefaultSubcommand(scope: Definition): Definition {
   const subcommand = findSubcommand(scope, '$0')
   return subcommand === undefined ? scope : enter(scope, subcommand)
 }

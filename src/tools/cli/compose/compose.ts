@@ -19,7 +19,7 @@ const replacedCommands = {
   push: 'the machines get built images from each other; use: jangada compose up',
 }
 
-const refusal = ([name, hint]: readonly [string, string]): CommandModule => ({
+const unsupportedCommand = ([name, hint]: readonly [string, string]): CommandModule => ({
   command: `${name} [services..]`,
   describe: false,
   handler: () => Promise.reject(usageError(`there is no command "compose ${name}"`, hint)),
@@ -33,7 +33,7 @@ export const compose: CommandModule = {
       .options(projectOptions)
       .command([up, down, ps, logs, exec, run, job, stop, start, restart])
       .command([scale, rollback, config, ls])
-      .command(Object.entries(replacedCommands).map(refusal))
+      .command(Object.entries(replacedCommands).map(unsupportedCommand))
       .demandCommand(1, '"compose" needs a subcommand'),
   handler: () => undefined,
 }
@@ -53,9 +53,9 @@ export function normalizeComposeArguments(argv: readonly string[]): readonly str
     while (argv[at]?.startsWith('-') === true) at += takesValue.test(argv[at] ?? '') ? 2 : 1
     return at
   }
-  const group = nextWord(0)
-  if (argv[group] !== 'compose') return argv
-  const subcommand = nextWord(group + 1)
+  const composeAt = nextWord(0)
+  if (argv[composeAt] !== 'compose') return argv
+  const subcommand = nextWord(composeAt + 1)
   if (argv[subcommand] === 'logs')
     return rewriteStdinFileOption(
       argv.map((word, at) => (at > subcommand && word === '-f' ? '--follow' : word)),

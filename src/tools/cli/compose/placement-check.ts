@@ -44,9 +44,9 @@ export async function checkPlacement(
     const stopped = new Set(rowsWith('stop').map(({ unit }) => unit))
     const waiting = rowsWith('wait').find(({ unit }) => stopped.has(unit))
     if (waiting !== undefined) throw noMachineError(project, name, waiting)
-    const movesInTurn = isSpread && group === undefined
+    const movesOneByOne = isSpread && group === undefined
     const moves =
-      update === undefined || movesInTurn
+      update === undefined || movesOneByOne
         ? []
         : rowsWith('move').filter(({ unit }) => newFiles.get(unit) !== oldFiles.get(unit))
     if (moves.length > 1 && moves.length === own.length) throw allMoveError(name)

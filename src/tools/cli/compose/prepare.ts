@@ -39,7 +39,7 @@ export interface PrepareOptions {
   readonly progress: (line: string) => void
 }
 
-type Built = NonNullable<ServiceRecord['build']>
+type BuildRecord = NonNullable<ServiceRecord['build']>
 
 /** The service with placeholders for its files, secrets and image. Use it for checks, and never deploy it. */
 export function draftService(plan: ProjectPlan, service: ServicePlan): ServiceRecord {
@@ -63,8 +63,8 @@ export async function prepareServices(
   const secrets = services.flatMap((service) => service.secrets).map(requireSecretFits)
   const digests = new Map<BlobMountPlan, string>()
   for (const [mount, blob] of packed)
-    digests.set(mount, await upload(blob, await blob.digest(), mount.label, options))
-  const builds = new Map<string, Built>()
+    digests.set(mount, await upload(blob, await blob.digest(), mount.displayName, options))
+  const builds = new Map<string, BuildRecord>()
   for (const { image } of services) {
     if (typeof image === 'string' || builds.has(image.service)) continue
     const reusable = reusableBuilds(plan, services, image, options)
@@ -111,7 +111,7 @@ async function createMachineResolver(
 }
 
 async function packMount(
-  { source, label, at }: BlobMountPlan,
+  { source, displayName: label, at }: BlobMountPlan,
   { files, uploadPaths }: PrepareOptions,
 ): Promise<PackedBlob> {
   // The label is relative to the project's directory, but the options are relative to the working directory.
@@ -178,7 +178,7 @@ function reusableBuilds(
   services: readonly ServicePlan[],
   { service }: BuildPlan,
   { current, rebuilds }: PrepareOptions,
-): readonly Built[] {
+): readonly BuildRecord[] {
   if (rebuilds) return []
   const isPrivileged = services
     .filter(({ image }) => typeof image !== 'string' && image.service === service)
@@ -190,9 +190,9 @@ function reusableBuilds(
 async function build(
   project: string,
   plan: BuildPlan,
-  reusable: readonly Built[],
+  reusable: readonly BuildRecord[],
   options: PrepareOptions,
-): Promise<Built> {
+): Promise<BuildRecord> {
   const { node, files, progress } = options
   const { service, context: source, ...settings } = plan
   const blob = await files.pack(source satisfies BlobSource)

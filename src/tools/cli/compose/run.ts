@@ -50,8 +50,8 @@ function withValue(variable: string, lookup: Lookup): readonly string[] {
 
 function refuseUnsupportedOptions(args: Readonly<Record<string, unknown>>): void {
   // Jangada's own `--volume` takes only a path. A value with a colon is meant as Docker's `-v SOURCE:TARGET`.
-  const mounts = String(args['volume']).includes(':')
-  const option = mounts
+  const hasMountSyntax = String(args['volume']).includes(':')
+  const option = hasMountSyntax
     ? 'v'
     : Object.keys(unsupportedOptions).find((name) => args[name] !== undefined)
   if (option === undefined) return
@@ -177,19 +177,23 @@ async function runAttached(
   /**
    * The unit's state before the last attempt to attach that got no response. That attempt may have started the command.
    */
-  let unanswered: UnitRow | undefined
+  let stateBeforeUnansweredAttach: UnitRow | undefined
   for (;;) {
     const row = await until((each) => each.sub === 'waiting-for-client' || hasFinished(each))
     if (hasFinished(row)) return reportDetachedExit(args, row)
-    if (unanswered && (row.machine !== unanswered.machine || row.sinceMs !== unanswered.sinceMs))
-      throw interruptedError(unanswered)
+    if (
+      stateBeforeUnansweredAttach &&
+      (row.machine !== stateBeforeUnansweredAttach.machine ||
+        row.sinceMs !== stateBeforeUnansweredAttach.sinceMs)
+    )
+      throw interruptedError(stateBeforeUnansweredAttach)
     try {
       const machine = row.machine ?? undefined
       return await runInContainer(args, { unit, machine, command: undefined, hasTerminal, onStart })
     } catch (error) {
       if (!isJangadaError(error, 'JGD_CONFLICT') && !isJangadaError(error, 'JGD_UNREACHABLE'))
         throw error
-      if (isJangadaError(error, 'JGD_UNREACHABLE')) unanswered = row
+      if (isJangadaError(error, 'JGD_UNREACHABLE')) stateBeforeUnansweredAttach = row
       // An interactive session cannot be reattached, so fail and let the caller remove the container.
       if (attempt.hasStarted && hasTerminal) throw error
     }

@@ -103,7 +103,7 @@ export const up = defineCommand({
     const drafts = plan.services.map((service) => draftService(whole, service))
     const others = keptServices(args, { plan, loaded, current }, drafts)
     servicesToDeploy(args, [...drafts, ...others], current)
-    const prepared = withRecreations(
+    const prepared = withRecreateMarks(
       args,
       await prepareServices(whole, prepare, plan.services),
       current,
@@ -142,7 +142,7 @@ export const up = defineCommand({
  * With `--force-recreate`, marks each unit file with the new revision number, so that its containers are replaced.
  * Otherwise the file keeps its previous mark, because removing the mark would also replace the containers.
  */
-const withRecreations = (
+const withRecreateMarks = (
   args: { readonly 'force-recreate': boolean | undefined },
   services: RevisionResponse['services'],
   current: RevisionResponse,

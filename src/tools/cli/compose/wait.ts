@@ -28,7 +28,7 @@ export const unplacedMsMax = 2000
  */
 const steadyMs = 1000
 /** The longest wait for the leader to complete an update or roll it back. The leader normally needs much less. */
-const verdictMsMax = 10_000
+const leaderDecisionMsMax = 10_000
 
 export const waitOptions = {
   wait: {
@@ -170,7 +170,7 @@ class RolloutWait {
       const failed = units.find(({ outcome }) => outcome === 'failed')
       // With "failure_action: rollback", the leader decides whether the update has failed. So keep waiting while the
       // leader still watches some units.
-      const isWatched = watchedUnits.length > 0 && unchangedMs < steadyAfterMs + verdictMsMax
+      const isWatched = watchedUnits.length > 0 && unchangedMs < steadyAfterMs + leaderDecisionMsMax
       if (failed !== undefined && !isWatched && (unchangedMs >= steadyMs || !hasChanges))
         return this.#giveUp(failed.unit, 'has failed')
       if (

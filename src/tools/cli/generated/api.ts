@@ -67,7 +67,7 @@ export interface AdmitMachineRequest {
   keyHash?: string
   /** The highest role that the machine may have. */
   roleCeiling?: 'worker' | 'voter'
-  /** The machine may keep its state on an empty disk, or on the disk whose id begins with `eraseId`. That disk is erased only if `isConfirmed` is set. Otherwise the request fails with an error that says whose data is on it. */
+  /** Allows the machine to store its state on an empty disk, or to erase and use the disk whose id begins with `eraseId`. Erasing also needs `isConfirmed`. Without it, the request fails with an error that says whose data is on the disk. */
   disk?: {
     /** @pattern ^[0-9a-f]{8,32}$ */
     eraseId?: string
@@ -358,7 +358,7 @@ export interface BootRow {
   failedBoots: number
   /** The stages since the first DHCP packet. */
   stages: readonly {
-    /** The stage, worded as `stage` is. */
+    /** The stage, in the same wording as the field `stage`. */
     text: string
     state: 'running' | 'done' | 'failed'
     /** When the stage began. In Unix milliseconds. */
@@ -655,7 +655,7 @@ export interface DrainMachineRequest {
    * @max 604800000
    */
   deadlineMs?: number
-  /** The client will remove the machine from the cluster after the drain. If the machine may not leave, the drain is refused. */
+  /** The client will remove the machine from the cluster after the drain. If the machine would not be allowed to leave, the drain is refused. */
   leaves?: boolean
 }
 
@@ -1070,7 +1070,7 @@ export type JobResultLine =
 /** How a job runs its rows. */
 export interface JobSettings {
   /**
-   * The most rows of one instance. If absent, each instance gets one row, as variables.
+   * The maximum number of rows that one instance runs. If absent, each instance gets one row, as variables.
    * @min 1
    * @max 1000
    */
@@ -1526,7 +1526,7 @@ export interface MachineAdmitted {
      */
     address: string
   }[]
-  /** Absent when the machine may not use a disk. */
+  /** Absent when the machine is not allowed to use a disk. */
   disk?: {
     /** @maxLength 1024 */
     eraseDiskId?: string
@@ -1864,7 +1864,7 @@ export interface NewJob {
    */
   fromUnit?: string
   /**
-   * The most rows of one instance. If absent, each instance gets one row, as variables.
+   * The maximum number of rows that one instance runs. If absent, each instance gets one row, as variables.
    * @min 1
    * @max 1000
    */
@@ -2004,7 +2004,7 @@ export interface PendingMachinesResponse {
 
 /** The `[X-Fleet]` section of a unit. */
 export interface PlacementRules {
-  /** The id of the only machine that may run the unit, or 8 digits. */
+  /** The id of the only machine that may run the unit, or the first 8 digits of that id. */
   machineId?: string
   /** The unit runs on every machine that may run it. */
   global: boolean
@@ -2102,7 +2102,7 @@ export interface Power {
 }
 
 export interface PowerOffMachineRequest {
-  /** Switch the machine off even if it may not wake again, others need it to boot or wake, or its volumes are only in memory. */
+  /** Switch the machine off even if it might not wake again, others need it to boot or wake, or its volumes are only in memory. */
   force?: boolean
 }
 
@@ -2216,7 +2216,7 @@ export interface ProjectRow {
     outOfMemory?: true
     /** As in systemd; absent until the machine reports. */
     load?: 'loaded' | 'not-found' | 'error'
-    /** The id of the image. A tag may differ between machines. */
+    /** The id of the image. The same tag can refer to different images on different machines. */
     imageDigest?: string
     /** The systemd of the machine runs the unit. */
     isHostUnit?: true
@@ -2364,7 +2364,7 @@ export interface QuorumResponse {
   targetVoters: number
   /** The number of voters that must agree. */
   majority: number
-  /** How many voters may still fail; negative while writes wait, null without a leader. */
+  /** How many more voters can fail without losing the quorum; negative while writes wait, null without a leader. */
   failureTolerance: number | null
   /** The feature level of the cluster. */
   featureLevel: number
@@ -2712,7 +2712,7 @@ export interface SecretRow {
   allowed: readonly string[] | null
   /** The names of the units whose files name the secret. */
   units: readonly string[]
-  /** `project/NAME`, `job/NAME` or `schedule/NAME` for each that may need the secret for new units, as in a rollback. */
+  /** `project/NAME`, `job/NAME` or `schedule/NAME` for each project, job or schedule that may need the secret for new units, as in a rollback. */
   keptFor: readonly string[]
 }
 
@@ -3172,7 +3172,7 @@ export interface UnitRow {
   outOfMemory?: true
   /** As in systemd; absent until the machine reports. */
   load?: 'loaded' | 'not-found' | 'error'
-  /** The id of the image. A tag may differ between machines. */
+  /** The id of the image. The same tag can refer to different images on different machines. */
   imageDigest?: string
   /** The systemd of the machine runs the unit. */
   isHostUnit?: true

@@ -139,17 +139,17 @@ export class AttachedRun {
   #finalExitCode(row: UnitRow): number {
     const { environment, json } = this.#args
     if (this.#hasSucceeded(row)) return 0
-    const hasAttempts = this.#starts < this.#options.attempts
+    const hasAttemptsLeft = this.#starts < this.#options.attempts
     const notRepeatedMessage = 'the command is not repeated, because its input cannot be read again'
     if (this.#exitCode !== undefined) {
-      if (hasAttempts && !json) environment.stderr([notRepeatedMessage])
+      if (hasAttemptsLeft && !json) environment.stderr([notRepeatedMessage])
       return this.#exitCode || 1
     }
     throw new JangadaError(
       'JGD_MACHINE_UNREACHABLE',
       `the connection to ${this.#stateBeforeStart?.machineName} broke, and the command may have run only in part`,
       {
-        hint: hasAttempts
+        hint: hasAttemptsLeft
           ? notRepeatedMessage
           : 'run it again, or allow a second start: --attempts 2',
       },

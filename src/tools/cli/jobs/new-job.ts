@@ -21,7 +21,7 @@ import { tableUpload } from './table-file.ts'
 const removedWithinMs = 30_000
 
 /** An option whose value `parse` converts. */
-const parsed = <T>(describe: string, parse: (value: string) => T) => {
+const parsedOption = <T>(describe: string, parse: (value: string) => T) => {
   const option = text(describe)
   return { ...option, coerce: (value: string): T => parse(option.coerce(value)) }
 }
@@ -42,7 +42,7 @@ function ratePerSecondOf(value: string): number {
 const roundingError = 1e-9
 
 /** Parses `--allow-failures`. The returned function takes the total number of rows, and returns how many may fail. */
-function allowanceOf(value: string): (total: number) => number {
+function parseAllowedFailures(value: string): (total: number) => number {
   if (/^\d{1,15}$/.test(value)) return (total) => Math.min(total, Number(value))
   const percent = Number(/^(\d+(?:\.\d+)?)%$/.exec(value)?.[1])
   if (percent <= 100) return (total) => Math.floor((total * percent) / 100 + roundingError)
@@ -67,17 +67,17 @@ export const jobOptions = {
     nargs: 1,
     ...completes('files'),
   },
-  range: parsed('Numbers in place of a table, such as 1..1000. Their column is N', rangeOf),
+  range: parsedOption('Numbers in place of a table, such as 1..1000. Their column is N', rangeOf),
   batch: wholeNumber('Give each instance up to this many rows', 1, jobLimits.batchRows),
   parallel: wholeNumber(
-    'Most instances at a time (default: one for each processor)',
+    'Maximum number of instances at a time (default: one for each processor)',
     1,
     jobLimits.parallel,
   ),
-  rate: parsed('Maximum start rate of instances, such as 10/s or 30/min', ratePerSecondOf),
-  'allow-failures': parsed(
+  rate: parsedOption('Maximum start rate of instances, such as 10/s or 30/min', ratePerSecondOf),
+  'allow-failures': parsedOption(
     'Tolerate N or P% failed rows; beyond that, start no new rows and fail',
-    allowanceOf,
+    parseAllowedFailures,
   ),
   ...limitOptions,
 } as const

@@ -39,7 +39,7 @@ export const results = defineCommand({
     const node = openNode(args)
     const { job, columns } = await node.getJob(args.job)
     const counts = { results: 0, otherFiles: 0 }
-    const read = counting(readResults(node, job.name, { failed: args.failed }), counts)
+    const read = countResults(readResults(node, job.name, { failed: args.failed }), counts)
     const all = output === undefined ? read : savingFiles(args, output, read)
     const onOtherFiles = (count: number): void => void (counts.otherFiles += count)
     const options = { columns, hasOutput: args.logs === true, onOtherFiles }
@@ -67,7 +67,7 @@ export const results = defineCommand({
   },
 })
 
-async function* counting(
+async function* countResults(
   all: AsyncIterable<JobResult>,
   counts: { results: number },
 ): AsyncGenerator<JobResult> {

@@ -11,7 +11,7 @@ export const dockerFlagOption = 'docker-flag'
 const takesValue =
   /^--(?:name|attempts|timeout|deadline|retention|machine-label|context|endpoint|token-file|cert-file|token)$/
 /** The boolean options of `run` itself, including their `--no-` forms. */
-const ownSwitch = /^(?:-h|--(?:no-)?(?:json|rm|detach|help|version))$/
+const ownBooleanOption = /^(?:-h|--(?:no-)?(?:json|rm|detach|help|version))$/
 const runHelp = 'jangada run --help'
 /** `run` handles these flags itself, and does not pass them to Docker. */
 const ownFlags = new Set(['name', 'detach', 'rm', 'help'])
@@ -48,7 +48,7 @@ function takeDockerFlags(words: string[]): readonly string[] | undefined {
  */
 function requireOwnOption(word: string): void {
   const [name = ''] = word.split('=')
-  if (takesValue.test(name) || ownSwitch.test(name)) return
+  if (takesValue.test(name) || ownBooleanOption.test(name)) return
   throw usageError(`unknown option: ${name}`, runHelp)
 }
 

@@ -13,7 +13,7 @@ import { ProgressLine, progressText, stateColour } from './progress.ts'
 /** The pause between polls. `short` applies while the job is expected to end within a few seconds. */
 const pollMs = { short: 100, usual: 500 }
 /** The request timeout. A machine that has lost power does not close its connections, so a request could hang. */
-const responseMsMax = 15_000
+const requestTimeoutMs = 15_000
 /** The longest outage to wait for: enough for a reboot of the node's machine. */
 const outageMsMax = 300_000
 /** The initial and the maximum delay before `StallWatch` checks why a job makes no progress. */
@@ -28,10 +28,10 @@ const outageCodes = new Set([
 export const isOutage = (error: unknown): boolean =>
   isJangadaError(error) && outageCodes.has(error.code)
 
-/** A client for a few short requests. It gives up after `responseMsMax`, and does not warn about stale responses. */
+/** A client for a few short requests. It gives up after `requestTimeoutMs`, and does not warn about stale responses. */
 export function openNodeWithTimeout(args: GlobalArguments): NodeClient {
   const { environment } = args
-  const signal = AbortSignal.any([environment.signal, environment.timeout(responseMsMax)])
+  const signal = AbortSignal.any([environment.signal, environment.timeout(requestTimeoutMs)])
   return openNode({ ...args, environment: { ...environment, signal, stderr: () => undefined } })
 }
 
@@ -60,7 +60,7 @@ export async function* followJob(
     yield update
     // Before resuming this generator, the caller may have been attached to the container for hours. That time must not
     // count as an outage.
-    if (monotonicMs() - yieldedMs > responseMsMax) answeredMs = busySinceMs = monotonicMs()
+    if (monotonicMs() - yieldedMs > requestTimeoutMs) answeredMs = busySinceMs = monotonicMs()
     if (update.job.state !== 'running') return
     const isNearEnd = (update.job.leftMs ?? monotonicMs() - busySinceMs) < 3000
     await sleep(isNearEnd && update.outage === '' ? pollMs.short : pollMs.usual)

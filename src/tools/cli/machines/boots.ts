@@ -88,13 +88,13 @@ function printProblems({ environment }: GlobalArguments, rows: readonly BootRow[
       '',
       `${names.join(', ')}${others === 0 ? '' : ` and ${others} more`}`,
       `  problem: ${cause}`,
-      `  next: ${machines.length === 1 ? remedy : remedy.replace(argumentOf(first), 'MACHINE')}`,
+      `  next: ${machines.length === 1 ? remedy : remedy.replace(machineArgumentOf(first), 'MACHINE')}`,
     ])
   }
 }
 
 /** The short machine id or the MAC address, as it appears in the commands that `problem.remedy` suggests. */
-const argumentOf = (boot: BootRow | undefined): string =>
+const machineArgumentOf = (boot: BootRow | undefined): string =>
   boot?.machine?.slice(0, 8) ?? boot?.mac ?? ''
 
 function printBoot({ environment }: GlobalArguments, boot: BootRow): void {

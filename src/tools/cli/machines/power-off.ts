@@ -17,7 +17,7 @@ export const off = defineCommand({
       .options({
         force: {
           type: 'boolean',
-          describe: 'Switch it off even if it may not wake again, or has volumes only in memory',
+          describe: 'Switch it off even if it might not wake again, or has volumes only in memory',
         },
         block: {
           type: 'boolean',

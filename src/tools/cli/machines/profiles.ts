@@ -128,7 +128,7 @@ const unset = defineCommand({
       ]),
   handler: async (args) => {
     const { profile, json, environment } = args
-    const current = await settingsOf(args, profile)
+    const current = await settingNamesOf(args, profile)
     const names = args.settings.length > 0 ? args.settings : current
     const response = await change(
       args,
@@ -140,7 +140,7 @@ const unset = defineCommand({
   },
 })
 
-async function settingsOf(args: GlobalArguments, name: string): Promise<readonly string[]> {
+async function settingNamesOf(args: GlobalArguments, name: string): Promise<readonly string[]> {
   const { profiles: all } = await openNode(args).listProfiles()
   const found = all.find((profile) => profile.name === name)
   if (found === undefined) throw usageError(`there is no profile ${name}`, 'jangada profiles ls')

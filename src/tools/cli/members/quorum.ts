@@ -21,7 +21,7 @@ const columns: readonly Column<QuorumRow>[] = [
 
 export const quorum = defineCommand({
   command: 'quorum',
-  describe: 'Show how many voters may fail, or set their number',
+  describe: 'Show how many voter failures the cluster survives, or set the number of voters',
   builder: (yargs) =>
     yargs
       .options({

@@ -20,7 +20,7 @@ const save = defineCommand({
       .example('$0 snapshot save monday.snapshot', '')
       .epilogue(
         'The cluster keeps working meanwhile. The snapshot has every write that was acknowledged before the ' +
-          'command started. It is verified before it gets its name. It contains secrets: protect the file.',
+          'command started. The file appears only after it is verified. It contains secrets: protect the file.',
       ),
   handler: async (args) => {
     const { environment, file, replace = false, json } = args

@@ -31,12 +31,12 @@ export async function requireReplaceable(
   const template = parsed.ok ? parsed.name.templateName : undefined
   const newFile = file ?? (template && (await findUnit(node, template))?.file)
   if (newFile === undefined || hasSameContent(newFile, unit.file)) return
-  const fittingCommand = unit.desired === 'launched' ? 'start' : 'load'
+  const suggestedCommand = unit.desired === 'launched' ? 'start' : 'load'
   const units = command === 'submit' ? 'inactive units' : 'units that are not launched'
   throw new JangadaError(
     'JGD_CONFLICT',
     `${name} is ${unit.desired}, and "${command} --replace" replaces only ${units}`,
-    { hint: `jangada ${fittingCommand} --replace ${name}, or first: jangada unload ${name}` },
+    { hint: `jangada ${suggestedCommand} --replace ${name}, or first: jangada unload ${name}` },
   )
 }
 

@@ -41,7 +41,7 @@ export const verify = defineCommand({
         for (const problem of problems) environment.stderr(`${problemText(problem)}\n`)
         for (const warning of warnings) environment.stderr(`${warningText(warning)}\n`)
         for (const { line, setting, effect } of privileged) {
-          const note = `${lineOf({ file, line })}: note: ${setting} ${effect}`
+          const note = `${locationOf({ file, line })}: note: ${setting} ${effect}`
           environment.stderr(`${note}; a deploy token needs the permission "privileged" for it\n`)
         }
       }
@@ -84,16 +84,16 @@ async function verifyFile(file: string, bytes: Uint8Array) {
     : { ...accepted, privileged: privilegedSettings({ spec, options }) }
 }
 
-const lineOf = ({ file, line }: Pick<UnitWarning, 'file' | 'line'>): string =>
+const locationOf = ({ file, line }: Pick<UnitWarning, 'file' | 'line'>): string =>
   `${file}${line === 0 ? '' : `:${line}`}`
 const hostUnitNotes = (file: string, cause: Omit<UnitWarning, 'file'> | null): string[] =>
   cause === null
     ? []
     : [
-        `${lineOf({ file, line: cause.line })}: note: ${cause.reason}`,
+        `${locationOf({ file, line: cause.line })}: note: ${cause.reason}`,
         `${file}: note: a host unit needs the setting host-units=on, and a deploy token needs the permission "host-units"`,
       ]
 const problemText = (problem: UnitProblem): string =>
-  `${lineOf(problem)}: ${problem.reason} (${problem.code})`
+  `${locationOf(problem)}: ${problem.reason} (${problem.code})`
 const warningText = (warning: UnitWarning): string =>
-  `${lineOf(warning)}: warning: ${warning.reason}`
+  `${locationOf(warning)}: warning: ${warning.reason}`

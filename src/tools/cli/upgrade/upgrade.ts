@@ -311,13 +311,16 @@ function describeUpgrade(upgrade: Upgrade, nowMs: number): readonly string[] {
         `next: jangada upgrade resume${isBack ? '' : ', or jangada upgrade back'}`,
       ]
     case 'done':
-      return [`${what} is complete`, ...describeWayBack(upgrade, nowMs)]
+      return [`${what} is complete`, ...describeRollbackWindow(upgrade, nowMs)]
     default:
       return assertNever(state)
   }
 }
 
-function describeWayBack({ from, to, backUntilMs = 0 }: Upgrade, nowMs: number): readonly string[] {
+function describeRollbackWindow(
+  { from, to, backUntilMs = 0 }: Upgrade,
+  nowMs: number,
+): readonly string[] {
   if (to.featureLevel <= from.featureLevel || backUntilMs <= nowMs) return []
   return [
     `its new features are off for ${durationText(backUntilMs - nowMs)}, so that "jangada upgrade back" works`,
@@ -379,7 +382,7 @@ export const upgrade = defineGroup(
     defineChange(
       'accept',
       'Use the features of the new release at once',
-      'Without this command, the cluster waits for a day. Once it uses them, it cannot return to the earlier release.',
+      'Without this command, the cluster waits for a day. After it has begun to use the features, it cannot return to the earlier release.',
     ),
     defineChange(
       'back',

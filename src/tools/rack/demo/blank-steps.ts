@@ -28,7 +28,7 @@ export async function importImage(rack: Rack, host: string): Promise<void> {
 export async function bootBlank(steps: Steps, rack: Rack, blank: string): Promise<MachineRow> {
   const [bootHost = ''] = hostNames(rack)
   const known = new Set(readyMachines(await waitForResponse(rack, bootHost)))
-  await rack.blankUp(blank)
+  await rack.powerOnBlank(blank)
   const log = new BootLog(steps, rack, blank)
   let progress: readonly string[] = []
   const wait = {

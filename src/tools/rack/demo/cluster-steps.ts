@@ -213,7 +213,7 @@ export async function restorePower(expected: ExpectedUnits, victim: string): Pro
     return readyMachines(report).includes(victim) && votersOf(report).includes(victim)
   })
   await waitForSameStatus(rack, names)
-  await waitForRemovedCopies(rack, victim, await waitForUnits(expected, names))
+  await waitForOldContainersRemoved(rack, victim, await waitForUnits(expected, names))
   const after = await containerStarts(rack, others)
   for (const [id, started] of before) {
     if (after.get(id) === started) continue
@@ -236,7 +236,11 @@ export async function containerStarts(
 }
 
 /** Waits until `host` has no container of a unit that is placed elsewhere, not even a stopped container. */
-function waitForRemovedCopies(rack: Rack, host: string, running: RunningUnits): Promise<true> {
+function waitForOldContainersRemoved(
+  rack: Rack,
+  host: string,
+  running: RunningUnits,
+): Promise<true> {
   const placed = running.containers.filter(({ machine }) => machine === host)
   const placedUnits = new Set(placed.map(({ unit }) => unit))
   let last = ''

@@ -7,7 +7,7 @@ import type { Rack } from '../rack.ts'
 import { requestSocket, requestTimeoutMs } from '../host/socket.ts'
 import type { ObservedMachine, ObservedUnit } from './unit-rules.ts'
 
-const plainPort = 7380
+const plainHttpPort = 7380
 
 export interface ObservedContainer extends ObservedUnit {
   readonly id: string
@@ -61,7 +61,7 @@ export async function statusOverNetwork(
   rack: Rack,
   hosts: readonly string[],
 ): Promise<StatusReport[]> {
-  const urls = hosts.map((host) => `http://${rack.host(host).address}:${plainPort}/status`)
+  const urls = hosts.map((host) => `http://${rack.host(host).address}:${plainHttpPort}/status`)
   return JSON.parse(await onNetwork(rack, fetchAllScript, urls)) as StatusReport[]
 }
 

@@ -59,7 +59,7 @@ export interface RackOptions {
   /** How many hosts (`n1`, `n2`, …), or their names. */
   readonly hosts: number | readonly string[]
   /**
-   * The number of blank machines (`b1`, …), or the options of each. `rackUp` leaves them off. Call `blankUp` to switch
+   * The number of blank machines (`b1`, …), or the options of each. `rackUp` leaves them off. Call `powerOnBlank` to switch
    * them on.
    */
   readonly blanks?: number | readonly BlankOptions[]

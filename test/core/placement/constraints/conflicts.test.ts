@@ -19,16 +19,16 @@ t.test('of five units that conflict with each other on three machines, three run
 })
 
 t.test('a conflict holds in both directions, and ends when one unit is destroyed', (t) => {
-  const shy = unit('shy.service', { conflicts: ['loud.*'] })
-  const loud = unit('loud.service')
+  const withPattern = unit('shy.service', { conflicts: ['loud.*'] })
+  const withoutPattern = unit('loud.service')
   const machines = [machine(1)]
-  const first = applyPlan({ machines, units: [loud, shy], placements: [] })
+  const first = applyPlan({ machines, units: [withoutPattern, withPattern], placements: [] })
   t.same(first.where, { 'loud.service': [1] })
-  const reasons = placementReasons(first.after, shy)
+  const reasons = placementReasons(first.after, withPattern)
   t.match(reasons[0]?.text, /loud.service is on this machine \(this unit has Conflicts=loud\.\*\)/)
-  const second = applyPlan({ ...first.after, units: [shy] })
+  const second = applyPlan({ ...first.after, units: [withPattern] })
   t.same(second.where, { 'shy.service': [1] })
-  const third = applyPlan({ ...second.after, units: [shy, loud] })
+  const third = applyPlan({ ...second.after, units: [withPattern, withoutPattern] })
   t.same(third.where, { 'shy.service': [1] }, 'the unit without a pattern is refused too')
   t.end()
 })

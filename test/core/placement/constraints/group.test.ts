@@ -27,7 +27,11 @@ import { scaled } from '../../../support/run-count.ts'
 const member = (name: string, needs: Partial<Needs> = {}, rules: Partial<PlacementRules> = {}) =>
   unit(`${name}.service`, { group: 'shop', ...rules }, true, needs)
 
-const on = (n: number, { name }: SchedulerUnit, more: Partial<SchedulerPlacement> = {}) => ({
+const placementOn = (
+  n: number,
+  { name }: SchedulerUnit,
+  more: Partial<SchedulerPlacement> = {},
+) => ({
   unit: name,
   machine: id(n),
   ...more,
@@ -50,7 +54,7 @@ const fencedDb = member('db', {}, { fencing: 'stop' })
 const dataOn = (n: number) => [{ name: 'data', machine: id(n) }]
 const draining = machine(1, {}, 'ready', 'replacing')
 const lost = machine(1, {}, 'lost')
-const mayRun = { fence: { isLeaving: false, hasStopped: false } }
+const mightStillRun = { fence: { isLeaving: false, hasStopped: false } }
 const stopped = { fence: { isLeaving: true, hasStopped: true } }
 const running = { isRunning: true }
 const bothOn = (...numbers: number[]) => ({ 'app.service': numbers, 'db.service': numbers })
@@ -67,7 +71,7 @@ t.test('a group avoids a machine on which another unit would replace a member', 
   const other = unit('other.service', { replaces: ['db.service'] })
   const filler = unit('filler.service')
   const units = [app, db, other, filler]
-  const placements = [on(1, other), on(2, filler)]
+  const placements = [placementOn(1, other), placementOn(2, filler)]
   t.match(applyPlan({ machines: [machine(1), machine(2)], units, placements }).where, bothOn(2))
 })
 
@@ -87,7 +91,11 @@ t.test('no other unit takes the capacity while a group is partly placed', async 
 
 t.test('a unit added later waits if it does not fit, and its group keeps running', async (t) => {
   const [first, later] = ['app', 'db'].map((name) => member(name, { memoryBytes: 3 * gib }))
-  const snapshot = { machines: threeMachines, units: [first!, later!], placements: [on(2, app)] }
+  const snapshot = {
+    machines: threeMachines,
+    units: [first!, later!],
+    placements: [placementOn(2, app)],
+  }
   t.same(decisionsOf(snapshot), [])
   t.equal(reasonOn(1, snapshot, later!), 'its group shop is on n2')
   t.match(reasonOn(2, snapshot, later!), /^it needs 3072 MiB/)
@@ -95,14 +103,14 @@ t.test('a unit added later waits if it does not fit, and its group keeps running
 
 t.test('a group is neither preempted nor rebalanced', async (t) => {
   const low = ['app', 'db'].map((name) => member(name, { memoryBytes: 2 * gib }, { priority: 1 }))
-  const placements = low.map((each) => on(1, each))
+  const placements = low.map((each) => placementOn(1, each))
   const high = unit('high.service', { priority: 99 }, true, { memoryBytes: gib })
   t.same(decisionsOf({ machines: [machine(1)], units: [...low, high], placements }), [])
   t.same(rebalance({ machines: threeMachines, units: low, placements }, 10), [])
 })
 
 t.test('a group leaves a lost machine in one plan, even at the rate limit', async (t) => {
-  const placements = [on(1, app), on(1, db)]
+  const placements = [placementOn(1, app), placementOn(1, db)]
   const snapshot = { machines: [lost, machine(2), machine(3)], units: [app, db], placements }
   t.same(decisionsOf({ ...snapshot, movesMax: 1 }), ['move app 2', 'move db 2'])
   t.same(decisionsOf({ ...snapshot, movesMax: 0 }), [])
@@ -112,7 +120,10 @@ for (const [fate, first] of Object.entries({ lost: [lost], drained: [draining], 
   const snapshotWith = (owner: SchedulerUnit): Snapshot => ({
     machines: [...first, machine(2)],
     units: [app, owner],
-    placements: first.length === 0 ? [] : [on(1, app), ...(owner.wanted ? [on(1, owner)] : [])],
+    placements:
+      first.length === 0
+        ? []
+        : [placementOn(1, app), ...(owner.wanted ? [placementOn(1, owner)] : [])],
     volumes: dataOn(1),
   })
   const owners = {
@@ -135,14 +146,23 @@ for (const [fate, first] of Object.entries({ lost: [lost], drained: [draining], 
 t.test('a group moves to the volume of a unit that is added later', async (t) => {
   const cache = member('cache', { volumes: ['new'] })
   const units = [app, cache, dbWithData]
-  const snapshot = { machines: threeMachines, units, placements: [on(2, app)], volumes: dataOn(3) }
+  const snapshot = {
+    machines: threeMachines,
+    units,
+    placements: [placementOn(2, app)],
+    volumes: dataOn(3),
+  }
   t.same(applyPlan(snapshot).where, { ...bothOn(3), 'cache.service': [3] })
 })
 
 t.test(
   'a group keeps running while it cannot move to the volume of a newly added unit',
   async (t) => {
-    const snapshot = { units: [app, dbWithData], placements: [on(2, app)], volumes: dataOn(1) }
+    const snapshot = {
+      units: [app, dbWithData],
+      placements: [placementOn(2, app)],
+      volumes: dataOn(1),
+    }
     t.same(decisionsOf({ ...snapshot, machines: [lost, machine(2)] }), [])
     t.same(decisionsOf({ ...snapshot, machines: [draining, machine(2)] }), [])
     const units = [member('app', { memoryBytes: 5 * gib }), dbWithData]
@@ -151,7 +171,7 @@ t.test(
 )
 
 t.test('a unit that joins a group moves to it, and the group keeps running', async (t) => {
-  const placements = [on(1, app, { previousNeeds: noNeeds }), on(2, db)]
+  const placements = [placementOn(1, app, { previousNeeds: noNeeds }), placementOn(2, db)]
   t.same(decisionsOf({ machines: threeMachines, units: [app, db], placements }), [
     'unplace app 1',
     'place app 2',
@@ -163,7 +183,7 @@ t.test('a unit waits if its volume and its group cannot be on one machine', asyn
   const { where, after } = applyPlan({
     machines: threeMachines,
     units: [joining, dbWithData],
-    placements: [on(1, joining, { previousNeeds: noNeeds }), on(2, db)],
+    placements: [placementOn(1, joining, { previousNeeds: noNeeds }), placementOn(2, db)],
     volumes: [{ name: 'files', machine: id(1) }, ...dataOn(2)],
   })
   t.same(where, { 'db.service': [2] })
@@ -173,22 +193,35 @@ t.test('a unit waits if its volume and its group cannot be on one machine', asyn
 
 t.test('a drained machine keeps a group until all its units run elsewhere', async (t) => {
   const cluster = { machines: [draining, machine(2), machine(3)], units: [app, db] }
-  const old = [on(1, app), on(1, db)]
+  const old = [placementOn(1, app), placementOn(1, db)]
   t.same(applyPlan({ ...cluster, placements: old }).where, bothOn(1, 2))
   const whereWith = (...added: SchedulerPlacement[]) =>
     applyPlan({ ...cluster, placements: [...old, ...added] }).where
-  t.same(whereWith(on(2, app, running), on(2, db)), bothOn(1, 2))
-  t.same(whereWith(on(2, app, running)), bothOn(1, 2), 'a partly committed move is completed')
-  t.same(whereWith(on(2, app, running), on(2, db, running)), bothOn(2))
+  t.same(whereWith(placementOn(2, app, running), placementOn(2, db)), bothOn(1, 2))
+  t.same(
+    whereWith(placementOn(2, app, running)),
+    bothOn(1, 2),
+    'a partly committed move is completed',
+  )
+  t.same(whereWith(placementOn(2, app, running), placementOn(2, db, running)), bothOn(2))
 })
 
 t.test('after a cancelled drain a group stays where most of its units run', async (t) => {
-  const placements = [on(1, app, running), on(1, db), on(2, app, running), on(2, db, running)]
+  const placements = [
+    placementOn(1, app, running),
+    placementOn(1, db),
+    placementOn(2, app, running),
+    placementOn(2, db, running),
+  ]
   t.same(applyPlan({ machines: threeMachines, units: [app, db], placements }).where, bothOn(2))
 })
 
 t.test('a group that has begun to leave a lost machine does not move back', async (t) => {
-  const placements = [on(1, app, { isMoving: true }), on(2, app), on(1, db)]
+  const placements = [
+    placementOn(1, app, { isMoving: true }),
+    placementOn(2, app),
+    placementOn(1, db),
+  ]
   t.same(applyPlan({ machines: threeMachines, units: [app, db], placements }).where, {
     'app.service': [1, 2],
     'db.service': [2],
@@ -197,30 +230,42 @@ t.test('a group that has begun to leave a lost machine does not move back', asyn
 
 t.test('a unit that has ended moves with its group, unless all units have ended', async (t) => {
   const job = { ...db, endedOnMachine: id(1) }
-  const snapshot = { machines: [lost, machine(2)], placements: [on(1, app), on(1, job)] }
+  const snapshot = {
+    machines: [lost, machine(2)],
+    placements: [placementOn(1, app), placementOn(1, job)],
+  }
   t.same(decisionsOf({ ...snapshot, units: [app, job] }), ['move app 2', 'move db 2'])
   t.same(decisionsOf({ ...snapshot, units: [{ ...app, endedOnMachine: id(1) }, job] }), [])
 })
 
 t.test('a group on a lost machine waits until its fenced unit has stopped', async (t) => {
   const cluster = { machines: [lost, machine(2)], units: [app, fencedDb] }
-  const waiting = { ...cluster, placements: [on(1, app), on(1, db, mayRun)] }
+  const waiting = {
+    ...cluster,
+    placements: [placementOn(1, app), placementOn(1, db, mightStillRun)],
+  }
   t.same(decisionsOf(waiting), [])
   t.match(reasonOn(2, waiting, app), /db.service of its group .* on n1 has certainly stopped/)
-  const fenced = on(1, db, { fence: { isLeaving: false, hasStopped: true } })
-  t.same(decisionsOf({ ...cluster, placements: [on(1, app), fenced] }), ['move app 2', 'move db 2'])
+  const fenced = placementOn(1, db, { fence: { isLeaving: false, hasStopped: true } })
+  t.same(decisionsOf({ ...cluster, placements: [placementOn(1, app), fenced] }), [
+    'move app 2',
+    'move db 2',
+  ])
 })
 
 t.test('in a drain the fenced unit stops first, and then the whole group is placed', async (t) => {
   const cluster = { machines: [draining, machine(2)], units: [app, fencedDb] }
-  t.same(decisionsOf({ ...cluster, placements: [on(1, app), on(1, db, mayRun)] }), [
-    'stopFirst db 1',
-  ])
-  t.same(decisionsOf({ ...cluster, placements: [on(1, app), on(1, db, stopped)] }), [
-    'unplace db 1',
-    'place app 2',
-    'place db 2',
-  ])
+  t.same(
+    decisionsOf({
+      ...cluster,
+      placements: [placementOn(1, app), placementOn(1, db, mightStillRun)],
+    }),
+    ['stopFirst db 1'],
+  )
+  t.same(
+    decisionsOf({ ...cluster, placements: [placementOn(1, app), placementOn(1, db, stopped)] }),
+    ['unplace db 1', 'place app 2', 'place db 2'],
+  )
 })
 
 /** Plans until nothing changes. After each plan, units that were told to stop have stopped and all others run. */
@@ -247,7 +292,11 @@ function settle(start: Snapshot, afterEachPlan?: (snapshot: Snapshot) => void): 
 const drainWith = (minAvailable: number): Snapshot => {
   const instances = [1, 2].map((n) => member(`db@${n}`, {}, { fencing: 'stop', minAvailable }))
   const units = [app, member('cache', {}, { fencing: 'stop' }), ...instances]
-  return { machines: [draining, machine(2)], units, placements: units.map((each) => on(1, each)) }
+  return {
+    machines: [draining, machine(2)],
+    units,
+    placements: units.map((each) => placementOn(1, each)),
+  }
 }
 const machinesOf = ({ placements }: Snapshot) => [...new Set(placements.map((p) => p.machine))]
 
@@ -271,10 +320,10 @@ t.test(
         { kind: 'place', unit: app.name, machine: id(2) },
       ]).map(({ rule }) => rule)
     const units = [app, db]
-    t.same(rulesBroken({ units, placements: [on(1, db)] }), ['group'])
-    t.same(rulesBroken({ units, placements: [on(2, db)] }), [])
-    t.same(rulesBroken({ units, placements: [on(1, db)] }, draining), [])
-    t.same(rulesBroken({ units, placements: [on(1, db, { isMoving: true })] }), [])
+    t.same(rulesBroken({ units, placements: [placementOn(1, db)] }), ['group'])
+    t.same(rulesBroken({ units, placements: [placementOn(2, db)] }), [])
+    t.same(rulesBroken({ units, placements: [placementOn(1, db)] }, draining), [])
+    t.same(rulesBroken({ units, placements: [placementOn(1, db, { isMoving: true })] }), [])
     t.same(rulesBroken({ units: [app, dbWithData], placements: [], volumes: dataOn(1) }), ['group'])
   },
 )

@@ -33,7 +33,7 @@ const engine = dockerContainers({
 })
 
 /** Used instead of a pull, because there is no registry: creates an image with this name. */
-async function make(reference: string): Promise<void> {
+async function createImage(reference: string): Promise<void> {
   const [repo, tag] = reference.split(':')
   const container = await docker.createContainer({ Image: 'busybox:jangada' })
   await container.commit({ repo, tag, changes: `LABEL made=${reference}` })
@@ -41,7 +41,7 @@ async function make(reference: string): Promise<void> {
 }
 const containers = new Proxy<Containers>(engine, {
   get: (target, key) => {
-    if (key === 'pull') return make
+    if (key === 'pull') return createImage
     const value: unknown = Reflect.get(target, key)
     return typeof value === 'function' ? value.bind(target) : value
   },
@@ -83,7 +83,7 @@ t.test('unneeded images are removed above the ceiling, and all others stay', asy
     onEvent: ({ kind }) => eventKinds.push(kind),
   })
   for (const version of [1, 2, 3]) await imageGc.pull(`app:${version}`, pullOptions())
-  await make('mine:1')
+  await createImage('mine:1')
   await docker.createContainer({ name: 'user-container', Image: 'app:2' })
   await rack.sh('n1', ['docker', 'tag', 'app:3', 'mine:3'])
   // An image is kept for two minutes after its last use.

@@ -10,7 +10,10 @@ import { allLines, linesOf } from '../../../support/fixed-logs.ts'
 import { silentLog } from '../../api/fixture.ts'
 import { AgentFixture } from '../fixture.ts'
 
-const make = (disk: SimulatedDisk, output: (id: string) => readonly string[]): PreviousRuns =>
+const makePreviousRuns = (
+  disk: SimulatedDisk,
+  output: (id: string) => readonly string[],
+): PreviousRuns =>
   new PreviousRuns({
     containers: {
       async *logs(id) {
@@ -49,7 +52,7 @@ t.test('the output of a crashed run is kept when its container is replaced', asy
 t.test('saved outputs are limited in size and number, and the newest are kept', async (t) => {
   const disk = new SimulatedDisk(new SeededRandom(1))
   const long = 'x'.repeat(200_000)
-  const runs = make(disk, (id) => [id, long, long, `last words of ${id}`])
+  const runs = makePreviousRuns(disk, (id) => [id, long, long, `last words of ${id}`])
   for (let unit = 0; unit < 140; unit += 1) await runs.save(`u${unit}.service`, `c${unit}`, 1)
   t.equal(await textsOf(runs, 'u0.service'), undefined)
   const texts = await textsOf(runs, 'u139.service')
@@ -57,7 +60,7 @@ t.test('saved outputs are limited in size and number, and the newest are kept', 
   t.match(await runs.read('u139.service'), { containerId: 'c139', isTruncated: true })
   t.equal((await disk.mount().list('previous-runs')).length, 128)
 
-  const next = make(disk, (id) => (id === 'silent' ? [] : ['next']))
+  const next = makePreviousRuns(disk, (id) => (id === 'silent' ? [] : ['next']))
   await next.save('u139.service', 'silent', 1)
   t.same(await textsOf(next, 'u139.service'), texts, 'a run without output replaces nothing')
   t.ok(next.hadNoOutput('silent'))
@@ -67,8 +70,8 @@ t.test('saved outputs are limited in size and number, and the newest are kept', 
 
 t.test('a saved file that is damaged or has another format is ignored', async (t) => {
   const disk = new SimulatedDisk(new SeededRandom(1))
-  await make(disk, () => ['one']).save('web.service', 'c', 1)
+  await makePreviousRuns(disk, () => ['one']).save('web.service', 'c', 1)
   const [name] = await disk.mount().list('previous-runs')
   await replaceFile(disk.mount(), `previous-runs/${name}`, utf8('one\n'))
-  t.equal(await make(disk, () => []).read('web.service'), undefined)
+  t.equal(await makePreviousRuns(disk, () => []).read('web.service'), undefined)
 })

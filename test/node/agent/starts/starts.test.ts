@@ -58,23 +58,23 @@ t.test('a failed pull in ExecStartPre= is ignored only with the - prefix', async
   t.match(fixture.state('must.service')?.message, /JGD_IMAGE_PULL/)
 })
 
-const newest = 'web/app:latest'
+const latestImage = 'web/app:latest'
 
 /** A machine with an outdated image: the registry has a newer version. */
 function fixtureWithNewerImage(times: { firstProgressMs: number; totalMs: number }): AgentFixture {
   const fixture = new AgentFixture()
-  fixture.engine.imageStore.add(newest)
-  fixture.engine.publish(newest)
+  fixture.engine.imageStore.add(latestImage)
+  fixture.engine.publish(latestImage)
   fixture.engine.imageStore.registryTimes = times
   return fixture
 }
 
 t.test('an optional pull that makes progress is not cut short', async (t) => {
   const fixture = fixtureWithNewerImage({ firstProgressMs: 2_000, totalMs: 40_000 })
-  const old = fixture.engine.imageStore.find(newest)
+  const old = fixture.engine.imageStore.find(latestImage)
   fixture.place('web.service', [
-    `ExecStartPre=-/usr/bin/docker pull ${newest}`,
-    ...dockerRun(newest),
+    `ExecStartPre=-/usr/bin/docker pull ${latestImage}`,
+    ...dockerRun(latestImage),
   ])
   fixture.agent.start()
   await fixture.untilState('web.service', 'active/running')
@@ -85,10 +85,10 @@ t.test(
   'an optional pull of a local image gives up on a silent registry after 5 seconds',
   async (t) => {
     const fixture = fixtureWithNewerImage({ firstProgressMs: 3_600_000, totalMs: 3_600_001 })
-    const old = fixture.engine.imageStore.find(newest)
+    const old = fixture.engine.imageStore.find(latestImage)
     fixture.place('web.service', [
-      `ExecStartPre=-/usr/bin/docker pull ${newest}`,
-      ...dockerRun(newest),
+      `ExecStartPre=-/usr/bin/docker pull ${latestImage}`,
+      ...dockerRun(latestImage),
     ])
     fixture.agent.start()
     const tookMs = await fixture.untilState('web.service', 'active/running')
@@ -103,7 +103,7 @@ t.test('without TimeoutStartSec, a pull may take minutes', async (t) => {
   fixture.place('slow.service', dockerRun('model/huge:1'))
   fixture.place('pre.service', [
     'ExecStartPre=/usr/bin/docker pull model/huge:1',
-    ...dockerRun(newest),
+    ...dockerRun(latestImage),
   ])
   fixture.place('strict.service', ['TimeoutStartSec=90', ...dockerRun('model/huge:1')])
   fixture.agent.start()
@@ -232,10 +232,10 @@ t.test(
     })
     const place = (name: string): string => {
       const unit = `${name}.service`
-      fixture.place(unit, ['TimeoutStartSec=60', 'Restart=always', ...dockerRun(newest)])
+      fixture.place(unit, ['TimeoutStartSec=60', 'Restart=always', ...dockerRun(latestImage)])
       return unit
     }
-    fixture.engine.imageStore.add(newest)
+    fixture.engine.imageStore.add(latestImage)
     const allRun = (units: readonly string[]) => () =>
       units.every((unit) => fixture.stateText(unit) === 'active/running')
     const first = Array.from({ length: 8 }, (_, at) => place(`slow-${at}`))

@@ -245,7 +245,7 @@ t.test('a machine registers when it starts, and when the leader asks', async (t)
     const { items } = await fixture.store.range({ key: keyspace.machines.key(ownId) }, 'local')
     return items[0] === undefined ? undefined : keyspace.machines.read(items[0])?.value
   }
-  const ready = async (): Promise<number> =>
+  const readyEventCount = async (): Promise<number> =>
     (await fixture.events()).filter(({ kind }) => kind === 'machine.ready').length
   fixture.agent.start()
   await fixture.time.runFor(1_000)
@@ -261,21 +261,21 @@ t.test('a machine registers when it starts, and when the leader asks', async (t)
     roleCeiling: 'worker',
     metadata: { disk: 'ssd' },
   })
-  t.equal(await ready(), 1)
+  t.equal(await readyEventCount(), 1)
   fixture.store.put(keyspace.machines.put({ ...record, status: 'lost' }, ownId))
   fixture.respondToHeartbeat = () => Promise.resolve({ term: 1, verdict: 'register' })
   await fixture.time.runFor(1_000)
   t.equal((await machine())?.status, 'ready')
-  t.equal(await ready(), 2)
+  t.equal(await readyEventCount(), 2)
   await fixture.time.runFor(1_000)
-  t.equal(await ready(), 2, 'a repeated registration writes no new event')
+  t.equal(await readyEventCount(), 2, 'a repeated registration writes no new event')
   await fixture.restartAgent()
   await fixture.time.runFor(1_000)
-  t.equal(await ready(), 2, 'a restarted agent writes no new event')
+  t.equal(await readyEventCount(), 2, 'a restarted agent writes no new event')
   fixture.bootId = 'boot-2'
   await fixture.restartAgent()
   await fixture.time.runFor(1_000)
-  t.equal(await ready(), 3, 'a reboot writes a new event')
+  t.equal(await readyEventCount(), 3, 'a reboot writes a new event')
 })
 
 t.test('an engine without live-restore causes one warning', async (t) => {

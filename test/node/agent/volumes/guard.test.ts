@@ -53,7 +53,7 @@ async function restartWithoutDisk(fixture: AgentFixture): Promise<void> {
   await fixture.until('it waits', waits)
 }
 
-const alarms = async (fixture: AgentFixture): Promise<number> =>
+const alarmCount = async (fixture: AgentFixture): Promise<number> =>
   (await fixture.events()).filter(({ kind }) => kind === 'volume.missing').length
 
 t.test(
@@ -63,7 +63,7 @@ t.test(
     await restartWithoutDisk(fixture)
     await fixture.time.runFor(60_000)
     t.same(fixture.engine.all, [])
-    t.equal(await alarms(fixture), 1)
+    t.equal(await alarmCount(fixture), 1)
     fixture.engine.restartOnDisk('first')
     await fixture.untilState(unit, 'active/running')
   },
@@ -109,7 +109,7 @@ t.test('a volume that was removed by hand or forgotten is created anew', async (
   recordVolume(fixture)
   place(fixture)
   await fixture.untilState(unit, 'active/running')
-  t.equal(await alarms(fixture), 0)
+  t.equal(await alarmCount(fixture), 0)
 })
 
 t.test('a volume that was copied to another disk is found', async (t) => {
@@ -122,5 +122,5 @@ t.test('a volume that was copied to another disk is found', async (t) => {
     await fixture.untilState(unit, 'active/running')
     await stop(fixture)
   }
-  t.equal(await alarms(fixture), 0)
+  t.equal(await alarmCount(fixture), 0)
 })

@@ -92,8 +92,8 @@ t.test('a service gets privileged instances only if a privileged caller deployed
     return ask('PUT', '/v1/projects/shop', { services, start: [], basedOn })
   }
   // The seventh instance would publish port 7381, which is the port of the API, and so would be privileged.
-  const laterPrivileged = unitFile('-p %i381:80 busybox')
-  t.equal(messageOf(await deploy(await deployToken(node), 0, laterPrivileged)), 'accepted')
+  const privilegedAtSeven = unitFile('-p %i381:80 busybox')
+  t.equal(messageOf(await deploy(await deployToken(node), 0, privilegedAtSeven)), 'accepted')
   await node.ask('PUT', `/v1/autoscalers/${name}`, onCpu)
   await t.rejects(scale(node, 7, name), /may not submit privileged units/)
   await deploy(node.ask, 1, withHostMount)

@@ -7,9 +7,9 @@ import { pagePaths, type Screen } from '../../../../src/node/api/dashboard/views
 import type { Clock } from '../../../../src/ports/clock.ts'
 import { callApi } from '../../../support/call-api.ts'
 import { type AskOptions, clock, machine, type Node } from '../fixture.ts'
-import { idOf, sampleCluster, tokenOf } from './sample-cluster.ts'
+import { idOf, sampleCluster, createTokenText } from './sample-cluster.ts'
 
-const anyone: AskOptions = { listener: 'plain' }
+const anonymous: AskOptions = { listener: 'plain' }
 const withToken = (bearer: string): AskOptions => ({ listener: 'tls', bearer })
 const urls = [
   ...Object.values(pagePaths),
@@ -39,7 +39,7 @@ async function open(node: Node, url: string, client: AskOptions) {
 }
 
 /** Returns those of `secrets` that appear on at least one page that this client opens. */
-async function shownOf(
+async function visibleTexts(
   node: Node,
   client: AskOptions,
   secrets: readonly string[],
@@ -53,13 +53,13 @@ t.test('the dashboard shows each scope only what the API would return to it', as
   const node = await clusterFor(t)
   const secrets = ['/var/lib/docker', 'hunter2', 'EUR', '7c3e7c3e', 'Placed on', '(current)']
   secrets.push('Olinda', 'Recife', 'no response within', 'person:3', 'Next run')
-  t.same(await shownOf(node, anyone, secrets), [])
-  t.same(await shownOf(node, withToken(await tokenOf(node, 'monitor')), secrets), [
+  t.same(await visibleTexts(node, anonymous, secrets), [])
+  t.same(await visibleTexts(node, withToken(await createTokenText(node, 'monitor')), secrets), [
     '/var/lib/docker',
     'Next run',
   ])
-  t.same(await shownOf(node, withToken(await tokenOf(node, 'read')), secrets), secrets)
-  const { screen } = await open(node, '/events?filter=hunter2', anyone)
+  t.same(await visibleTexts(node, withToken(await createTokenText(node, 'read')), secrets), secrets)
+  const { screen } = await open(node, '/events?filter=hunter2', anonymous)
   t.match(screen.view.page, { events: { total: 0 } }, 'a filter does not reveal hidden text')
   const system = await open(node, '/keys?filter=/jangada/', withToken(node.init.adminToken))
   t.equal(system.status, 401, 'not even an admin sees the system records')
@@ -67,7 +67,7 @@ t.test('the dashboard shows each scope only what the API would return to it', as
 
 t.test('a token that is limited to some units sees no others', async (t) => {
   const node = await clusterFor(t)
-  const client = withToken(await tokenOf(node, 'deploy', { units: ['web@*'] }))
+  const client = withToken(await createTokenText(node, 'deploy', { units: ['web@*'] }))
   const texts = [
     'web@1.service',
     'db.service',
@@ -82,26 +82,26 @@ t.test('a token that is limited to some units sees no others', async (t) => {
     'render',
     'nightly',
   ]
-  t.same(await shownOf(node, client, texts), ['web@1.service'])
+  t.same(await visibleTexts(node, client, texts), ['web@1.service'])
   t.equal((await open(node, '/unit?name=mail.service', client)).status, 404)
 })
 
 t.test('a token that is limited to the instances of a job sees that job', async (t) => {
   const node = await clusterFor(t)
-  const client = withToken(await tokenOf(node, 'read', { units: ['load@*'] }))
-  t.same(await shownOf(node, client, ['Recife', 'thumbnails', 'render']), ['Recife'])
-  const one = withToken(await tokenOf(node, 'read', { units: ['load@3124.service'] }))
+  const client = withToken(await createTokenText(node, 'read', { units: ['load@*'] }))
+  t.same(await visibleTexts(node, client, ['Recife', 'thumbnails', 'render']), ['Recife'])
+  const one = withToken(await createTokenText(node, 'read', { units: ['load@3124.service'] }))
   t.equal((await open(node, '/job?name=load', one)).status, 404)
 })
 
 t.test('the page of a job needs a name', async (t) => {
-  const { status, screen } = await open(await clusterFor(t), '/job', anyone)
+  const { status, screen } = await open(await clusterFor(t), '/job', anonymous)
   t.match([status, JSON.stringify(screen)], [404, 'lacks the name of a job'])
 })
 
 t.test('the instances of a job are on its page, and do not count as units', async (t) => {
   const node = await clusterFor(t)
-  const pageAt = async (url: string) => (await open(node, url, anyone)).screen.view.page
+  const pageAt = async (url: string) => (await open(node, url, anonymous)).screen.view.page
   t.has(await pageAt('/job?name=load'), {
     job: { state: 'running', done: 3120 },
     instances: { total: 64, items: [{ name: 'load@3124.service', state: 'running' }] },
@@ -126,10 +126,10 @@ t.test('the TLS listener makes the browser prompt for a password', async (t) => 
 
 t.test('the setting status=counts hides the details, even on an open page', async (t) => {
   const node = await clusterFor(t)
-  await open(node, '/', anyone)
+  await open(node, '/', anonymous)
   const stop = new AbortController()
   t.teardown(() => stop.abort())
-  const client = { ...anyone, disconnectSignal: stop.signal }
+  const client = { ...anonymous, disconnectSignal: stop.signal }
   const { chunks } = await callApi(node.api, { method: 'GET', url: '/live?view=units', client })
   const events = chunks![Symbol.asyncIterator]()
   const nextEvent = async (): Promise<string> => fromUtf8((await events.next()).value)
@@ -137,11 +137,17 @@ t.test('the setting status=counts hides the details, even on an open page', asyn
   await node.ask('PATCH', '/v1/settings', { settings: { status: 'counts' } })
   t.match(await nextEvent(), 'this page is not public')
   t.same(
-    await shownOf(node, anyone, ['db.service', 'n12', 'rack-1', 'render', '1 machine is lost']),
+    await visibleTexts(node, anonymous, [
+      'db.service',
+      'n12',
+      'rack-1',
+      'render',
+      '1 machine is lost',
+    ]),
     ['1 machine is lost'],
   )
   await node.ask('PATCH', '/v1/settings', { settings: { status: 'off' } })
-  t.match(await open(node, '/', anyone), {
+  t.match(await open(node, '/', anonymous), {
     status: 403,
     screen: { view: { frame: { node: /^$/, version: /^$/ } } },
   })
@@ -157,7 +163,7 @@ t.test('text from records and from the URL is escaped', async (t) => {
     keyspace.events.put(event, keyspace.eventKey(9e12, 'x')),
   )
   for (const url of ['/', '/machines', '/events', `/unit?name=${encodeURIComponent(name)}`]) {
-    const { text, headers } = await open(node, url, anyone)
+    const { text, headers } = await open(node, url, anonymous)
     t.match(text, '&lt;/script>', url)
     t.notMatch(text, '<i id')
     t.match(headers, { 'content-security-policy': /default-src 'none'; script-src 'self';/ })
@@ -169,7 +175,7 @@ t.test('a long list is paginated, and sorts names numerically', async (t) => {
   for (let number = 13; number <= 130; number += 1)
     node.store.put(machine(idOf(number), `n${number}`))
   const namesOn = async (url: string): Promise<string[]> => {
-    const { page } = (await open(node, url, anyone)).screen.view
+    const { page } = (await open(node, url, anonymous)).screen.view
     return page.kind === 'machines' ? page.machines.items.map(({ name }) => name) : []
   }
   t.same(

@@ -376,6 +376,10 @@ function inventedResponses(machines: number): Partial<ApiContext> {
   }
 }
 
-export async function tokenOf(node: Node, role: string, limits: object = {}): Promise<string> {
+export async function createTokenText(
+  node: Node,
+  role: string,
+  limits: object = {},
+): Promise<string> {
   return (await node.ask('POST', '/v1/tokens', { role, ...limits })).value.token
 }

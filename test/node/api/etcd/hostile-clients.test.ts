@@ -126,15 +126,15 @@ t.test('a watch builds its next response only when the client reads it', async (
   const lines = (body as AsyncIterable<string>)[Symbol.asyncIterator]()
   for (let at = 0; at < 10; at += 1) t.match((await lines.next()).value, /"created":true/)
   const { range } = store
-  let previousReads = 0
+  let previousValueReads = 0
   store.range = (request, consistency) => {
-    if (request.key.startsWith('k/')) previousReads += 1
+    if (request.key.startsWith('k/')) previousValueReads += 1
     return range(request, consistency)
   }
   store.put({ kind: 'delete', key: 'k/', rangeEnd: 'k0' })
   for (let at = 1; at <= 10; at += 1) {
     t.equal(JSON.parse((await lines.next()).value).result.events.length, 100)
-    t.equal(previousReads, 100 * at)
+    t.equal(previousValueReads, 100 * at)
   }
 })
 

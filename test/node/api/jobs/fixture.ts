@@ -25,7 +25,7 @@ export async function makeJobsNode(changes: Partial<ApiContext> = {}): Promise<J
 }
 
 /** Creates a token, and returns the request options that use it. */
-export async function tokenOf(
+export async function newTokenOptions(
   node: Node,
   permissions: Pick<TokenRecord, 'scope'> & Partial<TokenRecord>,
 ) {

@@ -12,7 +12,7 @@ import {
   type Node,
   unitFile,
 } from '../fixture.ts'
-import { changeStatus, makeJobsNode, recordOf, storeResults, tokenOf } from './fixture.ts'
+import { changeStatus, makeJobsNode, recordOf, storeResults, newTokenOptions } from './fixture.ts'
 
 const file = unitFile()
 const range = (last: number) => ({ kind: 'range', first: 1, last })
@@ -203,7 +203,7 @@ t.test('a monitor token sees counts, but no file, columns or results', async (t)
   const table = (await upload(node, '["HUNTER"]\n["x"]')).value
   await node.ask('PUT', '/v1/jobs/load', { file: unitFile('busybox HUNTER'), table })
   await changeStatus(node, 'load', { isBlocked: true, message: 'its table cannot be read: HUNTER' })
-  const monitor = await tokenOf(node, { scope: 'monitor' })
+  const monitor = await newTokenOptions(node, { scope: 'monitor' })
   for (const path of ['/v1/jobs', '/v1/jobs/load']) {
     const { text } = await node.ask('GET', path, undefined, monitor)
     t.match(text, '"total":1')
@@ -220,7 +220,7 @@ t.test('a limited token can access a job only if its limits cover the instances'
   await ask('PUT', '/v1/jobs/other', { file: onSsd })
   const limits = [{ units: ['web-*', 'other@1*'] }, { machines: { disk: ['ssd'] } }]
   for (const [at, each] of limits.entries()) {
-    const token = await tokenOf(node, { scope: 'deploy', ...each })
+    const token = await newTokenOptions(node, { scope: 'deploy', ...each })
     t.equal((await ask('PUT', `/v1/jobs/web-${at}`, { file: onSsd }, token)).status, 201)
     t.match((await recordOf(node, `web-${at}`))?.permissions, { isPrivileged: false, limits: each })
     const { jobs } = (await ask('GET', '/v1/jobs', undefined, token)).value
@@ -240,14 +240,14 @@ t.test('a limited token can access a job only if its limits cover the instances'
 
 t.test('only a privileged caller starts or reruns a privileged job', async (t) => {
   const node = await makeJobsNode()
-  const deploy = await tokenOf(node, { scope: 'deploy' })
+  const deploy = await newTokenOptions(node, { scope: 'deploy' })
   const table = (await upload(node, '["SOURCE"]\n["/etc"]', deploy)).value
   const body = { file: unitFile('-v ${SOURCE}:/data busybox'), table }
   t.equal(codeOf(await node.ask('PUT', '/v1/jobs/load', body, deploy)), 'JGD_FORBIDDEN')
   t.equal((await node.ask('PUT', '/v1/jobs/load', body)).status, 201)
   await changeStatus(node, 'load', { state: 'failed' })
   t.equal(codeOf(await node.ask('POST', '/v1/jobs/load/rerun', {}, deploy)), 'JGD_FORBIDDEN')
-  const privileged = await tokenOf(node, { scope: 'deploy', privileged: true })
+  const privileged = await newTokenOptions(node, { scope: 'deploy', privileged: true })
   t.equal((await node.ask('POST', '/v1/jobs/load/rerun', {}, privileged)).status, 200)
 })
 
@@ -255,7 +255,7 @@ t.test("a limited token cannot reach another team's secret via a later table row
   const node = await makeJobsNode()
   await node.ask('PUT', '/v1/secrets/own', { value: 'x', allowed: ['web-*'] })
   await node.ask('PUT', '/v1/secrets/shared', { value: 'x' })
-  const token = await tokenOf(node, { scope: 'deploy', units: ['web-*'] })
+  const token = await newTokenOptions(node, { scope: 'deploy', units: ['web-*'] })
   const start = async (rows: string): Promise<TestResponse> => {
     const table = (await upload(node, `["KEY"]\n${rows}`, token)).value
     const body = { file: unitFile('--secret ${KEY} busybox'), table }

@@ -1,7 +1,7 @@
 import t from 'tap'
 import type { TokenRecord } from '../../../../src/core/records/schemas/trust.ts'
 import { type TestResponse, unitFile } from '../fixture.ts'
-import { makeJobsNode, tokenOf } from './fixture.ts'
+import { makeJobsNode, newTokenOptions } from './fixture.ts'
 
 const body = { cron: '0 3 * * *', job: { file: unitFile() } }
 const messageOf = ({ value }: TestResponse): string => value?.error?.message
@@ -26,7 +26,7 @@ t.test('a token has the same permissions over a schedule as over its jobs', asyn
   const node = await makeJobsNode()
   const { ask } = node
   const deployer = (limits: Partial<TokenRecord> = {}) =>
-    tokenOf(node, { scope: 'deploy', ...limits })
+    newTokenOptions(node, { scope: 'deploy', ...limits })
   const team = await deployer({ units: ['team-*'] })
   await ask('PUT', '/v1/schedules/backup', body)
   t.equal((await ask('PUT', '/v1/schedules/team', body, team)).status, 200)

@@ -17,7 +17,7 @@ const codeOf = ({ value }: TestResponse): string => value?.error?.code
 const put = (node: Node, key: string, value: string): Promise<TestResponse> =>
   node.ask('PUT', `/v1/kv?key=${encodeURIComponent(key)}`, { value })
 
-async function tokenOf(node: Node, scope: 'read' | 'deploy'): Promise<AskOptions> {
+async function newTokenOptions(node: Node, scope: 'read' | 'deploy'): Promise<AskOptions> {
   const request = { scope, roleCeiling: 'worker', uses: 1, lifetimeMs: 60_000 } as const
   const { text } = await createToken(node.context, node.init.files.caCertificatePem, request)
   return { listener: 'tls', bearer: text }
@@ -120,7 +120,7 @@ t.test('system keys cannot be written through this API, and only admins read the
   t.equal((await put(node, '/jangada', 'a neighbour')).status, 200)
   t.equal((await put(node, '/jangada0', 'another')).status, 200)
   t.equal((await ask('GET', '/v1/kv?prefix=/jangada/machines/')).value.items.length, 1)
-  const deploy = await tokenOf(node, 'deploy')
+  const deploy = await newTokenOptions(node, 'deploy')
   const target = '/v1/kv?prefix=/jangada/machines/'
   t.equal(codeOf(await ask('GET', target, undefined, deploy)), 'JGD_FORBIDDEN')
   const readSystemKey = { then: [{ op: 'get', key: `/jangada/machines/${ids.n1}` }] }
@@ -135,8 +135,8 @@ t.test('system keys cannot be written through this API, and only admins read the
 t.test('read tokens read, deploy tokens write, admin tokens compact', async (t) => {
   const node = await makeNode()
   const { ask } = node
-  const reader = await tokenOf(node, 'read')
-  const writer = await tokenOf(node, 'deploy')
+  const reader = await newTokenOptions(node, 'read')
+  const writer = await newTokenOptions(node, 'deploy')
   t.equal(codeOf(await ask('PUT', '/v1/kv?key=a', { value: '' }, reader)), 'JGD_FORBIDDEN')
   t.equal((await ask('PUT', '/v1/kv?key=a', { value: '' }, writer)).status, 200)
   t.equal((await ask('GET', '/v1/kv?key=a', undefined, reader)).value.item.value, '')
@@ -342,7 +342,7 @@ t.test('the quota is shown, set by admins, and enforced', async (t) => {
   const first = (await ask('GET', '/v1/kv/quota')).value
   t.match(first, { quotaBytes: 1024 * mib, reserveBytes: 64 * mib, fullSinceMs: null })
   t.ok(first.usedBytes > 1000 && first.usedBytes < 100_000)
-  const writer = await tokenOf(node, 'deploy')
+  const writer = await newTokenOptions(node, 'deploy')
   const small = { quotaBytes: mib }
   t.equal(codeOf(await ask('PUT', '/v1/kv/quota', small, writer)), 'JGD_FORBIDDEN')
   t.equal(codeOf(await ask('PUT', '/v1/kv/quota', { quotaBytes: 1000 })), 'JGD_BAD_REQUEST')

@@ -8,7 +8,7 @@ import { parseContainerUnit } from '../../../../src/core/units/container-unit.ts
 import { requireInstanceAllowed } from '../../../../src/node/api/jobs/access.ts'
 import { readRecord } from '../../../../src/node/cluster-state/record-access.ts'
 import { type TestResponse, unitFile } from '../fixture.ts'
-import { makeJobsNode, recordOf, tokenOf } from '../jobs/fixture.ts'
+import { makeJobsNode, recordOf, newTokenOptions } from '../jobs/fixture.ts'
 
 /** Only instance 7 is privileged: it would publish port 7381, the port of the API. */
 const file = unitFile('-p %i381:80 busybox')
@@ -19,7 +19,7 @@ const messageOf = ({ value }: TestResponse): string => value.error?.message ?? '
 async function withTemplate(permissions: object = {}, text = file) {
   const node = await makeJobsNode()
   await node.ask('PATCH', '/v1/settings', { settings: { 'host-units': 'on' } })
-  const token = await tokenOf(node, { scope: 'deploy', ...permissions })
+  const token = await newTokenOptions(node, { scope: 'deploy', ...permissions })
   t.equal(messageOf(await node.ask('PUT', template, { file: text }, token)), 'accepted')
   const start = async (instance: string, body: object = {}): Promise<string> =>
     messageOf(await node.ask('PUT', `/v1/units/web@${instance}.service`, body))
@@ -106,7 +106,7 @@ t.test(
 t.test('each job row stays within the limits of both the caller and the submitter', async (t) => {
   const text = unitFile('-v web-%i:/data busybox')
   const { node } = await withTemplate({ units: ['web@*', 'web-1', 'web-i*'] }, text)
-  const sender = await tokenOf(node, { scope: 'deploy', units: ['web*'] })
+  const sender = await newTokenOptions(node, { scope: 'deploy', units: ['web*'] })
   const job = { file: text, fromUnit: 'web@.service', table: { kind: 'range', first: 1, last: 2 } }
   t.equal(messageOf(await node.ask('PUT', '/v1/jobs/web', job, sender)), 'accepted')
   const { permissions } = (await recordOf(node, 'web'))!

@@ -212,23 +212,23 @@ t.test('a client that writes through a follower can read its write there', async
   // The follower learns of a commit with the next heartbeat of its leader, or when it asks the
   // leader.
   const { transact } = store
-  let unknownRevision = 0
+  let unappliedRevision = 0
   store.transact = async (transaction) => {
     const result = await transact(transaction)
-    unknownRevision = result.revision
+    unappliedRevision = result.revision
     return result
   }
   const { view, range } = store
   const shown = (own: Revision): Revision =>
-    unknownRevision > 0 ? revision(unknownRevision - 1) : own
+    unappliedRevision > 0 ? revision(unappliedRevision - 1) : own
   store.view = async () => {
     const now = await view()
     return { ...now, revision: shown(now.revision) }
   }
   store.range = async (request, consistency) => {
-    if (consistency === 'linearizable') unknownRevision = 0
+    if (consistency === 'linearizable') unappliedRevision = 0
     const response = await range(request, consistency)
-    return unknownRevision > 0
+    return unappliedRevision > 0
       ? { ...response, items: [], revision: shown(response.revision) }
       : response
   }
@@ -240,7 +240,7 @@ t.test('a client that writes through a follower can read its write there', async
     ['new.service'],
   )
   store.range = async (request, consistency) => {
-    if (consistency === 'linearizable' && unknownRevision > 0)
+    if (consistency === 'linearizable' && unappliedRevision > 0)
       throw new JangadaError('JGD_NO_QUORUM', 'gone')
     return range(request, consistency)
   }

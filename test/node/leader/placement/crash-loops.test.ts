@@ -19,7 +19,7 @@ import { ids, makeNode, placement, putUnitState } from '../../api/fixture.ts'
 const loop = { active: 'activating', sub: 'auto-restart', crashLoop: 'run' } as const
 
 /** A leader that receives crash-loop reports for units on n1. */
-async function leaderOf(level: number = binaryFeatureLevel) {
+async function startLeader(level: number = binaryFeatureLevel) {
   const node = await makeNode()
   const read = async <T, Parts extends readonly string[]>(
     kind: RecordKind<T, Parts>,
@@ -59,7 +59,7 @@ async function leaderOf(level: number = binaryFeatureLevel) {
 const needs = { memoryBytes: 1e9, nanoCpus: 0, ports: [{ port: '80/tcp', ip: '' }] }
 
 t.test('the capacity of a unit stays reserved until its container is gone', async (t) => {
-  const { read, place, report } = await leaderOf()
+  const { read, place, report } = await startLeader()
   place('port.service', { needs })
   place('bare.service')
   await report('port.service', 'bare.service')
@@ -71,7 +71,7 @@ t.test('the capacity of a unit stays reserved until its container is gone', asyn
 })
 
 t.test('no `leavingUnits` record is written at feature level 3, which predates them', async (t) => {
-  const { read, place, report } = await leaderOf(3)
+  const { read, place, report } = await startLeader(3)
   place('port.service', { needs })
   await report('port.service')
   t.equal(await read(placements, ids.n1, 'port.service'), undefined)
@@ -79,7 +79,7 @@ t.test('no `leavingUnits` record is written at feature level 3, which predates t
 })
 
 t.test('a failure of a unit with Fencing=stop counts once, even if reported again', async (t) => {
-  const { read, place, report } = await leaderOf()
+  const { read, place, report } = await startLeader()
   const failures = async () => (await read(crashes, 'alone.service'))?.failures.length
   place('alone.service', { needs, fence: { graceMs: 0 } })
   await report('alone.service')

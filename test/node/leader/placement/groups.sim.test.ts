@@ -35,7 +35,7 @@ function homeOf(cluster: SimulatedCluster, units: readonly string[]): SimulatedM
   return new Set(found).size === 1 ? cluster.machineNamed(found[0] ?? '') : undefined
 }
 
-async function waitUntilWhole(cluster: SimulatedCluster): Promise<void> {
+async function waitUntilGroupsRunTogether(cluster: SimulatedCluster): Promise<void> {
   const isWhole = (): boolean => [shop, blog].every((units) => homeOf(cluster, units) !== undefined)
   if (await cluster.runUntil(isWhole, 2 * timeoutMs)) return
   const found = [...shop, ...blog].map(
@@ -46,7 +46,7 @@ async function waitUntilWhole(cluster: SimulatedCluster): Promise<void> {
 
 async function startGroups(cluster: SimulatedCluster): Promise<void> {
   for (const [name, file] of Object.entries(files)) await startUnit(cluster, name, file)
-  await waitUntilWhole(cluster)
+  await waitUntilGroupsRunTogether(cluster)
   const hasEnded = (): boolean => cluster.records.units.values.some(({ ended }) => ended)
   if (!(await cluster.runUntil(hasEnded, timeoutMs))) throw new Error('the job has not ended')
 }
@@ -55,7 +55,7 @@ async function startGroups(cluster: SimulatedCluster): Promise<void> {
  * An invariant: the shop runs only on the machine with its volume, and the job `blog-setup.service` runs once and ends
  * before the rest of the blog starts.
  */
-function groupRules(cluster: SimulatedCluster): Invariant {
+function groupInvariant(cluster: SimulatedCluster): Invariant {
   const name = 'groups'
   const shopMachines = new Set<string>()
   const jobContainers = new Set<string>()
@@ -100,7 +100,10 @@ const faults: readonly ((cluster: SimulatedCluster, machine: SimulatedMachine) =
 
 for (const seed of [2, 3]) {
   t.test(`groups run on one machine again after each fault (seed ${seed})`, async (t) => {
-    const cluster = new SimulatedCluster({ seed, invariants: [...clusterInvariants, groupRules] })
+    const cluster = new SimulatedCluster({
+      seed,
+      invariants: [...clusterInvariants, groupInvariant],
+    })
     t.ok(await cluster.start())
     await startGroups(cluster)
     const random = cluster.random.fork()
@@ -110,10 +113,10 @@ for (const seed of [2, 3]) {
       await cluster.runFor(random.integer(1500, 5000))
       end()
       await cluster.runFor(3000)
-      await waitUntilWhole(cluster)
+      await waitUntilGroupsRunTogether(cluster)
     }
     await cluster.runFor(3000)
-    await waitUntilWhole(cluster)
+    await waitUntilGroupsRunTogether(cluster)
     const placed = cluster.records.placements.values.map(
       ({ unit, machine }) => `${unit} ${machine}`,
     )

@@ -28,7 +28,7 @@ ${rules}`
   await write(cluster, units.put(record, name))
 }
 
-const placeOf = (cluster: SimulatedCluster, unit: string): string | undefined =>
+const machineOf = (cluster: SimulatedCluster, unit: string): string | undefined =>
   cluster.records.placements.values.find((each) => each.unit === unit)?.machine
 
 /** Returns two non-voters and one follower. */
@@ -50,13 +50,13 @@ t.test(
     const lostMachines = machinesToLose(cluster)
     const names = Array.from({ length: 20 }, (_, at) => `p${50 + ((at * 7) % 20)}.service`)
     for (const name of names) await launch(cluster, name, `Priority=${name.slice(1, 3)}\n`)
-    t.ok(await cluster.runUntil(() => names.every((name) => placeOf(cluster, name)), timeoutMs))
+    t.ok(await cluster.runUntil(() => names.every((name) => machineOf(cluster, name)), timeoutMs))
     const ids = new Set<string>(lostMachines.map(({ id }) => id))
-    const lostUnits = names.filter((name) => ids.has(placeOf(cluster, name) ?? ''))
+    const lostUnits = names.filter((name) => ids.has(machineOf(cluster, name) ?? ''))
     t.ok(lostUnits.length >= 9, `${lostUnits.length} units are on these machines`)
 
     const moves: { readonly name: string; readonly atMs: number }[] = []
-    const originalMachines = new Map(lostUnits.map((name) => [name, placeOf(cluster, name)]))
+    const originalMachines = new Map(lostUnits.map((name) => [name, machineOf(cluster, name)]))
     for (const machine of lostMachines) machine.crash()
     const allHaveMoved = (): boolean => {
       for (const name of lostUnits) {

@@ -29,7 +29,7 @@ import {
 import type { Clock } from '../../../../src/ports/clock.ts'
 import { entropy, ids, machine, silentLog, unitFile } from '../../api/fixture.ts'
 
-const histories = 100
+const seedCount = 100
 const steps = 60
 
 const machineIds = Object.values(ids)
@@ -372,7 +372,7 @@ const partsToCompare = ({ decisions, unplaced, waitsForCapacity, isComplete }: P
 t.test('an incrementally updated scheduler makes the same plan as a fresh one', async (t) => {
   let plans = 0
   let decisions = 0
-  for (let seed = 1; seed <= histories; seed += 1) {
+  for (let seed = 1; seed <= seedCount; seed += 1) {
     const cluster = new TestCluster(seed)
     try {
       for (let step = 0; step < steps; step += 1) cluster.step()
@@ -383,5 +383,5 @@ t.test('an incrementally updated scheduler makes the same plan as a fresh one', 
     plans += cluster.plans
     decisions += cluster.decisions
   }
-  t.ok(plans > 5 * histories && decisions > plans / 3, `${decisions} decisions in ${plans} plans`)
+  t.ok(plans > 5 * seedCount && decisions > plans / 3, `${decisions} decisions in ${plans} plans`)
 })

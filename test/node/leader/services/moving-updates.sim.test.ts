@@ -28,7 +28,7 @@ t.test('updates that move instances keep all of them healthy under faults', asyn
 
 t.test('instances move one at a time, and no request reaches a stopping container', async (t) => {
   const stack = await startOnSsd()
-  stack.checksTables = true
+  stack.checksBackendsHealthy = true
   await stack.deploy('v2-on-hdd')
   let mostPlacements = 0
   await stack.cluster.runUntil(() => {

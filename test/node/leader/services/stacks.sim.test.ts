@@ -20,7 +20,7 @@ t.test(
   'no machine routes to a stopping container during an update, a drain or a scale-down',
   async (t) => {
     const stack = await Stack.start(3)
-    stack.checksTables = true
+    stack.checksBackendsHealthy = true
     await stack.deploy('v2')
     await stack.waitUntilRuns('v2')
     await drain(stack.cluster, stack.cluster.machines[1]!)

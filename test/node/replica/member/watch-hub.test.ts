@@ -168,7 +168,7 @@ const inRange = ({ key: from, rangeEnd }: Range, at: string): boolean =>
 
 t.test('each reader gets every change once and in order, or a compaction error', async (t) => {
   let compactions = 0
-  let whole = 0
+  let completeReaders = 0
   await fc.assert(
     fc.asyncProperty(fc.array(anyStep, { maxLength: 120, size: 'max' }), async (steps) => {
       const fixture = new HubFixture()
@@ -202,7 +202,7 @@ t.test('each reader gets every change once and in order, or a compaction error',
             'its next revision has really been compacted',
           )
         } else {
-          whole += 1
+          completeReaders += 1
           t.same(reader.received, expected)
           t.ok(
             reader.reached + 1 >= fixture.store.compactRevision,
@@ -214,8 +214,8 @@ t.test('each reader gets every change once and in order, or a compaction error',
     { numRuns: scaled(150) },
   )
   t.ok(
-    compactions > scaled(20) && whole > scaled(100),
-    `${compactions} compacted, ${whole} complete`,
+    compactions > scaled(20) && completeReaders > scaled(100),
+    `${compactions} compacted, ${completeReaders} complete`,
   )
 })
 

@@ -60,11 +60,11 @@ function damageableFiles(disk: SimulatedDisk): { path: string; sectors: number[]
       sectors: sectorNumbers(lastFrameOffset(disk.contentOf(path), sequenceOf(name) ?? 0)),
     }
   })
-  const states = disk.names(snapshots).map((name) => {
+  const snapshotFiles = disk.names(snapshots).map((name) => {
     const path = `${snapshots}/${name}`
     return { path, sectors: sectorNumbers(disk.contentOf(path).length) }
   })
-  return [...logs, ...states]
+  return [...logs, ...snapshotFiles]
 }
 
 /** The offset at which the last frame begins; 0 when there is none. */

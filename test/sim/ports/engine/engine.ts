@@ -24,7 +24,7 @@ import type { SimulatedTime } from '../clock.ts'
 import { SimulatedImages } from './engine-images.ts'
 import { SimulatedResultDirectories } from './result-directories.ts'
 import { SimulatedOutput } from './output.ts'
-import { requirePorts } from './published-ports.ts'
+import { requireFreePorts } from './published-ports.ts'
 import { readProgram, type ProgramStep } from './engine-programs.ts'
 
 export interface SimulatedEngineOptions {
@@ -400,7 +400,7 @@ export class SimulatedEngine implements Containers {
         throw new JangadaError('JGD_BAD_REQUEST', `no such program: ${Cmd[0] ?? ''}`)
       }
       const others = [...this.#containers.values()].filter(({ state }) => state === 'running')
-      requirePorts(
+      requireFreePorts(
         container.spec,
         others.map((each) => each.spec),
       )

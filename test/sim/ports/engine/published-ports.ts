@@ -14,11 +14,11 @@ function portsOf({ HostConfig }: ContainerSpec): { ip: string; port: string }[] 
 }
 
 /** Throws the same error as Docker if one of the `running` containers already uses a port of `spec`. */
-export function requirePorts(spec: ContainerSpec, running: readonly ContainerSpec[]): void {
+export function requireFreePorts(spec: ContainerSpec, running: readonly ContainerSpec[]): void {
   const usedPorts = running.flatMap(portsOf)
   for (const { ip, port } of portsOf(spec)) {
-    const isSame = (other: string): boolean => [other, ip].includes('0.0.0.0') || other === ip
-    if (!usedPorts.some((other) => other.port === port && isSame(other.ip))) continue
+    const overlaps = (other: string): boolean => [other, ip].includes('0.0.0.0') || other === ip
+    if (!usedPorts.some((other) => other.port === port && overlaps(other.ip))) continue
     const [number = ''] = port.split('/')
     throw new JangadaError(
       'JGD_BAD_REQUEST',

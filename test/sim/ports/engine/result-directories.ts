@@ -4,7 +4,7 @@ import type { ContainerSpec } from '../../../../src/base/units/container-spec.ts
 import { jobLimits, type ResultFile } from '../../../../src/base/units/jobs.ts'
 import type { ResultDirectories } from '../../../../src/ports/files/result-directories.ts'
 
-const top = '/results-of/'
+const rootPath = '/results-of/'
 
 export class SimulatedResultDirectories implements ResultDirectories {
   readonly #directories = new Map<string, Map<string, Uint8Array>>()
@@ -15,7 +15,7 @@ export class SimulatedResultDirectories implements ResultDirectories {
 
   async create(name: string): Promise<string> {
     this.#directories.set(name, new Map())
-    return top + name
+    return rootPath + name
   }
 
   async isTooLarge(name: string): Promise<boolean> {
@@ -24,7 +24,7 @@ export class SimulatedResultDirectories implements ResultDirectories {
 
   async read(name: string): Promise<readonly ResultFile[] | undefined> {
     const directory = this.#directories.get(name)
-    if (directory === undefined) throw new Error(`ENOENT: ${top}${name}`)
+    if (directory === undefined) throw new Error(`ENOENT: ${rootPath}${name}`)
     const files = [...directory].map(([file, bytes]) => ({ name: file, bytes }))
     const size = files.reduce((sum, { bytes }) => sum + bytes.length, 0)
     if (size > jobLimits.resultBytes || files.length > jobLimits.resultEntries) return undefined
@@ -39,7 +39,7 @@ export class SimulatedResultDirectories implements ResultDirectories {
   write({ HostConfig }: Pick<ContainerSpec, 'HostConfig'>, path: string, text: string): void {
     for (const { Source = '', Target } of HostConfig?.Mounts ?? []) {
       if (!path.startsWith(`${Target}/`)) continue
-      const directory = this.#directories.get(Source.slice(top.length))
+      const directory = this.#directories.get(Source.slice(rootPath.length))
       directory?.set(path.slice(Target.length + 1), utf8(text))
     }
   }

@@ -19,7 +19,7 @@ export interface PathQuality {
   readonly overtakeProbability: number
 }
 
-const qualities = [
+const qualityFields = [
   'delayMsMin',
   'delayMsMax',
   'lossProbability',
@@ -186,7 +186,7 @@ export class SimulatedNetwork {
 
   /** Resets the qualities in `names` to their default values. */
   restoreQuality(from: string, to: string, names: readonly string[]): void {
-    const restored = qualities.filter((name) => names.includes(name))
+    const restored = qualityFields.filter((name) => names.includes(name))
     this.setQuality(
       from,
       to,

@@ -25,7 +25,7 @@ const asFile = (content: string | Uint8Array): Partial<CliEnvironment> => ({
 })
 
 /** Each time the command sleeps, the next of `steps` runs and the clock advances by three seconds. */
-function stepping(...steps: readonly (() => unknown)[]): Partial<CliEnvironment> {
+function stepsOnSleep(...steps: readonly (() => unknown)[]): Partial<CliEnvironment> {
   let pauses = 0
   return { sleep: async () => void (await steps[pauses++]?.()), monotonicMs: () => 3000 * pauses }
 }
@@ -92,13 +92,13 @@ t.test('"stop" waits until the containers have exited', async (t) => {
   )
   t.match(await jangada('job stop load --no-block'), { code: 0, out: 'stopping' })
   await changeStatus(node, 'load', { isBlocked: true, message: 'the disk is full' })
-  t.match(await jangada('job stop load --timeout 5', stepping()), {
+  t.match(await jangada('job stop load --timeout 5', stepsOnSleep()), {
     code: 1,
     err: /the disk is full[^]*the time is up while waiting for the job load/,
   })
 
   const end = () => changeStatus(node, 'load', { state: 'stopped' })
-  const steps = stepping(end, exit('load@1.service'), exit('load@2.service'))
+  const steps = stepsOnSleep(end, exit('load@1.service'), exit('load@2.service'))
   const { code, out, err } = await jangada('job stop load', { ...steps, isErrorTty: true })
   t.match({ code, out }, { code: 0, out: 'load stopped' })
   t.match(err, /\rload: waiting for 2 containers to exit *\rload: waiting for 1 container to exit/)
@@ -115,7 +115,7 @@ t.test('a job can use a stored template as its unit file, and warnings are shown
   t.match(await jangada('job start frame@ -d'), { code: 1, err: 'the job frame exists already' })
   t.equal((await jangada('job rm frame')).code, 0)
   const finishRemoval = () => node.store.put({ kind: 'delete', key: jobs.key('frame') })
-  t.equal((await jangada('job start frame@.service -d', stepping(finishRemoval))).code, 0)
+  t.equal((await jangada('job start frame@.service -d', stepsOnSleep(finishRemoval))).code, 0)
 })
 
 t.test('tables are read as CSV or as JSON lines', async (t) => {
@@ -167,7 +167,7 @@ t.test('the wait survives a restart of the node, and reports the rows that faile
         : openHttpClient(target).request(request),
   })
   const failure = { status: 'failed', message: 'exit code 3', values: { N: '2' } } as const
-  const steps = stepping(
+  const steps = stepsOnSleep(
     () => changeStatus(node, 'load', { running: 1, done: 1 }),
     () => (isDown = true),
     () => (isDown = false),
@@ -211,7 +211,7 @@ t.test('the wait survives the responses of a node that is stopping', async (t) =
         isStopping ? { status: 503, chunks: body() } : openHttpClient(target).request(request),
     })
     await changeStatus(node, 'load', { state: 'running' })
-    const steps = stepping(
+    const steps = stepsOnSleep(
       () => (isStopping = true),
       () => (isStopping = false),
       () => changeStatus(node, 'load', { state: 'succeeded' }),
@@ -228,7 +228,7 @@ t.test('a wait without a quorum warns once, and ends after five minutes', async 
     yield utf8(JSON.stringify({ ...value, stale: { forMs: 1000 } }))
   }
   const openNode = () => ({ request: async () => ({ status: 200, chunks: stale() }) })
-  const { code, out, err } = await jangada('job wait load --json', { ...stepping(), openNode })
+  const { code, out, err } = await jangada('job wait load --json', { ...stepsOnSleep(), openNode })
   t.not(code, 0)
   t.equal(err.match(/Still waiting for the job load/g)?.length, 1)
   t.match(out + err, 'has had no quorum for 5')
@@ -240,7 +240,7 @@ t.test(
     const { jangada, node } = await makeJobsCluster(t)
     const interrupt = new AbortController()
     const file = unitFile('busybox', '[X-Fleet]\nMachineMetadata=disk=tape')
-    const steps = stepping(
+    const steps = stepsOnSleep(
       async () => {
         await node.ask('PUT', '/v1/units/load@1.service', { file, desired: 'launched' })
         await changeStatus(node, 'load', { waiting: 1 })
@@ -253,9 +253,9 @@ t.test(
     t.match(err, /load@1.service has no machine: .*disk=tape[^]*jangada why load@1.service/)
     t.notMatch(err, '\r', 'without a terminal, progress is printed as whole lines')
     t.equal((await recordOf(node, 'load'))?.desired, 'running')
-    const end = stepping(() => changeStatus(node, 'load', { state: 'stopped' }))
+    const end = stepsOnSleep(() => changeStatus(node, 'load', { state: 'stopped' }))
     t.match(await jangada('job stop load', end), { code: 0, out: 'load stopped' })
-    const succeed = stepping(() => changeStatus(node, 'load', { state: 'succeeded', done: 1 }))
+    const succeed = stepsOnSleep(() => changeStatus(node, 'load', { state: 'succeeded', done: 1 }))
     const rerun = await jangada('job rerun load --json', succeed)
     t.match([rerun.code, rerun.err, JSON.parse(rerun.out).job], [0, /^$/, { round: 2, done: 1 }])
   },

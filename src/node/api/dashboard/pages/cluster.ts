@@ -8,7 +8,7 @@ import { byName } from '../names.ts'
 import type { AlertItem, ClusterPage, Paged } from '../views.ts'
 import { graphsOf } from './graphs.ts'
 import { jobItem, runningJobs } from './jobs.ts'
-import { slotsOf } from './machines.ts'
+import { slotBuilder } from './machines.ts'
 import { detailFor, latestEvents, pageOf, type PageSource } from './source.ts'
 import { serviceItem, servicesOf } from './units.ts'
 
@@ -52,7 +52,7 @@ const roundSize = (bytes: number): number => Number(bytes.toPrecision(2))
 
 function detailsOf(source: PageSource): NonNullable<ClusterPage['details']> {
   const { overview } = source
-  const slotOf = slotsOf(source)
+  const slotOf = slotBuilder(source)
   const byDomain = Map.groupBy(
     overview.machines,
     ({ metadata }) => metadata[failureDomainLabel] ?? '',

@@ -5,7 +5,7 @@ import type { Graph } from '../views.ts'
 
 type Sample = JobHistoryRecord['samples'][number]
 
-export const roughRate = (rate: number | null): number | null => rate && Number(rate.toPrecision(3))
+export const roundRate = (rate: number | null): number | null => rate && Number(rate.toPrecision(3))
 
 /**
  * For a running job, the last point comes from its current status, because the samples of a long job are minutes apart.
@@ -24,7 +24,7 @@ export function progressGraphs(
   const rates = samples.map(({ atMs, ...counts }, at) => {
     const earlier = { ...history, samples: samples.slice(0, at) }
     return (
-      roughRate(speedOf({ ...others, ...counts, state: 'running' }, earlier, atMs).rowsPerSecond) ??
+      roundRate(speedOf({ ...others, ...counts, state: 'running' }, earlier, atMs).rowsPerSecond) ??
       0
     )
   })

@@ -10,7 +10,7 @@ import type { ScheduleRow } from '../../jobs/schedule-response-schemas.ts'
 import type { FailedRow, Health, Interruption, JobItem, JobPage, JobsPage } from '../views.ts'
 import type { MachinePage, ScheduleItem } from '../views.ts'
 import { graphsOf } from './graphs.ts'
-import { progressGraphs, roughRate } from './job-graphs.ts'
+import { progressGraphs, roundRate } from './job-graphs.ts'
 import { instancesOf, latestEvents, matches, mayRead, pageOf, type PageSource } from './source.ts'
 import { whyOf } from './units.ts'
 
@@ -69,7 +69,7 @@ export function jobItem({ live, nowMs }: PageSource, found: JobAndStatus): JobIt
   const state = stateOf(found)
   return {
     ...{ name, state, health: healthOfState[state], total, done, failed, running, waiting },
-    ...{ rowsPerSecond: roughRate(rowsPerSecond), leftMs, startedMs, endedMs },
+    ...{ rowsPerSecond: roundRate(rowsPerSecond), leftMs, startedMs, endedMs },
   }
 }
 

@@ -43,7 +43,7 @@ const percentOf = (part: number | undefined, whole: number): number | null =>
   part === undefined || whole === 0 ? null : Math.min(100, Math.round((100 * part) / whole))
 
 /** Returns a function, because the roles and loads are looked up once for all machines. */
-export function slotsOf(source: PageSource): (machine: MachineRecord) => MachineSlot {
+export function slotBuilder(source: PageSource): (machine: MachineRecord) => MachineSlot {
   const [roles, loads] = [rolesOf(source), loadsOf(source)]
   return (machine) => {
     const { id, name, status, cpus, memoryBytes } = machine
@@ -73,7 +73,7 @@ const itemOf = (machine: MachineRecord, slot: MachineSlot): MachineItem => ({
 
 export function machinesPage(source: PageSource): MachinesPage {
   const { query, overview } = source
-  const slotOf = slotsOf(source)
+  const slotOf = slotBuilder(source)
   const listed = overview.machines.filter((machine) =>
     matches(query, machineHealthOf(machine), () => [
       ...[machine.name, machine.id, machine.address, stateOf(machine)],
@@ -100,7 +100,7 @@ export function machinePage(source: PageSource): MachinePage {
   const isPublic = scope === 'public'
   return {
     kind: 'machine',
-    machine: itemOf(machine, slotsOf(source)(machine)),
+    machine: itemOf(machine, slotBuilder(source)(machine)),
     isDraining: machine.drain !== undefined,
     conditions: conditions.map(({ type, reason, message }) => ({
       type,

@@ -75,7 +75,7 @@ export async function decideWrite(tree: Tree, request: KeysRequest, nowMs: numbe
     // POSTed keys must appear in ascending order. If a slower machine added a lower number later, two clients that use
     // these keys as a lock queue would both hold the lock.
     if (isPost) compare.push(hasNoNewChild(tree, parentOf(created)))
-    then.push(touch(creationKey(parentOf(created))), ...parentsFrom(created, path))
+    then.push(touch(creationKey(parentOf(created))), ...putParentsFrom(created, path))
   }
   return { action, key: nodeKey(path), value, previous, created, compare, then }
 }
@@ -178,7 +178,7 @@ const hasNoNewChild = ({ revision }: Tree, directory: Path): Compare => ({
 const touch = (key: string): Operation => ({ kind: 'put', key, value: new Uint8Array(0) })
 
 /** Creates the parents of `path`, from `top` down. */
-const parentsFrom = (top: Path, path: Path): Operation[] =>
+const putParentsFrom = (top: Path, path: Path): Operation[] =>
   Array.from({ length: path.length - top.length }, (_, below) => ({
     kind: 'put',
     key: nodeKey(path.slice(0, top.length + below)),

@@ -10,7 +10,7 @@ import { isInFleetView, readFleetView } from './fleet-view.ts'
 import { isDirectory, jsonLine, type Listing, listYielding, root, type V2Event } from './nodes.ts'
 import { type KeysRequest, parseKeysRequest } from './request.ts'
 import { Tree } from './tree.ts'
-import { startOfWait, Waits } from './wait.ts'
+import { firstRevisionOfWait, Waits } from './wait.ts'
 import { type Outcome, Writer } from './writer.ts'
 
 export class Keys {
@@ -50,7 +50,7 @@ export class Keys {
     const tree = await Tree.latest(timeSlicedReader(context), quorum ? 'linearizable' : 'local')
     const { revision } = tree
     if (wait) {
-      const from = await startOfWait(context, tree, request, signal)
+      const from = await firstRevisionOfWait(context, tree, request, signal)
       return { status: 200, revision, body: this.#waits.lines(request, from, signal) }
     }
     const top = path.length === 0 ? root : tree.requireNode(await tree.lookUp(path))

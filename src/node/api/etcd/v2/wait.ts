@@ -29,7 +29,7 @@ import type { KeysRequest } from './request.ts'
 import { Tree } from './tree.ts'
 
 /** Returns the first revision to report. Rejects with `V2Error` if the history no longer has it. */
-export async function startOfWait(
+export async function firstRevisionOfWait(
   { store, clock }: StoreContext,
   latest: Tree,
   { path, waitIndex }: KeysRequest,

@@ -70,7 +70,7 @@ export class V3Node {
     return { clusterId: this.#clusterId, memberId, revision: BigInt(at), raftTerm: this.#term }
   }
 
-  get isTermOld(): boolean {
+  get isTermStale(): boolean {
     return this.context.clock.monotonicMs() - this.#termReadAtMs > termAgeMsMax
   }
 

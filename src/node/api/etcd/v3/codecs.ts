@@ -44,7 +44,7 @@ const reasonLengthMax = 200
  * The length limit for a number or an enum name in JSON. No valid value is this long. Parsing a million digits would
  * block the event loop.
  */
-const wordLengthMax = 64
+const scalarLengthMax = 64
 
 export const binaryCodec: Codec<Uint8Array> = {
   decode: (message, input) => {
@@ -69,7 +69,7 @@ function countFields(message: DescMessage, input: Uint8Array, max: number): numb
     if (field === undefined) reader.skip(wireType, number)
     else if (field.message !== undefined)
       count += countFields(field.message, reader.bytes(), max - count)
-    else if (hasLength(field)) reader.bytes()
+    else if (isLengthDelimited(field)) reader.bytes()
     else reader.skip(WireType.Varint)
     if (count > max) throw etcdError('tooManyOperations')
   }
@@ -79,7 +79,7 @@ function countFields(message: DescMessage, input: Uint8Array, max: number): numb
 /**
  * Whether the field is length-delimited. All other scalar fields in the requests of unary methods are single varints.
  */
-const hasLength = ({ scalar }: DescField): boolean =>
+const isLengthDelimited = ({ scalar }: DescField): boolean =>
   scalar === ScalarType.BYTES || scalar === ScalarType.STRING
 
 export const jsonCodec: Codec<string> = {
@@ -114,7 +114,11 @@ function knownFields(message: DescMessage, json: JsonValue): JsonValue {
     message.fields.flatMap((field) => {
       const value = json[field.name] ?? json[field.jsonName]
       if (value === undefined) return []
-      if (typeof value === 'string' && value.length > wordLengthMax && !hasLength(field)) {
+      if (
+        typeof value === 'string' &&
+        value.length > scalarLengthMax &&
+        !isLengthDelimited(field)
+      ) {
         throw new Error(`the value of ${field.name} is too long`)
       }
       return [[field.name, field.message === undefined ? value : knownFields(field.message, value)]]

@@ -34,12 +34,12 @@ export function conditionOf(compare: Decoded<typeof messages.Compare>): Conditio
     return {
       key,
       compares: is === '=' || is === '!=' ? [{ target: 'value', key, is, to }, exists] : undefined,
-      holds: (item) => item !== undefined && hasSign(compareBytes(item.value, to), is),
+      holds: (item) => item !== undefined && matchesOperator(compareBytes(item.value, to), is),
     }
   }
   if (name === 'LEASE') {
     const holds: Condition['holds'] = (item) =>
-      hasSign((leaseNumberOf(item?.lease) ?? 0n) - compare.lease, is)
+      matchesOperator((leaseNumberOf(item?.lease) ?? 0n) - compare.lease, is)
     return { key, compares: undefined, holds }
   }
   const target = numberFields[name]
@@ -47,11 +47,14 @@ export function conditionOf(compare: Decoded<typeof messages.Compare>): Conditio
   return {
     key,
     compares: to >= 0 && Number.isSafeInteger(to) ? [{ target, key, is, to }] : undefined,
-    holds: (item) => hasSign((item?.[target] ?? 0) - to, is),
+    holds: (item) => matchesOperator((item?.[target] ?? 0) - to, is),
   }
 }
 
-function hasSign(difference: number | bigint, sign: (typeof signs)[keyof typeof signs]): boolean {
+function matchesOperator(
+  difference: number | bigint,
+  sign: (typeof signs)[keyof typeof signs],
+): boolean {
   const actual = difference < 0 ? '<' : difference > 0 ? '>' : '='
   return sign === '!=' ? actual !== '=' : actual === sign
 }

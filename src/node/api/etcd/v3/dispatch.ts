@@ -42,7 +42,7 @@ export async function runUnary<Output>(
     if (write !== undefined && method.scope === 'read') {
       caller = await authorize(node, client, method, 'deploy')
     }
-    if (node.isTermOld) await node.readTerm()
+    if (node.isTermStale) await node.readTerm()
     const handle = (): Promise<object> =>
       method.handle({ node, client, caller, responseBudget }, request)
     // For local clients, the audit log records only the number of writes, so it does not need the keys.
@@ -88,7 +88,7 @@ export async function* runStream<Output>(
       yield decode(codec, method.request, input)
     }
   }
-  async function render(build: Unsent['build']): Promise<Output | undefined> {
+  async function render(build: UnsentResponse['build']): Promise<Output | undefined> {
     const responseBudget = new ResponseBudget(node)
     try {
       const response = await node.slices.runPiece(() =>
@@ -113,7 +113,7 @@ export async function* runStream<Output>(
     const call = { node, client, caller, signal, send, sendLazily, fail }
     method.handle(call, requests()).then(outbox.end, fail)
     for await (const { build, isLarge } of outbox.responses()) {
-      if (node.isTermOld) await node.readTerm()
+      if (node.isTermStale) await node.readTerm()
       const output = await (isLarge ? node.inTurn(() => render(build)) : render(build))
       if (output !== undefined) yield output
     }
@@ -136,7 +136,7 @@ async function keepRequiringLeader(node: V3Node, signal: AbortSignal): Promise<v
 }
 
 /** See `StreamCall.sendLazily`. */
-interface Unsent {
+interface UnsentResponse {
   readonly build: (responseBudget: ResponseBudget) => Promise<object | undefined>
   readonly isLarge: boolean
 }
@@ -145,7 +145,7 @@ interface Unsent {
 class Outbox {
   readonly #ended = new AbortController()
   /** Invariant: at most one response for each sender, and none after the stream has ended. */
-  readonly #waiting: { readonly response: Unsent; readonly onTaken: () => void }[] = []
+  readonly #waiting: { readonly response: UnsentResponse; readonly onTaken: () => void }[] = []
   #failure: { readonly error: unknown } | undefined
   #wake: (() => void) | undefined
 
@@ -160,7 +160,7 @@ class Outbox {
 
   readonly send = (response: object): Promise<void> => this.sendLazily(async () => response, false)
 
-  readonly sendLazily = (build: Unsent['build'], isLarge: boolean): Promise<void> =>
+  readonly sendLazily = (build: UnsentResponse['build'], isLarge: boolean): Promise<void> =>
     new Promise((onTaken) => {
       if (this.signal.aborted) onTaken()
       else this.#waiting.push({ response: { build, isLarge }, onTaken })
@@ -179,7 +179,7 @@ class Outbox {
     this.#wake?.()
   }
 
-  async *responses(): AsyncGenerator<Unsent> {
+  async *responses(): AsyncGenerator<UnsentResponse> {
     while (!this.signal.aborted) {
       const next = this.#waiting.shift()
       if (next === undefined) await new Promise<void>((resolve) => (this.#wake = resolve))

@@ -131,15 +131,15 @@ export class WatchStream {
    * Clients resume after the revision of this response. So the response is sent only after all events up to that
    * revision.
    */
-  async #sendProgress(watches: readonly Watch[], isForAll: boolean): Promise<void> {
+  async #sendProgress(watches: readonly Watch[], isForWholeStream: boolean): Promise<void> {
     const { node, client } = this.#call
     const now = await node.waitForOwnWrites()
     for (const watch of watches) {
       await node.slices.yieldToEventLoop()
       await watch.catchUp(now)
-      if (!isForAll) await watch.sendProgress()
+      if (!isForWholeStream) await watch.sendProgress()
     }
-    if (isForAll) await this.#send({ header: node.header(client, now), watchId: noWatchId })
+    if (isForWholeStream) await this.#send({ header: node.header(client, now), watchId: noWatchId })
   }
 
   #send(response: WatchResponse): Promise<void> {
