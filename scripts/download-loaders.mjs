@@ -10,7 +10,7 @@ import path from 'node:path'
 import { signedLoadersDirectory } from './lib/loaders.mjs'
 import { downloadPackages } from '../src/tools/image/apt-download.ts'
 import { machineSources } from '../src/tools/image/build.ts'
-import { listArchives, packagesFile, sourceLines, unpack } from '../src/tools/image/packages.ts'
+import { listPackageFiles, packagesFile, sourceLines, unpack } from '../src/tools/image/packages.ts'
 import { writeText } from '../src/platform/files/file-tree.ts'
 
 /** Debian's codename for `signedLoadersRelease`. */
@@ -38,7 +38,7 @@ for (const deb of debs) await unpack(deb, `${work}/unpacked`)
 for (const [from, name] of Object.values(files)) {
   copyFileSync(path.join(work, 'unpacked', from), path.join(work, name))
 }
-await writeText(path.join(work, packagesFile), await listArchives(debs))
+await writeText(path.join(work, packagesFile), await listPackageFiles(debs))
 for (const name of ['apt', 'unpacked']) rmSync(path.join(work, name), { recursive: true })
 rmSync(signedLoadersDirectory, { recursive: true, force: true })
 renameSync(work, signedLoadersDirectory)

@@ -309,7 +309,7 @@ t.test('a machine told to boot from its own disk is not stuck, unless it keeps r
   const restarted = [1, 2, 3].reduce((boot, hour) => start(boot, hour * 60 * minute) as Boot, first)
   t.equal(findProblem(restarted, 190 * minute), undefined)
   const looping = [1, 2, 3].reduce((boot, times) => start(boot, times * minute) as Boot, first)
-  t.match(findProblem(looping, 3 * minute), { cause: /no disk has a system/ })
+  t.match(findProblem(looping, 3 * minute), { cause: /no disk has a bootable system/ })
   t.end()
 })
 

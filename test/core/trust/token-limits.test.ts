@@ -68,7 +68,7 @@ t.test(
       findLimitProblem({ units: ['a.service', 'a-*'] }, { ...unit({ group }), ...more })?.message
     t.equal(problemOf('a', { networks: ['a', 'a-back'] }), undefined)
     t.match(problemOf('b'), /the group b may be shared with other units/)
-    t.match(problemOf('a', { networks: ['a-back', 'b-back'] }), /the network b-back may have/)
+    t.match(problemOf('a', { networks: ['a-back', 'b-back'] }), /the network b-back may be shared/)
     t.match(problemOf('a', { blobs: ['0'.repeat(64)] }), /a blob may hold the files of other units/)
     t.ok(
       findLimitProblem({ machines: {} }, unit({ group: 'a' })),

@@ -7,11 +7,11 @@ import t from 'tap'
 const source = path.join(import.meta.dirname, '../../../src/platform')
 const program = `
   import { createServer } from 'node:net'
-  import { exitInTime } from '${source}/runtime/exit-deadline.ts'
+  import { forceExitAfterDeadline } from '${source}/runtime/exit-deadline.ts'
   import { openLog } from '${source}/log.ts'
   const stop = new AbortController()
   const { log, flush } = await openLog({ level: 'info' })
-  exitInTime(stop.signal, { log, flush, step: () => 'closing the log' })
+  forceExitAfterDeadline(stop.signal, { log, flush, step: () => 'closing the log' })
   const server = createServer().listen(0)
   process.on('SIGTERM', () => {
     stop.abort()
