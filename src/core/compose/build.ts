@@ -38,7 +38,7 @@ export function readImage(context: ServiceContext): void {
           ([, each]) => each.get('build').isSet && name !== '' && each.get('image').text() === name,
         ) ?? [])
   if (builder !== undefined && builderKeys !== undefined) {
-    plan.image = readBuild(context, builder, builderKeys) ?? ''
+    plan.image = readBuild(context, builder, builderKeys.get('build')) ?? ''
   } else if (isImageReference(name)) plan.image = name
   else if (image.isSet) image.error(`"${name}" is not the name of an image. Is a variable empty?`)
   else service.error('the service needs "image" or "build"')
@@ -47,13 +47,13 @@ export function readImage(context: ServiceContext): void {
 function readBuild(
   { project, report, root }: ServiceContext,
   service: string,
-  serviceKeys: Field,
+  build: Field,
 ): BuildPlan | undefined {
-  const build = serviceKeys.get('build')
   const { computer, lookup } = project
   const written = build.get('context').text() ?? '.'
-  const { at } = build.get('context').isSet ? build.get('context') : serviceKeys
-  const path = resolveWithHome(computer.homeDirectory, at.directory, written)
+  const { at, isSet } = build.get('context')
+  const directory = isSet ? at.directory : (at.projectDirectory ?? at.directory)
+  const path = resolveWithHome(computer.homeDirectory, directory, written)
   const dockerfilePath = resolvePath(path, build.get('dockerfile').text() ?? 'Dockerfile')
   const readText = (file: string): string | undefined => {
     const bytes = computer.read(file)

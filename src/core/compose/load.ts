@@ -63,6 +63,8 @@ interface Context {
   readonly report: Report
   readonly lookup: Lookup
   readonly directory: string
+  /** See `SourceLocation`. */
+  readonly projectDirectory?: string
   readonly depth: number
   /** All contexts of a project share this counter. */
   readonly reads: { count: number }
@@ -218,9 +220,9 @@ function loadFiles(paths: readonly string[], context: Context): Mapping {
 
 function readDocuments(
   path: string,
-  { computer, report, lookup, directory, depth, reads }: Context,
+  { computer, report, lookup, directory, projectDirectory, depth, reads }: Context,
 ): readonly Mapping[] {
-  const at = { ...locationOfFile(computer, path, directory), lookup }
+  const at = { ...locationOfFile(computer, path, directory), projectDirectory, lookup }
   reads.count += 1
   const isWithinLimits = depth <= depthMax && reads.count <= readsMax
   const bytes = isWithinLimits ? computer.read(path) : undefined
@@ -285,6 +287,7 @@ function extendService(service: Value, root: Mapping, context: Context): Value {
   const path = file === undefined ? undefined : resolvePath(written.at.directory, file)
   const deeper = {
     ...context,
+    projectDirectory: context.projectDirectory ?? context.directory,
     depth: context.depth + 1,
     ...(path && { directory: directoryOf(path) }),
   }

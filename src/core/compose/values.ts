@@ -8,6 +8,8 @@ export interface SourceLocation {
   readonly line: number
   /** The absolute directory against which a relative path in the value is resolved. */
   readonly directory: string
+  /** Set in a file that `extends` names: the directory of the project, or included project, that extends the file. */
+  readonly projectDirectory?: string | undefined
   /** The variables of a Compose file. An included file has more of them than the project. */
   readonly lookup?: (name: string) => string | undefined
 }

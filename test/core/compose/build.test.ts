@@ -72,3 +72,22 @@ t.test('an extended build without a context uses the directory of the project', 
   t.match(service().image, { baseImages: ['own:latest'] })
   t.end()
 })
+
+t.test('a build without a context uses the directory of the project that has the build', (t) => {
+  for (const [included, own, expected] of [
+    ['web: {image: a}', 'web: {build: {target: a}}', 'own'],
+    ['web: {build: {target: a}}', 'web: {build: {target: b}}', 'lib'],
+    ['base: {build: {target: a}}', 'web: {extends: base}', 'lib'],
+    ['web: {extends: {file: deep/base.yaml, service: base}}', '', 'lib'],
+  ]) {
+    const files = {
+      'lib/compose.yaml': `services: {${included}}`,
+      'lib/deep/base.yaml': 'services: {base: {build: {target: a}}}',
+      'lib/Dockerfile': 'FROM lib',
+      Dockerfile: 'FROM own',
+    }
+    const { service } = compose(`include: [lib/compose.yaml]\nservices: {${own}}`, { files })
+    t.match(service().image, { baseImages: [`${expected}:latest`] }, `${included}; ${own}`)
+  }
+  t.end()
+})
