@@ -82,8 +82,9 @@ export const normalize = forKeys({
 }) as (root: Mapping) => Mapping
 
 /** An override replaces these lists as a whole. Other lists are concatenated. */
-const replacedPath =
-  /^\/(?:services\/[^/]*\/(?:command|entrypoint|healthcheck\/test)|networks\/[^/]*\/ipam\/config)$/
+const replacedPath = /^\/services\/[^/]*\/(?:command|entrypoint|healthcheck\/test)$/
+/** An override replaces this list too, but a subnet that it repeats keeps its earlier settings. */
+const subnetsPath = /^\/networks\/[^/]*\/ipam\/config$/
 /** In these mappings, a key without a value has a meaning. Elsewhere, a key without a value keeps the earlier value. */
 const variablePath =
   /^\/services\/[^/]*\/(?:(?:environment|(?:deploy\/)?labels|build\/args)\/|depends_on\/[^/]*$)/
@@ -111,6 +112,8 @@ function merge(base: Value, override: Value, path: string): Value {
   if (base.kind === 'mapping' && override.kind === 'mapping')
     return changesLogDriver(base, override, path) ? override : mergeMappings(base, override, path)
   if (base.kind !== 'list' || override.kind !== 'list') return override
+  if (subnetsPath.test(path))
+    return { ...override, items: mergeSubnets(base.items, override.items, path) }
   if (targetListPath.test(path)) return { ...base, items: [...base.items, ...override.items] }
   // The same relative path in two directories names two files.
   const keyOf = (item: Value): string =>
@@ -118,6 +121,16 @@ function merge(base: Value, override: Value, path: string): Value {
   const keys = new Set(base.items.map(keyOf))
   const added = override.items.filter((item) => item.kind !== 'scalar' || !keys.has(keyOf(item)))
   return { ...base, items: [...base.items, ...added] }
+}
+
+function mergeSubnets(base: readonly Value[], override: readonly Value[], path: string): Value[] {
+  const subnetOf = (item: Value) =>
+    item.kind === 'mapping' ? textOf(item.entries.get('subnet')) : undefined
+  const bySubnet = new Map(base.map((item) => [subnetOf(item), item]))
+  return override.map((item) => {
+    const earlier = bySubnet.get(subnetOf(item))
+    return earlier === undefined ? item : merge(earlier, item, `${path}/item`)
+  })
 }
 
 const textOf = (value: Value | undefined): string | null | undefined =>

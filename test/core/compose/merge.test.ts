@@ -129,3 +129,17 @@ t.test('a bare name in an override file replaces a condition or the value of a l
   t.equal(container().Labels?.['a'], '')
   t.end()
 })
+
+t.test('a subnet that an override file repeats keeps its other settings', (t) => {
+  const network = (setting: string): string =>
+    `networks: {default: {ipam: {config: [{subnet: 10.1.0.0/24, ${setting}}]}}}`
+  const files = { 'compose.override.yaml': network('ip_range: 10.1.0.128/25') }
+  const { service } = composeWeb('', { files }, network('gateway: 10.1.0.9'))
+  t.same(service().networks[0]?.words.toSorted(), [
+    '--gateway=10.1.0.9',
+    '--ip-range=10.1.0.128/25',
+    '--subnet=10.1.0.0/24',
+    'shop_default',
+  ])
+  t.end()
+})
