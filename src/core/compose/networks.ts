@@ -261,10 +261,13 @@ function distinctPorts(ports: Field) {
       ? published
       : [],
   )
+  const rangesByRoute = Map.groupBy(ranges, routeOf)
+  const isWithinRange = (inner: PublishedPorts): boolean =>
+    rangesByRoute
+      .get(routeOf(inner))
+      ?.some((range) => range !== inner && containsPorts(range, inner)) === true
   return [...distinct.values()].filter(
-    ({ published }) =>
-      published === undefined ||
-      !ranges.some((range) => range !== published && containsPorts(range, published)),
+    ({ published }) => published === undefined || !isWithinRange(published),
   )
 }
 
@@ -273,7 +276,6 @@ const routeOf = ({ hostIp, host, container }: PublishedPorts): string =>
   `${hostIp || '0.0.0.0'} ${typeof host === 'number' ? host - container.range[0] : `any ${host}`} ${container.protocol}`
 
 const containsPorts = (outer: PublishedPorts, inner: PublishedPorts): boolean =>
-  routeOf(outer) === routeOf(inner) &&
   outer.container.range[0] <= inner.container.range[0] &&
   outer.container.range[1] >= inner.container.range[1]
 

@@ -123,7 +123,7 @@ export function addPairs(context: ServiceContext, field: Field, flag: string): v
 /** Docker Compose knows days and weeks, but `docker run` does not. */
 const toGoDuration = (text: string): string =>
   text.replaceAll(
-    /(?<![\d.])(\d*\.?\d+)([dw])/g,
+    /(?<![\d.])(\d+(?:\.\d+)?|\.\d+)([dw])/g,
     (_all, count: string, unit: string) => `${Number(count) * (unit === 'd' ? 24 : 168)}h`,
   )
 

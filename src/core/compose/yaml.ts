@@ -15,7 +15,7 @@ const valuesMax = 200_000
 const depthMax = 100
 /** Long strings count towards `valuesMax`: this many characters count as one value. */
 const charactersPerValue = 100
-/** Each line that `parseLeniently` indents costs another parse of the file. This limits them to about a second. */
+/** Each line that `parseLeniently` indents costs another parse of the file. This limits their total size. */
 const reparsedCharactersMax = 500_000
 
 interface Context {
