@@ -63,7 +63,7 @@ t.test(
       },
     )
     t.equal(plan.name, 'shop')
-    t.match(service('db'), { image: 'postgres:17', blobMounts: [{ label: './db/init' }] })
+    t.match(service('db'), { image: 'postgres:17', blobMounts: [{ displayName: './db/init' }] })
     t.same(flags('user', 'db'), ['outer'])
     t.end()
   },
