@@ -183,7 +183,8 @@ async function decideReservation(
   if (own === undefined || own.declinedMs !== undefined) {
     await requireAddressUnused(context, mac, text, holder?.value)
   }
-  const currentBinding = all.find(
+  // After a change of the prefix length, the card may have a binding for each length.
+  const currentBindings = all.filter(
     ({ value }) =>
       value.mac === mac && contains(subnet, value.address) && value.declinedMs === undefined,
   )
@@ -198,11 +199,13 @@ async function decideReservation(
     ...(own?.boots === true && { boots: true }),
     reserved: true,
   }
-  const replaced = [...new Set([holder, currentBinding])].filter((binding) => binding !== undefined)
+  const replaced = [...new Set([holder, ...currentBindings])].filter(
+    (binding) => binding !== undefined,
+  )
   let write = replaceBindings(replaced, record)
   // The card uses its old address until it renews its lease or restarts, so that address must not be given out yet.
-  const old = currentBinding?.value
-  if (old !== undefined && old.address !== text && old.seenMs !== 0) {
+  for (const { value: old } of currentBindings) {
+    if (old.address === text || old.seenMs === 0) continue
     write = withQuarantinedAddress(write, old, clock.wallMs())
   }
   return toDecision(context, text, [write], `${text} is reserved for ${mac}`)

@@ -189,3 +189,22 @@ t.test('a reservation replaces a lease from before the subnet was widened', asyn
     ['10.77.1.20'],
   )
 })
+
+t.test('a reservation replaces the leases of a card under both prefix lengths', async (t) => {
+  const node = await makeNodeWithLeases()
+  await node.ask('PATCH', '/v1/subnets', { subnet, settings: { router: '' } })
+  const wider = '10.77.0.0/23'
+  await node.ask('PATCH', '/v1/subnets', { subnet: wider, settings: { 'lease-time': '30d' } })
+  const address = '10.77.1.9'
+  const record: BindingRecord = { v: 1, mac: server, address, subnet: wider, boundMs: 1, seenMs: 1 }
+  node.store.put(
+    keyspace.bindingsByAddress.put(record, address),
+    keyspace.bindingsByMachine.put(record, server, keyspace.subnetKeyPart(wider)),
+  )
+  t.match(await node.ask('PUT', `/v1/leases/${server}`, { address: '10.77.1.20' }), { status: 200 })
+  const { items } = await node.store.range(keyspace.bindingsByMachine.under(server), 'local')
+  t.same(
+    items.map((item) => keyspace.bindingsByMachine.read(item)?.value.address),
+    ['10.77.1.20'],
+  )
+})
