@@ -113,7 +113,8 @@ groups:
           severity: warning
         annotations:
           summary: 'Units have failed on {{ $labels.instance }}. See "jangada units".'
-      # A unit in a crash loop is on no machine for most of the time, so only the leader knows about it.
+      # The leader takes a crash-looping unit off its machine during the backoff, so the rule above misses it.
+      # The label `rule` here names the leader's built-in alert, not the Prometheus alert of the same name above.
       - alert: JangadaUnitInCrashLoop
         expr: jangada_alerts_firing{rule="JangadaUnitFailing"} > 0
         for: 10m
@@ -148,7 +149,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'A job starts no more rows. See "jangada job ls".'
+          summary: 'A job is blocked and cannot start new instances. See "jangada job ls".'
       - alert: JangadaJobNotPlaced
         expr: max by (job) (jangada_alerts_firing{rule="JangadaJobNotPlaced"}) > 0
         for: 5m

@@ -1,7 +1,7 @@
 /** The whole screen: the navigation, the warnings that concern all pages, and one page. */
 import { h } from 'preact'
 import { useContext, useMemo } from 'preact/hooks'
-import type { Frame, PageName, Screen, View } from '../node/api/dashboard/views.ts'
+import type { PageChrome, PageName, Screen, View } from '../node/api/dashboard/views.ts'
 import { type Browser, InBrowser, Now, CurrentPage } from './context.ts'
 import { durationText, numberText, urlOf } from './format.ts'
 import { type Markup, tags } from './html.ts'
@@ -102,7 +102,7 @@ function pageOf({ page, frame }: View): Markup {
   }
 }
 
-function Tabs({ problems }: Frame): Markup {
+function Tabs({ problems }: PageChrome): Markup {
   const current = tabOf(useContext(CurrentPage).name)
   const tab = (name: Tab): Markup => {
     const count = problems[name] ?? 0
@@ -120,7 +120,7 @@ function Tabs({ problems }: Frame): Markup {
   return nav({ class: 'tabs', 'aria-label': 'Sections' }, (Object.keys(tabs) as Tab[]).map(tab))
 }
 
-function Session({ scope, viewer }: Pick<Frame, 'scope'> & Pick<Screen, 'viewer'>): Markup {
+function Session({ scope, viewer }: Pick<PageChrome, 'scope'> & Pick<Screen, 'viewer'>): Markup {
   const browser = useContext(InBrowser)
   const { name, query } = useContext(CurrentPage)
   const signIn = browser && `https://${browser.hostname}:7381${urlOf(name, query)}`
@@ -135,7 +135,7 @@ function Session({ scope, viewer }: Pick<Frame, 'scope'> & Pick<Screen, 'viewer'
   )
 }
 
-function Warning({ staleForS, node }: Frame): Markup {
+function Warning({ staleForS, node }: PageChrome): Markup {
   const banner = (title: string, text: string): Markup =>
     div({ class: 'banner bad' }, mark('bad'), p(b(title), span({ class: 'note' }, text)))
   const offline = useContext(InBrowser)?.offline

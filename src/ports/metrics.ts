@@ -54,17 +54,17 @@ export const metricHelp = {
   jangada_job_results_bytes: 'Size of the results of all jobs. Only the leader has this metric.',
   jangada_job_results_quota_bytes:
     'Quota for the results of all jobs. Only the leader has this metric.',
-  jangada_job_rows: 'Rows of a running job, by state. Only the leader has this metric.',
+  jangada_job_rows:
+    'Work items (table rows) of a running job, by state. Only the leader has this metric.',
   jangada_jobs: 'Jobs, by state. Only the leader has this metric.',
-  jangada_log_copies_bytes: "Memory of this member's copies of the last lines of containers.",
+  jangada_log_copies_bytes: 'Memory that this member uses for copies of recent container output.',
   jangada_machine_condition: '1 while the condition reports a problem, otherwise 0.',
   jangada_machine_cpu_cores: 'Processors of this machine.',
   jangada_machine_cpu_usage_seconds_total: 'Time that the processors of this machine were busy.',
   jangada_machine_disk_read_bytes_total: 'Bytes read from the disks of this machine.',
   jangada_machine_disk_written_bytes_total: 'Bytes written to the disks of this machine.',
   jangada_machine_memory_size_bytes: 'Memory of this machine.',
-  jangada_machine_memory_used_bytes:
-    'Memory of this machine that programs cannot get without swapping.',
+  jangada_machine_memory_used_bytes: 'Memory in use on this machine: MemTotal minus MemAvailable.',
   jangada_machine_network_receive_bytes_total: 'Bytes that the network cards have received.',
   jangada_machine_network_transmit_bytes_total: 'Bytes that the network cards have sent.',
   jangada_machine_units: 'Units on this machine, by active state.',
@@ -77,7 +77,7 @@ export const metricHelp = {
     'Placement plans that broke a rule or could not be carried out.',
   jangada_placement_plan_duration_seconds: 'Time that the leader needs for one placement plan.',
   jangada_placement_unplaced_units:
-    'Wanted units that no machine may run now. Only the leader has this metric.',
+    'Units that need a machine but cannot be placed. Only the leader has this metric.',
   jangada_raft_applied_index: 'Index of the last entry that this member has applied.',
   jangada_raft_commit_index: 'Index of the last entry that this member knows to be committed.',
   jangada_raft_follower_lag_entries:
@@ -102,7 +102,7 @@ export const metricHelp = {
   jangada_store_revision: 'Revision of the store on this member.',
   jangada_store_used_bytes: 'Size of the live data.',
   jangada_syslog_dropped_lines_total:
-    'Lines of units that were dropped because the syslog server was down or too slow.',
+    'Unit log lines dropped because the syslog server was down or too slow.',
   jangada_syslog_sent_lines_total: 'Lines that were sent to the syslog server.',
   jangada_tftp_packets_dropped_total: 'TFTP packets that were ignored or refused, by reason.',
   jangada_tftp_packets_received_total: 'TFTP packets received on port 69.',

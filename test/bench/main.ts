@@ -27,7 +27,7 @@ import { benchOverload } from './overload/overload.ts'
 import { benchPorts } from './ports.ts'
 import { buildBinary } from './rack.ts'
 import { benchSchedule } from './schedule/schedule.ts'
-import { type RunInfo, settledPage } from './settled/page.ts'
+import { type RunInfo, idleClusterPage } from './settled/page.ts'
 import { benchSettled } from './settled/settled.ts'
 
 const repository = path.join(import.meta.dirname, '../..')
@@ -179,7 +179,7 @@ async function measure(
       if (out !== undefined) await appendFile(out, '')
       const runInfo = await readRunInfo()
       const data = await benchSettled(benchOptions, printProgress)
-      if (out !== undefined) await writeFile(out, settledPage(data, runInfo))
+      if (out !== undefined) await writeFile(out, idleClusterPage(data, runInfo))
       return { json, data, lines: figureLines(data.figures) }
     }
     default:

@@ -289,7 +289,7 @@ tests:
         exp_alerts:
           - exp_labels: { job: jangada, severity: warning }
             exp_annotations:
-              summary: 'A job starts no more rows. See "jangada job ls".'
+              summary: 'A job is blocked and cannot start new instances. See "jangada job ls".'
   - interval: 1m
     input_series:
       - series: 'jangada_alerts_firing{job="jangada",instance="n1",rule="JangadaJobNotPlaced"}'

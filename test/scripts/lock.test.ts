@@ -12,7 +12,7 @@ t.teardown(() => rmSync(directory, { recursive: true }))
 /** Takes the lock, prints a line, and keeps the lock until its input ends. */
 const program = `
 import { withLock } from ${JSON.stringify(lock)}
-await withLock(${JSON.stringify(directory)}, 'waits', async () => {
+await withLock(${JSON.stringify(directory)}, 'waiting for the lock', async () => {
   console.log('works')
   await new Promise((resolve) => process.stdin.on('end', resolve).resume())
   console.log('is done')
@@ -39,14 +39,18 @@ t.test('a second process reports that it waits, and then runs', async (t) => {
   const first = startProcess()
   await first.waitForLine('works')
   const second = startProcess()
-  await second.waitForLine('waits')
-  t.same(second.outputLines(), ['waits'], 'the second process has not started its work')
+  await second.waitForLine('waiting for the lock')
+  t.same(
+    second.outputLines(),
+    ['waiting for the lock'],
+    'the second process has not started its work',
+  )
   first.child.stdin.end()
   await first.closed
   await second.waitForLine('works')
   second.child.stdin.end()
   await second.closed
-  t.same(second.outputLines(), ['waits', 'works', 'is done'])
+  t.same(second.outputLines(), ['waiting for the lock', 'works', 'is done'])
 })
 
 t.test('a killed process releases the lock', async (t) => {

@@ -40,7 +40,7 @@ import type { Metrics } from '../../src/ports/metrics.ts'
 import type { Notifier } from '../../src/ports/network/notifier.ts'
 import type { UrlReader } from '../../src/ports/network/url-reader.ts'
 import type { Power } from '../../src/ports/host/power.ts'
-import type { Program } from '../../src/ports/host/program.ts'
+import type { ProgramManager } from '../../src/ports/host/program.ts'
 import type { ResultDirectories } from '../../src/ports/files/result-directories.ts'
 import type { SecretFiles } from '../../src/ports/files/secret-files.ts'
 import type { Syslog } from '../../src/ports/network/syslog.ts'
@@ -100,7 +100,7 @@ export interface ProcessOptions {
   /** The binary that a boot node serves to the machines that it boots. Undefined on other machines. */
   readonly bootBinary: Uint8Array | undefined
   /** Present on a machine that can be upgraded. */
-  readonly program: Program | undefined
+  readonly program: ProgramManager | undefined
   /** Present on a machine whose system image can be upgraded. */
   readonly system: SimulatedSystem | undefined
   readonly power: Power
@@ -205,7 +205,7 @@ export class SimulatedProcess {
     })
   }
 
-  #createUpgrade(program: Program): MachineUpgrade {
+  #createUpgrade(program: ProgramManager): MachineUpgrade {
     const core = (): ClusterCore => {
       assert(this.#core !== undefined, 'the core is ready before the first request')
       return this.#core

@@ -23,7 +23,7 @@ const filterValuesMax = 16
 type Filters = ReadonlyMap<string, readonly string[]>
 
 const refusal = (status: number, message: string): DockerResponse => ({ status, body: { message } })
-const found = (body: unknown, what: string): DockerResponse =>
+const okOrNotFound = (body: unknown, what: string): DockerResponse =>
   body === undefined ? refusal(404, `No such ${what}`) : { status: 200, body }
 
 const withoutVersion = (path: string): string => path.replace(/^\/v\d+\.\d+(?=\/)/, '')
@@ -52,7 +52,7 @@ export function answerRequest(
   if (path === '/info') return { status: 200, body: infoObject(view) }
   const [, kind, id = ''] =
     /^\/(containers|networks|services|nodes)\/([^/]+)(?:\/json)?$/.exec(path) ?? []
-  if (kind !== undefined) return found(itemOf(kind, id, view), `${kind.slice(0, -1)}: ${id}`)
+  if (kind !== undefined) return okOrNotFound(itemOf(kind, id, view), `${kind.slice(0, -1)}: ${id}`)
   return refusal(501, `Jangada's socket does not serve ${path}. See "jangada docs networks"`)
 }
 

@@ -454,7 +454,7 @@ export class SchedulerState implements SchedulerView {
     operation: 'put' | 'remove',
   ): void {
     if (machine.status !== 'ready') return
-    template?.count(machine, operation === 'put' ? 1 : -1)
+    template?.adjustCounts(machine, operation === 'put' ? 1 : -1)
     if (operation === 'put') this.volumes.use(unit, machine.id)
     else this.volumes.leave(unit, machine.id)
   }

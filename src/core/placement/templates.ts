@@ -28,7 +28,7 @@ export interface Instance {
  * Invariants: only ready machines are counted; a count is never zero.
  */
 export class Template {
-  /** The result of `templateOf` for each instance. */
+  /** The template name that all instances share (see `templateOf`). */
   readonly name: string
   /** In no particular order. */
   readonly instances: Instance[] = []
@@ -44,7 +44,7 @@ export class Template {
   }
 
   /** Call this when an instance is placed on the machine (1), or is taken off it (-1). */
-  count(machine: SchedulerMachine, by: 1 | -1): void {
+  adjustCounts(machine: SchedulerMachine, by: 1 | -1): void {
     if (this.#counts === undefined) return
     for (const [label, counts] of this.#counts) {
       addToCount(counts, spreadValueOf(machine, label), by)

@@ -12,7 +12,12 @@ import { describeError, isJangadaError, JangadaError } from '../../base/errors.t
 import { isBinary } from '../../platform/assets.ts'
 import { runCommand } from '../../platform/commands.ts'
 import { digestOfFile, newSha256 } from '../../platform/crypto/digest.ts'
-import type { Program, ProgramFile, ProgramInfo, StoredProgram } from '../../ports/host/program.ts'
+import type {
+  ProgramManager,
+  ProgramFile,
+  ProgramInfo,
+  StoredProgram,
+} from '../../ports/host/program.ts'
 
 /** The timeout for `jangada release-info`. Much longer than the binary takes to start on a busy machine. */
 const infoTimeoutMs = 30_000
@@ -36,7 +41,7 @@ export const installedProgram = (
 ): InstalledProgram | undefined =>
   isBinary() ? new InstalledProgram({ ...options, file: process.execPath }) : undefined
 
-export class InstalledProgram implements Program {
+export class InstalledProgram implements ProgramManager {
   readonly #options: InstalledProgramOptions
   /** Digests, cached by path, inode and mtime, because computing a digest takes a quarter of a second. */
   readonly #digests = new Map<string, Promise<ProgramFile>>()
@@ -113,7 +118,7 @@ export class InstalledProgram implements Program {
     await rename(stagedOf(file), file)
     try {
       await syncDirectory(path.dirname(file))
-      await startTrialWatch(file, stateDirectory)
+      await startRollbackWatchdog(file, stateDirectory)
     } catch (error) {
       await restorePrevious(file)
       throw error
@@ -141,7 +146,7 @@ export async function restorePrevious(file: string): Promise<void> {
  * Starts `jangada upgrade-trial`, the watchdog that rolls back a failing new binary. The watchdog runs from the earlier
  * binary, which is known to work. Rejects if it does not start, because nothing else would put the earlier binary back.
  */
-export async function startTrialWatch(file: string, stateDirectory: string): Promise<void> {
+export async function startRollbackWatchdog(file: string, stateDirectory: string): Promise<void> {
   const args = ['upgrade-trial', stateDirectory, file]
   // The child runs in its own session, so it survives this node's exit.
   const child = spawn(previousOf(file), args, { detached: true, stdio: 'ignore', cwd: '/' })

@@ -9,7 +9,7 @@ import { systemClock } from '../../platform/clock.ts'
 import { directoryDisk } from '../../platform/files/disk.ts'
 import { exitMs } from '../../platform/runtime/exit-deadline.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
-import { restorePrevious, startTrialWatch } from './program.ts'
+import { restorePrevious, startRollbackWatchdog } from './program.ts'
 
 const checkEveryMs = 100
 
@@ -58,7 +58,7 @@ export async function resumeTrialWatch(
   // Record the boot id, so that another restart of the node does not start a second watchdog.
   await writeTrial(disk, { ...trial, bootId })
   // A netbooted machine has no previous binary after a reboot, but its node must start anyway.
-  await startTrialWatch(file, stateDirectory).catch(() => undefined)
+  await startRollbackWatchdog(file, stateDirectory).catch(() => undefined)
 }
 
 /** Kills the node processes that run `binary`. The service manager restarts them with the previous binary. */

@@ -1,8 +1,8 @@
 /** The first page. It answers "is everything all right?" in its first line, and then shows where to look. */
 import { type ComponentChild, h } from 'preact'
 import { useMemo } from 'preact/hooks'
-import type { AlertItem, ClusterPage, Health, MachineSlot } from '../../node/api/dashboard/views.ts'
-import type { Frame, Paged } from '../../node/api/dashboard/views.ts'
+import type { AlertItem, ClusterPage, Health, MachineTile } from '../../node/api/dashboard/views.ts'
+import type { PageChrome, Paged } from '../../node/api/dashboard/views.ts'
 import { countText, numberText, sentence, sizeText, sumOf, urlOf } from '../format.ts'
 import { graphsCard } from '../graphs.ts'
 import { type Markup, tags } from '../html.ts'
@@ -23,7 +23,7 @@ const machineWords = {
 
 type Details = NonNullable<ClusterPage['details']>
 
-export function clusterPage(page: ClusterPage, frame: Frame): Markup {
+export function clusterPage(page: ClusterPage, frame: PageChrome): Markup {
   const [health, verdict] = verdictOf(page, frame)
   const { details } = page
   return join(
@@ -34,7 +34,7 @@ export function clusterPage(page: ClusterPage, frame: Frame): Markup {
   )
 }
 
-function verdictOf({ machines, units, firing }: ClusterPage, frame: Frame): [Health, string] {
+function verdictOf({ machines, units, firing }: ClusterPage, frame: PageChrome): [Health, string] {
   if (frame.staleForS !== null) return ['bad', 'This node has no quorum']
   if (frame.isCounting) return ['off', 'Counting the units…']
   const is = (count: number, noun: string, state: string): string[] =>
@@ -52,7 +52,7 @@ function verdictOf({ machines, units, firing }: ClusterPage, frame: Frame): [Hea
 
 function numbersOf(
   { machines, units, voters, store }: ClusterPage,
-  { isLimited, isCounting }: Frame,
+  { isLimited, isCounting }: PageChrome,
 ): Markup {
   const number = (href: string, title: string, value: ComponentChild, note: string): Markup =>
     li(a({ href }, span(title), b({}, value), span(note)))
@@ -83,7 +83,7 @@ function numbersOf(
 function detailsOf(
   { alerts, racks, jobs, services, events, graphs }: Details,
   machines: number,
-  { isCounting }: Frame,
+  { isCounting }: PageChrome,
 ): Markup {
   const isDense = machines > machineCardsMax
   return join(
@@ -175,7 +175,7 @@ const machineCard = ({
   memory,
   units,
   jobInstances,
-}: MachineSlot): Markup =>
+}: MachineTile): Markup =>
   a(
     { key: id, class: `slab ${health}`, href: urlOf('machine', { name: id }) },
     span(
@@ -192,7 +192,7 @@ const machineCard = ({
 /**
  * The Tab key stops only at tiles with a problem. Keyboard users reach the other machines through the list of machines.
  */
-function tile({ id, name, health, state, cpu, memory, units, jobInstances }: MachineSlot): Markup {
+function tile({ id, name, health, state, cpu, memory, units, jobInstances }: MachineTile): Markup {
   const load = Math.min(4, Math.floor(Math.max(cpu ?? 0, memory ?? 0) / 20))
   const isGood = health === 'good' && units.bad === 0
   const usage = cpu === null ? '' : `, CPU ${cpu}%, memory ${memory}%`

@@ -1,7 +1,7 @@
 /** The pages about jobs: the list, and one job. A job runs a container for each row of its table of parameters. */
 import { type ComponentChild, h } from 'preact'
 import { useContext } from 'preact/hooks'
-import type { FailedRow, Frame, Interruption } from '../../node/api/dashboard/views.ts'
+import type { FailedRow, PageChrome, Interruption } from '../../node/api/dashboard/views.ts'
 import type { JobItem, JobPage, JobsPage, ScheduleItem } from '../../node/api/dashboard/views.ts'
 import { removeJob, rerunJob, stopJob } from '../actions.ts'
 import { Now } from '../context.ts'
@@ -123,7 +123,7 @@ export const jobTable = (jobs: readonly JobItem[]): Markup =>
     },
   ])
 
-export function jobPage(page: JobPage, { scope }: Frame): Markup {
+export function jobPage(page: JobPage, { scope }: PageChrome): Markup {
   const { job, message, schedule, progress, file, events, graphs } = page
   const started = join(
     ' · started ',
@@ -156,7 +156,9 @@ export function jobPage(page: JobPage, { scope }: Frame): Markup {
     listsOf(page),
     graphsCard(graphs),
     file === undefined &&
-      empty('Sign in with the scope read to see the failed rows, the interruptions and the file.'),
+      empty(
+        'Sign in with the "read" scope to see the failed rows, the interruptions and the file.',
+      ),
     div(
       { class: 'columns' },
       file !== undefined && card('Unit file', null, pre({ class: 'file' }, file)),

@@ -1,6 +1,11 @@
 /** The pages about machines: the list, one machine, the Raft members, and the network boots. */
 import { h } from 'preact'
-import type { BootItem, BootsPage, Frame, MachinePage } from '../../node/api/dashboard/views.ts'
+import type {
+  BootItem,
+  BootsPage,
+  PageChrome,
+  MachinePage,
+} from '../../node/api/dashboard/views.ts'
 import type { MachinesPage, MembersPage } from '../../node/api/dashboard/views.ts'
 import { admit, drain, undrain } from '../actions.ts'
 import { countText, durationText, sentence, sizeText, sumOf } from '../format.ts'
@@ -50,7 +55,7 @@ const jobCounts = (jobs: MachinePage['jobs']): Markup =>
     { title: 'Instances', style: 'number', cell: ({ instances }) => instances },
   ])
 
-export function machinePage(page: MachinePage, { scope, isLimited }: Frame): Markup {
+export function machinePage(page: MachinePage, { scope, isLimited }: PageChrome): Markup {
   const { machine, isDraining, conditions, system, instances, events, graphs } = page
   const mayDrain = (scope === 'deploy' || scope === 'admin') && !isLimited
   return join(
@@ -116,7 +121,10 @@ export const membersPage = ({ term, summary, members }: MembersPage): Markup =>
     ),
   )
 
-export const bootsPage = ({ pending, boots, silentNodes }: BootsPage, { scope }: Frame): Markup =>
+export const bootsPage = (
+  { pending, boots, silentNodes }: BootsPage,
+  { scope }: PageChrome,
+): Markup =>
   join(
     heading('Boots', 'Machines that start over the network, and machines that ask to join'),
     silentNodes.length > 0 &&

@@ -1,7 +1,7 @@
 /** The pages about units: the list, and one unit or template. */
 import { h } from 'preact'
 import { useContext, useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
-import type { Frame, PlacementReason, ProjectService } from '../../node/api/dashboard/views.ts'
+import type { PageChrome, PlacementReason, ProjectService } from '../../node/api/dashboard/views.ts'
 import type { UnitPage, UnitsPage } from '../../node/api/dashboard/views.ts'
 import { instanceCount, rollBack, scaleService, scaleTemplate } from '../actions.ts'
 import { start, startable, stop } from '../actions.ts'
@@ -16,7 +16,8 @@ import { jobLink, status, unitLink } from '../parts.ts'
 const { a, button, code, div, form, input, li, p, pre, span, ul } = tags
 
 /**
- * The highest count in the "Scale" form of a template, because the node lists at most this many units for an action.
+ * The highest count in the "Scale" form of a template. Scaling needs the list of instances (`UnitPage.targets`), which
+ * the node omits above this size.
  */
 const instancesMax = 500
 
@@ -34,7 +35,7 @@ export const unitsPage = ({ services }: UnitsPage): Markup =>
     ),
   )
 
-export function unitPage(page: UnitPage, { scope }: Frame): Markup {
+export function unitPage(page: UnitPage, { scope }: PageChrome): Markup {
   const { service, isTemplate, template, job, instances, file, why, project, events, graphs } = page
   const mayAct = scope === 'deploy' || scope === 'admin'
   const details = [file?.description, service.image].filter(Boolean).map((text) => ` · ${text}`)
@@ -65,7 +66,7 @@ export function unitPage(page: UnitPage, { scope }: Frame): Markup {
     file === undefined
       ? instances.total > 0 &&
           empty(
-            'Sign in with the scope read to see the logs, the file and the reasons for the placement.',
+            'Sign in with the "read" scope to see the logs, the file and the reasons for the placement.',
           )
       : h(Logs, { pattern: isTemplate ? service.name.replace('@', '@*') : service.name }),
     div(
@@ -84,12 +85,12 @@ function actionsOf({ service, isTemplate, file, targets, project }: UnitPage): M
   if (targets === undefined) return undefined
   const toStart = startable(targets)
   const toStop = targets.flatMap(({ name, desired }) => (desired === 'launched' ? name : []))
-  const numbered =
+  const currentCount =
     isTemplate && file?.name === service.name ? instanceCount(service.name, targets) : undefined
   const scale =
     project === undefined
-      ? numbered !== undefined && {
-          ...{ count: numbered, max: instancesMax },
+      ? currentCount !== undefined && {
+          ...{ count: currentCount, max: instancesMax },
           actionFor: (count: number) => scaleTemplate(service.name, targets, count),
         }
       : project.replicas !== 'global' && {

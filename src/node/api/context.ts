@@ -11,7 +11,7 @@ import type { Crypto } from '../../ports/crypto.ts'
 import type { Entropy } from '../../ports/entropy.ts'
 import type { Log } from '../../ports/log.ts'
 import type { SendResult } from '../../ports/network/notifier.ts'
-import type { Program } from '../../ports/host/program.ts'
+import type { ProgramManager } from '../../ports/host/program.ts'
 import type { StaticFiles } from '../../ports/files/static-files.ts'
 import type { PeerIdentity } from '../../ports/network/streams.ts'
 import type { ExecCommand } from '../agent/exec/exec.ts'
@@ -130,7 +130,7 @@ export interface ApiContext {
   readonly blobs?: Pick<Blobs, 'exists' | 'findOnlyOn' | 'receive' | 'replicate' | 'read'>
   readonly builds?: Pick<Builds, 'run'>
   /** The binary of this machine; absent when the node runs from a checkout. */
-  readonly program?: Program
+  readonly program?: ProgramManager
   /** The static files served to browsers. Absent only in tests. */
   readonly staticFiles?: StaticFiles
   /** Absent in the simulation. `stopSignal` aborts when the node stops. */

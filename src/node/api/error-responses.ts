@@ -3,7 +3,7 @@ import * as Type from 'typebox'
 import type { ErrorCode } from '../../base/errors.ts'
 import { namedSchema, string } from './fields.ts'
 
-export const errorBodySchema = namedSchema('ErrorBody', 'An error, with the next step.', {
+export const errorBodySchema = namedSchema('ErrorBody', 'An error, with a hint on how to fix it.', {
   // The schema does not list the codes, because a client must accept the codes of later releases.
   code: Type.Unsafe<ErrorCode>(
     Type.String({
@@ -11,9 +11,9 @@ export const errorBodySchema = namedSchema('ErrorBody', 'An error, with the next
       description: 'For example `JGD_NOT_FOUND`. The meaning of a code never changes.',
     }),
   ),
-  message: string('The cause, for people.'),
-  hint: Type.Optional(string('The next step.')),
-  details: Type.Optional(Type.Unknown({ description: 'More facts, depending on the code.' })),
+  message: string('A human-readable description of the cause.'),
+  hint: Type.Optional(string('How to fix the error.')),
+  details: Type.Optional(Type.Unknown({ description: 'Additional data, depending on the code.' })),
 })
 
 export const errorResponseSchema = namedSchema('ErrorResponse', 'The request has failed.', {

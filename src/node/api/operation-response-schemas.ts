@@ -41,7 +41,7 @@ export const rebalanceResponseSchema = namedSchema(
         unit: unitNameField,
         from: machineSchema,
         to: machineSchema,
-        why: string('The reason, for people.'),
+        why: string('A human-readable reason.'),
       }),
     ),
   },
@@ -59,7 +59,8 @@ export type MoveResponse = Shape<typeof moveResponseSchema>
 const auditRowSchema = namedSchema('AuditRow', 'An entry of the audit log.', {
   ...fieldsOf(auditEntrySchema, {
     atMs: 'When the request ended. In Unix milliseconds.',
-    caller: '`root`: over the socket of the machine. `anonymous`: the request proved no identity.',
+    caller:
+      "`root`: the request came over the machine's Unix socket. `anonymous`: it was not authenticated.",
     id: 'The id of the token or machine, or the name of the user.',
     address: "The client's address; empty for the Unix socket.",
     method: 'The HTTP method.',
@@ -67,7 +68,7 @@ const auditRowSchema = namedSchema('AuditRow', 'An entry of the audit log.', {
     unit: 'The unit that the request changed.',
     revision: 'The revision of the store that the request wrote; absent if it wrote nothing.',
     result: '`ok`, or the code of the error. `started`: a later entry has the result.',
-    repeated: 'The number of similar requests that were counted, not listed.',
+    repeated: 'The number of similar requests that have no entry of their own.',
   }),
   node: string('The name of the machine that answered the request.'),
 })
@@ -83,8 +84,8 @@ const usageRowSchema = namedSchema('UsageRow', 'The resources of a unit on one m
   unit: unitNameField,
   machine: machineIdField,
   machineName: machineNameField,
-  used: withDescription(amountsSchema, 'The unit uses this much now.'),
-  reserved: withDescription(amountsSchema, 'Its file reserves this much.'),
+  used: withDescription(amountsSchema, 'The current usage of the unit.'),
+  reserved: withDescription(amountsSchema, 'The resources that its unit file reserves.'),
 })
 export type UsageRow = Shape<typeof usageRowSchema>
 
@@ -123,11 +124,13 @@ export const leaveResponseSchema = namedSchema(
     ...machine,
     status: machineStatusSchema,
     units: integer(
-      'The number of units that are still placed there or known to its engine. With isDone, they are units with Fencing=stop that wait for a request with isOff.',
+      'The number of units that are still placed there or known to its engine. Once `isDone` is true, this ' +
+        'counts the units with Fencing=stop that cannot start elsewhere until a request sets `isOff`.',
     ),
     blobs: Type.Optional(
       integer(
-        'The number of results, tables, files and images that no other member has yet. Without force, the machine begins to leave when they are copied.',
+        'The number of results, tables, files and images that no other member has yet. ' +
+          'Unless `force` is set, the machine leaves only after they are copied.',
       ),
     ),
     isMember: boolean('The machine is still a member of the Raft group.'),
@@ -163,10 +166,12 @@ const subnetField = string('For example `10.77.0.0/24`.')
 const subnetRowSchema = namedSchema('SubnetRow', 'A subnet with its DHCP settings.', {
   subnet: subnetField,
   nodes: strings('The names of the ready machines that serve DHCP on it.'),
-  relayTargets: strings('The addresses to which its relays can forward; empty without relays.'),
+  relayTargets: strings(
+    "The addresses to which the subnet's DHCP relays can forward requests; empty without relays.",
+  ),
   settings: list(
     Type.Object({ ...setting, isDefault: isDefaultField }),
-    'The settings in force. An empty value means that machines do not get the setting.',
+    'The effective settings. An empty value means that machines do not get the setting.',
   ),
 })
 export type SubnetRow = Shape<typeof subnetRowSchema>
@@ -180,14 +185,15 @@ export const subnetsResponseSchema = namedSchema(
 )
 export type SubnetsResponse = Shape<typeof subnetsResponseSchema>
 
-const profileRowSchema = namedSchema(
-  'ProfileRow',
-  'A boot profile with the settings that it has.',
-  {
-    name: string('The name of the profile.'),
-    settings: list(Type.Object({ ...setting, isMatch: boolean('The setting selects machines.') })),
-  },
-)
+const profileRowSchema = namedSchema('ProfileRow', 'A boot profile with its settings.', {
+  name: string('The name of the profile.'),
+  settings: list(
+    Type.Object({
+      ...setting,
+      isMatch: boolean('The setting is a selector, which decides which machines use the profile.'),
+    }),
+  ),
+})
 export type ProfileRow = Shape<typeof profileRowSchema>
 
 export const profilesResponseSchema = namedSchema('ProfilesResponse', 'Boot profiles.', {
@@ -203,13 +209,15 @@ export const machineProfileResponseSchema = namedSchema(
     profile: string('The name of the profile that applies.'),
     matches: strings('The selectors of the profile that match the machine; empty for `default`.'),
     others: strings('Less specific profiles that match too.'),
-    needsSerial: boolean('The serial number is not known, and could select another profile.'),
+    needsSerial: boolean(
+      "The machine's serial number is not known yet. Once it is, a different profile may apply.",
+    ),
     settings: list(
       Type.Object({
         ...setting,
         from: nullable(string('The profile that has the setting; null for a built-in default.')),
       }),
-      'The settings in force.',
+      'The effective settings.',
     ),
   },
 )
@@ -260,7 +268,7 @@ const upgradeMachineSchema = namedSchema('UpgradeMachine', 'A machine in an upgr
   status: oneOf(['ready', 'off', 'lost']),
   version: string('The version that the machine runs now.'),
   isUpgraded: boolean('The machine runs the new release.'),
-  isCurrent: boolean("It is this machine's turn."),
+  isCurrent: boolean('The upgrade is currently at this machine.'),
   skipReason: Type.Optional(string('Why the reboot of this machine is left to an operator.')),
 })
 
@@ -272,11 +280,10 @@ export const upgradeResponseSchema = namedSchema('UpgradeResponse', 'The progres
       ...fieldsOf(upgradeSchema, {
         image: 'The name of the system image. Absent when the upgrade replaces the binary.',
         isBack: 'The upgrade is a rollback. Reverting it installs `from` again.',
-        state: '`failed`: no other machine is touched until an operator continues.',
+        state: '`failed`: no more machines are upgraded until an operator resumes the upgrade.',
         reason: 'Why the upgrade waits or has failed; empty while it makes progress.',
         startedMs: 'When the upgrade began. In Unix milliseconds.',
-        backUntilMs:
-          'The time until which the machines can return to `from`. In Unix milliseconds.',
+        backUntilMs: 'The deadline for a rollback to `from`. In Unix milliseconds.',
       }),
     }),
     { description: 'The last upgrade; null if there was none.' },
@@ -314,7 +321,7 @@ export const admittedResponseSchema = namedSchema(
   'MachineAdmitted',
   'The machine has joined.',
   fieldsOf(enrolResponseSchema.anyOf[0], {
-    state: 'Tells the two responses apart.',
+    state: 'Distinguishes an admitted machine from a pending one.',
     machineId: 'The id of the machine.',
     clusterId: 'The id of the cluster.',
     certificatePem: 'The certificate of the machine.',
@@ -331,9 +338,9 @@ export const pendingResponseSchema = namedSchema(
   'MachinePending',
   'An operator must admit the machine. Repeat the request.',
   fieldsOf(enrolResponseSchema.anyOf[1], {
-    state: 'Tells the two responses apart.',
+    state: 'Distinguishes an admitted machine from a pending one.',
     machineId: 'The id of the machine.',
-    retryAfterMs: 'The shortest time before the next request.',
+    retryAfterMs: 'The minimum time to wait before the next request.',
     wallMs: "The cluster's time, in Unix milliseconds.",
   }),
 )

@@ -21,7 +21,7 @@ export const unitNameField = string('The name of the unit, such as `web@1.servic
 export const silentMachinesField = strings('The names of the machines that did not answer.')
 const hashField = string('The SHA-1 of the options of the unit file, as in fleet.')
 const isTemplateField = boolean('The unit is a template, such as `web@.service`.')
-const isGlobalField = boolean('The unit runs on every machine that may run it.')
+const isGlobalField = boolean('The unit runs on every eligible machine.')
 const unitCountField = integer('The number of units that are placed on the machine.')
 const isLeaderField = boolean('The member is the leader.')
 export const labelsField = map(string(), 'The labels of the machine.')
@@ -29,7 +29,8 @@ export const labelsField = map(string(), 'The labels of the machine.')
 export const machineStatusSchema = Type.Enum(['ready', 'off', 'lost', 'left'], {
   title: 'MachineStatus',
   description:
-    '`off`: the machine was switched off on purpose. `lost`: it sends no heartbeats for another reason. `left`: it was removed, or is leaving.',
+    '`off`: the machine was switched off on purpose. `lost`: its heartbeats have ' +
+    'stopped unexpectedly. `left`: it was removed, or is leaving.',
 })
 export const desiredStateSchema = Type.Enum(['inactive', 'loaded', 'launched'], {
   title: 'DesiredState',
@@ -76,7 +77,10 @@ export type MemberRow = Shape<typeof memberRowSchema>
 
 const conditionRowSchema = namedSchema('MachineConditionRow', 'A problem of a machine.', {
   type: string('For example `EngineReady` or `DiskPressure`.'),
-  status: boolean('False for `EngineReady` and `ClockInSync`, true for all other types.'),
+  status: boolean(
+    'As in Kubernetes. Only problems are listed, so it is false for ' +
+      '`EngineReady` and `ClockInSync`, and true for all other types.',
+  ),
   reason: string('A machine-readable reason, such as `EngineUnresponsive`.'),
   sinceMs: time('When the condition began.'),
 })
@@ -102,7 +106,9 @@ export const machineRowSchema = namedSchema('MachineRow', 'A machine, as the sta
   metadata: labelsField,
   units: unitCountField,
   conditions: list(conditionRowSchema, 'Empty when nothing is wrong.'),
-  overlay: Type.Optional(withDescription(overlayRowSchema, 'Absent outside of the overlay.')),
+  overlay: Type.Optional(
+    withDescription(overlayRowSchema, 'Absent if the machine is not in the overlay network.'),
+  ),
 })
 export type MachineRow = Shape<typeof machineRowSchema>
 
@@ -116,8 +122,9 @@ export const publicUnitRowSchema = namedSchema('PublicUnitRow', 'The public fiel
   machineAddress: nullable(addressField),
   ...fieldsOf(unitStateSchema, { active: 'The active state, as in systemd.' }),
   sub: string(
-    "systemd's sub state, or a state that systemd does not have: `pulling`, `waiting`, `unplaced`, " +
-      '`crash-pause`, `start-limit-hit`, `unknown`, and `lost` when the machine is lost.',
+    "The sub state as in systemd, or one of Jangada's own: `pulling`, `waiting`, `unplaced`, " +
+      '`crash-pause` (like CrashLoopBackOff), `start-limit-hit` (failed on several machines, ' +
+      'and is no longer retried), `unknown`, or `lost` (the machine is lost).',
   ),
   image: Type.Optional(string('The image of the container. It is not public for a job instance.')),
   job: jobField,
@@ -145,11 +152,13 @@ export const unitRowSchema = namedSchema(
         'The id of the image. The same tag can refer to different images on different machines.',
       ),
     ),
-    isHostUnit: flag('The systemd of the machine runs the unit.'),
+    isHostUnit: flag("The unit runs under the machine's systemd, not in a container."),
     isDisplaced: flag(
       'An update moves the unit to another machine. This row shows its old container.',
     ),
-    containerId: Type.Optional(string("For a host unit, this is systemd's invocation id.")),
+    containerId: Type.Optional(
+      string("The id of the container, or systemd's invocation id for a host unit."),
+    ),
     sinceMs: Type.Optional(time('When the unit entered this state.')),
     message: string(
       'Why the unit does not run, or is not healthy. It may contain parts of a command line.',
@@ -163,7 +172,7 @@ export const publicEventSchema = namedSchema('PublicEvent', 'An event of the clu
   atMs: time('When it happened.'),
   kind: string('For example `machine.lost`.'),
   ...fieldsOf(eventSchema, { severity: 'An alarm needs an operator.' }),
-  message: string('A sentence for people: what happened, and why.'),
+  message: string('A human-readable description of what happened, and why.'),
   code: string('An error code; may be empty.'),
   machine: string('The id of the machine that the event concerns; may be empty.'),
   unit: string('The unit that the event concerns; may be empty.'),
@@ -171,7 +180,8 @@ export const publicEventSchema = namedSchema('PublicEvent', 'An event of the clu
     Type.Object({
       kind: oneOf([...authorKinds]),
       name: string(
-        "The user's name, the token's id, or a machine's name. The first two are empty for the scope `monitor`.",
+        "The user's name, the token's id, or the machine's name. Callers with the " +
+          'scope `monitor` get an empty string for users and tokens.',
       ),
     }),
     { description: 'The author of the event; null if it is not known.' },
@@ -190,7 +200,7 @@ export const bootRowSchema = namedSchema('BootRow', 'The latest network boot of 
   machine: nullable(string('The id of the machine; null until the machine has asked to join.')),
   name: nullable(machineNameField),
   address: nullable(addressField),
-  stage: string("The current stage, worded to follow the machine's name in a sentence."),
+  stage: string('The current stage as a phrase, such as `requests its boot script`.'),
   isReady: boolean('The boot has ended with a ready machine.'),
   sinceMs: time('When the current stage began.'),
   problem: nullable(Type.Object({ cause: string(), remedy: string() }), {
@@ -220,8 +230,10 @@ export const powerOnResponseSchema = namedSchema('PowerOnResponse', 'The result 
   name: machineNameField,
   isReady: boolean('The machine is on already, so nothing was sent.'),
   sender: nullable(string('The name of the node that sent the packets.')),
-  links: strings('The links on which that node sent them.'),
-  sentMs: time('A boot or a registration after this time shows that the machine is on.'),
+  links: strings('The network interfaces on which the packets were sent.'),
+  sentMs: time(
+    'When the node handled the request. A later boot or registration shows that the machine is on.',
+  ),
 })
 export type PowerOnResponse = Shape<typeof powerOnResponseSchema>
 
@@ -237,7 +249,7 @@ const statusHeadSchema = Type.Object({
   cluster: string('The id of the cluster.'),
   node: Type.Object(
     { ...nodeResponseSchema.properties, role: healthResponseSchema.properties.role },
-    { description: 'The node that answers.' },
+    { description: 'The node that served the request.' },
   ),
   leader: nullable(
     Type.Object({ memberId: integer(), machineId: nullable(string()), name: nullable(string()) }),
@@ -270,7 +282,8 @@ export type StatusReport<Unit = UnitRow> = Omit<Shape<typeof statusReportSchema>
 
 export const publicStatusSchema = namedSchema(
   'PublicStatusReport',
-  'The status for the public and for the scope `monitor`. It has no messages of units.',
+  'The status for anonymous callers and for the scope `monitor`. Its ' +
+    'units have only their public fields, without `message`.',
   { ...statusReportSchema.properties, units: list(publicUnitRowSchema) },
 )
 
@@ -282,7 +295,11 @@ export const statusCountsSchema = namedSchema(
     counts: Type.Object({
       members: integer('The number of members.'),
       machines: Type.Object({ ready: integer(), off: integer(), lost: integer(), left: integer() }),
-      units: map(integer(), 'The number of rows for each active state that occurs, without jobs.'),
+      units: map(
+        integer(),
+        'The number of units in each active state. A global unit counts ' +
+          'once per machine. Job instances are not counted.',
+      ),
     }),
   },
 )
@@ -290,7 +307,7 @@ export type StatusCounts = Shape<typeof statusCountsSchema>
 
 export const amountsSchema = namedSchema('Amounts', 'Memory and processors.', {
   memoryBytes: number(),
-  cpus: number('In processors; may be a fraction.'),
+  cpus: number('CPU cores; may be a fraction.'),
 })
 export type Amounts = Shape<typeof amountsSchema>
 
@@ -300,10 +317,11 @@ const diskSchema = namedSchema(
   fieldsOf(diskRecordSchema, {
     name: "The kernel's name, such as `sda`.",
     bytes: 'The size of the disk.',
-    status: '`labelled`: the disk holds data of Jangada that this machine does not use.',
+    status:
+      '`labelled`: the disk has a Jangada disk label and holds Jangada data, but is not in use. `reason` says why.',
     reason: 'Why the disk is not used; empty for `used` and `empty`.',
     diskId: 'Only for `labelled`: identifies what is on the disk.',
-    isOwn: "Only for `labelled`: the disk holds this machine's state.",
+    isOwn: "Only for `labelled`: the unused data is this machine's own state.",
   }),
 )
 
@@ -312,7 +330,7 @@ export const drainSchema = nullable(
     sinceMs: time('When the drain began.'),
     deadlineMs: Type.Optional(time('Units wait for their replacements until this time.')),
     jobsDeadlineMs: Type.Optional(time('After this time, unfinished job instances move too.')),
-    byUpgrade: flag('An upgrade has begun the drain, and will end it.'),
+    byUpgrade: flag('An upgrade started the drain, and will undrain the machine.'),
   }),
   { description: 'Null if the machine is not draining.' },
 )
@@ -346,11 +364,11 @@ export const machineDetailsSchema = namedSchema('MachineDetails', 'A machine of 
   conditions: list(
     Type.Object({
       ...conditionRowSchema.properties,
-      message: string('The measured value, and the next step.'),
+      message: string('The measured value, and how to fix the problem.'),
     }),
     'Empty when nothing is wrong.',
   ),
-  statusSinceMs: time('When the machine got its status.'),
+  statusSinceMs: time('When the status last changed.'),
   version: nodeResponseSchema.properties.version,
   cpus: integer('The number of processors.'),
   memoryBytes: integer('The size of the memory.'),
@@ -361,12 +379,12 @@ export const machineDetailsSchema = namedSchema('MachineDetails', 'A machine of 
   role: machineRoleField,
   capacity: withDescription(
     amountsSchema,
-    'Units may reserve this much. `capacity.…` labels change it.',
+    'The resources that units can reserve. `capacity.…` labels override them.',
   ),
-  reserved: withDescription(amountsSchema, 'The units on the machine reserve this much.'),
+  reserved: withDescription(amountsSchema, 'The resources reserved by the units on the machine.'),
   drain: drainSchema,
   power: Type.Optional(powerSchema),
-  unitsToMove: integer('The number of its units that may run elsewhere: all but global units.'),
+  unitsToMove: integer('The number of units that a drain would move: all except global units.'),
   jobInstances: integer('The job instances among `unitsToMove`. A drain lets them finish.'),
 })
 export type MachineDetails = Shape<typeof machineDetailsSchema>
@@ -388,7 +406,7 @@ export const pendingMachineSchema = namedSchema('PendingMachine', 'A machine tha
   macs: strings('The MAC addresses of its network cards.'),
   uuid: string('The SMBIOS UUID; may be empty.'),
   keyHash: string("The hash of the machine's key. The machine shows it on its console."),
-  requestedMs: time('When the machine asked.'),
+  requestedMs: time('When the machine asked to join.'),
   disks: list(diskSchema),
   isReplacement: boolean('The machine was previously admitted with a different key.'),
   profile: string('Its boot profile.'),
@@ -433,9 +451,11 @@ const needsSchema = namedSchema('Needs', 'The resources that a unit reserves on 
   nanoCpus: number('Billionths of a processor.'),
   ports: list(
     Type.Object({ port: string('For example `8080/tcp`.'), ip: string('Empty: all addresses.') }),
-    'Fixed ports of the host.',
+    'The fixed host ports that the unit publishes.',
   ),
-  volumes: Type.Optional(strings('Named volumes. The unit is placed where they are.')),
+  volumes: Type.Optional(
+    strings('Named volumes. The unit is placed on the machine that has them.'),
+  ),
 })
 
 /** A field that is undefined in the handler's value, and so is absent from the JSON. */
@@ -450,7 +470,9 @@ const placementRulesSchema = namedSchema('PlacementRules', 'The `[X-Fleet]` sect
   global: isGlobalField,
   machineOf: strings('The unit runs only on a machine where all of these units are placed.'),
   conflicts: strings('Patterns of units that never share a machine with this unit.'),
-  replaces: strings('Patterns of units that leave the machine on which this unit is placed.'),
+  replaces: strings(
+    'Patterns of units that are moved off a machine when this unit is placed on it.',
+  ),
   metadata: map(list(string()), "For every key, the machine's label must have one of the values."),
   excludedMachineIds: strings('The unit never runs on these machines.'),
   excludedMetadata: list(Type.Object(label), 'The unit never runs on machines with these labels.'),
@@ -459,19 +481,35 @@ const placementRulesSchema = namedSchema('PlacementRules', 'The `[X-Fleet]` sect
     Type.Object({ ...label, weight: number('From -100 to 100.') }),
     'Labels that the unit prefers on its machine. With a weight below 0, the unit avoids them.',
   ),
-  strategy: oneOf(['spread', 'pack'], '`spread` takes the emptiest machine, `pack` the fullest.'),
+  strategy: oneOf(
+    ['spread', 'pack'],
+    '`spread` prefers the least loaded machine, `pack` the most loaded.',
+  ),
   priority: integer('0 to 100. A unit may preempt units of lower priority.'),
-  fencing: oneOf(['keep', 'stop'], '`stop`: the unit is stopped when its machine is cut off.'),
-  fencingGraceMs: number('The time between the stop signal and SIGKILL in that case.'),
-  minAvailable: integer('The instance is not stopped while fewer other instances are available.'),
-  maxPerMachine: omissible(integer("The limit for the template's instances on one machine.")),
+  fencing: oneOf(
+    ['keep', 'stop'],
+    '`stop`: the unit is stopped when its machine is partitioned from the cluster.',
+  ),
+  fencingGraceMs: number('The time between the stop signal and SIGKILL when the unit is fenced.'),
+  minAvailable: integer(
+    'A drain, a move or a preemption stops the instance only if at least this many other instances are available.',
+  ),
+  maxPerMachine: omissible(
+    integer("The maximum number of the template's instances on one machine."),
+  ),
   group: omissible(string('The units of one group are placed on one machine.')),
   needsSystemd: flag('The unit is a host unit.'),
 })
 
-const unitSummarySchema = namedSchema('UnitSummary', 'The main facts of a unit file.', {
+const unitSummarySchema = namedSchema('UnitSummary', 'The main settings of a unit file.', {
   description: unitFileRowSchema.properties.description,
-  runsAs: Type.Optional(oneOf(['container', 'host'], 'Older nodes know only containers.')),
+  runsAs: Type.Optional(
+    oneOf(
+      ['container', 'host'],
+      'Whether the unit runs as a container or as a host unit. Older ' +
+        'nodes omit this field, which means `container`.',
+    ),
+  ),
   image: string('Empty for a host unit.'),
   restart: string('`Restart=` of the file.'),
   after: strings('`After=` of the file.'),
@@ -498,8 +536,8 @@ export const unitResponseSchema = namedSchema(
     problems: Type.Optional(
       list(
         Type.Object({ line: integer(), reason: string() }),
-        'Why the file would be refused if it were submitted now. The unit keeps the rules of the ' +
-          'release that accepted it. Older nodes omit this field.',
+        'Why the file would be refused if it were submitted now. The stored unit stays ' +
+          'valid, because an earlier release accepted it. Older nodes omit this field.',
       ),
     ),
     states: list(unitRowSchema),
@@ -536,9 +574,9 @@ export const whyResponseSchema = namedSchema(
         name: machineNameField,
         address: addressField,
         verdict: oneOf(['placed', 'possible', 'refused']),
-        reason: string('The reason for the verdict, for people.'),
+        reason: string('A human-readable reason for the verdict.'),
         remedy: Type.Optional(string('Only for `refused`: what an operator can do about it.')),
-        isTemporary: flag('The machine refuses the unit only for a while.'),
+        isTemporary: flag('The refusal is temporary, and clears without operator action.'),
         units: unitCountField,
       }),
     ),
@@ -593,7 +631,7 @@ export type MembersResponse = Shape<typeof membersResponseSchema>
 
 export const preferenceResponseSchema = namedSchema(
   'PreferenceResponse',
-  'The preferred role of a machine. The leader changes the current role later.',
+  'The preferred role of a machine. The leader applies it asynchronously.',
   {
     id: machineIdField,
     name: machineNameField,
@@ -612,7 +650,9 @@ const quorumRowSchema = namedSchema(
     role: memberRoleField,
     isLeader: isLeaderField,
     isReachable: nullable(boolean('Whether the member answers the leader.')),
-    silentMs: nullable(number('How long the member has been silent; 0 while it answers.')),
+    silentMs: nullable(
+      number('The time since the member last responded; 0 while it is reachable.'),
+    ),
     lagMs: nullable(number('The age of the oldest write that the member lacks; 0 for none.')),
     lagEntries: nullable(integer('The number of log entries that the member lacks.')),
   },
@@ -623,15 +663,18 @@ export const quorumResponseSchema = namedSchema('QuorumResponse', 'The state of 
   ...listing,
   summary: string('The state as one line of text.'),
   voters: integer('The number of voters.'),
-  targetVoters: integer('The number of voters that the settings ask for.'),
+  targetVoters: integer('The configured number of voters.'),
   majority: integer('The number of voters that must agree.'),
   failureTolerance: nullable(
     integer(
-      'How many more voters can fail without losing the quorum; negative while writes wait, null without a leader.',
+      'How many more voters can fail before the quorum is lost. ' +
+        'Negative if it is already lost; null without a leader.',
     ),
   ),
   featureLevel: integer('The feature level of the cluster.'),
-  pendingChange: string('The change that the leader cannot make yet; empty when nothing waits.'),
+  pendingChange: string(
+    'The membership change that the leader cannot make yet; empty if there is none.',
+  ),
   members: list(quorumRowSchema),
 })
 export type QuorumResponse = Shape<typeof quorumResponseSchema>
@@ -654,9 +697,10 @@ export const secretRowSchema = namedSchema(
     name: string('The name by which unit files refer to the secret.'),
     changedMs: time('When the value was last set.'),
     allowed: nullable(strings('Patterns of the units that may use the secret; null: every unit.')),
-    units: strings('The names of the units whose files name the secret.'),
+    units: strings('The units whose files refer to the secret.'),
     keptFor: strings(
-      '`project/NAME`, `job/NAME` or `schedule/NAME` for each project, job or schedule that may need the secret for new units, as in a rollback.',
+      'The projects, jobs and schedules that may need the secret later, for example in ' +
+        'a rollback. Each is `project/NAME`, `job/NAME` or `schedule/NAME`.',
     ),
   },
 )
@@ -666,9 +710,12 @@ export const caResponseSchema = namedSchema('CaResponse', 'The CA of the cluster
   certificatePem: string('The certificate of the CA.'),
   keyHash: string("The hash of the CA's key. New tokens contain it as their pin."),
   createdMs: time('When the CA was created.'),
-  earlierKeyHashes: strings('The CAs that older tokens or certificates may use, newest first.'),
+  earlierKeyHashes: strings(
+    'The key hashes of earlier CAs that tokens or certificates may still use, newest first.',
+  ),
   isRotating: boolean(
-    'A ready machine lacks a certificate from the new CA, or a secret is not yet encrypted for it.',
+    'A rotation is in progress: a ready machine lacks a certificate ' +
+      'from the new CA, or a secret is not yet re-encrypted.',
   ),
   machines: list(
     Type.Object({
@@ -697,7 +744,11 @@ export const permissionsFields = fieldsOf(userSchema, {
 const lifetimeFields = {
   createdMs: time('When it was created.'),
   expiresMs: time('When it expires.'),
-  lastUsedMs: nullable(time('Accurate to the minute; null if no answering machine saw a use.')),
+  lastUsedMs: nullable(
+    time(
+      'When it was last used, accurate to the minute; null if no reachable machine has recorded a use.',
+    ),
+  ),
 }
 
 const tokenRowSchema = namedSchema('TokenRow', 'A token, without its secret.', {
@@ -761,7 +812,10 @@ export const imageRowSchema = namedSchema('ImageRow', 'A system image that machi
   kernel: string('The version of its kernel.'),
   sha256: string('The digest of the archive that it was imported from.'),
   bytes: integer('The size of its files.'),
-  nodes: list(imageNodeRowSchema, 'The machines that have the image or copy it, sorted by name.'),
+  nodes: list(
+    imageNodeRowSchema,
+    'The machines that have the image or are downloading it, sorted by name.',
+  ),
 })
 export type ImageRow = Shape<typeof imageRowSchema>
 
@@ -786,7 +840,7 @@ export const volumeRowSchema = namedSchema('VolumeRow', 'A named volume on one m
   machineName: nullable(machineNameField),
   status: machineStatusSchema,
   driver: string('The volume driver of the engine.'),
-  units: strings('The units that use the volume, wherever they are.'),
+  units: strings('The units that use the volume, on any machine.'),
   sinceMs: time('When the first unit with the volume was placed on the machine.'),
 })
 export type VolumeRow = Shape<typeof volumeRowSchema>

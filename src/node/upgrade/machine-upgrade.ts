@@ -8,7 +8,7 @@ import { clusterSettings, upgrades } from '../../core/records/keyspace.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Disk } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'
-import type { Program } from '../../ports/host/program.ts'
+import type { ProgramManager } from '../../ports/host/program.ts'
 import { onlyBytes, readSlowly, TransferLimit } from '../assets/transfer.ts'
 import { readLocalRecord, readRecord } from '../cluster-state/record-access.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
@@ -32,7 +32,7 @@ const confirmRetryMs = 100
 const transfersMax = 4
 
 export interface MachineUpgradeOptions {
-  readonly program: Program
+  readonly program: ProgramManager
   readonly disk: Disk
   readonly bootId: string
   readonly store: () => Pick<StoreAccess, 'range'>

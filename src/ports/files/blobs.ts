@@ -5,19 +5,22 @@
 import type { BlobSource } from '../../base/units/blobs.ts'
 import type { LocalComputer } from '../../base/units/projects.ts'
 
-/** The unpacked blobs that the containers of this machine mount. They survive a reboot. */
+/**
+ * The unpacked blobs that the containers of this machine mount. They survive a reboot. Containers can write to them, so
+ * privileged and unprivileged units get separate copies of a blob.
+ */
 export interface BlobDirectories {
   /** The names of all unpacked copies of blobs. `copyName` builds such a name from a blob's digest. */
   list(): Promise<readonly string[]>
-  /** The path of the blob's file or directory, as the container engine sees it. */
-  pathOf(copy: string): string
+  /** The path of the copy's file or directory, as the container engine sees it. */
+  pathOf(copyName: string): string
   /**
-   * Unpacks the archive. The blob is listed only when it is complete and durable. Rejects with JGD_BAD_REQUEST if the
+   * Unpacks the archive. The copy is listed only when it is complete and durable. Rejects with JGD_BAD_REQUEST if the
    * archive contains devices, or paths outside its directory. Also rejects with the errors of `archive`.
    */
-  unpack(copy: string, archive: AsyncIterable<Uint8Array>): Promise<void>
-  /** Removes the blob, unless a container has written a file there. Resolves with true when it was removed. */
-  removeUnchanged(copy: string): Promise<boolean>
+  unpack(copyName: string, archive: AsyncIterable<Uint8Array>): Promise<void>
+  /** Removes the copy, unless a container has written a file there. Resolves with true when it was removed. */
+  removeUnchanged(copyName: string): Promise<boolean>
 }
 
 /** Builds images on a container engine, and moves them into and out of archives. */
@@ -45,6 +48,7 @@ export interface BuildOptions {
   readonly usesCache: boolean
 }
 
+/** Access to the user's computer during a deployment: reads a project's files, and packs them into blobs. */
 export interface ProjectFiles extends LocalComputer {
   /** Finds all files of a blob, without reading them. Rejects with JGD_USAGE and JGD_TOO_LARGE. */
   pack(source: BlobSource): Promise<PackedBlob>

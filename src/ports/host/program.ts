@@ -17,7 +17,8 @@ export interface ProgramInfo {
   readonly featureLevel: number
 }
 
-export interface Program {
+/** Manages the running, the previous and the staged `jangada` binary of this machine. */
+export interface ProgramManager {
   /** The binary of this process. */
   running(): Promise<StoredProgram>
   /** The binary with this digest: the running, the previous or the staged binary. */

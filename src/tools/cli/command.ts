@@ -13,7 +13,7 @@ function refuseToken(): never {
 
 /** Options of every command. */
 export const globalOptions = {
-  context: text('Cluster to use, by its name in "jangada context ls" [$JANGADA_CONTEXT]'),
+  context: text('Context to use, as listed by "jangada context ls" [$JANGADA_CONTEXT]'),
   endpoint: text('Node to connect to: https://HOST[:7381] or unix:///PATH [$JANGADA_ENDPOINT]'),
   'token-file': text(
     'File with the API token to use; - is standard input [$JANGADA_TOKEN_FILE, or the token in $JANGADA_TOKEN]',

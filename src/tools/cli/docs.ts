@@ -17,7 +17,8 @@ export const docs = defineCommand({
         ['$0 docs operations | grep JGD_NO_QUORUM', ''],
       ])
       .epilogue(
-        'The pages belong to the release of this program. No node is needed. Every node also serves them, with a search, at http://MACHINE:7380/docs.',
+        'The pages describe this release. No node is needed. Every node also ' +
+          'serves them, with a search, at http://MACHINE:7380/docs.',
       ),
   handler: async ({ environment, page, json }) => {
     if (page === undefined) {

@@ -155,7 +155,7 @@ const defineHostCommand = (
 
 const wakeOnLan = defineCommand({
   command: 'wake-on-lan',
-  describe: 'Switch hosts on when their magic packets pass the switch',
+  describe: 'Emulate Wake-on-LAN: switch a host on when its magic packet is sent',
   builder: (yargs) => yargs.options(rackOptions),
   handler: async (args) => {
     const { commands, context } = await args.environment.rack()
@@ -165,7 +165,7 @@ const wakeOnLan = defineCommand({
 
 const heal = defineCommand({
   command: 'heal [host]',
-  describe: 'End the network faults of a host, or of all hosts',
+  describe: 'Remove the network faults of a host, or of all hosts',
   builder: (yargs) =>
     yargs
       .positional('host', { type: 'string', describe: 'Name of a host; by default all hosts' })
@@ -179,7 +179,7 @@ const heal = defineCommand({
 
 const loss = defineCommand({
   command: 'loss <host> <percent>',
-  describe: 'Drop a part of the packets of a host',
+  describe: "Drop a percentage of a host's packets",
   builder: (yargs) =>
     yargs
       .positional('host', hostPositional)
@@ -195,7 +195,7 @@ const loss = defineCommand({
 
 const partition = defineCommand({
   command: 'partition <from> <to>',
-  describe: 'Separate two groups of hosts',
+  describe: 'Partition the network between two groups of hosts',
   builder: (yargs) =>
     yargs
       .positional('from', { type: 'string', demandOption: true, describe: 'First group: n1,n2' })

@@ -1,6 +1,6 @@
 /** Writes the page `docs/bench/settled.md` with the results of the bench. */
 import { median, worst } from '../figures.ts'
-import type { HostRow, SettledReport } from './settled.ts'
+import type { HostRow, IdleClusterReport } from './settled.ts'
 import { kinds } from './usage.ts'
 
 export interface RunInfo {
@@ -16,7 +16,7 @@ const formatWhole = (value: number): string =>
 const formatPercent = (value: number): string => `${value.toFixed(2)} %`
 const formatRate = (value: number): string => `${value.toFixed(1)} KB/s`
 
-export function settledPage(report: SettledReport, { commit, machine }: RunInfo): string {
+export function idleClusterPage(report: IdleClusterReport, { commit, machine }: RunInfo): string {
   const { units, seconds, hosts, startedInMs, revisions, changed, activeWhileIdle } = report
   const sum = (of: (row: HostRow) => number): number => hosts.reduce((all, row) => all + of(row), 0)
   const reconciliations = changed.flatMap(({ activeAgents }) =>
@@ -28,8 +28,8 @@ export function settledPage(report: SettledReport, { commit, machine }: RunInfo)
   const exactlyOne = changed.filter(({ activeAgents }) => activeAgents.length === 1).length
   return `# An idle cluster
 
-${paragraph(`\`npm run bench -- settled --units ${units} --seconds ${seconds} --changes ${changed.length} --out FILE\`: five hosts of the
-  rack, each with its own engine, run ${formatWhole(units)} idle units (\`busybox\`, two processes each, without a network). All
+${paragraph(`\`npm run bench -- settled --units ${units} --seconds ${seconds} --changes ${changed.length} --out FILE\`: five simulated
+  hosts, each with its own engine, run ${formatWhole(units)} idle units (\`busybox\`, two processes each, without a network). All
   units were running ${(startedInMs / 1000).toFixed(0)} s after the request to start them. After another half minute the bench read the kernel's counters, changed
   nothing for ${seconds} s, and read them again. Then it stopped or started units, one at a time. After each change it
   waited until all agents had been idle for two seconds, and read the counters of every agent
@@ -63,7 +63,7 @@ ${table(
       formatRate(sum((row) => row.walKb)),
     ],
     [
-      'syncs of the log a minute',
+      'log fsyncs per minute',
       ...hosts.map((row) => formatWhole(row.syncs * 60)),
       formatWhole(sum((row) => row.syncs) * 60),
     ],

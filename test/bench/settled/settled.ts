@@ -34,7 +34,7 @@ const voterCount = 3
  */
 const settleMs = 30_000
 
-export interface SettledOptions {
+export interface IdleClusterOptions {
   readonly units: number
   readonly seconds: number
   readonly changes: number
@@ -63,7 +63,7 @@ export interface Change {
   readonly activeAgents: readonly AgentActivity[]
 }
 
-export interface SettledReport extends SettledOptions {
+export interface IdleClusterReport extends IdleClusterOptions {
   readonly startedInMs: number
   readonly hosts: readonly HostRow[]
   /** Transactions of the store while nothing changed. */
@@ -75,9 +75,9 @@ export interface SettledReport extends SettledOptions {
 }
 
 export async function benchSettled(
-  options: SettledOptions,
+  options: IdleClusterOptions,
   progress: (line: string) => void,
-): Promise<SettledReport> {
+): Promise<IdleClusterReport> {
   await requireCapacity(options.units)
   return withRack({ hosts: hostCount }, async (rack) => {
     const [first = ''] = hostNames(rack)
@@ -98,7 +98,7 @@ export async function benchSettled(
   })
 }
 
-type IdleFigures = Pick<SettledReport, 'hosts' | 'revisions' | 'activeWhileIdle'>
+type IdleFigures = Pick<IdleClusterReport, 'hosts' | 'revisions' | 'activeWhileIdle'>
 
 /** Throws when a container ends during the measurement. */
 async function measureIdle(
@@ -211,7 +211,7 @@ async function changeOneByOne(
   return changes
 }
 
-function figuresOf(report: Omit<SettledReport, 'figures'>): Figure[] {
+function figuresOf(report: Omit<IdleClusterReport, 'figures'>): Figure[] {
   const { hosts, changed, units, seconds } = report
   const figure = (name: string, unit: Figure['unit'], value: number, goal = Infinity): Figure => ({
     name,

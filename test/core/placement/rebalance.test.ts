@@ -50,7 +50,7 @@ t.test(
       unit('all.service', { global: true }),
       unit('base.service'),
       unit('follows.service', { machineOf: ['base.service'] }),
-      unit('alone.service', { fencing: 'stop' }),
+      unit('fenced.service', { fencing: 'stop' }),
       unit('off.service', {}, false),
     ]
     const placements = units.map(({ name }) => ({ unit: name, machine: id(1) }))

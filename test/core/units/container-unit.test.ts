@@ -219,17 +219,17 @@ t.test('stop commands and timeouts determine how a container is stopped', async 
     return result.kind === 'ready' ? result.stop : result
   }
   const stop = (...lines: readonly string[]): unknown => stopOf(withService(...lines))
-  const ownSignal = { before: [], signal: undefined }
-  t.same(stop(), { ...ownSignal, graceMs: 90_000 })
-  t.same(stop('TimeoutStopSec=5'), { ...ownSignal, graceMs: 5000 })
-  t.same(stop('TimeoutStopSec=infinity'), { ...ownSignal, graceMs: undefined })
-  t.same(stop('ExecStop=docker stop web'), { ...ownSignal, graceMs: 10_000 })
-  t.same(stop('ExecStop=docker stop --time=3 web'), { ...ownSignal, graceMs: 3000 })
+  const defaultSignal = { before: [], signal: undefined }
+  t.same(stop(), { ...defaultSignal, graceMs: 90_000 })
+  t.same(stop('TimeoutStopSec=5'), { ...defaultSignal, graceMs: 5000 })
+  t.same(stop('TimeoutStopSec=infinity'), { ...defaultSignal, graceMs: undefined })
+  t.same(stop('ExecStop=docker stop web'), { ...defaultSignal, graceMs: 10_000 })
+  t.same(stop('ExecStop=docker stop --time=3 web'), { ...defaultSignal, graceMs: 3000 })
   const longStop = stop('ExecStop=docker stop -t 60 web', 'TimeoutStopSec=5')
   t.same(
     longStop,
-    { ...ownSignal, graceMs: 60_000 },
-    'the timeout would end only the docker client, and the engine would keep waiting',
+    { ...defaultSignal, graceMs: 60_000 },
+    '-t wins: under systemd, TimeoutStopSec= would kill only the docker client, not the container',
   )
   const kill = { before: [], signal: 'SIGKILL', graceMs: 90_000 }
   t.same(stop('ExecStop=docker kill web'), kill)
@@ -249,19 +249,19 @@ t.test('stop commands and timeouts determine how a container is stopped', async 
     const run = (flags: string, ...lines: readonly string[]): unknown =>
       stopOf(['[Service]', `ExecStart=docker run --name db ${flags} b`, ...lines].join('\n'))
     const ofStop = run('--stop-timeout 20', 'ExecStop=docker stop db')
-    t.same(ofStop, { ...ownSignal, graceMs: 20_000 })
+    t.same(ofStop, { ...defaultSignal, graceMs: 20_000 })
     const given = run('--stop-timeout 20', 'ExecStop=docker stop -t 3 db')
-    t.same(given, { ...ownSignal, graceMs: 3000 }, '-t takes precedence')
+    t.same(given, { ...defaultSignal, graceMs: 3000 }, '-t takes precedence')
     const fromFile = run('--stop-timeout $T', 'Environment=T=300', 'ExecStop=docker stop db')
-    t.same(fromFile, { ...ownSignal, graceMs: 300_000 })
-    t.same(run('--stop-timeout 300'), { ...ownSignal, graceMs: 300_000 })
-    t.same(run('--stop-timeout 5'), { ...ownSignal, graceMs: 90_000 })
+    t.same(fromFile, { ...defaultSignal, graceMs: 300_000 })
+    t.same(run('--stop-timeout 300'), { ...defaultSignal, graceMs: 300_000 })
+    t.same(run('--stop-timeout 5'), { ...defaultSignal, graceMs: 90_000 })
     t.same(run('--stop-timeout 300', 'TimeoutStopSec=infinity'), {
-      ...ownSignal,
+      ...defaultSignal,
       graceMs: undefined,
     })
     const quadlet = '[Container]\nImage=example/db:1\nStopTimeout=20'
-    t.same(stopOf(quadlet), { ...ownSignal, graceMs: 20_000 }, 'StopTimeout= always applies')
+    t.same(stopOf(quadlet), { ...defaultSignal, graceMs: 20_000 }, 'StopTimeout= always applies')
   })
 })
 
@@ -446,22 +446,25 @@ t.test('options from the API are checked like a file', async (t) => {
   ])
 })
 
-t.test('each example parses, and prints its unit and its machine', async (t) => {
-  const directory = new URL('../../../examples/', import.meta.url)
-  const names = readdirSync(directory).filter((name) => /\.service(\.in)?$/.test(name))
-  t.ok(names.length >= 9)
-  for (const name of names) {
-    const text = readFileSync(new URL(name, directory), 'utf8')
-    const unit = name.replace(/\.in$/, '').replace('@.', '@1.')
-    const spec = specOf(text.replace('@MACHINE_ID@', someMachine), unit)
-    const container = containerOf(spec)
-    t.equal(container.Image, 'busybox:jangada', name)
-    t.equal(spec.pullPolicy, 'never', 'the image is imported, never pulled')
-    t.same(container.Env?.[0], `UNIT=${unit}`)
-    t.match(container.Env?.[1], /^MACHINE=(alpha|0123456789abcdef0123456789abcdef)$/)
-    t.match(container.Cmd, ['sh', '-c', /\$UNIT.*\$MACHINE/])
-  }
-})
+t.test(
+  'each example parses, and its container echoes the names of its unit and machine',
+  async (t) => {
+    const directory = new URL('../../../examples/', import.meta.url)
+    const names = readdirSync(directory).filter((name) => /\.service(\.in)?$/.test(name))
+    t.ok(names.length >= 9)
+    for (const name of names) {
+      const text = readFileSync(new URL(name, directory), 'utf8')
+      const unit = name.replace(/\.in$/, '').replace('@.', '@1.')
+      const spec = specOf(text.replace('@MACHINE_ID@', someMachine), unit)
+      const container = containerOf(spec)
+      t.equal(container.Image, 'busybox:jangada', name)
+      t.equal(spec.pullPolicy, 'never', 'the image is imported, never pulled')
+      t.same(container.Env?.[0], `UNIT=${unit}`)
+      t.match(container.Env?.[1], /^MACHINE=(alpha|0123456789abcdef0123456789abcdef)$/)
+      t.match(container.Cmd, ['sh', '-c', /\$UNIT.*\$MACHINE/])
+    }
+  },
+)
 
 t.test('the reservations of a unit are read from its docker run line', async (t) => {
   const needs = (flags: string) =>

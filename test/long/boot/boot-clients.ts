@@ -51,7 +51,9 @@ exec "$@"`
 const networkdSettings = '[Match]\nName=eth0\n[Network]\nDHCP=ipv4\n'
 
 /** The clients run until they are killed. */
-const systemClients: Readonly<Record<string, (place: ClientEnvironment) => readonly string[]>> = {
+const systemClients: Readonly<
+  Record<string, (environment: ClientEnvironment) => readonly string[]>
+> = {
   udhcpc: ({ directory }) => {
     const script = path.join(directory, 'lease.sh')
     return ['busybox', 'udhcpc', '-i', 'eth0', '-f', '-s', script]
@@ -74,15 +76,19 @@ const systemClients: Readonly<Record<string, (place: ClientEnvironment) => reado
 }
 
 /** Waits until the client has renewed its lease of one minute. */
-async function runSystemClient(t: Test, name: string, place: ClientEnvironment): Promise<string> {
-  const { network, node, lan, directory } = place
+async function runSystemClient(
+  t: Test,
+  name: string,
+  environment: ClientEnvironment,
+): Promise<string> {
+  const { network, node, lan, directory } = environment
   const machine = network.connect(lan, `p${lan.slice(3)}${name.slice(0, 8)}`)
   const ip = (...args: string[]) =>
     execFileSync('ip', ['-n', machine, ...args], { encoding: 'utf8' })
-  const own = path.join(directory, `${lan}-${name}`)
-  mkdirSync(own, { recursive: true })
-  const command = ['unshare', '--mount', 'sh', '-c', withOwnFiles, 'sh', own]
-  command.push(...(systemClients[name]?.(place) ?? []))
+  const clientDirectory = path.join(directory, `${lan}-${name}`)
+  mkdirSync(clientDirectory, { recursive: true })
+  const command = ['unshare', '--mount', 'sh', '-c', withOwnFiles, 'sh', clientDirectory]
+  command.push(...(systemClients[name]?.(environment) ?? []))
   const child = spawn('ip', ['netns', 'exec', machine, ...command], { stdio: 'pipe' })
   t.teardown(() => child.kill())
   let output = ''
@@ -103,7 +109,7 @@ async function runSystemClient(t: Test, name: string, place: ClientEnvironment):
 }
 
 interface Firmware {
-  readonly arguments: (place: ClientEnvironment, mac: string) => Promise<readonly string[]>
+  readonly arguments: (environment: ClientEnvironment, mac: string) => Promise<readonly string[]>
   /** The last file that the machine loads from the boot node. */
   readonly lastFile: string
 }
@@ -114,9 +120,9 @@ async function uefiArguments(
   { directory }: ClientEnvironment,
   mac: string,
 ): Promise<readonly string[]> {
-  const own = path.join(directory, mac.replaceAll(':', ''))
-  mkdirSync(own, { recursive: true })
-  const serialFile = path.join(own, 'serial')
+  const clientDirectory = path.join(directory, mac.replaceAll(':', ''))
+  mkdirSync(clientDirectory, { recursive: true })
+  const serialFile = path.join(clientDirectory, 'serial')
   await prepareFirmware('uefi', serialFile)
   return firmwareArguments('uefi', { mac, serialFile }).flat()
 }
@@ -130,13 +136,14 @@ hashsum --hash sha256 (tftp,${serverAddress})/undionly.kpxe
 
 const firmware: Readonly<Record<string, Firmware>> = {
   'BIOS, iPXE in the network card': {
-    arguments: async (_place, mac) => firmwareArguments('bios', { mac, serialFile: '' }).flat(),
+    arguments: async (_environment, mac) =>
+      firmwareArguments('bios', { mac, serialFile: '' }).flat(),
     lastFile: 'vmlinuz',
   },
-  // QEMU has no vendor's PXE ROM. A stock iPXE takes its place: it starts the node's boot loader, and provides the UNDI
-  // network driver for it.
+  // QEMU has no vendor PXE ROM, so a stock iPXE stands in for one. It chain-loads the boot loader that the node serves,
+  // and provides the UNDI network driver for it.
   'BIOS, undionly.kpxe': {
-    arguments: async (_place, mac) => [
+    arguments: async (_environment, mac) => [
       ...['-machine', 'pc,graphics=off', '-device', `e1000,netdev=lan,mac=${mac},romfile=`],
       ...['-kernel', '/usr/lib/ipxe/ipxe.lkrn'],
       ...['-append', `dhcp && chain tftp://${serverAddress}/undionly.kpxe`],
@@ -144,24 +151,24 @@ const firmware: Readonly<Record<string, Firmware>> = {
     lastFile: 'vmlinuz',
   },
   'UEFI, iPXE in the network card': {
-    arguments: async (place, mac) =>
-      (await uefiArguments(place, mac)).map((word) => word.replace(',romfile=', '')),
+    arguments: async (environment, mac) =>
+      (await uefiArguments(environment, mac)).map((word) => word.replace(',romfile=', '')),
     lastFile: 'vmlinuz',
   },
   'UEFI, PXE of EDK2': { arguments: uefiArguments, lastFile: 'vmlinuz' },
   'GRUB, net_dhcp': {
-    arguments: async (place, mac) => {
-      const disk = path.join(place.directory, `grub-${place.lan}`)
+    arguments: async (environment, mac) => {
+      const disk = path.join(environment.directory, `grub-${environment.lan}`)
       mkdirSync(path.join(disk, 'EFI/BOOT'), { recursive: true })
       const config = path.join(disk, 'grub.cfg')
       writeFileSync(config, grubConfig)
       const modules = ['efinet', 'net', 'tftp', 'hashsum', 'gcry_sha256', 'serial', 'terminal']
       const output = ['-O', 'x86_64-efi', '-o', path.join(disk, 'EFI/BOOT/BOOTX64.EFI')]
-      const source = ['-d', `${place.packages}/usr/lib/grub/x86_64-efi`]
+      const source = ['-d', `${environment.packages}/usr/lib/grub/x86_64-efi`]
       execFileSync('grub-mkimage', [...source, ...output, '-p', '/', '-c', config, ...modules])
       const drive = ['-drive', `file=fat:rw:${disk},format=raw,if=none,id=disk`]
       const first = ['-device', 'virtio-blk-pci,drive=disk,bootindex=0']
-      return [...(await uefiArguments(place, mac)), ...drive, ...first]
+      return [...(await uefiArguments(environment, mac)), ...drive, ...first]
     },
     lastFile: 'undionly.kpxe',
   },
@@ -177,18 +184,18 @@ const firmware: Readonly<Record<string, Firmware>> = {
 const bootMsMax = 900_000
 
 /** Waits until the machine has loaded its last file. */
-async function runFirmware(t: Test, name: string, place: ClientEnvironment): Promise<string> {
-  const { network, node, lan } = place
+async function runFirmware(t: Test, name: string, environment: ClientEnvironment): Promise<string> {
+  const { network, node, lan } = environment
   const number = Object.keys(firmware).indexOf(name)
   const mac = `52:54:00:00:0${lan.slice(3, 4)}:0${number}`
   const tap = `t${lan.slice(3)}-${number}`
   const onRouter = (...args: string[]) => execFileSync('ip', ['-n', network.router, ...args])
   onRouter('tuntap', 'add', tap, 'mode', 'tap')
   onRouter('link', 'set', tap, 'master', lan, 'up')
-  const own = await firmware[name]?.arguments(place, mac)
+  const firmwareArgs = await firmware[name]?.arguments(environment, mac)
   const card = ['-netdev', `tap,id=lan,ifname=${tap},script=no,downscript=no`]
   const qemu = ['qemu-system-x86_64', '-accel', 'tcg,tb-size=128', ...machineArguments, ...card]
-  const child = spawn('ip', ['netns', 'exec', network.router, ...qemu, ...(own ?? [])])
+  const child = spawn('ip', ['netns', 'exec', network.router, ...qemu, ...(firmwareArgs ?? [])])
   let screen = ''
   for (const stream of [child.stdout, child.stderr]) {
     stream.on('data', (text: Buffer) => (screen += text.toString()))
@@ -231,7 +238,7 @@ t.test('clients on the link and behind a relay', { timeout: 0 }, async (t) => {
   const isSelected = (name: string): boolean => selected.length === 0 || selected.includes(name)
   const run = async (
     names: readonly string[],
-    runOne: (t: Test, name: string, place: ClientEnvironment) => Promise<string>,
+    runOne: (t: Test, name: string, environment: ClientEnvironment) => Promise<string>,
   ): Promise<void> => {
     const rows = names.filter(isSelected).map(async (name) => {
       const results = lans

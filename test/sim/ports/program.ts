@@ -8,7 +8,7 @@ import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import { chunkBytesMax } from '../../../src/node/assets/stream-file.ts'
 import { readTrial, trialMs, writeTrial } from '../../../src/node/upgrade/trial.ts'
 import type {
-  Program,
+  ProgramManager,
   ProgramFile,
   ProgramInfo,
   StoredProgram,
@@ -20,7 +20,7 @@ import { sha256Of } from '../system-images.ts'
 /** The delay before systemd restarts the node. */
 const restartAfterMs = 500
 
-export class SimulatedProgram implements Program {
+export class SimulatedProgram implements ProgramManager {
   /** The digest of a binary that exits immediately after it starts. */
   brokenSha256: string | undefined
   /** `stage` fails with this error. */

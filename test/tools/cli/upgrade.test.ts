@@ -9,7 +9,7 @@ import {
   systemImages,
   upgrades,
 } from '../../../src/core/records/keyspace.ts'
-import type { Program } from '../../../src/ports/host/program.ts'
+import type { ProgramManager } from '../../../src/ports/host/program.ts'
 import { machine, ids } from '../../node/api/fixture.ts'
 import { fakeSystemImage } from '../../sim/system-images.ts'
 import { makeTestCluster } from './fixture.ts'
@@ -17,7 +17,7 @@ import { makeTestCluster } from './fixture.ts'
 const runningSha256 = 'a'.repeat(64)
 const nextSha256 = 'b'.repeat(64)
 
-const program: Program = {
+const program: ProgramManager = {
   running: async () => ({ sha256: runningSha256, size: 1, read: () => readNext() }),
   find: async () => undefined,
   stage: async (chunks) => {

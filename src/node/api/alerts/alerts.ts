@@ -36,7 +36,7 @@ export const alertRoutes = (context: ApiContext): Route[] => [
     limitedTokens: 'filtered',
     schema: {
       operationId: 'listAlerts',
-      summary: 'Lists the alerts that fire',
+      summary: 'Lists firing alerts',
       description: 'A limited token sees only the alerts about its units.',
       responses: { 200: alertsResponseSchema },
     },
@@ -48,7 +48,7 @@ export const alertRoutes = (context: ApiContext): Route[] => [
     access: 'admin',
     schema: {
       operationId: 'listReceivers',
-      summary: 'Lists the receivers of alerts, with the state of their deliveries',
+      summary: 'Lists alert receivers with their delivery status',
       responses: { 200: receiversResponseSchema },
     },
     handler: () => listReceivers(context),
@@ -63,7 +63,7 @@ const receiverWriteRoutes = (context: ApiContext): Route[] => [
     access: 'admin',
     schema: {
       operationId: 'setReceiver',
-      summary: 'Adds a receiver of alerts, or replaces its settings',
+      summary: 'Adds an alert receiver, or replaces its settings',
       body: receiverSettingsSchema,
       responses: { 200: receiverNameSchema },
     },
@@ -79,7 +79,7 @@ const receiverWriteRoutes = (context: ApiContext): Route[] => [
     access: 'admin',
     schema: {
       operationId: 'deleteReceiver',
-      summary: 'Removes a receiver of alerts',
+      summary: 'Removes an alert receiver',
       responses: { 200: receiverNameSchema },
     },
     handler: async ({ params: { name } }) => {
@@ -94,7 +94,7 @@ const receiverWriteRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'testReceiver',
       summary: 'Sends a test alert and its resolution to a receiver',
-      description: 'The leader sends them, without retries.',
+      description: 'The leader sends both notifications, without retries.',
       responses: { 200: receiverTestSchema },
     },
     handler: async ({ params: { name } }) => {

@@ -4,18 +4,18 @@ import { listingSchema } from '../response-schemas.ts'
 import { namedSchema, integer, list, oneOf, string, strings, time } from '../fields.ts'
 import { nullable, type Shape } from '../responses.ts'
 
-export const alertRowSchema = namedSchema('AlertRow', 'An alert that fires.', {
+export const alertRowSchema = namedSchema('AlertRow', 'A firing alert.', {
   rule: string('The name of the rule, such as `JangadaMachineLost`.'),
   severity: oneOf(['warning', 'critical']),
   summary: string('The problem in a few words.'),
-  description: string('The cause and the next step. Empty for the scope `monitor`.'),
-  machine: string('The id of the machine; empty if the alert is about no single machine.'),
-  unit: string('Empty if the alert is about no single unit.'),
+  description: string('The cause, and how to fix it. Empty for the scope `monitor`.'),
+  machine: string('The id of the machine; empty if the alert is not about a specific machine.'),
+  unit: string('The name of the unit; empty if the alert is not about a specific unit.'),
   sinceMs: time('When the leader first saw the problem.'),
 })
 export type AlertRow = Shape<typeof alertRowSchema>
 
-export const alertsResponseSchema = namedSchema('AlertsResponse', 'The alerts that fire.', {
+export const alertsResponseSchema = namedSchema('AlertsResponse', 'The firing alerts.', {
   ...listingSchema.properties,
   alerts: list(alertRowSchema, 'The critical alerts come first, then the newest.'),
 })
@@ -23,12 +23,12 @@ export type AlertsResponse = Shape<typeof alertsResponseSchema>
 
 const name = string('The name of the receiver.')
 
-export const receiverRowSchema = namedSchema('ReceiverRow', 'A receiver of alerts.', {
+export const receiverRowSchema = namedSchema('ReceiverRow', 'An alert receiver.', {
   name,
   kind: oneOf([...receiverKinds]),
   recipients: strings('The addresses to which e-mail is sent.'),
   changedMs: time('When the receiver was added or changed.'),
-  waiting: integer('The number of notifications that the receiver has yet to get.'),
+  waiting: integer('The number of notifications waiting for delivery.'),
   deliveredMs: nullable(time('When the receiver last accepted a notification.')),
   failure: nullable(
     string('Why the last attempt with the current settings failed, such as `HTTP 503`.'),
@@ -36,13 +36,9 @@ export const receiverRowSchema = namedSchema('ReceiverRow', 'A receiver of alert
 })
 export type ReceiverRow = Shape<typeof receiverRowSchema>
 
-export const receiversResponseSchema = namedSchema(
-  'ReceiversResponse',
-  'The receivers of alerts.',
-  {
-    receivers: list(receiverRowSchema),
-  },
-)
+export const receiversResponseSchema = namedSchema('ReceiversResponse', 'The alert receivers.', {
+  receivers: list(receiverRowSchema),
+})
 export type ReceiversResponse = Shape<typeof receiversResponseSchema>
 
 export const receiverNameSchema = namedSchema('ReceiverName', 'The receiver that was changed.', {
@@ -51,12 +47,10 @@ export const receiverNameSchema = namedSchema('ReceiverName', 'The receiver that
 
 export const receiverTestSchema = namedSchema(
   'ReceiverTest',
-  'The result of a test of a receiver.',
+  'The result of sending a test alert.',
   {
     name,
-    failure: nullable(
-      string('Why the receiver did not get the test, such as `HTTP 404`. Null if it has got it.'),
-    ),
+    failure: nullable(string('Why the delivery failed, such as `HTTP 404`. Null if it succeeded.')),
   },
 )
 export type ReceiverTest = Shape<typeof receiverTestSchema>

@@ -63,7 +63,8 @@ export const autoscalerRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'previewAutoscaler',
       summary: 'Shows what an autoscaler would have done in the last hour, and changes nothing',
-      description: 'A URL has no history, so the leader reads it once.',
+      description:
+        'A URL metric has no recorded history, so the leader reads only its current value.',
       body: settingsSchema,
       responses: { 200: dryRunSchema },
     },
@@ -83,7 +84,8 @@ const writeRoutes = (context: ApiContext): Route[] => [
       operationId: 'setAutoscaler',
       summary: 'Creates an autoscaler, or replaces all its settings',
       description:
-        'The name is that of a template, or `PROJECT-SERVICE@.service`. The autoscaler acts with the permissions of the caller.',
+        'The name is a template name, or `PROJECT-SERVICE@.service` for a Compose ' +
+        'service. The autoscaler acts with the permissions of the caller.',
       body: settingsSchema,
       responses: { 200: autoscalerNameSchema },
     },
@@ -102,7 +104,7 @@ const writeRoutes = (context: ApiContext): Route[] => [
     limitedTokens: 'filtered',
     schema: {
       operationId: 'deleteAutoscaler',
-      summary: 'Removes an autoscaler. Its instances stay',
+      summary: 'Removes an autoscaler, and keeps its instances',
       responses: { 200: autoscalerNameSchema },
     },
     handler: async ({ params: { name }, caller }) => {

@@ -8,10 +8,10 @@ const name = string('The template of the instances, such as `web@.service`.')
 
 const usageTargetSchema = namedSchema(
   'UsageTarget',
-  'The mean usage that each instance should have.',
+  'The target for the mean usage per instance.',
   fieldsOf(records.usageTargetSchema, {
     value: 'The amount.',
-    unit: '`percent`: of what the unit file reserves. `absolute`: processors, or bytes.',
+    unit: "`percent`: a percentage of the unit's reservation. `absolute`: CPU cores or bytes.",
   }),
 )
 const usageTargets = {
@@ -26,7 +26,7 @@ const { downWindowMs, ...counts } = fieldsOf(records.autoscalerSchema, {
 const { origin, ...urlFields } = fieldsOf(records.urlMetricSchema, {
   origin: 'The scheme, host and port of the URL.',
   field: 'The path to the number in a JSON response, such as `queue.length`.',
-  perInstance: 'The share of the value that one instance handles.',
+  perInstance: 'The target per instance: how much of the value one instance can handle.',
 })
 
 export const settingsSchema = namedSchema(
@@ -53,14 +53,12 @@ export type AutoscalerSettings = Shape<typeof settingsSchema>
 
 const readingSchema = namedSchema('MetricReading', 'The result of one metric.', {
   metric: oneOf(['cpu', 'memory', 'url']),
-  target: number(
-    'For each instance: processors, bytes, or a share of the value read from the URL.',
-  ),
+  target: number('The target per instance: CPU cores, bytes, or an amount of the URL metric.'),
   result: nullable(
     Type.Object(
       {
         value: number('The mean of the measured instances, or the value read from the URL.'),
-        needed: integer('The number of instances that this metric asks for.'),
+        needed: integer('The number of instances that this metric requires.'),
       },
       { description: 'Null without data.' },
     ),
@@ -75,15 +73,19 @@ const scalingFields = {
   reason: string('The cause of the decision.'),
 }
 
-export const roundSchema = namedSchema('AutoscalerRound', 'The last round of an autoscaler.', {
-  ageMs: number('The time since the round.'),
-  state: oneOf(
-    ['active', 'no-data', 'paused', 'blocked'],
-    '`no-data`: a metric has no data. `paused`: an instance is stopped. `blocked`: the instances cannot be changed.',
-  ),
-  ...scalingFields,
-  readings: list(readingSchema),
-})
+export const roundSchema = namedSchema(
+  'AutoscalerRound',
+  'The last round (evaluation of the metrics) of an autoscaler.',
+  {
+    ageMs: number('The time since the round.'),
+    state: oneOf(
+      ['active', 'no-data', 'paused', 'blocked'],
+      '`no-data`: a metric has no data. `paused`: an instance is stopped. `blocked`: the instances cannot be changed.',
+    ),
+    ...scalingFields,
+    readings: list(readingSchema),
+  },
+)
 export type AutoscalerRound = Shape<typeof roundSchema>
 
 export const autoscalerRowSchema = namedSchema('AutoscalerRow', 'An autoscaler.', {
@@ -100,7 +102,7 @@ export type AutoscalerRow = Shape<typeof autoscalerRowSchema>
 export const autoscalersResponseSchema = namedSchema('AutoscalersResponse', 'The autoscalers.', {
   autoscalers: list(
     autoscalerRowSchema,
-    '`lastRound` is null before the first round of a leader, and while no leader answers.',
+    '`lastRound` is null until the current leader has run a round, and while no leader is reachable.',
   ),
 })
 export type AutoscalersResponse = Shape<typeof autoscalersResponseSchema>
@@ -115,7 +117,7 @@ export const dryRunSchema = namedSchema('AutoscalerDryRun', 'A preview of an aut
     Type.Object(
       {
         startMs: time('The time of the first measurement within the last hour.'),
-        startCount: integer('The number of instances that the first measurement needs.'),
+        startCount: integer('The number of instances required at the first measurement.'),
         changes: list(Type.Object({ atMs: time('The time of the round.'), ...scalingFields })),
       },
       { description: 'A replay of the recorded CPU and memory usage. Null if none is recorded.' },

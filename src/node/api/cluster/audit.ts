@@ -28,7 +28,7 @@ const querySchema = Type.Object({
     minimum: 1,
     maximum: auditEntriesMax,
     default: 50,
-    description: 'The newest entries are returned.',
+    description: 'The maximum number of entries. The newest are returned.',
   }),
 })
 
@@ -39,7 +39,7 @@ export const auditRoutes = (context: ApiContext): Route[] => [
     access: 'admin',
     schema: {
       operationId: 'readAuditLog',
-      summary: 'Lists the changes and the refused requests, with their callers',
+      summary: 'Lists the audit log: changes and refused requests, with their callers',
       querystring: querySchema,
       responses: { 200: auditResponseSchema },
     },

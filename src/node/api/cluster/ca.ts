@@ -30,7 +30,7 @@ export const caRoutes = (context: ApiContext): Route[] => [
     access: 'admin',
     schema: {
       operationId: 'getCa',
-      summary: 'The CA of the cluster, and the machines with its certificates',
+      summary: 'The cluster CA, and which machines have a certificate from it',
       responses: { 200: caResponseSchema },
     },
     handler: () => readResponse(context),

@@ -51,14 +51,14 @@ const listQuery = Type.Object({
     Type.Integer({
       minimum: 0,
       maximum: 9e12,
-      description: 'Leaves out earlier events. In ms since 1970.',
+      description: 'Only events from this time on, in Unix milliseconds.',
     }),
   ),
   limit: Type.Optional(
     Type.Integer({
       minimum: 1,
       maximum: eventsMax,
-      description: `The number of events, counted from the latest. The default is ${eventsDefault}, or with \`since\` the maximum.`,
+      description: `The number of most recent events to return. The default is ${eventsDefault}, or with \`since\` the maximum.`,
     }),
   ),
 })
@@ -69,13 +69,14 @@ const watchQuery = Type.Object({
       minimum: 0,
       maximum: 999_999_999_999_999,
       description:
-        'The revision of a list, or of the last batch received. By default the current revision.',
+        'Stream the events after this revision. Take it from a list response or from ' +
+        'the last batch received. The default is the current revision.',
     }),
   ),
 })
 
 const eventBatchSchema = namedSchema('EventBatch', 'New events.', {
-  revision: integer('The client has now got all events up to this revision.'),
+  revision: integer('All events up to this revision have been sent.'),
   events: list(publicEventSchema, 'The oldest comes first. May be empty.'),
 })
 export type EventBatch = Shape<typeof eventBatchSchema>
@@ -103,8 +104,8 @@ export const eventRoutes = (context: ApiContext): Route[] => [
       operationId: 'watchEvents',
       summary: 'Streams new events',
       description:
-        'The stream continues through a change of the leader. A client that connects again, to any node, passes the ' +
-        'last revision in `after` or `Last-Event-ID`, and gets every event that it has missed and that is still kept.',
+        'The stream survives leader changes. To resume on any node, pass the last revision in `after` ' +
+        'or `Last-Event-ID`. The node then sends all missed events that are still stored.',
       querystring: watchQuery,
       responses: {
         200: serverSentEvents(

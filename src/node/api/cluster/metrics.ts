@@ -34,15 +34,21 @@ const historyQuery = Type.Object({
   }),
 })
 
-const historyResponseSchema = namedSchema('MetricsHistoryResponse', 'Series of the same length.', {
-  startMs: time('The time of the first point. A young history starts later than the range.'),
-  stepMs: number('The time between two points. A point is the mean of its step.'),
-  series: map(
-    list(nullable(number())),
-    `The points by name, with null where nothing was measured: ${usageSeries.join(', ')}. ` +
-      `The cluster also has ${clusterSeries.slice(usageSeries.length).join(', ')}.`,
-  ),
-})
+const historyResponseSchema = namedSchema(
+  'MetricsHistoryResponse',
+  'Time series, all with the same number of points.',
+  {
+    startMs: time(
+      'The time of the first point. It is later than requested if the history is shorter than the range.',
+    ),
+    stepMs: number('The time between two points. A point is the mean of its step.'),
+    series: map(
+      list(nullable(number())),
+      `The points by name, with null where nothing was measured: ${usageSeries.join(', ')}. ` +
+        `The cluster also has ${clusterSeries.slice(usageSeries.length).join(', ')}.`,
+    ),
+  },
+)
 
 const loadsResponseSchema = namedSchema(
   'MachineLoadsResponse',
@@ -52,7 +58,7 @@ const loadsResponseSchema = namedSchema(
     machines: list(
       namedSchema('MachineLoad', 'The usage of one machine.', {
         machine: string('The id of the machine.'),
-        cpuCores: number('The number of processors in use.'),
+        cpuCores: number('The number of CPU cores in use.'),
         memoryBytes: number('The memory in use, without caches.'),
       }),
       'The ready machines that have reported.',
@@ -69,7 +75,7 @@ export const metricsRoutes = (context: ApiContext): Route[] => [
     limitedTokens: 'filtered',
     schema: {
       operationId: 'listMachineLoads',
-      summary: 'The latest use of processors and memory on every ready machine',
+      summary: 'The latest CPU and memory usage of every ready machine',
       responses: { 200: loadsResponseSchema },
     },
     handler: async ({ caller }) => {
@@ -86,7 +92,8 @@ export const metricsRoutes = (context: ApiContext): Route[] => [
     access: 'monitor',
     schema: {
       operationId: 'getMachineMetrics',
-      summary: 'All metrics of a machine, whatever the setting `status` hides on /metrics',
+      summary:
+        'All metrics of a machine, including those that the setting `status` hides on /metrics',
       responses: { 200: plainText("The metrics in Prometheus' text format.") },
     },
     handler: async ({ params, caller }, reply) => {
@@ -112,7 +119,7 @@ function historyRoutes(context: ApiContext): Route[] {
       schema: {
         ...schema,
         operationId: 'getClusterHistory',
-        summary: 'Up to one day of the main metrics of the cluster',
+        summary: 'The history of the main cluster metrics, for up to one day',
       },
       handler: ({ query, caller }) => read(caller, { kind: 'cluster' }, query.rangeSeconds),
     }),
@@ -123,7 +130,7 @@ function historyRoutes(context: ApiContext): Route[] {
       schema: {
         ...schema,
         operationId: 'getMachineHistory',
-        summary: 'Up to one day of the usage of a machine',
+        summary: 'The usage history of a machine, for up to one day',
       },
       handler: async ({ params, query, caller }) => {
         const { id } = await findVisibleMachine(context, caller, params.machine)
@@ -137,8 +144,9 @@ function historyRoutes(context: ApiContext): Route[] {
       schema: {
         ...schema,
         operationId: 'getUnitHistory',
-        summary: 'Up to one day of the usage of a unit, or of all instances of a template',
-        description: 'A destroyed unit keeps its history. An unknown name has series of nulls.',
+        summary: "The usage history of a unit or of a template's instances, for up to one day",
+        description:
+          'A destroyed unit keeps its history. For an unknown name, all points are null.',
       },
       handler: ({ params, query, caller }) =>
         read(caller, unitScope(params.name), query.rangeSeconds),

@@ -30,7 +30,7 @@ const secretSchema = Type.Object({
   ),
   encoding: Type.Optional(
     Type.Enum(['utf8', 'base64'], {
-      description: 'How `value` is written. The default is `utf8`.',
+      description: 'How `value` is encoded. The default is `utf8`.',
     }),
   ),
   allowed: Type.Optional(
@@ -38,7 +38,8 @@ const secretSchema = Type.Object({
       minItems: 1,
       maxItems: 64,
       description:
-        'Patterns of the units that may use the secret, as for tokens. If absent, the patterns do not change, and every unit may use a new secret.',
+        'Patterns of the units that may use the secret, as for tokens. If absent, an existing ' +
+        'secret keeps its patterns, and a new secret is available to all units.',
     }),
   ),
 })

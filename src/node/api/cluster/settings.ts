@@ -21,7 +21,7 @@ import { readAndRequireFeature } from './feature-level.ts'
 const changesSchema = Type.Object({
   settings: Type.Record(Type.String({ maxLength: 64 }), Type.String({ maxLength: 256 }), {
     maxProperties: 64,
-    description: 'By setting name; an empty text restores the default.',
+    description: 'The new values, by setting name. An empty string restores the default.',
   }),
 })
 

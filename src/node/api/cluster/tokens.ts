@@ -28,7 +28,9 @@ const requestSchema = Type.Object({
   units: permissionsFields.units,
   machines: permissionsFields.machines,
   roleCeiling: Type.Optional(
-    Type.Enum(['worker', 'voter'], { description: 'For the machines that join with the token.' }),
+    Type.Enum(['worker', 'voter'], {
+      description: 'The highest role of the machines that join with the token.',
+    }),
   ),
   uses: Type.Optional(
     Type.Integer({

@@ -35,7 +35,7 @@ import {
   startUpgrade,
   type UpgradeConditions,
 } from '../../../core/upgrade/requests.ts'
-import type { Program, ProgramFile } from '../../../ports/host/program.ts'
+import type { ProgramManager, ProgramFile } from '../../../ports/host/program.ts'
 import { readClusterWithFiles, timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { findUnmovableUnits } from '../../cluster-state/drain-progress.ts'
 import { manifestOf, readImageVersions } from '../../cluster-state/image-versions.ts'
@@ -131,7 +131,8 @@ const imageRoutes = (context: ApiContext): Route[] => [
     bodyFormat: 'bytes',
     schema: {
       operationId: 'startImageUpgrade',
-      summary: 'Reboots the machines of a system image with the image in the body',
+      summary:
+        'Upgrades a system image to the one in the body, and reboots the machines that use it',
       querystring: imageQuery,
       responses: { 200: upgradeResponseSchema },
     },
@@ -170,7 +171,7 @@ export const upgradeRoutes = (context: ApiContext): Route[] => [
     access: 'read',
     schema: {
       operationId: 'getUpgrade',
-      summary: 'The last upgrade, and the machines in the order of their turns',
+      summary: 'The last upgrade, with the machines in upgrade order',
       querystring: statusQuery,
       responses: { 200: upgradeResponseSchema },
     },
@@ -190,15 +191,10 @@ export const upgradeRoutes = (context: ApiContext): Route[] => [
       [
         'accept',
         'acceptUpgrade',
-        'Lets the cluster use features that the earlier release does not know',
+        'Enables the features that the previous release does not support',
         acceptUpgrade,
       ],
-      [
-        'back',
-        'revertUpgrade',
-        'Returns all machines to the release from before the upgrade',
-        revertUpgrade,
-      ],
+      ['back', 'revertUpgrade', 'Rolls all machines back to the previous release', revertUpgrade],
     ] as const
   ).map(([name, operationId, summary, decide]) =>
     route({
@@ -295,7 +291,7 @@ async function planImageUpgrade(
   return { machines: rows.map((row) => ({ ...row, unmovableUnits: units.get(row.id) ?? [] })) }
 }
 
-function requireProgram({ program }: ApiContext): Program {
+function requireProgram({ program }: ApiContext): ProgramManager {
   if (program !== undefined) return program
   throw new JangadaError('JGD_NOT_FOUND', 'this node does not run from a jangada binary', {
     hint: 'start the upgrade on a machine with an installed binary',

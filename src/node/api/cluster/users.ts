@@ -38,7 +38,7 @@ const requestSchema = Type.Object({
   csrPem: Type.String({ description: 'A certificate request (PKCS#10), as PEM.' }),
   replace: Type.Optional(
     Type.Boolean({
-      description: 'Replace the user of this name, and so revoke the earlier certificate.',
+      description: 'Replace an existing user with this name, which revokes the old certificate.',
     }),
   ),
 })
@@ -101,7 +101,7 @@ export const userRoutes = (context: ApiContext): Route[] => [
     access: 'admin',
     schema: {
       operationId: 'deleteUser',
-      summary: 'Removes a user, whose certificate is then invalid',
+      summary: 'Removes a user and revokes the certificate',
       responses: { 200: removedSchema },
     },
     handler: async ({ params: { name } }) => {

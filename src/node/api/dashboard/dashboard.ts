@@ -16,8 +16,8 @@ import { Feeds } from './feeds.ts'
 import { LiveCluster } from './live-cluster.ts'
 import { type Overview, overviewOf } from './overview.ts'
 import { buildPage, problemCounts } from './pages/pages.ts'
-import { detailFor, loadingNotice, noticeOf, type PageSource } from './pages/source.ts'
-import type { Frame, PageName, PageQuery, View } from './views.ts'
+import { visibilityFor, loadingNotice, noticeOf, type PageSource } from './pages/source.ts'
+import type { PageChrome, PageName, PageQuery, View } from './views.ts'
 import { WorkQueue } from './work-queue.ts'
 
 /**
@@ -25,7 +25,7 @@ import { WorkQueue } from './work-queue.ts'
  * covers: the quorum, the load of machines, and the keys of the key-value store.
  */
 const tickMs = 1000
-const keepFollowingMs = 600_000
+const keepWatchingMs = 600_000
 /**
  * The initial HTML response waits at most this long for the records that its page needs. After that, the page shows a
  * loading notice.
@@ -53,13 +53,15 @@ export interface PageRequest {
 }
 
 interface Audience {
-  readonly scope: Frame['scope']
+  readonly scope: PageChrome['scope']
+  /** The scope and limits as a token stores them. Used in the keys of shared feeds and cached responses. */
   readonly clientPermissions: ClientPermissions
+  /** Derived from `clientPermissions`, in the form that access checks use. */
   readonly permissions: Permissions
 }
 
 /** The state that exists while the dashboard watches the cluster's records. */
-interface Following {
+interface WatchState {
   readonly live: LiveCluster
   /** Keyed by the JSON of `Permissions.limits`. Cleared after each change. */
   readonly overviews: Map<string, Overview>
@@ -77,7 +79,7 @@ export class Dashboard {
   readonly #context: ApiContext
   readonly #stopSignal: AbortSignal
   readonly #lanes: Readonly<Record<'public' | 'signedIn', Lane>>
-  #following: Following | undefined
+  #watchState: WatchState | undefined
   #usedAtMs = 0
   /** Settles at the next change. */
   #change = Promise.withResolvers<void>()
@@ -103,7 +105,7 @@ export class Dashboard {
   async render<T>(request: PageRequest, render: (view: View) => T): Promise<T> {
     const { queue } = this.#laneOf(request)
     if (await this.#isHidden(request)) return queue.run(() => render(hiddenView))
-    const { live } = this.#follow()
+    const { live } = this.#ensureWatching()
     const startMs = this.#context.clock.monotonicMs()
     await this.#waitUntil(startMs + recordsWaitMs, async () => canBuild(live, request.name))
     let view: View | undefined
@@ -111,7 +113,7 @@ export class Dashboard {
       const built = await queue.run(() => this.#build(request))
       view = built.view
       const isLarge =
-        live.progress === 'machines' && live.shared.machines.size > smallClusterMachinesMax
+        live.progress === 'all-but-units' && live.shared.machines.size > smallClusterMachinesMax
       return built.isComplete || isLarge
     })
     return queue.run(() => render(view as View))
@@ -137,7 +139,7 @@ export class Dashboard {
   async #isHidden({ caller }: PageRequest): Promise<boolean> {
     if ('permissions' in caller) return false
     const settings =
-      this.#following?.live.settings.get('cluster') ??
+      this.#watchState?.live.settings.get('cluster') ??
       (await readLocalRecord(this.#context.store, clusterSettings, 'cluster'))
     return settings?.value.status === 'off'
   }
@@ -161,13 +163,13 @@ export class Dashboard {
 
   #build(request: PageRequest): { view: View; isComplete: boolean } {
     const { name, query, caller } = request
-    const following = this.#follow()
-    const { live, member } = following
+    const watchState = this.#ensureWatching()
+    const { live, member } = watchState
     const { cache } = this.#laneOf(request)
     const audience = audienceOf(caller)
-    if (detailFor({ live, scope: audience.scope }) === 'off')
+    if (visibilityFor({ live, scope: audience.scope }) === 'off')
       return { view: hiddenView, isComplete: true }
-    const frame = frameOf(this.#context, audience, member)
+    const frame = pageChromeOf(this.#context, audience, member)
     if (!canBuild(live, name) || member === undefined) {
       return { view: { frame, page: loadingNotice }, isComplete: false }
     }
@@ -177,14 +179,14 @@ export class Dashboard {
       const source: PageSource = {
         ...{ query, live, member, scope: audience.scope },
         nowMs: Math.round(this.#context.clock.wallMs() / tickMs) * tickMs,
-        overview: overviewFor(following, audience),
+        overview: overviewFor(watchState, audience),
         getCached: (apiRequest) => {
           const response = cache.get<never>(audience.clientPermissions, apiRequest)
           if (response.isRefreshing) isComplete = false
           return response
         },
       }
-      if (detailFor(source) === 'counts' && name !== 'cluster') throw notPublicError('counts')
+      if (visibilityFor(source) === 'counts' && name !== 'cluster') throw notPublicError('counts')
       const problems = problemCounts(source)
       return {
         view: { frame: { ...frame, problems, isCounting }, page: buildPage(name, source) },
@@ -196,9 +198,9 @@ export class Dashboard {
     }
   }
 
-  #follow(): Following {
+  #ensureWatching(): WatchState {
     this.#usedAtMs = this.#context.clock.monotonicMs()
-    if (this.#following !== undefined) return this.#following
+    if (this.#watchState !== undefined) return this.#watchState
     const stop = new AbortController()
     const signal = AbortSignal.any([stop.signal, this.#stopSignal])
     const overviews = new Map<string, Overview>()
@@ -206,23 +208,23 @@ export class Dashboard {
       overviews.clear()
       this.#refresh('change')
     })
-    this.#following = { live, overviews, member: undefined }
-    void this.#tickWhileUsed(this.#following, signal).finally(() => stop.abort())
-    return this.#following
+    this.#watchState = { live, overviews, member: undefined }
+    void this.#tickWhileUsed(this.#watchState, signal).finally(() => stop.abort())
+    return this.#watchState
   }
 
   /**
-   * Runs the periodic refresh until the dashboard has been unused for `keepFollowingMs`. An open stream counts as use,
+   * Runs the periodic refresh until the dashboard has been unused for `keepWatchingMs`. An open stream counts as use,
    * because each tick builds its view.
    */
-  async #tickWhileUsed(following: Following, signal: AbortSignal): Promise<void> {
+  async #tickWhileUsed(watchState: WatchState, signal: AbortSignal): Promise<void> {
     const { clock, store } = this.#context
     while (!signal.aborted) {
-      following.member = await store.view().catch(() => markStale(following.member))
+      watchState.member = await store.view().catch(() => markStale(watchState.member))
       this.#refresh('tick')
       await sleep(clock, tickMs, signal)
-      if (clock.monotonicMs() - this.#usedAtMs < keepFollowingMs) continue
-      this.#following = undefined
+      if (clock.monotonicMs() - this.#usedAtMs < keepWatchingMs) continue
+      this.#watchState = undefined
       return
     }
   }
@@ -240,11 +242,11 @@ export class Dashboard {
 
 const canBuild = ({ progress }: LiveCluster, name: PageName): boolean =>
   progress === 'all' ||
-  (progress === 'machines' && !['units', 'unit', 'machine', 'job'].includes(name))
+  (progress === 'all-but-units' && !['units', 'unit', 'machine', 'job'].includes(name))
 
-/** While no member is reachable, the node keeps its last view and marks it as stale. */
-const markStale = (view: MemberView | undefined): MemberView | undefined =>
-  view && { ...view, hasQuorum: false, staleForMs: view.staleForMs + tickMs }
+/** While no member is reachable, the node keeps the last known Raft status and marks it as stale. */
+const markStale = (status: MemberView | undefined): MemberView | undefined =>
+  status && { ...status, hasQuorum: false, staleForMs: status.staleForMs + tickMs }
 
 function audienceOf(caller: Caller): Audience {
   const { scope, units, machines } =
@@ -258,18 +260,18 @@ function audienceOf(caller: Caller): Audience {
   }
 }
 
-function overviewFor({ live, overviews }: Following, { permissions }: Audience): Overview {
+function overviewFor({ live, overviews }: WatchState, { permissions }: Audience): Overview {
   const key = JSON.stringify(permissions.limits ?? null)
   const overview = overviews.get(key) ?? overviewOf(live, permissions)
   overviews.set(key, overview)
   return overview
 }
 
-const frameOf = (
+const pageChromeOf = (
   { clusterId, machineName, version }: ApiContext,
   { scope, permissions }: Audience,
   member: MemberView | undefined,
-): Frame => ({
+): PageChrome => ({
   cluster: clusterId,
   node: machineName,
   version,

@@ -64,7 +64,7 @@ export class LiveCluster {
       startFollowing({ store: reader, clock, log, range, copy, signal }).listed
     // The units come last, because they take the longest, and most pages can be shown without them.
     void Promise.all(this.#views.map((view) => start(view.kind.range, view))).then(() => {
-      this.#progress = 'machines'
+      this.#progress = 'all-but-units'
       onChange()
       for (const kind of Object.keys(unitKinds) as UnitRecordKind[]) {
         void start(unitKinds[kind].range, this.#copyForUnits(kind))
@@ -72,8 +72,8 @@ export class LiveCluster {
     })
   }
 
-  /** How much has been loaded. `machines` means all records except those of `units`. */
-  get progress(): 'nothing' | 'machines' | 'all' {
+  /** Which records have been loaded so far. */
+  get progress(): 'nothing' | 'all-but-units' | 'all' {
     return this.#progress
   }
 

@@ -13,7 +13,8 @@ export interface Overview {
   readonly records: ClusterRecords
   /** Sorted by name, without the machines that have left. */
   readonly machines: readonly MachineRecord[]
-  readonly groups: UnitGroups
+  /** The visible units and their health counts, by service and by machine. */
+  readonly unitIndex: UnitGroups
   /** True if the viewers may see only some units or machines. */
   readonly isLimited: boolean
   unit(name: string): ListedUnit | undefined
@@ -44,7 +45,7 @@ export function overviewOf(live: LiveCluster, permissions: Permissions): Overvie
   return {
     ...{ records: visible, isLimited },
     machines: [...visible.machines.values()].filter(({ status }) => status !== 'left'),
-    groups: isLimited ? groupsOf(units) : live.units.groups,
+    unitIndex: isLimited ? groupsOf(units) : live.units.groups,
     unit: (name) => [live.units.get(name)].find((unit) => unit !== undefined && maySee(unit)),
     maySeeJob: (job) => job.desired !== 'removed' && hasJobAccess(permissions, job.name, job),
     events: () => (events ??= visibleEvents(live.newestEvents)),

@@ -70,7 +70,11 @@ export function dashboardRoutes(context: ApiContext, apiRoutes: readonly Route[]
       method: 'GET',
       url: '/live',
       isEndless: true,
-      schema: { summary: "The changes of a dashboard's page", hide: true, querystring: liveQuery },
+      schema: {
+        summary: 'Streams the updates of a dashboard page',
+        hide: true,
+        querystring: liveQuery,
+      },
       handler: ({ caller, query, client }, reply) => {
         const request = {
           name: query.view,

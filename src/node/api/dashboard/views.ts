@@ -56,12 +56,12 @@ export interface Screen {
 }
 
 export interface View {
-  readonly frame: Frame
+  readonly frame: PageChrome
   readonly page: Page
 }
 
-/** The parts that all pages show. */
-export interface Frame {
+/** The data for the header, tabs and warnings that surround every page. */
+export interface PageChrome {
   readonly cluster: string
   /** The name of the machine that has built the view. */
   readonly node: string
@@ -131,7 +131,8 @@ export interface MachineLink {
   readonly name: string
 }
 
-export interface MachineSlot extends MachineLink {
+/** A machine as the cluster page draws it in its rack. */
+export interface MachineTile extends MachineLink {
   readonly health: Health
   /** `ready`, `lost`, `draining`, `switching off`, `off`, `waking`, or the conditions. */
   readonly state: string
@@ -144,7 +145,7 @@ export interface MachineSlot extends MachineLink {
   readonly jobInstances: number
 }
 
-export interface MachineItem extends MachineSlot {
+export interface MachineItem extends MachineTile {
   readonly address: string
   readonly labels: readonly string[]
 }
@@ -207,7 +208,7 @@ export interface ClusterPage {
          * The machines, with one rack per failure domain and one slot per machine. Machines without a failure domain
          * are in a rack whose name is empty.
          */
-        readonly racks: readonly { readonly name: string; readonly slots: readonly MachineSlot[] }[]
+        readonly racks: readonly { readonly name: string; readonly slots: readonly MachineTile[] }[]
         /** The jobs that run. */
         readonly jobs: Paged<JobItem>
         readonly services: Paged<ServiceItem>
@@ -246,6 +247,7 @@ export interface MachinePage {
 
 export interface UnitsPage {
   readonly kind: 'units'
+  /** A service is a template with its instances, or a single unit. It need not be a Compose service. */
   readonly services: Paged<ServiceItem>
 }
 
@@ -404,7 +406,7 @@ export interface MembersPage {
     readonly id: number
     readonly machine: MachineLink
     readonly address: string
-    readonly role: MachineSlot['role']
+    readonly role: MachineTile['role']
     readonly health: Health
     readonly state: string
     readonly progress: string

@@ -38,7 +38,7 @@ export const stateRoutes = ({ store }: ApiContext): Route[] => [
     limitedTokens: 'filtered',
     schema: {
       operationId: 'fleetGetUnitState',
-      summary: 'The state of a unit; on several machines, the state on the first',
+      summary: 'The state of a unit (on its first machine, if it runs on several)',
       responses: { 200: unitStateSchema },
     },
     handler: async ({ params, caller }, reply) => {

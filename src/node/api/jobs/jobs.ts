@@ -61,7 +61,7 @@ export const jobRoutes = (context: ApiContext): Route[] => [
     limitedTokens: 'filtered',
     schema: {
       operationId: 'startJob',
-      summary: 'Starts a job. Its name must be free',
+      summary: 'Starts a job. Its name must not be in use',
       body: newJobSchema,
       responses: { 201: startedJobSchema },
     },
@@ -103,7 +103,7 @@ const changeRoutes = (context: ApiContext): Route[] => [
     method: 'POST',
     url: '/v1/jobs/:name/stop',
     operationId: 'stopJob',
-    summary: 'Stops the instances of a job. Its results stay',
+    summary: 'Stops the instances of a job, and keeps its results',
     decide: decideStop,
   }),
   changeRoute(context, {
@@ -129,7 +129,7 @@ const changeQuery = Type.Object({
   createdMs: Type.Optional(
     Type.Integer({
       description:
-        'Change the job only if it has this `createdMs`. A new job of the same name gives 404.',
+        'Change the job only if it has this `createdMs`. If a newer job has the same name, the response is 404.',
     }),
   ),
 })

@@ -26,7 +26,7 @@ import { nullable, type Shape } from '../responses.ts'
 
 export const jobTableSchema = Type.With(storedTableSchema, {
   title: 'JobTable',
-  description: 'A table that the cluster has stored. Pass it on as `table` of a new job.',
+  description: 'An uploaded table of job parameters. Pass it as `table` when you start a job.',
 })
 
 export const jobSettingsSchema = namedSchema(
@@ -34,13 +34,15 @@ export const jobSettingsSchema = namedSchema(
   'How a job runs its rows.',
   fieldsOf(jobSpecSchema, {
     batch:
-      'The maximum number of rows that one instance runs. If absent, each instance gets one row, as variables.',
-    parallel: 'The most instances at a time. The default is one for each processor of the cluster.',
-    ratePerSecond: 'The most instances that start in a second.',
-    attempts: 'How many times a row is tried before it has failed. The default is 1.',
+      'The maximum number of rows that one instance runs. If absent, ' +
+      'each instance gets one row, as environment variables.',
+    parallel:
+      'The maximum number of concurrent instances. The default is one per CPU core in the cluster.',
+    ratePerSecond: 'The maximum number of instances started per second.',
+    attempts: 'The number of attempts before a row counts as failed. The default is 1.',
     failuresAllowed:
-      'The job succeeds with up to this many failed rows, and starts no more rows once there are more. ' +
-      'If absent, all rows run, and the job fails if any row fails.',
+      'The number of failed rows to tolerate. Beyond that, the job starts no new instances ' +
+      'and fails. If absent, all rows run, and the job fails if any row fails.',
     timeoutMs: 'The time limit of each attempt.',
     deadlineMs: 'The time limit of the whole job, or of a rerun.',
     retentionMs:
@@ -58,13 +60,14 @@ export const newJobSchema = namedSchema(
       table: 'The response of `uploadJobTable`, or a range. If absent, the job has one row.',
     }),
     fileName: Type.Optional(
-      Type.String({ maxLength: 256, description: 'The name of the file in errors and warnings.' }),
+      Type.String({ maxLength: 256, description: 'The file name to show in errors and warnings.' }),
     ),
     fromUnit: Type.Optional(
       Type.String({
         maxLength: 256,
         description:
-          "The unit or template of the cluster that has this file. The job then stays within the permissions of the unit's submitter.",
+          'The unit or template from which `file` was copied. The job is then ' +
+          "limited to the permissions of that unit's submitter.",
       }),
     ),
     ...Type.Partial(Type.Object(jobSettingsSchema.properties)).properties,
@@ -75,12 +78,10 @@ export type NewJob = Type.Static<typeof newJobSchema>
 export const jobSummarySchema = namedSchema('JobSummary', 'A job and its progress.', {
   name: string('The name of the job. Its instances are the units `NAME@ROW.service`.'),
   state: oneOf([...jobStates]),
-  message: string(
-    'Why the job has failed or was stopped, or why it starts no more rows. Otherwise empty.',
-  ),
-  isBlocked: boolean('The job starts no more rows until the problem in `message` is solved.'),
+  message: string('Why the job has failed, was stopped or is blocked. Otherwise empty.'),
+  isBlocked: boolean('The job starts no new instances until the problem in `message` is solved.'),
   isStopping: boolean('A user has stopped the job, and it has not ended yet.'),
-  round: integer('From 1. Each rerun begins a new round.'),
+  round: integer('The number of the run: 1 at first, and one more for each rerun.'),
   schedule: nullable(string('The schedule that has started the job.')),
   createdMs: time('When the job was created.'),
   startedMs: time('When the current round began.'),
@@ -118,7 +119,7 @@ export const jobResponseSchema = namedSchema(
     file: string('The unit file. Empty for the scope `monitor`.'),
     columns: strings('The columns of the table. Empty for the scope `monitor`.'),
     history: fieldsOf(jobHistorySchema, {
-      samples: 'The counts of rows over the time of the current round, oldest first.',
+      samples: 'The row counts over time in the current round, oldest first.',
     }).samples,
   },
 )
@@ -129,7 +130,11 @@ export const jobChangeSchema = namedSchema('JobChange', 'The job after a change.
 })
 
 export const jobWarningsSchema = list(
-  Type.Object({ file: string(), line: integer('0: no single line.'), reason: string() }),
+  Type.Object({
+    file: string(),
+    line: integer('The line number; 0 if the warning is not about a specific line.'),
+    reason: string(),
+  }),
   'The settings of the file that have no effect, or an unexpected effect.',
 )
 
@@ -147,7 +152,7 @@ export const jobResultSchema = namedSchema(
     status: oneOf(['done', 'failed']),
     exitCode: nullable(integer('Null if no container has exited.')),
     message: string('Why the row has failed. Empty if it is done.'),
-    attempt: integer('From 1.'),
+    attempt: integer('The number of the attempt, from 1.'),
     machine: string('The id of the machine. Empty if the row never got one.'),
     machineName: string('The name of the machine.'),
     startedMs: time('When the container started.'),
@@ -156,7 +161,7 @@ export const jobResultSchema = namedSchema(
     output: string('The end of the output. In a batch, only one row has it.'),
     files: map(
       Type.Union([Type.Object({ text: string() }), Type.Object({ base64: string() })]),
-      'The files of the results directory, by path. A container has chosen the paths: check them before use.',
+      'The files in the results directory, by path. The container chooses the paths, so validate them before use.',
     ),
   },
 )

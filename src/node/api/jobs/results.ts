@@ -40,7 +40,11 @@ const resultsQuery = Type.Object({
   failed: Type.Boolean({ default: false, description: 'Only the rows that have failed.' }),
   files: Type.Boolean({ default: true, description: 'With `false`, `files` is empty.' }),
   limit: Type.Optional(
-    Type.Integer({ minimum: 1, maximum: jobLimits.rows, description: 'The most results to send.' }),
+    Type.Integer({
+      minimum: 1,
+      maximum: jobLimits.rows,
+      description: 'The maximum number of results.',
+    }),
   ),
 })
 type ResultsQuery = Type.Static<typeof resultsQuery>
@@ -55,7 +59,7 @@ export function jobResultRoutes(context: ApiContext): Route[] {
       url: '/v1/jobs/:name/results',
       schema: {
         operationId: 'readJobResults',
-        summary: 'Reads the result of each row that has one, even while the job runs',
+        summary: 'Reads the results so far, even while the job runs',
         querystring: resultsQuery,
         responses: { 200: jsonLines(jobResultLineSchema, 'The results in the order of the rows.') },
       },

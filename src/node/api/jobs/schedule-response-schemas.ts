@@ -11,10 +11,13 @@ const settingsFields = fieldsOf(scheduleSettingsSchema, {
   cron: 'A cron expression with five fields. An optional sixth field for the seconds goes in front.',
   timeZone: 'The time zone of `cron`, such as `Europe/Lisbon`. The default is `UTC`.',
   missed: '`skip`, the default: a missed run never starts. `run-once`: the latest one starts late.',
-  graceMs: 'A run that is later than this is missed. The default is 5 minutes.',
+  graceMs: 'A run counts as missed if it cannot start within this time. The default is 5 minutes.',
   overlap:
-    'While an earlier job runs, a run is skipped (`forbid`, the default), starts too (`allow`), or stops that job (`replace`).',
-  keep: 'The number of ended jobs that the schedule keeps, besides its last success. The default is 5.',
+    'What to do if an earlier job is still running: skip the run (`forbid`, the ' +
+    'default), run both (`allow`), or stop the earlier job (`replace`).',
+  keep:
+    'The number of ended jobs that the schedule keeps, in addition ' +
+    'to the latest successful job. The default is 5.',
 })
 
 export const newScheduleSchema = namedSchema('NewSchedule', 'A job, and when it starts.', {
@@ -26,7 +29,7 @@ export const newScheduleSchema = namedSchema('NewSchedule', 'A job, and when it 
 export type NewSchedule = Type.Static<typeof newScheduleSchema>
 
 export const scheduleRowSchema = namedSchema('Schedule', 'A schedule with its next and last run.', {
-  name: string('The name of the schedule. Its jobs are `NAME-TIME`.'),
+  name: string('The name of the schedule. Its jobs are named `NAME-TIME`.'),
   ...settingsFields,
   isPaused: boolean('The schedule starts no jobs.'),
   nextMs: nullable(time('When the next run is due. Null while the schedule is paused.')),

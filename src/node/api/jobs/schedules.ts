@@ -53,7 +53,7 @@ export const scheduleRoutes = (context: ApiContext): Route[] => [
     method: 'POST',
     url: '/v1/schedules/:name/resume',
     operationId: 'resumeSchedule',
-    summary: 'Resumes a schedule with its next run',
+    summary: 'Resumes a schedule from its next scheduled time',
     decide: (found, callerPermissions) => {
       requireMayRerun(callerPermissions, 'schedule', found.schedule.value)
       return decidePause(context, found, false)
@@ -63,7 +63,7 @@ export const scheduleRoutes = (context: ApiContext): Route[] => [
     method: 'DELETE',
     url: '/v1/schedules/:name',
     operationId: 'removeSchedule',
-    summary: 'Removes a schedule. Its jobs stay',
+    summary: 'Removes a schedule, and keeps its jobs',
     decide: (found) => decideRemoveSchedule(context, found),
   }),
 ]

@@ -68,7 +68,7 @@ const leaseField = Type.Optional(
 /** JSON numbers above this bound are not exact. */
 export const revisionSchema = Type.Integer({ minimum: 1, maximum: Number.MAX_SAFE_INTEGER })
 export const encodingSchema = Type.Optional(
-  withDescription(kvEncodingSchema, 'How values are written. The default is text where possible.'),
+  withDescription(kvEncodingSchema, 'How values are encoded. The default is text where possible.'),
 )
 /** The fields by which a request selects keys: see `selectionOf`. */
 export const selectionQuery = {
@@ -92,7 +92,7 @@ const readQuery = Type.Object({
     minimum: 1,
     maximum: keysPerPageMax,
     default: keysPerPageMax,
-    description: 'The largest number of keys in the response.',
+    description: 'The maximum number of keys in the response.',
   }),
   revision: Type.Optional(
     Type.With(revisionSchema, { description: 'Reads the keys as they were at this revision.' }),
@@ -115,7 +115,8 @@ const casSchema = Type.Object(
     expectedEncoding: encodingSchema,
     modRevision: Type.Optional(
       Type.Union([Type.Literal(0), revisionSchema], {
-        description: 'Instead of `expected`: the revision of the last write; 0 for no key.',
+        description:
+          "An alternative to `expected`: the revision of the key's last write, or 0 if the key must not exist.",
       }),
     ),
     value: Type.Union([Type.String(), Type.Null()]),
@@ -186,7 +187,7 @@ export const kvRoutes = (context: ApiContext): Route[] => [
     access: 'deploy',
     schema: {
       operationId: 'compareAndSwapKey',
-      summary: 'Writes a value if the key is as expected',
+      summary: 'Writes a value if the key has the expected value or revision (compare-and-swap)',
       querystring: Type.Object({ encoding: encodingSchema }),
       body: casSchema,
       responses: { 200: kvCasResponseSchema },

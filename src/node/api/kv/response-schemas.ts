@@ -16,7 +16,7 @@ const kvItemSchema = namedSchema('KvItem', 'A key with its value.', {
   createRevision: integer('The revision that created the key.'),
   modRevision: integer('The revision that last wrote the key.'),
   version: integer('The number of writes since the key was created; 1 for a new key.'),
-  lease: nullable(string('The id of the lease with which the key ends.')),
+  lease: nullable(string('The id of the lease that the key is attached to.')),
 })
 export type KvItem = Shape<typeof kvItemSchema>
 
@@ -43,7 +43,9 @@ export const kvListResponseSchema = namedSchema(
   {
     ...kvReadSchema.properties,
     items: list(kvItemSchema, 'Ordered by key.'),
-    more: boolean('Repeat the request with `after` set to the last key, and the same `revision`.'),
+    more: boolean(
+      'There are more keys: repeat the request with `after` set to the last key, and the same `revision`.',
+    ),
   },
 )
 export type KvListResponse = Shape<typeof kvListResponseSchema>
@@ -139,6 +141,6 @@ export const kvQuotaResponseSchema = namedSchema('KvQuotaResponse', 'The quota o
 })
 export type KvQuotaResponse = Shape<typeof kvQuotaResponseSchema>
 
-export const kvLeaseIdSchema = namedSchema('KvLeaseId', 'The lease that the request named.', {
+export const kvLeaseIdSchema = namedSchema('KvLeaseId', 'The lease in the request.', {
   id: kvLeaseSchema.properties.id,
 })

@@ -17,7 +17,8 @@ const compareSchema = Type.Object(
     target: Type.Enum(['value', 'version', 'createRevision', 'modRevision']),
     is: Type.Optional(Type.Enum(['=', '!=', '<', '>'])),
     to: Type.Union([Type.String(), Type.Integer({ minimum: 0 }), Type.Null()], {
-      description: 'A number; for `value` a text, or null for a key that does not exist.',
+      description:
+        'The operand: a number, or for the target `value` a string (null if the key does not exist).',
     }),
     encoding: encodingSchema,
   },

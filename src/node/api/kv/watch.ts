@@ -63,7 +63,7 @@ export function kvWatchRoutes(context: ApiContext): Route[] {
         responses: {
           200: serverSentEvents(
             { change: kvChangeSchema, progress: kvProgressSchema, error: errorBodySchema },
-            'The id of an event is a revision up to which the client has everything. `error` ends the stream.',
+            'The id of each event is a revision: all changes up to it have been sent. An `error` event ends the stream.',
           ),
         },
       },

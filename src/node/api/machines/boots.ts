@@ -40,7 +40,7 @@ export const bootRoutes = (context: ApiContext): Route[] => {
       access: 'monitor',
       schema: {
         operationId: 'listBoots',
-        summary: 'The boots of machines over the network, with the reason if one is stuck',
+        summary: 'Lists network boots, with the reason for any that is stuck',
         querystring: Type.Object({
           machine: Type.Optional(
             Type.String({

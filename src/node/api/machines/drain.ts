@@ -27,7 +27,7 @@ const drainSchema = Type.Object({
     Type.Integer({
       minimum: 0,
       maximum: deadlineMsMax,
-      description: 'Counted from now. Without it, the drain takes as long as it needs.',
+      description: 'The time limit of the drain, from now. By default there is no limit.',
     }),
   ),
   leaves: Type.Optional(
@@ -75,7 +75,7 @@ export function drainRoutes(context: ApiContext): Route[] {
       access: 'deploy',
       schema: {
         operationId: 'undrainMachine',
-        summary: 'Lets a machine take units again',
+        summary: 'Makes a drained machine schedulable again',
         responses: { 200: drainResponseSchema },
       },
       handler: ({ params: { id } }) => setDrain(id, undefined),

@@ -76,7 +76,7 @@ export const enrolmentRoutes = (context: ApiContext): Route[] => [
     isNeverForwarded: true,
     schema: {
       operationId: 'getNode',
-      summary: 'The node that answers',
+      summary: 'The node that received the request',
       responses: { 200: nodeResponseSchema },
     },
     handler: async (): Promise<NodeResponse> => ({

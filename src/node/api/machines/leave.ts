@@ -49,7 +49,8 @@ const leaveSchema = Type.Object({
   isOff: Type.Optional(
     Type.Boolean({
       description:
-        'The machine is certainly switched off. Its units with Fencing=stop start elsewhere, even if it has not reported their stop.',
+        'Confirms that the machine is switched off. Its units with Fencing=stop then ' +
+        'start elsewhere, even if it has not reported that they stopped.',
     }),
   ),
 })

@@ -34,7 +34,8 @@ const powerOffSchema = Type.Object({
   force: Type.Optional(
     Type.Boolean({
       description:
-        'Switch the machine off even if it might not wake again, others need it to boot or wake, or its volumes are only in memory.',
+        'Switch the machine off even if it might not wake again, other machines need ' +
+        'it in order to boot or wake, or its volumes are only in memory.',
     }),
   ),
 })
@@ -46,7 +47,7 @@ export const powerOffRoutes = (context: ApiContext): Route[] => [
     access: 'admin',
     schema: {
       operationId: 'powerOffMachine',
-      summary: 'Moves the units of a machine and switches it off, or declares a lost machine off',
+      summary: 'Drains a machine and switches it off, or marks a lost machine as off',
       body: powerOffSchema,
       responses: { 200: powerOffResponseSchema },
     },

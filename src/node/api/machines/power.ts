@@ -23,7 +23,7 @@ export const powerRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'powerOnMachine',
       summary:
-        'Switches a machine on by Wake-on-LAN, from a node on its link, or cancels its power-off',
+        'Switches a machine on by Wake-on-LAN, from a node on its LAN, or cancels its power-off',
       description: 'Only the scope `admin` can cancel a power-off that an operator has asked for.',
       responses: { 200: powerOnResponseSchema },
     },

@@ -66,7 +66,7 @@ const changesSchema = Type.Object({
   name: Type.String({ maxLength: 64 }),
   settings: Type.Record(Type.String({ maxLength: 64 }), Type.String({ maxLength: 16_384 }), {
     maxProperties: 32,
-    description: 'By setting name; an empty string removes the setting.',
+    description: 'The new values, by setting name. An empty string removes the setting.',
   }),
   cloudConfig: Type.Optional(
     Type.String({

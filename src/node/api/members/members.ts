@@ -32,7 +32,7 @@ const transferSchema = Type.Object({
 })
 const preferenceSchema = Type.Object({
   preference: Type.Enum(['auto', 'voter', 'worker', 'as-is'], {
-    description: '`as-is` makes the current role permanent.',
+    description: '`as-is` pins the current role.',
   }),
   force: Type.Optional(
     Type.Boolean({

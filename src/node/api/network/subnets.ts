@@ -48,7 +48,7 @@ const changesSchema = Type.Object({
   settings: Type.Record(Type.String({ maxLength: 64 }), Type.String({ maxLength: 1024 }), {
     minProperties: 1,
     maxProperties: 16,
-    description: 'By setting name; an empty text restores the default.',
+    description: 'The new values, by setting name. An empty string restores the default.',
   }),
 })
 

@@ -44,7 +44,7 @@ const introduction = [
   '`/run/jangada/jangada.sock`, where root needs no credential. Any node answers for the whole cluster.',
   'The scopes are `monitor`, `read`, `deploy` and `admin`, and each includes the earlier ones.',
   'Later releases add fields, so a client must ignore the fields that it does not know.',
-  'The schema of a stream is the array of its lines or events.',
+  'A streaming response is described as an array of its lines or events.',
 ].join(' ')
 
 const securitySchemes = {
@@ -76,11 +76,11 @@ const pathParameters: Readonly<Record<string, string>> = {
   tokens: 'The id of the token.',
   users: 'The name of the user.',
   images: 'The name of the system image.',
-  leases: 'The id of a lease of keys; the MAC address or IP address of a DHCP lease.',
+  leases: 'For a store lease, its id. For a DHCP lease, its MAC address or IP address.',
   volumes: 'The name of the volume.',
   registries: 'The host of the registry, with its port if it has one.',
   secrets: 'The name of the secret.',
-  receivers: 'The name of the receiver of alerts.',
+  receivers: 'The name of the alert receiver.',
   autoscalers: 'The template of the instances, such as `web@.service`.',
 }
 
@@ -164,7 +164,7 @@ function describeAccess({ access, limitedTokens, listeners }: Route): string {
     const isPlain = listeners?.includes('plain') === true
     return `Needs no credential.${isPlain ? ' Port 7380 serves it too, without TLS.' : ''}`
   }
-  const limits = limitedTokens === 'filtered' ? 'reaches only those' : 'is refused'
+  const limits = limitedTokens === 'filtered' ? 'has access only to them' : 'is refused'
   return `Needs the scope \`${access}\`. A credential that is limited to some units or machines ${limits}.`
 }
 

@@ -81,7 +81,7 @@ export const blobRoutes = (context: ApiContext): Route[] => [
     auditsOutcomeLater: true,
     schema: {
       operationId: 'buildImage',
-      summary: 'Builds an image and stores it as a blob; answers with lines of JSON',
+      summary: 'Builds an image and stores it as a blob; responds with JSON lines',
       body: buildSchema,
       responses: {
         200: jsonLines(buildLineSchema, 'The output of the build, and then its result.'),

@@ -54,7 +54,9 @@ const deploymentSchema = Type.Object({
   }),
   basedOn: Type.Integer({
     minimum: 0,
-    description: 'The number of the revision that the client has read; 0 for a new project.',
+    description:
+      'The revision that the client last read; 0 for a new project. ' +
+      'The request fails if the project has changed since.',
   }),
   rollsBack: Type.Optional(
     Type.Object(
@@ -65,7 +67,8 @@ const deploymentSchema = Type.Object({
           Type.Array(Type.String({ maxLength: 256 }), {
             maxItems: projectUnitsMax,
             description:
-              'The units that were running before the deployment. For these, even exit code 0 is a failure.',
+              'The units that were running before the deployment. If one of ' +
+              'them exits, the update fails, even with exit code 0.',
           }),
         ),
       },
@@ -171,7 +174,7 @@ const pauseRoute = (context: ApiContext): Route =>
     access: 'deploy',
     schema: {
       operationId: 'pauseProjectAutoscalers',
-      summary: 'Pauses the autoscalers of services until a deployment starts these services',
+      summary: 'Pauses the autoscalers of services until a deployment starts the services again',
       description:
         'Services without an autoscaler are ignored. The response lists all paused services.',
       body: serviceNamesSchema,

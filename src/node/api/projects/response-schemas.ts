@@ -20,7 +20,9 @@ export const serviceSchema = namedSchema(
     canary: 'Only the first `replicas` instances have `file`. The others keep `otherFile`.',
     ports: 'The published ports as the client shows them, such as `8080->80/tcp`.',
     build:
-      'Only if the cluster builds the image. The image is not rebuilt while `inputs` is unchanged. The node sets `isUnprivileged` if an unprivileged caller records the build; do not reuse that image for a privileged service.',
+      'Only if the cluster builds the image. The image is not rebuilt while `inputs` is ' +
+      'unchanged. The node sets `isUnprivileged` if an unprivileged caller submitted the ' +
+      'build. Do not reuse such an image for a privileged service.',
   }),
 )
 export type ServiceRecord = Shape<typeof serviceSchema>
@@ -32,21 +34,25 @@ const projectRowSchema = namedSchema('ProjectRow', 'A set of units that are depl
     Type.Object({
       number: revisionNumberField,
       createdMs: time('When the revision was deployed.'),
-      rollbackCause: Type.Optional(string('For an automatic rollback: the failure behind it.')),
+      rollbackCause: Type.Optional(
+        string('For an automatic rollback: the failure that caused it.'),
+      ),
     }),
-    'The kept revisions, the current one last.',
+    'The stored revisions. The current one comes last.',
   ),
   watchedUnits: strings('The leader rolls back if one of these units fails during the update.'),
   networks: list(
     Type.Object({
       name: string(),
-      isSpread: boolean('The network is in the overlay, and not a bridge on one machine.'),
+      isSpread: boolean(
+        'The project uses the overlay network across machines, not a bridge on one machine.',
+      ),
     }),
     'The networks of its units.',
   ),
   units: list(
     Type.Object({ ...unitRowSchema.properties, service: serviceNameField }),
-    'The rows of the current units, and of earlier units that have not stopped yet.',
+    'The states of the current units, and of earlier units that have not stopped yet.',
   ),
 })
 export type ProjectRow = Shape<typeof projectRowSchema>
@@ -96,7 +102,7 @@ export const buildLineSchema = Type.Union(
 export type BuildLine = Shape<typeof buildLineSchema>
 
 export const projectSecretSchema = namedSchema('ProjectSecret', 'A stored secret of a project.', {
-  name: string('The name for unit files. Each value of the secret gets a name of its own.'),
+  name: string('The name by which unit files refer to the secret. Each new value gets a new name.'),
 })
 
 export const blobExistsSchema = namedSchema('BlobExists', 'Whether the cluster has a blob.', {

@@ -34,7 +34,7 @@ export function publicRoutes(context: ApiContext): Route[] {
       url: '/status',
       schema: {
         operationId: 'getPublicStatus',
-        summary: 'The public status of the cluster; a browser is sent to the dashboard',
+        summary: 'The public status of the cluster; browsers are redirected to the dashboard',
         responses: { 200: Type.Union([publicStatusSchema, statusCountsSchema]) },
       },
       handler: (request, reply) => answerStatus(source, statusText, request, reply),

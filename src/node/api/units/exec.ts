@@ -38,11 +38,11 @@ const execQuery = Type.Object({
 })
 const execUrl = '/v1/units/:name/exec'
 const framesText =
-  'Both bodies are frames, which flow at the same time: type (1 byte), length (4 bytes, ' +
-  'little-endian), and a payload of at most 65,536 bytes. The client begins with type 0, whose ' +
-  'payload is JSON such as `{"command":["ls"]}`. It then sends 1 (standard input), 2 (end of ' +
-  'input) and 3 (size of the terminal, as JSON). The node sends 4 (standard output), 5 (standard ' +
-  'error), and at last 6, such as `{"code":0}`.'
+  'The request and the response are concurrent streams of frames. A frame has a type (1 byte), a ' +
+  'length (4 bytes, little-endian), and a payload of at most 65,536 bytes. The client begins with ' +
+  'type 0, whose payload is JSON such as `{"command":["ls"]}`. It then sends 1 (standard input), 2 ' +
+  '(end of input) and 3 (size of the terminal, as JSON). The node sends 4 (standard output), 5 ' +
+  '(standard error), and finally 6 (exit status), such as `{"code":0}`.'
 
 export function execRoutes(context: ApiContext): Route[] {
   const events = new ExecEvents(context)

@@ -58,11 +58,11 @@ const logsQuery = Type.Object({
     Type.Integer({
       minimum: 0,
       maximum: tailMax,
-      description: `The number of past lines of each unit; of a global unit, on each machine. The default is ${tailDefault}, or with \`since\` the maximum.`,
+      description: `The number of past lines per unit (per machine for a global unit). The default is ${tailDefault}, or with \`since\` the maximum.`,
     }),
   ),
-  since: time('Leaves out earlier lines. In ms since 1970.'),
-  until: time('Leaves out later lines. In ms since 1970.'),
+  since: time('Only lines from this time on, in Unix milliseconds.'),
+  until: time('Only lines up to this time, in Unix milliseconds.'),
   grep: Type.Optional(
     Type.String({
       maxLength: grepLengthMax,
@@ -138,8 +138,8 @@ export function logRoutes(context: ApiContext): Route[] {
         operationId: 'readLogs',
         summary: 'Reads the output of units, merged by time',
         description:
-          'A machine that is down does not fail the request. The response then has a copy of the last lines from ' +
-          'that machine, and a notice about the rest.',
+          'The request succeeds even if a machine is down. The response then has a saved copy ' +
+          "of that machine's last lines, and a notice that the rest is missing.",
         querystring: logsQuery,
         responses: { 200: jsonLines(logRecordSchema, 'One `start`, then lines and notices.') },
       },

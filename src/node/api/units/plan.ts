@@ -105,7 +105,7 @@ export const planRoutes = (context: ApiContext): Route[] => [
     isAudited: false,
     schema: {
       operationId: 'planUnits',
-      summary: 'What unit files would change; nothing is written',
+      summary: 'Shows what the unit files would change, without applying them',
       body: planSchema,
       responses: { 200: planResponseSchema },
     },

@@ -40,7 +40,7 @@ const rebalanceQuery = Type.Object({
     minimum: 1,
     maximum: movesMax,
     default: movesDefault,
-    description: 'The largest number of moves in the response.',
+    description: 'The maximum number of moves in the response.',
   }),
 })
 

@@ -42,7 +42,7 @@ const submitSchema = Type.Object({
   replace: Type.Optional(
     Type.Boolean({
       description:
-        "Replaces a unit that has other content. For an instance without `file`, its template's file is used.",
+        "Replaces the unit if its content differs. For an instance without `file`, its template's file is used.",
     }),
   ),
 })

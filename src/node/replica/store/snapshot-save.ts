@@ -47,7 +47,10 @@ export class SnapshotSaver {
     }
   }
 
-  /** A reader that stalls does not resume this generator, so a timer releases what the save holds. */
+  /**
+   * If the reader stalls, this generator is never resumed and `finally` never runs. So a timer closes the store's
+   * snapshot iterator and allows the next save.
+   */
   async *#pieces(
     { member }: MemberStore,
     signal: AbortSignal,

@@ -19,12 +19,12 @@ const columns = (nowMs: number): readonly Column<AlertRow>[] => [
 
 export const alerts = defineCommand({
   command: 'alerts',
-  describe: 'List the alerts that fire, and manage their receivers',
+  describe: 'List firing alerts, and manage their receivers',
   builder: (yargs) =>
     yargs
       .command(receivers)
       .options(tableOptions)
-      .example('$0 alerts --full', 'Also show the causes and the next steps')
+      .example('$0 alerts --full', 'Also show causes and remedies')
       .epilogue('"jangada docs alerts" lists the rules.'),
   handler: async (args) => {
     const { environment, json } = args

@@ -111,7 +111,7 @@ const columns = (nowMs: number): readonly Column<ReceiverRow>[] => [
 
 const ls = defineCommand({
   command: 'ls',
-  describe: 'List the receivers, with the state of their deliveries',
+  describe: 'List the receivers with their delivery status',
   // The command inherits the table output options from `alerts`. Declaring them again would list them twice.
   builder: (yargs) => yargs as Argv<GlobalArguments & TableArguments>,
   handler: async (args) => {
@@ -139,7 +139,7 @@ const rm = defineCommand({
 
 const test = defineCommand({
   command: 'test <name>',
-  describe: 'Let the leader send a test alert and its resolution',
+  describe: 'Send a test alert and its resolution from the leader',
   builder: (yargs) =>
     yargs.positional('name', namePositional).example('$0 alerts receivers test chat', ''),
   handler: async (args) => {

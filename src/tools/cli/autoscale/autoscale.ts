@@ -95,7 +95,7 @@ const rm = defineCommand({
 
 export const autoscale = defineCommand({
   command: 'autoscale',
-  describe: 'List and manage autoscalers, which set the number of instances by their load',
+  describe: 'List and manage autoscalers, which adjust the number of instances to the load',
   builder: (yargs) =>
     yargs
       .command([set, show, rm])

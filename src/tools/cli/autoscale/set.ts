@@ -16,10 +16,12 @@ import { readingColumns, targetPositional, templateOf } from './targets.ts'
 const setOptions = {
   min: { default: 1, ...wholeNumber('Minimum number of instances (default 1)', 0) },
   max: { ...wholeNumber('Maximum number of instances'), demandOption: true },
-  cpu: text('Target for each instance: processors such as 0.5, or 70% of its reservation'),
-  memory: text('Target for each instance: a size such as 512M, or 70% of its reservation'),
-  url: text('URL of a number that all instances share; - reads it from standard input'),
-  field: text("Keys that lead to the number in the URL's JSON, such as queue.length"),
+  cpu: text('Target per instance: CPU cores such as 0.5, or 70% of its reservation'),
+  memory: text('Target per instance: a size such as 512M, or 70% of its reservation'),
+  url: text(
+    'URL that returns the total load, such as a queue length; - reads the URL from standard input',
+  ),
+  field: text('Field of the JSON response that holds the number, such as queue.length'),
   'per-instance': text('How much of the number from --url one instance can handle'),
   'down-after': duration(
     'Remove instances when they have not been needed for this long (default 5m)',

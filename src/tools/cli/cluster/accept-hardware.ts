@@ -4,7 +4,7 @@ import { stateDirectoryOption } from './machine-options.ts'
 
 export const acceptHardware = defineCommand({
   command: 'accept-hardware',
-  describe: 'Keep the identity of a disk that was moved to this machine',
+  describe: "Keep the node's identity after its disk was moved to this machine",
   builder: (yargs) =>
     yargs
       .options({ 'state-dir': stateDirectoryOption })

@@ -57,7 +57,7 @@ export const audit = defineCommand({
         ...tableOptions,
         since: text('Oldest entry: a time such as 2026-05-01T12:00Z, or a duration such as 2h'),
         until: text('Newest entry, in the same form'),
-        'token-id': text('Only requests with the token of this ID; see "jangada token ls"'),
+        'token-id': text('Only requests made with this token ID; see "jangada token ls"'),
         user: {
           ...text('Only requests of this user; see "jangada user ls"'),
           conflicts: 'token-id',
@@ -75,9 +75,9 @@ export const audit = defineCommand({
         ['$0 audit --follow --json', 'One JSON object per line'],
       ])
       .epilogue(
-        'Needs the scope admin. Each node keeps the requests that it answered, in files of limited size. The ' +
-          'exit code is 1 if a node does not answer. --follow misses entries of nodes whose clocks are more than ' +
-          'a minute behind.',
+        'Needs the scope admin. Each node logs the requests that it served, in files of ' +
+          'limited size. The exit code is 1 if a node does not answer. --follow misses ' +
+          'entries of nodes whose clocks are more than a minute behind.',
       ),
   handler: async (args) => {
     const { environment, follow = false, json, setExitCode } = args

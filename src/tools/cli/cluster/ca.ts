@@ -51,9 +51,10 @@ const rotate = defineCommand({
         },
       })
       .epilogue(
-        'No unit stops and no connection closes. Tokens and ca.pem files from the last four CAs remain valid. ' +
-          'An interrupted command can be run again: it continues to wait, and begins another rotation only when ' +
-          'the last one is complete. If a machine was stolen, remove it first: jangada leave MACHINE --force.',
+        'No unit stops and no connection closes. Tokens and ca.pem files from the last ' +
+          'four CAs remain valid. You can rerun an interrupted command: it resumes waiting, ' +
+          'and starts a new rotation only if the previous one is complete. If a machine was ' +
+          'stolen, remove it first: jangada leave MACHINE --force.',
       ),
   handler: async (args) => {
     const { environment, force = false, json, setExitCode } = args

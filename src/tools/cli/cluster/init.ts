@@ -8,7 +8,7 @@ const voterCounts = ['1', '3', '5', '7'] as const
 
 export const init = defineCommand({
   command: 'init',
-  describe: 'Create a cluster with this machine as its first machine',
+  describe: 'Create a new cluster on this machine',
   builder: (yargs) =>
     yargs
       .options({
@@ -20,8 +20,8 @@ export const init = defineCommand({
         admission: {
           default: 'sticky' as const,
           ...choice(
-            'How blank machines are admitted: sticky (default): an operator admits each once; ' +
-              'approve: an operator admits each boot; auto: immediately',
+            'When an operator must admit a blank machine: sticky (first boot ' +
+              'only; default), approve (every boot) or auto (never)',
             admissionPolicies,
           ),
         },

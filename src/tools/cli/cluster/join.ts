@@ -10,7 +10,8 @@ import { prompt } from './prompt.ts'
 
 /** `up --join` has the same option. */
 export const joinTokenFileOption = text(
-  'File with the join token (J1.…) of "jangada token"; - is standard input [$JANGADA_TOKEN_FILE, or the token in $JANGADA_TOKEN]',
+  'File with the join token (J1.…) from "jangada token"; - is standard ' +
+    'input [$JANGADA_TOKEN_FILE, or the token in $JANGADA_TOKEN]',
 )
 
 const tokenHint = 'create a token on a machine of the cluster: jangada token'

@@ -14,7 +14,7 @@ export const machineOptions = {
   'state-dir': stateDirectoryOption,
   name: text('Name of the machine (default: its host name)'),
   address: text(
-    'IPv4 address at which other machines reach this one (default: chosen by its routes)',
+    'IPv4 address at which other machines reach this one (default: from the routing table)',
   ),
   'port-http': port,
   'port-api': port,

@@ -134,8 +134,8 @@ const rm = defineCommand({
   builder: (yargs) =>
     yargs
       .positional('name', secretPositional)
-      .options({ force: { type: 'boolean', describe: 'Delete it although it is in use' } })
-      .epilogue('With --force, running units continue, and cannot start again without the secret.'),
+      .options({ force: { type: 'boolean', describe: 'Delete it even if it is in use' } })
+      .epilogue('With --force, units that use the secret keep running, but cannot restart.'),
   handler: async (args) => {
     const { environment, name, force, json } = args
     await openNode(args).deleteSecret(name, force ? { force } : {})

@@ -16,15 +16,15 @@ export const up = defineCommand({
     yargs
       .options({
         ...machineOptions,
-        link: repeatableText('Boot blank machines on this network interface; repeatable'),
+        link: repeatableText('Netboot blank machines on this network interface; repeatable'),
         'kernel-argument': repeatableText(
           'Kernel argument for the machines that this node boots; repeatable',
         ),
         metadata: repeatableText('Label of this machine, KEY=VALUE; repeatable'),
-        join: text('Join the cluster of this address first; needs a join token'),
+        join: text('First join the cluster at this address; needs a join token'),
         'token-file': joinTokenFileOption,
         'docker-socket': text('Socket of the container engine (default /var/run/docker.sock)'),
-        socket: text('Socket for other commands (default /run/jangada/jangada.sock)'),
+        socket: text('Socket on which the node serves the CLI (default /run/jangada/jangada.sock)'),
         'log-level': {
           default: 'info' as const,
           ...choice('Lowest level to log: debug, info (default), warn or error', logLevels),

@@ -28,7 +28,7 @@ const add = defineCommand({
         ttl: { default: '90d', ...duration('Lifetime, such as 12h or 90d (default 90d)') },
         out: text('File to create (default NAME.pem)'),
         csr: {
-          ...text('File with a certificate request, for a key that stays with its owner'),
+          ...text('Sign this certificate request instead of generating a key'),
           ...completes('files'),
         },
         replace: {
@@ -43,9 +43,9 @@ const add = defineCommand({
         ['$0 units --endpoint https://10.77.0.1 --cert-file alice.pem', ''],
       ])
       .epilogue(
-        'The file has the private key, its certificate and that of the CA. curl and fleetctl can ' +
-          'use it too. The cluster never gets the private key. The scopes are those of ' +
-          '"jangada token create".',
+        "The file contains the private key, the user's certificate and the CA " +
+          'certificate. curl and fleetctl can use it too. The cluster never gets the ' +
+          'private key. "jangada token create --help" explains the scopes.',
       ),
   handler: async (args) => {
     const { environment, name, scope, ttl: ttlMs, replace, json } = args
@@ -128,7 +128,7 @@ const ls = defineCommand({
 
 const rm = defineCommand({
   command: 'rm <names..>',
-  describe: 'Remove users, whose certificates are then invalid',
+  describe: 'Remove users and revoke their certificates',
   builder: (yargs) =>
     yargs.positional('names', {
       type: 'string',

@@ -4,7 +4,7 @@ import { scripts } from './scripts.ts'
 
 export const completion = defineCommand({
   command: 'completion [shell]',
-  describe: 'Print the script with which a shell completes commands',
+  describe: 'Print a shell completion script',
   builder: (yargs) =>
     yargs
       .positional('shell', {

@@ -38,7 +38,7 @@ export const logs = defineCommand({
         'log-prefix': {
           type: 'boolean',
           default: true,
-          describe: 'Begin each line with the container; --no-log-prefix omits it',
+          describe: 'Prefix each line with the container name; --no-log-prefix omits it',
         },
       }),
   handler: async (args) => {
@@ -78,7 +78,7 @@ export const exec = defineCommand({
         describe: 'Name of the service',
       })
       .options({
-        index: wholeNumber('Number of the container; by default the first that runs'),
+        index: wholeNumber('Index of the container; by default the first running one'),
         machine: text('Id or name of the machine, for a global service'),
         env: {
           alias: 'e',
@@ -86,7 +86,7 @@ export const exec = defineCommand({
         },
         user: { alias: 'u', ...text('USER[:GROUP] that runs the command') },
         workdir: { alias: 'w', ...text('Working directory of the command') },
-        T: { type: 'boolean', describe: 'Give the command no terminal' },
+        T: { type: 'boolean', describe: 'Do not allocate a terminal' },
         i: { type: 'boolean', hidden: true },
         t: { type: 'boolean', hidden: true },
       })

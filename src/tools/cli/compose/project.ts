@@ -28,7 +28,7 @@ export const projectOptions = {
   },
   'project-name': {
     alias: 'p',
-    ...text('Name of the project; by default that of its directory [$COMPOSE_PROJECT_NAME]'),
+    ...text('Name of the project; by default the directory name [$COMPOSE_PROJECT_NAME]'),
   },
   'project-directory': text('Directory against which relative paths are resolved'),
   'env-file': repeatableText('File with variables for the Compose file, instead of .env'),

@@ -94,7 +94,7 @@ export const ps = defineCommand({
         all: {
           alias: 'a',
           type: 'boolean',
-          describe: 'With --quiet, also print stopped containers; the table always has them',
+          describe: 'With --quiet, also print stopped containers; the table always shows them',
         },
         quiet: {
           alias: 'q',

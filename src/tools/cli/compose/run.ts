@@ -65,7 +65,7 @@ export const depsOption = {
   deps: {
     type: 'boolean',
     default: true,
-    describe: 'Start the services that it depends on first; --no-deps does not',
+    describe: "Start the service's dependencies first; --no-deps skips them",
   },
 } as const
 
@@ -91,7 +91,7 @@ export const run = defineCommand({
         rm: { type: 'boolean', describe: 'Has no effect: the container is always removed' },
         entrypoint: text("Run this in place of the service's entrypoint and command"),
         ...depsOption,
-        T: { type: 'boolean', describe: 'Give the command no terminal' },
+        T: { type: 'boolean', describe: 'Do not allocate a terminal' },
         ...unsupportedOptions,
         i: { type: 'boolean', hidden: true },
         t: { type: 'boolean', hidden: true },

@@ -48,7 +48,7 @@ export function withReplicas(
 
 export const scale = defineCommand({
   command: 'scale <counts..>',
-  describe: 'Set the number of containers of services',
+  describe: 'Set the number of containers per service',
   builder: (yargs) =>
     withProjectOptions(yargs)
       .positional('counts', {

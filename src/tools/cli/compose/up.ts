@@ -34,11 +34,11 @@ import { finishDeployment, waitOptions } from './wait.ts'
 export const uploadOptions = {
   build: { type: 'boolean', describe: 'Build images even if their files have not changed' },
   upload: {
-    ...repeatableText('Upload this mounted path, although it is large'),
+    ...repeatableText('Upload this mounted path even if it is large'),
     ...completes('files'),
   },
   volume: {
-    ...repeatableText('Mount an empty volume in place of this path, although it has files'),
+    ...repeatableText('Mount an empty volume instead of this path, even if it contains files'),
     ...completes('files'),
   },
 } as const
@@ -47,7 +47,7 @@ export const spreadOption = {
   spread: {
     type: 'boolean',
     describe:
-      'Spread the services over the machines; --no-spread keeps them on one. Later commands keep the choice',
+      'Spread the services over the machines; --no-spread keeps them on one. The choice is remembered',
   },
 } as const
 
@@ -74,7 +74,7 @@ export const up = defineCommand({
         deps: {
           type: 'boolean',
           default: true,
-          describe: 'Also update the services that the named ones depend on; --no-deps does not',
+          describe: "Also update the services' dependencies; --no-deps skips them",
         },
         scale: repeatableText('SERVICE=NUMBER: run this many containers of the service'),
         canary: wholeNumber(
@@ -85,7 +85,7 @@ export const up = defineCommand({
         ...waitOptions,
       })
       .example([
-        ['$0 compose up', 'Beside compose.yaml'],
+        ['$0 compose up', 'In the directory with compose.yaml'],
         ['$0 compose -f base.yaml -f production.yaml up', ''],
       ])
       .epilogue(

@@ -38,7 +38,7 @@ export const waitOptions = {
   },
   'wait-timeout': {
     default: 300,
-    ...wholeNumber('Seconds to wait while nothing changes (default 300)'),
+    ...wholeNumber('Give up after this many seconds without progress (default 300)'),
   },
 } as const
 

@@ -40,7 +40,7 @@ const add = defineCommand({
           default: true,
           describe: 'Check that the node accepts the credentials; --no-check skips this',
         },
-        replace: { type: 'boolean', describe: 'Replace a context of this name' },
+        replace: { type: 'boolean', describe: 'Replace an existing context with this name' },
       })
       .example([
         ['$0 context add prod --endpoint https://10.0.0.1 --cert-file alice.pem', ''],
@@ -92,7 +92,7 @@ const use = defineCommand({
         ['$0 context use local', 'The node on this machine'],
       ])
       .epilogue(
-        'The choice holds for all your shells. For one shell, set $JANGADA_CONTEXT. For one command, use --context.',
+        'The choice applies to all your shells. For one shell, set $JANGADA_CONTEXT. For one command, use --context.',
       ),
   handler: async ({ environment, name, json }) => {
     const { configFiles, defaults } = environment
@@ -161,7 +161,7 @@ const show = defineCommand({
         ['$0 context show', ''],
         ['$0 context show --context prod', ''],
       ])
-      .epilogue('The command asks no node, and prints no secret.'),
+      .epilogue('The command does not contact a node or print secrets.'),
   handler: async (args) => {
     const { environment } = args
     const connection = await chooseConnection(args)
@@ -223,7 +223,7 @@ const publicFields = (
 const credentialsText = ({ kind, text }: Credentials): string =>
   kind === 'token' ? `token ${parseToken(text)?.id ?? '(not valid)'}` : kind
 
-export const context = defineGroup('context', 'Name your clusters, and switch between them', [
+export const context = defineGroup('context', 'Save cluster connections, and switch between them', [
   add,
   use,
   ls,

@@ -2,7 +2,7 @@
 
 export type RolePreference = 'auto' | 'voter' | 'worker'
 
-/** `off`: the machine was switched off on purpose. `lost`: it sends no heartbeats for another reason. `left`: it was removed, or is leaving. */
+/** `off`: the machine was switched off on purpose. `lost`: its heartbeats have stopped unexpectedly. `left`: it was removed, or is leaving. */
 export type MachineStatus = 'ready' | 'off' | 'lost' | 'left'
 
 /** How a value is written in JSON: as text, or as standard base64 of its bytes. */
@@ -41,7 +41,7 @@ export interface AddUserRequest {
   ttlMs?: number
   /** A certificate request (PKCS#10), as PEM. */
   csrPem: string
-  /** Replace the user of this name, and so revoke the earlier certificate. */
+  /** Replace an existing user with this name, which revokes the old certificate. */
   replace?: boolean
 }
 
@@ -75,24 +75,24 @@ export interface AdmitMachineRequest {
   }
 }
 
-/** An alert that fires. */
+/** A firing alert. */
 export interface AlertRow {
   /** The name of the rule, such as `JangadaMachineLost`. */
   rule: string
   severity: 'warning' | 'critical'
   /** The problem in a few words. */
   summary: string
-  /** The cause and the next step. Empty for the scope `monitor`. */
+  /** The cause, and how to fix it. Empty for the scope `monitor`. */
   description: string
-  /** The id of the machine; empty if the alert is about no single machine. */
+  /** The id of the machine; empty if the alert is not about a specific machine. */
   machine: string
-  /** Empty if the alert is about no single unit. */
+  /** The name of the unit; empty if the alert is not about a specific unit. */
   unit: string
   /** When the leader first saw the problem. In Unix milliseconds. */
   sinceMs: number
 }
 
-/** The alerts that fire. */
+/** The firing alerts. */
 export interface AlertsResponse {
   /** The revision of the store at which the data was read. */
   revision: number
@@ -105,7 +105,7 @@ export interface AlertsResponse {
 /** Memory and processors. */
 export interface Amounts {
   memoryBytes: number
-  /** In processors; may be a fraction. */
+  /** CPU cores; may be a fraction. */
   cpus: number
 }
 
@@ -121,7 +121,7 @@ export interface AuditResponse {
 export interface AuditRow {
   /** When the request ended. In Unix milliseconds. */
   atMs: number
-  /** `root`: over the socket of the machine. `anonymous`: the request proved no identity. */
+  /** `root`: the request came over the machine's Unix socket. `anonymous`: it was not authenticated. */
   caller: 'root' | 'token' | 'user' | 'machine' | 'anonymous'
   /**
    * The id of the token or machine, or the name of the user.
@@ -159,7 +159,7 @@ export interface AuditRow {
    */
   result: string
   /**
-   * The number of similar requests that were counted, not listed.
+   * The number of similar requests that have no entry of their own.
    * @min 1
    */
   repeated?: number
@@ -175,7 +175,7 @@ export interface AutoscalerDryRun {
   replay: {
     /** The time of the first measurement within the last hour. In Unix milliseconds. */
     startMs: number
-    /** The number of instances that the first measurement needs. */
+    /** The number of instances required at the first measurement. */
     startCount: number
     changes: readonly {
       /** The time of the round. In Unix milliseconds. */
@@ -206,7 +206,7 @@ export interface AutoscalerName {
   name: string
 }
 
-/** The last round of an autoscaler. */
+/** The last round (evaluation of the metrics) of an autoscaler. */
 export interface AutoscalerRound {
   /** The time since the round. */
   ageMs: number
@@ -243,9 +243,9 @@ export interface AutoscalerRow {
    * @max 3600000
    */
   downWindowMs: number
-  /** The mean usage that each instance should have. */
+  /** The target for the mean usage per instance. */
   cpu?: UsageTarget
-  /** The mean usage that each instance should have. */
+  /** The target for the mean usage per instance. */
   memory?: UsageTarget
   url?: {
     /**
@@ -260,7 +260,7 @@ export interface AutoscalerRow {
      */
     field?: string
     /**
-     * The share of the value that one instance handles.
+     * The target per instance: how much of the value one instance can handle.
      * @min 0.001
      * @max 9007199254740992
      */
@@ -291,9 +291,9 @@ export interface AutoscalerSettings {
    * @max 3600000
    */
   downWindowMs?: number
-  /** The mean usage that each instance should have. */
+  /** The target for the mean usage per instance. */
   cpu?: UsageTarget
-  /** The mean usage that each instance should have. */
+  /** The target for the mean usage per instance. */
   memory?: UsageTarget
   url?: {
     /**
@@ -308,7 +308,7 @@ export interface AutoscalerSettings {
      */
     field?: string
     /**
-     * The share of the value that one instance handles.
+     * The target per instance: how much of the value one instance can handle.
      * @min 0.001
      * @max 9007199254740992
      */
@@ -318,7 +318,7 @@ export interface AutoscalerSettings {
 
 /** The autoscalers. */
 export interface AutoscalersResponse {
-  /** `lastRound` is null before the first round of a leader, and while no leader answers. */
+  /** `lastRound` is null until the current leader has run a round, and while no leader is reachable. */
   autoscalers: readonly AutoscalerRow[]
 }
 
@@ -343,7 +343,7 @@ export interface BootRow {
   name: string | null
   /** The IPv4 address of the machine. */
   address: string | null
-  /** The current stage, worded to follow the machine's name in a sentence. */
+  /** The current stage as a phrase, such as `requests its boot script`. */
   stage: string
   /** The boot has ended with a ready machine. */
   isReady: boolean
@@ -403,7 +403,7 @@ export type BuildLine =
       digest: string
     }
   | {
-      /** An error, with the next step. */
+      /** An error, with a hint on how to fix it. */
       error: ErrorBody
     }
 
@@ -415,9 +415,9 @@ export interface CaResponse {
   keyHash: string
   /** When the CA was created. In Unix milliseconds. */
   createdMs: number
-  /** The CAs that older tokens or certificates may use, newest first. */
+  /** The key hashes of earlier CAs that tokens or certificates may still use, newest first. */
   earlierKeyHashes: readonly string[]
-  /** A ready machine lacks a certificate from the new CA, or a secret is not yet encrypted for it. */
+  /** A rotation is in progress: a ready machine lacks a certificate from the new CA, or a secret is not yet re-encrypted. */
   isRotating: boolean
   machines: readonly {
     /** The id of the machine: 32 hex digits. */
@@ -439,9 +439,9 @@ export interface CaRotated {
   keyHash: string
   /** When the CA was created. In Unix milliseconds. */
   createdMs: number
-  /** The CAs that older tokens or certificates may use, newest first. */
+  /** The key hashes of earlier CAs that tokens or certificates may still use, newest first. */
   earlierKeyHashes: readonly string[]
-  /** A ready machine lacks a certificate from the new CA, or a secret is not yet encrypted for it. */
+  /** A rotation is in progress: a ready machine lacks a certificate from the new CA, or a secret is not yet re-encrypted. */
   isRotating: boolean
   machines: readonly {
     /** The id of the machine: 32 hex digits. */
@@ -464,7 +464,7 @@ export interface ChangeMachineLabelsRequest {
 export interface ChangeProfileRequest {
   /** @maxLength 64 */
   name: string
-  /** By setting name; an empty string removes the setting. */
+  /** The new values, by setting name. An empty string removes the setting. */
   settings: Record<string, string>
   /**
    * Stored encrypted, and never shown.
@@ -481,7 +481,7 @@ export interface ChangeQuorumRequest {
 }
 
 export interface ChangeSettingsRequest {
-  /** By setting name; an empty text restores the default. */
+  /** The new values, by setting name. An empty string restores the default. */
   settings: Record<string, string>
 }
 
@@ -491,7 +491,7 @@ export interface ChangeSubnetRequest {
    * @maxLength 64
    */
   subnet: string
-  /** By setting name; an empty text restores the default. */
+  /** The new values, by setting name. An empty string restores the default. */
   settings: Record<string, string>
 }
 
@@ -507,12 +507,12 @@ export interface CompareAndSwapKeyRequest {
   key: string
   /** The value that the key must have; null if it must not exist. */
   expected?: string | null
-  /** How values are written. The default is text where possible. */
+  /** How values are encoded. The default is text where possible. */
   expectedEncoding?: KvEncoding
-  /** Instead of `expected`: the revision of the last write; 0 for no key. */
+  /** An alternative to `expected`: the revision of the key's last write, or 0 if the key must not exist. */
   modRevision?: 0 | number
   value: string | null
-  /** How values are written. The default is text where possible. */
+  /** How values are encoded. The default is text where possible. */
   encoding?: KvEncoding
   /** The id of a lease. The key is deleted when the lease ends. */
   lease?: string
@@ -545,7 +545,7 @@ export interface CreateTokenRequest {
   units?: readonly string[]
   /** The allowed values of each label. If set, access is limited to matching machines. */
   machines?: Record<string, readonly string[]>
-  /** For the machines that join with the token. */
+  /** The highest role of the machines that join with the token. */
   roleCeiling?: 'worker' | 'voter'
   /**
    * The number of machines that may join with the token. The default is 1.
@@ -568,7 +568,7 @@ export interface DeployProjectRequest {
    */
   start: readonly string[]
   /**
-   * The number of the revision that the client has read; 0 for a new project.
+   * The revision that the client last read; 0 for a new project. The request fails if the project has changed since.
    * @min 0
    */
   basedOn: number
@@ -582,7 +582,7 @@ export interface DeployProjectRequest {
      */
     monitorMs: number
     /**
-     * The units that were running before the deployment. For these, even exit code 0 is a failure.
+     * The units that were running before the deployment. If one of them exits, the update fails, even with exit code 0.
      * @maxItems 200
      */
     runningUnits?: readonly string[]
@@ -620,7 +620,7 @@ export interface Disk {
    * @min 0
    */
   bytes: number
-  /** `labelled`: the disk holds data of Jangada that this machine does not use. */
+  /** `labelled`: the disk has a Jangada disk label and holds Jangada data, but is not in use. `reason` says why. */
   status: 'used' | 'empty' | 'labelled' | 'unusable'
   /**
    * Why the disk is not used; empty for `used` and `empty`.
@@ -632,7 +632,7 @@ export interface Disk {
    * @maxLength 1024
    */
   diskId?: string
-  /** Only for `labelled`: the disk holds this machine's state. */
+  /** Only for `labelled`: the unused data is this machine's own state. */
   isOwn?: true
 }
 
@@ -644,13 +644,13 @@ export interface Drain {
   deadlineMs?: number
   /** After this time, unfinished job instances move too. In Unix milliseconds. */
   jobsDeadlineMs?: number
-  /** An upgrade has begun the drain, and will end it. */
+  /** An upgrade started the drain, and will undrain the machine. */
   byUpgrade?: true
 }
 
 export interface DrainMachineRequest {
   /**
-   * Counted from now. Without it, the drain takes as long as it needs.
+   * The time limit of the drain, from now. By default there is no limit.
    * @min 0
    * @max 604800000
    */
@@ -729,30 +729,30 @@ export interface EnrolMachineRequest {
   }
 }
 
-/** An error, with the next step. */
+/** An error, with a hint on how to fix it. */
 export interface ErrorBody {
   /**
    * For example `JGD_NOT_FOUND`. The meaning of a code never changes.
    * @pattern ^JGD_[A-Z_]+$
    */
   code: string
-  /** The cause, for people. */
+  /** A human-readable description of the cause. */
   message: string
-  /** The next step. */
+  /** How to fix the error. */
   hint?: string
-  /** More facts, depending on the code. */
+  /** Additional data, depending on the code. */
   details?: unknown
 }
 
 /** The request has failed. */
 export interface ErrorResponse {
-  /** An error, with the next step. */
+  /** An error, with a hint on how to fix it. */
   error: ErrorBody
 }
 
 /** New events. */
 export interface EventBatch {
-  /** The client has now got all events up to this revision. */
+  /** All events up to this revision have been sent. */
   revision: number
   /** The oldest comes first. May be empty. */
   events: readonly PublicEvent[]
@@ -895,7 +895,7 @@ export interface ImageNodeRow {
   id: string
   /** The name of the machine. */
   name: string
-  /** `off`: the machine was switched off on purpose. `lost`: it sends no heartbeats for another reason. `left`: it was removed, or is leaving. */
+  /** `off`: the machine was switched off on purpose. `lost`: its heartbeats have stopped unexpectedly. `left`: it was removed, or is leaving. */
   status: MachineStatus
   /** How many bytes of the image the machine has. */
   bytes: number
@@ -915,7 +915,7 @@ export interface ImagePlanResponse {
     version: string
     /** The machine runs the new release. */
     isUpgraded: boolean
-    /** It is this machine's turn. */
+    /** The upgrade is currently at this machine. */
     isCurrent: boolean
     /** Why the reboot of this machine is left to an operator. */
     skipReason?: string
@@ -936,7 +936,7 @@ export interface ImageRow {
   sha256: string
   /** The size of its files. */
   bytes: number
-  /** The machines that have the image or copy it, sorted by name. */
+  /** The machines that have the image or are downloading it, sorted by name. */
   nodes: readonly ImageNodeRow[]
 }
 
@@ -1000,7 +1000,7 @@ export interface JobResponse {
   /** The columns of the table. Empty for the scope `monitor`. */
   columns: readonly string[]
   /**
-   * The counts of rows over the time of the current round, oldest first.
+   * The row counts over time in the current round, oldest first.
    * @maxItems 120
    */
   history: readonly {
@@ -1026,7 +1026,7 @@ export interface JobResult {
   exitCode: number | null
   /** Why the row has failed. Empty if it is done. */
   message: string
-  /** From 1. */
+  /** The number of the attempt, from 1. */
   attempt: number
   /** The id of the machine. Empty if the row never got one. */
   machine: string
@@ -1040,7 +1040,7 @@ export interface JobResult {
   interruptions: number
   /** The end of the output. In a batch, only one row has it. */
   output: string
-  /** The files of the results directory, by path. A container has chosen the paths: check them before use. */
+  /** The files in the results directory, by path. The container chooses the paths, so validate them before use. */
   files: Record<
     string,
     | {
@@ -1063,38 +1063,38 @@ export type JobResultLine =
       count: number
     }
   | {
-      /** An error, with the next step. */
+      /** An error, with a hint on how to fix it. */
       error: ErrorBody
     }
 
 /** How a job runs its rows. */
 export interface JobSettings {
   /**
-   * The maximum number of rows that one instance runs. If absent, each instance gets one row, as variables.
+   * The maximum number of rows that one instance runs. If absent, each instance gets one row, as environment variables.
    * @min 1
    * @max 1000
    */
   batch?: number
   /**
-   * The most instances at a time. The default is one for each processor of the cluster.
+   * The maximum number of concurrent instances. The default is one per CPU core in the cluster.
    * @min 1
    * @max 100000
    */
   parallel?: number
   /**
-   * The most instances that start in a second.
+   * The maximum number of instances started per second.
    * @min 0.000011574074074074073
    * @max 100000
    */
   ratePerSecond?: number
   /**
-   * How many times a row is tried before it has failed. The default is 1.
+   * The number of attempts before a row counts as failed. The default is 1.
    * @min 1
    * @max 100
    */
   attempts: number
   /**
-   * The job succeeds with up to this many failed rows, and starts no more rows once there are more. If absent, all rows run, and the job fails if any row fails.
+   * The number of failed rows to tolerate. Beyond that, the job starts no new instances and fails. If absent, all rows run, and the job fails if any row fails.
    * @min 0
    * @max 1000000
    */
@@ -1124,13 +1124,13 @@ export interface JobSummary {
   /** The name of the job. Its instances are the units `NAME@ROW.service`. */
   name: string
   state: 'running' | 'succeeded' | 'failed' | 'stopped'
-  /** Why the job has failed or was stopped, or why it starts no more rows. Otherwise empty. */
+  /** Why the job has failed, was stopped or is blocked. Otherwise empty. */
   message: string
-  /** The job starts no more rows until the problem in `message` is solved. */
+  /** The job starts no new instances until the problem in `message` is solved. */
   isBlocked: boolean
   /** A user has stopped the job, and it has not ended yet. */
   isStopping: boolean
-  /** From 1. Each rerun begins a new round. */
+  /** The number of the run: 1 at first, and one more for each rerun. */
   round: number
   /** The schedule that has started the job. */
   schedule: string | null
@@ -1162,7 +1162,7 @@ export interface JobSummary {
   leftMs: number | null
 }
 
-/** A table that the cluster has stored. Pass it on as `table` of a new job. */
+/** An uploaded table of job parameters. Pass it as `table` when you start a job. */
 export interface JobTable {
   kind: 'blocks'
   /** @maxItems 256 */
@@ -1259,7 +1259,7 @@ export interface KvItem {
   modRevision: number
   /** The number of writes since the key was created; 1 for a new key. */
   version: number
-  /** The id of the lease with which the key ends. */
+  /** The id of the lease that the key is attached to. */
   lease: string | null
 }
 
@@ -1271,7 +1271,7 @@ export interface KvLease {
   ttlMs: number
 }
 
-/** The lease that the request named. */
+/** The lease in the request. */
 export interface KvLeaseId {
   /** The id of the lease. */
   id: string
@@ -1301,7 +1301,7 @@ export interface KvListResponse {
   staleForMs: number
   /** Ordered by key. */
   items: readonly KvItem[]
-  /** Repeat the request with `after` set to the last key, and the same `revision`. */
+  /** There are more keys: repeat the request with `after` set to the last key, and the same `revision`. */
   more: boolean
 }
 
@@ -1416,11 +1416,11 @@ export interface LeaveResponse {
   id: string
   /** The name of the machine. */
   name: string
-  /** `off`: the machine was switched off on purpose. `lost`: it sends no heartbeats for another reason. `left`: it was removed, or is leaving. */
+  /** `off`: the machine was switched off on purpose. `lost`: its heartbeats have stopped unexpectedly. `left`: it was removed, or is leaving. */
   status: MachineStatus
-  /** The number of units that are still placed there or known to its engine. With isDone, they are units with Fencing=stop that wait for a request with isOff. */
+  /** The number of units that are still placed there or known to its engine. Once `isDone` is true, this counts the units with Fencing=stop that cannot start elsewhere until a request sets `isOff`. */
   units: number
-  /** The number of results, tables, files and images that no other member has yet. Without force, the machine begins to leave when they are copied. */
+  /** The number of results, tables, files and images that no other member has yet. Unless `force` is set, the machine leaves only after they are copied. */
   blobs?: number
   /** The machine is still a member of the Raft group. */
   isMember: boolean
@@ -1489,7 +1489,7 @@ export interface LogStart {
 
 /** The machine has joined. */
 export interface MachineAdmitted {
-  /** Tells the two responses apart. */
+  /** Distinguishes an admitted machine from a pending one. */
   state: 'admitted'
   /**
    * The id of the machine.
@@ -1545,7 +1545,7 @@ export interface MachineAdmitted {
 export interface MachineConditionRow {
   /** For example `EngineReady` or `DiskPressure`. */
   type: string
-  /** False for `EngineReady` and `ClockInSync`, true for all other types. */
+  /** As in Kubernetes. Only problems are listed, so it is false for `EngineReady` and `ClockInSync`, and true for all other types. */
   status: boolean
   /** A machine-readable reason, such as `EngineUnresponsive`. */
   reason: string
@@ -1561,7 +1561,7 @@ export interface MachineDetails {
   name: string
   /** The IPv4 address of the machine. */
   address: string
-  /** `off`: the machine was switched off on purpose. `lost`: it sends no heartbeats for another reason. `left`: it was removed, or is leaving. */
+  /** `off`: the machine was switched off on purpose. `lost`: its heartbeats have stopped unexpectedly. `left`: it was removed, or is leaving. */
   status: MachineStatus
   /** The labels of the machine. */
   metadata: Record<string, string>
@@ -1571,18 +1571,18 @@ export interface MachineDetails {
   conditions: readonly {
     /** For example `EngineReady` or `DiskPressure`. */
     type: string
-    /** False for `EngineReady` and `ClockInSync`, true for all other types. */
+    /** As in Kubernetes. Only problems are listed, so it is false for `EngineReady` and `ClockInSync`, and true for all other types. */
     status: boolean
     /** A machine-readable reason, such as `EngineUnresponsive`. */
     reason: string
     /** When the condition began. In Unix milliseconds. */
     sinceMs: number
-    /** The measured value, and the next step. */
+    /** The measured value, and how to fix the problem. */
     message: string
   }[]
-  /** Absent outside of the overlay. */
+  /** Absent if the machine is not in the overlay network. */
   overlay?: OverlayRow
-  /** When the machine got its status. In Unix milliseconds. */
+  /** When the status last changed. In Unix milliseconds. */
   statusSinceMs: number
   /** The release of Jangada. */
   version: string
@@ -1600,15 +1600,15 @@ export interface MachineDetails {
   roleCeiling: 'worker' | 'voter'
   /** The current role of the machine. */
   role: 'voter' | 'learner' | 'worker'
-  /** Units may reserve this much. `capacity.…` labels change it. */
+  /** The resources that units can reserve. `capacity.…` labels override them. */
   capacity: Amounts
-  /** The units on the machine reserve this much. */
+  /** The resources reserved by the units on the machine. */
   reserved: Amounts
   /** Null if the machine is not draining. */
   drain: Drain | null
   /** The machine is being switched off, is off, or is being woken. */
   power?: Power
-  /** The number of its units that may run elsewhere: all but global units. */
+  /** The number of units that a drain would move: all except global units. */
   unitsToMove: number
   /** The job instances among `unitsToMove`. A drain lets them finish. */
   jobInstances: number
@@ -1618,7 +1618,7 @@ export interface MachineDetails {
 export interface MachineLoad {
   /** The id of the machine. */
   machine: string
-  /** The number of processors in use. */
+  /** The number of CPU cores in use. */
   cpuCores: number
   /** The memory in use, without caches. */
   memoryBytes: number
@@ -1634,7 +1634,7 @@ export interface MachineLoadsResponse {
 
 /** An operator must admit the machine. Repeat the request. */
 export interface MachinePending {
-  /** Tells the two responses apart. */
+  /** Distinguishes an admitted machine from a pending one. */
   state: 'pending'
   /**
    * The id of the machine.
@@ -1642,7 +1642,7 @@ export interface MachinePending {
    */
   machineId: string
   /**
-   * The shortest time before the next request.
+   * The minimum time to wait before the next request.
    * @min 0
    * @max 3600000
    */
@@ -1664,9 +1664,9 @@ export interface MachineProfileResponse {
   matches: readonly string[]
   /** Less specific profiles that match too. */
   others: readonly string[]
-  /** The serial number is not known, and could select another profile. */
+  /** The machine's serial number is not known yet. Once it is, a different profile may apply. */
   needsSerial: boolean
-  /** The settings in force. */
+  /** The effective settings. */
   settings: readonly {
     /** The name of the setting. */
     name: string
@@ -1693,7 +1693,7 @@ export interface MachineRow {
   name: string
   /** The IPv4 address of the machine. */
   address: string
-  /** `off`: the machine was switched off on purpose. `lost`: it sends no heartbeats for another reason. `left`: it was removed, or is leaving. */
+  /** `off`: the machine was switched off on purpose. `lost`: its heartbeats have stopped unexpectedly. `left`: it was removed, or is leaving. */
   status: MachineStatus
   /** The labels of the machine. */
   metadata: Record<string, string>
@@ -1701,7 +1701,7 @@ export interface MachineRow {
   units: number
   /** Empty when nothing is wrong. */
   conditions: readonly MachineConditionRow[]
-  /** Absent outside of the overlay. */
+  /** Absent if the machine is not in the overlay network. */
   overlay?: OverlayRow
 }
 
@@ -1728,7 +1728,7 @@ export interface MemberDetails {
   role: 'voter' | 'learner'
   /** The member is the leader. */
   isLeader: boolean
-  /** `off`: the machine was switched off on purpose. `lost`: it sends no heartbeats for another reason. `left`: it was removed, or is leaving. */
+  /** `off`: the machine was switched off on purpose. `lost`: its heartbeats have stopped unexpectedly. `left`: it was removed, or is leaving. */
   status: MachineStatus
   /** The role that an operator prefers; `auto` leaves the choice to the cluster. */
   preference: RolePreference
@@ -1762,22 +1762,22 @@ export interface MembersResponse {
 /** The result of one metric. */
 export interface MetricReading {
   metric: 'cpu' | 'memory' | 'url'
-  /** For each instance: processors, bytes, or a share of the value read from the URL. */
+  /** The target per instance: CPU cores, bytes, or an amount of the URL metric. */
   target: number
   /** Null without data. */
   result: {
     /** The mean of the measured instances, or the value read from the URL. */
     value: number
-    /** The number of instances that this metric asks for. */
+    /** The number of instances that this metric requires. */
     needed: number
   } | null
   /** Says which data is missing. Empty if none is. */
   note: string
 }
 
-/** Series of the same length. */
+/** Time series, all with the same number of points. */
 export interface MetricsHistoryResponse {
-  /** The time of the first point. A young history starts later than the range. In Unix milliseconds. */
+  /** The time of the first point. It is later than requested if the history is shorter than the range. In Unix milliseconds. */
   startMs: number
   /** The time between two points. A point is the mean of its step. */
   stepMs: number
@@ -1802,14 +1802,14 @@ export interface Needs {
   memoryBytes: number
   /** Billionths of a processor. */
   nanoCpus: number
-  /** Fixed ports of the host. */
+  /** The fixed host ports that the unit publishes. */
   ports: readonly {
     /** For example `8080/tcp`. */
     port: string
     /** Empty: all addresses. */
     ip: string
   }[]
-  /** Named volumes. The unit is placed where they are. */
+  /** Named volumes. The unit is placed on the machine that has them. */
   volumes?: readonly string[]
 }
 
@@ -1854,41 +1854,41 @@ export interface NewJob {
         last: number
       }
   /**
-   * The name of the file in errors and warnings.
+   * The file name to show in errors and warnings.
    * @maxLength 256
    */
   fileName?: string
   /**
-   * The unit or template of the cluster that has this file. The job then stays within the permissions of the unit's submitter.
+   * The unit or template from which `file` was copied. The job is then limited to the permissions of that unit's submitter.
    * @maxLength 256
    */
   fromUnit?: string
   /**
-   * The maximum number of rows that one instance runs. If absent, each instance gets one row, as variables.
+   * The maximum number of rows that one instance runs. If absent, each instance gets one row, as environment variables.
    * @min 1
    * @max 1000
    */
   batch?: number
   /**
-   * The most instances at a time. The default is one for each processor of the cluster.
+   * The maximum number of concurrent instances. The default is one per CPU core in the cluster.
    * @min 1
    * @max 100000
    */
   parallel?: number
   /**
-   * The most instances that start in a second.
+   * The maximum number of instances started per second.
    * @min 0.000011574074074074073
    * @max 100000
    */
   ratePerSecond?: number
   /**
-   * How many times a row is tried before it has failed. The default is 1.
+   * The number of attempts before a row counts as failed. The default is 1.
    * @min 1
    * @max 100
    */
   attempts?: number
   /**
-   * The job succeeds with up to this many failed rows, and starts no more rows once there are more. If absent, all rows run, and the job fails if any row fails.
+   * The number of failed rows to tolerate. Beyond that, the job starts no new instances and fails. If absent, all rows run, and the job fails if any row fails.
    * @min 0
    * @max 1000000
    */
@@ -1928,15 +1928,15 @@ export interface NewSchedule {
   /** `skip`, the default: a missed run never starts. `run-once`: the latest one starts late. */
   missed?: 'skip' | 'run-once'
   /**
-   * A run that is later than this is missed. The default is 5 minutes.
+   * A run counts as missed if it cannot start within this time. The default is 5 minutes.
    * @min 1000
    * @max 31622400000
    */
   graceMs?: number
-  /** While an earlier job runs, a run is skipped (`forbid`, the default), starts too (`allow`), or stops that job (`replace`). */
+  /** What to do if an earlier job is still running: skip the run (`forbid`, the default), run both (`allow`), or stop the earlier job (`replace`). */
   overlap?: 'forbid' | 'allow' | 'replace'
   /**
-   * The number of ended jobs that the schedule keeps, besides its last success. The default is 5.
+   * The number of ended jobs that the schedule keeps, in addition to the latest successful job. The default is 5.
    * @min 1
    * @max 100
    */
@@ -1986,7 +1986,7 @@ export interface PendingMachine {
   uuid: string
   /** The hash of the machine's key. The machine shows it on its console. */
   keyHash: string
-  /** When the machine asked. In Unix milliseconds. */
+  /** When the machine asked to join. In Unix milliseconds. */
   requestedMs: number
   disks: readonly Disk[]
   /** The machine was previously admitted with a different key. */
@@ -2006,13 +2006,13 @@ export interface PendingMachinesResponse {
 export interface PlacementRules {
   /** The id of the only machine that may run the unit, or the first 8 digits of that id. */
   machineId?: string
-  /** The unit runs on every machine that may run it. */
+  /** The unit runs on every eligible machine. */
   global: boolean
   /** The unit runs only on a machine where all of these units are placed. */
   machineOf: readonly string[]
   /** Patterns of units that never share a machine with this unit. */
   conflicts: readonly string[]
-  /** Patterns of units that leave the machine on which this unit is placed. */
+  /** Patterns of units that are moved off a machine when this unit is placed on it. */
   replaces: readonly string[]
   /** For every key, the machine's label must have one of the values. */
   metadata: Record<string, readonly string[]>
@@ -2032,17 +2032,17 @@ export interface PlacementRules {
     /** From -100 to 100. */
     weight: number
   }[]
-  /** `spread` takes the emptiest machine, `pack` the fullest. */
+  /** `spread` prefers the least loaded machine, `pack` the most loaded. */
   strategy: 'spread' | 'pack'
   /** 0 to 100. A unit may preempt units of lower priority. */
   priority: number
-  /** `stop`: the unit is stopped when its machine is cut off. */
+  /** `stop`: the unit is stopped when its machine is partitioned from the cluster. */
   fencing: 'keep' | 'stop'
-  /** The time between the stop signal and SIGKILL in that case. */
+  /** The time between the stop signal and SIGKILL when the unit is fenced. */
   fencingGraceMs: number
-  /** The instance is not stopped while fewer other instances are available. */
+  /** A drain, a move or a preemption stops the instance only if at least this many other instances are available. */
   minAvailable: number
-  /** The limit for the template's instances on one machine. */
+  /** The maximum number of the template's instances on one machine. */
   maxPerMachine?: number
   /** The units of one group are placed on one machine. */
   group?: string
@@ -2102,7 +2102,7 @@ export interface Power {
 }
 
 export interface PowerOffMachineRequest {
-  /** Switch the machine off even if it might not wake again, others need it to boot or wake, or its volumes are only in memory. */
+  /** Switch the machine off even if it might not wake again, other machines need it in order to boot or wake, or its volumes are only in memory. */
   force?: boolean
 }
 
@@ -2126,13 +2126,13 @@ export interface PowerOnResponse {
   isReady: boolean
   /** The name of the node that sent the packets. */
   sender: string | null
-  /** The links on which that node sent them. */
+  /** The network interfaces on which the packets were sent. */
   links: readonly string[]
-  /** A boot or a registration after this time shows that the machine is on. In Unix milliseconds. */
+  /** When the node handled the request. A later boot or registration shows that the machine is on. In Unix milliseconds. */
   sentMs: number
 }
 
-/** The preferred role of a machine. The leader changes the current role later. */
+/** The preferred role of a machine. The leader applies it asynchronously. */
 export interface PreferenceResponse {
   /** The id of the machine: 32 hex digits. */
   id: string
@@ -2144,7 +2144,7 @@ export interface PreferenceResponse {
   role: 'voter' | 'learner' | 'worker'
 }
 
-/** A boot profile with the settings that it has. */
+/** A boot profile with its settings. */
 export interface ProfileRow {
   /** The name of the profile. */
   name: string
@@ -2153,7 +2153,7 @@ export interface ProfileRow {
     name: string
     /** Its value, as text. */
     value: string
-    /** The setting selects machines. */
+    /** The setting is a selector, which decides which machines use the profile. */
     isMatch: boolean
   }[]
 }
@@ -2169,13 +2169,13 @@ export interface ProjectRow {
   name: string
   /** The number of the current revision. */
   number: number
-  /** The kept revisions, the current one last. */
+  /** The stored revisions. The current one comes last. */
   history: readonly {
     /** The number of the revision. The first one is 1. */
     number: number
     /** When the revision was deployed. In Unix milliseconds. */
     createdMs: number
-    /** For an automatic rollback: the failure behind it. */
+    /** For an automatic rollback: the failure that caused it. */
     rollbackCause?: string
   }[]
   /** The leader rolls back if one of these units fails during the update. */
@@ -2183,10 +2183,10 @@ export interface ProjectRow {
   /** The networks of its units. */
   networks: readonly {
     name: string
-    /** The network is in the overlay, and not a bridge on one machine. */
+    /** The project uses the overlay network across machines, not a bridge on one machine. */
     isSpread: boolean
   }[]
-  /** The rows of the current units, and of earlier units that have not stopped yet. */
+  /** The states of the current units, and of earlier units that have not stopped yet. */
   units: readonly {
     /** The name of the unit, such as `web@1.service`. */
     name: string
@@ -2200,7 +2200,7 @@ export interface ProjectRow {
     machineAddress: string | null
     /** The active state, as in systemd. */
     active: 'active' | 'activating' | 'deactivating' | 'inactive' | 'failed' | 'unknown'
-    /** systemd's sub state, or a state that systemd does not have: `pulling`, `waiting`, `unplaced`, `crash-pause`, `start-limit-hit`, `unknown`, and `lost` when the machine is lost. */
+    /** The sub state as in systemd, or one of Jangada's own: `pulling`, `waiting`, `unplaced`, `crash-pause` (like CrashLoopBackOff), `start-limit-hit` (failed on several machines, and is no longer retried), `unknown`, or `lost` (the machine is lost). */
     sub: string
     /** The image of the container. It is not public for a job instance. */
     image?: string
@@ -2218,11 +2218,11 @@ export interface ProjectRow {
     load?: 'loaded' | 'not-found' | 'error'
     /** The id of the image. The same tag can refer to different images on different machines. */
     imageDigest?: string
-    /** The systemd of the machine runs the unit. */
+    /** The unit runs under the machine's systemd, not in a container. */
     isHostUnit?: true
     /** An update moves the unit to another machine. This row shows its old container. */
     isDisplaced?: true
-    /** For a host unit, this is systemd's invocation id. */
+    /** The id of the container, or systemd's invocation id for a host unit. */
     containerId?: string
     /** When the unit entered this state. In Unix milliseconds. */
     sinceMs?: number
@@ -2237,7 +2237,7 @@ export interface ProjectRow {
 
 /** A stored secret of a project. */
 export interface ProjectSecret {
-  /** The name for unit files. Each value of the secret gets a name of its own. */
+  /** The name by which unit files refer to the secret. Each new value gets a new name. */
   name: string
 }
 
@@ -2258,7 +2258,7 @@ export interface PublicEvent {
   kind: string
   /** An alarm needs an operator. */
   severity: 'info' | 'warning' | 'alarm'
-  /** A sentence for people: what happened, and why. */
+  /** A human-readable description of what happened, and why. */
   message: string
   /** An error code; may be empty. */
   code: string
@@ -2269,16 +2269,16 @@ export interface PublicEvent {
   /** The author of the event; null if it is not known. */
   author: {
     kind: 'user' | 'token' | 'root' | 'leader' | 'node'
-    /** The user's name, the token's id, or a machine's name. The first two are empty for the scope `monitor`. */
+    /** The user's name, the token's id, or the machine's name. Callers with the scope `monitor` get an empty string for users and tokens. */
     name: string
   } | null
 }
 
-/** The status for the public and for the scope `monitor`. It has no messages of units. */
+/** The status for anonymous callers and for the scope `monitor`. Its units have only their public fields, without `message`. */
 export interface PublicStatusReport {
   /** The id of the cluster. */
   cluster: string
-  /** The node that answers. */
+  /** The node that served the request. */
   node: {
     /** The id of the machine: 32 hex digits. */
     machineId: string
@@ -2326,7 +2326,7 @@ export interface PublicUnitRow {
   machineAddress: string | null
   /** The active state, as in systemd. */
   active: 'active' | 'activating' | 'deactivating' | 'inactive' | 'failed' | 'unknown'
-  /** systemd's sub state, or a state that systemd does not have: `pulling`, `waiting`, `unplaced`, `crash-pause`, `start-limit-hit`, `unknown`, and `lost` when the machine is lost. */
+  /** The sub state as in systemd, or one of Jangada's own: `pulling`, `waiting`, `unplaced`, `crash-pause` (like CrashLoopBackOff), `start-limit-hit` (failed on several machines, and is no longer retried), `unknown`, or `lost` (the machine is lost). */
   sub: string
   /** The image of the container. It is not public for a job instance. */
   image?: string
@@ -2344,7 +2344,7 @@ export interface PublicUnitRow {
 
 export interface PutKeyRequest {
   value: string
-  /** How values are written. The default is text where possible. */
+  /** How values are encoded. The default is text where possible. */
   encoding?: KvEncoding
   /** The id of a lease. The key is deleted when the lease ends. */
   lease?: string
@@ -2360,15 +2360,15 @@ export interface QuorumResponse {
   summary: string
   /** The number of voters. */
   voters: number
-  /** The number of voters that the settings ask for. */
+  /** The configured number of voters. */
   targetVoters: number
   /** The number of voters that must agree. */
   majority: number
-  /** How many more voters can fail without losing the quorum; negative while writes wait, null without a leader. */
+  /** How many more voters can fail before the quorum is lost. Negative if it is already lost; null without a leader. */
   failureTolerance: number | null
   /** The feature level of the cluster. */
   featureLevel: number
-  /** The change that the leader cannot make yet; empty when nothing waits. */
+  /** The membership change that the leader cannot make yet; empty if there is none. */
   pendingChange: string
   members: readonly QuorumRow[]
 }
@@ -2385,7 +2385,7 @@ export interface QuorumRow {
   isLeader: boolean
   /** Whether the member answers the leader. */
   isReachable: boolean | null
-  /** How long the member has been silent; 0 while it answers. */
+  /** The time since the member last responded; 0 while it is reachable. */
   silentMs: number | null
   /** The age of the oldest write that the member lacks; 0 for none. */
   lagMs: number | null
@@ -2406,7 +2406,7 @@ export interface RebalanceResponse {
     from: MachineReference
     /** The id and the name of a machine. */
     to: MachineReference
-    /** The reason, for people. */
+    /** A human-readable reason. */
     why: string
   }[]
 }
@@ -2417,7 +2417,7 @@ export interface ReceiverName {
   name: string
 }
 
-/** A receiver of alerts. */
+/** An alert receiver. */
 export interface ReceiverRow {
   /** The name of the receiver. */
   name: string
@@ -2426,7 +2426,7 @@ export interface ReceiverRow {
   recipients: readonly string[]
   /** When the receiver was added or changed. In Unix milliseconds. */
   changedMs: number
-  /** The number of notifications that the receiver has yet to get. */
+  /** The number of notifications waiting for delivery. */
   waiting: number
   /** When the receiver last accepted a notification. In Unix milliseconds. */
   deliveredMs: number | null
@@ -2475,15 +2475,15 @@ export type ReceiverSettings =
       to: readonly string[]
     }
 
-/** The result of a test of a receiver. */
+/** The result of sending a test alert. */
 export interface ReceiverTest {
   /** The name of the receiver. */
   name: string
-  /** Why the receiver did not get the test, such as `HTTP 404`. Null if it has got it. */
+  /** Why the delivery failed, such as `HTTP 404`. Null if it succeeded. */
   failure: string | null
 }
 
-/** The receivers of alerts. */
+/** The alert receivers. */
 export interface ReceiversResponse {
   receivers: readonly ReceiverRow[]
 }
@@ -2535,7 +2535,7 @@ export interface Release {
 export interface RemoveMachineRequest {
   /** Leave even if some units have not moved yet, the machine is lost, or the cluster would tolerate fewer failures afterwards. */
   force?: boolean
-  /** The machine is certainly switched off. Its units with Fencing=stop start elsewhere, even if it has not reported their stop. */
+  /** Confirms that the machine is switched off. Its units with Fencing=stop then start elsewhere, even if it has not reported that they stopped. */
   isOff?: boolean
 }
 
@@ -2585,9 +2585,9 @@ export interface RunTransactionRequest {
     key: string
     target: 'value' | 'version' | 'createRevision' | 'modRevision'
     is?: '=' | '!=' | '<' | '>'
-    /** A number; for `value` a text, or null for a key that does not exist. */
+    /** The operand: a number, or for the target `value` a string (null if the key does not exist). */
     to: string | number | null
-    /** How values are written. The default is text where possible. */
+    /** How values are encoded. The default is text where possible. */
     encoding?: KvEncoding
   }[]
   then?: readonly {
@@ -2597,7 +2597,7 @@ export interface RunTransactionRequest {
     from?: string
     end?: string
     value?: string
-    /** How values are written. The default is text where possible. */
+    /** How values are encoded. The default is text where possible. */
     encoding?: KvEncoding
     lease?: string
     /**
@@ -2619,7 +2619,7 @@ export interface RunTransactionRequest {
     from?: string
     end?: string
     value?: string
-    /** How values are written. The default is text where possible. */
+    /** How values are encoded. The default is text where possible. */
     encoding?: KvEncoding
     lease?: string
     /**
@@ -2638,7 +2638,7 @@ export interface RunTransactionRequest {
 
 /** A schedule with its next and last run. */
 export interface Schedule {
-  /** The name of the schedule. Its jobs are `NAME-TIME`. */
+  /** The name of the schedule. Its jobs are named `NAME-TIME`. */
   name: string
   /**
    * A cron expression with five fields. An optional sixth field for the seconds goes in front.
@@ -2653,15 +2653,15 @@ export interface Schedule {
   /** `skip`, the default: a missed run never starts. `run-once`: the latest one starts late. */
   missed: 'skip' | 'run-once'
   /**
-   * A run that is later than this is missed. The default is 5 minutes.
+   * A run counts as missed if it cannot start within this time. The default is 5 minutes.
    * @min 1000
    * @max 31622400000
    */
   graceMs: number
-  /** While an earlier job runs, a run is skipped (`forbid`, the default), starts too (`allow`), or stops that job (`replace`). */
+  /** What to do if an earlier job is still running: skip the run (`forbid`, the default), run both (`allow`), or stop the earlier job (`replace`). */
   overlap: 'forbid' | 'allow' | 'replace'
   /**
-   * The number of ended jobs that the schedule keeps, besides its last success. The default is 5.
+   * The number of ended jobs that the schedule keeps, in addition to the latest successful job. The default is 5.
    * @min 1
    * @max 100
    */
@@ -2710,9 +2710,9 @@ export interface SecretRow {
   changedMs: number
   /** Patterns of the units that may use the secret; null: every unit. */
   allowed: readonly string[] | null
-  /** The names of the units whose files name the secret. */
+  /** The units whose files refer to the secret. */
   units: readonly string[]
-  /** `project/NAME`, `job/NAME` or `schedule/NAME` for each project, job or schedule that may need the secret for new units, as in a rollback. */
+  /** The projects, jobs and schedules that may need the secret later, for example in a rollback. Each is `project/NAME`, `job/NAME` or `schedule/NAME`. */
   keptFor: readonly string[]
 }
 
@@ -2750,7 +2750,7 @@ export interface Service {
    * @maxItems 256
    */
   ports: readonly string[]
-  /** Only if the cluster builds the image. The image is not rebuilt while `inputs` is unchanged. The node sets `isUnprivileged` if an unprivileged caller records the build; do not reuse that image for a privileged service. */
+  /** Only if the cluster builds the image. The image is not rebuilt while `inputs` is unchanged. The node sets `isUnprivileged` if an unprivileged caller submitted the build. Do not reuse such an image for a privileged service. */
   build?: {
     /** @maxLength 1024 */
     inputs: string
@@ -2783,7 +2783,7 @@ export interface SetRegistryRequest {
 }
 
 export interface SetRolePreferenceRequest {
-  /** `as-is` makes the current role permanent. */
+  /** `as-is` pins the current role. */
   preference: 'auto' | 'voter' | 'worker' | 'as-is'
   /** Accept that the cluster would tolerate fewer failures afterwards. */
   force?: boolean
@@ -2795,10 +2795,10 @@ export interface SetSecretRequest {
    * @maxLength 87384
    */
   value?: string
-  /** How `value` is written. The default is `utf8`. */
+  /** How `value` is encoded. The default is `utf8`. */
   encoding?: 'utf8' | 'base64'
   /**
-   * Patterns of the units that may use the secret, as for tokens. If absent, the patterns do not change, and every unit may use a new secret.
+   * Patterns of the units that may use the secret, as for tokens. If absent, an existing secret keeps its patterns, and a new secret is available to all units.
    * @maxItems 64
    * @minItems 1
    */
@@ -2840,7 +2840,7 @@ export interface StartedJob {
   /** The settings of the file that have no effect, or an unexpected effect. */
   warnings: readonly {
     file: string
-    /** 0: no single line. */
+    /** The line number; 0 if the warning is not about a specific line. */
     line: number
     reason: string
   }[]
@@ -2850,7 +2850,7 @@ export interface StartedJob {
 export interface StatusCounts {
   /** The id of the cluster. */
   cluster: string
-  /** The node that answers. */
+  /** The node that served the request. */
   node: {
     /** The id of the machine: 32 hex digits. */
     machineId: string
@@ -2882,7 +2882,7 @@ export interface StatusCounts {
       lost: number
       left: number
     }
-    /** The number of rows for each active state that occurs, without jobs. */
+    /** The number of units in each active state. A global unit counts once per machine. Job instances are not counted. */
     units: Record<string, number>
   }
 }
@@ -2891,7 +2891,7 @@ export interface StatusCounts {
 export interface StatusReport {
   /** The id of the cluster. */
   cluster: string
-  /** The node that answers. */
+  /** The node that served the request. */
   node: {
     /** The id of the machine: 32 hex digits. */
     machineId: string
@@ -2942,7 +2942,7 @@ export interface StoredSchedule {
   /** The settings of the file that have no effect, or an unexpected effect. */
   warnings: readonly {
     file: string
-    /** 0: no single line. */
+    /** The line number; 0 if the warning is not about a specific line. */
     line: number
     reason: string
   }[]
@@ -2956,7 +2956,7 @@ export interface SubmitUnitRequest {
   file?: string
   /** If absent, the desired state does not change, and a new unit is `inactive`. */
   desired?: 'inactive' | 'loaded' | 'launched'
-  /** Replaces a unit that has other content. For an instance without `file`, its template's file is used. */
+  /** Replaces the unit if its content differs. For an instance without `file`, its template's file is used. */
   replace?: boolean
 }
 
@@ -2966,9 +2966,9 @@ export interface SubnetRow {
   subnet: string
   /** The names of the ready machines that serve DHCP on it. */
   nodes: readonly string[]
-  /** The addresses to which its relays can forward; empty without relays. */
+  /** The addresses to which the subnet's DHCP relays can forward requests; empty without relays. */
   relayTargets: readonly string[]
-  /** The settings in force. An empty value means that machines do not get the setting. */
+  /** The effective settings. An empty value means that machines do not get the setting. */
   settings: readonly {
     /** The name of the setting. */
     name: string
@@ -3035,7 +3035,7 @@ export interface TokenRow {
   createdMs: number
   /** When it expires. In Unix milliseconds. */
   expiresMs: number
-  /** Accurate to the minute; null if no answering machine saw a use. In Unix milliseconds. */
+  /** When it was last used, accurate to the minute; null if no reachable machine has recorded a use. In Unix milliseconds. */
   lastUsedMs: number | null
   /** The token pins a CA that has since been replaced. The token still works. */
   hasOldCaPin?: true
@@ -3070,7 +3070,7 @@ export interface UnitChangeResponse {
   replaced: boolean
   /** The unit is a template, such as `web@.service`. */
   isTemplate: boolean
-  /** The unit runs on every machine that may run it. */
+  /** The unit runs on every eligible machine. */
   isGlobal: boolean
 }
 
@@ -3086,7 +3086,7 @@ export interface UnitFileRow {
   state: DesiredState
   /** The unit is a template, such as `web@.service`. */
   isTemplate: boolean
-  /** The unit runs on every machine that may run it. */
+  /** The unit runs on every eligible machine. */
   isGlobal: boolean
   /** The name of the job, if the unit is a job instance. */
   job?: string
@@ -3130,11 +3130,11 @@ export interface UnitResponse {
   submittedMs: number
   /** The unit is a template, such as `web@.service`. */
   isTemplate: boolean
-  /** The unit runs on every machine that may run it. */
+  /** The unit runs on every eligible machine. */
   isGlobal: boolean
   /** Null if this node cannot read the file. */
   summary: UnitSummary | null
-  /** Why the file would be refused if it were submitted now. The unit keeps the rules of the release that accepted it. Older nodes omit this field. */
+  /** Why the file would be refused if it were submitted now. The stored unit stays valid, because an earlier release accepted it. Older nodes omit this field. */
   problems?: readonly {
     line: number
     reason: string
@@ -3156,7 +3156,7 @@ export interface UnitRow {
   machineAddress: string | null
   /** The active state, as in systemd. */
   active: 'active' | 'activating' | 'deactivating' | 'inactive' | 'failed' | 'unknown'
-  /** systemd's sub state, or a state that systemd does not have: `pulling`, `waiting`, `unplaced`, `crash-pause`, `start-limit-hit`, `unknown`, and `lost` when the machine is lost. */
+  /** The sub state as in systemd, or one of Jangada's own: `pulling`, `waiting`, `unplaced`, `crash-pause` (like CrashLoopBackOff), `start-limit-hit` (failed on several machines, and is no longer retried), `unknown`, or `lost` (the machine is lost). */
   sub: string
   /** The image of the container. It is not public for a job instance. */
   image?: string
@@ -3174,11 +3174,11 @@ export interface UnitRow {
   load?: 'loaded' | 'not-found' | 'error'
   /** The id of the image. The same tag can refer to different images on different machines. */
   imageDigest?: string
-  /** The systemd of the machine runs the unit. */
+  /** The unit runs under the machine's systemd, not in a container. */
   isHostUnit?: true
   /** An update moves the unit to another machine. This row shows its old container. */
   isDisplaced?: true
-  /** For a host unit, this is systemd's invocation id. */
+  /** The id of the container, or systemd's invocation id for a host unit. */
   containerId?: string
   /** When the unit entered this state. In Unix milliseconds. */
   sinceMs?: number
@@ -3188,11 +3188,11 @@ export interface UnitRow {
   ended?: true
 }
 
-/** The main facts of a unit file. */
+/** The main settings of a unit file. */
 export interface UnitSummary {
   /** `Description=` of the file. */
   description: string
-  /** Older nodes know only containers. */
+  /** Whether the unit runs as a container or as a host unit. Older nodes omit this field, which means `container`. */
   runsAs?: 'container' | 'host'
   /** Empty for a host unit. */
   image: string
@@ -3229,7 +3229,7 @@ export interface UpgradeMachine {
   version: string
   /** The machine runs the new release. */
   isUpgraded: boolean
-  /** It is this machine's turn. */
+  /** The upgrade is currently at this machine. */
   isCurrent: boolean
   /** Why the reboot of this machine is left to an operator. */
   skipReason?: string
@@ -3250,7 +3250,7 @@ export interface UpgradeResponse {
     image?: string
     /** The upgrade is a rollback. Reverting it installs `from` again. */
     isBack?: true
-    /** `failed`: no other machine is touched until an operator continues. */
+    /** `failed`: no more machines are upgraded until an operator resumes the upgrade. */
     state: 'running' | 'paused' | 'failed' | 'done'
     /**
      * Why the upgrade waits or has failed; empty while it makes progress.
@@ -3263,7 +3263,7 @@ export interface UpgradeResponse {
      */
     startedMs: number
     /**
-     * The time until which the machines can return to `from`. In Unix milliseconds.
+     * The deadline for a rollback to `from`. In Unix milliseconds.
      * @min 0
      */
     backUntilMs?: number
@@ -3291,13 +3291,13 @@ export interface UsageRow {
   machine: string
   /** The name of the machine. */
   machineName: string
-  /** The unit uses this much now. */
+  /** The current usage of the unit. */
   used: Amounts
-  /** Its file reserves this much. */
+  /** The resources that its unit file reserves. */
   reserved: Amounts
 }
 
-/** The mean usage that each instance should have. */
+/** The target for the mean usage per instance. */
 export interface UsageTarget {
   /**
    * The amount.
@@ -3305,7 +3305,7 @@ export interface UsageTarget {
    * @max 9007199254740992
    */
   value: number
-  /** `percent`: of what the unit file reserves. `absolute`: processors, or bytes. */
+  /** `percent`: a percentage of the unit's reservation. `absolute`: CPU cores or bytes. */
   unit: 'percent' | 'absolute'
 }
 
@@ -3349,7 +3349,7 @@ export interface UserRow {
   createdMs: number
   /** When it expires. In Unix milliseconds. */
   expiresMs: number
-  /** Accurate to the minute; null if no answering machine saw a use. In Unix milliseconds. */
+  /** When it was last used, accurate to the minute; null if no reachable machine has recorded a use. In Unix milliseconds. */
   lastUsedMs: number | null
 }
 
@@ -3384,11 +3384,11 @@ export interface VolumeRow {
   machine: string
   /** The name of the machine. */
   machineName: string | null
-  /** `off`: the machine was switched off on purpose. `lost`: it sends no heartbeats for another reason. `left`: it was removed, or is leaving. */
+  /** `off`: the machine was switched off on purpose. `lost`: its heartbeats have stopped unexpectedly. `left`: it was removed, or is leaving. */
   status: MachineStatus
   /** The volume driver of the engine. */
   driver: string
-  /** The units that use the volume, wherever they are. */
+  /** The units that use the volume, on any machine. */
   units: readonly string[]
   /** When the first unit with the volume was placed on the machine. In Unix milliseconds. */
   sinceMs: number
@@ -3428,11 +3428,11 @@ export interface WhyResponse {
     /** The IPv4 address of the machine. */
     address: string
     verdict: 'placed' | 'possible' | 'refused'
-    /** The reason for the verdict, for people. */
+    /** A human-readable reason for the verdict. */
     reason: string
     /** Only for `refused`: what an operator can do about it. */
     remedy?: string
-    /** The machine refuses the unit only for a while. */
+    /** The refusal is temporary, and clears without operator action. */
     isTemporary?: true
     /** The number of units that are placed on the machine. */
     units: number
@@ -3472,7 +3472,7 @@ export abstract class Operations {
       from?: string
       /** Selects the keys before this key. */
       end?: string
-      /** How values are written. The default is text where possible. */
+      /** How values are encoded. The default is text where possible. */
       encoding?: KvEncoding
       /**
        * A `local` read needs no quorum, and may be stale.
@@ -3485,7 +3485,7 @@ export abstract class Operations {
        */
       keysOnly?: boolean
       /**
-       * The largest number of keys in the response.
+       * The maximum number of keys in the response.
        * @min 1
        * @max 1000
        * @default 1000
@@ -3539,11 +3539,11 @@ export abstract class Operations {
     return this.requestJson({ method: 'DELETE', path: `/v1/kv`, query })
   }
 
-  /** Writes a value if the key is as expected. */
+  /** Writes a value if the key has the expected value or revision (compare-and-swap). */
   compareAndSwapKey(
     body: Loose<CompareAndSwapKeyRequest>,
     query?: Loose<{
-      /** How values are written. The default is text where possible. */
+      /** How values are encoded. The default is text where possible. */
       encoding?: KvEncoding
     }>,
   ): Promise<KvCasResponse> {
@@ -3564,7 +3564,7 @@ export abstract class Operations {
   runTransaction(
     body?: Loose<RunTransactionRequest>,
     query?: Loose<{
-      /** How values are written. The default is text where possible. */
+      /** How values are encoded. The default is text where possible. */
       encoding?: KvEncoding
     }>,
   ): Promise<KvTxnResponse> {
@@ -3621,7 +3621,7 @@ export abstract class Operations {
       from?: string
       /** Selects the keys before this key. */
       end?: string
-      /** How values are written. The default is text where possible. */
+      /** How values are encoded. The default is text where possible. */
       encoding?: KvEncoding
       /**
        * The first revision to send. The default is the next one.
@@ -3685,7 +3685,7 @@ export abstract class Operations {
     return this.requestJson({ method: 'POST', path: `/v1/connect`, body })
   }
 
-  /** The boots of machines over the network, with the reason if one is stuck. */
+  /** Lists network boots, with the reason for any that is stuck. */
   listBoots(
     query?: Loose<{
       /**
@@ -3698,7 +3698,7 @@ export abstract class Operations {
     return this.requestJson({ method: 'GET', path: `/v1/boots`, query })
   }
 
-  /** Switches a machine on by Wake-on-LAN, from a node on its link, or cancels its power-off. */
+  /** Switches a machine on by Wake-on-LAN, from a node on its LAN, or cancels its power-off. */
   powerOnMachine(id: string): Promise<PowerOnResponse> {
     return this.requestJson({
       method: 'POST',
@@ -3706,7 +3706,7 @@ export abstract class Operations {
     })
   }
 
-  /** Moves the units of a machine and switches it off, or declares a lost machine off. */
+  /** Drains a machine and switches it off, or marks a lost machine as off. */
   powerOffMachine(id: string, body?: Loose<PowerOffMachineRequest>): Promise<PowerOffResponse> {
     return this.requestJson({
       method: 'POST',
@@ -3724,7 +3724,7 @@ export abstract class Operations {
     })
   }
 
-  /** Lets a machine take units again. */
+  /** Makes a drained machine schedulable again. */
   undrainMachine(id: string): Promise<DrainResponse> {
     return this.requestJson({
       method: 'POST',
@@ -3745,7 +3745,7 @@ export abstract class Operations {
   planRebalance(
     query?: Loose<{
       /**
-       * The largest number of moves in the response.
+       * The maximum number of moves in the response.
        * @min 1
        * @max 1000
        * @default 100
@@ -3774,7 +3774,7 @@ export abstract class Operations {
     return this.requestJson({ method: 'GET', path: `/v1/usage`, query })
   }
 
-  /** Up to one day of the main metrics of the cluster. */
+  /** The history of the main cluster metrics, for up to one day. */
   getClusterHistory(
     query?: Loose<{
       /**
@@ -3793,7 +3793,7 @@ export abstract class Operations {
     })
   }
 
-  /** Up to one day of the usage of a machine. */
+  /** The usage history of a machine, for up to one day. */
   getMachineHistory(
     machine: string,
     query?: Loose<{
@@ -3813,7 +3813,7 @@ export abstract class Operations {
     })
   }
 
-  /** Up to one day of the usage of a unit, or of all instances of a template. */
+  /** The usage history of a unit or of a template's instances, for up to one day. */
   getUnitHistory(
     name: string,
     query?: Loose<{
@@ -3833,12 +3833,12 @@ export abstract class Operations {
     })
   }
 
-  /** The latest use of processors and memory on every ready machine. */
+  /** The latest CPU and memory usage of every ready machine. */
   listMachineLoads(): Promise<MachineLoadsResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/metrics/loads` })
   }
 
-  /** All metrics of a machine, whatever the setting `status` hides on /metrics. */
+  /** All metrics of a machine, including those that the setting `status` hides on /metrics. */
   getMachineMetrics(machine: string): Promise<AsyncIterable<Uint8Array>> {
     return this.requestStream({
       method: 'GET',
@@ -3898,7 +3898,7 @@ export abstract class Operations {
     })
   }
 
-  /** What unit files would change; nothing is written. */
+  /** Shows what the unit files would change, without applying them. */
   planUnits(body: Loose<PlanUnitsRequest>): Promise<PlanResponse> {
     return this.requestJson({ method: 'POST', path: `/v1/plan`, body })
   }
@@ -3957,7 +3957,7 @@ export abstract class Operations {
     })
   }
 
-  /** Pauses the autoscalers of services until a deployment starts these services. */
+  /** Pauses the autoscalers of services until a deployment starts the services again. */
   pauseProjectAutoscalers(
     name: string,
     body: Loose<PauseProjectAutoscalersRequest>,
@@ -3989,7 +3989,7 @@ export abstract class Operations {
     })
   }
 
-  /** Builds an image and stores it as a blob; answers with lines of JSON. */
+  /** Builds an image and stores it as a blob; responds with JSON lines. */
   buildImage(body: Loose<BuildImageRequest>): Promise<AsyncIterable<Uint8Array>> {
     return this.requestStream({ method: 'POST', path: `/v1/builds`, body })
   }
@@ -4007,7 +4007,7 @@ export abstract class Operations {
     })
   }
 
-  /** Starts a job. Its name must be free. */
+  /** Starts a job. Its name must not be in use. */
   startJob(name: string, body: Loose<NewJob>): Promise<StartedJob> {
     return this.requestJson({
       method: 'PUT',
@@ -4020,7 +4020,7 @@ export abstract class Operations {
   removeJob(
     name: string,
     query?: Loose<{
-      /** Change the job only if it has this `createdMs`. A new job of the same name gives 404. */
+      /** Change the job only if it has this `createdMs`. If a newer job has the same name, the response is 404. */
       createdMs?: number
     }>,
   ): Promise<JobChange> {
@@ -4031,11 +4031,11 @@ export abstract class Operations {
     })
   }
 
-  /** Stops the instances of a job. Its results stay. */
+  /** Stops the instances of a job, and keeps its results. */
   stopJob(
     name: string,
     query?: Loose<{
-      /** Change the job only if it has this `createdMs`. A new job of the same name gives 404. */
+      /** Change the job only if it has this `createdMs`. If a newer job has the same name, the response is 404. */
       createdMs?: number
     }>,
   ): Promise<JobChange> {
@@ -4050,7 +4050,7 @@ export abstract class Operations {
   rerunJob(
     name: string,
     query?: Loose<{
-      /** Change the job only if it has this `createdMs`. A new job of the same name gives 404. */
+      /** Change the job only if it has this `createdMs`. If a newer job has the same name, the response is 404. */
       createdMs?: number
     }>,
   ): Promise<JobChange> {
@@ -4061,7 +4061,7 @@ export abstract class Operations {
     })
   }
 
-  /** Reads the result of each row that has one, even while the job runs. */
+  /** Reads the results so far, even while the job runs. */
   readJobResults(
     name: string,
     query?: Loose<{
@@ -4076,7 +4076,7 @@ export abstract class Operations {
        */
       files?: boolean
       /**
-       * The most results to send.
+       * The maximum number of results.
        * @min 1
        * @max 1000000
        */
@@ -4131,7 +4131,7 @@ export abstract class Operations {
     })
   }
 
-  /** Removes an autoscaler. Its instances stay. */
+  /** Removes an autoscaler, and keeps its instances. */
   deleteAutoscaler(name: string): Promise<AutoscalerName> {
     return this.requestJson({
       method: 'DELETE',
@@ -4153,7 +4153,7 @@ export abstract class Operations {
     })
   }
 
-  /** Removes a schedule. Its jobs stay. */
+  /** Removes a schedule, and keeps its jobs. */
   removeSchedule(name: string): Promise<ScheduleChange> {
     return this.requestJson({
       method: 'DELETE',
@@ -4169,7 +4169,7 @@ export abstract class Operations {
     })
   }
 
-  /** Resumes a schedule with its next run. */
+  /** Resumes a schedule from its next scheduled time. */
   resumeSchedule(name: string): Promise<ScheduleChange> {
     return this.requestJson({
       method: 'POST',
@@ -4189,19 +4189,19 @@ export abstract class Operations {
       /** The id or name of the only machine to read. */
       machine?: string
       /**
-       * The number of past lines of each unit; of a global unit, on each machine. The default is 10, or with `since` the maximum.
+       * The number of past lines per unit (per machine for a global unit). The default is 10, or with `since` the maximum.
        * @min 0
        * @max 10000
        */
       tail?: number
       /**
-       * Leaves out earlier lines. In ms since 1970.
+       * Only lines from this time on, in Unix milliseconds.
        * @min 0
        * @max 9000000000000
        */
       since?: number
       /**
-       * Leaves out later lines. In ms since 1970.
+       * Only lines up to this time, in Unix milliseconds.
        * @min 0
        * @max 9000000000000
        */
@@ -4273,7 +4273,7 @@ export abstract class Operations {
     return this.requestJson({ method: 'GET', path: `/v1/users` })
   }
 
-  /** Removes a user, whose certificate is then invalid. */
+  /** Removes a user and revokes the certificate. */
   deleteUser(name: string): Promise<Removed> {
     return this.requestJson({
       method: 'DELETE',
@@ -4291,7 +4291,7 @@ export abstract class Operations {
     return this.requestJson({ method: 'POST', path: `/v1/renew`, body })
   }
 
-  /** The node that answers. */
+  /** The node that received the request. */
   getNode(): Promise<NodeResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/node` })
   }
@@ -4317,13 +4317,13 @@ export abstract class Operations {
        */
       machine?: string
       /**
-       * Leaves out earlier events. In ms since 1970.
+       * Only events from this time on, in Unix milliseconds.
        * @min 0
        * @max 9000000000000
        */
       since?: number
       /**
-       * The number of events, counted from the latest. The default is 100, or with `since` the maximum.
+       * The number of most recent events to return. The default is 100, or with `since` the maximum.
        * @min 1
        * @max 1000
        */
@@ -4349,7 +4349,7 @@ export abstract class Operations {
        */
       machine?: string
       /**
-       * The revision of a list, or of the last batch received. By default the current revision.
+       * Stream the events after this revision. Take it from a list response or from the last batch received. The default is the current revision.
        * @min 0
        * @max 999999999999999
        */
@@ -4363,17 +4363,17 @@ export abstract class Operations {
     })
   }
 
-  /** Lists the alerts that fire. */
+  /** Lists firing alerts. */
   listAlerts(): Promise<AlertsResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/alerts` })
   }
 
-  /** Lists the receivers of alerts, with the state of their deliveries. */
+  /** Lists alert receivers with their delivery status. */
   listReceivers(): Promise<ReceiversResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/receivers` })
   }
 
-  /** Adds a receiver of alerts, or replaces its settings. */
+  /** Adds an alert receiver, or replaces its settings. */
   setReceiver(name: string, body: Loose<ReceiverSettings>): Promise<ReceiverName> {
     return this.requestJson({
       method: 'PUT',
@@ -4382,7 +4382,7 @@ export abstract class Operations {
     })
   }
 
-  /** Removes a receiver of alerts. */
+  /** Removes an alert receiver. */
   deleteReceiver(name: string): Promise<ReceiverName> {
     return this.requestJson({
       method: 'DELETE',
@@ -4398,7 +4398,7 @@ export abstract class Operations {
     })
   }
 
-  /** Lists the changes and the refused requests, with their callers. */
+  /** Lists the audit log: changes and refused requests, with their callers. */
   readAuditLog(
     query?: Loose<{
       /**
@@ -4422,7 +4422,7 @@ export abstract class Operations {
        */
       unit?: string
       /**
-       * The newest entries are returned.
+       * The maximum number of entries. The newest are returned.
        * @min 1
        * @max 1000
        * @default 50
@@ -4472,7 +4472,7 @@ export abstract class Operations {
     return this.requestStream({ method: 'GET', path: `/v1/snapshot` })
   }
 
-  /** The last upgrade, and the machines in the order of their turns. */
+  /** The last upgrade, with the machines in upgrade order. */
   getUpgrade(
     query?: Loose<{
       /** Lists the machines for the next binary upgrade, even if the last upgrade was an image upgrade. */
@@ -4533,7 +4533,7 @@ export abstract class Operations {
     })
   }
 
-  /** Reboots the machines of a system image with the image in the body. */
+  /** Upgrades a system image to the one in the body, and reboots the machines that use it. */
   startImageUpgrade(
     body: AsyncIterable<Uint8Array>,
     query: Loose<{
@@ -4571,12 +4571,12 @@ export abstract class Operations {
     return this.requestJson({ method: 'POST', path: `/v1/upgrade/resume` })
   }
 
-  /** Lets the cluster use features that the earlier release does not know. */
+  /** Enables the features that the previous release does not support. */
   acceptUpgrade(): Promise<UpgradeResponse> {
     return this.requestJson({ method: 'POST', path: `/v1/upgrade/accept` })
   }
 
-  /** Returns all machines to the release from before the upgrade. */
+  /** Rolls all machines back to the previous release. */
   revertUpgrade(): Promise<UpgradeResponse> {
     return this.requestJson({ method: 'POST', path: `/v1/upgrade/back` })
   }
@@ -4751,7 +4751,7 @@ export abstract class Operations {
     })
   }
 
-  /** The CA of the cluster, and the machines with its certificates. */
+  /** The cluster CA, and which machines have a certificate from it. */
   getCa(): Promise<CaResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/ca` })
   }
@@ -4771,7 +4771,7 @@ export abstract class Operations {
     return this.requestStream({ method: 'GET', path: `/metrics` })
   }
 
-  /** The public status of the cluster; a browser is sent to the dashboard. */
+  /** The public status of the cluster; browsers are redirected to the dashboard. */
   getPublicStatus(): Promise<PublicStatusReport | StatusCounts> {
     return this.requestJson({ method: 'GET', path: `/status` })
   }

@@ -19,7 +19,7 @@ export const build = defineCommand({
         firmware: repeatableText(
           'Debian package with firmware for network cards or disks; repeatable',
         ),
-        cache: { ...text('Directory for the results of build steps'), ...completes('directories') },
+        cache: { ...text('Directory for the build cache'), ...completes('directories') },
         refresh: { type: 'boolean', describe: 'Download the Debian packages again' },
       })
       .example('$0 image build -o /srv/image.tar.zst', '')

@@ -19,13 +19,13 @@ export const importImage = defineCommand({
       .positional('file', { type: 'string', demandOption: true, describe: 'Path of the image' })
       .options({
         sha256: { ...text('SHA-256 of the file, as published with the image'), demandOption: true },
-        name: text('Name for the image, instead of its own. Profiles choose images by name'),
+        name: text("Override the image's name, by which profiles refer to it"),
         'state-dir': stateDirectoryOption,
       })
       .example('$0 image import jangada-image.tar.zst --sha256 9f86…', '')
       .epilogue(
-        'An image with another SHA-256 is refused. All nodes that boot machines copy the image from this node. ' +
-          'If the node does not run yet, it finds the image in the state directory when it starts.',
+        'The image is refused if its SHA-256 does not match. All boot nodes copy the image from this node. If ' +
+          'the node is not running yet, it finds the image in the state directory when it starts.',
       ),
   handler: async (args) => {
     const { environment, file, json } = args

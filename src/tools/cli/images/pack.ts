@@ -6,7 +6,7 @@ import { printJson } from '../output.ts'
 
 export const pack = defineCommand({
   command: 'pack',
-  describe: 'Make an image of another Linux system, such as a live system',
+  describe: 'Make a boot image from another Linux system, such as a live system',
   builder: (yargs) =>
     yargs
       .options({
@@ -23,8 +23,8 @@ export const pack = defineCommand({
       })
       .example('$0 image pack --name rescue --kernel vmlinuz --initramfs initrd.img', '')
       .epilogue(
-        'Machines boot the image if their profile names it: "jangada profiles set". They do not join the cluster. ' +
-          '"jangada docs boot" has an example with a live system of Debian.',
+        'Machines boot the image if their profile names it: "jangada profiles set". They do ' +
+          'not join the cluster. "jangada docs boot" has an example with Debian Live.',
       ),
   handler: async ({ environment, name, kernel, initramfs, file = [], json, ...args }) => {
     const packing = environment.imagePack({

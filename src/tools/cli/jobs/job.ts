@@ -21,7 +21,7 @@ const start = defineCommand({
     yargs
       .positional('file', jobFilePositional)
       .options({
-        name: text('Name of the job (default: that of the file)'),
+        name: text('Name of the job (default: from the file name)'),
         ...jobOptions,
         ...detachOption,
       })

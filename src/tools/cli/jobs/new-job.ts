@@ -58,7 +58,7 @@ export const limitOptions = {
   ),
   timeout: duration('Time limit of each attempt, such as 10min'),
   deadline: duration('Time limit of the whole job'),
-  retention: duration('Remove the job and its results this long after its end (default 7d)'),
+  retention: duration('Remove the job and its results this long after it ends (default 7d)'),
 } as const
 
 export const jobOptions = {
@@ -67,7 +67,7 @@ export const jobOptions = {
     nargs: 1,
     ...completes('files'),
   },
-  range: parsedOption('Numbers in place of a table, such as 1..1000. Their column is N', rangeOf),
+  range: parsedOption('Use a range such as 1..1000 as the table; its column is named N', rangeOf),
   batch: wholeNumber('Give each instance up to this many rows', 1, jobLimits.batchRows),
   parallel: wholeNumber(
     'Maximum number of instances at a time (default: one for each processor)',

@@ -18,7 +18,7 @@ export const results = defineCommand({
     yargs
       .positional('job', jobPositional)
       .options({
-        format: choice('csv (default), or json: one object in each line', ['csv', 'json']),
+        format: choice('csv (default), or json: one object per line', ['csv', 'json']),
         output: {
           ...text('Also write the files of each row to DIRECTORY/ROW'),
           ...completes('directories'),

@@ -20,14 +20,14 @@ const attachedRetentionMs = 3_600_000
 
 export const run = defineCommand({
   command: 'run <image>',
-  describe: 'Run a command once, in a new container on some machine',
+  describe: 'Run a command once, in a new container on any machine',
   takesWordsAfterDashes: true,
   builder: (yargs) =>
     yargs
       .usage('$0 run [options] <image> [--] [command..]\n\nRun a command once, in a new container')
       .positional('image', { type: 'string', demandOption: true, describe: 'Container image' })
       .options({
-        name: text('Name of the job (default: run- and a unique text)'),
+        name: text('Name of the job (default: run- plus a unique suffix)'),
         'machine-label': repeatableText('KEY=VALUE: run only on a machine with this label'),
         ...limitOptions,
         retention: {
@@ -44,8 +44,8 @@ export const run = defineCommand({
         ['$0 run --machine-label disk=ssd busybox wc < a.txt', ''],
       ])
       .epilogue(
-        'The flags of "docker run" come before the image; their paths are those of the machine. Input, output ' +
-          'and exit code are passed on. Ctrl-C stops the command.',
+        'Put "docker run" flags before the image; paths in them refer to the machine that runs the ' +
+          'container. Input, output and the exit code are forwarded. Ctrl-C stops the command.',
       ),
   handler: async (args) => {
     const { environment, detach, attempts = 1 } = args

@@ -16,15 +16,15 @@ const scheduleOptions = {
   'time-zone': text('Time zone of --cron, such as Europe/Lisbon (default UTC)'),
   missed: choice('Policy for runs that were missed (default skip)', missedPolicies),
   grace: duration('A run that is later than this is missed (default 5m)'),
-  overlap: choice('Policy while an earlier job runs (default forbid)', overlapPolicies),
+  overlap: choice('Policy if an earlier job is still running (default forbid)', overlapPolicies),
   keep: wholeNumber('Number of ended jobs to keep (default 5)', 1, scheduleLimits.keep),
-  name: text('Name of the schedule (default: that of the file)'),
+  name: text('Name of the schedule (default: from the file name)'),
   replace: { type: 'boolean', describe: 'Replace the schedule if it exists' },
 } as const
 
 const create = defineCommand({
   command: 'create <file>',
-  describe: 'Start a job at the times of a cron expression',
+  describe: 'Start a job on a cron schedule',
   builder: (yargs) =>
     yargs
       .positional('file', jobFilePositional)
@@ -116,19 +116,15 @@ const change = (
     },
   })
 
-export const scheduleGroup = defineGroup(
-  'schedule',
-  'Start jobs at the times of cron expressions',
-  [
-    create,
-    ls,
-    change('pause', 'Start no jobs until the schedule is resumed', 'pauseSchedule'),
-    change('resume', 'Continue a paused schedule with its next run', 'resumeSchedule'),
-    change(
-      'rm',
-      'Remove a schedule, and keep its jobs',
-      'removeSchedule',
-      ({ name }) => `Removed the schedule ${name}`,
-    ),
-  ],
-)
+export const scheduleGroup = defineGroup('schedule', 'Manage cron schedules for jobs', [
+  create,
+  ls,
+  change('pause', 'Pause a schedule', 'pauseSchedule'),
+  change('resume', 'Resume a paused schedule from its next scheduled time', 'resumeSchedule'),
+  change(
+    'rm',
+    'Remove a schedule, and keep its jobs',
+    'removeSchedule',
+    ({ name }) => `Removed the schedule ${name}`,
+  ),
+])

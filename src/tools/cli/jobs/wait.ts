@@ -174,7 +174,7 @@ export async function waitForSuccess(args: GlobalArguments, first: JobSummary): 
 }
 
 export const detachOption = {
-  detach: { alias: 'd', type: 'boolean', describe: 'Do not wait for the end of the job' },
+  detach: { alias: 'd', type: 'boolean', describe: 'Do not wait for the job to end' },
 } as const
 
 /** Like `waitForSuccess`, but with `--detach` it only prints the job. */

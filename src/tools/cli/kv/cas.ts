@@ -17,7 +17,7 @@ export const cas = defineCommand({
         ...valueOptions,
         expect: text('The value that the key must have'),
         absent: { type: 'boolean', describe: 'The key must not exist' },
-        revision: wholeNumber('The revision at which the key must have been written last', 0),
+        revision: wholeNumber('The modification revision that the key must have', 0),
         delete: { type: 'boolean', describe: 'Delete the key instead of writing a value' },
       })
       .example([

@@ -32,8 +32,8 @@ const grant = defineCommand({
         ['$0 kv put app/leader n1 --lease 1f0c…', ''],
       ])
       .epilogue(
-        'Keys that are written with --lease are deleted when the lease expires or is revoked. When the ' +
-          'leader changes, every lease gets its full time again.',
+        'Keys that are written with --lease are deleted when the lease expires or ' +
+          'is revoked. A leader change resets the TTL of every lease.',
       ),
   handler: async (args) => {
     const { environment, ttl: ttlMs, json } = args
@@ -46,11 +46,11 @@ const grant = defineCommand({
 
 const keepalive = defineCommand({
   command: 'keepalive <id>',
-  describe: 'Renew a lease for its full time',
+  describe: 'Renew a lease, which resets its TTL',
   builder: (yargs) =>
     yargs
       .positional('id', leaseId)
-      .options({ every: duration('Renew it again and again at this interval, until Ctrl-C') })
+      .options({ every: duration('Keep renewing it at this interval, until Ctrl-C') })
       .example('$0 kv lease keepalive 1f0c… --every 10s', ''),
   handler: async (args) => {
     const { environment, id, every: intervalMs, json } = args

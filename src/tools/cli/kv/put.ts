@@ -16,11 +16,11 @@ export const put = defineCommand({
       .options({ ...valueOptions, file: text('Read the value from this file') })
       .example([
         ['$0 kv put app/db 10.0.0.7', ''],
-        ['$0 kv put app/logo --file logo.png', 'Any bytes'],
+        ['$0 kv put app/logo --file logo.png', 'A binary value'],
         ['$0 kv put app/leader n1 --lease 1f0c…', ''],
       ])
       .epilogue(
-        'When the command returns, a majority of the voters has the value on disk. A value has at most ' +
+        'When the command returns, a majority of the voters has the value on disk. A value can be at most ' +
           '1 MiB. After JGD_OUTCOME_UNKNOWN, read the key to see whether the value was written.',
       ),
   handler: async (args) => {

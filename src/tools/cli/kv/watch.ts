@@ -20,7 +20,7 @@ export const watch = defineCommand({
           type: 'boolean',
           describe: 'Watch all keys that begin with KEY; "" watches all keys',
         },
-        revision: wholeNumber('Start with the changes of this revision, not with the next change'),
+        revision: wholeNumber('Start at this revision instead of the next change'),
       })
       .example([
         ['$0 kv watch --prefix app/', ''],

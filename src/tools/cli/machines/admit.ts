@@ -6,7 +6,7 @@ import { machinePositional } from './machine-positional.ts'
 
 export const admit = defineCommand({
   command: 'admit <machine>',
-  describe: 'Admit a machine that waits to join',
+  describe: 'Admit a machine that is waiting to join',
   builder: (yargs) =>
     yargs
       .positional('machine', { ...machinePositional, ...completes('pending-machines') })
@@ -14,7 +14,7 @@ export const admit = defineCommand({
         key: text('Admit the machine only if it has this key, as shown on its console'),
         voter: {
           type: 'boolean',
-          describe: 'The machine may become a voter, for which it needs a disk',
+          describe: 'Allow the machine to become a voter; this needs a disk',
         },
         disk: {
           type: 'boolean',
@@ -31,10 +31,10 @@ export const admit = defineCommand({
         ['$0 admit 4c4c4544 --disk', ''],
       ])
       .epilogue(
-        '"jangada machines --pending" lists the machines that wait. Without options, the profile of the machine says ' +
-          'whether it may use a disk and vote. With --no-voter, it may not vote. You admit each machine only once: after a reboot ' +
-          'it joins again by itself, unless the admission policy is "approve", or the machine may vote and has no ' +
-          'disk. A machine that already runs begins to use its disk when it boots again.',
+        '"jangada machines --pending" lists the waiting machines. Without options, the machine\'s profile decides ' +
+          'whether it may use a disk and vote. With --no-voter, it may not vote. After a reboot, a machine rejoins ' +
+          'automatically. It must be admitted again only if the admission policy is "approve", or if it may vote ' +
+          'but has no disk. A running machine starts using its disk at its next boot.',
       ),
   handler: async (args) => {
     const { environment, machine, key: keyHash, voter, disk, 'erase-disk': eraseId, json } = args

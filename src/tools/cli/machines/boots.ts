@@ -31,7 +31,7 @@ const emptyMessage =
 
 export const boots = defineCommand({
   command: 'boots [machine]',
-  describe: 'Show the progress of machines that boot over the network, and why one is stuck',
+  describe: 'Show the progress of network boots, and why any are stuck',
   builder: (yargs) =>
     yargs
       .positional('machine', {
@@ -48,8 +48,8 @@ export const boots = defineCommand({
         ['$0 boots --follow', ''],
       ])
       .epilogue(
-        'Any node answers, for all boot nodes. They remember the latest boots in memory. The exit code is 1 if a ' +
-          'boot node does not answer.',
+        'Shows the boots from all boot nodes, which keep the latest boots in ' +
+          'memory. The exit code is 1 if a boot node does not answer.',
       ),
   handler: async (args) => {
     const { environment, machine, json, follow } = args

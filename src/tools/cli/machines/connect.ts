@@ -14,7 +14,7 @@ export const connect = defineCommand({
       })
       .example('$0 connect 10.9.0.12', '')
       .epilogue(
-        'Machines on the same link find each other without this command. Use it after machines have moved ' +
+        'Machines on the same LAN find each other without this command. Use it after machines have moved ' +
           'to other subnets, once on each machine. The key of the other machine is checked.',
       ),
   handler: async (args) => {

@@ -41,7 +41,7 @@ export const drain = defineCommand({
 
 export const undrain = defineCommand({
   command: 'undrain <machine>',
-  describe: 'Let a drained machine get units again',
+  describe: 'Make a drained machine schedulable again',
   builder: (yargs) =>
     yargs
       .positional('machine', machinePositional)

@@ -28,10 +28,12 @@ export const leave = defineCommand({
     yargs
       .positional('machine', {
         type: 'string',
-        describe: 'Name or id of the machine; by default the machine whose node answers',
+        describe: 'Name or id of the machine; by default the machine that the CLI connects to',
       })
       .options({
-        deadline: duration('Drain at most for this time, such as 30s or 10m; then stop all units'),
+        deadline: duration(
+          'Time limit of the drain, such as 30s or 10m; then all units are stopped',
+        ),
         force: {
           type: 'boolean',
           describe: 'Stop the units without a drain, even if the machine is lost',
@@ -39,7 +41,8 @@ export const leave = defineCommand({
         'confirm-off': {
           type: 'boolean',
           implies: 'force',
-          describe: 'The machine is off: start its units with Fencing=stop elsewhere',
+          describe:
+            'Confirm that the machine is off, so that its Fencing=stop units can start elsewhere',
         },
       })
       .example([

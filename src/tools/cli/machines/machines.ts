@@ -102,8 +102,9 @@ export const machines = defineCommand({
         ['$0 machines --pending', ''],
       ])
       .epilogue(
-        'CPUS and MEMORY show what units reserve and the capacity of the machine. ROLE is what a pending machine gets ' +
-          'from "jangada admit" without options. Before you admit it, compare its key with the key on its console.',
+        "CPUS and MEMORY show the reserved amount and the machine's capacity. ROLE is the " +
+          'role that a pending machine would get from "jangada admit" without options. ' +
+          'Before you admit it, compare its key with the key on its console.',
       ),
   handler: async (args) => {
     const { environment, pending, json } = args

@@ -18,9 +18,10 @@ export const metadata = defineCommand({
       })
       .example('$0 metadata n2 disk=ssd zone=', '')
       .epilogue(
-        'Units select machines by their labels with MachineMetadata=. Units that may no longer run on the ' +
-          'machine move to others. Only this command sets labels that begin with "restricted.": a machine ' +
-          'cannot give them to itself. Use the ID of the machine for these labels, because it chooses its own name.',
+        'Units select machines by their labels with MachineMetadata=. Units that may no longer ' +
+          'run on the machine move to others. Only this command sets labels that begin with ' +
+          '"restricted.": a machine cannot give them to itself. For these labels, identify the ' +
+          'machine by its ID, because a machine can choose its own name.',
       ),
   handler: async (args) => {
     const { environment, machine, labels, json } = args

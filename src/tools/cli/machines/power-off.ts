@@ -10,7 +10,7 @@ const pollMs = 500
 
 export const off = defineCommand({
   command: 'off <machine>',
-  describe: 'Move the units off a machine, and switch it off until units wait for it',
+  describe: 'Move the units off a machine, and switch it off until it is needed',
   builder: (yargs) =>
     yargs
       .positional('machine', machinePositional)
@@ -27,8 +27,8 @@ export const off = defineCommand({
       })
       .example('$0 power off n4', '')
       .epilogue(
-        'The cluster wakes the machine when units wait for it. To keep it off, drain it first. For a lost machine, the ' +
-          'command only declares that it is off. See "jangada docs power".',
+        'The cluster wakes the machine when unplaced units need it. To keep it off, drain it ' +
+          'first. A lost machine is only marked as off. See "jangada docs power".',
       ),
   handler: async (args) => {
     const { environment, machine, force, block, json, setExitCode } = args

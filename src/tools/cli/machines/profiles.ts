@@ -154,7 +154,7 @@ const show = defineCommand({
     yargs.positional('machine', {
       type: 'string',
       demandOption: true,
-      describe: 'Name, id or MAC address of the machine. It may be unknown to the cluster',
+      describe: 'Name, id or MAC address of the machine. It need not have joined the cluster',
     }),
   handler: async (args) => {
     const { environment, machine, json } = args
@@ -179,7 +179,7 @@ function profileLines(response: MachineProfileResponse): readonly string[] {
   ]
 }
 
-export const profiles = defineGroup('profiles', 'Manage how different machines boot', [
+export const profiles = defineGroup('profiles', 'Manage the boot profiles of machines', [
   ls,
   set,
   unset,

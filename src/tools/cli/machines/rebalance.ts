@@ -28,7 +28,10 @@ export const rebalance = defineCommand({
       .options({
         ...tableOptions,
         apply: { type: 'boolean', describe: 'Move the units' },
-        max: { default: 100, ...wholeNumber('Units to move at most (default 100)', 1, movesMax) },
+        max: {
+          default: 100,
+          ...wholeNumber('Maximum number of units to move (default 100)', 1, movesMax),
+        },
         'at-once': {
           default: 1,
           ...wholeNumber('Units to move at the same time (default 1)', 1, parallelMovesMax),

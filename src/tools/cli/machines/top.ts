@@ -23,7 +23,7 @@ const columns: readonly Column<UsageRow>[] = [
 
 export const top = defineCommand({
   command: 'top [machine]',
-  describe: 'Show the processor and memory usage of units',
+  describe: 'Show the CPU and memory usage of units',
   builder: (yargs) =>
     yargs
       .positional('machine', {
@@ -33,7 +33,7 @@ export const top = defineCommand({
       .options(tableOptions)
       .example([
         ['$0 top', ''],
-        ['$0 top n2 --full', 'With reserved processors'],
+        ['$0 top n2 --full', 'Also shows reserved CPU'],
       ])
       .epilogue(
         'Shows the CPU usage of each unit during the last second, its memory, and the memory that it ' +

@@ -22,7 +22,7 @@ const transfer = defineCommand({
 
 export const leader = defineCommand({
   command: 'leader',
-  describe: 'Show which member leads, or transfer the leadership',
+  describe: 'Show the leader, or transfer the leadership',
   builder: (yargs) =>
     yargs
       .command(transfer)

@@ -37,11 +37,10 @@ export const quorum = defineCommand({
         ['$0 quorum --voters 5', ''],
       ])
       .epilogue(
-        'A cluster of 3 voters survives the loss of 1, one of 5 the loss of 2, and one of 7 the loss of 3. ' +
-          '--full lists the members. The exit code is 1 while writes are blocked.\n\n' +
-          'With --diskless, machines that were admitted as voters may vote even if they keep their state in ' +
-          'memory. The cluster prefers machines with disks. If a majority of the voters then loses power at ' +
-          'the same time, all data of the cluster is lost.',
+        '3 voters tolerate 1 failure, 5 tolerate 2, and 7 tolerate 3. --full lists the members. The exit code ' +
+          'is 1 while writes are blocked.\n\nWith --diskless, machines that were admitted as voters may vote even ' +
+          'if they keep their state in memory. The cluster prefers machines with disks. If a majority of the ' +
+          'voters then loses power at the same time, all data of the cluster is lost.',
       ),
   handler: async (args) => {
     const { environment, diskless, full, json, setExitCode } = args

@@ -27,8 +27,8 @@ const ls = defineCommand({
     yargs
       .options(tableOptions)
       .epilogue(
-        'SEEN is when the machine last got or renewed its lease. Only some renewals are recorded, so the machine may ' +
-          'have renewed its lease up to four lease times later.',
+        'SEEN is when the machine last got or renewed its lease. Only some renewals ' +
+          'are recorded, so SEEN can be up to four lease times out of date.',
       ),
   handler: async (args) => {
     const { environment, json } = args
@@ -88,7 +88,7 @@ const free = defineCommand({
         ['$0 leases free 10.77.0.150', ''],
         ['$0 leases free 52:54:00:12:34:56', ''],
       ])
-      .epilogue('A machine of the cluster that is ready keeps its address.'),
+      .epilogue('The address stays assigned while a ready machine of the cluster uses it.'),
   handler: async (args) => {
     const { environment, json, lease } = args
     const response = await openNode(args).freeDhcpLease(lease)

@@ -47,8 +47,9 @@ const ls = defineCommand({
     yargs
       .options(tableOptions)
       .epilogue(
-        'With --full, the column SET names the settings that an operator has set. All others are defaults: the router ' +
-          'and the name servers are those of the node that serves DHCP, if machines can reach them.',
+        'With --full, the column SET names the settings that an operator has set. ' +
+          "All others have their defaults. By default, machines get the DHCP node's " +
+          'own router and name servers, if they can reach them.',
       ),
   handler: async (args) => print(args, await openNode(args).listSubnets()),
 })

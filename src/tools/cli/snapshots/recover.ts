@@ -20,10 +20,10 @@ export const recover = defineCommand({
         ['$0 recover --yes', ''],
       ])
       .epilogue(
-        'Makes the voter on this machine the only voter. Stop its node first. If several voters are left, ' +
-          'recover on the voter with the highest log entry. Then rotate the CA before any other machine restarts: ' +
-          'the lost writes may include a rotation. Start other old voters afterwards, and one at a time: each then ' +
-          'finds that it was removed, and joins as a new member.',
+        'Makes the voter on this machine the only voter. Stop its node first. If several voters are ' +
+          'left, recover on the voter with the highest log entry. Then rotate the CA before any other ' +
+          'machine restarts: the lost writes may include a rotation. Then start the other old voters, one ' +
+          'at a time. Each detects that it was removed, and joins as a new member.',
       ),
   handler: async (args) => {
     const { environment, yes = false, log, json } = args

@@ -60,9 +60,9 @@ const restore = defineCommand({
       .options(machineOptions)
       .example('$0 snapshot restore monday.snapshot --name n1', '')
       .epilogue(
-        'This machine becomes the first of the new cluster. Units, keys, bindings, events and settings are ' +
-          'restored; machines, placements and tokens are not, so the machines must join again. Stop the ' +
-          'machines of the old cluster first, or both clusters run the same units.',
+        'This machine becomes the first member of the new cluster. Units, keys, DHCP bindings, events and ' +
+          'settings are restored; machines, placements and tokens are not, so the machines must join again. ' +
+          'Stop the machines of the old cluster first, or both clusters run the same units.',
       ),
   handler: async (args) => {
     const { environment, file, json } = args

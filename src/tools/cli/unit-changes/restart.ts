@@ -28,8 +28,8 @@ export const restart = defineCommand({
         ["$0 restart 'hello@*'", 'All instances'],
       ])
       .epilogue(
-        'Each unit restarts on its machine. If a unit does not run again, the units after it are not ' +
-          'restarted. Units that are not launched are refused.',
+        'Each unit restarts on its machine. If a unit fails to come back, the ' +
+          'remaining units are not restarted. Only launched units can be restarted.',
       ),
   handler: async (args) => {
     const { environment, json, setExitCode } = args

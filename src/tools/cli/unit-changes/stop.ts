@@ -8,7 +8,7 @@ import { alreadyLoadedOutcome, type CheckOutcome, stopOutcome } from './outcomes
 
 export const stop = defineCommand({
   command: 'stop <units..>',
-  describe: 'Stop units; each keeps its machine',
+  describe: 'Stop units, but keep them assigned to their machines',
   builder: (yargs) =>
     yargs
       .positional('units', unitsPositional)

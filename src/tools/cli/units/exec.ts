@@ -32,7 +32,7 @@ export const exec = defineCommand({
         machine: text('Id or name of the machine, if the unit runs on several'),
         tty: {
           type: 'boolean',
-          describe: 'Give the command a terminal; by default if the output is a terminal',
+          describe: 'Allocate a terminal (default: if the output is a terminal)',
         },
       })
       .example([

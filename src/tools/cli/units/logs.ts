@@ -21,7 +21,7 @@ export const logs = defineCommand({
         lines: {
           alias: 'n',
           ...wholeNumber(
-            `Lines of each unit to print from the end (default 10; with --since, the maximum of ${linesMax})`,
+            `Number of recent lines per unit (default 10; with --since, the maximum of ${linesMax})`,
             0,
             linesMax,
           ),
@@ -38,7 +38,7 @@ export const logs = defineCommand({
         machine: text('Id or name of the only machine to read'),
       })
       .example([
-        ["$0 logs -f 'hello@*'", 'All instances, also later ones'],
+        ["$0 logs -f 'hello@*'", 'All instances, including future ones'],
         ['$0 logs web db --since 1h --grep error', ''],
         ['$0 logs --previous web', 'Why did it restart?'],
       ])

@@ -27,7 +27,7 @@ function targetText({ targets, isGlobal }: UnitFileRow, full: boolean): string {
 export const unitFiles = defineCommand({
   command: 'unit-files',
   aliases: 'list-unit-files',
-  describe: 'List all unit files, also those of inactive units',
+  describe: 'List all unit files, including inactive units',
   builder: (yargs) =>
     yargs
       .options({ ...tableOptions, ...allOption })

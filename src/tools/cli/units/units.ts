@@ -43,15 +43,18 @@ export const units = defineCommand({
       .options({
         ...tableOptions,
         ...allOption,
-        versions: { type: 'boolean', describe: 'Show which unit file and which image runs' },
+        versions: {
+          type: 'boolean',
+          describe: 'Show the unit file version and the image that each unit runs',
+        },
       })
       .example([
         ['$0 units --full', 'All columns'],
         ['$0 units --fields=unit,host', 'Some columns'],
       ])
       .epilogue(
-        'Lists the units that are loaded or launched, with their states in the terms of systemd. ' +
-          '"jangada unit-files" also lists the inactive units.',
+        'Lists the units that are loaded or launched, with their systemd-style ' +
+          'states. "jangada unit-files" also lists the inactive units.',
       ),
   handler: async (args) => {
     const response = await openNode(args).listUnits()

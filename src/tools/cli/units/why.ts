@@ -25,8 +25,8 @@ export const why = defineCommand({
       .options(tableOptions)
       .example('$0 why web', '')
       .epilogue(
-        'Lists every machine with the reason why the unit may or may not run there. The scheduler prefers ' +
-          'the machines in this order.',
+        'Lists every machine with the reason why the unit may or may not run there. ' +
+          "Machines are listed in the scheduler's order of preference.",
       ),
   handler: async (args) => {
     const { environment } = args

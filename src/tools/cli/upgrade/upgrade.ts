@@ -59,10 +59,10 @@ const start = defineCommand({
         describe: 'The new binary or system image',
       })
       .options({
-        sha256: text('SHA-256 of the file. By default, it is in the file SHA256SUMS beside it'),
-        name: text('The system image to replace. By default, the one that the file names'),
+        sha256: text('SHA-256 of the file (default: from SHA256SUMS in the same directory)'),
+        name: text('The system image to replace (default: the name stored in the file)'),
         yes: { type: 'boolean', describe: 'Upgrade. Without it, only show the plan' },
-        interval: duration('Time between two machines, such as 1h (default 10s)'),
+        interval: duration('Pause between machines, such as 1h (default 10s)'),
         ...followOptions,
       })
       .example([
@@ -71,10 +71,10 @@ const start = defineCommand({
         ['$0 upgrade release/jangada-image.tar.zst', ''],
       ])
       .epilogue(
-        'With a binary, the nodes restart one after the other, and containers keep running. If the new binary does not work on ' +
-          'a machine, the machine returns to the earlier one, and the upgrade stops. With a system image, the ' +
-          'netbooted machines are drained and rebooted one after the other. If a machine does not come back with ' +
-          'the image, the upgrade stops.',
+        'With a binary, the nodes restart one after the other, and containers keep running. If the ' +
+          'new binary does not work on a machine, that machine rolls back, and the upgrade stops. ' +
+          'With a system image, the netbooted machines are drained and rebooted one after the other. ' +
+          'If a machine does not come back with the image, the upgrade stops.',
       ),
   handler: async (args) => {
     const { environment, file, yes: isConfirmed = false, interval } = args
@@ -381,14 +381,15 @@ export const upgrade = defineGroup(
     ),
     defineChange(
       'accept',
-      'Use the features of the new release at once',
-      'Without this command, the cluster waits for a day. After it has begun to use the features, it cannot return to the earlier release.',
+      'Enable the features of the new release now',
+      'Without this command, the cluster enables them after a day. Once they ' +
+        'are enabled, it cannot roll back to the previous release.',
     ),
     defineChange(
       'back',
-      'Return all machines to the earlier binary or system image',
-      'For a binary, this is possible until the cluster uses features that the earlier release does not know. ' +
-        'After a rollback, even a failed one, this command installs the newer release again.',
+      'Roll all machines back to the previous binary or system image',
+      'A binary can be rolled back until the cluster enables features that the previous release does not ' +
+        'support. After a rollback, even a failed one, this command installs the newer release again.',
     ),
   ],
 )

@@ -268,8 +268,8 @@ t.test('a transfer fails after repeated breaks without progress', async (t) => {
 })
 
 /**
- * A snapshot at index 0 has no file. A member that tried to receive one would mistake the error for a disk failure
- * and set its log aside.
+ * A snapshot at index 0 has no file. A member that tried to receive one would fail to open the file, mistake that
+ * for a disk failure, and rename its log directory as unusable.
  */
 t.test('an invalid snapshot is refused, and the log stays usable', async (t) => {
   const receiver = await createReceiver()
@@ -331,8 +331,10 @@ t.test(
     const whole = { bytes: pieceBytes, crc: crc32(pieces[0]!) }
     const end = { ...messageFields, whole }
     await t.rejects(receiver.handleCall('snapshot.end', end, 'another'), { code: 'JGD_FORBIDDEN' })
-    const own = { ...end, from: 2 }
-    await t.rejects(receiver.handleCall('snapshot.end', own, 'another'), { code: 'JGD_CONFLICT' })
+    const endFromOtherMember = { ...end, from: 2 }
+    await t.rejects(receiver.handleCall('snapshot.end', endFromOtherMember, 'another'), {
+      code: 'JGD_CONFLICT',
+    })
     t.same(receiver.inbox, [])
     await receiver.handleCall('snapshot.end', end)
     t.match(

@@ -8,8 +8,8 @@ import { byName } from '../names.ts'
 import type { AlertItem, ClusterPage, Paged } from '../views.ts'
 import { graphsOf } from './graphs.ts'
 import { jobItem, runningJobs } from './jobs.ts'
-import { slotBuilder } from './machines.ts'
-import { detailFor, latestEvents, pageOf, type PageSource } from './source.ts'
+import { machineTileBuilder } from './machines.ts'
+import { visibilityFor, latestEvents, pageOf, type PageSource } from './source.ts'
 import { serviceItem, servicesOf } from './units.ts'
 
 const servicesMax = 8
@@ -26,11 +26,11 @@ export function clusterPage(source: PageSource): ClusterPage {
   )
   const leader = voters.find(({ isLeader }) => isLeader)?.name ?? null
   const { quotaUsage } = member
-  const hasDetails = detailFor(source) === 'full'
+  const hasDetails = visibilityFor(source) === 'full'
   return {
     kind: 'cluster',
     machines,
-    units: overview.groups.total,
+    units: overview.unitIndex.total,
     firing: overview.isLimited ? alertsOf(source).total : source.live.alerts.items.size,
     voters: { all: voters.length, ready: ready.length, leader },
     store:
@@ -40,7 +40,7 @@ export function clusterPage(source: PageSource): ClusterPage {
             quotaBytes: quotaUsage.quotaBytes - quotaUsage.reserveBytes,
           }
         : null,
-    details: hasDetails ? detailsOf(source) : undefined,
+    details: hasDetails ? buildDetails(source) : undefined,
   }
 }
 
@@ -50,14 +50,14 @@ export function clusterPage(source: PageSource): ClusterPage {
  */
 const roundSize = (bytes: number): number => Number(bytes.toPrecision(2))
 
-function detailsOf(source: PageSource): NonNullable<ClusterPage['details']> {
+function buildDetails(source: PageSource): NonNullable<ClusterPage['details']> {
   const { overview } = source
-  const slotOf = slotBuilder(source)
+  const tileOf = machineTileBuilder(source)
   const byDomain = Map.groupBy(
     overview.machines,
     ({ metadata }) => metadata[failureDomainLabel] ?? '',
   )
-  const racks = Array.from(byDomain, ([name, machines]) => ({ name, slots: machines.map(slotOf) }))
+  const racks = Array.from(byDomain, ([name, machines]) => ({ name, slots: machines.map(tileOf) }))
   return {
     alerts: alertsOf(source),
     racks: racks.toSorted(byName),

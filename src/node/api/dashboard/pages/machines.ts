@@ -7,7 +7,7 @@ import type { QuorumResponse, QuorumRow } from '../../response-schemas.ts'
 import { memberRows } from '../../rows.ts'
 import { healthOf, machineHealthOf, problemsFirst } from '../health.ts'
 import { byName } from '../names.ts'
-import type { MachineItem, MachinePage, MachineSlot, MachinesPage, MembersPage } from '../views.ts'
+import type { MachineItem, MachinePage, MachineTile, MachinesPage, MembersPage } from '../views.ts'
 import { graphsOf, metricsMaxAgeMs } from './graphs.ts'
 import { jobsOnMachine } from './jobs.ts'
 import { instancesOf, latestEvents, matches, pageOf, type PageSource } from './source.ts'
@@ -30,7 +30,7 @@ function stateOf({ status, drain, power, conditions = [] }: MachineRecord): stri
   return [...(drain === undefined ? [] : ['draining']), ...texts].join(', ') || 'ready'
 }
 
-function rolesOf({ overview, member }: PageSource): ReadonlyMap<string, MachineSlot['role']> {
+function rolesOf({ overview, member }: PageSource): ReadonlyMap<string, MachineTile['role']> {
   return new Map(
     memberRows(overview.records, member).map(({ machineId, role, isLeader }) => [
       machineId,
@@ -43,7 +43,7 @@ const percentOf = (part: number | undefined, whole: number): number | null =>
   part === undefined || whole === 0 ? null : Math.min(100, Math.round((100 * part) / whole))
 
 /** Returns a function, because the roles and loads are looked up once for all machines. */
-export function slotBuilder(source: PageSource): (machine: MachineRecord) => MachineSlot {
+export function machineTileBuilder(source: PageSource): (machine: MachineRecord) => MachineTile {
   const [roles, loads] = [rolesOf(source), loadsOf(source)]
   return (machine) => {
     const { id, name, status, cpus, memoryBytes } = machine
@@ -56,7 +56,7 @@ export function slotBuilder(source: PageSource): (machine: MachineRecord) => Mac
       role: roles.get(id) ?? 'worker',
       cpu: percentOf(load?.cpuCores, cpus),
       memory: percentOf(load?.memoryBytes, memoryBytes),
-      units: source.overview.groups.onMachine(id),
+      units: source.overview.unitIndex.onMachine(id),
       jobInstances: jobsOnMachine(source, id).reduce((sum, { instances }) => sum + instances, 0),
     }
   }
@@ -65,15 +65,15 @@ export function slotBuilder(source: PageSource): (machine: MachineRecord) => Mac
 const labelsOf = ({ metadata }: MachineRecord): string[] =>
   Object.entries(metadata).map(([name, value]) => `${name}=${value}`)
 
-const itemOf = (machine: MachineRecord, slot: MachineSlot): MachineItem => ({
-  ...slot,
+const itemOf = (machine: MachineRecord, tile: MachineTile): MachineItem => ({
+  ...tile,
   address: machine.address,
   labels: labelsOf(machine),
 })
 
 export function machinesPage(source: PageSource): MachinesPage {
   const { query, overview } = source
-  const slotOf = slotBuilder(source)
+  const tileOf = machineTileBuilder(source)
   const listed = overview.machines.filter((machine) =>
     matches(query, machineHealthOf(machine), () => [
       ...[machine.name, machine.id, machine.address, stateOf(machine)],
@@ -83,7 +83,7 @@ export function machinesPage(source: PageSource): MachinesPage {
   const sorted = problemsFirst(listed, machineHealthOf)
   return {
     kind: 'machines',
-    machines: pageOf(sorted, query.page, (machine) => itemOf(machine, slotOf(machine))),
+    machines: pageOf(sorted, query.page, (machine) => itemOf(machine, tileOf(machine))),
   }
 }
 
@@ -96,11 +96,11 @@ export function machinePage(source: PageSource): MachinePage {
     })
   }
   const { id, version, cpus, memoryBytes, durable, statusSinceMs, conditions = [] } = machine
-  const rows = overview.groups.rowsOn(id)
+  const rows = overview.unitIndex.rowsOn(id)
   const isPublic = scope === 'public'
   return {
     kind: 'machine',
-    machine: itemOf(machine, slotBuilder(source)(machine)),
+    machine: itemOf(machine, machineTileBuilder(source)(machine)),
     isDraining: machine.drain !== undefined,
     conditions: conditions.map(({ type, reason, message }) => ({
       type,

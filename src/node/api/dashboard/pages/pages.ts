@@ -1,7 +1,7 @@
 /** All pages by name. Each page is built synchronously from a `PageSource`, and may throw a `JangadaError`. */
 import { awaitsOperator } from '../../../../core/trust/admission.ts'
 import { machineHealthOf } from '../health.ts'
-import type { Frame, Page, PageName } from '../views.ts'
+import type { PageChrome, Page, PageName } from '../views.ts'
 import { clusterPage } from './cluster.ts'
 import { jobPage, jobsPage, runningJobs } from './jobs.ts'
 import { bootsPage, eventsPage, keysPage, settingsPage, volumesPage } from './lists.ts'
@@ -27,12 +27,12 @@ const pages: Readonly<Record<PageName, (source: PageSource) => Page>> = {
 
 export const buildPage = (name: PageName, source: PageSource): Page => pages[name](source)
 
-export function problemCounts(source: PageSource): Frame['problems'] {
+export function problemCounts(source: PageSource): PageChrome['problems'] {
   const { overview, live } = source
   const admissions = mayRead(source) && !overview.isLimited ? live.admissions.values : []
   return {
     machines: overview.machines.filter((machine) => machineHealthOf(machine) === 'bad').length,
-    units: overview.groups.total.bad,
+    units: overview.unitIndex.total.bad,
     jobs: runningJobs(source).filter(({ status }) => status.isBlocked).length,
     boots: admissions.filter(awaitsOperator).length,
   }

@@ -9,12 +9,12 @@ import type { CachedResponse, CachedRequest } from '../api-cache.ts'
 import { healthOf, stateTextOf } from '../health.ts'
 import type { LiveCluster } from '../live-cluster.ts'
 import type { Overview } from '../overview.ts'
-import type { EventItem, Frame, Health, Instance, MachineLink } from '../views.ts'
+import type { EventItem, PageChrome, Health, Instance, MachineLink } from '../views.ts'
 import type { NoticePage, Paged, PageQuery } from '../views.ts'
 
 export interface PageSource {
   readonly query: PageQuery
-  readonly scope: Frame['scope']
+  readonly scope: PageChrome['scope']
   /** Contains only the units and machines that the viewer may see. */
   readonly overview: Overview
   /** Contains all records, including those that the viewer is not allowed to see. */
@@ -42,7 +42,7 @@ export const mayRead = ({ scope }: PageSource): boolean => scope !== 'public' &&
  * How much detail the viewer gets. For anonymous viewers, the setting `status` decides. The setting is read directly
  * from its record, so a change applies immediately, without waiting for the units' table rows to be rebuilt.
  */
-export const detailFor = ({
+export const visibilityFor = ({
   scope,
   live,
 }: Pick<PageSource, 'scope' | 'live'>): 'full' | 'counts' | 'off' =>

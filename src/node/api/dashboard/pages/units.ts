@@ -44,11 +44,11 @@ export function serviceItem(service: Service): ServiceItem {
 }
 
 /** Sorted by name, with the problems first. All viewers share the result. */
-export const servicesOf = memoize(({ groups }: Overview): readonly Service[] => {
-  const all = Array.from(groups.services, ([name, units]) => ({
+export const servicesOf = memoize(({ unitIndex }: Overview): readonly Service[] => {
+  const all = Array.from(unitIndex.services, ([name, units]) => ({
     name,
     units,
-    counts: groups.ofService(name),
+    counts: unitIndex.ofService(name),
   }))
   return problemsFirst(all, ({ counts }) => worstOf(counts))
 })
@@ -61,8 +61,8 @@ export function unitsPage({ overview, query }: PageSource): UnitsPage {
 }
 
 function findService(overview: Overview, name: string): Service {
-  const units = overview.groups.services.get(name)
-  if (units !== undefined) return { name, units, counts: overview.groups.ofService(name) }
+  const units = overview.unitIndex.services.get(name)
+  if (units !== undefined) return { name, units, counts: overview.unitIndex.ofService(name) }
   const unit = overview.unit(name)
   if (unit !== undefined) return { name, units: [unit], counts: countHealths(unit.rows, healthOf) }
   throw new JangadaError('JGD_UNIT_UNKNOWN', `unit ${name} does not exist`, {
