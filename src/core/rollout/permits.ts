@@ -59,6 +59,9 @@ function runsEarlierFile(state: UnitStateRecord | undefined, hash: string): bool
 const runsContainerToReplace = ({ state, isDisplaced }: Instance, hash: string): boolean =>
   runsEarlierFile(state, hash) || (isDisplaced === true && isReady(state, hash))
 
+const isNotHealthy = ({ state }: Instance): boolean =>
+  state?.isNotReady === true || state?.health === 'starting'
+
 /** Returns the permits of the units of one service: the instances of a template, or a single unit. */
 export function decidePermits(
   service: readonly OrderedUnit[],
@@ -98,8 +101,11 @@ export function decidePermits(
         unplaced.filter((unit) => wasRemovedAfterTurn(unit, hash) || isAboutToStart(unit, hash)),
       )
       .map(({ name }) => name)
-    for (const candidate of sameFile.filter(({ needsTurn }) => needsTurn))
-      candidate.wait = takeTurn(candidate.unit, unavailable)
+    // Instances that are not healthy yet go first. If a healthy one went first, both would be down.
+    const waiting = sameFile
+      .filter(({ needsTurn }) => needsTurn)
+      .toSorted((a, b) => Number(isNotHealthy(b.instance)) - Number(isNotHealthy(a.instance)))
+    for (const candidate of waiting) candidate.wait = takeTurn(candidate.unit, unavailable)
   }
   const decided = candidates.map(({ unit, instance: { machine, isDisplaced }, wait }) => {
     const replaced =

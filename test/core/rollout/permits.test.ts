@@ -210,3 +210,14 @@ t.test(
     t.equal(serving, 'waits until web@1 is ready')
   },
 )
+
+t.test('an instance whose container is not healthy yet gets the first turn', async (t) => {
+  const starting = state('old', { health: 'starting' })
+  const waiting = state('new', { active: 'activating', sub: 'waiting', isNotReady: true })
+  for (const reported of [starting, waiting]) {
+    t.same(outcomesOf([old('web@1'), old('web@2', reported)]), [
+      'waits until web@2 is ready',
+      'starts',
+    ])
+  }
+})
