@@ -6,7 +6,7 @@ export const scheduleNamePattern = '^[A-Za-z0-9][A-Za-z0-9_.-]{0,99}$'
 
 /** The policies for a run that could not start within its grace time. */
 export const missedPolicies = ['skip', 'run-once'] as const
-/** What to do if the next run should start while an earlier job still runs. Same as a CronJob's `concurrencyPolicy`. */
+/** The policies for a run that is due while an earlier job still runs. Same as a CronJob's `concurrencyPolicy`. */
 export const overlapPolicies = ['forbid', 'allow', 'replace'] as const
 
 export const scheduleLimits = {

@@ -80,7 +80,7 @@ export const jobNotPlaced: AlertRule = {
   },
 }
 
-/** One or two skipped runs do not raise the alert, because a job may just take a little longer than usual. */
+/** The alert tolerates fewer skipped runs than this, because a job may take a little longer than usual. */
 const skipsBeforeAlert = 3
 
 export const scheduleStalled: AlertRule = {

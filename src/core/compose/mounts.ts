@@ -262,31 +262,36 @@ function addPath(context: ServiceContext, mount: Mount, base: string): void {
     return addVolumeFlag(context, mount, source)
   }
   const { computer } = project
-  const label = displayPathOf(project, path, source)
-  const volume = `${project.name}_${slugOf(label)}`
+  const displayName = displayPathOf(project, path, source)
+  const volume = `${project.name}_${slugOf(displayName)}`
   const kind = computer.kindOf(path)
   const isChosen = options.volumePaths.some(
     (each) => resolvePath(computer.workingDirectory, each) === path,
   )
   const hasFiles = containsFiles(computer, path, 0)
   if (kind === 'other')
-    return field.error(`${label} is a socket or a device, and cannot be uploaded`)
+    return field.error(`${displayName} is a socket or a device, and cannot be uploaded`)
   if (hasFiles && !isChosen && !options.existingVolumes.has(volume)) {
     if (!isReadOnly)
       field.warn(
-        `${label} is uploaded. What the container writes there is not kept when the files change or the service moves. Add :ro if it only reads`,
+        `${displayName} is uploaded. What the container writes there is not kept when the files change or the service moves. Add :ro if it only reads`,
       )
-    const blob: BlobSource = { kind: 'path', origin: `${project.name} ${label}`, path }
-    plan.blobMounts.push({ source: blob, displayName: label, at: field.at, target, isReadOnly })
+    const blob: BlobSource = { kind: 'path', origin: `${project.name} ${displayName}`, path }
+    plan.blobMounts.push({ source: blob, displayName, at: field.at, target, isReadOnly })
     return undefined
   }
   if (hasFiles && !isChosen)
-    field.warn(`${label} is not uploaded, because it is the volume ${volume} since an earlier "up"`)
-  else if (!hasFiles && (isReadOnly || (kind === undefined && /[^/]\.[a-z]{2,5}$/.test(label)))) {
+    field.warn(
+      `${displayName} is not uploaded, because it is the volume ${volume} since an earlier "up"`,
+    )
+  else if (
+    !hasFiles &&
+    (isReadOnly || (kind === undefined && /[^/]\.[a-z]{2,5}$/.test(displayName)))
+  ) {
     const reason = kind === undefined ? 'does not exist' : 'has no files except placeholders'
-    field.warn(`${label} ${reason}, so the container gets a volume that starts empty`)
+    field.warn(`${displayName} ${reason}, so the container gets a volume that starts empty`)
   }
-  plan.volumePaths.push(label)
+  plan.volumePaths.push(displayName)
   const volumeOptions = mount.options.filter((each) => !/shared|slave|private/.test(each))
   return addVolumeFlag(context, { ...mount, options: volumeOptions }, volume)
 }

@@ -230,7 +230,7 @@ function readEnvironment(context: ServiceContext): void {
 type Variable = readonly [name: string, value: string]
 const envFileOptions = 'type=env-file'
 
-/** One secret with these variables, or none if there are no variables. */
+/** Returns one secret that holds these variables, or no secret if there are none. */
 function secretsOfVariables(name: string, variables: readonly Variable[]): SecretPlan[] {
   const lines = variables.map(
     ([key, value]) => `${key}="${value.replaceAll(/["\\`$]/g, '\\$&')}"\n`,

@@ -2,7 +2,10 @@
 import { shellSafeMachineName } from '../../base/machines/argument.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 
-/** One attempt to store the copy tries at most this many machines with a disk, and this many without. */
+/**
+ * The maximum number of machines to try in each attempt to store the copy: this many with a disk, and this many
+ * without.
+ */
 const candidatesMax = 2
 
 export type SecondCopy =

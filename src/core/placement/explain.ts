@@ -10,7 +10,8 @@ import { rankingFor, describeRanking } from './ranking.ts'
 import { schedulerStateYielding, type SchedulerState } from './scheduler-state.ts'
 import { drainFor } from './constraints/drain.ts'
 import { engineReady } from './constraints/engine-ready.ts'
-import { machineOfOldCopy, withoutLeavingPlacements } from './constraints/fencing.ts'
+import { machineOfOldCopy } from './constraints/fencing.ts'
+import { withoutLeavingPlacements } from './leaving-placements.ts'
 import {
   describeObstacle,
   isTemporary,

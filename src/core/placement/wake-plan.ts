@@ -5,7 +5,7 @@
  */
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import { forEachYielding } from '../../base/concurrency/parts.ts'
-import { withoutLeavingPlacements } from './constraints/fencing.ts'
+import { withoutLeavingPlacements } from './leaving-placements.ts'
 import { obstacleOf } from './constraints/list.ts'
 import type { ObstacleCounts, Plan } from './decisions.ts'
 import { ObstacleCache } from './index/obstacle-cache.ts'

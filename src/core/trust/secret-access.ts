@@ -11,10 +11,10 @@ export const checkUnitMayUseSecret = (unit: string, secret: Secret): JangadaErro
 
 /**
  * Like `checkUnitMayUseSecret`, for a unit that is submitted with a token that is limited to some units or machines.
- * Such a token must not give access to the secrets of other teams. So the secret must exist, and an administrator must
- * have put the unit on its `units` allowlist. Otherwise a team could name a secret that does not exist yet, and read it
- * once another team creates it. The allowlist of a Compose project's secret is ignored, because no administrator wrote
- * it.
+ * A limited token must not give access to the secrets of other teams. So the secret must exist, and an administrator
+ * must have put the unit on its `units` allowlist. Otherwise a team could name a secret that does not exist yet, and
+ * read it once another team creates it. The allowlist of a Compose project's secret is ignored, because no
+ * administrator wrote it.
  */
 export const checkLimitedTokenMayUseSecret = (
   unit: string,

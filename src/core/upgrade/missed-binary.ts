@@ -8,7 +8,7 @@
 import type { MissedBinary, UpgradeRecord } from '../records/schemas/upgrade.ts'
 import { nextUpgradeStep, type UpgradeMachine } from './next-step.ts'
 
-/** What an image upgrade takes over from the upgrade that it replaces. */
+/** Returns the missed binary that an image upgrade inherits from the upgrade record that it replaces. */
 export function inheritMissedBinary(replaced: UpgradeRecord): MissedBinary | undefined {
   const { image, missedBinary, to, attempt, source, absent, machine } = replaced
   if (image !== undefined) return missedBinary

@@ -32,7 +32,8 @@ const sourcesMax = 16
 const failuresMax = 5
 const retryMs = 2000
 /**
- * One less than a node's total limit on image transfers, so that workers cannot keep boot nodes from copying images.
+ * This limit is one below a node's total limit on image transfers, so that workers cannot keep boot nodes from copying
+ * images.
  */
 const transfersMax = 3
 

@@ -53,13 +53,13 @@ export class HeldBytes {
     const share = this.#shares.get(address) ?? { entries: new InFlightMap(), bytes: 0 }
     this.#shares.set(address, share)
     share.entries.set(entry.id, entry)
-    const hold = (bytes: number): void => {
+    const setBytes = (bytes: number): void => {
       if (share.entries.get(entry.id) === undefined) return
       this.#resize(share, entry, requestOverheadBytes + bytes)
       while (this.#bytes > this.#bytesMax) this.#closeLargest()
     }
-    hold(0)
-    return { setBytes: hold, release: () => this.#remove(address, share, entry) }
+    setBytes(0)
+    return { setBytes, release: () => this.#remove(address, share, entry) }
   }
 
   #resize(share: AddressShare, entry: Entry, bytes: number): void {

@@ -145,6 +145,34 @@ t.test('replicas keep running if "up" cannot detect in advance that no machine f
   t.same([healthyVersions(), fewestHealthy()], [['v1', 'v1', 'v1'], 3])
 })
 
+t.test('a reservation that fits nowhere leaves the machines free for other services', async (t) => {
+  const { up, healthyVersions } = await startShop(t, pauses)
+  const other = { image: 'busybox:jangada' }
+  const memory = (size: string) => ({ resources: { reservations: { memory: size } } })
+  await up(web('v1', pauses), '', { other })
+  const tooLarge = web('v2', { ...pauses, ...memory('512G') })
+  await up(tooLarge, '--remove-orphans')
+  const small = { ...other, deploy: memory('64M') }
+  t.has(await up(tooLarge, 'small', { small }), { code: 0 })
+  t.same(healthyVersions(), ['v1', 'v1', 'v1'])
+})
+
+t.test(
+  '"up" warns that the only replica of a project on one machine stops before it moves',
+  async (t) => {
+    const on = (disk: string) => ({
+      ...pauses,
+      replicas: 1,
+      placement: { constraints: [`node.labels.disk == ${disk}`] },
+    })
+    const { up } = await startShop(t, on('ssd'), '--no-spread')
+    t.match(await up(web('v2', on('hdd')), '--no-spread'), {
+      code: 0,
+      text: /warning: web-1 must move/,
+    })
+  },
+)
+
 t.test('"up" reports a replacement that fails on its new machine', async (t) => {
   const startsFirst = { update_config: { ...timing, order: 'start-first' } }
   const on = (disk: string) => ({

@@ -103,16 +103,6 @@ export function oldCopiesIn({ machines, placements }: Snapshot): OldCopies {
   return copies
 }
 
-/** Whether the placement remains only because an old container may still run. */
-export const isLeaving = ({ fence, displaced }: SchedulerPlacement): boolean =>
-  fence?.isLeaving === true || displaced !== undefined
-
-/** The snapshot as the rules see it: without the placements that remain only for an old container (`isLeaving`). */
-export const withoutLeavingPlacements = (snapshot: Snapshot): Snapshot =>
-  snapshot.placements.some(isLeaving)
-    ? { ...snapshot, placements: snapshot.placements.filter((each) => !isLeaving(each)) }
-    : snapshot
-
 /**
  * The machine with the old copy that has to stop before the unit is placed elsewhere. Undefined if there is
  * none.

@@ -397,7 +397,7 @@ export class Starts {
 
   /**
    * Frees `name` by renaming the container that holds it, if the engine has failed to remove that container.
-   * Such a container never runs again. Resolves with true if the name was freed.
+   * The renamed container never runs again. Resolves with true if the name was freed.
    */
   async #freeName(name: string): Promise<boolean> {
     const { containers } = this.#options

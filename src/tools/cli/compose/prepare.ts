@@ -111,14 +111,14 @@ async function createMachineResolver(
 }
 
 async function packMount(
-  { source, displayName: label, at }: BlobMountPlan,
+  { source, displayName, at }: BlobMountPlan,
   { files, uploadPaths }: PrepareOptions,
 ): Promise<PackedBlob> {
-  // The label is relative to the project's directory, but the options are relative to the working directory.
-  const isLabelUsable =
+  // The display name is relative to the project's directory, but the options are relative to the working directory.
+  const isNameUsable =
     source.kind !== 'path' ||
-    resolveWithHome(files.homeDirectory, files.workingDirectory, label) === source.path
-  const path = isLabelUsable ? label : relativePath(files.workingDirectory, source.path)
+    resolveWithHome(files.homeDirectory, files.workingDirectory, displayName) === source.path
+  const path = isNameUsable ? displayName : relativePath(files.workingDirectory, source.path)
   const volumeHint = `to start with an empty volume in its place: --volume ${path}`
   const refuse = (reason: string, hint = volumeHint): never => {
     throw new JangadaError('JGD_COMPOSE_INVALID', problemText({ ...at, reason }), { hint })
@@ -129,7 +129,7 @@ async function packMount(
     uploadPaths.some((each) => resolvePath(files.workingDirectory, each) === source.path)
   if (blob.bytes <= uploadBytesMax || isChosen) return blob
   return refuse(
-    `${label} has ${sizeText(blob.bytes)}, and may be the data of a service that ran on this computer`,
+    `${displayName} has ${sizeText(blob.bytes)}, and may be the data of a service that ran on this computer`,
     `to upload it anyway: --upload ${path}; ${volumeHint}`,
   )
 }
@@ -151,11 +151,11 @@ const hasBlob = async (node: NodeClient, digest: string): Promise<boolean> =>
 async function upload(
   blob: PackedBlob,
   digest: string,
-  label: string,
+  displayName: string,
   { node, progress }: PrepareOptions,
 ): Promise<string> {
   if (await hasBlob(node, digest)) return digest
-  progress(`Uploading ${label} (${sizeText(blob.bytes)})`)
+  progress(`Uploading ${displayName} (${sizeText(blob.bytes)})`)
   await node.putBlob(digest, blob.archive())
   return digest
 }

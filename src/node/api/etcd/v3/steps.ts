@@ -168,7 +168,7 @@ async function readAgain(
     scan(call.node, ranges, { revision: readAt, consistency: 'linearizable' }, into)
   if (readRevision !== undefined) return void (await read(readRevision, reads, sink))
   const written = steps.slice(0, position).flatMap(({ writes }) => writes)
-  // Of the keys that earlier steps wrote, only those that were put still exist. A put always writes a single key, so
+  // A key that an earlier step wrote still exists only if that write was a put. A put always writes a single key, so
   // ranges can be skipped.
   const singleKeys = written.filter(
     ({ key, rangeEnd }) => rangeEnd === undefined && reads.some((range) => covers(range, key)),
