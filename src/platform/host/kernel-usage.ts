@@ -5,12 +5,11 @@
  * All files are read one after another in libuv's thread pool. So a slow `memory.stat` does not block the event loop.
  * The reads occupy only one thread, which leaves the others free for writes to the Raft log.
  */
-import { closeSync, openSync, read } from 'node:fs'
 import { access, readdir, stat } from 'node:fs/promises'
 import os from 'node:os'
 import path from 'node:path'
-import { promisify } from 'node:util'
 import type { DiskUsage, MachineUsage, NetworkUsage, ResourceUsage } from '../../ports/usage.ts'
+import { readKernelFile } from './kernel-files.ts'
 import { readHostMemory } from './memory.ts'
 
 /** A container id. Engines put it into the name of each cgroup of a container, under any parent. */
@@ -284,29 +283,6 @@ const namesIn = (directory: string): Promise<string[]> => readdir(directory).cat
 
 const readText = async (file: string): Promise<string> => (await readFileIfExists(file)) ?? ''
 
-const readPiece = promisify(read)
-const pieceBytes = 4096
-
-/**
- * `readFile` would allocate 64 KiB for each of these small files, because they report no size, and would use the thread
- * pool five times. Here only the read is asynchronous. It is the only slow step, because the kernel generates the text
- * during the read.
- */
-async function readFileIfExists(file: string): Promise<string | undefined> {
-  try {
-    const descriptor = openSync(file, 'r')
-    try {
-      const buffer = Buffer.allocUnsafe(pieceBytes)
-      for (let text = ''; ;) {
-        const { bytesRead } = await readPiece(descriptor, buffer, 0, pieceBytes, null)
-        if (bytesRead === 0) return text
-        text += buffer.toString('latin1', 0, bytesRead)
-      }
-    } finally {
-      closeSync(descriptor)
-    }
-  } catch {
-    // The process or the cgroup has ended meanwhile, or the kernel lacks the file.
-    return undefined
-  }
-}
+/** Undefined if the process or the cgroup has ended meanwhile, or if the kernel lacks the file. */
+const readFileIfExists = (file: string): Promise<string | undefined> =>
+  readKernelFile(file).catch(() => undefined)

@@ -3,10 +3,11 @@
  * and of Jangada, so that no outgoing connection takes them.
  */
 import { readFileSync, writeFileSync } from 'node:fs'
-import { access, constants, mkdir, readdir, readFile, rmdir, stat, statfs } from 'node:fs/promises'
+import { access, constants, mkdir, readdir, rmdir, stat, statfs } from 'node:fs/promises'
 import path from 'node:path'
 import type { KernelResource } from '../../ports/host/host.ts'
 import type { DiskSpace } from '../../ports/engine/images.ts'
+import { readKernelFile } from './kernel-files.ts'
 
 /** Types of file systems that are left out: those in memory, and those that are mounted for containers. */
 const ignoredFileSystems = new Set(
@@ -21,7 +22,7 @@ const ignoredFileSystems = new Set(
  * namespace. `root` is `/`, or a directory with a `proc` in it.
  */
 export async function readMountPoints(root: string): Promise<readonly string[] | undefined> {
-  const lines = await readFile(path.join(root, 'proc/1/mountinfo'), 'utf8').catch(() => '')
+  const lines = await readKernelFile(path.join(root, 'proc/1/mountinfo')).catch(() => '')
   const points = new Set<string>()
   for (const line of lines.split('\n')) {
     // `36 35 98:0 /root /mount/point options - type source options`
@@ -72,7 +73,7 @@ export async function detectFileSystemFailure(
  */
 export async function readKernelResources(root: string): Promise<readonly KernelResource[]> {
   const read = (name: string): Promise<string> =>
-    readFile(path.join(root, 'proc', name), 'utf8').catch((error: unknown) => {
+    readKernelFile(path.join(root, 'proc', name)).catch((error: unknown) => {
       // A process at its limit cannot read these values. Leaving them out would clear the machine's warnings about low
       // resources just when a resource has run out.
       if (['EMFILE', 'ENFILE'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error

@@ -1,7 +1,7 @@
 /** Reads from the kernel how much memory a machine has left. */
-import { readFile } from 'node:fs/promises'
 import path from 'node:path'
 import type { HostMemory } from '../../ports/host/host.ts'
+import { readKernelFile } from './kernel-files.ts'
 
 interface MemoryAmounts {
   readonly totalBytes: number
@@ -13,7 +13,7 @@ export async function readHostMemory(root: string): Promise<HostMemory | undefin
   const read = (name: string): Promise<string> =>
     // A file that cannot be read counts as empty. Some kernels lack `proc/pressure/memory`, or refuse to read
     // it because pressure stall information is switched off.
-    readFile(path.join(root, name), 'utf8').catch(() => '')
+    readKernelFile(path.join(root, name)).catch(() => '')
   const machine = readMachineMemory(await read('proc/meminfo'))
   if (machine === undefined) return undefined
   const cgroupMemory = (await readCgroup2Memory(read)) ?? (await readCgroup1Memory(read))

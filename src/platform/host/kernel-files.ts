@@ -1,0 +1,26 @@
+/** Reads the small text files in `/proc` and `/sys`, of which a node reads dozens every few seconds. */
+import { closeSync, openSync, read } from 'node:fs'
+import { promisify } from 'node:util'
+
+const readPiece = promisify(read)
+const pieceBytes = 4096
+
+/**
+ * Works like `readFile`, which would allocate 64 KiB for each of these files, because they report no size, and would use
+ * the thread pool five times. Here only the reads are asynchronous. They are the only slow steps, because the kernel
+ * generates the text during a read.
+ */
+export async function readKernelFile(file: string): Promise<string> {
+  const descriptor = openSync(file, 'r')
+  try {
+    const pieces: Buffer[] = []
+    for (;;) {
+      const buffer = Buffer.allocUnsafe(pieceBytes)
+      const { bytesRead } = await readPiece(descriptor, buffer, 0, pieceBytes, null)
+      if (bytesRead === 0) return Buffer.concat(pieces).toString()
+      pieces.push(buffer.subarray(0, bytesRead))
+    }
+  } finally {
+    closeSync(descriptor)
+  }
+}
