@@ -19,8 +19,8 @@ import type { ResourceUsage } from '../../ports/usage.ts'
 import type { DiskSpace, ImageFacts, PullOptions } from '../../ports/engine/images.ts'
 import type { RegistryCredentials } from '../../ports/engine/registry-auth.ts'
 import { abortAfter, DockerConnection } from './connection.ts'
-import { engineConfiguresLogging, outputLimit } from '../engine/container-output.ts'
-import { readEngineSettings, setsNameServers } from '../engine/settings.ts'
+import { configuresLogging, outputLimit } from '../engine/container-output.ts'
+import { type EngineSettings, readEngineSettings, setsNameServers } from '../engine/settings.ts'
 import type { TerminalSize } from '../../ports/terminal.ts'
 import { dockerAttach, dockerExec } from './exec.ts'
 import { AnnouncedExits, type EngineEvent } from './exits.ts'
@@ -107,6 +107,8 @@ class DockerEngine implements Containers {
   readonly #images: DockerImages
   readonly #logs: DockerLogs
   #liveRestore = false
+  /** Read by `info`, which the agent calls after each start of dockerd. dockerd keeps these settings until it restarts. */
+  #settings: EngineSettings | undefined
   /** The path at which this process sees the engine's `/` directory. */
   readonly #root: string
   /**
@@ -138,6 +140,7 @@ class DockerEngine implements Containers {
     const info = await this.#unpooledConnection.info()
     this.#images.setDataDirectories(info)
     this.#liveRestore = info.LiveRestoreEnabled === true
+    this.#settings = await readEngineSettings(this.#root)
     return {
       id: String(info.ID),
       name: String(info.Name),
@@ -146,7 +149,7 @@ class DockerEngine implements Containers {
       cpus: Number(info.NCPU),
       memoryBytes: Number(info.MemTotal),
       dataPath: String(info.DockerRootDir),
-      hasNameServers: setsNameServers(await readEngineSettings(this.#root)),
+      hasNameServers: setsNameServers(this.#settings),
     }
   }
 
@@ -257,8 +260,9 @@ class DockerEngine implements Containers {
 
   async #create(name: string, spec: ContainerSpec): Promise<string> {
     try {
+      const settings = this.#settings ?? (await readEngineSettings(this.#root))
       const isLoggingConfigured =
-        spec.HostConfig?.LogConfig !== undefined || (await engineConfiguresLogging(this.#root))
+        spec.HostConfig?.LogConfig !== undefined || configuresLogging(settings)
       const HostConfig = {
         ...spec.HostConfig,
         ...(!isLoggingConfigured && { LogConfig: outputLimit }),

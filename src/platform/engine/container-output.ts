@@ -3,7 +3,7 @@
  * runs for weeks fills the disk (moby/moby#31942, hashicorp/nomad#5782). The limit below applies where
  * neither the unit nor the engine's settings configure logging.
  */
-import { readEngineSettings } from './settings.ts'
+import type { EngineSettings } from './settings.ts'
 
 /** 100 MB per container, which holds days of output from an ordinary service. */
 export const outputLimit = {
@@ -11,12 +11,8 @@ export const outputLimit = {
   Config: { 'max-size': '50m', 'max-file': '2' },
 } as const
 
-/**
- * True when `daemon.json` or the command line of `dockerd` configures logging. `root` is the path at which
- * this process sees the engine's `/` directory.
- */
-export async function engineConfiguresLogging(root: string): Promise<boolean> {
-  const { daemonArguments, daemonJson } = await readEngineSettings(root)
+/** True when `daemon.json` or the command line of `dockerd` configures logging. */
+export function configuresLogging({ daemonArguments, daemonJson }: EngineSettings): boolean {
   return (
     daemonArguments.some((word) => /^--log-(driver|opt)/.test(word)) ||
     /"log-(driver|opts)"/.test(daemonJson)

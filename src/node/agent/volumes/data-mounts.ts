@@ -167,15 +167,17 @@ export class DataMounts {
     while (!signal.aborted) {
       const mounted = await host.mountPoints()
       if (mounted === undefined) return
-      const recorded = [...(await this.#read()).values()].flat()
+      const recorded = await this.#read()
+      const previouslyMounted = [...recorded.values()].flat()
       const missingMount = paths
-        .map((path) => findMissingMount(path, { previouslyMounted: recorded, mountedNow: mounted }))
+        .map((path) => findMissingMount(path, { previouslyMounted, mountedNow: mounted }))
         .find((point) => point !== undefined)
       if (missingMount === undefined) {
-        return this.#remember(
-          new Map([[entryKeyOf(local), this.#mountPointsOf(paths, mounted)]]),
-          mounted,
-        )
+        const [key, points] = [entryKeyOf(local), this.#mountPointsOf(paths, mounted)]
+        // The entry of a job only grows, so most instances have nothing to add.
+        const known = isJobEntry(key) ? recorded.get(key) : undefined
+        if (known && points.every((point) => known.includes(point))) return
+        return this.#remember(new Map([[key, points]]), mounted)
       }
       report(
         `waits until ${missingMount} is mounted, because its data is there. Next: mount it; ${abandonMountHint(missingMount)}`,
