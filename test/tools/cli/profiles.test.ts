@@ -8,3 +8,10 @@ t.test('removing a setting of an unknown profile fails', async (t) => {
   t.match(await jangada('profiles unset db disk'), { code: 0, out: /^db +match-labels=role=db/m })
   t.match(await jangada('profiles unset db'), { code: 0, out: /Profile db deleted/ })
 })
+
+t.test('settings of the default profile can be unset even if it has none', async (t) => {
+  const { jangada } = await makeTestCluster(t)
+  for (const command of ['profiles unset default console', 'profiles unset default'])
+    t.match(await jangada(command), { code: 0, out: /The profile default has no settings/ })
+  t.match(await jangada('profiles unset default consol'), { err: /consol/ })
+})

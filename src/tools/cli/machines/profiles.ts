@@ -136,6 +136,8 @@ const unset = defineCommand({
       Object.fromEntries(names.map((name) => [name, ''])),
     )
     if (json || response.profiles.length > 0) print(args, response)
+    else if (current.length === 0)
+      environment.printLines(`The profile ${profile} has no settings\n`)
     else environment.printLines(`Profile ${profile} deleted\n`)
   },
 })
@@ -143,6 +145,8 @@ const unset = defineCommand({
 async function settingNamesOf(args: GlobalArguments, name: string): Promise<readonly string[]> {
   const { profiles: all } = await openNode(args).listProfiles()
   const found = all.find((profile) => profile.name === name)
+  // The default profile always exists, but is listed only while it has settings.
+  if (found === undefined && name === 'default') return []
   if (found === undefined) throw usageError(`there is no profile ${name}`, 'jangada profiles ls')
   return found.settings.map((setting) => setting.name)
 }
