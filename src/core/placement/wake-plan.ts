@@ -32,6 +32,7 @@ const kindsMax = 1024
  * placed.
  */
 export interface HeldBackUnits {
+  readonly job: string
   /** A waiting instance of the job. The plan assumes that the others have the same rules and needs. */
   readonly like: UnitName
   readonly names: readonly UnitName[]

@@ -282,7 +282,7 @@ export class JobRound {
     )
     if (length <= 0) return undefined
     const names = Array.from({ length }, (_, at) => instanceName(name, nextRow + at * batch))
-    return { like: unitName(newest.unit), names: names.map(unitName) }
+    return { job: name, like: unitName(newest.unit), names: names.map(unitName) }
   }
 
   /** Call this when a report must wait on its machine, because the leader has no room for it. */

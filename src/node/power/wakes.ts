@@ -82,9 +82,12 @@ export class Wakes {
     const slices = new TimeSlices(clock, leaderTerm.signal)
     const plan = await slices.runToEnd(wakePlanYielding(snapshot, input))
     const waking = snapshot.machines.filter(({ power }) => power === 'waking').length
+    const jobOfHeldBack = new Map(
+      heldBack.flatMap(({ job, names }) => names.map((name) => [name, job] as const)),
+    )
     const reasons = plan.wakes.map(({ machine, units }) => ({
       machine,
-      why: `${waitingText(units)} for a machine`,
+      why: describeDemand(units, jobOfHeldBack),
     }))
     await this.#begin(reasons, waking)
     return plan
@@ -221,6 +224,17 @@ const countWaking = (all: readonly MachineRecord[]): number =>
 function unexpired(untilMs: Map<MachineId, number>, nowMs: number): ReadonlySet<MachineId> {
   for (const [id, endMs] of untilMs) if (endMs <= nowMs) untilMs.delete(id)
   return new Set(untilMs.keys())
+}
+
+/** Held-back instances do not exist yet, so the text names their job instead. */
+function describeDemand(
+  units: readonly UnitName[],
+  jobOfHeldBack: ReadonlyMap<UnitName, string>,
+): string {
+  const existing = units.filter((name) => !jobOfHeldBack.has(name))
+  if (existing.length > 0) return `${waitingText(existing)} for a machine`
+  const [job] = units.map((name) => jobOfHeldBack.get(name))
+  return `the job ${job} has more rows to start`
 }
 
 function waitingText([first, ...others]: readonly UnitName[]): string {

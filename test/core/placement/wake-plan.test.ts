@@ -44,7 +44,7 @@ t.test(
   async (t) => {
     const machines = range(4).map((n) => off(n))
     const [like, ...names] = unitsNeedingGib(4, 3).map(({ name }) => name)
-    const heldBack = [{ like: like!, names }]
+    const heldBack = [{ job: 'app', like: like!, names }]
     t.same(woken({ machines, units: unitsNeedingGib(4, 1) }, { heldBack }), [1, 2, 3])
     t.same(
       woken({ machines, units: unitsNeedingGib(5, 1) }, { heldBack }),

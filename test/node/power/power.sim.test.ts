@@ -226,7 +226,10 @@ t.test(
     await cluster.runFor(3500)
     t.equal((await eventMessages(cluster, 'machine.waking')).length, 1, 'only one row is due')
     await waitUntil(cluster, 'a machine has booted', () => farm.some(({ hasPower }) => hasPower))
-    t.equal((await eventMessages(cluster, 'machine.waking')).length, 3)
+    const events = await eventMessages(cluster, 'machine.waking')
+    t.equal(events.length, 3)
+    // The instances for the second and third row do not exist yet, so the events name the job.
+    t.match(events.slice(1), Array(2).fill(/because the job load has more rows to start$/))
 
     const startsMs: number[] = []
     for (const count of [1, 2, 3]) {
