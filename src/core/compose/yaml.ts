@@ -17,6 +17,8 @@ const depthMax = 100
 const charactersPerValue = 100
 /** Each line that `parseLeniently` indents costs another parse of the file. This limits their total size. */
 const reparsedCharactersMax = 500_000
+/** The limit for the errors that those parses find. An error takes far more time than a character. */
+const reparsedErrorsMax = 20_000
 
 interface Context {
   readonly anchored: ReadonlyMap<yaml.Alias, yaml.Node | undefined>
@@ -65,8 +67,8 @@ function parseStrictly(text: string) {
   // With the failsafe schema, every scalar is a string. `toScalar` reads numbers as Docker Compose does.
   const options = { lineCounter, schema: 'failsafe', prettyErrors: false, uniqueKeys: false }
   const documents = [...yaml.parseAllDocuments(text, options)]
-  const [error] = documents.flatMap(({ errors }) => errors)
-  return { documents, error, lineAt }
+  const errors = documents.flatMap((document) => document.errors)
+  return { documents, error: errors[0], errorCount: errors.length, lineAt }
 }
 
 /**
@@ -75,13 +77,15 @@ function parseStrictly(text: string) {
  */
 function parseLeniently(written: string): ReturnType<typeof parseStrictly> {
   const original = parseStrictly(written)
-  let [text, parsed, parsedCharacters] = [written, original, 0]
+  let [text, parsed, parsedCharacters, errorCount] = [written, original, 0, 0]
   while (parsed.error !== undefined) {
     parsedCharacters += text.length
+    errorCount += parsed.errorCount
     const isCutOff = /^(?:Missing closing .quote|Flow \w+ in block collection)/.test(
       parsed.error.message,
     )
-    if (!isCutOff || parsedCharacters > reparsedCharactersMax) return original
+    const isTooCostly = parsedCharacters > reparsedCharactersMax || errorCount > reparsedErrorsMax
+    if (!isCutOff || isTooCostly) return original
     const next = /^[ \t]*(?=\S)/gm
     next.lastIndex = text.slice(0, parsed.error.pos[0]).trimEnd().length
     const at = next.exec(text)?.index
@@ -165,7 +169,12 @@ function toMapping(
   for (const pair of node.items) {
     if (context.valueCount > valuesMax) break
     const keyAt = locationOf(pair.key, at, context)
-    const key = String(resolve(pair.key, keyAt, context))
+    const keyNode = resolve(pair.key, keyAt, context)
+    if (yaml.isCollection(keyNode)) {
+      context.report.error(keyAt, 'a key cannot be a list or a mapping. Put the text in quotes')
+      continue
+    }
+    const key = String(keyNode)
     const value = toValue(pair.value, keyAt, context, depth + 1)
     if (own.has(key)) context.report.error(value.at, `the key ${key} appears twice`)
     if (key !== '<<') own.set(key, value)

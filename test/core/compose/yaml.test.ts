@@ -96,3 +96,19 @@ t.test('the later lines of a list, a mapping or a quoted string need no indentat
     )
   t.end()
 })
+
+t.test('unindented lines are not repaired if each attempt finds very many errors', (t) => {
+  const unindented = (lines: number): string =>
+    `services: {web: {image: a}}\nx-a: ${'['.repeat(90)}${'\na'.repeat(lines)}${']'.repeat(90)}`
+  t.same(compose(unindented(5)).errors, [])
+  t.match(compose(unindented(130)).errors, [/^compose.yaml:3: .* must be sufficiently indented/])
+  t.end()
+})
+
+t.test('a key that is a list or a mapping is refused', (t) => {
+  for (const value of ['{{ name }}', '{[a]: b}', `${'{'.repeat(40)}${'}'.repeat(40)}`]) {
+    const { errors } = compose(`services: {web: {image: a}}\nx-a: ${value}`)
+    t.match(errors, [/^compose.yaml:2: a key cannot be a list or a mapping/])
+  }
+  t.end()
+})
