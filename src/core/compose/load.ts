@@ -3,7 +3,7 @@ import { fromUtf8 } from '../../base/encoding/bytes.ts'
 import { findInvalidUtf8Line, invalidUtf8Reason } from '../../base/encoding/invalid-utf8.ts'
 import { isProjectName, type LocalComputer } from '../../base/units/projects.ts'
 import { parseBoolean } from '../units/docker-values.ts'
-import { mergeMappings, normalize, withoutResets } from './merge.ts'
+import { mergeMappings, normalize, withoutReplacedItems, withoutResets } from './merge.ts'
 import { baseName, directoryOf, relativePath, resolvePath } from './paths.ts'
 import {
   Field,
@@ -116,7 +116,7 @@ export function loadProject(
     ? undefined
     : (missingFileError ?? written.error)
   const lookup: Lookup = (each) => (each === 'COMPOSE_PROJECT_NAME' ? name : fromFiles(each))
-  const root = loadFiles(files, { ...shell, directory, lookup })
+  const root = withoutReplacedItems(loadFiles(files, { ...shell, directory, lookup }))
   new Field(root, root.at, '', report).get('name').text()
   if (!isProjectName(name)) {
     const rule =

@@ -3,7 +3,8 @@
  * Compose specification. `normalize` first converts each key that has several syntaxes to one canonical form. The
  * other files of this folder read only that form.
  */
-import { type Mapping, mappingOf, type Value } from './values.ts'
+import { resolvePath } from './paths.ts'
+import { type Mapping, mappingOf, toPlainData, type Value } from './values.ts'
 
 type Normalizer = (value: Value) => Value
 
@@ -135,6 +136,41 @@ function mergeSubnets(base: readonly Value[], override: readonly Value[], path: 
 
 const textOf = (value: Value | undefined): string | null | undefined =>
   value?.kind === 'scalar' ? value.text : undefined
+
+/** Keeps the last item for each key, at the position of the first. Items without a key are all kept. */
+const uniqueBy =
+  (keyOf: (item: Value) => string | undefined): Normalizer =>
+  (value) => {
+    if (value.kind !== 'list') return value
+    const byKey = new Map(value.items.map((item) => [keyOf(item) ?? item, item]))
+    return { ...value, items: [...byKey.values()] }
+  }
+
+/** Keeps one item for each path in the container. `shortTarget` finds that path in the short syntax. */
+const uniqueTargets = (directory: string, shortTarget: (text: string) => string | undefined) =>
+  uniqueBy((item) => {
+    const target =
+      item.kind === 'mapping'
+        ? textOf(item.entries.get('target')) || textOf(item.entries.get('source'))
+        : shortTarget(textOf(item) ?? '')
+    return target ? resolvePath(directory, target) : undefined
+  })
+
+/** Drops the list items that a later item repeats or replaces. Call this after the last merge. */
+export const withoutReplacedItems = forKeys({
+  services: forKeys({
+    '*': forKeys({
+      configs: uniqueTargets('/', (name) => name),
+      devices: uniqueTargets(
+        '/',
+        (text) => text.split(':').findLast((part) => part.startsWith('/')) ?? text,
+      ),
+      ports: uniqueBy((item) => JSON.stringify(toPlainData(item))),
+      secrets: uniqueTargets('/run/secrets', (name) => name),
+      volumes: uniqueTargets('/', (text) => text.split(':')[1] ?? text),
+    }),
+  }),
+}) as (root: Mapping) => Mapping
 
 /** A log driver refuses the options of other drivers, so `logging` is not merged when the driver changes. */
 function changesLogDriver(base: Mapping, override: Mapping, path: string): boolean {

@@ -56,13 +56,7 @@ export function readMounts(context: ServiceContext): void {
     else useClusterSocket(context, mount.field, target)
   }
   for (const kind of ['configs', 'secrets'] as const) {
-    const items = new Map(
-      service
-        .get(kind)
-        .items()
-        .map((item) => [targetOf(kind, item), item]),
-    )
-    for (const item of items.values()) addConfigOrSecret(context, kind, item)
+    for (const item of service.get(kind).items()) addConfigOrSecret(context, kind, item)
   }
 }
 

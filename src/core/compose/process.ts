@@ -327,17 +327,13 @@ function readLimits(context: ServiceContext): void {
 
 function readDevices(context: ServiceContext): void {
   const { service } = context
-  // A later device replaces an earlier one with the same path in the container.
-  const byTarget = new Map<string | undefined, readonly [Field, string]>()
   for (const item of service.get('devices').items()) {
     const parts = item.isMapping
       ? ['source', 'target', 'permissions'].map((key) => item.get(key))
       : [item]
     if (item.isMapping) item.rejectOtherKeys()
-    const text = parts.flatMap((part) => part.text() ?? []).join(':')
-    byTarget.set(text.split(':').findLast((part) => part.startsWith('/')) ?? text, [item, text])
+    addFlag(context, item, 'device', parts.flatMap((part) => part.text() ?? []).join(':'))
   }
-  for (const [item, text] of byTarget.values()) addFlag(context, item, 'device', text)
   for (const item of service.get('gpus').items()) addGpus(context, item)
 }
 

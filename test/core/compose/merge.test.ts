@@ -143,3 +143,24 @@ t.test('a subnet that an override file repeats keeps its other settings', (t) =>
   ])
   t.end()
 })
+
+t.test('the merged file has one item for each target, and each port once', (t) => {
+  const keys = `volumes: ["/dev/a:/a", /cache, "/dev/a:/x"], devices: [/dev/a], secrets: [a], configs: [a],
+    ports: [{target: 80}]`
+  const override = keys.replace('"/dev/a:/x"', '{type: tmpfs, target: /x/}')
+  const { merged, errors } = composeWeb(
+    keys,
+    { files: { 'compose.override.yaml': `services: {web: {${override}}}` }, shell: { A: 'a' } },
+    'secrets: {a: {environment: A}}\nconfigs: {a: {environment: A}}',
+  )
+  t.same(errors, [])
+  t.strictSame(merged['web'], {
+    image: 'nginx',
+    volumes: ['/dev/a:/a', '/cache', { type: 'tmpfs', target: '/x/' }],
+    devices: ['/dev/a'],
+    secrets: ['a'],
+    configs: ['a'],
+    ports: [{ target: 80 }],
+  })
+  t.end()
+})
