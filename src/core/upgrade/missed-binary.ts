@@ -6,14 +6,14 @@
  * A missed image needs no such list, because a machine gets the image with a later boot.
  */
 import type { MissedBinary, UpgradeRecord } from '../records/schemas/upgrade.ts'
-import { nextUpgradeStep, type UpgradeMachine } from './next-step.ts'
+import { nextUpgradeStep, type UpgradeMachine, type UpgradeStep } from './next-step.ts'
 
 /** Returns the missed binary that an image upgrade inherits from the upgrade record that it replaces. */
 export function inheritMissedBinary(replaced: UpgradeRecord): MissedBinary | undefined {
-  const { image, missedBinary, to, attempt, source, absent, machine } = replaced
+  const { image, missedBinary, to, isBack, attempt, source, absent, machine } = replaced
   if (image !== undefined) return missedBinary
   return filterAbsentMachines(
-    { to, attempt, source, absent, ...(machine && { machine }) },
+    { to, attempt, source, absent, ...(isBack && { isBack }), ...(machine && { machine }) },
     () => true,
   )
 }
@@ -29,25 +29,25 @@ export function filterAbsentMachines(
 }
 
 /**
- * The machine that gets the missed binary now, if any. It takes precedence over the next machine of the image upgrade,
- * but waits while a machine is in the middle of getting the image. `machines` is the list that `nextUpgradeStep` gets
- * for the image upgrade.
+ * Decides which machine gets the missed binary now. It takes precedence over the next machine of the image upgrade.
+ * The step is `none` while a machine is in the middle of getting the image. `machines` is the list that
+ * `nextUpgradeStep` gets for the image upgrade.
  */
-export function nextForMissedBinary(
+export function nextMissedBinaryStep(
   upgrade: UpgradeRecord,
   missed: MissedBinary,
   machines: readonly UpgradeMachine[],
-): UpgradeMachine | undefined {
-  if (upgrade.state !== 'running' && upgrade.state !== 'done') return undefined
+): UpgradeStep {
+  if (upgrade.state !== 'running' && upgrade.state !== 'done') return { kind: 'none' }
   const imageStep = nextUpgradeStep(upgrade, machines)
   const hasTurn = imageStep.kind === 'upgrade' && imageStep.machine.id === upgrade.machine
-  if (hasTurn && upgrade.turn !== undefined) return undefined
+  if (hasTurn && upgrade.turn !== undefined) return { kind: 'none' }
   const needsBinary = new Set(missed.absent)
   // If an engine could suspend a turn that has begun, the image upgrade would reboot a second machine meanwhile.
   const ignoresEngines = machines.some(
     ({ id, status }) => id === missed.machine && status === 'ready',
   )
-  const step = nextUpgradeStep(
+  return nextUpgradeStep(
     // The image upgrade does not wait for its absent machines, so the binary upgrade does not wait for them either.
     { ...missed, state: 'done', absent: [...missed.absent, ...upgrade.absent] },
     machines.map((each) => ({
@@ -57,5 +57,4 @@ export function nextForMissedBinary(
       isEngineReachable: each.isEngineReachable || ignoresEngines,
     })),
   )
-  return step.kind === 'upgrade' ? step.machine : undefined
 }

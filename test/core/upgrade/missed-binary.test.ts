@@ -1,6 +1,6 @@
 import t from 'tap'
 import type { UpgradeRecord } from '../../../src/core/records/schemas/upgrade.ts'
-import { nextForMissedBinary } from '../../../src/core/upgrade/missed-binary.ts'
+import { nextMissedBinaryStep } from '../../../src/core/upgrade/missed-binary.ts'
 import type { UpgradeMachine } from '../../../src/core/upgrade/next-step.ts'
 import { completeUpgrade, revertUpgrade, startUpgrade } from '../../../src/core/upgrade/requests.ts'
 
@@ -54,8 +54,10 @@ t.test(
 t.test(
   'a machine gets the missed binary only while the others are healthy and none is being upgraded',
   async (t) => {
-    const next = (changes: Partial<UpgradeRecord>, a = worker('a'), b = worker('b')) =>
-      nextForMissedBinary({ ...image, ...changes }, image.missedBinary!, [a, b])?.id
+    const next = (changes: Partial<UpgradeRecord>, a = worker('a'), b = worker('b')) => {
+      const step = nextMissedBinaryStep({ ...image, ...changes }, image.missedBinary!, [a, b])
+      return step.kind === 'upgrade' ? step.machine.id : undefined
+    }
     t.equal(next({}), 'b')
     t.equal(
       next({}, worker('a'), worker('b', { isSkipped: true })),
@@ -71,3 +73,13 @@ t.test(
     t.equal(next({ ...draining, state: 'done', absent: ['a'] }, lost), 'b', 'a is absent')
   },
 )
+
+t.test('workers get a missed rollback before voters', async (t) => {
+  const rollback = {
+    ...completeUpgrade(revertUpgrade(binary, conditions, 2), 2),
+    absent: ['a', 'b'],
+  }
+  const later = start(rollback, '2', 'jangada')
+  const machines = [worker('a', { role: 'voter' }), worker('b')]
+  t.match(nextMissedBinaryStep(later, later.missedBinary!, machines), { machine: { id: 'b' } })
+})

@@ -445,6 +445,29 @@ t.test('no machine reboots while another one installs a missed binary', async (t
   t.ok(hasNextBinary(worker))
 })
 
+t.test('an event reports that a missed binary has waited for ten minutes', async (t) => {
+  const { cluster, worker } = await startWithMissedBinary(48, [3])
+  await startUpgrade(cluster)
+  await waitFor(cluster, 'done')
+  cluster.machines[1]!.engine.hang()
+  await cluster.runFor(30_000)
+  worker.restorePower()
+  await cluster.runFor(10 * 60_000 + 10_000)
+  t.notOk(hasNextBinary(worker))
+  t.match(await eventMessages(cluster, 'upgrade.waiting'), {
+    length: 1,
+    0: /to release .* waits: the container engine of m2 does not answer. Next: correct this$/,
+  })
+})
+
+t.test('a binary upgrade reports the machines that still lack the last image', async (t) => {
+  const { cluster } = await startWithMissedBinary(49, [3, 4])
+  await startUpgrade(cluster)
+  await waitFor(cluster, 'done')
+  await upload(cluster, '/v1/upgrade?size=100&interval=0&', nextBinary)
+  t.match(await eventMessages(cluster, 'upgrade.incomplete'), [/image jangada .*: m5$/])
+})
+
 t.test('a missed binary that fails raises one alarm, and is not tried again', async (t) => {
   const { cluster, worker } = await startWithMissedBinary(46, [3])
   await startUpgrade(cluster)

@@ -42,6 +42,7 @@ const absentSchema = Type.Array(hexId, { maxItems: 4096 })
  */
 const missedBinarySchema = Type.Object({
   to: releaseSchema,
+  isBack: Type.Optional(Type.Literal(true)),
   attempt: count,
   source: hexId,
   /** The machines that still need the binary. Never empty. */

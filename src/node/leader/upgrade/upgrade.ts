@@ -19,7 +19,7 @@ import type { RecordKind, Stored } from '../../../core/records/record.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { silentMsMax } from '../../../core/upgrade/image-turn.ts'
 import { findTargetImage, renamesAtCompletion } from '../../../core/upgrade/image-versions.ts'
-import { filterAbsentMachines, nextForMissedBinary } from '../../../core/upgrade/missed-binary.ts'
+import { filterAbsentMachines, nextMissedBinaryStep } from '../../../core/upgrade/missed-binary.ts'
 import { nextUpgradeStep, type UpgradeMachine } from '../../../core/upgrade/next-step.ts'
 import {
   completeUpgrade,
@@ -67,6 +67,24 @@ export interface UpgradeControllerOptions extends ImageStepsOptions {
   readonly upgradeMachine: (machine: MachineId, request: UpgradeRequest) => Promise<UpgradeResponse>
 }
 
+/** Measures how long an upgrade has waited for the same reason. */
+class ObstacleTimer {
+  #obstacle: { readonly why: string; readonly sinceMs: number; isReported: boolean } | undefined
+
+  /** Returns true once, when the wait for this reason has become long enough for an event. */
+  shouldReport(why: string, nowMs: number): boolean {
+    if (this.#obstacle?.why !== why) this.#obstacle = { why, sinceMs: nowMs, isReported: false }
+    const { isReported, sinceMs } = this.#obstacle
+    if (isReported || nowMs - sinceMs < reportObstacleAfterMs) return false
+    this.#obstacle.isReported = true
+    return true
+  }
+
+  reset(): void {
+    this.#obstacle = undefined
+  }
+}
+
 export class UpgradeController {
   readonly #options: UpgradeControllerOptions
   readonly #imageSteps: ImageSteps
@@ -74,8 +92,8 @@ export class UpgradeController {
   #lastResponse: { readonly machine: string; readonly attempt: number; atMs: number } | undefined
   /** When the last machine was upgraded in this term, or the beginning of the term. */
   #upgradedMs: number
-  /** Why the upgrade waits, and since when. */
-  #obstacle = { why: '', sinceMs: 0, isReported: false }
+  readonly #obstacleTimer = new ObstacleTimer()
+  readonly #missedBinaryObstacleTimer = new ObstacleTimer()
   /** Created with the first upgrade of the term. */
   #views: Views | undefined
 
@@ -161,21 +179,23 @@ export class UpgradeController {
    * event, because it raises an alarm when it times out.
    */
   async #wait(upgrade: Stored<UpgradeRecord>, why: string, hasLimit = false): Promise<void> {
-    const { context } = this.#options
-    const nowMs = context.clock.monotonicMs()
-    if (this.#obstacle.why !== why) this.#obstacle = { why, sinceMs: nowMs, isReported: false }
-    const { isReported, sinceMs } = this.#obstacle
-    const reason = cutText(`waits: ${why}`, textMax)
-    if (hasLimit || isReported || nowMs - sinceMs < reportObstacleAfterMs) {
-      await this.#write(upgrade, { reason })
-      return
-    }
-    this.#obstacle = { why, sinceMs, isReported: true }
-    const message =
-      `the upgrade to ${describeTarget(upgrade.value)} ${reason}. ` +
-      'Next: correct this, or run "jangada upgrade resume" to continue without machines that are lost'
-    const event = { kind: 'upgrade.waiting', severity: 'warning', message } as const
-    await this.#write(upgrade, { reason }, [putEvent(context, event)])
+    const isLong = this.#obstacleTimer.shouldReport(why, this.#options.context.clock.monotonicMs())
+    const events = isLong && !hasLimit ? [this.#waitingEvent(upgrade.value, why)] : []
+    await this.#write(upgrade, { reason: cutText(`waits: ${why}`, textMax) }, events)
+  }
+
+  #waitingEvent(upgrade: Pick<UpgradeRecord, 'image' | 'to' | 'state'>, why: string): Operation {
+    // A complete upgrade waits only to reach its absent machines, and cannot be resumed.
+    const orResume =
+      upgrade.state === 'done'
+        ? ''
+        : ', or run "jangada upgrade resume" to continue without machines that are lost'
+    const message = `the upgrade to ${describeTarget(upgrade)} waits: ${cutText(why, textMax)}. Next: correct this${orResume}`
+    return putEvent(this.#options.context, {
+      kind: 'upgrade.waiting',
+      severity: 'warning',
+      message,
+    })
   }
 
   /** Undefined until the records are read. */
@@ -367,11 +387,16 @@ export class UpgradeController {
     const names = new Map(all.map(({ id, name }) => [id, name]))
     const inCluster = filterAbsentMachines(missed, (id) => names.has(id))
     if (inCluster?.absent.length !== missed.absent.length) return write(inCluster)
-    const machine = nextForMissedBinary(upgrade.value, missed, all)
-    if (machine === undefined) {
+    const step = nextMissedBinaryStep(upgrade.value, missed, all)
+    const timer = this.#missedBinaryObstacleTimer
+    if (step.kind !== 'wait') timer.reset()
+    else if (timer.shouldReport(step.why, context.clock.monotonicMs()))
+      return write(missed, this.#waitingEvent({ ...missed, state: 'done' }, step.why))
+    if (step.kind !== 'upgrade') {
       this.#lastResponse = undefined
       return false
     }
+    const { machine } = step
     const { id } = machine
     if (missed.machine !== id) {
       const isTooEarly = this.#isInPauseBetweenMachines({ ...record, machine: id })
