@@ -27,7 +27,7 @@ import type { ApiClient, Caller, ClientPermissions, RoutePermissions } from './r
 export async function authorize(
   context: ApiContext,
   client: ApiClient,
-  { access, isNeverForwarded, limitedTokens = 'refused' }: RoutePermissions,
+  { access, isNeverForwarded, allowsLimitedTokens }: RoutePermissions,
 ): Promise<Caller> {
   if (access === 'open') return { kind: 'anonymous' }
   if (access === 'machine') return authorizeMachine(context, client)
@@ -45,14 +45,14 @@ export async function authorize(
     const token = await authorizeBearer(context, bearer, access).catch((error: unknown) => {
       throw isRoot ? withRootHint(error) : error
     })
-    if (limitedTokens === 'refused') requireUnlimited(token)
+    if (allowsLimitedTokens !== true) requireUnlimited(token)
     return { kind: 'token', id: token.id, permissions: token }
   }
   if (user === undefined) throw missingCredentialsError(client, access)
   const record = (await readLocalRecord(context.store, users, user.name))?.value
   const verdict = checkUser({ ...user, record, nowMs: context.clock.wallMs() }, access)
   if (verdict.kind === 'refused') throw errorOf(verdict)
-  if (limitedTokens === 'refused') requireUnlimited(verdict.record)
+  if (allowsLimitedTokens !== true) requireUnlimited(verdict.record)
   return { kind: 'user', id: user.name, permissions: verdict.record }
 }
 

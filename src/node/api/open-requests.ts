@@ -174,7 +174,7 @@ const changedPermissionsError = (): JangadaError =>
   })
 
 const credentialsOf = ({ client: { bearer, user }, route }: OpenRequest): string =>
-  [bearer, user?.name, user?.keyHash, route.access, route.limitedTokens].join(' ')
+  [bearer, user?.name, user?.keyHash, route.access, route.allowsLimitedTokens].join(' ')
 
 /**
  * Copies the client, with a `disconnectSignal` that also aborts when `signal` does. That field is a getter, because

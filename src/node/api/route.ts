@@ -83,8 +83,6 @@ export type Caller =
  */
 export type Access = 'open' | 'machine' | ApiScope
 
-export type LimitedTokenPolicy = 'refused' | 'filtered'
-
 /** The parameters of a URL: `/v1/units/:name` has `name`. */
 type Params<Url extends string> = Url extends `${string}:${infer Name}/${infer Rest}`
   ? Readonly<Record<Name, string>> & Params<Rest>
@@ -178,10 +176,10 @@ export interface Route<
   readonly url: Url
   readonly access: Access
   /**
-   * How the route treats a token that is limited to some units or machines. By default it is refused.
-   * `filtered`: the handler uses `permissions.ts` to leave out or refuse everything that the token does not cover.
+   * A token that is limited to some units or machines may call the route. By default it is refused. The handler must
+   * use `permissions.ts` to leave out or refuse everything that the token does not cover.
    */
-  readonly limitedTokens?: LimitedTokenPolicy
+  readonly allowsLimitedTokens?: true
   /**
    * The node that receives the request handles it itself. Without this, a restricted worker forwards the
    * request to a voter.
@@ -216,7 +214,7 @@ export interface Route<
 }
 
 /** The fields of a route that `auth.ts` needs. */
-export type RoutePermissions = Pick<Route, 'access' | 'isNeverForwarded' | 'limitedTokens'>
+export type RoutePermissions = Pick<Route, 'access' | 'isNeverForwarded' | 'allowsLimitedTokens'>
 
 /** Routes that share a prefix and the form of their errors. */
 export interface RouteGroup {

@@ -327,14 +327,14 @@ for (const limits of allLimits) {
     const { revision } = await node.store.view()
     const body = { file: plain, replace: true, ...launched, units: [{ name: foreignUnit }] }
     for (const { route, path } of routesOf(node)) {
-      const { method, limitedTokens } = route
+      const { method, allowsLimitedTokens } = route
       const label = `${method} ${path}`
       const response = await client(
         method,
         path === '/v1/logs' ? `${path}?unit=*` : path.replace(/:\w+/, foreignUnit),
         method === 'GET' ? undefined : body,
       )
-      if (limitedTokens === undefined) {
+      if (allowsLimitedTokens === undefined) {
         t.equal(response.status, 403, `${label} is refused`)
         continue
       }

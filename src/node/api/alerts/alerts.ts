@@ -33,7 +33,7 @@ export const alertRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/alerts',
     access: 'monitor',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'listAlerts',
       summary: 'Lists firing alerts',

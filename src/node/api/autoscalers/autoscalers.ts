@@ -44,7 +44,7 @@ export const autoscalerRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/autoscalers',
     access: 'read',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'listAutoscalers',
       summary: 'Lists the autoscalers, each with its last decision',
@@ -59,7 +59,7 @@ export const autoscalerRoutes = (context: ApiContext): Route[] => [
     method: 'POST',
     url: '/v1/autoscalers/:name/dry-run',
     access: 'deploy',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'previewAutoscaler',
       summary: 'Shows what an autoscaler would have done in the last hour, and changes nothing',
@@ -79,7 +79,7 @@ const writeRoutes = (context: ApiContext): Route[] => [
     method: 'PUT',
     url: '/v1/autoscalers/:name',
     access: 'deploy',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'setAutoscaler',
       summary: 'Creates an autoscaler, or replaces all its settings',
@@ -101,7 +101,7 @@ const writeRoutes = (context: ApiContext): Route[] => [
     method: 'DELETE',
     url: '/v1/autoscalers/:name',
     access: 'deploy',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'deleteAutoscaler',
       summary: 'Removes an autoscaler, and keeps its instances',

@@ -86,7 +86,7 @@ export const eventRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/events',
     access: 'monitor',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'listEvents',
       summary: 'Lists the latest events, oldest first',
@@ -99,7 +99,7 @@ export const eventRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/events/watch',
     access: 'monitor',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'watchEvents',
       summary: 'Streams new events',

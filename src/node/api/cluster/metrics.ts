@@ -72,7 +72,7 @@ export const metricsRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/metrics/loads',
     access: 'monitor',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'listMachineLoads',
       summary: 'The latest CPU and memory usage of every ready machine',
@@ -126,7 +126,7 @@ function historyRoutes(context: ApiContext): Route[] {
     route({
       ...shared,
       url: '/v1/machines/:machine/metrics/history',
-      limitedTokens: 'filtered',
+      allowsLimitedTokens: true,
       schema: {
         ...schema,
         operationId: 'getMachineHistory',
@@ -140,7 +140,7 @@ function historyRoutes(context: ApiContext): Route[] {
     route({
       ...shared,
       url: '/v1/units/:name/metrics/history',
-      limitedTokens: 'filtered',
+      allowsLimitedTokens: true,
       schema: {
         ...schema,
         operationId: 'getUnitHistory',

@@ -144,7 +144,7 @@ export class ApiCache {
 }
 
 function refusalOf(
-  { access, limitedTokens }: Route,
+  { access, allowsLimitedTokens }: Route,
   permissions: ClientPermissions,
 ): JangadaError | undefined {
   assert(access !== 'open' && access !== 'machine', 'the dashboard asks only routes with a scope')
@@ -153,7 +153,7 @@ function refusalOf(
       hint: `sign in with a token that has it: jangada token create --scope ${access}`,
     })
   }
-  if (limitedTokens === 'filtered' || limitsOf(permissions) === undefined) return undefined
+  if (allowsLimitedTokens === true || limitsOf(permissions) === undefined) return undefined
   return new JangadaError('JGD_FORBIDDEN', 'this page concerns the whole cluster', {
     hint: 'sign in with a token that was created without --units and --machines',
   })

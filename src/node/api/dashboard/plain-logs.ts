@@ -12,7 +12,7 @@ export const plainLogsRoute = (context: ApiContext): Route =>
     method: 'GET',
     url: '/logs',
     access: 'read',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     listeners: ['tls'],
     schema: {
       summary: 'The last log lines of a unit, or of the units that match a pattern',

@@ -29,7 +29,7 @@ const liveQuery = Type.Object({ ...queryFields, view: Type.Enum(pageNames) })
 
 const ports = [
   { listeners: ['plain'], access: 'open' },
-  { listeners: ['tls'], access: 'monitor', limitedTokens: 'filtered' },
+  { listeners: ['tls'], access: 'monitor', allowsLimitedTokens: true },
 ] as const
 
 /** The browser may load only this node's files, and no other site may show the pages in a frame. */

@@ -47,7 +47,7 @@ const discoveryRoute: Route = route({
   method: 'GET',
   url: '/discovery',
   access: 'monitor',
-  limitedTokens: 'filtered',
+  allowsLimitedTokens: true,
   schema: {
     operationId: 'fleetGetDiscovery',
     summary: "The description of fleet's API",

@@ -34,7 +34,7 @@ export const machineRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/machines',
     access: 'monitor',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'fleetListMachines',
       summary: 'A page of the machines that are not lost',

@@ -13,7 +13,7 @@ export const stateRoutes = ({ store }: ApiContext): Route[] => [
     method: 'GET',
     url: '/state',
     access: 'monitor',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'fleetListUnitStates',
       summary: 'A page of the states of units',
@@ -35,7 +35,7 @@ export const stateRoutes = ({ store }: ApiContext): Route[] => [
     method: 'GET',
     url: '/state/:name',
     access: 'monitor',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'fleetGetUnitState',
       summary: 'The state of a unit (on its first machine, if it runs on several)',

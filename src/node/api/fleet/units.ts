@@ -61,7 +61,7 @@ export const unitRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/units',
     access: 'read',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'fleetListUnits',
       summary: 'A page of the units',
@@ -83,7 +83,7 @@ export const unitRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: unitUrl,
     access: 'read',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'fleetGetUnit',
       summary: 'A unit',
@@ -107,7 +107,7 @@ export const unitRoutes = (context: ApiContext): Route[] => [
     method: 'PUT',
     url: unitUrl,
     access: 'deploy',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     bodyFormat: 'text',
     schema: {
       operationId: 'fleetSetUnit',
@@ -126,7 +126,7 @@ export const unitRoutes = (context: ApiContext): Route[] => [
     method: 'DELETE',
     url: unitUrl,
     access: 'deploy',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'fleetDestroyUnit',
       summary: 'Destroys a unit',

@@ -34,7 +34,7 @@ export const jobRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/jobs',
     access: 'monitor',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'listJobs',
       summary: 'Lists the jobs with their progress',
@@ -46,7 +46,7 @@ export const jobRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/jobs/:name',
     access: 'monitor',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'getJob',
       summary: 'A job with its progress, its settings and its history',
@@ -58,7 +58,7 @@ export const jobRoutes = (context: ApiContext): Route[] => [
     method: 'PUT',
     url: '/v1/jobs/:name',
     access: 'deploy',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'startJob',
       summary: 'Starts a job. Its name must not be in use',
@@ -139,7 +139,7 @@ const changeRoute = (context: ApiContext, { method, url, decide, ...schema }: Ch
     method,
     url,
     access: 'deploy',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: { ...schema, querystring: changeQuery, responses: { 200: jobChangeSchema } },
     handler: async ({ params: { name }, query: { createdMs }, caller }) => {
       const permissions = permissionsOf(caller)

@@ -49,7 +49,7 @@ const resultsQuery = Type.Object({
 })
 type ResultsQuery = Type.Static<typeof resultsQuery>
 
-const filteredRead = { method: 'GET', access: 'read', limitedTokens: 'filtered' } as const
+const filteredRead = { method: 'GET', access: 'read', allowsLimitedTokens: true } as const
 
 export function jobResultRoutes(context: ApiContext): Route[] {
   const memory = new ReadersMemory()

@@ -73,7 +73,7 @@ const listRoute = (context: ApiContext): Route =>
     method: 'GET',
     url: '/v1/schedules',
     access: 'monitor',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'listSchedules',
       summary: 'Lists the schedules with their next and last runs',
@@ -95,7 +95,7 @@ const putRoute = (context: ApiContext): Route =>
     method: 'PUT',
     url: '/v1/schedules/:name',
     access: 'deploy',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'putSchedule',
       summary: 'Creates or replaces a schedule',
@@ -150,7 +150,7 @@ const changeRoute = (
     method,
     url,
     access: 'deploy',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: { ...schema, responses: { 200: scheduleChangeSchema } },
     handler: async ({ params: { name }, caller }) => {
       const callerPermissions = permissionsOf(caller)

@@ -24,7 +24,7 @@ export const jobTableRoute = (context: ApiContext, quota: TableQuota): Route =>
     access: 'deploy',
     // Limited tokens are allowed, and nothing needs filtering: the response describes only the upload, and reveals no
     // job of another user.
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     bodyFormat: 'bytes',
     schema: {
       operationId: 'uploadJobTable',

@@ -89,7 +89,7 @@ export const enrolmentRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/version',
     access: 'monitor',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'getVersion',
       summary: 'The version of this node, and the main settings of its cluster',

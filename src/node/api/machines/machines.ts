@@ -67,7 +67,7 @@ export const machineRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/machines',
     access: 'monitor',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'listMachines',
       summary: 'Lists machines',

@@ -158,13 +158,13 @@ function securityOf({ access }: Route): Operation['security'] {
   return [{ token: [access] }, { userCertificate: [access] }]
 }
 
-function describeAccess({ access, limitedTokens, listeners }: Route): string {
+function describeAccess({ access, allowsLimitedTokens, listeners }: Route): string {
   if (access === 'machine') return 'Needs the certificate of a machine.'
   if (access === 'open') {
     const isPlain = listeners?.includes('plain') === true
     return `Needs no credential.${isPlain ? ' Port 7380 serves it too, without TLS.' : ''}`
   }
-  const limits = limitedTokens === 'filtered' ? 'has access only to them' : 'is refused'
+  const limits = allowsLimitedTokens === true ? 'has access only to them' : 'is refused'
   return `Needs the scope \`${access}\`. A credential that is limited to some units or machines ${limits}.`
 }
 

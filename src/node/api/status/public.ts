@@ -43,7 +43,7 @@ export function publicRoutes(context: ApiContext): Route[] {
       method: 'GET',
       url: '/v1/status',
       access: 'monitor',
-      limitedTokens: 'filtered',
+      allowsLimitedTokens: true,
       schema: {
         operationId: 'getStatus',
         summary: 'The status of the cluster',

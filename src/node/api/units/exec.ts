@@ -54,7 +54,7 @@ export function execRoutes(context: ApiContext): Route[] {
       // command in a unit of its own anyway. `requireMayExec` checks that the client may submit the unit. This also
       // covers a command that runs as root, because `--user`, `--env` and `--workdir` are not privileged settings.
       access: 'deploy',
-      limitedTokens: 'filtered',
+      allowsLimitedTokens: true,
       bodyFormat: 'bytes',
       schema: {
         operationId: 'execInUnit',

@@ -133,7 +133,7 @@ export function logRoutes(context: ApiContext): Route[] {
       method: 'GET',
       url: '/v1/logs',
       access: 'read',
-      limitedTokens: 'filtered',
+      allowsLimitedTokens: true,
       schema: {
         operationId: 'readLogs',
         summary: 'Reads the output of units, merged by time',

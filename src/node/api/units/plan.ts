@@ -101,7 +101,7 @@ export const planRoutes = (context: ApiContext): Route[] => [
     method: 'POST',
     url: '/v1/plan',
     access: 'read',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     isAudited: false,
     schema: {
       operationId: 'planUnits',

@@ -49,7 +49,7 @@ export const rebalanceRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/rebalance',
     access: 'read',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'planRebalance',
       summary: 'Lists the units that would be placed better elsewhere',
@@ -62,7 +62,7 @@ export const rebalanceRoutes = (context: ApiContext): Route[] => [
     method: 'POST',
     url: '/v1/units/:name/move',
     access: 'deploy',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'moveUnit',
       summary: 'Moves a unit to another machine; its container stops once the replacement runs',

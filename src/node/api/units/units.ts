@@ -38,7 +38,7 @@ import { isTemplate, monitorUnitRow, fleetCurrentStateOf, stalenessOf, unitRows 
 import { readMemberView } from '../status/status.ts'
 import { type Route, route } from '../route.ts'
 
-const filteredRead = { method: 'GET', access: 'read', limitedTokens: 'filtered' } as const
+const filteredRead = { method: 'GET', access: 'read', allowsLimitedTokens: true } as const
 
 export const unitRoutes = (context: ApiContext): Route[] => [
   route({

@@ -28,7 +28,7 @@ export const usageRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/usage',
     access: 'monitor',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'getUsage',
       summary: 'The memory and processors that units use now',

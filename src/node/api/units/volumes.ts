@@ -36,7 +36,7 @@ export const volumeRoutes = (context: ApiContext): Route[] => [
     method: 'GET',
     url: '/v1/volumes',
     access: 'read',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'listVolumes',
       summary: 'Lists named volumes',

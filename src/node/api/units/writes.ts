@@ -54,7 +54,7 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
     method: 'PUT',
     url: '/v1/units/:name',
     access: 'deploy',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'submitUnit',
       summary: 'Submits a unit file, or changes the desired state of the unit',
@@ -77,7 +77,7 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
     method: 'POST',
     url: '/v1/units/:name/state',
     access: 'deploy',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'setUnitState',
       summary: 'Changes the desired state of a unit',
@@ -97,7 +97,7 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
     method: 'DELETE',
     url: '/v1/units/:name',
     access: 'deploy',
-    limitedTokens: 'filtered',
+    allowsLimitedTokens: true,
     schema: {
       operationId: 'destroyUnit',
       summary: 'Destroys a unit',
