@@ -87,7 +87,7 @@ export function reconcile(
     const after = view.history && historyAfterAction(view, view.history, action)
     if (after !== undefined) history.set(view.name, after)
     if (unitState !== undefined)
-      statesByUnit.set(view.name, withAddresses(unitState, { ...view, history: after }, localUnits))
+      statesByUnit.set(view.name, withServing(unitState, { ...view, history: after }, localUnits))
     if (reconcileAtMs !== undefined)
       nextReconcileMs = Math.min(nextReconcileMs ?? Infinity, reconcileAtMs)
   }
@@ -101,10 +101,13 @@ export function reconcile(
   }
 }
 
-function withAddresses(unitState: UnitState, view: UnitView, { rules }: LocalUnits): UnitState {
+/** Adds which of the unit's containers serve: their addresses in the overlay, or else `oldContainerServes`. */
+function withServing(unitState: UnitState, view: UnitView, { rules }: LocalUnits): UnitState {
   if (view.desired?.desiredState !== 'launched') return unitState
   const addresses = [...addressesOf(view, rules.get(view.name))]
-  return addresses.length === 0 ? unitState : { ...unitState, addresses }
+  if (addresses.length > 0) return { ...unitState, addresses }
+  const oldContainer = servingOldContainer(view, rules.get(view.name))
+  return oldContainer === undefined ? unitState : { ...unitState, oldContainerServes: true }
 }
 
 /**

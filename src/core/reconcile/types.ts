@@ -273,6 +273,8 @@ export interface UnitState {
   readonly health?: Health
   /** The container must get no traffic. Used in states without `health`. */
   readonly isNotReady?: true
+  /** See `UnitStateRecord.oldContainerServes`. */
+  readonly oldContainerServes?: true
   /** The last run ended with an OOM kill. Stays set after the unit has restarted. */
   readonly outOfMemory?: true
   /**

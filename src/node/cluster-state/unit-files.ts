@@ -43,6 +43,8 @@ export interface UnitFile {
   readonly networks?: readonly string[]
   /** Absent instead of empty. */
   readonly forwardedPorts?: ContainerUnitSpec['forwardedPorts']
+  /** Only for a unit with rolling updates, in either `OrderScope=`. */
+  readonly update?: ContainerUnitSpec['update']
   /** Only for `OrderScope=cluster`. */
   readonly order?: Pick<ContainerUnitSpec, 'startConditions' | 'update'>
   /** Undefined for a file that this binary does not understand. */
@@ -130,6 +132,7 @@ function toUnitFile(parsed: ParseResult): UnitFile {
     ...(parsed.spec.clusterSocket !== undefined && { hasClusterSocket: true }),
     ...(networks.length > 0 && { networks }),
     ...(forwardedPorts.length > 0 && { forwardedPorts }),
+    ...(update && { update }),
     ...(orderScope === 'cluster' && { order: { startConditions, update } }),
   }
 }

@@ -19,6 +19,8 @@ type Order = 'start-first' | 'stop-first'
 interface StackOptions {
   readonly order: Order
   readonly restart: 'always' | 'no'
+  /** Outside the overlay, the instances have no addresses and no service port. */
+  readonly isInOverlay: boolean
 }
 
 const commands: Readonly<Record<string, string>> = { crashing: 'false', exiting: 'true' }
@@ -27,11 +29,12 @@ const commands: Readonly<Record<string, string>> = { crashing: 'false', exiting:
  * The version `unhealthy` fails its health check, `crashing` exits with 1, and `exiting` with 0. All others become healthy
  * after a second. A version such as `v2-on-hdd` needs a machine with the label `disk=hdd`.
  */
-function fileOf(version: string, { order, restart }: StackOptions): string {
+function fileOf(version: string, { order, restart, isInOverlay }: StackOptions): string {
   const [kind = '', disk] = version.split('-on-')
   const constraint = disk === undefined ? '' : `\nMachineMetadata=disk=${disk}`
+  const overlay = isInOverlay ? 'OverlayNetwork=shop:web\nServicePort=80:8000\n' : ''
   return unitFile(
-    `OrderScope=cluster\nOverlayNetwork=shop:web\nServicePort=80:8000\nUpdateOrder=${order}\nUpdateDelay=1s${constraint}`,
+    `OrderScope=cluster\n${overlay}UpdateOrder=${order}\nUpdateDelay=1s${constraint}`,
     {
       service: `Restart=${restart}`,
       flags: `--label version=${version} --health-cmd "sleep 1; ${kind !== 'unhealthy'}"`,
@@ -65,7 +68,8 @@ export class Stack {
   }
 
   static async start(seed: number, options: Partial<StackOptions> = {}): Promise<Stack> {
-    const stack = new Stack(seed, { order: 'start-first', restart: 'always', ...options })
+    const defaults = { order: 'start-first', restart: 'always', isInOverlay: true } as const
+    const stack = new Stack(seed, { ...defaults, ...options })
     if (!(await stack.cluster.start())) throw new Error('the cluster does not start')
     await stack.deploy('v1')
     await stack.waitUntilRuns('v1')

@@ -180,6 +180,11 @@ export const unitStateSchema = Type.Object({
    * (`hash`).
    */
   isNotReady: Type.Optional(Type.Literal(true)),
+  /**
+   * In a start-first update, a healthy container of an earlier file still runs. The other fields may describe its
+   * replacement. Only for a unit without `addresses`.
+   */
+  oldContainerServes: Type.Optional(Type.Literal(true)),
   /** The last run ended with an OOM kill. Stays set after the unit has restarted. */
   outOfMemory: Type.Optional(Type.Literal(true)),
   /**

@@ -1,10 +1,12 @@
 /** Reads the unit states (as reported by agents) that the scheduler's next plan depends on. */
-import { generationOf, permits, states } from '../../../core/records/keyspace.ts'
+import { mayGetTraffic } from '../../../core/network/endpoints.ts'
+import { generationOf, permits, states, units } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { PlacementRecord, UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import type { Displacement } from '../../../core/placement/types.ts'
 import type { TimeSlices } from '../../../ports/time-slices.ts'
 import { readLocalRecord, type RecordReader } from '../../cluster-state/record-access.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
 
 export interface PlacementState {
   /**
@@ -46,7 +48,7 @@ export async function readUnitStates(
       placement,
       isFileHashReported,
       isWaiting,
-      isInDesiredState: isInDesiredState(placement.value, state),
+      isInDesiredState: await isInDesiredState(store, placement.value, state),
       isDown: isUnitDown(state),
       displacement:
         placement.value.displaced && (await displacementOf(store, placement.value, state)),
@@ -79,23 +81,36 @@ async function stateOf(
 }
 
 /** Whether the unit is in the state that its placement asks for. */
-function isInDesiredState(
-  { desired, fence, ended }: PlacementRecord,
+async function isInDesiredState(
+  store: RecordReader,
+  { unit, desired, fence, ended }: PlacementRecord,
   state: UnitStateRecord | undefined,
-): boolean {
+): Promise<boolean> {
   if (fence?.leaving === true) return state?.released === true
   if (desired === 'loaded' || ended !== undefined) return true
   if (state === undefined) return false
-  return isServing(state) || (state.active === 'inactive' && state.containerId !== '')
+  if (state.active === 'inactive' && state.containerId !== '') return true
+  if (!isServing(state)) return false
+  const isHealthy =
+    state.addresses !== undefined || state.oldContainerServes || mayGetTraffic(state)
+  return isHealthy || !(await startsFirst(store, unit))
+}
+
+/** With start-first, only a healthy container may replace another one, even outside the overlay. */
+async function startsFirst(store: RecordReader, unit: string): Promise<boolean> {
+  const record = (await readLocalRecord(store, units, unit))?.value
+  return record !== undefined && unitFileOf(record).update?.startsFirst === true
 }
 
 /**
  * A container in the overlay gets traffic only when it is ready. During an update, the serving container may be the old
  * one.
  */
-const isServing = ({ addresses, active, sub, containerId }: UnitStateRecord): boolean =>
-  addresses?.some(({ isReady }) => isReady) ??
-  (active === 'active' || (sub === 'waiting' && containerId !== ''))
+function isServing(state: UnitStateRecord): boolean {
+  const { addresses, oldContainerServes, active, sub, containerId } = state
+  if (addresses !== undefined) return addresses.some(({ isReady }) => isReady)
+  return oldContainerServes ?? (active === 'active' || (sub === 'waiting' && containerId !== ''))
+}
 
 /** Whether a container of the placement runs, and is ready if it is in the overlay. */
 export async function isPlacementServing(
@@ -113,6 +128,7 @@ export async function isPlacementServing(
 function isUnitDown(state: UnitStateRecord | undefined): boolean {
   // In a start-first update, the old container keeps serving while the new container fails.
   if (state?.addresses?.some(({ isReady }) => isReady) === true) return false
+  if (state?.oldContainerServes === true) return false
   if (state?.sub === 'pulling') return state.containerId === ''
   const isDown = state?.sub === 'failed' || state?.sub === 'image-pull-backoff'
   return isDown || state?.crashLoop !== undefined

@@ -116,6 +116,25 @@ t.test('a second update completes if it starts while instances are moving', asyn
   }
 })
 
+t.test(
+  'outside the overlay, a second update keeps the healthy one of two containers',
+  async (t) => {
+    const stack = await Stack.start(3, { isInOverlay: false })
+    await stack.deploy('v1-on-hdd')
+    await stack.waitUntilRuns('v1-on-hdd')
+    await stack.deploy('unhealthy-on-ssd', { rollsBack: false })
+    await stack.cluster.runFor(4000)
+    await stack.deploy('v3')
+    await t.resolves(stack.waitUntilRuns('v3'))
+  },
+)
+
+t.test('a drain waits for the health of a start-first unit outside the overlay', async (t) => {
+  const stack = await startOnSsd({ isInOverlay: false })
+  await drain(stack.cluster, stack.machineOf('shop-web@1.service'))
+  await t.resolves(stack.waitUntilRuns('v1-on-ssd'))
+})
+
 t.test('a request to move a displaced instance is refused', async (t) => {
   const stack = await startOnSsd()
   await stack.deploy('v2-on-tape')
