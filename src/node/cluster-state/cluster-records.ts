@@ -24,7 +24,7 @@ import { TimeSlices } from '../../ports/time-slices.ts'
 import type { Consistency } from '../replica/store-access.ts'
 import { listAll, listRecords } from './follow.ts'
 import type { RecordReader } from './record-access.ts'
-import { snapshotYielding } from './scheduler-input.ts'
+import { type PreviewOptions, snapshotYielding } from './scheduler-input.ts'
 import { parseUnitFiles } from './unit-files.ts'
 
 export interface ClusterRecords {
@@ -143,6 +143,7 @@ async function readOnce(store: RecordReader, consistency: Consistency): Promise<
 export const snapshotOf = (
   { machines, units, placements, crashes, leaving, volumes }: ClusterRecords,
   clock: Clock,
+  options: PreviewOptions = {},
 ): Promise<Snapshot> =>
   new TimeSlices(clock).runToEnd(
     snapshotYielding(
@@ -155,5 +156,6 @@ export const snapshotOf = (
         volumes,
       },
       clock.wallMs(),
+      options,
     ),
   )

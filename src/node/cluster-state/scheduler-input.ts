@@ -69,6 +69,12 @@ export interface LeaderKnowledge {
   isExcluded(unit: string): boolean
 }
 
+/** Without a leader, a plan is a preview. By default it shows where the units end up. */
+export interface PreviewOptions {
+  /** The plan shows the first step of a rolling update instead: it displaces placements as the leader does. */
+  readonly displaces?: boolean
+}
+
 type ChangeLists = {
   -readonly [What in keyof Changes]-?: Changes[What] extends Iterable<infer Item> | undefined
     ? Item[]
@@ -78,6 +84,7 @@ type ChangeLists = {
 export class SchedulerInput {
   readonly #records: RecordLookup
   readonly #leader: LeaderKnowledge | undefined
+  readonly #displaces: boolean
   readonly #units = new Map<string, SchedulerUnit>()
   readonly #machines = new Map<string, SchedulerMachine>()
   /** Pairs of machine and unit: placements, and units that are leaving. */
@@ -100,9 +107,10 @@ export class SchedulerInput {
   }
 
   /** Without `leader`, the data comes only from the records. */
-  constructor(records: RecordLookup, leader?: LeaderKnowledge) {
+  constructor(records: RecordLookup, leader?: LeaderKnowledge, preview: PreviewOptions = {}) {
     this.#records = records
     this.#leader = leader
+    this.#displaces = leader !== undefined || preview.displaces === true
   }
 
   unit(name: string): SchedulerUnit | undefined {
@@ -279,8 +287,7 @@ export class SchedulerInput {
       usesFencing,
       hasStopped: isFenced && this.#leader?.hasStopped(placement) === true,
       isStuck: this.#leader?.isStuck(placement) === true,
-      // Without a leader, a plan is a preview. It shows where the units end up, not the steps of the rolling update.
-      isRollingUpdate: this.#leader !== undefined && this.#canWaitForTurn(placement),
+      isRollingUpdate: this.#displaces && this.#canWaitForTurn(placement),
       wallMs,
     })
   }
@@ -424,8 +431,9 @@ const changesPerYieldMax = 64
 export function* snapshotYielding(
   records: PlacementRecords,
   wallMs: number,
+  options: PreviewOptions = {},
 ): Generator<undefined, Snapshot> {
-  const input = yield* inputYielding(records)
+  const input = yield* inputYielding(records, options)
   const all = {
     machines: [] as SchedulerMachine[],
     units: [] as SchedulerUnit[],
@@ -446,21 +454,25 @@ export function* snapshotYielding(
 }
 
 /** A new `SchedulerInput` to which every record was reported as changed. */
-function* inputYielding(records: PlacementRecords): Generator<undefined, SchedulerInput> {
+function* inputYielding(
+  records: PlacementRecords,
+  options: PreviewOptions,
+): Generator<undefined, SchedulerInput> {
   const machines = new Map<string, MachineRecord>()
   const units = new Map<string, UnitRecord>()
   const crashes = new Map<string, CrashRecord>()
   const placements = new Map<string, PlacementRecord>()
   const leaving = new Map<string, LeavingRecord>()
   const volumes = new Map<string, VolumeRecord>()
-  const input = new SchedulerInput({
+  const lookup: RecordLookup = {
     machine: (id) => machines.get(id),
     unit: (name) => units.get(name),
     crash: (unit) => crashes.get(unit),
     placement: (machine, unit) => placements.get(placementKeyOf({ machine, unit })),
     leaving: (machine, unit) => leaving.get(placementKeyOf({ machine, unit })),
     volume: (name, machine) => volumes.get(volumeKey({ name, machine })),
-  })
+  }
+  const input = new SchedulerInput(lookup, undefined, options)
   yield* forEachYielding(records.machines, (machine) => {
     machines.set(machine.id, machine)
     input.machineChanged(machine.id)

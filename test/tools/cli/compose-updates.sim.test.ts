@@ -168,7 +168,7 @@ t.test(
     const { up } = await startShop(t, on('ssd'), '--no-spread')
     t.match(await up(web('v2', on('hdd')), '--no-spread'), {
       code: 0,
-      text: /warning: web-1 must move/,
+      text: /warning: compose\.yaml:1: web must move/,
     })
   },
 )
@@ -194,6 +194,40 @@ t.test('"up" refuses to move a single-machine project, as all replicas would sto
   const result = await up(web('v2', on('hdd')), '--no-spread')
   t.match(result, { code: 1, text: /all containers of web/ })
   t.equal(fewestHealthy(), 3)
+})
+
+const startsFirstOn = (disk: string, replicas = 3) => ({
+  replicas,
+  update_config: { ...timing, order: 'start-first' },
+  placement: { constraints: [`node.labels.disk == ${disk}`] },
+})
+
+t.test('no command moves a healthy start-first container of a group', async (t) => {
+  const [onSsd, onHdd] = [startsFirstOn('ssd', 1), startsFirstOn('hdd', 1)]
+  const { cluster, compose, up, healthyVersions } = await startShop(t, onSsd, '--no-spread')
+  const refusal = {
+    code: 1,
+    text: /compose\.yaml:1: web has start-first, but would stop.*disk.*compose stop web/s,
+  }
+  t.match(await up(web('v2', onHdd)), refusal)
+  await up(web('v1', onSsd), '', { other: { image: 'busybox:jangada' } })
+  t.match(await up(web('v2', onHdd), '--remove-orphans'), refusal)
+  t.match(await up(web('v2', startsFirstOn('tape', 1)), '--remove-orphans'), {
+    code: 1,
+    text: /no machine could run web.*tape/s,
+  })
+  await up(web('v2', onSsd, { command: ['false'] }), '--remove-orphans')
+  t.match(await up(web('v2', onHdd)), refusal, 'the old container runs beside a failed one')
+  t.same(healthyVersions(), ['v1'])
+
+  await compose('stop web')
+  t.has(await up(web('v2', onHdd)), { code: 0 })
+  t.match(await compose('rollback --to 1'), {
+    code: 1,
+    text: /shop-web@1\.service:\d+: web has start-first.*compose stop web/s,
+  })
+  await cluster.runFor(3000)
+  t.same(healthyVersions(), ['v2'])
 })
 
 t.test('a replica that cannot leave a draining machine does not prevent an update', async (t) => {
@@ -265,15 +299,30 @@ t.test('"up" and "rollback" stop all replicas if the settings of a network chang
   await up(web('v2', pauses))
   t.has(await compose('rollback'), { code: 0 })
   t.equal(fewestHealthy(), 2, 'a rollback without a network change is a rolling update')
-  t.has(await up(web('v3', pauses), '', {}, changedNetwork), { code: 0 })
+  const warned = { code: 0, text: /warning: \S+:\d+: all containers of web stop.*shop_default/ }
+  t.match(await up(web('v3', pauses), '', {}, changedNetwork), warned)
   t.same(await state(), [['v3', 'v3', 'v3'], 'yes'])
-  t.has(await compose('rollback'), { code: 0 })
+  t.match(await compose('rollback'), warned)
   t.same(await state(), [['v1', 'v1', 'v1'], undefined])
 })
 
+t.test('a change of a network is refused for healthy start-first replicas', async (t) => {
+  const deploy = startsFirstOn('ssd')
+  const { compose, up, fewestHealthy } = await startShop(t, deploy, '--no-spread')
+  t.match(await up(web('v2', deploy), '', {}, changedNetwork), {
+    code: 1,
+    text: /compose\.yaml:1: web has start-first.*shop_default.*compose stop web/s,
+  })
+  const mistyped = web('v2', pauses, { image: 'busybox:mistyped' })
+  await up(mistyped, '--wait-timeout 3', {}, changedNetwork)
+  t.has(await compose('rollback'), { code: 0 }, 'the containers still have the earlier settings')
+  t.equal(fewestHealthy(), 3)
+})
+
 t.test('a change of a network stops no replica while the new image is missing', async (t) => {
-  const { up, fewestHealthy } = await startShop(t, rollsBack, '--no-spread')
-  const mistyped = web('v2', rollsBack, { image: 'busybox:mistyped' })
+  const deploy = { update_config: { ...timing, failure_action: 'rollback' } }
+  const { up, fewestHealthy } = await startShop(t, deploy, '--no-spread')
+  const mistyped = web('v2', deploy, { image: 'busybox:mistyped' })
   t.match(await up(mistyped, '', {}, changedNetwork), { code: 1, text: /goes back/ })
   t.equal(fewestHealthy(), 3)
 })
@@ -281,7 +330,8 @@ t.test('a change of a network stops no replica while the new image is missing', 
 for (const order of ['stop-first', 'start-first']) {
   t.test(`an automatic rollback restores the settings of a network (${order})`, async (t) => {
     const deploy = { update_config: { monitor: '10s', order, failure_action: 'rollback' } }
-    const { cluster, up, healthyVersions } = await startShop(t, deploy, '--no-spread')
+    const { cluster, compose, up, healthyVersions } = await startShop(t, deploy, '--no-spread')
+    if (order === 'start-first') await compose('stop')
     const runs = (version: string) => () =>
       healthyVersions().join() === [version, version, version].join()
     await up(web('v2', deploy), '--no-wait', {}, changedNetwork)
@@ -292,6 +342,10 @@ for (const order of ['stop-first', 'start-first']) {
     t.same(
       (await networks.list()).map(({ labels }) => labels['changed']),
       [undefined],
+    )
+    t.match(
+      await request(cluster, 'GET', '/v1/events').then(JSON.stringify),
+      /project.update-warning.*shop_default/,
     )
   })
 }

@@ -59,6 +59,7 @@ import {
   requireName,
 } from '../units/decisions.ts'
 import { requireNoClash } from './clashes.ts'
+import { checkInterruptions } from './interruptions.ts'
 import type { DeployedUnit, DeploymentResponse } from './response-schemas.ts'
 
 export interface Deployment {
@@ -236,7 +237,7 @@ export async function findAutoscaled(
 
 /**
  * A service with an autoscaler keeps its number of replicas. Rejects with JGD_CONFLICT when the project has changed
- * since `basedOn`, and with the errors of `decideNew`.
+ * since `basedOn`, and with the errors of `decideNew` and `checkInterruptions`.
  */
 export async function decideDeployment(
   context: Context,
@@ -256,7 +257,9 @@ export async function decideDeployment(
   requireMaySubmitUnusedFiles(context.permissions, deployment, current.services)
   await requireNoClash(context, project, services)
   const unitDecisions = await decideUnits(context, deployment, current.services)
-  const response = { number: current.number, units: unitDecisions.map(({ value }) => value) }
+  const deployed = unitDecisions.map(({ value }) => value)
+  const warnings = await checkInterruptions(context, deployment, deployed)
+  const response = { number: current.number, units: deployed, ...(warnings[0] && { warnings }) }
   const pausedBefore = current.revision?.value.paused ?? []
   const paused = namesOf(services).filter(
     (name) => pausedBefore.includes(name) && !requested.start.includes(name),
@@ -286,6 +289,7 @@ export async function decideDeployment(
       ),
       ...dropped.map((each) => deleteKey(projectRevisions.key(project, String(each.number)))),
       deploymentEvent(context, project, { ...response, number }, restored),
+      ...warningEvents(context, project, response),
     ],
   })
   const kept = revisions.flatMap((each) => each.secrets)
@@ -581,6 +585,17 @@ function deploymentEvent(
   const message = `revision ${response.number} of the project ${project} was deployed${rollback}; units: ${counts.join(', ') || 'unchanged'}`
   const names = changed.map(({ name }) => name)
   return putEvent(context, { kind: 'project.deployed', severity: 'info', message, units: names })
+}
+
+/** One event for all warnings. It is the only trace of them after an automatic rollback. */
+function warningEvents(
+  context: StoreContext,
+  project: string,
+  { warnings }: DeploymentResponse,
+): Operation[] {
+  if (warnings === undefined) return []
+  const message = `in the project ${project}, ${warnings.map(({ reason }) => reason).join('; ')}`
+  return [putEvent(context, { kind: 'project.update-warning', severity: 'warning', message })]
 }
 
 /** Merges the decisions into one transaction. The project's event replaces the events of its units. */

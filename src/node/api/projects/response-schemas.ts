@@ -85,9 +85,22 @@ const deployedUnitSchema = namedSchema('DeployedUnit', 'The change of a unit in 
 })
 export type DeployedUnit = Shape<typeof deployedUnitSchema>
 
+const deploymentWarningSchema = namedSchema(
+  'DeploymentWarning',
+  'Healthy containers of a service stop outside the order of its rolling update.',
+  {
+    service: serviceNameField,
+    file: string('A unit of the service.'),
+    line: integer("The line of the unit's new file that asks for the rolling update, or 0."),
+    reason: string('What happens, and why.'),
+  },
+)
+export type DeploymentWarning = Shape<typeof deploymentWarningSchema>
+
 export const deploymentResponseSchema = namedSchema('DeploymentResponse', 'A changed project.', {
   number: integer('The number of the current revision; 0 after the project was removed.'),
   units: list(deployedUnitSchema),
+  warnings: Type.Optional(list(deploymentWarningSchema, 'Absent if there are none.')),
 })
 export type DeploymentResponse = Shape<typeof deploymentResponseSchema>
 

@@ -24,6 +24,7 @@ import {
   readTemplate,
 } from './decisions.ts'
 import { unknownUnitError } from './units.ts'
+import { requireStartFirstHolds } from './update-check.ts'
 
 const desiredSchema = Type.Enum(['inactive', 'loaded', 'launched'])
 const submitSchema = Type.Object({
@@ -147,7 +148,9 @@ async function decideSubmit(
   const desired = submit.desired ?? found.value.desired
   if (hasContent(found.value, hash)) return decideDesired(context, name, found, desired)
   if (submit.replace !== true) throw otherContentError(name.name, found.value.hash, hash)
-  return decideNew(context, permissions, name, found, source, desired)
+  const decision = await decideNew(context, permissions, name, found, source, desired)
+  await requireStartFirstHolds(context, permissions, found.value, source.text, decision.value)
+  return decision
 }
 
 /** The given file, or the template's file. Throws when there is neither. */

@@ -1,5 +1,5 @@
 import type { InferredOptionTypes } from 'yargs'
-import { isJangadaError } from '../../../base/errors.ts'
+import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { requireUnitCount, unitsOfService } from '../../../base/units/projects.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import { planProject } from '../../../core/compose/project.ts'
@@ -10,7 +10,10 @@ import {
   recreationOf,
   withRecreation,
 } from '../../../core/compose/unit-file.ts'
-import type { RevisionResponse } from '../../../node/api/projects/response-schemas.ts'
+import type {
+  DeploymentResponse,
+  RevisionResponse,
+} from '../../../node/api/projects/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { encryptionWarning } from '../network/encryption.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
@@ -20,6 +23,7 @@ import { checkPlacement } from './placement-check.ts'
 import { draftService, type PrepareOptions, prepareServices } from './prepare.ts'
 import {
   deploy,
+  problemText,
   type ProjectArguments,
   readProject,
   readRevision,
@@ -110,14 +114,14 @@ export const up = defineCommand({
     )
     const start = prepared.map(({ name }) => name)
     const services = servicesToDeploy(args, [...prepared, ...others], current)
-    const longRunning = await checkUpdate(args, node, plan, current, services)
+    const longRunning = await checkUpdate(node, plan, current, services)
     const deployment = {
       services,
       start,
       basedOn: current.number,
       ...rollbackRule(plan, longRunning),
     }
-    const response = await deploy(node, plan.name, deployment)
+    const response = await deployPlan(node, plan, deployment)
     const replaced = plan.services.filter(({ name }) =>
       response.units.some(({ service, change }) => service === name && change === 'replaced'),
     )
@@ -154,13 +158,35 @@ const withRecreateMarks = (
     return { ...service, file: withRecreation(service.file, revision) }
   })
 
+/** Deploys, and makes the node's refusal or warnings point at the Compose file instead of the unit file. */
+async function deployPlan(
+  node: NodeClient,
+  { name: project, services }: ProjectPlan,
+  deployment: Parameters<typeof deploy>[2],
+): Promise<DeploymentResponse> {
+  const placeOf = (service: unknown) => {
+    const at = services.find(({ name }) => name === service)?.at
+    return at && { file: at.file, line: at.line }
+  }
+  try {
+    const response = await deploy(node, project, deployment)
+    const warnings = response.warnings?.map((each) => ({ ...each, ...placeOf(each.service) }))
+    return { ...response, ...(warnings && { warnings }) }
+  } catch (error) {
+    if (!isJangadaError(error, 'JGD_CONFLICT')) throw error
+    const { code, hint, details } = error
+    const { service, reason } = (details ?? {}) as { service?: string; reason?: string }
+    const place = placeOf(service)
+    if (place === undefined || reason === undefined || hint === undefined) throw error
+    throw new JangadaError(code, problemText({ ...place, reason }), { hint, details })
+  }
+}
+
 /**
- * Refuses an update that would stop healthy containers outside the order of a rolling update, or leave them without a
- * machine. Prints warnings about lesser problems. Resolves with the running units that must keep running after the
- * update. Rejects with JGD_USAGE and JGD_CONFLICT.
+ * Refuses an update that no machine can run, and canaries during an unfinished update. Resolves with the running units
+ * that must keep running after the update. Rejects with JGD_USAGE and JGD_CONFLICT.
  */
 async function checkUpdate(
-  { environment }: ProjectArguments,
   node: NodeClient,
   plan: ProjectPlan,
   { number, services: before }: RevisionResponse,
@@ -174,8 +200,7 @@ async function checkUpdate(
       .filter((row) => row.active === 'active' || runsEarlierVersion(row))
       .map(({ name }) => name),
   )
-  const warnings = await checkPlacement(node, plan, { before, after, running })
-  environment.stderr([...warnings])
+  await checkPlacement(node, plan, { before, after, running })
   const rolling = after.filter(({ name }) => mustKeepRunning(plan, name))
   return running.intersection(new Set(rolling.flatMap((each) => unitsOfService(plan.name, each))))
 }

@@ -12,7 +12,7 @@ import { wholeNumber } from '../options.ts'
 import { printJson } from '../output.ts'
 import { pollMs } from '../unit-changes/options.ts'
 import { hasEnded } from '../units/unit-row.ts'
-import { deploy, type ProjectArguments, readRevision, readState } from './project.ts'
+import { deploy, problemText, type ProjectArguments, readRevision, readState } from './project.ts'
 import { containerName, printContainers, statusText } from './ps.ts'
 
 /** A container that has restarted this often during the wait is not going to stay up. */
@@ -77,6 +77,7 @@ export async function finishDeployment(
 ): Promise<void> {
   const { environment, json, setExitCode } = args
   const { project, response, services, start, monitorMs = 0 } = rollout
+  environment.stderr((response.warnings ?? []).map((each) => `warning: ${problemText(each)}`))
   const changed = response.units.filter(({ change }) => change !== 'none')
   if (!json)
     environment.stderr(

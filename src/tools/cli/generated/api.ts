@@ -606,6 +606,20 @@ export interface DeploymentResponse {
   /** The number of the current revision; 0 after the project was removed. */
   number: number
   units: readonly DeployedUnit[]
+  /** Absent if there are none. */
+  warnings?: readonly DeploymentWarning[]
+}
+
+/** Healthy containers of a service stop outside the order of its rolling update. */
+export interface DeploymentWarning {
+  /** The name of the service. */
+  service: string
+  /** A unit of the service. */
+  file: string
+  /** The line of the unit's new file that asks for the rolling update, or 0. */
+  line: number
+  /** What happens, and why. */
+  reason: string
 }
 
 /** A disk of a machine that booted over the network. */

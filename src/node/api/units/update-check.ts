@@ -1,0 +1,196 @@
+/**
+ * Predicts what new unit files do to healthy containers, for `core/rollout/interruptions.ts`. The scheduler plans a
+ * snapshot of the cluster that has the new files. Every route that replaces a file uses this check.
+ */
+import { sameJson } from '../../../base/encoding/same-json.ts'
+import { JangadaError } from '../../../base/errors.ts'
+import { unitName } from '../../../base/ids.ts'
+import { reasonsByMachine } from '../../../base/text/reasons.ts'
+import { mayGetTraffic } from '../../../core/network/endpoints.ts'
+import { isRemoval } from '../../../core/placement/decisions.ts'
+import { describeUnplace, Explainer } from '../../../core/placement/explain.ts'
+import { planYielding } from '../../../core/placement/plan.ts'
+import { afterPlan } from '../../../core/placement/verify.ts'
+import type { UnitRecord, UnitStateRecord } from '../../../core/records/schemas/unit.ts'
+import {
+  type Effect,
+  type Interruption,
+  interruptionOf,
+} from '../../../core/rollout/interruptions.ts'
+import { parseContainerUnit } from '../../../core/units/container-unit.ts'
+import { createdNetworks } from '../../../core/units/docker/network-create.ts'
+import { parseOptions } from '../../../core/units/syntax/options.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
+import {
+  type ClusterRecords,
+  readClusterWithFiles,
+  snapshotOf,
+} from '../../cluster-state/cluster-records.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import type { StoreContext } from '../context.ts'
+import { type Permissions, visibleTo } from '../permissions.ts'
+
+interface Update {
+  /** The units of each service, as they are after the update. */
+  readonly services: ReadonlyMap<string, readonly UnitRecord[]>
+  /** The names of the units that the update destroys. */
+  readonly removed?: ReadonlySet<string>
+  /** By unit: the file before its current one. An old container may still run it. */
+  readonly earlierFiles?: ReadonlyMap<string, string>
+}
+
+/** An interruption with the line of the new unit file that it violates. */
+export interface UpdateProblem extends Interruption {
+  readonly service: string
+  readonly file: string
+  /** 0 if the file has no rolling update. */
+  readonly line: number
+}
+
+/** Returns at most one problem for each service. Reads and plans the whole cluster. */
+export async function findUpdateProblems(
+  context: StoreContext,
+  permissions: Permissions,
+  update: Update,
+): Promise<readonly UpdateProblem[]> {
+  const records = await readClusterWithFiles(context)
+  const healthyPlacements = Map.groupBy(
+    records.placements.flatMap(({ value: { machine, unit } }) => {
+      const state = records.states.get(`${machine}/${unit}`)
+      const isReady = records.machines.get(machine)?.status === 'ready'
+      return isReady && state !== undefined && hasHealthyContainer(state) ? state : []
+    }),
+    ({ unit }) => unit,
+  )
+  const evictionOf = await planUpdate(context, records, update)
+  const effectOn = (unit: UnitRecord): Effect | [] => {
+    const [current, states] = [records.units.get(unit.name), healthyPlacements.get(unit.name)]
+    if (current?.desired !== 'launched' || states === undefined) return []
+    const evictions = states.map(({ machine }) => evictionOf(unit, machine))
+    if (evictions[0] !== undefined && !evictions.includes(undefined)) return evictions[0]
+    const runsEarlierFile = states.every(
+      ({ active, oldContainerServes }) => oldContainerServes ?? active === 'activating',
+    )
+    const earlierFile = runsEarlierFile ? update.earlierFiles?.get(unit.name) : undefined
+    const network = changedNetwork(unit, earlierFile ?? current.file)
+    return network === undefined ? { kind: 'none' } : { kind: 'network', network }
+  }
+  const { redactOthers } = visibleTo(permissions, records)
+  const slices = new TimeSlices(context.clock)
+  const problems: UpdateProblem[] = []
+  for (const [service, units] of update.services) {
+    const effects: Effect[] = []
+    for (const unit of units) {
+      effects.push(...[effectOn(unit)].flat())
+      if (slices.isSliceOver) await slices.yieldToEventLoop()
+    }
+    const [first] = units
+    const found = first && interruptionOf(service, unitFileOf(first).update, effects)
+    if (first === undefined || found === undefined) continue
+    const place = { file: first.name, line: updateLineOf(first.file) }
+    problems.push({ ...found, reason: redactOthers(found.reason), service, ...place })
+  }
+  return problems
+}
+
+/** Whether a container of the unit runs, and has passed its health check or has none. It may be of an earlier file. */
+function hasHealthyContainer(state: UnitStateRecord): boolean {
+  const { addresses, oldContainerServes, active, sub, containerId } = state
+  if (addresses !== undefined) return addresses.some(({ isReady }) => isReady)
+  // In these sub states, `containerId` refers to a container that has exited.
+  const isRunning =
+    ['active', 'activating', 'unknown'].includes(active) &&
+    !['exited', 'auto-restart', 'image-pull-backoff'].includes(sub) &&
+    containerId !== ''
+  return oldContainerServes ?? (isRunning && mayGetTraffic(state))
+}
+
+/** Returns a function that says whether the update takes a unit off a machine without waiting for its turn. */
+async function planUpdate(
+  { clock }: StoreContext,
+  records: ClusterRecords,
+  { services, removed = new Set() }: Update,
+): Promise<(unit: UnitRecord, machine: string) => Effect | undefined> {
+  const units = new Map([...records.units].filter(([name]) => !removed.has(name)))
+  for (const unit of [...services.values()].flat()) units.set(unit.name, unit)
+  // Plan as if the destroyed units had already freed their ports and memory.
+  const placements = records.placements.filter(({ value }) => !removed.has(value.unit))
+  const snapshot = await snapshotOf({ ...records, units, placements }, clock, { displaces: true })
+  const slices = new TimeSlices(clock)
+  const { decisions, unplaced } = await slices.runToEnd(planYielding(snapshot))
+  const evictions = new Map(
+    decisions
+      .filter(isRemoval)
+      .filter(({ kind, reason }) => kind !== 'displace' && reason.kind === 'obstacle')
+      .map(({ machine, unit, reason }) => [`${machine}/${unit}`, reason]),
+  )
+  if (evictions.size === 0) return () => undefined
+  const after = afterPlan(snapshot, decisions)
+  const explainer = await slices.runToEnd(Explainer.fromSnapshotYielding(after))
+  const nameOf = (id: string): string => records.machines.get(id)?.name ?? id.slice(0, 8)
+  return (record, machine) => {
+    const eviction = evictions.get(`${machine}/${record.name}`)
+    // A global unit does not move. It is meant to leave the machines that its file excludes.
+    if (eviction === undefined || unitFileOf(record).isGlobal) return undefined
+    const move = { kind: 'move', reason: describeUnplace(eviction, nameOf) } as const
+    const unit = after.units.find(({ name }) => name === record.name)
+    if (unit === undefined || !unplaced.has(unitName(record.name))) return move
+    const reasons = explainer.why(unit, nameOf)
+    if (reasons.some(({ verdict, isTemporary }) => verdict !== 'refused' || isTemporary))
+      return move
+    const byMachine = reasons.map((each) => ({ name: nameOf(each.machine), reason: each.text }))
+    return { kind: 'noMachine', reason: reasonsByMachine(byMachine) }
+  }
+}
+
+/** The name of a network that must be recreated when the unit's file replaces `oldFile`. */
+function changedNetwork({ name, file }: UnitRecord, oldFile: string): string | undefined {
+  const networksOf = (text: string) => {
+    const parsed = parseContainerUnit(name, text)
+    return parsed.ok ? createdNetworks(parsed.spec) : []
+  }
+  const wanted = networksOf(file).filter(({ acceptsExisting }) => !acceptsExisting)
+  if (wanted.length === 0) return undefined
+  const existing = new Map(networksOf(oldFile).map(({ network }) => [network.Name, network]))
+  return wanted.find(({ network }) => !sameJson(existing.get(network.Name) ?? network, network))
+    ?.network.Name
+}
+
+function updateLineOf(file: string): number {
+  const { options } = parseOptions(file)
+  const lineOf = (key: string) => options.findLast(({ name }) => name === key)?.line
+  return lineOf('UpdateOrder') ?? lineOf('UpdateParallelism') ?? lineOf('UpdateDelay') ?? 0
+}
+
+/** `stopCommand` stops the service. The same update is accepted afterwards. */
+export function updateRefusal(
+  { service, file, line, reason }: UpdateProblem,
+  stopCommand: string,
+): JangadaError {
+  return new JangadaError('JGD_CONFLICT', `${file}${line === 0 ? '' : `:${line}`}: ${reason}`, {
+    hint: `undo that change; or to accept the downtime, first run: ${stopCommand}`,
+    details: { service, reason },
+  })
+}
+
+/**
+ * Rejects with JGD_CONFLICT if the new file of a single unit has start-first, but its healthy container would stop
+ * first. Reads the cluster only if the file changes the unit's rules, needs or networks.
+ */
+export async function requireStartFirstHolds(
+  context: StoreContext,
+  permissions: Permissions,
+  current: UnitRecord | undefined,
+  file: string,
+  { hash, desired }: Pick<UnitRecord, 'hash' | 'desired'>,
+): Promise<void> {
+  if (current?.desired !== 'launched' || desired !== 'launched') return
+  const unit = { ...current, file, hash }
+  const [before, after] = [unitFileOf(current), unitFileOf(unit)]
+  if (after.update?.startsFirst !== true) return
+  const mayMove = !sameJson([before.rules, before.needs], [after.rules, after.needs])
+  if (!mayMove && changedNetwork(unit, current.file) === undefined) return
+  const services = new Map([[unit.name, [unit]]])
+  const [problem] = await findUpdateProblems(context, permissions, { services })
+  if (problem !== undefined) throw updateRefusal(problem, `jangada stop ${unit.name}`)
+}
