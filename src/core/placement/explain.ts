@@ -11,7 +11,7 @@ import { schedulerStateYielding, type SchedulerState } from './scheduler-state.t
 import { drainFor } from './constraints/drain.ts'
 import { engineReady } from './constraints/engine-ready.ts'
 import { machineOfOldCopy } from './constraints/fencing.ts'
-import { withoutLeavingPlacements } from './leaving-placements.ts'
+import { isLeaving, withoutLeavingPlacements } from './leaving-placements.ts'
 import {
   describeObstacle,
   isTemporary,
@@ -52,10 +52,10 @@ export class Explainer {
 
   /** Yields often, so that the caller can do other work. `snapshot` must not change meanwhile. */
   static *fromSnapshotYielding(snapshot: Snapshot): Generator<undefined, Explainer> {
-    return new Explainer(
-      snapshot,
-      yield* schedulerStateYielding(withoutLeavingPlacements(snapshot)),
-    )
+    const cluster = yield* schedulerStateYielding(withoutLeavingPlacements(snapshot))
+    for (const { displaced, ...placement } of snapshot.placements.filter(isLeaving))
+      if (displaced !== undefined) cluster.displacedPlacements.set(placement, displaced)
+    return new Explainer(snapshot, cluster)
   }
 
   /**

@@ -46,7 +46,7 @@ export function* preemptionFor(
     if (obstacleBesidesCapacity(unit, state, cluster) !== undefined) continue
     // Units that are already leaving this machine will free enough capacity. The unit waits for that, and no other unit
     // is preempted.
-    if (willHaveCapacity(unit, state, cluster.displacedPlacements)) return 'waits'
+    if (willHaveCapacity(unit, state, cluster)) return 'waits'
     const victims = victimsOn(unit, state, cluster, available)
     if (victims === 'waits') mayFreeLater = true
     if (victims === 'waits' || victims === undefined) continue
@@ -67,7 +67,7 @@ function victimsOn(
   available: Availability,
 ): SchedulerUnit[] | 'waits' | undefined {
   const fits = (leaving: readonly SchedulerUnit[]): boolean =>
-    capacityObstacle(unit, state, leaving) === undefined
+    capacityObstacle(unit, state, cluster, leaving) === undefined
   const peers = peersOf(unit, state)
   const lowerPriority = [...state.units.values()]
     .filter(({ rules, name, needs }) => {

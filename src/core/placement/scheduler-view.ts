@@ -1,6 +1,7 @@
 /** The cluster as the rules and the ranking see it, while a plan is made. `SchedulerState` keeps it up to date. */
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import { reservesNothing, type HostPort, type Needs } from '../../base/units/resources.ts'
+import type { DisplacedPlacements } from './displaced.ts'
 import type { PatternIndex } from './index/patterns.ts'
 import type { SchedulerMachine, SchedulerUnit } from './types.ts'
 
@@ -27,6 +28,7 @@ export interface SchedulerView {
     /** The machines on which the wanted units are placed and can stay, sorted. Units that have ended do not count. */
     homesOf(group: string): readonly MachineId[]
   }
+  readonly displacedPlacements: Pick<DisplacedPlacements, 'keepsRunning'>
   unit(name: UnitName): SchedulerUnit | undefined
   machinesOf(unit: string): ReadonlySet<MachineId>
   /**

@@ -1,5 +1,7 @@
 /** A rolling update gives units a file that their machines may not run. The new file of `web` needs machine 2. */
 import t from 'tap'
+import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
+import { Explainer } from '../../../src/core/placement/explain.ts'
 import { plan } from '../../../src/core/placement/plan.ts'
 import type { Displacement, SchedulerUnit, Snapshot } from '../../../src/core/placement/types.ts'
 import { checkPlan } from '../../../src/core/placement/verify.ts'
@@ -53,6 +55,17 @@ const holdingMemory = (displaced: Displacement) => ({
 t.test('a displaced placement keeps the reservation of its old file', async (t) => {
   const large = unit('large.service', { machineId: id(1) }, true, { memoryBytes: 2 * gib })
   t.same(decisionsOf({ units: [web, large], ...holdingMemory('waitsForTurn') }), [])
+})
+
+t.test('"why" does not call the capacity of a displaced container temporary', async (t) => {
+  const large = unit('large.service', { machineId: id(1) }, true, { memoryBytes: 2 * gib })
+  const reasonAt = (displaced: Displacement) => {
+    const snapshot = { machines, units: [web, large], ...holdingMemory(displaced) }
+    const reasons = runWithoutYielding(Explainer.fromSnapshotYielding(snapshot)).why(large)
+    return reasons.find((each) => each.machine === id(1))
+  }
+  t.match(reasonAt('hasTurn'), { text: /MiB are free$/, isTemporary: undefined, remedy: /add a/ })
+  t.match(reasonAt('replaced'), { text: /being stopped/, isTemporary: true })
 })
 
 t.test('a unit preempts others instead of waiting for a displaced container', async (t) => {

@@ -230,6 +230,21 @@ t.test('no command moves a healthy start-first container of a group', async (t) 
   t.same(healthyVersions(), ['v2'])
 })
 
+t.test('"up" waits for capacity that a moving replica of another service frees', async (t) => {
+  const { cluster, up } = await startShop(t, startsFirstOn('ssd', 1))
+  const { memoryBytes } = cluster.records.machines.values[0]!
+  const large = (version: string, host: string) =>
+    web(version, {
+      replicas: 1,
+      update_config: { monitor: '5s', order: 'start-first' },
+      placement: { constraints: [`node.hostname == ${host}`] },
+      resources: { reservations: { memory: String(Math.round(memoryBytes * 0.55)) } },
+    })
+  const other = { image: 'busybox:jangada' }
+  t.has(await up(large('v1', 'm1'), '', { api: large('v1', 'm2'), other }), { code: 0 })
+  t.has(await up(large('v2', 'm3'), '--remove-orphans', { api: large('v2', 'm1') }), { code: 0 })
+})
+
 t.test('a replica that cannot leave a draining machine does not prevent an update', async (t) => {
   const onM2 = { ...pauses, replicas: 1, placement: { constraints: ['node.labels.disk == hdd'] } }
   const { cluster, up } = await startShop(t, onM2)

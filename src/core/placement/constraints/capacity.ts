@@ -11,7 +11,6 @@ import {
   type HostPort,
   type Needs,
 } from '../../../base/units/resources.ts'
-import type { DisplacedPlacements } from '../displaced.ts'
 import type { SchedulerView, ReservingUnit, MachineState } from '../scheduler-view.ts'
 import type { SchedulerLeavingUnit, SchedulerUnit } from '../types.ts'
 import type { Constraint } from './constraint.ts'
@@ -49,7 +48,7 @@ export const capacity: Constraint<CapacityObstacle> = {
   },
   findObstacle(unit, state, cluster) {
     if (reservesNothing(unit.needs)) return undefined
-    return capacityObstacle(unit, state, unitsReplacedBy(unit, state, cluster))
+    return capacityObstacle(unit, state, cluster, unitsReplacedBy(unit, state, cluster))
   },
   /**
    * Checks only the resources whose reservation has grown compared with `before`. Units that are being stopped there,
@@ -57,7 +56,12 @@ export const capacity: Constraint<CapacityObstacle> = {
    */
   obstacleAfterChange(unit, state, cluster, before) {
     const freed = [unit, ...unitsReplacedBy(unit, state, cluster), ...state.reserved.leaving]
-    return capacityObstacle({ ...unit, needs: increasedNeeds(before, unit.needs) }, state, freed)
+    return capacityObstacle(
+      { ...unit, needs: increasedNeeds(before, unit.needs) },
+      state,
+      cluster,
+      freed,
+    )
   },
   describe(obstacle) {
     switch (obstacle.kind) {
@@ -134,10 +138,12 @@ const unitsReplacedBy = (
  */
 export function capacityObstacle(
   { name, needs }: SchedulerUnit,
-  { machine, reserved }: MachineState,
+  state: MachineState,
+  cluster: SchedulerView,
   victims: readonly ReservingUnit[],
 ): CapacityObstacle | undefined {
   if (reservesNothing(needs)) return undefined
+  const { machine, reserved } = state
   const isSameUnit = (each: ReservingUnit): boolean => each.name === name
   const freed = reserved.isLeaving(name)
     ? [...victims, ...reserved.leaving.filter(isSameUnit)]
@@ -145,7 +151,8 @@ export function capacityObstacle(
   for (const wanted of needs.ports) {
     const holder = reserved.holderOf(wanted, freed)
     if (holder === undefined) continue
-    return { kind: 'port', port: wanted.port, by: holder, stopping: reserved.isLeaving(holder) }
+    const stopping = reserved.isLeaving(holder) && isStopping(holder, state, cluster)
+    return { kind: 'port', port: wanted.port, by: holder, stopping }
   }
   const fits =
     needs.memoryBytes <= machine.capacity.memoryBytes - reserved.memoryBytes &&
@@ -155,13 +162,24 @@ export function capacityObstacle(
   for (const resource of resources) {
     const free = machine.capacity[resource] - reserved[resource] + sumOf(freed, resource)
     if (needs[resource] > 0 && needs[resource] > free) {
-      const others = reserved.leaving.filter((each) => !isSameUnit(each))
-      const stopping = sumOf(others, resource)
+      const stopping = sumOf(othersStopping(name, state, cluster), resource)
       return { kind: resource, wanted: needs[resource], free: Math.max(0, free), stopping }
     }
   }
   return undefined
 }
+
+/** For a leaving unit. False for a displaced container, which keeps its capacity for as long as its update waits. */
+const isStopping = (unit: UnitName, { machine }: MachineState, cluster: SchedulerView): boolean =>
+  !cluster.displacedPlacements.keepsRunning({ unit, machine: machine.id })
+
+/** An earlier copy of the unit itself does not count: the unit can use that capacity already. */
+const othersStopping = (
+  unit: UnitName,
+  state: MachineState,
+  cluster: SchedulerView,
+): ReservingUnit[] =>
+  state.reserved.leaving.filter(({ name }) => name !== unit && isStopping(name, state, cluster))
 
 const sumOf = (holders: readonly ReservingUnit[], resource: Resource): number =>
   holders.reduce((sum, { needs }) => sum + needs[resource], 0)
@@ -170,14 +188,10 @@ const sumOf = (holders: readonly ReservingUnit[], resource: Resource): number =>
 export function willHaveCapacity(
   unit: SchedulerUnit,
   state: MachineState,
-  displaced: DisplacedPlacements,
+  cluster: SchedulerView,
 ): boolean {
-  // An earlier copy of the unit itself does not count: the unit can use that capacity already.
-  const leaving = state.reserved.leaving.filter(
-    ({ name }) =>
-      name !== unit.name && !displaced.keepsRunning({ unit: name, machine: state.machine.id }),
-  )
-  return leaving.length > 0 && capacityObstacle(unit, state, leaving) === undefined
+  const leaving = othersStopping(unit.name, state, cluster)
+  return leaving.length > 0 && capacityObstacle(unit, state, cluster, leaving) === undefined
 }
 
 /** Returns the full new amount of each resource whose reservation has grown, and 0 for the others. */

@@ -112,7 +112,12 @@ export function wholeGroupObstacle(
   const earlier = state.reserved.leaving.filter(({ name }) =>
     others.some((each) => each.name === name),
   )
-  const cause = capacityObstacle({ ...unit, needs: totalNeeds([unit, ...others]) }, state, earlier)
+  const cause = capacityObstacle(
+    { ...unit, needs: totalNeeds([unit, ...others]) },
+    state,
+    cluster,
+    earlier,
+  )
   return cause && { kind: 'groupCapacity', group, cause }
 }
 

@@ -250,6 +250,10 @@ class RolloutWait {
   async #reportUnplaceable(
     waiting: readonly { readonly unit: DeployedUnit; readonly rows: readonly UnitRow[] }[],
   ): Promise<boolean> {
+    // A unit that is moving frees the capacity of its old container when it has arrived.
+    const isMoving = ({ rows }: (typeof waiting)[number]): boolean =>
+      rows.some(({ isDisplaced }) => isDisplaced) && rows.some(({ isDisplaced }) => !isDisplaced)
+    if (waiting.some(isMoving)) return false
     const unplaced = waiting.find(({ rows }) =>
       rows.every(({ machine, sub }) => machine === null || sub === 'lost'),
     )
