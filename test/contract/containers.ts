@@ -392,7 +392,10 @@ function survivesCrash(t: Test, tester: EngineTester): void {
       await tester.run(tester.fixture.crash())
       await tester.run(ended)
       t.notOk(listener.events.some(({ kind }) => kind === 'die'))
-      t.equal(await tester.run(tester.engine.probeEngine()), 'docker version')
+      t.same(await tester.run(tester.engine.probeEngine()), {
+        command: 'docker version',
+        looksDeadlocked: false,
+      })
       await t.rejects(tester.run(tester.engine.info()), { code: 'JGD_ENGINE_DOWN' })
       await t.rejects(tester.run(tester.engine.list(label, 'crash')), { code: 'JGD_ENGINE_DOWN' })
       await tester.run(tester.fixture.restart())

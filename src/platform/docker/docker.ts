@@ -12,6 +12,7 @@ import type {
   EngineInfo,
   ExecOptions,
   ExecProcess,
+  FailedProbe,
   LogOptions,
   VolumeFacts,
 } from '../../ports/engine/containers.ts'
@@ -20,6 +21,7 @@ import type { DiskSpace, ImageFacts, PullOptions } from '../../ports/engine/imag
 import type { RegistryCredentials } from '../../ports/engine/registry-auth.ts'
 import { abortAfter, DockerConnection } from './connection.ts'
 import { configuresLogging, outputLimit } from '../engine/container-output.ts'
+import { restartDocker } from '../engine/restart.ts'
 import { type EngineSettings, readEngineSettings, setsNameServers } from '../engine/settings.ts'
 import type { TerminalSize } from '../../ports/terminal.ts'
 import { dockerAttach, dockerExec } from './exec.ts'
@@ -60,15 +62,16 @@ const healthOutputMax = 4096
  * - While containerd is frozen, dockerd does not answer `docker version`, but answers `docker ps`.
  * - When the storage hangs and a client has tried to create a container, dockerd does not answer `docker
  *   ps`, but answers `docker version`.
+ * - After a deadlock in its network code, dockerd answers both, but not `docker network ls`.
  *
- * A ping is answered in the last two cases, so it is not used.
+ * A ping is answered in all but the first case, so it is not used.
  */
-const probes: readonly {
-  readonly command: string
+const probes: readonly (FailedProbe & {
   readonly request: (docker: Docker, abortSignal: AbortSignal) => Promise<unknown>
-}[] = [
+})[] = [
   {
     command: 'docker version',
+    looksDeadlocked: false,
     request: (docker, abortSignal) => {
       // dockerode accepts options here, but its types do not declare them.
       const version = docker.version.bind(docker) as (options: object) => Promise<unknown>
@@ -77,7 +80,15 @@ const probes: readonly {
   },
   {
     command: 'docker ps',
+    looksDeadlocked: false,
     request: (docker, abortSignal) => docker.listContainers({ all: true, limit: 1, abortSignal }),
+  },
+  {
+    command: 'docker network ls',
+    looksDeadlocked: true,
+    // The filter keeps the response short.
+    request: (docker, abortSignal) =>
+      docker.listNetworks({ filters: { type: ['builtin'] }, abortSignal }),
   },
 ]
 
@@ -107,6 +118,7 @@ class DockerEngine implements Containers {
   readonly #images: DockerImages
   readonly #logs: DockerLogs
   #liveRestore = false
+  #startCount = 0
   /** Read by `info`, which the agent calls after each start of dockerd. dockerd keeps these settings until it restarts. */
   #settings: EngineSettings | undefined
   /** The path at which this process sees the engine's `/` directory. */
@@ -173,16 +185,23 @@ class DockerEngine implements Containers {
     }
   }
 
-  async probeEngine(): Promise<string | undefined> {
-    for (const { command, request } of probes) {
+  async probeEngine(): Promise<FailedProbe | undefined> {
+    const startsBefore = this.#startCount
+    for (const { request, command, looksDeadlocked } of probes) {
       try {
         await this.#connection.read(request)
       } catch (error) {
         // An error with an HTTP status shows that the engine has answered, so it does not count as a hang.
-        if (statusOf(error) === undefined) return command
+        if (statusOf(error) !== undefined) continue
+        // An engine that still starts containers is merely slow.
+        return { command, looksDeadlocked: looksDeadlocked && this.#startCount === startsBefore }
       }
     }
     return undefined
+  }
+
+  restartEngine(): Promise<void> {
+    return restartDocker(this.#connection.socketPath)
   }
 
   async list(label: string, value: string): Promise<readonly ContainerFacts[]> {
@@ -290,6 +309,7 @@ class DockerEngine implements Containers {
       await this.#connection.change((docker, abortSignal) =>
         docker.getContainer(id).start({ abortSignal }),
       )
+      this.#startCount += 1
     } catch (error) {
       // 304: the container is already running.
       if (statusOf(error) !== 304) throw error

@@ -24,3 +24,7 @@ export async function readEngineSettings(root: string): Promise<EngineSettings> 
 /** True when the engine sets name servers for all containers that have none of their own. */
 export const setsNameServers = ({ daemonArguments, daemonJson }: EngineSettings): boolean =>
   daemonArguments.some((word) => /^--dns(=|$)/.test(word)) || /"dns"\s*:/.test(daemonJson)
+
+export const enablesLiveRestore = ({ daemonArguments, daemonJson }: EngineSettings): boolean =>
+  daemonArguments.some((word) => /^--live-restore(=true)?$/.test(word)) ||
+  /"live-restore"\s*:\s*true/.test(daemonJson)

@@ -5,10 +5,17 @@ import type { Images } from './images.ts'
 import type { TerminalSize } from '../terminal.ts'
 import type { ResourceUsage } from '../usage.ts'
 
+export interface FailedProbe {
+  /** The request, written as the command that an operator would run on the machine. */
+  readonly command: string
+  /** The engine's runtime and storage have responded, so the hang is in the daemon itself. */
+  readonly looksDeadlocked: boolean
+}
+
 export interface Containers extends Images {
   /**
    * Rejects with `JGD_ENGINE_DOWN` when the engine does not respond. So do the other methods, except
-   * `probeEngine` and `usage`.
+   * `probeEngine`, `restartEngine` and `usage`.
    */
   info(): Promise<EngineInfo>
   /**
@@ -17,12 +24,17 @@ export interface Containers extends Images {
    */
   instance(): Promise<string | undefined>
   /**
-   * Sends cheap requests that need the engine's runtime and its list of containers, each with a deadline. A ping is not
-   * enough, because an engine that hangs may still respond to it. Resolves with the first request that got no response,
-   * written as the command that an operator would run on the machine. Undefined when all requests got a response. Never
-   * rejects.
+   * Sends cheap requests that need the engine's runtime, its containers and its networks, each with a deadline. A ping is
+   * not enough, because an engine that hangs may still respond to it. Resolves with the first request that got no
+   * response. Undefined when all requests got a response. Never rejects.
    */
-  probeEngine(): Promise<string | undefined>
+  probeEngine(): Promise<FailedProbe | undefined>
+  /**
+   * Ends the engine's daemon, and has it started again. Resolves before the new daemon responds. Rejects with
+   * `JGD_CONFLICT`, and changes nothing, if the containers would not survive or the engine is not the machine's own.
+   * Rejects with `JGD_COMMAND_FAILED` if the service manager refuses.
+   */
+  restartEngine(): Promise<void>
   /**
    * All containers whose `label` has `value`, running or not. Also rejects with `JGD_ENGINE_DOWN` while the
    * engine is shutting down: containers may then have exited only because of the shutdown.

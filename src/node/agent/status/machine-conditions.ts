@@ -53,11 +53,12 @@ import type { Host } from '../../../ports/host/host.ts'
 import type { DiskSpace } from '../../../ports/engine/images.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { Metrics } from '../../../ports/metrics.ts'
+import { type DeadlockEvent, DeadlockWatch } from '../engine/deadlock.ts'
 
 export interface MachineConditionsOptions {
   /** The machine's name, for messages. */
   readonly name: string
-  readonly containers: Pick<Containers, 'probeEngine'>
+  readonly containers: Pick<Containers, 'probeEngine' | 'restartEngine'>
   readonly host: Pick<
     Host,
     'memory' | 'detectFileSystemFailure' | 'kernelResources' | 'hasEngineFirewallRules'
@@ -74,6 +75,9 @@ export interface MachineConditionsOptions {
   /** The space of the file system with the state directory. */
   readonly stateDiskSpace?: () => Promise<DiskSpace | undefined>
   readonly foreignDhcpServer?: () => ForeignServer | undefined
+  /** Whether the agent's latest attempt to list its containers has failed. */
+  readonly hasListingFailed: () => boolean
+  readonly onEvent: (event: DeadlockEvent) => void
   /** The engine did not answer the latest probe. */
   readonly onEngineUnresponsive: () => void
   /** The conditions have changed, and the leader should learn of it soon. */
@@ -85,6 +89,7 @@ type DiskName = 'engine' | 'state'
 
 export class MachineConditions {
   readonly #options: MachineConditionsOptions
+  readonly #deadlockWatch: DeadlockWatch
   #engine = initialEngineState
   #engineDiskPressure = initialDiskState
   readonly #diskFillingUp = { engine: initialFillingState, state: initialFillingState }
@@ -106,6 +111,7 @@ export class MachineConditions {
 
   constructor(options: MachineConditionsOptions) {
     this.#options = options
+    this.#deadlockWatch = new DeadlockWatch(options)
   }
 
   /** The machine's conditions; undefined until the states of the engine and the disks are known. */
@@ -156,9 +162,12 @@ export class MachineConditions {
 
   /** Checks the machine once. Resolves with true if the engine answered and is ready. Otherwise `run` probes again sooner. */
   async #check(): Promise<boolean> {
-    const { containers, clock, name, onEngineUnresponsive } = this.#options
+    const { containers, clock, name, hasListingFailed, onEngineUnresponsive } = this.#options
     const sentMs = clock.monotonicMs()
-    const failedProbe = await containers.probeEngine()
+    const failure = await containers.probeEngine()
+    this.#deadlockWatch.update(failure?.looksDeadlocked === true)
+    // A listing inspects containers, and one container that is stuck can block it. The agent then starts nothing.
+    const failedProbe = failure?.command ?? (hasListingFailed() ? 'docker inspect' : undefined)
     if (failedProbe !== undefined) onEngineUnresponsive()
     const nowMs = clock.monotonicMs()
     this.#engine = updateEngineState(this.#engine, { sentMs, nowMs, failedProbe }, name)

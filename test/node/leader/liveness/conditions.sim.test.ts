@@ -5,6 +5,7 @@
 import t from 'tap'
 import { readLabels } from '../../../../src/core/reconcile/labels.ts'
 import { startCluster, eventMessages } from '../../../sim/helpers/cluster-helpers.ts'
+import { jobFile, range, startJob, waitForJob } from '../../../sim/helpers/job-helpers.ts'
 import type { SimulatedMachine } from '../../../sim/machine.ts'
 import {
   requestFrom,
@@ -124,6 +125,40 @@ t.test('an agent that starts while its engine hangs keeps its running units', as
   t.same(runningContainers(cluster.machines), before)
   t.same(conditionsOf(cluster, machine!), ['EngineReady=false'])
 })
+
+t.test('a machine whose containers cannot be listed gets no new units', async (t) => {
+  const cluster = await startCluster(3)
+  const [machine] = nonLeaders(cluster)
+  machine!.engine.hang('inspections')
+  const names = [1, 2, 3].map((number) => `new-${number}.service`)
+  for (const name of names) await startUnit(cluster, name, plainUnit)
+  t.ok(await waitForConditions(cluster, machine!, ['EngineReady=false']))
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
+  t.match(await eventMessages(cluster, 'machine.condition'), [/has not answered "docker inspect"/])
+})
+
+t.test(
+  'a job ends although an engine deadlocks under its rows, and services keep running',
+  async (t) => {
+    const cluster = await startCluster(3)
+    const [machine] = nonLeaders(cluster)
+    await startUnit(cluster, 'web.service', unitFile(`MachineID=${machine!.id}`))
+    await waitUntilUnitsRunExactlyOnce(cluster, 'web.service')
+    const before = runningContainers(cluster.machines)
+    await startJob(cluster, 'load', { file: jobFile('sleep 5'), table: range(12), parallel: 6 })
+    await cluster.runUntil(() => machine!.engine.running.length > 1, conditionMsMax)
+    await cluster.runFor(3000)
+    machine!.engine.hang('deadlock')
+    t.ok(await waitForConditions(cluster, machine!, ['EngineReady=false']))
+    t.match(await waitForJob(cluster, 'load', undefined, conditionMsMax), {
+      state: 'succeeded',
+      done: 12,
+    })
+    t.ok(await waitForConditions(cluster, machine!, []), 'the machine is used again')
+    t.same(runningContainers(cluster.machines), before)
+    t.match(await eventMessages(cluster, 'engine.restarted'), [/has deadlocked, and was restarted/])
+  },
+)
 
 t.test('a machine with a read-only disk keeps its units and gets no new ones', async (t) => {
   const cluster = await startCluster(3)

@@ -43,6 +43,7 @@ export function connectEngine({ engine, untilRunning, onStop }: ConnectionOption
     info: () => call(engine.info()),
     instance: () => call(engine.instance()),
     probeEngine: () => call(engine.probeEngine()),
+    restartEngine: () => call(engine.restartEngine()),
     list: (label, value) => call(engine.list(label, value)),
     events: (label, value, signal) => stream(engine.events(label, value, signal)),
     create: (name, spec) => call(engine.create(name, spec)),

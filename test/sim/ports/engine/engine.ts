@@ -12,6 +12,7 @@ import type {
   ContainerHealth,
   Containers,
   EngineInfo,
+  FailedProbe,
   LogOptions,
   VolumeFacts,
 } from '../../../../src/ports/engine/containers.ts'
@@ -26,6 +27,14 @@ import { SimulatedResultDirectories } from './result-directories.ts'
 import { SimulatedOutput } from './output.ts'
 import { requireFreePorts } from './published-ports.ts'
 import { readProgram, type ProgramStep } from './engine-programs.ts'
+
+/**
+ * - `always` acts like SIGSTOP to dockerd: the engine answers no request.
+ * - `changes` acts like SIGSTOP to containerd: the engine still answers queries, but creates, starts and removes nothing.
+ * - `deadlock` is like `always`, but the probe shows that the hang is in the daemon itself.
+ * - `inspections` is like `always`, but the probe succeeds.
+ */
+type HangMode = 'always' | 'changes' | 'deadlock' | 'inspections'
 
 export interface SimulatedEngineOptions {
   readonly time: SimulatedTime
@@ -90,7 +99,7 @@ export class SimulatedEngine implements Containers {
   #isUp = true
   /** The number of downloads in progress. Invariant: at most `downloadsMax`. */
   #downloads = 0
-  #hangMode: 'never' | 'changes' | 'always' = 'never'
+  #hangMode: HangMode | 'never' = 'never'
   /** Increases whenever the engine goes down. A call that began in an earlier epoch fails. */
   #epoch = 0
   /** Increases whenever the engine goes down together with its containers. */
@@ -157,12 +166,8 @@ export class SimulatedEngine implements Containers {
     this.resume()
   }
 
-  /**
-   * `always` acts like SIGSTOP to dockerd: the engine answers no request, and its containers keep running.
-   * `changes` acts like SIGSTOP to containerd: the engine still answers queries, but creates, starts and
-   * removes nothing.
-   */
-  hang(mode: 'changes' | 'always' = 'always'): void {
+  /** The containers keep running in all modes. */
+  hang(mode: HangMode = 'always'): void {
     this.#hangMode = mode
   }
 
@@ -320,8 +325,21 @@ export class SimulatedEngine implements Containers {
     return this.#execute(1, 3, () => String(this.#instance))
   }
 
-  probeEngine(): Promise<string | undefined> {
-    return this.#executeChange(1, 6, () => undefined).catch(() => 'docker version')
+  async probeEngine(): Promise<FailedProbe | undefined> {
+    if (this.#isUp && this.#hangMode === 'inspections') return undefined
+    return this.#executeChange(1, 6, () => undefined).catch(() => {
+      const looksDeadlocked = this.#isUp && this.#hangMode === 'deadlock'
+      return { command: looksDeadlocked ? 'docker network ls' : 'docker version', looksDeadlocked }
+    })
+  }
+
+  async restartEngine(): Promise<void> {
+    if (!this.#info.liveRestore) {
+      throw new JangadaError('JGD_CONFLICT', 'without live-restore, a restart ends its containers')
+    }
+    this.crash()
+    await this.#wait(100)
+    this.restart()
   }
 
   async list(label: string, value: string): Promise<readonly ContainerFacts[]> {
@@ -711,7 +729,7 @@ export class SimulatedEngine implements Containers {
 
   /** True when the engine can report events of its containers. */
   get #reportsEvents(): boolean {
-    return this.#isUp && this.#hangMode !== 'always'
+    return this.#isUp && (this.#hangMode === 'never' || this.#hangMode === 'changes')
   }
 
   /** The ids of the images that containers use. */

@@ -1,0 +1,56 @@
+import t from 'tap'
+import { deadlockMs, restartEveryMs } from '../../../../src/node/agent/engine/deadlock.ts'
+import { AgentFixture, type AgentFixtureOptions, sleepUnitLines } from '../fixture.ts'
+
+/** Time for the probes that notice a hang. */
+const detectionMs = 30_000
+
+async function machineWithUnit(options?: AgentFixtureOptions) {
+  const fixture = new AgentFixture(options)
+  fixture.place('web.service', sleepUnitLines)
+  fixture.agent.start()
+  await fixture.untilState('web.service', 'active/running')
+  const eventsOf = async (wanted: string): Promise<string[]> =>
+    (await fixture.events()).flatMap(({ kind, message }) => (kind === wanted ? [message] : []))
+  return { fixture, eventsOf }
+}
+
+t.test('an engine that deadlocks again is restarted only after a pause', async (t) => {
+  const { fixture, eventsOf } = await machineWithUnit()
+  const before = fixture.engine.running
+  for (let count = 0; count < 2; count += 1) {
+    fixture.engine.hang('deadlock')
+    await fixture.time.runFor(deadlockMs + detectionMs)
+    t.equal((await eventsOf('engine.restarted')).length, 1)
+  }
+  await fixture.time.runFor(restartEveryMs)
+  t.equal((await eventsOf('engine.restarted')).length, 2)
+  t.equal(fixture.stateText('web.service'), 'active/running')
+  t.same(fixture.engine.running, before)
+})
+
+t.test('a short hang, and a hang outside the daemon, cause no restart', async (t) => {
+  const { fixture, eventsOf } = await machineWithUnit()
+  for (let count = 0; count < 3; count += 1) {
+    fixture.engine.hang('deadlock')
+    await fixture.time.runFor(deadlockMs * 0.75)
+    fixture.engine.resume()
+    await fixture.time.runFor(detectionMs)
+  }
+  for (const mode of ['always', 'changes', 'inspections'] as const) {
+    fixture.engine.hang(mode)
+    await fixture.time.runFor(2 * deadlockMs)
+  }
+  t.same(await eventsOf('engine.restarted'), [])
+})
+
+t.test('without live-restore, one event asks for an operator instead', async (t) => {
+  const { fixture, eventsOf } = await machineWithUnit({ liveRestore: false })
+  const before = fixture.engine.running
+  fixture.engine.hang('deadlock')
+  await fixture.time.runFor(2 * restartEveryMs)
+  const events = await eventsOf('engine.deadlocked')
+  t.equal(events.length, 1)
+  t.match(events[0], /was not restarted: without live-restore, .* Next: drain the machine/)
+  t.same(fixture.engine.running, before)
+})
