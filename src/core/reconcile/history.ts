@@ -79,7 +79,10 @@ export function updateHistory(
     return { ...view.history, highestGeneration: highest }
   }
   const restored = view.history ?? restoreHistory(view, desired, bootId, nowMs)
-  const carriedOver = resetIfStartedAfterEnd(carryOver(restored, desired), desired)
+  const carriedOver = withLostExits(
+    resetIfStartedAfterEnd(carryOver(restored, desired), desired),
+    view,
+  )
   const known: UnitHistory = {
     ...carriedOver,
     lastRun: withStopTime(carriedOver.lastRun, view, nowMs),
@@ -164,11 +167,34 @@ function resetIfStartedAfterEnd(history: UnitHistory, desired: DesiredUnit): Uni
   }
 }
 
-/** Records that the container engine stopped answering while the unit was running. */
+/** Records that the container engine has stopped answering. */
 export function markEngineDown(history: UnitHistory): UnitHistory {
   const { running } = history
-  if (running === undefined || running.engineWasDown === true) return history
-  return { ...history, running: { ...running, engineWasDown: true } }
+  return { ...history, awaitsEngine: true, running: running && { ...running, engineWasDown: true } }
+}
+
+/** Docker reports this exit code if dockerd was killed before it had saved the real one. */
+const lostExitCode = 255
+
+/**
+ * Treats a run whose exit code the engine has lost as interrupted, as after a reboot. A program may exit with the same
+ * code, so this applies only to exits that are first seen after an outage of the engine.
+ */
+function withLostExits(
+  { awaitsEngine, ...history }: UnitHistory,
+  { containers, reported }: Pick<UnitView, 'containers' | 'reported'>,
+): UnitHistory {
+  if (awaitsEngine !== true && reported?.active !== 'unknown') return history
+  const { lastRun, running, stoppedOnPurpose } = history
+  const seenId = lastRun?.result.kind === 'exited' ? lastRun.result.containerId : undefined
+  const ids = containers
+    .filter((each) => hasExited(each) && each.exitCode === lostExitCode && each.id !== seenId)
+    .map(({ id }) => id)
+  return {
+    ...history,
+    running: running && ids.includes(running.containerId) ? undefined : running,
+    stoppedOnPurpose: [...new Set([...stoppedOnPurpose, ...ids])],
+  }
 }
 
 /** The history of a unit about which nothing is known yet. */

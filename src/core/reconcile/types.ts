@@ -200,6 +200,8 @@ export interface UnitHistory {
         readonly engineWasDown?: true
       }
     | undefined
+  /** The engine has not listed its containers since it stopped answering. */
+  readonly awaitsEngine?: true
   /** The last run ran out of memory. */
   readonly isOutOfMemory: boolean
   /** The last run, if it has ended. Undefined while the unit runs, and before its first start. */

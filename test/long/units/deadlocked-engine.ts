@@ -34,33 +34,36 @@ setInterval(() => {
 }, 20)`
 
 const rack = await startRack(t, { hosts: 3, cluster: { metadata: { n2: { name: 'n2' } } } })
-const client = new UnitClient(rack, 'n1')
-await client.start('web.service', unitFile('MachineMetadata=name=n2'))
-await client.waitUntilActive('web.service')
-const before = await containerStarts(rack, ['n2'])
 
-const input = `[Container]\nImage=${busyboxImage}\nExec=sleep 20\n`
-await rack.sh('n1', ['sh', '-c', 'cat > /run/load.service'], { input })
-await jangada(rack, 'n1', 'job', 'start', '/run/load.service', '--range', '1..6', '--detach')
-await waitFor(rack, 'a row runs on n2', async () => (await unitsOn(rack, 'n2')).length > 1)
-await rack.sh('n2', ['sh', '-c', 'cat > /run/proxy.cjs'], { input: proxy })
-await rack.sh('n2', ['systemd-run', process.execPath, '/run/proxy.cjs'])
-// The node's open connections would bypass the proxy.
-await rack.signalService('n2', 'jangada', 'TERM')
+await t.test('a job ends although an engine deadlocks, and a service keeps running', async (t) => {
+  const client = new UnitClient(rack, 'n1')
+  await client.start('web.service', unitFile('MachineMetadata=name=n2'))
+  await client.waitUntilActive('web.service')
+  const before = await containerStarts(rack, ['n2'])
 
-await waitForStatus(rack, 'n1', 'n2 has the condition EngineReady=false', ({ machines }) =>
-  machines.some(({ conditions }) => conditions.some(({ type }) => type === 'EngineReady')),
-)
-t.match(await jangada(rack, 'n1', 'events'), /n2 has not answered "docker network ls"/)
-await until(
-  rack.clock,
-  { what: 'the job has ended', timeoutMs: 240_000, pollMs: 2000 },
-  async () =>
-    /succeeded +0 +6\/6/.test(await jangada(rack, 'n1', 'job', 'ls')) ? true : undefined,
-)
-t.match(await jangada(rack, 'n1', 'events'), /n2 has deadlocked, and was restarted/)
-await waitFor(rack, 'n2 is healthy again', async () => {
-  const { machines } = await statusOf(rack, 'n1')
-  return machines.every(({ conditions }) => conditions.length === 0)
+  const input = `[Container]\nImage=${busyboxImage}\nExec=sleep 20\n`
+  await rack.sh('n1', ['sh', '-c', 'cat > /run/load.service'], { input })
+  await jangada(rack, 'n1', 'job', 'start', '/run/load.service', '--range', '1..6', '--detach')
+  await waitFor(rack, 'a row runs on n2', async () => (await unitsOn(rack, 'n2')).length > 1)
+  await rack.sh('n2', ['sh', '-c', 'cat > /run/proxy.cjs'], { input: proxy })
+  await rack.sh('n2', ['systemd-run', process.execPath, '/run/proxy.cjs'])
+  // The node's open connections would bypass the proxy.
+  await rack.signalService('n2', 'jangada', 'TERM')
+
+  await waitForStatus(rack, 'n1', 'n2 has the condition EngineReady=false', ({ machines }) =>
+    machines.some(({ conditions }) => conditions.some(({ type }) => type === 'EngineReady')),
+  )
+  t.match(await jangada(rack, 'n1', 'events'), /n2 has not answered "docker network ls"/)
+  await until(
+    rack.clock,
+    { what: 'the job has ended', timeoutMs: 240_000, pollMs: 2000 },
+    async () =>
+      /succeeded +0 +6\/6/.test(await jangada(rack, 'n1', 'job', 'ls')) ? true : undefined,
+  )
+  t.match(await jangada(rack, 'n1', 'events'), /n2 has deadlocked, and was restarted/)
+  await waitFor(rack, 'n2 is healthy again', async () => {
+    const { machines } = await statusOf(rack, 'n1')
+    return machines.every(({ conditions }) => conditions.length === 0)
+  })
+  t.same(await containerStarts(rack, ['n2']), before, 'the service has kept its container')
 })
-t.same(await containerStarts(rack, ['n2']), before, 'the service has kept its container')

@@ -29,6 +29,24 @@ t.test('an engine that deadlocks again is restarted only after a pause', async (
   t.same(fixture.engine.running, before)
 })
 
+t.test('exit code 255 counts as lost only if it is first seen after an outage', async (t) => {
+  const { fixture } = await machineWithUnit()
+  const exitAfter = (seconds: number, code: number) => [
+    'Restart=no',
+    `ExecStart=/usr/bin/docker run busybox:jangada sh -c "sleep ${seconds}; exit ${code}"`,
+  ]
+  fixture.place('before.service', exitAfter(1, 255))
+  fixture.place('during.service', exitAfter(20, 0))
+  fixture.place('after.service', exitAfter(200, 255))
+  await fixture.untilState('before.service', 'failed/failed')
+  const startsBefore = fixture.engine.starts
+  fixture.engine.hang('deadlock')
+  await fixture.time.runFor(300_000)
+  const states = ['before', 'during', 'after'].map((name) => fixture.stateText(`${name}.service`))
+  t.same(states, ['failed/failed', 'inactive/dead', 'failed/failed'])
+  t.equal(fixture.engine.starts, startsBefore + 1, 'only during.service has run again')
+})
+
 t.test('a short hang, and a hang outside the daemon, cause no restart', async (t) => {
   const { fixture, eventsOf } = await machineWithUnit()
   for (let count = 0; count < 3; count += 1) {

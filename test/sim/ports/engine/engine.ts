@@ -76,7 +76,7 @@ const sigkillExitCode = 137
 const signalNumbers: Readonly<Record<string, number>> = { SIGHUP: 1, SIGINT: 2, SIGKILL: 9 }
 /** The time after which a real client stops waiting for a response. */
 const responseTimeoutMs = 5000
-/** The exit code that Docker reports for a container that was running when its machine lost power. */
+/** The exit code that Docker reports for a container that was running when its machine lost power, or whose exit it has not saved. */
 const lostExitCode = 255
 /** Same as Docker's `max-concurrent-downloads`. */
 const downloadsMax = 3
@@ -99,6 +99,8 @@ export class SimulatedEngine implements Containers {
   #isUp = true
   /** The number of downloads in progress. Invariant: at most `downloadsMax`. */
   #downloads = 0
+  /** The engine has not saved the exit codes of these containers. */
+  readonly #exitedInDeadlock: SimulatedContainer[] = []
   #hangMode: HangMode | 'never' = 'never'
   /** Increases whenever the engine goes down. A call that began in an earlier epoch fails. */
   #epoch = 0
@@ -174,6 +176,7 @@ export class SimulatedEngine implements Containers {
   /** Same as SIGCONT. The engine now executes the pending requests, although their callers no longer wait. */
   resume(): void {
     this.#hangMode = 'never'
+    this.#exitedInDeadlock.length = 0
     for (const wake of this.#waiters) wake()
   }
 
@@ -338,6 +341,9 @@ export class SimulatedEngine implements Containers {
       throw new JangadaError('JGD_CONFLICT', 'without live-restore, a restart ends its containers')
     }
     this.crash()
+    for (const container of this.#exitedInDeadlock.splice(0)) {
+      this.#update(container, { exitCode: lostExitCode })
+    }
     await this.#wait(100)
     this.restart()
   }
@@ -703,6 +709,7 @@ export class SimulatedEngine implements Containers {
   #end(container: SimulatedContainer, exitCode: number, reportsEvent: boolean): void {
     container.timer?.cancel()
     this.#update(container, { state: 'exited', exitCode, finishedAtMs: this.#wallMs() })
+    if (this.#hangMode === 'deadlock') this.#exitedInDeadlock.push(container)
     if (reportsEvent) this.#sendEvent(container, 'die')
     for (const wake of this.#waiters) wake()
   }
