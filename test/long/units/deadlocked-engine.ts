@@ -11,7 +11,7 @@ import { jangada, waitForStatus } from '../../../src/tools/rack/demo/expected-st
 import { statusOf } from '../../../src/tools/rack/demo/view.ts'
 import { busyboxImage } from '../../../src/tools/rack/lifecycle/images.ts'
 import { until } from '../../../src/tools/rack/until.ts'
-import { startRack, unitsOn, waitFor } from '../../scenarios/rack-fixture.ts'
+import { startRack, waitFor } from '../../scenarios/rack-fixture.ts'
 import { UnitClient, unitFile } from '../../scenarios/unit-client.ts'
 
 t.setTimeout(600_000)
@@ -44,7 +44,12 @@ await t.test('a job ends although an engine deadlocks, and a service keeps runni
   const input = `[Container]\nImage=${busyboxImage}\nExec=sleep 20\n`
   await rack.sh('n1', ['sh', '-c', 'cat > /run/load.service'], { input })
   await jangada(rack, 'n1', 'job', 'start', '/run/load.service', '--range', '1..6', '--detach')
-  await waitFor(rack, 'a row runs on n2', async () => (await unitsOn(rack, 'n2')).length > 1)
+  await waitFor(
+    rack,
+    'a row runs on n2',
+    async () => /^load@.* active +running +n2$/m.test(await jangada(rack, 'n1', 'units', '--all')),
+    500,
+  )
   await rack.sh('n2', ['sh', '-c', 'cat > /run/proxy.cjs'], { input: proxy })
   await rack.sh('n2', ['systemd-run', process.execPath, '/run/proxy.cjs'])
   // The node's open connections would bypass the proxy.
