@@ -1,7 +1,7 @@
 /** Decides which units may use a secret, and which machines may read it. */
 import { JangadaError } from '../../base/errors.ts'
 import type { SecretRecord } from '../records/schemas/trust.ts'
-import { allowsUnit } from './token-limits.ts'
+import { allowsUnit, type TokenLimits } from './token-limits.ts'
 
 type Secret = Pick<SecretRecord, 'name' | 'units' | 'project'>
 
@@ -15,15 +15,28 @@ export const checkUnitMayUseSecret = (unit: string, secret: Secret): JangadaErro
  * must have put the unit on its `units` allowlist. Otherwise a team could name a secret that does not exist yet, and
  * read it once another team creates it. The allowlist of a Compose project's secret is ignored, because no
  * administrator wrote it.
+ *
+ * A token that is limited only to machines can give its unit any name, including one on the allowlist of another team.
+ * So it may use only a secret that is allowed for all units.
  */
-export const checkLimitedTokenMayUseSecret = (
+export function checkLimitedTokenMayUseSecret(
+  limits: TokenLimits,
   unit: string,
   name: string,
   secret: Secret | undefined,
-): JangadaError | undefined =>
-  secret?.units !== undefined && secret.project === undefined && allowsUnit(secret, unit)
-    ? undefined
-    : notAllowedError(unit, name)
+): JangadaError | undefined {
+  const hasAllowlist = secret?.units !== undefined && secret.project === undefined
+  if (limits.units !== undefined)
+    return hasAllowlist && allowsUnit(secret, unit) ? undefined : notAllowedError(unit, name)
+  if (hasAllowlist && allowsUnit(secret, '*.service')) return undefined
+  return new JangadaError(
+    'JGD_FORBIDDEN',
+    `${unit} may not use the secret ${name}: a token that is limited only to machines may use only secrets that are allowed for '*'`,
+    {
+      hint: 'create a token that is also limited to unit names: jangada token create --scope deploy --units PATTERN',
+    },
+  )
+}
 
 const notAllowedError = (unit: string, name: string): JangadaError =>
   new JangadaError('JGD_FORBIDDEN', `${unit} may not use the secret ${name}`, {

@@ -32,13 +32,17 @@ t.test('a machine reads a secret only for a unit that is placed on it and uses i
 })
 
 t.test('a limited token may use only secrets that were allowed for its units', async (t) => {
+  const limits = { units: ['web-*'] }
   const refuse = (units?: string[]) =>
-    checkLimitedTokenMayUseSecret('web-1.service', 'db', { name: 'db', ...(units && { units }) })
+    checkLimitedTokenMayUseSecret(limits, 'web-1.service', 'db', {
+      name: 'db',
+      ...(units && { units }),
+    })
   t.equal(refuse(['web-*']), undefined)
   t.equal(refuse(['*']), undefined)
   t.match(refuse(), { code: 'JGD_FORBIDDEN', hint: /jangada secret allow db web-1\.service/ })
   t.match(refuse(['api-*']), { code: 'JGD_FORBIDDEN' })
-  const future = checkLimitedTokenMayUseSecret('web-1.service', 'db', undefined)
+  const future = checkLimitedTokenMayUseSecret(limits, 'web-1.service', 'db', undefined)
   t.match(
     future,
     { code: 'JGD_FORBIDDEN' },

@@ -465,3 +465,22 @@ t.test('a limited token uses only secrets that were allowed for its units', asyn
     t.equal(codeOf(await team(method, path, {})), 'JGD_FORBIDDEN', method)
   }
 })
+
+t.test(
+  'a token limited only to machines cannot get a secret by its choice of a name',
+  async (t) => {
+    const node = await withMachines()
+    await node.ask('PUT', '/v1/secrets/db', { value: 'hunter2', allowed: ['web-*'] })
+    const machines = { disk: ['ssd'] }
+    const file = `${unitFile('--secret db busybox true')}[X-Fleet]\nMachineMetadata=disk=ssd\n`
+    const otherTeam = await clientWith(node, 'deploy', { machines })
+    t.match((await otherTeam('PUT', '/v1/units/web-1.service', { file })).value.error, {
+      code: 'JGD_FORBIDDEN',
+      hint: /--units/,
+    })
+    const team = await clientWith(node, 'deploy', { machines, units: ['web-*'] })
+    t.equal((await team('PUT', '/v1/units/web-2.service', { file })).status, 201)
+    await node.ask('PUT', '/v1/secrets/db', { allowed: ['*'] })
+    t.equal((await otherTeam('PUT', '/v1/units/web-3.service', { file })).status, 201)
+  },
+)

@@ -302,7 +302,7 @@ export async function requireSecretAccess(
     const refusal =
       limits === undefined
         ? record && checkUnitMayUseSecret(unit, record)
-        : checkLimitedTokenMayUseSecret(unit, name, record)
+        : checkLimitedTokenMayUseSecret(limits, unit, name, record)
     if (refusal !== undefined) throw refusal
   }
 }
