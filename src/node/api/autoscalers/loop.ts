@@ -163,12 +163,15 @@ export class AutoscalerLoop {
       unit: autoscaler.name,
       units: [...decision.value],
     })
-    const { succeeded } = await this.#context.store.transact({
+    const transaction = {
       compare: [unchanged(key, this.#stored), ...decision.compare],
       then: [...decision.then, event],
       otherwise: [],
-      term: this.#leaderTerm.term,
-    })
+    }
+    const { store } = this.#context
+    // The leader's own writes bypass the store's quota. Check the quota here, as if a user had created the instances.
+    if (to > from) store.gate.check({ kind: 'transaction', transaction })
+    const { succeeded } = await store.transact({ ...transaction, term: this.#leaderTerm.term })
     return succeeded
   }
 

@@ -217,3 +217,22 @@ t.test('a service stopped at zero replicas is not scaled up until it is started'
   await deploy(2, ['worker'], other)
   await waitForCount(cluster, 2)
 })
+
+t.test('an autoscaler does not grow the store beyond its quota, but scales down', async (t) => {
+  const cluster = await startCluster()
+  const quotaBytes = 2 ** 20
+  await request(cluster, 'PUT', '/v1/kv/quota', { quotaBytes })
+  await submitUnit(cluster, 'web@.service', `${unitFile('')}${'# padding\n'.repeat(20_000)}`)
+  const scaleTo = (count: number) => {
+    const settings = { min: count, max: count, cpu: { value: 1, unit: 'absolute' } }
+    return request(cluster, 'PUT', '/v1/autoscalers/web@.service', settings)
+  }
+  await scaleTo(8)
+  await cluster.runFor(35_000)
+  const { usedBytes } = await request<{ usedBytes: number }>(cluster, 'GET', '/v1/kv/quota')
+  t.ok(usedBytes <= quotaBytes, `${usedBytes} bytes are used`)
+  t.match(await lastRound(cluster), { state: 'blocked', reason: /the store is full/ })
+  t.equal(running(cluster).length, 3)
+  await scaleTo(1)
+  await waitForCount(cluster, 1)
+})
