@@ -8,6 +8,7 @@ import { toHex } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { blockBytesMax } from '../../core/jobs/table.ts'
 import { clusterSettings, jobs, schedules } from '../../core/records/keyspace.ts'
+import type { JobSpec } from '../../core/records/schemas/job.ts'
 import { defaults } from '../../core/records/settings.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Crypto } from '../../ports/crypto.ts'
@@ -41,13 +42,7 @@ export class TableQuota {
    */
   async beginUpload(): Promise<(block: Uint8Array) => void> {
     const { clock, crypto } = this.#context
-    const store = timeSlicedReader(this.#context)
-    const settings = (await readLocalRecord(store, clusterSettings, 'cluster'))?.value
-    const quotaMib = settings?.tablesQuotaMib ?? defaults.tablesQuotaMib
-    const used = [
-      ...(await listRecords(store, schedules, 'local')),
-      ...(await listRecords(store, jobs, 'local')),
-    ].flatMap(({ value }) => blocksOf(value.spec))
+    const { quotaMib, used } = await readQuotaUsage(this.#context)
     for (const [digest, atMs] of this.#uploadedMs) {
       if (clock.monotonicMs() - atMs >= unusedMsMax) this.#uploadedMs.delete(digest)
     }
@@ -60,6 +55,32 @@ export class TableQuota {
       this.#uploadedMs.set(digest, clock.monotonicMs())
     }
   }
+}
+
+/**
+ * Rejects with JGD_TOO_MANY if the table of a new job or schedule does not fit beside the tables in use. The check of the
+ * upload is not enough, because it misses older uploads and those through other nodes.
+ */
+export async function requireRoomForTable(
+  context: TableQuotaContext,
+  spec: JobSpec,
+): Promise<void> {
+  const blocks = new Set(blocksOf(spec))
+  if (blocks.size === 0) return
+  const { quotaMib, used } = await readQuotaUsage(context)
+  const { size } = used.union(blocks)
+  if (size > used.size && size * blockBytesMax > quotaMib * 2 ** 20) throw quotaError(quotaMib)
+}
+
+/** `used` has the digests of the blocks of all jobs and schedules. */
+async function readQuotaUsage(context: TableQuotaContext) {
+  const store = timeSlicedReader(context)
+  const settings = (await readLocalRecord(store, clusterSettings, 'cluster'))?.value
+  const used = [
+    ...(await listRecords(store, schedules, 'local')),
+    ...(await listRecords(store, jobs, 'local')),
+  ].flatMap(({ value }) => blocksOf(value.spec))
+  return { quotaMib: settings?.tablesQuotaMib ?? defaults.tablesQuotaMib, used: new Set(used) }
 }
 
 const quotaError = (quotaMib: number): JangadaError =>

@@ -14,6 +14,7 @@ import { mountTargets, type ParsedFile } from '../../../core/units/privileged-se
 import { valuesOfKey } from '../../../core/units/sections/service.ts'
 import type { UnitWarning } from '../../../core/units/types.ts'
 import { requireValidTable, sampleInstance } from '../../jobs/decisions.ts'
+import { requireRoomForTable } from '../../jobs/table-quota.ts'
 import { TableReader } from '../../jobs/tables.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
@@ -47,8 +48,8 @@ export interface CheckedJob {
 /**
  * Checks a job as if the caller submitted the unit of its first row. Also stores the blobs (uploaded archives) that its
  * file refers to on two members. It writes no record, and does not check whether the name is free. Rejects with
- * JGD_BAD_REQUEST, JGD_FORBIDDEN, JGD_FEATURE_LEVEL, JGD_TOO_LARGE, JGD_NOT_FOUND for a missing blob, and the errors of
- * unit files.
+ * JGD_BAD_REQUEST, JGD_FORBIDDEN, JGD_FEATURE_LEVEL, JGD_TOO_LARGE, JGD_TOO_MANY, JGD_NOT_FOUND for a missing blob, and
+ * the errors of unit files.
  */
 export async function checkNewJob(
   context: ApiContext,
@@ -63,6 +64,7 @@ export async function checkNewJob(
   const { file, fileName = `${name}.service`, table } = job
   const given: JobSpec = { file, ...(table && { table: tableOf(table) }), ...settingsOf(job) }
   requireValidTable(given)
+  await requireRoomForTable(context, given)
   await requireBlocks(context, given)
   const firstRow = await new TableReader(requireBlobStore(context), given).read(1, signal)
   const parsed = parseSample(sampleInstance(name, given, firstRow), file, fileName)

@@ -131,6 +131,30 @@ t.test('uploads and the tables of jobs share a quota', async (t) => {
   t.equal(codeOf(await upload(node, tableOf('even more', 1))), 'JGD_TOO_MANY')
 })
 
+t.test('a job or schedule cannot keep tables that exceed the quota', async (t) => {
+  let nowMs = 0
+  const node = await makeJobsNode({ clock: { ...clock, monotonicMs: () => nowMs } })
+  const setQuota = (mib: string) =>
+    node.ask('PATCH', '/v1/settings', { settings: { 'tables-quota-mib': mib } })
+  const uploadMib = async (column: string) => {
+    const rows = Array.from({ length: 4000 }, (_, row) => `["${column}${row}"]\n`)
+    return (await upload(node, `["A"]\n${rows.join('')}`)).value
+  }
+  await setQuota('1')
+  const first = { file, table: await uploadMib('a') }
+  // The node no longer counts the first upload, like an upload through another node.
+  nowMs += 3_600_000
+  const second = { file, table: await uploadMib('b') }
+  t.equal((await node.ask('PUT', '/v1/jobs/first', first)).status, 201)
+  t.equal(codeOf(await node.ask('PUT', '/v1/jobs/second', second)), 'JGD_TOO_MANY')
+  const schedule = { cron: '0 0 * * *', job: second }
+  t.equal(codeOf(await node.ask('PUT', '/v1/schedules/second', schedule)), 'JGD_TOO_MANY')
+  await setQuota('2')
+  t.equal((await node.ask('PUT', '/v1/jobs/second', second)).status, 201)
+  await setQuota('1')
+  t.equal((await node.ask('PUT', '/v1/jobs/again', first)).status, 201, 'it needs no more space')
+})
+
 t.test(
   'an upload over the quota is read to its end, so that the client gets the error',
   async (t) => {
