@@ -462,3 +462,27 @@ t.test('the discovery document names every method and entity of the API', async 
     'UnitStatePage',
   ])
 })
+
+t.test('options that would stop a healthy start-first container first are refused', async (t) => {
+  const node = await makeNode()
+  const fleet = callFleet(node)
+  const putOn = (id: string) =>
+    fleet('PUT', '/units/web.service', {
+      desiredState: 'launched',
+      options: [
+        execStart,
+        option('X-Fleet', 'UpdateOrder', 'start-first'),
+        option('X-Fleet', 'MachineID', id),
+      ],
+    })
+  node.store.put(machine(ids.n1, 'n1'), machine(ids.n2, 'n2'))
+  await putOn(ids.n1)
+  node.store.put(placement('web.service', ids.n1))
+  node.store.put(putUnitState(node, 'web.service', ids.n1))
+  t.match(await putOn(ids.n2), {
+    status: 409,
+    text: /web\.service has start-first.*jangada stop web\.service/,
+  })
+  await fleet('PUT', '/units/web.service', { desiredState: 'loaded' })
+  t.same(await putOn(ids.n2), emptyResponse(201))
+})
