@@ -363,6 +363,26 @@ for (const limits of allLimits) {
   })
 }
 
+t.test('a plan and a refused update name no machine or unit outside the limits', async (t) => {
+  const node = await withForeignRecords()
+  const client = await clientWith(node, 'deploy', { machines: { disk: ['ssd'] } })
+  const name = 'api.service'
+  const fileWith = (flags: string): string =>
+    unitFile(`${flags} busybox`, '[X-Fleet]\nUpdateOrder=start-first\nMachineMetadata=disk=ssd\n')
+  const { hash } = (await client('PUT', `/v1/units/${name}`, { file: fileWith(''), ...launched }))
+    .value
+  node.store.put(placement(name, ids.n1, { hash }))
+  node.store.put(putUnitState(node, name, ids.n1, { hash }))
+  const file = fileWith('--memory-reservation 1g')
+  for (const { text } of [
+    await client('POST', '/v1/plan', { units: [{ name, file }], replace: true }),
+    await client('PUT', `/v1/units/${name}`, { file, replace: true }),
+  ]) {
+    t.match(text, /n1: .*memory/)
+    t.notMatch(text, /foreign|hdd/)
+  }
+})
+
 t.test('a monitor token reads states, but no files, messages, keys or output', async (t) => {
   const node = await withMachines()
   const secret = 'hunter2'

@@ -153,10 +153,10 @@ async function rowsOf(
   const stayingUnits = [...requestedNames]
     .filter((name) => !changedUnits.has(name) && !isTemplate(name))
     .flatMap((name) => stayingRows(records, units, name))
-  const { isVisible, redactOthers } = visibleTo(permissions, { ...records, units })
+  const { visible, isVisible, redactOthers } = visibleTo(permissions, { ...records, units })
   const ownRows = [...changes, ...stayingUnits].filter(({ unit }) => isVisible(unit))
   const rows = [...refused, ...ownRows].toSorted((a, b) => compare(a.unit, b.unit))
-  const detailed = await withReasons(records, rows, afterPlan(snapshot, plan.decisions), slices)
+  const detailed = await withReasons(visible, rows, afterPlan(snapshot, plan.decisions), slices)
   return detailed.map((each) =>
     each.change === 'refused' ? each : { ...each, reason: redactOthers(each.reason) },
   )
@@ -164,7 +164,7 @@ async function rowsOf(
 
 /**
  * Adds the detailed reasons, with names and numbers, to the first units that wait. `after` is the state
- * after the plan.
+ * after the plan. The reasons name only the machines in `records`, which the caller may see.
  */
 async function withReasons(
   records: ClusterRecords,
@@ -188,7 +188,9 @@ async function withReasons(
     // If at least one machine is eligible, the reasons per machine do not explain why the unit waits. Keep the plan's
     // reason, which does.
     if (reasons.some(({ verdict }) => verdict !== 'refused')) continue
-    const byMachine = reasons.map(({ machine, text }) => ({ name: nameOf(machine), reason: text }))
+    const byMachine = reasons
+      .filter(({ machine }) => records.machines.has(machine))
+      .map(({ machine, text }) => ({ name: nameOf(machine), reason: text }))
     result[result.length - 1] = { ...each, reason: reasonsByMachine(byMachine) }
   }
   return result

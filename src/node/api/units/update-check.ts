@@ -62,7 +62,8 @@ export async function findUpdateProblems(
     }),
     ({ unit }) => unit,
   )
-  const evictionOf = await planUpdate(context, records, update)
+  const { visible, redactOthers } = visibleTo(permissions, records)
+  const evictionOf = await planUpdate(context, records, update, visible.machines)
   const effectOn = (unit: UnitRecord): Effect | [] => {
     const [current, states] = [records.units.get(unit.name), healthyPlacements.get(unit.name)]
     if (current?.desired !== 'launched' || states === undefined) return []
@@ -75,7 +76,6 @@ export async function findUpdateProblems(
     const network = changedNetwork(unit, earlierFile ?? current.file)
     return network === undefined ? { kind: 'none' } : { kind: 'network', network }
   }
-  const { redactOthers } = visibleTo(permissions, records)
   const slices = new TimeSlices(context.clock)
   const problems: UpdateProblem[] = []
   for (const [service, units] of update.services) {
@@ -105,11 +105,15 @@ function hasHealthyContainer(state: UnitStateRecord): boolean {
   return oldContainerServes ?? (isRunning && mayGetTraffic(state))
 }
 
-/** Returns a function that says whether the update takes a unit off a machine without waiting for its turn. */
+/**
+ * Returns a function that says whether the update takes a unit off a machine without waiting for its turn. Its reasons
+ * name only `visibleMachines`.
+ */
 async function planUpdate(
   { clock }: StoreContext,
   records: ClusterRecords,
   { services, removed = new Set() }: Update,
+  visibleMachines: ClusterRecords['machines'],
 ): Promise<(unit: UnitRecord, machine: string) => Effect | undefined> {
   const units = new Map([...records.units].filter(([name]) => !removed.has(name)))
   for (const unit of [...services.values()].flat()) units.set(unit.name, unit)
@@ -127,7 +131,7 @@ async function planUpdate(
   if (evictions.size === 0) return () => undefined
   const after = afterPlan(snapshot, decisions)
   const explainer = await slices.runToEnd(Explainer.fromSnapshotYielding(after))
-  const nameOf = (id: string): string => records.machines.get(id)?.name ?? id.slice(0, 8)
+  const nameOf = (id: string): string => visibleMachines.get(id)?.name ?? id.slice(0, 8)
   return (record, machine) => {
     const eviction = evictions.get(`${machine}/${record.name}`)
     // A global unit does not move. It is meant to leave the machines that its file excludes.
@@ -138,7 +142,9 @@ async function planUpdate(
     const reasons = explainer.why(unit, nameOf)
     if (reasons.some(({ verdict, isTemporary }) => verdict !== 'refused' || isTemporary))
       return move
-    const byMachine = reasons.map((each) => ({ name: nameOf(each.machine), reason: each.text }))
+    const byMachine = reasons
+      .filter((each) => visibleMachines.has(each.machine))
+      .map((each) => ({ name: nameOf(each.machine), reason: each.text }))
     return { kind: 'noMachine', reason: reasonsByMachine(byMachine) }
   }
 }
