@@ -62,3 +62,20 @@ t.test('the requests why, plan and rebalance yield to the event loop repeatedly'
     )
   }
 })
+
+t.test('a deployment that only changes an image does not read the whole cluster', async (t) => {
+  const clock = slowClock(1)
+  const node = await makeNode({ clock })
+  const loopReleasesOf = async (image: string, basedOn: number): Promise<number> => {
+    const before = clock.loopReleases
+    const file = unitFile(image, '[X-Fleet]\nUpdateOrder=start-first')
+    const services = [{ name: 'web', file, replicas: 1, ports: [] }]
+    const response = await node.ask('PUT', '/v1/projects/shop', { services, start: [], basedOn })
+    t.equal(response.status, 200)
+    return clock.loopReleases - before
+  }
+  await loopReleasesOf('busybox:1', 0)
+  const inEmptyCluster = await loopReleasesOf('busybox:2', 1)
+  for (let at = 0; at < count; at += 1) node.store.put(placement(`u-${at}.service`, ids.n1))
+  t.equal(await loopReleasesOf('busybox:3', 2), inEmptyCluster)
+})

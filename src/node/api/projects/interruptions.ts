@@ -3,10 +3,11 @@ import { filesOfService } from '../../../base/units/projects.ts'
 import { projectRevisions, units } from '../../../core/records/keyspace.ts'
 import type { ServiceRecord } from '../../../core/records/schemas/project.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { StoreContext } from '../context.ts'
 import type { Permissions } from '../permissions.ts'
-import { findUpdateProblems, updateRefusal } from '../units/update-check.ts'
+import { findUpdateProblems, mayInterrupt, updateRefusal } from '../units/update-check.ts'
 import type { DeployedUnit, DeploymentWarning } from './response-schemas.ts'
 
 /** The fields of a `Deployment` that the check needs. */
@@ -31,8 +32,11 @@ export async function checkInterruptions(
   const { store, permissions } = context
   const filesOf = (all: readonly ServiceRecord[]): ReadonlyMap<string, string> =>
     new Map(all.flatMap((service) => [...filesOfService(project, service)]))
-  const files = filesOf(services)
+  const earlier = await readLocalRecord(store, projectRevisions, project, String(basedOn - 1))
+  const [files, earlierFiles] = [filesOf(services), filesOf(earlier?.value.services ?? [])]
   const unitsByService = new Map(services.map(({ name }) => [name, [] as UnitRecord[]]))
+  const slices = new TimeSlices(context.clock)
+  let needsCheck = false
   for (const { name, service, hash, change } of deployed) {
     const file = files.get(name)
     if (file === undefined) continue
@@ -40,13 +44,17 @@ export async function checkInterruptions(
     const desired = start.includes(service) ? 'launched' : (found?.desired ?? 'launched')
     const record = { v: 1, name, file, hash, desired, submittedMs: 0 } as const
     const isKept = found !== undefined && change !== 'replaced'
-    unitsByService.get(service)?.push(isKept ? { ...found, desired } : record)
+    const next = isKept ? { ...found, desired } : record
+    unitsByService.get(service)?.push(next)
+    // A unit that joins a group can move it, for example to the machine that has the unit's volume.
+    needsCheck ||= found?.desired !== desired || mayInterrupt(found, next, earlierFiles.get(name))
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
   }
-  const earlier = await readLocalRecord(store, projectRevisions, project, String(basedOn - 1))
+  if (!needsCheck) return []
   const problems = await findUpdateProblems(context, permissions, {
     services: unitsByService,
     removed: new Set(deployed.flatMap(({ name, change }) => (change === 'removed' ? name : []))),
-    earlierFiles: filesOf(earlier?.value.services ?? []),
+    earlierFiles,
   })
   const refused = problems.find(({ isRefused }) => isRefused)
   if (refused !== undefined && rollbackCause === undefined)

@@ -26,7 +26,7 @@ import {
   readClusterWithFiles,
   snapshotOf,
 } from '../../cluster-state/cluster-records.ts'
-import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { movesInTurn, unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { StoreContext } from '../context.ts'
 import { type Permissions, visibleTo } from '../permissions.ts'
 
@@ -45,6 +45,19 @@ export interface UpdateProblem extends Interruption {
   readonly file: string
   /** 0 if the file has no rolling update. */
   readonly line: number
+}
+
+/** Whether replacing `current` with `next` needs `findUpdateProblems`. Most updates do not, such as a new image. */
+export function mayInterrupt(current: UnitRecord, next: UnitRecord, earlierFile?: string): boolean {
+  const placementInputsOf = (unit: UnitRecord) => {
+    const { rules, needs } = unitFileOf(unit)
+    return [rules, needs, movesInTurn(unit)]
+  }
+  if (!sameJson(placementInputsOf(current), placementInputsOf(next))) return true
+  const oldFiles = new Set([current.file, earlierFile ?? current.file])
+  return oldFiles
+    .values()
+    .some((file) => file !== next.file && changedNetwork(next, file) !== undefined)
 }
 
 /** Returns at most one problem for each service. Reads and plans the whole cluster. */
@@ -181,7 +194,7 @@ export function updateRefusal(
 
 /**
  * Rejects with JGD_CONFLICT if the new file of a single unit has start-first, but its healthy container would stop
- * first. Reads the cluster only if the file changes the unit's rules, needs or networks.
+ * first.
  */
 export async function requireStartFirstHolds(
   context: StoreContext,
@@ -192,10 +205,7 @@ export async function requireStartFirstHolds(
 ): Promise<void> {
   if (current?.desired !== 'launched' || desired !== 'launched') return
   const unit = { ...current, file, hash }
-  const [before, after] = [unitFileOf(current), unitFileOf(unit)]
-  if (after.update?.startsFirst !== true) return
-  const mayMove = !sameJson([before.rules, before.needs], [after.rules, after.needs])
-  if (!mayMove && changedNetwork(unit, current.file) === undefined) return
+  if (unitFileOf(unit).update?.startsFirst !== true || !mayInterrupt(current, unit)) return
   const services = new Map([[unit.name, [unit]]])
   const [problem] = await findUpdateProblems(context, permissions, { services })
   if (problem !== undefined) throw updateRefusal(problem, `jangada stop ${unit.name}`)
