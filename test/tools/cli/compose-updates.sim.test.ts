@@ -334,6 +334,18 @@ t.test('a change of a network is refused for healthy start-first replicas', asyn
   t.equal(fewestHealthy(), 3)
 })
 
+t.test('a refusal names all services that must be stopped first', async (t) => {
+  const service = web('v1', startsFirstOn('ssd', 1))
+  const { compose, up } = await startShop(t, service.deploy, '--no-spread')
+  await up(service, '', { api: service })
+  t.match(await up(service, '', { api: service }, changedNetwork), {
+    code: 1,
+    text: /compose stop api web\n/,
+  })
+  await compose('stop api web')
+  t.has(await up(service, '', { api: service }, changedNetwork), { code: 0 })
+})
+
 t.test('a change of a network stops no replica while the new image is missing', async (t) => {
   const deploy = { update_config: { ...timing, failure_action: 'rollback' } }
   const { up, fewestHealthy } = await startShop(t, deploy, '--no-spread')

@@ -56,8 +56,10 @@ export async function checkInterruptions(
     removed: new Set(deployed.flatMap(({ name, change }) => (change === 'removed' ? name : []))),
     earlierFiles,
   })
-  const refused = problems.find(({ isRefused }) => isRefused)
-  if (refused !== undefined && rollbackCause === undefined)
-    throw updateRefusal(refused, `jangada compose stop ${refused.service}`)
+  const refused = problems.filter(({ isRefused }) => isRefused)
+  if (refused[0] !== undefined && rollbackCause === undefined) {
+    const names = refused.map(({ service }) => service).join(' ')
+    throw updateRefusal(refused[0], `jangada compose stop ${names}`)
+  }
   return problems.map(({ isRefused: _isRefused, ...warning }) => warning)
 }
