@@ -346,6 +346,16 @@ t.test('a refusal names all services that must be stopped first', async (t) => {
   t.has(await up(service, '', { api: service }, changedNetwork), { code: 0 })
 })
 
+t.test('a drain does not wait for the health of a service that was unhealthy before', async (t) => {
+  const deploy = startsFirstOn('ssd', 1)
+  const { cluster, compose, up } = await startShop(t, deploy, '--no-spread')
+  await compose('stop')
+  await up(web('unhealthy', deploy))
+  const { id, engine } = cluster.machines.find((each) => each.engine.running.length > 0)!
+  await request(cluster, 'POST', `/v1/machines/${id}/drain`, {})
+  t.ok(await cluster.runUntil(() => engine.running.length === 0, 20_000))
+})
+
 t.test('a change of a network stops no replica while the new image is missing', async (t) => {
   const deploy = { update_config: { ...timing, failure_action: 'rollback' } }
   const { up, fewestHealthy } = await startShop(t, deploy, '--no-spread')

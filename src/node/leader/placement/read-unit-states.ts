@@ -39,16 +39,26 @@ export async function readUnitStates(
   store: RecordReader,
   slices: TimeSlices,
 ): Promise<readonly PlacementState[]> {
-  const unitStates: PlacementState[] = []
+  const reported: (UnitStateRecord | undefined)[] = []
+  const statesByUnit = new Map<string, (UnitStateRecord | undefined)[]>()
   for (const placement of placements) {
     const state = await stateOf(store, placement)
+    const ofUnit = statesByUnit.get(placement.value.unit) ?? []
+    statesByUnit.set(placement.value.unit, ofUnit)
+    ofUnit.push(state)
+    reported.push(state)
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
+  }
+  const unitStates: PlacementState[] = []
+  for (const [at, placement] of placements.entries()) {
+    const [state, ofUnit = []] = [reported[at], statesByUnit.get(placement.value.unit)]
     const isFileHashReported = state?.hash === placement.value.hash
     const isWaiting = placement.value.desired === 'launched' && waitsToStart(state)
     unitStates.push({
       placement,
       isFileHashReported,
       isWaiting,
-      isInDesiredState: await isInDesiredState(store, placement.value, state),
+      isInDesiredState: await isInDesiredState(store, placement.value, state, ofUnit),
       isDown: isUnitDown(state),
       displacement:
         placement.value.displaced && (await displacementOf(store, placement.value, state)),
@@ -80,11 +90,12 @@ async function stateOf(
   return state?.generation === generationOf(placement) ? state : undefined
 }
 
-/** Whether the unit is in the state that its placement asks for. */
+/** Whether the unit is in the state that its placement asks for. `allStates` has the states of all its placements. */
 async function isInDesiredState(
   store: RecordReader,
   { unit, desired, fence, ended }: PlacementRecord,
   state: UnitStateRecord | undefined,
+  allStates: readonly (UnitStateRecord | undefined)[],
 ): Promise<boolean> {
   if (fence?.leaving === true) return state?.released === true
   if (desired === 'loaded' || ended !== undefined) return true
@@ -93,10 +104,17 @@ async function isInDesiredState(
   if (!isServing(state)) return false
   const isHealthy =
     state.addresses !== undefined || state.oldContainerServes || mayGetTraffic(state)
-  return isHealthy || !(await startsFirst(store, unit))
+  if (isHealthy) return true
+  // Otherwise a drain would wait forever for a unit whose health check fails on every machine.
+  const replacesUnhealthy =
+    allStates.length > 1 && allStates.every((each) => each === state || isUnhealthy(each))
+  return replacesUnhealthy || !(await startsFirst(store, unit))
 }
 
-/** With start-first, only a healthy container may replace another one, even outside the overlay. */
+const isUnhealthy = (state: UnitStateRecord | undefined): boolean =>
+  state?.health === 'unhealthy' && state.oldContainerServes !== true
+
+/** With start-first, only a healthy container may replace a healthy one, even outside the overlay. */
 async function startsFirst(store: RecordReader, unit: string): Promise<boolean> {
   const record = (await readLocalRecord(store, units, unit))?.value
   return record !== undefined && unitFileOf(record).update?.startsFirst === true
