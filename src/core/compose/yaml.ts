@@ -17,7 +17,7 @@ const depthMax = 100
 const charactersPerValue = 100
 /** Each line that `parseLeniently` indents costs another parse of the file. This limits their total size. */
 const reparsedCharactersMax = 500_000
-/** The limit for the errors that those parses find. An error takes far more time than a character. */
+/** Limits the total number of errors in those parses, because creating an error is slow. */
 const reparsedErrorsMax = 20_000
 
 interface Context {

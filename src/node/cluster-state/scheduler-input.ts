@@ -71,7 +71,7 @@ export interface LeaderKnowledge {
 
 /** Without a leader, a plan is a preview. By default it shows where the units end up. */
 export interface PreviewOptions {
-  /** The plan shows the first step of a rolling update instead: it displaces placements as the leader does. */
+  /** If true, the plan displaces placements as the leader does, and so shows the first step of a rolling update. */
   readonly displaces?: boolean
 }
 

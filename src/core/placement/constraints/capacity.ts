@@ -169,7 +169,7 @@ export function capacityObstacle(
   return undefined
 }
 
-/** For a leaving unit. False for a displaced container, which keeps its capacity for as long as its update waits. */
+/** Whether a leaving unit frees its capacity soon. A displaced container keeps it for as long as its update waits. */
 const isStopping = (unit: UnitName, { machine }: MachineState, cluster: SchedulerView): boolean =>
   !cluster.displacedPlacements.keepsRunning({ unit, machine: machine.id })
 

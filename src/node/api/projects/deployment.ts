@@ -587,7 +587,7 @@ function deploymentEvent(
   return putEvent(context, { kind: 'project.deployed', severity: 'info', message, units: names })
 }
 
-/** One event for all warnings. It is the only trace of them after an automatic rollback. */
+/** Returns one event for all warnings. An automatic rollback has no client that could print them. */
 function warningEvents(
   context: StoreContext,
   project: string,

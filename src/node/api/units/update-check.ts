@@ -39,7 +39,7 @@ interface Update {
   readonly earlierFiles?: ReadonlyMap<string, string>
 }
 
-/** An interruption with the line of the new unit file that it violates. */
+/** An interruption, and the line of the new unit file that asks for the rolling update. */
 export interface UpdateProblem extends Interruption {
   readonly service: string
   readonly file: string
@@ -181,7 +181,7 @@ function updateLineOf(file: string): number {
   return lineOf('UpdateOrder') ?? lineOf('UpdateParallelism') ?? lineOf('UpdateDelay') ?? 0
 }
 
-/** `stopCommand` stops the service. The same update is accepted afterwards. */
+/** After the user has run `stopCommand`, the node accepts the same update. */
 export function updateRefusal(
   { service, file, line, reason }: UpdateProblem,
   stopCommand: string,
