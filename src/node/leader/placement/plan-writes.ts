@@ -27,7 +27,11 @@ import type { SchedulerRecords, SchedulerUpdater } from './scheduler-updater.ts'
 
 type PlacementLookup = Pick<
   SchedulerUpdater,
-  'placementsOnOtherMachines' | 'stuckPlacementsOnOtherMachines' | 'isDisplaced' | 'isMachineReady'
+  | 'placementsOnOtherMachines'
+  | 'stuckPlacementsOnOtherMachines'
+  | 'isJobInstance'
+  | 'isDisplaced'
+  | 'isMachineReady'
 >
 
 export class PlanWrites {
@@ -206,9 +210,10 @@ export class PlanWrites {
     to: MachineId,
   ): GuardedWrites {
     const from = machineId(oldPlacement.value.machine)
-    const message =
-      `${unit} could not start on ${this.#nameOf(from)}, because no container starts there at the moment. ` +
-      `It moves to ${this.#nameOf(to)}`
+    const problem = this.#updater().isJobInstance(unit)
+      ? `could not finish on ${this.#nameOf(from)}, because the container engine there does not work`
+      : `could not start on ${this.#nameOf(from)}, because no container starts there at the moment`
+    const message = `${unit} ${problem}. It moves to ${this.#nameOf(to)}`
     return {
       compare: [unchanged(oldPlacement.key, oldPlacement)],
       then: [

@@ -32,6 +32,11 @@ import type { PlacementState } from './read-unit-states.ts'
 const batchMax = 16
 /** How often unit states are read on machines that cannot start containers. */
 const stuckUnitCheckMs = 2_000
+/**
+ * How long a job instance that has started waits for an engine that does not answer. A move discards its work, so this
+ * leaves time for a restart of the engine. Kubernetes waits as long before it evicts pods from a node that is not ready.
+ */
+const instanceWaitsForEngineMs = 300_000
 
 export interface SchedulerRecords {
   readonly machines: ChangeTrackingView<MachineRecord, [string]>
@@ -63,6 +68,8 @@ export class SchedulerUpdater {
    * records again.
    */
   #noLossAtRevision: number | undefined
+  /** The time at which `#unitStates` were applied. */
+  #statesWallMs = -Infinity
 
   /**
    * `excludedUnits` maps units to record revisions. Plans skip each of these units until its revision changes.
@@ -106,6 +113,7 @@ export class SchedulerUpdater {
     const states = new Map(unitStates.map((each) => [placementKeyOf(each.placement.value), each]))
     const keys = [...this.#unitStates.keys(), ...states.keys(), ...this.#timeDependent]
     this.#unitStates = states
+    this.#statesWallMs = wallMs
     yield* forEachYielding(keys, (key) => this.#input.placementChanged(...splitKey(key)))
     yield* forEachYielding(this.#records.crashes.items.values(), ({ value }) => {
       this.#input.unitChanged(value.unit)
@@ -135,7 +143,19 @@ export class SchedulerUpdater {
   #isStuck({ machine, unit, fence }: PlacementRecord): boolean {
     if (!cannotStartContainers(this.#input.machine(machine)) || fence !== undefined) return false
     if (this.#input.unit(unit)?.rules.global === true) return false
-    return this.#stateOf({ machine, unit })?.isWaiting === true
+    const state = this.#stateOf({ machine, unit })
+    return state !== undefined && (state.isWaiting || this.#isEngineOverdue(machine, unit))
+  }
+
+  /**
+   * Whether the unit is a job instance that has waited long enough for its engine. Without the engine, the agent can
+   * neither read the instance's exit code nor enforce its timeout, so the job would never end.
+   */
+  #isEngineOverdue(machine: string, unit: string): boolean {
+    if (!this.isJobInstance(unit)) return false
+    const { conditions = [] } = this.#records.machines.get(machine)?.value ?? {}
+    const sinceMs = conditions.find(({ type }) => type === 'EngineReady')?.sinceMs ?? Infinity
+    return this.#statesWallMs - sinceMs >= instanceWaitsForEngineMs
   }
 
   /** Undefined when the placement has changed since its unit state was read. */
@@ -154,6 +174,10 @@ export class SchedulerUpdater {
 
   isDisplaced(placement: PlacementRecord): boolean {
     return this.#input.isDisplaced(placement)
+  }
+
+  isJobInstance(unit: string): boolean {
+    return this.#input.unit(unit)?.isJobInstance === true
   }
 
   /** As of the last plan. The machine's record may be newer. */

@@ -33,6 +33,7 @@ t.test(
       placementsOnOtherMachines,
       stuckPlacementsOnOtherMachines: placementsOnOtherMachines,
       isDisplaced: () => false,
+      isJobInstance: () => false,
       isMachineReady: () => true,
     }
     const planWrites = new PlanWrites(
@@ -102,6 +103,7 @@ t.test(
           placementsOnOtherMachines: () => [],
           stuckPlacementsOnOtherMachines: () => [],
           isDisplaced: () => false,
+          isJobInstance: () => false,
           isMachineReady: () => wasReadyInPlan,
         }),
       ).computeUpdate(placement, new Set(), 1)
