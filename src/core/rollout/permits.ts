@@ -62,6 +62,10 @@ const runsContainerToReplace = ({ state, isDisplaced }: Instance, hash: string):
 const isNotHealthy = ({ state }: Instance): boolean =>
   state?.isNotReady === true || state?.health === 'starting'
 
+/** An instance whose engine does not answer goes last, because it would keep its turn until the engine is back. */
+const turnRank = (instance: Instance): number =>
+  isNotHealthy(instance) ? 0 : instance.state?.active === 'unknown' ? 2 : 1
+
 /** Returns the permits of the units of one service: the instances of a template, or a single unit. */
 export function decidePermits(
   service: readonly OrderedUnit[],
@@ -104,7 +108,7 @@ export function decidePermits(
     // Instances that are not healthy yet go first. If a healthy one went first, both would be down.
     const waiting = sameFile
       .filter(({ needsTurn }) => needsTurn)
-      .toSorted((a, b) => Number(isNotHealthy(b.instance)) - Number(isNotHealthy(a.instance)))
+      .toSorted((a, b) => turnRank(a.instance) - turnRank(b.instance))
     for (const candidate of waiting) candidate.wait = takeTurn(candidate.unit, unavailable)
   }
   const decided = candidates.map(({ unit, instance: { machine, isDisplaced }, wait }) => {

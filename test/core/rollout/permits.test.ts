@@ -221,3 +221,9 @@ t.test('an instance whose container is not healthy yet gets the first turn', asy
     ])
   }
 })
+
+t.test('an instance whose engine does not answer gets the last turn', async (t) => {
+  const silent = old('web@1', state('old', { active: 'unknown', sub: 'unknown' }))
+  t.same(outcomesOf([silent, old('web@2')]), ['waits until web@2 is ready', 'starts'])
+  t.same(outcomesOf([silent, updated('web@2', 5000)]), ['starts', 'starts'])
+})
