@@ -28,6 +28,8 @@ export const instanceReportSchema = Type.Object({
   finishedMs: timeMs,
   /** The agent has lost an earlier container of this placement, for example in a reboot, and started another. */
   wasRestarted: Type.Optional(Type.Literal(true)),
+  /** No container has started, and the machine may be the cause. */
+  mayStartElsewhere: Type.Optional(Type.Literal(true)),
   /** The last lines of standard output and standard error, without the unit's secrets. */
   output: Type.String({ maxLength: jobLimits.outputLength }),
   files: Type.Array(Type.Object({ name: text, bytes: Type.Unsafe<Uint8Array>(Type.Object({})) }), {

@@ -290,6 +290,7 @@ export class JobInstances {
       startedMs: Math.min(container?.startedAtMs ?? Infinity, finishedMs),
       finishedMs,
       ...(this.#restarted.get(unit) === hash && { wasRestarted: true }),
+      ...(mayStartElsewhere(spec, result) && { mayStartElsewhere: true }),
     }
   }
 
@@ -373,6 +374,17 @@ function hasLostContainer(
     .flatMap((id) => find(id) ?? [])
     .map(ownerOf)
     .some(isOfPlacement)
+}
+
+/**
+ * Whether another machine should try a failed start. A wrong command or image fails everywhere. An instance with a
+ * client, a group or fencing cannot simply get a second placement.
+ */
+function mayStartElsewhere({ waitsForAttach, placement }: ContainerUnitSpec, result: RunResult) {
+  if (result.kind !== 'start-failed' || waitsForAttach) return false
+  if (placement.fencing === 'stop' || placement.group !== undefined) return false
+  if (!result.isImageFailure) return !result.message.includes('exec: "')
+  return /no space left on device|read-only file system/.test(result.message)
 }
 
 function hasTimedOut({ spec }: Instance, container: ContainerFacts | undefined): boolean {

@@ -540,6 +540,7 @@ const publicTexts: ReadonlyMap<string, string> = new Map([
   ['unit.outdated-file', 'has an outdated file'],
   ['unit.exec', 'had a command executed in its container'],
   ['job.blocked', 'starts no more rows'],
+  ['job.start-failed', 'has rows that could not start'],
 ])
 
 /**

@@ -50,6 +50,7 @@ import { listAll, listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
 import type { JobsContext } from './context.ts'
 import { eventsBetween } from './events.ts'
+import { FailedStarts } from './failed-starts.ts'
 import { EndedInstanceTracker } from './instance-ends.ts'
 import { hasEndedAt, keepsResultAt, readRemovedPlacements } from './instance-records.ts'
 import { findUnitProblem, firstAttempt, instanceRange, unitOf } from './instance-units.ts'
@@ -145,6 +146,7 @@ export class JobRound {
    * machine.
    */
   readonly #finishedElsewhere = new Map<Instance, string>()
+  readonly #failedStarts: FailedStarts
   readonly #finished: FinishedRows
   readonly #table: TableReader
   readonly #writer: PackWriter
@@ -227,6 +229,7 @@ export class JobRound {
     this.#status = status.value
     this.#committed = status
     this.#history = history?.round === round ? history : emptyHistory(round)
+    this.#failedStarts = new FailedStarts(context, this.#instances, options.placements)
     this.#finished = new FinishedRows(total, round, packs)
     this.#table = new TableReader(context.blobs, job.value.spec)
     this.#writer = new PackWriter(context, { ...options, round, packs })
@@ -334,6 +337,8 @@ export class JobRound {
     const placements = [instance.placement, ...this.#options.placements.of(instance)]
     const reporting = placements.findLast((each) => each?.machine === machine)
     if (reporting === undefined) return
+    const mayMove = this.#windDownSinceMs === Infinity && !this.#ends.machineOf(instance)
+    if (mayMove && this.#failedStarts.postpone(instance, machine, report)) return
     const origin = { machine, machineName: this.#nameOf(machine) }
     // This comes before all other changes: if it throws, the instance must still need its report.
     this.#writer.add(instance, this.#outcomeOf(instance, report, origin))

@@ -1,7 +1,11 @@
 /** Jobs on a machine that stays ready, although its container engine does not work. */
 import t from 'tap'
-import { startCluster } from '../../sim/helpers/cluster-helpers.ts'
+import { JangadaError } from '../../../src/base/errors.ts'
+import { decideStop } from '../../../src/node/jobs/decisions.ts'
+import type { SimulatedMachine } from '../../sim/machine.ts'
+import { eventMessages, startCluster } from '../../sim/helpers/cluster-helpers.ts'
 import {
+  changeJob,
   interruptionsOf,
   jobFile,
   range,
@@ -30,4 +34,52 @@ t.test('rows on an engine that hangs run elsewhere after five minutes', async (t
     (await resultsOf(cluster, 'load')).map(({ attempt }) => attempt),
     [1, 1, 1],
   )
+})
+
+function failEveryStart({ engine }: SimulatedMachine): void {
+  engine.start = () => Promise.reject(new JangadaError('JGD_BAD_REQUEST', 'the runtime is broken'))
+}
+
+t.test('a machine that fails every start fails no row', async (t) => {
+  const cluster = await startCluster(3)
+  const sick = nonLeaders(cluster)[0]!
+  failEveryStart(sick)
+  await startJob(cluster, 'free', { file: jobFile('sleep 1'), table: range(20) })
+  t.has(await waitForJob(cluster, 'free'), { state: 'succeeded', retries: 0 })
+  t.equal(startCount(cluster), 20)
+  t.match(await eventMessages(cluster, 'job.start-failed'), {
+    0: `do not start on ${sick.name}: cannot start the container: the runtime is broken`,
+    length: 1,
+  })
+  const file = jobFile('sleep 6', '--memory 1200m')
+  await startJob(cluster, 'full', { file, table: range(6) })
+  t.has(await waitForJob(cluster, 'full'), { state: 'succeeded' }, 'even if the others are full')
+})
+
+t.test('a disk that becomes read-only fails no row', async (t) => {
+  const cluster = await startCluster(3)
+  nonLeaders(cluster)[0]!.engine.imageStore.isReadOnly = true
+  await startJob(cluster, 'load', { file: jobFile('sleep 1'), table: range(12) })
+  t.has(await waitForJob(cluster, 'load'), { state: 'succeeded' })
+})
+
+t.test('rows that start on no machine fail soon', async (t) => {
+  const cluster = await startCluster(3)
+  for (const machine of cluster.machines) failEveryStart(machine)
+  const pinned = `MachineID=${cluster.machines[0]!.id}`
+  const files = [jobFile('true'), jobFile('true', '--memory 1200m'), jobFile('true', '', pinned)]
+  for (const [at, file] of files.entries()) {
+    await startJob(cluster, `job${at}`, { file, table: range(6) })
+    t.has(await waitForJob(cluster, `job${at}`, undefined, 20_000), { state: 'failed', failed: 6 })
+  }
+})
+
+t.test('a stop does not wait for a row that waits for another machine', async (t) => {
+  const cluster = await startCluster(3)
+  failEveryStart(nonLeaders(cluster)[0]!)
+  const file = jobFile('sleep 1000', '--memory 1200m')
+  await startJob(cluster, 'load', { file, table: range(3) })
+  await cluster.runFor(10_000)
+  await changeJob(cluster, 'load', (_, found) => decideStop(found))
+  t.has(await waitForJob(cluster, 'load', undefined, 5000), { state: 'stopped' })
 })
