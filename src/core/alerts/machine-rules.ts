@@ -56,6 +56,20 @@ function* conditionProblems(
   }
 }
 
+export const engineFailing: AlertRule = {
+  name: 'JangadaEngineFailing',
+  severity: 'warning',
+  forMs: 120_000,
+  plural: 'machines cannot start containers',
+  command: 'jangada machines',
+  problems: (facts) =>
+    conditionProblems(
+      facts,
+      ['EngineReady', 'ReadonlyFilesystem'],
+      (name) => `${name} cannot start containers`,
+    ),
+}
+
 export const diskFillingUp: AlertRule = {
   name: 'JangadaDiskFillingUp',
   severity: 'warning',

@@ -4,6 +4,7 @@ import { jobBlocked, jobFailed, jobNotPlaced, scheduleStalled } from './job-rule
 import {
   clockSkew,
   diskFillingUp,
+  engineFailing,
   foreignDhcpServer,
   machineLost,
   nearLimit,
@@ -14,6 +15,7 @@ import { unitFailing, unitNotPlaced } from './unit-rules.ts'
 export const rules: readonly AlertRule[] = [
   quorumAtRisk,
   machineLost,
+  engineFailing,
   unitFailing,
   unitNotPlaced,
   jobBlocked,

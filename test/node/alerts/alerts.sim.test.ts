@@ -108,6 +108,7 @@ async function causeProblems(
   )
   // Let the clock skew be detected first, because it takes all three clocks to tell which one is wrong.
   await cluster.runFor(45_000)
+  sick.engine.imageStore.isReadOnly = true
   lost.losePower()
 }
 
@@ -117,6 +118,7 @@ async function solveProblems(cluster: SimulatedCluster, sick: SimulatedMachine):
   await request(cluster, 'POST', '/v1/schedules/hung/pause')
   await request(cluster, 'DELETE', '/v1/users/alice')
   sick.engine.imageStore.otherInodes = 0
+  sick.engine.imageStore.isReadOnly = false
   sick.kernelResources = []
   sick.foreignDhcpServer = undefined
   sick.stepWallClock(-60_000)
@@ -132,6 +134,7 @@ t.test('every rule fires once and is resolved once', async (t) => {
     'JangadaCertificateExpiring: the certificate of a user expires soon',
     `JangadaClockSkew: the clock of ${sick.name} is wrong`,
     `JangadaDiskFillingUp: a disk of ${sick.name} is filling up`,
+    `JangadaEngineFailing: ${sick.name} cannot start containers`,
     `JangadaForeignDhcpServer: ${sick.name} sees a foreign DHCP server`,
     'JangadaJobBlocked: the job full is blocked',
     'JangadaJobFailed: the job broken has failed',
