@@ -45,8 +45,10 @@ async function explainInstances(
     ({ name, desired }) => jobNameOf(name) === job && desired === 'launched',
   )
   if (instances.some(({ active }) => active === 'active')) return []
-  const starting = instances.find(({ active, message }) => active === 'activating' && message)
-  if (starting !== undefined) return [`${starting.name} is ${unitStateText(starting)}`]
+  const stalled = instances.find(
+    ({ active, sub, message }) => (active === 'activating' || sub === 'unknown') && message,
+  )
+  if (stalled !== undefined) return [`${stalled.name} is ${unitStateText(stalled)}`]
   const [unplaced] = instances
   if (unplaced === undefined || instances.some(({ machine }) => machine !== null)) return []
   const { machines } = await node.explainUnit(unplaced.name)
