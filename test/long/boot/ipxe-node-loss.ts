@@ -1,8 +1,17 @@
-/** A BIOS machine that runs iPXE, and its boot nodes, on one virtual link. */
+/**
+ * A BIOS machine that runs iPXE, and its boot nodes, on one virtual link. Run this test after a change in `ipxe/`.
+ *
+ *     npm run test:long -- ipxe-node-loss      (as root)
+ */
 import { execFileSync, spawn } from 'node:child_process'
 import t from 'tap'
 import type { Test } from 'tap'
-import { announceRouter, cannotMakeNamespaces, serverAddress, startNode } from './namespaces.ts'
+import {
+  announceRouter,
+  cannotMakeNamespaces,
+  serverAddress,
+  startNode,
+} from '../../node/boot/namespaces.ts'
 
 t.setTimeout(300_000)
 

@@ -1,4 +1,9 @@
-/** A virtual machine starts GRUB from a disk, and GRUB chooses one of the two system versions on it (boot slots). */
+/**
+ * A virtual machine starts GRUB from a disk, and GRUB chooses one of the two system versions on it (boot slots). Run
+ * this test after a change in `grub/`.
+ *
+ *     npm run test:long -- grub-disk      (as root)
+ */
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
@@ -7,18 +12,22 @@ import type { AddressInfo } from 'node:net'
 import path from 'node:path'
 import { createInterface } from 'node:readline'
 import t from 'tap'
-import { assertPresent } from '../../src/base/assert.ts'
-import { encodeBootState } from '../../src/core/disk-boot/boot-state.ts'
-import { parseMac } from '../../src/core/netboot/hardware.ts'
-import { defaultProfile } from '../../src/core/netboot/profiles/profile.ts'
-import { renderGrubConfig, createGrubWriter } from '../../src/core/netboot/scripts/grub.ts'
-import { createIpxeWriter } from '../../src/core/netboot/scripts/ipxe.ts'
-import { readBootLoaders, readScriptTemplates } from '../../src/daemon/boot/files.ts'
-import { systemBlockDevices } from '../../src/platform/host/block-devices.ts'
-import { GrubResponse } from '../../src/platform/http/grub-response.ts'
-import { firmwareArguments, prepareFirmware, type Firmware } from '../../src/tools/rack/firmware.ts'
-import { createBootDisk, prepareLoaders } from '../support/boot-disk.ts'
-import { makeEmptyDisk } from '../support/empty-disk.ts'
+import { assertPresent } from '../../../src/base/assert.ts'
+import { encodeBootState } from '../../../src/core/disk-boot/boot-state.ts'
+import { parseMac } from '../../../src/core/netboot/hardware.ts'
+import { defaultProfile } from '../../../src/core/netboot/profiles/profile.ts'
+import { renderGrubConfig, createGrubWriter } from '../../../src/core/netboot/scripts/grub.ts'
+import { createIpxeWriter } from '../../../src/core/netboot/scripts/ipxe.ts'
+import { readBootLoaders, readScriptTemplates } from '../../../src/daemon/boot/files.ts'
+import { systemBlockDevices } from '../../../src/platform/host/block-devices.ts'
+import { GrubResponse } from '../../../src/platform/http/grub-response.ts'
+import {
+  firmwareArguments,
+  prepareFirmware,
+  type Firmware,
+} from '../../../src/tools/rack/firmware.ts'
+import { createBootDisk, prepareLoaders } from '../../support/boot-disk.ts'
+import { makeEmptyDisk } from '../../support/empty-disk.ts'
 
 t.setTimeout(240_000)
 const directory = t.testdir()
