@@ -105,6 +105,12 @@ export class EngineWatch {
     return this.#nextListing
   }
 
+  /** Treats the engine as down until it has been connected and listed again. */
+  reconnect(): void {
+    this.#connection.abort()
+    this.#setContainers(undefined)
+  }
+
   /** Called after a fresh listing, because the previous list might not contain the event's container. */
   #reportOutOfMemory(id: string): void {
     const container = this.#containers?.find((each) => each.id === id)

@@ -47,6 +47,29 @@ t.test('exit code 255 counts as lost only if it is first seen after an outage', 
   t.equal(fixture.engine.starts, startsBefore + 1, 'only during.service has run again')
 })
 
+t.test('a lost exit code is recognised even if no listing has failed', async (t) => {
+  const { fixture } = await machineWithUnit()
+  const { engine } = fixture
+  fixture.place('once.service', [
+    'Restart=no',
+    'ExecStart=/usr/bin/docker run busybox:jangada sleep 20',
+  ])
+  await fixture.untilState('once.service', 'active/running')
+  // `docker ps` keeps showing the old states, and docker.socket queues requests until the next dockerd responds.
+  const [list, restartEngine] = [engine.list.bind(engine), engine.restartEngine.bind(engine)]
+  const staleList = engine.all
+  engine.list = async () => staleList
+  engine.restartEngine = () => {
+    const restarted = restartEngine()
+    engine.restart()
+    engine.list = list
+    return restarted
+  }
+  engine.hang('deadlock')
+  await fixture.time.runFor(2 * deadlockMs)
+  t.equal(fixture.stateText('once.service'), 'inactive/dead')
+})
+
 t.test('a short hang, and a hang outside the daemon, cause no restart', async (t) => {
   const { fixture, eventsOf } = await machineWithUnit()
   for (let count = 0; count < 3; count += 1) {
