@@ -24,6 +24,8 @@ export const engineRecoveryMs = 10_000
 export const engineRecoveryMsMax = 300_000
 /** After this long without a failure, earlier ones are forgotten. */
 export const engineFailureResetMs = 1_800_000
+/** The condition's reason while the engine has answered for `engineRecoveryMs`, but must answer for longer. */
+export const engineRecovering = 'EngineRecovering'
 
 export interface EngineProbe {
   /** When the probe was sent. This time and `nowMs` are monotonic. */
@@ -66,11 +68,19 @@ export function updateEngineState(
 ): EngineState {
   const { sentMs, nowMs, failedProbe } = probe
   const hasAnswered = failedProbe === undefined
-  if (previous.isReady === hasAnswered) return { ...previous, changingSinceMs: undefined }
+  if (previous.isReady === hasAnswered) {
+    const wasRecovering = !hasAnswered && previous.condition?.reason === engineRecovering
+    const condition = wasRecovering ? notReady(failedProbe, name) : previous.condition
+    return { ...previous, changingSinceMs: undefined, condition }
+  }
   // An engine that did not answer a probe has been silent since the probe was sent.
   const sinceMs = previous.changingSinceMs ?? (hasAnswered ? nowMs : sentMs)
   const neededMs = hasAnswered ? requiredSteadyMs(previous.failures) : engineResponseTimeoutMs
-  if (nowMs - sinceMs < neededMs) return { ...previous, changingSinceMs: sinceMs }
+  if (nowMs - sinceMs < neededMs) {
+    const isRecovering = hasAnswered && nowMs - sinceMs >= engineRecoveryMs
+    const condition = isRecovering ? recovering(neededMs, name) : previous.condition
+    return { ...previous, changingSinceMs: sinceMs, condition }
+  }
   if (hasAnswered) {
     return {
       ...previous,
@@ -97,4 +107,12 @@ const notReady = (failedProbe: string, name: string): ActiveCondition => ({
     `the container engine of ${name} has not answered "${failedProbe}" for ${engineResponseTimeoutMs / 1000} s. ` +
     'Its containers keep running; units that have not started there move to other machines. ' +
     'Next: run "systemctl restart docker" on that machine',
+})
+
+const recovering = (neededMs: number, name: string): ActiveCondition => ({
+  type: 'EngineReady',
+  reason: engineRecovering,
+  message:
+    `the container engine of ${name} answers again, but has failed repeatedly. ` +
+    `The machine gets new units when the engine has answered for ${neededMs / 1000} s`,
 })

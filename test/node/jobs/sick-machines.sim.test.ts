@@ -36,6 +36,21 @@ t.test('rows on an engine that hangs run elsewhere after five minutes', async (t
   )
 })
 
+t.test('rows stay on an engine that hangs only briefly, however often', async (t) => {
+  const cluster = await startCluster(3)
+  await startJob(cluster, 'load', { file: jobFile('sleep 1000'), table: range(3) })
+  await cluster.runUntil(() => startCount(cluster) === 3, 10_000)
+  const { engine } = nonLeaders(cluster)[0]!
+  // The second hang doubles the recovery time to 20 s, so the condition never ends.
+  for (const pauseMs of [25_000, ...Array.from({ length: 9 }, () => 16_000)]) {
+    engine.hang()
+    await cluster.runFor(25_000)
+    engine.resume()
+    await cluster.runFor(pauseMs)
+  }
+  t.equal(startCount(cluster), 3)
+})
+
 function failEveryStart({ engine }: SimulatedMachine): void {
   engine.start = () => Promise.reject(new JangadaError('JGD_BAD_REQUEST', 'the runtime is broken'))
 }

@@ -3,6 +3,7 @@
  * agents, and with changes that depend only on time.
  */
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
+import { engineRecovering } from '../../../core/conditions/engine-ready.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type {
@@ -154,8 +155,10 @@ export class SchedulerUpdater {
   #isEngineOverdue(machine: string, unit: string): boolean {
     if (!this.isJobInstance(unit)) return false
     const { conditions = [] } = this.#records.machines.get(machine)?.value ?? {}
-    const sinceMs = conditions.find(({ type }) => type === 'EngineReady')?.sinceMs ?? Infinity
-    return this.#statesWallMs - sinceMs >= instanceWaitsForEngineMs
+    const condition = conditions.find(({ type }) => type === 'EngineReady')
+    if (condition === undefined || condition.reason === engineRecovering) return false
+    // `sinceMs` is the time of the last change of the reason.
+    return this.#statesWallMs - condition.sinceMs >= instanceWaitsForEngineMs
   }
 
   /** Undefined when the placement has changed since its unit state was read. */
