@@ -14,7 +14,7 @@ import { putEvent } from '../cluster-state/events.ts'
 import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
 import type { JobsContext } from './context.ts'
 import { jobEvent } from './events.ts'
-import type { Instance, InstancePlacements, Instances } from './instances.ts'
+import type { Instance, InstancePlacement, InstancePlacements, Instances } from './instances.ts'
 
 /** The scheduler places the instance on another machine within this time, if one has room. */
 const placementMsMax = 1500
@@ -25,8 +25,8 @@ export class FailedStarts {
   readonly #context: JobsContext
   readonly #instances: Pick<Instances, 'inPhase'>
   readonly #placements: Pick<InstancePlacements, 'of'>
-  /** The first failed start of each instance. `atMs` is monotonic. */
-  readonly #failures = new WeakMap<Instance, { readonly machine: string; readonly atMs: number }>()
+  /** The placement at which each instance first failed to start. `atMs` is monotonic. */
+  readonly #failures = new WeakMap<Instance, InstancePlacement & { readonly atMs: number }>()
   /** The machines that an event has named already. */
   readonly #announced = new Set<string>()
 
@@ -41,19 +41,22 @@ export class FailedStarts {
   }
 
   /** Returns true if the report must be ignored for now. The first report about an instance begins its move. */
-  postpone(instance: Instance, machine: string, report: InstanceReport): boolean {
+  postpone(instance: Instance, placement: InstancePlacement, report: InstanceReport): boolean {
     if (report.mayStartElsewhere !== true) return false
+    const { machine, generation } = placement
     const nowMs = this.#context.clock.monotonicMs()
     const first = this.#failures.get(instance)
-    if (first === undefined) {
+    // The instance may come back without having had its try, for example from a machine whose engine hangs.
+    if (first === undefined || (first.machine === machine && first.generation < generation)) {
       const ready = this.#context.machines().filter(({ status }) => status === 'ready')
       if (ready.every(({ id }) => id === machine)) return false
-      this.#failures.set(instance, { machine, atMs: nowMs })
+      this.#failures.set(instance, { ...placement, atMs: nowMs })
       void this.#markMoving(instance, machine, report.failure)
       return true
     }
     if (first.machine !== machine) return false
-    if (this.#placements.of(instance).some((each) => each.machine !== machine)) return true
+    // Only a newer placement is a replacement. An older one is on a machine that the instance is leaving.
+    if (this.#placements.of(instance).some((each) => each.generation > generation)) return true
     const waitedMs = nowMs - first.atMs
     return waitedMs < placementMsMax || (waitedMs < capacityWaitMsMax && this.#runsBesides(machine))
   }

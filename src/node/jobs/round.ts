@@ -338,7 +338,7 @@ export class JobRound {
     const reporting = placements.findLast((each) => each?.machine === machine)
     if (reporting === undefined) return
     const mayMove = this.#windDownSinceMs === Infinity && !this.#ends.machineOf(instance)
-    if (mayMove && this.#failedStarts.postpone(instance, machine, report)) return
+    if (mayMove && this.#failedStarts.postpone(instance, reporting, report)) return
     const origin = { machine, machineName: this.#nameOf(machine) }
     // This comes before all other changes: if it throws, the instance must still need its report.
     this.#writer.add(instance, this.#outcomeOf(instance, report, origin))

@@ -89,6 +89,14 @@ t.test('rows that start on no machine fail soon', async (t) => {
   }
 })
 
+t.test('a failed start counts although the row has a placement on a hung engine', async (t) => {
+  const cluster = await startCluster(3)
+  for (const machine of cluster.machines) failEveryStart(machine)
+  nonLeaders(cluster).at(-1)!.engine.hang()
+  await startJob(cluster, 'load', { file: jobFile('sleep 1'), table: range(9) })
+  t.has(await waitForJob(cluster, 'load', undefined, 60_000), { state: 'failed', failed: 9 })
+})
+
 t.test('a stop does not wait for a row that waits for another machine', async (t) => {
   const cluster = await startCluster(3)
   failEveryStart(nonLeaders(cluster)[0]!)
