@@ -39,15 +39,20 @@ export const machineFaults = {
     })
     return true
   },
-  /** The engine hangs. In half of the cases it still answers queries. */
+  /**
+   * The engine hangs in one of the ways of `HangMode`. A seed ends before the agent would restart a deadlocked engine,
+   * so the fault restarts it.
+   */
   'hanging engine': (tools: FaultTools, machine: SimulatedMachine): boolean => {
     if (!machine.hasPower) return false
-    const what = tools.random.pick(['changes', 'always'] as const)
+    const what = tools.random.pick(['changes', 'always', 'deadlock'] as const)
     tools.log(machine, `its container engine hangs (${what})`)
     machine.engine.hang(what)
     tools.healWithin(30 * secondMs, () => {
-      tools.log(machine, 'its container engine continues')
-      machine.engine.resume()
+      const isRestarted = what === 'deadlock' && machine.hasPower
+      tools.log(machine, `its container engine ${isRestarted ? 'is restarted' : 'continues'}`)
+      if (isRestarted) void machine.engine.restartEngine()
+      else machine.engine.resume()
     })
     return true
   },
