@@ -19,7 +19,7 @@ export async function restartDocker(socketPath: string): Promise<void> {
   }
   const systemctl = (...words: string[]) =>
     runCommand('systemctl', [...words, service], { timeoutMs })
-  // A deadlocked dockerd cannot shut down in order, and would stop the containers if it started without live-restore.
+  // Kill dockerd first. An orderly shutdown would hang, or stop the containers if this dockerd runs without live-restore.
   await systemctl('kill', '--kill-who=main', '--signal=KILL')
   await systemctl('restart', '--no-block')
 }

@@ -137,9 +137,9 @@ export class SchedulerUpdater {
   }
 
   /**
-   * Whether the unit waits to start on a machine that cannot start containers, and should move. A unit that
-   * must never run twice stays there, because its agent cannot confirm that the unit has stopped. A global
-   * unit stays too, because it runs on every machine.
+   * Whether the unit should leave a machine that cannot start containers: it waits to start there, or `#isEngineOverdue`
+   * applies. A unit that must never run twice stays there, because its agent cannot confirm that the unit has stopped. A
+   * global unit stays too, because it runs on every machine.
    */
   #isStuck({ machine, unit, fence }: PlacementRecord): boolean {
     if (!cannotStartContainers(this.#input.machine(machine)) || fence !== undefined) return false
@@ -195,7 +195,7 @@ export class SchedulerUpdater {
     )
   }
 
-  /** The placements on machines other than `machine` where the unit waits to start: see `#isStuck`. */
+  /** The placements on machines other than `machine` where the unit is stuck: see `#isStuck`. */
   stuckPlacementsOnOtherMachines(
     unit: string,
     machine: string,
