@@ -1,6 +1,7 @@
 /**
  * Implements `ports/Containers` with a Docker engine, through its HTTP API on a unix socket.
  */
+import { setTimeout } from 'node:timers/promises'
 import type Docker from 'dockerode'
 import { JangadaError } from '../../base/errors.ts'
 import { type ContainerSpec, keptVolumePrefix } from '../../base/units/container-spec.ts'
@@ -30,7 +31,7 @@ import { DockerImages } from './images.ts'
 import { DockerLogs } from './logs.ts'
 import { jsonLines } from './streams.ts'
 import { ContainerUsageReader } from '../host/kernel-usage.ts'
-import { engineError, isNotFoundError, statusOf } from './errors.ts'
+import { engineError, isNotFoundError, isRuntimeUnavailable, statusOf } from './errors.ts'
 
 export interface DockerOptions {
   readonly socketPath?: string
@@ -53,6 +54,8 @@ export const defaultDockerSocket = '/var/run/docker.sock'
 const parallelRequestsMax = 8
 /** The time limit from SIGKILL until the engine reports the container's exit. */
 const killTimeoutMs = 30_000
+/** A start waits this long for containerd, which is briefly gone whenever its package is upgraded. */
+const runtimeRetries = { attemptsMax: 20, pauseMs: 500 }
 /** How many characters to keep from a health check's output. The engine has the same limit. */
 const healthOutputMax = 4096
 
@@ -304,15 +307,20 @@ class DockerEngine implements Containers {
   }
 
   async start(id: string): Promise<void> {
-    this.#inspected.delete(id)
-    try {
-      await this.#connection.change((docker, abortSignal) =>
-        docker.getContainer(id).start({ abortSignal }),
-      )
-      this.#startCount += 1
-    } catch (error) {
-      // 304: the container is already running.
-      if (statusOf(error) !== 304) throw error
+    for (let attempt = 1; ; attempt += 1) {
+      this.#inspected.delete(id)
+      try {
+        await this.#connection.change((docker, abortSignal) =>
+          docker.getContainer(id).start({ abortSignal }),
+        )
+        this.#startCount += 1
+        return
+      } catch (error) {
+        // 304: the container is already running.
+        if (statusOf(error) === 304) return
+        if (!isRuntimeUnavailable(error) || attempt === runtimeRetries.attemptsMax) throw error
+        await setTimeout(runtimeRetries.pauseMs)
+      }
     }
   }
 

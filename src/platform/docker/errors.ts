@@ -10,6 +10,14 @@ export function statusOf(error: unknown): number | undefined {
 
 export const isNotFoundError = (error: unknown): boolean => statusOf(error) === 404
 
+/** Whether dockerd has answered that it cannot reach containerd. The texts are those of gRPC. */
+export const isRuntimeUnavailable = (error: unknown): boolean =>
+  error instanceof JangadaError &&
+  statusOf(error) === 500 &&
+  /(transport is closing|connection error: |error reading from server: ).*: unavailable$/s.test(
+    error.message,
+  )
+
 /**
  * Converts an error of dockerode to a `JangadaError`. An error without an HTTP status means that the engine does not
  * answer: there is no socket, the connection broke, or the time limit passed.

@@ -27,6 +27,8 @@ class ScriptedEngine {
   readonly signals: string[] = []
   /** The engine refuses every new container with this message and the status 404. */
   createError = ''
+  /** The engine fails the next starts with these messages and the status 500. */
+  readonly startErrors: string[] = []
   /** The result of the health checks of all containers. Undefined if they have no check. */
   health: 'starting' | 'healthy' | 'unhealthy' | undefined
   failedChecks = 1
@@ -121,6 +123,10 @@ class ScriptedEngine {
     } else if (pathname.endsWith('/containers/create')) {
       response.statusCode = 404
       json({ message: this.createError })
+    } else if (what === 'start') {
+      const message = this.startErrors.shift()
+      if (message === undefined) response.writeHead(204).end()
+      else response.writeHead(500).end(JSON.stringify({ message }))
     } else if (what === 'kill') {
       this.signals.push(searchParams.get('signal') ?? '')
       setTimeout(() => response.writeHead(204).end(), this.signalMs)
@@ -255,6 +261,20 @@ t.test('a missing volume plugin is not reported as a missing image', async (t) =
   scriptedEngine.createError = 'create data: error looking up volume plugin x: plugin "x" not found'
   await t.rejects(engine.create('web', { Image: 'app' }), { code: 'JGD_BAD_REQUEST' })
 })
+
+t.test(
+  'a start waits while containerd restarts, and fails at once for other reasons',
+  async (t) => {
+    const { scriptedEngine, engine } = await startEngine(t)
+    scriptedEngine.startErrors.push(
+      'transport is closing: unavailable',
+      'connection error: desc = "transport: Error while dialing dial unix /run/containerd/containerd.sock: connect: connection refused": unavailable',
+    )
+    await t.resolves(engine.start(ids[0]))
+    scriptedEngine.startErrors.push('port is already allocated')
+    await t.rejects(engine.start(ids[0]), { code: 'JGD_BAD_REQUEST' })
+  },
+)
 
 t.test('the variables of a container are not in the URL, which an engine may log', async (t) => {
   const { scriptedEngine, engine } = await startEngine(t)
