@@ -421,8 +421,6 @@ export class Agent {
       unitsWithOldNameServers: () => this.#unitsWithOldNameServers(),
       hasListingFailed: () => this.#engineWatch.isFirstRequestDone && !this.isEngineReachable,
       onEvent: (event) => void this.#writeEvent(event),
-      // Lost exit codes are recognised only after an outage, and docker.socket can hide a restart from all requests.
-      onEngineRestarted: () => this.#engineWatch.reconnect(),
       onEngineUnresponsive: () => void this.#exitsWhileEngineDown.check(this.#runningContainerIds),
       onChange: () => this.#heartbeatLoop.sendSoon(),
     })

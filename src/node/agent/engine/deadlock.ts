@@ -25,7 +25,6 @@ export interface DeadlockWatchOptions {
   readonly clock: Clock
   readonly log: Log
   readonly onEvent: (event: DeadlockEvent) => void
-  readonly onEngineRestarted: () => void
 }
 
 export class DeadlockWatch {
@@ -56,11 +55,10 @@ export class DeadlockWatch {
 
   /** Never rejects. */
   async #restart(): Promise<void> {
-    const { containers, name, onEngineRestarted } = this.#options
+    const { containers, name } = this.#options
     const problem = `the container engine of ${name} has deadlocked`
     try {
       await containers.restartEngine()
-      onEngineRestarted()
       this.#report('engine.restarted', `${problem}, and was restarted. Its containers keep running`)
     } catch (error) {
       if (this.#hasReportedFailure) return

@@ -68,6 +68,7 @@ export class EngineWatch {
     signal.addEventListener('abort', () => this.#connection.abort(), { once: true })
     while (!signal.aborted) {
       this.#connection = new AbortController()
+      let cause = 'its event stream has ended'
       try {
         onConnected(await containers.info())
         const { name, value } = this.#label
@@ -76,16 +77,14 @@ export class EngineWatch {
           const listing = this.refresh()
           if (kind === 'out-of-memory') void listing.then(() => this.#reportOutOfMemory(id))
         }
-        // The event stream has ended. If the engine still answers, the list stays valid. If not, `info`
-        // rejects.
-        if (!signal.aborted) await containers.info()
       } catch (error) {
-        if (signal.aborted) return
-        if (this.#containers !== undefined) {
-          log.warn('the container engine does not answer', { cause: describeError(error) })
-        }
-        this.#setContainers(undefined)
+        cause = describeError(error)
       }
+      if (signal.aborted) return
+      // The end of the event stream may be the only sign of a restart, because docker.socket queues requests meanwhile.
+      if (this.#containers !== undefined)
+        log.warn('the container engine does not answer', { cause })
+      this.#setContainers(undefined)
       await sleep(clock, reconnectAfterMs, signal)
     }
   }
@@ -103,12 +102,6 @@ export class EngineWatch {
       return this.refresh()
     })
     return this.#nextListing
-  }
-
-  /** Treats the engine as down until it has been connected and listed again. */
-  reconnect(): void {
-    this.#connection.abort()
-    this.#setContainers(undefined)
   }
 
   /** Called after a fresh listing, because the previous list might not contain the event's container. */

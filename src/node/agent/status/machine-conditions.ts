@@ -78,7 +78,6 @@ export interface MachineConditionsOptions {
   /** Whether the agent's latest attempt to list its containers has failed. */
   readonly hasListingFailed: () => boolean
   readonly onEvent: (event: DeadlockEvent) => void
-  readonly onEngineRestarted: () => void
   /** The engine did not answer the latest probe. */
   readonly onEngineUnresponsive: () => void
   /** The conditions have changed, and the leader should learn of it soon. */

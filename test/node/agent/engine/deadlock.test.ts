@@ -56,17 +56,15 @@ t.test('a lost exit code is recognised even if no listing has failed', async (t)
   ])
   await fixture.untilState('once.service', 'active/running')
   // `docker ps` keeps showing the old states, and docker.socket queues requests until the next dockerd responds.
-  const [list, restartEngine] = [engine.list.bind(engine), engine.restartEngine.bind(engine)]
-  const staleList = engine.all
+  const [list, staleList] = [engine.list.bind(engine), engine.all]
   engine.list = async () => staleList
-  engine.restartEngine = () => {
-    const restarted = restartEngine()
-    engine.restart()
-    engine.list = list
-    return restarted
-  }
   engine.hang('deadlock')
-  await fixture.time.runFor(2 * deadlockMs)
+  await fixture.time.runFor(deadlockMs / 2)
+  // An operator restarts the engine.
+  void engine.restartEngine()
+  engine.restart()
+  engine.list = list
+  await fixture.time.runFor(deadlockMs)
   t.equal(fixture.stateText('once.service'), 'inactive/dead')
 })
 
