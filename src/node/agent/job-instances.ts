@@ -5,7 +5,7 @@
  * the unit. So a restarted agent can send the report again.
  */
 import type { ContainerSpec } from '../../base/units/container-spec.ts'
-import { describeError } from '../../base/errors.ts'
+import { describeError, isJangadaError } from '../../base/errors.ts'
 import type { UnitName } from '../../base/ids.ts'
 import {
   instanceStateDelayMs,
@@ -47,6 +47,8 @@ const retryMs = 250
 const failedPullsMax = 3
 const outputLinesMax = 1000
 const outputTimeoutMs = 5000
+/** How long a report waits for its output while the engine does not answer. A restart of the engine takes less. */
+const outputWaitMsMax = 30_000
 
 const tooLargeText =
   `its results exceed ${jobLimits.resultBytes / 2 ** 20} MiB, ${jobLimits.resultEntries} files, ` +
@@ -255,7 +257,7 @@ export class JobInstances {
       let pauseMs = askEveryMs
       try {
         if (isFirst || (await jobReports.isNeeded({ unit, hash }))) {
-          const report = await this.#collect(instance, result, container)
+          const report = await this.#collect(instance, result, container, signal)
           if (!signal.aborted) await jobReports.send(report)
         }
       } catch (error) {
@@ -270,12 +272,13 @@ export class JobInstances {
     instance: Instance,
     result: RunResult,
     container: ContainerFacts | undefined,
+    signal: AbortSignal,
   ): Promise<InstanceReport> {
     const { unit, hash, spec } = instance
     const finishedMs = container?.finishedAtMs ?? this.#options.clock.wallMs()
     const [{ files, problem }, output] = await Promise.all([
       result.kind === 'exited' ? this.#readFiles(hash) : { files: [], problem: undefined },
-      container === undefined ? '' : this.#readOutput(unit, container.id),
+      container === undefined ? '' : this.#readOutput(unit, container.id, signal),
     ])
     const timeout = `the container has not finished within ${(spec.job?.timeoutMs ?? 0) / 1000} s`
     const isFailed = result.kind !== 'exited' || isFailedRun(result, spec.container.ignoreFailure)
@@ -305,8 +308,24 @@ export class JobInstances {
     }
   }
 
-  /** The output is empty if the engine cannot provide it, for example with `--log-driver none`. */
-  async #readOutput(unit: UnitName, id: string): Promise<string> {
+  /**
+   * Waits for an engine that is restarting. The output is empty or incomplete if the engine stays down, or cannot provide
+   * it, for example with `--log-driver none`.
+   */
+  async #readOutput(unit: UnitName, id: string, signal: AbortSignal): Promise<string> {
+    const { clock, redact } = this.#options
+    const deadlineMs = clock.monotonicMs() + outputWaitMsMax
+    for (;;) {
+      const { lines, isEngineDown } = await this.#readLastLines(unit, id)
+      if (!isEngineDown || signal.aborted || clock.monotonicMs() >= deadlineMs) {
+        const text = redact(unit, lines.map((line) => `${line.text}\n`).join(''))
+        return text.slice(-jobLimits.outputLength).toWellFormed()
+      }
+      await sleep(clock, retryMs, signal)
+    }
+  }
+
+  async #readLastLines(unit: UnitName, id: string) {
     const { containers, clock, log, redact } = this.#options
     const timeout = new AbortController()
     const timer = clock.after(outputTimeoutMs, () => timeout.abort())
@@ -318,13 +337,13 @@ export class JobInstances {
         const cut = (text: string): string => redact(unit, text).slice(-jobLimits.outputLength)
         last.add(lines.map((line) => ({ ...line, text: cut(line.text) })))
       }
+      return { lines: last.lines, isEngineDown: timeout.signal.aborted }
     } catch (error) {
       log.debug('cannot read the output of an instance', { unit, cause: describeError(error) })
+      return { lines: last.lines, isEngineDown: isJangadaError(error, 'JGD_ENGINE_DOWN') }
     } finally {
       timer.cancel()
     }
-    const text = redact(unit, last.lines.map((line) => `${line.text}\n`).join(''))
-    return text.slice(-jobLimits.outputLength).toWellFormed()
   }
 
   #removeUnusedDirectories(

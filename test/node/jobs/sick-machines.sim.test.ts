@@ -15,6 +15,7 @@ import {
   waitForJob,
 } from '../../sim/helpers/job-helpers.ts'
 import { nonLeaders } from '../../sim/helpers/unit-helpers.ts'
+import { SimulatedEngine } from '../../sim/ports/engine/engine.ts'
 
 t.test('rows on an engine that hangs run elsewhere after five minutes', async (t) => {
   const cluster = await startCluster(3)
@@ -105,4 +106,23 @@ t.test('a stop does not wait for a row that waits for another machine', async (t
   await cluster.runFor(10_000)
   await changeJob(cluster, 'load', (_, found) => decideStop(found))
   t.has(await waitForJob(cluster, 'load', undefined, 5000), { state: 'stopped' })
+})
+
+t.test('a result waits for its output while the engine restarts, but not for ever', async (t) => {
+  const cluster = await startCluster(3)
+  const outputAfterOutage = async (job: string, outageMs: number) => {
+    const endMs = cluster.time.nowMs + outageMs
+    for (const { engine } of cluster.machines) {
+      const logs = SimulatedEngine.prototype.logs.bind(engine)
+      engine.logs = (...args) => {
+        if (cluster.time.nowMs >= endMs) return logs(...args)
+        throw new JangadaError('JGD_ENGINE_DOWN', 'the connection broke')
+      }
+    }
+    await startJob(cluster, job, { file: jobFile('echo hello'), table: range(1) })
+    await waitForJob(cluster, job)
+    return (await resultsOf(cluster, job)).map(({ output }) => output)
+  }
+  t.same(await outputAfterOutage('short', 10_000), ['hello\n'])
+  t.same(await outputAfterOutage('long', Infinity), [''])
 })
