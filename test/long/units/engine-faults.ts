@@ -68,7 +68,7 @@ await t.test('a service keeps its containers, and answers every request', async 
   t.same(failures, [], `none of ${sent} requests has failed`)
   t.same(await containerStarts(rack, hosts), before)
   for (const index of [1, 2, 3]) {
-    const request = `jangada compose exec --index ${index} api wget -qO- -T 10 http://api/`
+    const request = `jangada compose exec --index ${index} api timeout 10 wget -qO- http://api/`
     t.match(await api.run(request), /\w/, `replica ${index} still resolves names`)
   }
 })
