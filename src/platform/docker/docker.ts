@@ -318,7 +318,12 @@ class DockerEngine implements Containers {
       } catch (error) {
         // 304: the container is already running.
         if (statusOf(error) === 304) return
-        if (!isRuntimeUnavailable(error) || attempt === runtimeRetries.attemptsMax) throw error
+        if (!isRuntimeUnavailable(error)) {
+          if (attempt === 1) throw error
+          // The first attempt may have left a half-created task in containerd. The caller retries with a new container.
+          throw new JangadaError('JGD_ENGINE_DOWN', 'containerd has restarted', { cause: error })
+        }
+        if (attempt === runtimeRetries.attemptsMax) throw error
         await setTimeout(runtimeRetries.pauseMs)
       }
     }

@@ -17,17 +17,15 @@ const random = new SeededRandom(Number(process.argv[2] ?? 1))
 const hosts = ['n1', 'n2', 'n3']
 const rack = await startRack(t, { hosts: 4, cluster: { clusterHosts: hosts } })
 
-/** containerd is not killed, because Docker can then lose an exit code unnoticed (docs/known-limits.md). */
 const faults = [
   'kill --kill-who=main --signal=KILL docker',
-  'restart --no-block containerd',
   'kill --kill-who=main --signal=KILL jangada',
   'restart --no-block docker',
 ]
 
 /** Causes each kind of fault `rounds` times, and resolves when all engines answer again. */
-async function causeFaults(rounds: number): Promise<void> {
-  for (const fault of Array.from({ length: rounds }, () => faults).flat()) {
+async function causeFaults(kinds: readonly string[], rounds: number): Promise<void> {
+  for (const fault of Array.from({ length: rounds }, () => kinds).flat()) {
     await rack.exec(random.pick(hosts), ['systemctl', ...fault.split(' ')])
     await sleep(rack.clock, 5000)
   }
@@ -41,7 +39,8 @@ await t.test('each row of a job gets its own result, and none fails', async (t) 
   const input = `[Container]\nImage=${busyboxImage}\nExec=sh -c "echo \${N}; sleep 0.3"\n`
   await rack.sh('n1', ['sh', '-c', 'cat > /run/load.service'], { input })
   await job('start', '/run/load.service', `--range=1..${rows.length}`, '--parallel=18', '--detach')
-  await causeFaults(6)
+  // containerd is left alone, because Docker can then lose an exit code unnoticed (docs/known-limits.md).
+  await causeFaults(faults, 8)
   await t.resolves(job('wait', 'load'))
   const lines = (await job('results', 'load', '--format=json')).trim().split('\n')
   t.same(
@@ -64,7 +63,9 @@ await t.test('a service keeps its containers, and answers every request', async 
   for (const url of urls) await pageAt(rack, 'n4', url, /\w/)
   const before = await containerStarts(rack, hosts)
   const load = { client: 'n4', urls, rate: 30, answersFirst: 3 }
-  const { sent, failures } = await underLoad(rack, load, () => causeFaults(4))
+  const { sent, failures } = await underLoad(rack, load, () =>
+    causeFaults([...faults, 'restart --no-block containerd'], 4),
+  )
   t.same(failures, [], `none of ${sent} requests has failed`)
   t.same(await containerStarts(rack, hosts), before)
   for (const index of [1, 2, 3]) {

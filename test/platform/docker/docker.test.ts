@@ -271,6 +271,8 @@ t.test(
       'connection error: desc = "transport: Error while dialing dial unix /run/containerd/containerd.sock: connect: connection refused": unavailable',
     )
     await t.resolves(engine.start(ids[0]))
+    scriptedEngine.startErrors.push('transport is closing: unavailable', 'task a: already exists')
+    await t.rejects(engine.start(ids[0]), { code: 'JGD_ENGINE_DOWN' })
     scriptedEngine.startErrors.push('port is already allocated')
     await t.rejects(engine.start(ids[0]), { code: 'JGD_BAD_REQUEST' })
   },

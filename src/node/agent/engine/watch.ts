@@ -42,6 +42,8 @@ export class EngineWatch {
    */
   #firstNames = new Map<string, string>()
   #isFirstRequestDone = false
+  /** How often the connection to the engine has ended. */
+  #disconnects = 0
   #listing: Promise<void> | undefined
   #nextListing: Promise<void> | undefined
   /** Ends the current connection to the event stream. */
@@ -81,6 +83,7 @@ export class EngineWatch {
         cause = describeError(error)
       }
       if (signal.aborted) return
+      this.#disconnects += 1
       // The end of the event stream may be the only sign of a restart, because docker.socket queues requests meanwhile.
       if (this.#containers !== undefined)
         log.warn('the container engine does not answer', { cause })
@@ -119,6 +122,7 @@ export class EngineWatch {
 
   async #list(cause: ListCause): Promise<void> {
     const { containers, log } = this.#options
+    const disconnectsBefore = this.#disconnects
     let listed: readonly ContainerFacts[] | undefined
     try {
       listed = this.#withFirstNames(await containers.list(this.#label.name, this.#label.value))
@@ -127,6 +131,8 @@ export class EngineWatch {
       // `run` then connects again.
       this.#connection.abort()
     }
+    // A listing that spans a restart of the engine may show the old state. `run` lists again after it has connected.
+    if (this.#disconnects !== disconnectsBefore) return
     // This call is outside the `try`: an exception in `onChange` is a bug, not a failure of the engine.
     this.#setContainers(listed, cause)
   }

@@ -55,15 +55,18 @@ t.test('a lost exit code is recognised even if no listing has failed', async (t)
     'ExecStart=/usr/bin/docker run busybox:jangada sleep 20',
   ])
   await fixture.untilState('once.service', 'active/running')
-  // `docker ps` keeps showing the old states, and docker.socket queues requests until the next dockerd responds.
+  // docker.socket queues requests until the next dockerd responds. So a listing with old states completes late.
   const [list, staleList] = [engine.list.bind(engine), engine.all]
-  engine.list = async () => staleList
+  const slowListing = Promise.withResolvers<typeof staleList>()
+  engine.list = () => slowListing.promise
   engine.hang('deadlock')
   await fixture.time.runFor(deadlockMs / 2)
   // An operator restarts the engine.
   void engine.restartEngine()
   engine.restart()
   engine.list = list
+  await fixture.time.runFor(100)
+  slowListing.resolve(staleList)
   await fixture.time.runFor(deadlockMs)
   t.equal(fixture.stateText('once.service'), 'inactive/dead')
 })
