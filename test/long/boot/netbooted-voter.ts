@@ -79,7 +79,9 @@ const readStartCount = async (): Promise<number> => {
 await t.test('a container writes to a volume', async (t) => {
   const registryImage = await serveRegistry(rack, 'n1')
   const file = path.join(rack.spec.stateDir, 'counter.service')
-  const script = 'echo x >> /data/starts; echo start $(wc -l < /data/starts); exec sleep 1000000'
+  // Without `sync`, the power cut could lose the line.
+  const script =
+    'echo x >> /data/starts; sync; echo start $(wc -l < /data/starts); exec sleep 1000000'
   const run = `/usr/bin/docker run --init -v counter:/data ${registryImage} sh -c '${script}'`
   await writeFile(
     file,
