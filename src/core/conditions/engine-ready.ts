@@ -17,6 +17,11 @@ export const engineRetryProbeMs = 2_000
  */
 export const engineResponseTimeoutMs = 10_000
 /**
+ * If the probe succeeds, failed listings of the containers count only after this time. A listing waits for containers that
+ * are starting, so it often fails on a machine that is merely busy.
+ */
+export const failedListingsMs = 60_000
+/**
  * A recovered engine must keep answering for this long before it counts as ready. Each further failure doubles the
  * time.
  */

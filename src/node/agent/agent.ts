@@ -419,7 +419,7 @@ export class Agent {
       enginePath: this.#enginePath,
       missingMounts: () => this.#dataMounts.missingMounts(),
       unitsWithOldNameServers: () => this.#unitsWithOldNameServers(),
-      hasListingFailed: () => this.#engineWatch.isFirstRequestDone && !this.isEngineReachable,
+      unlistedForMs: () => this.#engineWatch.unlistedForMs,
       onEvent: (event) => void this.#writeEvent(event),
       onEngineUnresponsive: () => void this.#exitsWhileEngineDown.check(this.#runningContainerIds),
       onChange: () => this.#heartbeatLoop.sendSoon(),

@@ -197,7 +197,8 @@ class DockerEngine implements Containers {
         // An error with an HTTP status shows that the engine has answered, so it does not count as a hang.
         if (statusOf(error) !== undefined) continue
         // An engine that still starts containers is merely slow.
-        return { command, looksDeadlocked: looksDeadlocked && this.#startCount === startsBefore }
+        if (looksDeadlocked && this.#startCount !== startsBefore) continue
+        return { command, looksDeadlocked }
       }
     }
     return undefined

@@ -42,6 +42,7 @@ export class EngineWatch {
    */
   #firstNames = new Map<string, string>()
   #isFirstRequestDone = false
+  #unlistedSinceMs: number | undefined
   /** How often the connection to the engine has ended. */
   #disconnects = 0
   #listing: Promise<void> | undefined
@@ -61,6 +62,12 @@ export class EngineWatch {
   /** True after the first request to the engine, whether the engine answered or not. */
   get isFirstRequestDone(): boolean {
     return this.#isFirstRequestDone
+  }
+
+  /** For how long all attempts to list the containers have failed; 0 after a success. */
+  get unlistedForMs(): number {
+    const sinceMs = this.#unlistedSinceMs
+    return sinceMs === undefined ? 0 : this.#options.clock.monotonicMs() - sinceMs
   }
 
   /** Runs until `signal` aborts. Never rejects. */
@@ -153,6 +160,7 @@ export class EngineWatch {
       return
     this.#isFirstRequestDone = true
     this.#containers = containers
+    this.#unlistedSinceMs = containers === undefined ? this.#options.clock.monotonicMs() : undefined
     this.#options.onChange(cause)
   }
 }

@@ -14,6 +14,7 @@ import {
   updateEngineState,
   engineRetryProbeMs,
   engineProbeEveryMs,
+  failedListingsMs,
   initialEngineState,
 } from '../../../core/conditions/engine-ready.ts'
 import type { ActiveCondition } from '../../../core/conditions/active-condition.ts'
@@ -75,8 +76,8 @@ export interface MachineConditionsOptions {
   /** The space of the file system with the state directory. */
   readonly stateDiskSpace?: () => Promise<DiskSpace | undefined>
   readonly foreignDhcpServer?: () => ForeignServer | undefined
-  /** Whether the agent's latest attempt to list its containers has failed. */
-  readonly hasListingFailed: () => boolean
+  /** See `EngineWatch.unlistedForMs`. */
+  readonly unlistedForMs: () => number
   readonly onEvent: (event: DeadlockEvent) => void
   /** The engine did not answer the latest probe. */
   readonly onEngineUnresponsive: () => void
@@ -162,12 +163,13 @@ export class MachineConditions {
 
   /** Checks the machine once. Resolves with true if the engine answered and is ready. Otherwise `run` probes again sooner. */
   async #check(): Promise<boolean> {
-    const { containers, clock, name, hasListingFailed, onEngineUnresponsive } = this.#options
+    const { containers, clock, name, unlistedForMs, onEngineUnresponsive } = this.#options
     const sentMs = clock.monotonicMs()
     const failure = await containers.probeEngine()
     this.#deadlockWatch.update(failure?.looksDeadlocked === true)
     // A listing inspects containers, and one container that is stuck can block it. The agent then starts nothing.
-    const failedProbe = failure?.command ?? (hasListingFailed() ? 'docker inspect' : undefined)
+    const failedProbe =
+      failure?.command ?? (unlistedForMs() >= failedListingsMs ? 'docker inspect' : undefined)
     if (failedProbe !== undefined) onEngineUnresponsive()
     const nowMs = clock.monotonicMs()
     this.#engine = updateEngineState(this.#engine, { sentMs, nowMs, failedProbe }, name)

@@ -132,6 +132,8 @@ t.test('a machine whose containers cannot be listed gets no new units', async (t
   machine!.engine.hang('inspections')
   const names = [1, 2, 3].map((number) => `new-${number}.service`)
   for (const name of names) await startUnit(cluster, name, plainUnit)
+  await cluster.runFor(50_000)
+  t.same(conditionsOf(cluster, machine!), [], 'a busy machine can be this slow')
   t.ok(await waitForConditions(cluster, machine!, ['EngineReady=false']))
   await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   t.match(await eventMessages(cluster, 'machine.condition'), [/has not answered "docker inspect"/])
