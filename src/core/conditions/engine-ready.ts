@@ -109,7 +109,7 @@ const notReady = (failedProbe: string, name: string): ActiveCondition => ({
   type: 'EngineReady',
   reason: 'EngineUnresponsive',
   message:
-    `the container engine of ${name} has not answered "${failedProbe}" for ${engineResponseTimeoutMs / 1000} s. ` +
+    `the container engine of ${name} has not answered "${failedProbe}" for at least ${engineResponseTimeoutMs / 1000} s. ` +
     'Its containers keep running; units that have not started there move to other machines. ' +
     'Next: run "systemctl restart docker" on that machine',
 })

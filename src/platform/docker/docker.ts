@@ -1,7 +1,6 @@
 /**
  * Implements `ports/Containers` with a Docker engine, through its HTTP API on a unix socket.
  */
-import { setTimeout } from 'node:timers/promises'
 import type Docker from 'dockerode'
 import { JangadaError } from '../../base/errors.ts'
 import { type ContainerSpec, keptVolumePrefix } from '../../base/units/container-spec.ts'
@@ -54,8 +53,11 @@ export const defaultDockerSocket = '/var/run/docker.sock'
 const parallelRequestsMax = 8
 /** The time limit from SIGKILL until the engine reports the container's exit. */
 const killTimeoutMs = 30_000
-/** A start waits this long for containerd, which is briefly gone whenever its package is upgraded. */
-const runtimeRetries = { attemptsMax: 20, pauseMs: 500 }
+/**
+ * containerd is briefly gone whenever its package is upgraded. So this many starts in a row that cannot reach it count as an
+ * outage of the engine, and are repeated. Further ones fail, because no probe shows that containerd stays away.
+ */
+const runtimeFailuresMax = 40
 /** How many characters to keep from a health check's output. The engine has the same limit. */
 const healthOutputMax = 4096
 
@@ -122,6 +124,7 @@ class DockerEngine implements Containers {
   readonly #logs: DockerLogs
   #liveRestore = false
   #startCount = 0
+  #runtimeFailuresInARow = 0
   /** Read by `info`, which the agent calls after each start of dockerd. dockerd keeps these settings until it restarts. */
   #settings: EngineSettings | undefined
   /** The path at which this process sees the engine's `/` directory. */
@@ -308,25 +311,20 @@ class DockerEngine implements Containers {
   }
 
   async start(id: string): Promise<void> {
-    for (let attempt = 1; ; attempt += 1) {
-      this.#inspected.delete(id)
-      try {
-        await this.#connection.change((docker, abortSignal) =>
-          docker.getContainer(id).start({ abortSignal }),
-        )
-        this.#startCount += 1
-        return
-      } catch (error) {
-        // 304: the container is already running.
-        if (statusOf(error) === 304) return
-        if (!isRuntimeUnavailable(error)) {
-          if (attempt === 1) throw error
-          // The first attempt may have left a half-created task in containerd. The caller retries with a new container.
-          throw new JangadaError('JGD_ENGINE_DOWN', 'containerd has restarted', { cause: error })
-        }
-        if (attempt === runtimeRetries.attemptsMax) throw error
-        await setTimeout(runtimeRetries.pauseMs)
-      }
+    this.#inspected.delete(id)
+    try {
+      await this.#connection.change((docker, abortSignal) =>
+        docker.getContainer(id).start({ abortSignal }),
+      )
+      this.#startCount += 1
+      this.#runtimeFailuresInARow = 0
+    } catch (error) {
+      // 304: the container is already running.
+      if (statusOf(error) === 304) return
+      if (!isRuntimeUnavailable(error)) throw error
+      this.#runtimeFailuresInARow += 1
+      if (this.#runtimeFailuresInARow > runtimeFailuresMax) throw error
+      throw new JangadaError('JGD_ENGINE_DOWN', 'containerd does not answer', { cause: error })
     }
   }
 

@@ -262,21 +262,24 @@ t.test('a missing volume plugin is not reported as a missing image', async (t) =
   await t.rejects(engine.create('web', { Image: 'app' }), { code: 'JGD_BAD_REQUEST' })
 })
 
-t.test(
-  'a start waits while containerd restarts, and fails at once for other reasons',
-  async (t) => {
-    const { scriptedEngine, engine } = await startEngine(t)
-    scriptedEngine.startErrors.push(
-      'transport is closing: unavailable',
-      'connection error: desc = "transport: Error while dialing dial unix /run/containerd/containerd.sock: connect: connection refused": unavailable',
-    )
-    await t.resolves(engine.start(ids[0]))
-    scriptedEngine.startErrors.push('transport is closing: unavailable', 'task a: already exists')
-    await t.rejects(engine.start(ids[0]), { code: 'JGD_ENGINE_DOWN' })
-    scriptedEngine.startErrors.push('port is already allocated')
-    await t.rejects(engine.start(ids[0]), { code: 'JGD_BAD_REQUEST' })
-  },
-)
+t.test('a restart of containerd is an outage, but a long absence fails the start', async (t) => {
+  const { scriptedEngine, engine } = await startEngine(t)
+  const resultsOf = async (messages: readonly string[]): Promise<unknown[]> => {
+    const codes: unknown[] = []
+    for (const message of messages) {
+      scriptedEngine.startErrors.push(message)
+      await engine.start(ids[0]).catch((error: { code: string }) => codes.push(error.code))
+    }
+    return codes
+  }
+  const refused =
+    'connection error: desc = "transport: Error while dialing dial unix /run/containerd/containerd.sock: connect: connection refused": unavailable'
+  const messages = ['transport is closing: unavailable', refused, 'port is already allocated']
+  t.same(await resultsOf(messages), ['JGD_ENGINE_DOWN', 'JGD_ENGINE_DOWN', 'JGD_BAD_REQUEST'])
+  t.equal((await resultsOf(Array<string>(40).fill(refused))).at(-1), 'JGD_BAD_REQUEST')
+  await engine.start(ids[0])
+  t.same(await resultsOf([refused]), ['JGD_ENGINE_DOWN'], 'a successful start resets the count')
+})
 
 t.test('the variables of a container are not in the URL, which an engine may log', async (t) => {
   const { scriptedEngine, engine } = await startEngine(t)

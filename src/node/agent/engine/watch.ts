@@ -99,7 +99,10 @@ export class EngineWatch {
     }
   }
 
-  /** Lists the containers. Resolves when a listing that began after this call is complete. Never rejects. */
+  /**
+   * Lists the containers. When it resolves, `containers` is a listing that began after this call, or undefined. Never
+   * rejects.
+   */
   refresh(cause: ListCause = 'engine'): Promise<void> {
     if (this.#listing === undefined) {
       this.#listing = this.#list(cause).finally(() => {
@@ -136,7 +139,7 @@ export class EngineWatch {
     } catch (error) {
       log.warn('cannot list the containers', { cause: describeError(error) })
       // `run` then connects again.
-      this.#connection.abort()
+      if (this.#disconnects === disconnectsBefore) this.#connection.abort()
     }
     // A listing that spans a restart of the engine may show the old state. `run` lists again after it has connected.
     if (this.#disconnects !== disconnectsBefore) return

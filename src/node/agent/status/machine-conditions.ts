@@ -79,7 +79,7 @@ export interface MachineConditionsOptions {
   /** See `EngineWatch.unlistedForMs`. */
   readonly unlistedForMs: () => number
   readonly onEvent: (event: DeadlockEvent) => void
-  /** The engine did not answer the latest probe. */
+  /** The engine did not answer the latest probe or listing. */
   readonly onEngineUnresponsive: () => void
   /** The conditions have changed, and the leader should learn of it soon. */
   readonly onChange: () => void
@@ -170,7 +170,7 @@ export class MachineConditions {
     // A listing inspects containers, and one container that is stuck can block it. The agent then starts nothing.
     const failedProbe =
       failure?.command ?? (unlistedForMs() >= failedListingsMs ? 'docker inspect' : undefined)
-    if (failedProbe !== undefined) onEngineUnresponsive()
+    if (failure !== undefined || unlistedForMs() > 0) onEngineUnresponsive()
     const nowMs = clock.monotonicMs()
     this.#engine = updateEngineState(this.#engine, { sentMs, nowMs, failedProbe }, name)
     await this.#checkHost(nowMs)
