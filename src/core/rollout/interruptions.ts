@@ -5,7 +5,7 @@
  */
 import type { UpdateRule } from '../../base/units/placement-rules.ts'
 
-/** What an update does to a unit that has a healthy container. */
+/** The effect of an update on a unit's healthy container. */
 export type Effect =
   /** The container keeps running, or is replaced at its turn. */
   | { readonly kind: 'none' }

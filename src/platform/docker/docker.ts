@@ -123,7 +123,9 @@ class DockerEngine implements Containers {
   readonly #images: DockerImages
   readonly #logs: DockerLogs
   #liveRestore = false
+  /** The number of successful container starts. */
   #startCount = 0
+  /** The number of starts that could not reach containerd since the last successful one. */
   #runtimeFailuresInARow = 0
   /** Read by `info`, which the agent calls after each start of dockerd. dockerd keeps these settings until it restarts. */
   #settings: EngineSettings | undefined

@@ -27,6 +27,8 @@ class ScriptedEngine {
   readonly signals: string[] = []
   /** The engine refuses every new container with this message and the status 404. */
   createError = ''
+  /** If set, a request for the networks gets no response: its connection ends when this function has resolved. */
+  whileNetworksHang: (() => Promise<void>) | undefined
   /** The engine fails the next starts with these messages and the status 500. */
   readonly startErrors: string[] = []
   /** The result of the health checks of all containers. Undefined if they have no check. */
@@ -123,6 +125,8 @@ class ScriptedEngine {
     } else if (pathname.endsWith('/containers/create')) {
       response.statusCode = 404
       json({ message: this.createError })
+    } else if (pathname.endsWith('/networks') && this.whileNetworksHang !== undefined) {
+      void this.whileNetworksHang().then(() => response.destroy())
     } else if (what === 'start') {
       const message = this.startErrors.shift()
       if (message === undefined) response.writeHead(204).end()
@@ -279,6 +283,20 @@ t.test('a restart of containerd is an outage, but a long absence fails the start
   t.equal((await resultsOf(Array<string>(40).fill(refused))).at(-1), 'JGD_BAD_REQUEST')
   await engine.start(ids[0])
   t.same(await resultsOf([refused]), ['JGD_ENGINE_DOWN'], 'a successful start resets the count')
+})
+
+t.test('an engine looks deadlocked if only its networks hang, and nothing starts', async (t) => {
+  const { scriptedEngine, engine } = await startEngine(t)
+  t.equal(await engine.probeEngine(), undefined)
+  scriptedEngine.whileNetworksHang = () => Promise.resolve()
+  t.same(await engine.probeEngine(), { command: 'docker network ls', looksDeadlocked: true })
+  scriptedEngine.whileNetworksHang = () => engine.start(ids[0])
+  t.equal(await engine.probeEngine(), undefined, 'an engine that starts containers is only slow')
+})
+
+t.test('an engine that is not docker.service is never restarted', async (t) => {
+  const { engine } = await startEngine(t)
+  await t.rejects(engine.restartEngine(), { message: /is not the socket of docker.service/ })
 })
 
 t.test('the variables of a container are not in the URL, which an engine may log', async (t) => {
