@@ -105,10 +105,11 @@ function sorted(key: string, list: readonly unknown[]): readonly unknown[] {
 }
 
 /**
- * Later versions of the Docker CLI send these flags differently: 25 sends the MAC address for each network, and
- * 25.0 to 27.1 drop the device limits (findings/docker-26-ignores-device-limits.sh).
+ * Later versions of the Docker CLI send these flags differently: 25 sends the MAC address for each network, 25.0 to 27.1
+ * drop the device limits (findings/docker-26-ignores-device-limits.sh), and 28 sorts capabilities and adds `CAP_`.
  */
 const flagsChangedLater = [
+  '--cap-add',
   '--mac-address',
   '--device-read-bps',
   '--device-write-bps',
