@@ -36,6 +36,12 @@ export const blobImageName = (name: string, digest: string): string =>
 export const blobOfImage = (image: string): string | undefined =>
   image.startsWith(`${blobRegistry}/`) ? /:([0-9a-f]{64})$/.exec(image)?.[1] : undefined
 
+/** Shortens the name of an image that is stored in a blob, for progress messages. Other names stay as they are. */
+export const readableImageName = (image: string): string =>
+  blobOfImage(image) === undefined
+    ? image
+    : image.slice(blobRegistry.length + 1, image.lastIndexOf(':'))
+
 /** The owner and the permissions of a file. */
 export interface FileAccess {
   readonly mode: number

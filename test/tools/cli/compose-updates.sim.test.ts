@@ -107,6 +107,19 @@ t.test(
   },
 )
 
+t.test('the progress of a global service has one line for each machine', async (t) => {
+  const { up } = await startShop(t, pauses)
+  const agent = (version: string) => ({
+    agent: { ...web(version, {}), deploy: { mode: 'global' } },
+  })
+  const { text } = await up(web('v1', pauses), '', agent('v1'))
+  const healthy = text.match(/(?<=^agent on )\w+(?=: running \(healthy\)$)/gm)
+  t.same(healthy?.toSorted(), ['m1', 'm2', 'm3'])
+  t.match(text, /^agent +m1 .*\nagent +m2 .*\nagent +m3 /m, 'the table is sorted by machine')
+  const failure = await up(web('v1', pauses), '', agent('unhealthy'))
+  t.match(failure.text, /^agent on m\d has failed: running \(unhealthy\)[^;]*\nnext:/m)
+})
+
 t.test(
   '"up" refuses an update that no machine can run, and moves replicas if other machines can',
   async (t) => {
@@ -181,7 +194,7 @@ t.test('"up" reports a replacement that fails on its new machine', async (t) => 
   })
   const { up, fewestHealthy } = await startShop(t, on('ssd'))
   const result = await up(web('v2', on('hdd'), { command: ['false'] }))
-  t.match(result, { code: 1, text: /web-1 has failed/ })
+  t.match(result, { code: 1, text: /web-1 on m2 has failed/ })
   t.equal(fewestHealthy(), 3)
 })
 

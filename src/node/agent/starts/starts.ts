@@ -1,4 +1,5 @@
 /** Starts a unit within `TimeoutStartSec=`: pulls missing images, creates the container and starts it. */
+import { readableImageName } from '../../../base/units/blobs.ts'
 import type { ContainerSpec } from '../../../base/units/container-spec.ts'
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { UnitName } from '../../../base/ids.ts'
@@ -427,8 +428,9 @@ export class Starts {
   /** Copies an image from another machine, or else pulls it. */
   async #fetchMissing(image: string, attempt: PullContext): Promise<void> {
     const { signal, timeout, report } = attempt
-    const onProgress = (text: string): void => report('pulling', `${image}: ${text}`)
-    report('pulling', image)
+    const shown = readableImageName(image)
+    const onProgress = (text: string): void => report('pulling', `${shown}: ${text}`)
+    report('pulling', shown)
     // The copy may be slower than a pull, and must not use up the unit's start timeout. It has its own timeouts.
     timeout.pause()
     const isCopied = await rejectOnAbort(
@@ -452,7 +454,7 @@ export class Starts {
     const pullNow = async (progress = (): void => undefined): Promise<void> => {
       signal.throwIfAborted()
       if (spec.timeoutCoversPulls) timeout.resume()
-      attempt.report('pulling', image)
+      attempt.report('pulling', readableImageName(image))
       const remainingMs = spec.timeoutCoversPulls ? Math.max(1, timeout.remainingMs) : Infinity
       await pull(image, {
         limits: { ...limits, totalMs: Math.min(limits.totalMs, remainingMs) },

@@ -73,7 +73,14 @@ export function printContainers(
     { name: 'ports', cell: portsOf },
     { name: 'status', cell: statusText, colour: stateColour },
   ]
-  const rows = project.units.filter(({ service }) => services.some(({ name }) => name === service))
+  const listed = project.units.filter(({ service }) =>
+    services.some(({ name }) => name === service),
+  )
+  const rows = [...Map.groupBy(listed, ({ name }) => name).values()].flatMap((copies) =>
+    copies.toSorted((a, b) =>
+      (a.machineName ?? '').localeCompare(b.machineName ?? '', 'en', { numeric: true }),
+    ),
+  )
   printTable(args, columns, rows, `The project ${project.name} has no containers.`)
   if (args.legend) args.environment.stderr(canaryLines(services))
   const example = rows.find((row) => row.machineAddress !== null && portsOf(row).includes('*'))

@@ -121,16 +121,32 @@ async function followRollback(
   await finishDeployment(args, node, { project, response, services, start })
 }
 
+/** A container as the progress shows it. `name` includes the machine if the unit has containers on several machines. */
+interface ContainerStatus {
+  readonly name: string
+  readonly machine: string | null
+  readonly text: string
+}
+
+interface SeenUnit {
+  /** The statuses of all its containers, to notice changes. */
+  readonly summary: string
+  /** The container that is furthest from being ready. */
+  readonly worst: ContainerStatus
+  /** The number of restarts when the wait began. */
+  readonly restarts: number
+}
+
 class RolloutWait {
   readonly #args: WaitArguments
   readonly #node: NodeClient
   readonly #project: string
   readonly #mustKeepRunning: ReadonlySet<string>
   #units: readonly DeployedUnit[]
-  /** Keyed by unit: its last status, and its number of restarts when the wait began. */
-  readonly #seen = new Map<string, { readonly text: string; readonly restarts: number }>()
+  /** Keyed by unit. */
+  readonly #seen = new Map<string, SeenUnit>()
   /** Keyed by unit: its last status with a failure reason. A restarting container shows that reason only briefly. */
-  readonly #problems = new Map<string, string>()
+  readonly #problems = new Map<string, ContainerStatus>()
   /** The printed lines, with numbers stripped. Otherwise a pull or a restart loop would print many similar lines. */
   readonly #printed = new Set<string>()
   #changedMs: number
@@ -202,24 +218,28 @@ class RolloutWait {
   }
 
   #update(unit: DeployedUnit, rows: readonly UnitRow[]): Outcome {
-    const { environment } = this.#args
     const current = rows.filter(({ hash }) => hash === unit.hash)
     const seen = this.#seen.get(unit.name)
     const restarts = Math.max(0, ...current.map((row) => row.restarts))
-    const text = [...new Set(current.map(statusText))].join('; ')
-    if (text !== '' && text !== seen?.text) {
-      this.#seen.set(unit.name, { text, restarts: seen?.restarts ?? restarts })
-      this.#changedMs = environment.monotonicMs()
-      if (current.some(({ sub }) => sub === 'auto-restart')) this.#problems.set(unit.name, text)
-      if (seen !== undefined || unit.change !== 'none') this.#print(unit, text)
+    const statusOf = (row: UnitRow) => this.#statusOf(row, rows.length > 1)
+    const statuses = current.map(statusOf)
+    const summary = statuses.map(({ name, text }) => `${name}: ${text}`).join('\n')
+    const restarting = current.find(({ sub }) => sub === 'auto-restart')
+    const first = (outcome: Outcome) => current.find((row) => outcomeOf(row) === outcome)
+    const worst = first('failed') ?? restarting ?? first('waiting') ?? current[0]
+    if (worst !== undefined && summary !== seen?.summary) {
+      const restartsBefore = seen?.restarts ?? restarts
+      this.#seen.set(unit.name, { summary, worst: statusOf(worst), restarts: restartsBefore })
+      this.#changedMs = this.#args.environment.monotonicMs()
+      if (restarting !== undefined) this.#problems.set(unit.name, statusOf(restarting))
+      if (seen !== undefined || unit.change !== 'none') this.#print(unit, statuses)
     }
     if (restarts - (seen?.restarts ?? restarts) >= restartsMax) return 'failed'
     const mayEnd = unit.change !== 'replaced' || !this.#mustKeepRunning.has(unit.name)
-    if (!mayEnd && current.some((row) => row.active === 'inactive' && hasEnded(row))) {
-      this.#problems.set(
-        unit.name,
-        'it has exited with 0, although its earlier version kept running',
-      )
+    const ended = current.find((row) => row.active === 'inactive' && hasEnded(row))
+    if (!mayEnd && ended !== undefined) {
+      const text = 'it has exited with 0, although its earlier version kept running'
+      this.#problems.set(unit.name, { ...statusOf(ended), text })
       return 'failed'
     }
     const outcomes = current.map(outcomeOf)
@@ -229,20 +249,28 @@ class RolloutWait {
       : 'waiting'
   }
 
-  #print({ name }: DeployedUnit, text: string): void {
+  #statusOf(row: UnitRow, namesMachine: boolean): ContainerStatus {
+    const where = namesMachine && row.machineName !== null ? ` on ${row.machineName}` : ''
+    const name = containerName(this.#project, row.name) + where
+    return { name, machine: row.machine, text: statusText(row) }
+  }
+
+  #print(unit: DeployedUnit, statuses: readonly ContainerStatus[]): void {
     const { environment, json } = this.#args
-    const key = `${name} ${text.replaceAll(/[\d.]+/g, '')}`
-    if (json || this.#printed.has(key)) return
-    this.#printed.add(key)
-    environment.stderr(`${containerName(this.#project, name)}: ${text}\n`)
+    for (const { name, machine, text } of statuses) {
+      const key = `${unit.name} ${machine} ${text.replaceAll(/[\d.]+/g, '')}`
+      if (json || this.#printed.has(key)) continue
+      this.#printed.add(key)
+      environment.stderr(`${name}: ${text}\n`)
+    }
   }
 
   #giveUp({ name, service }: DeployedUnit, what: string): WaitResult {
-    const last = this.#seen.get(name)?.text ?? 'unknown'
-    const status = last.includes(': ') ? last : (this.#problems.get(name) ?? last)
-    this.#args.environment.stderr(
-      `${containerName(this.#project, name)} ${what}: ${status.replace(/^failed: /, '')}\n`,
-    )
+    const unknown = { name: containerName(this.#project, name), text: 'unknown' }
+    const last = this.#seen.get(name)?.worst ?? unknown
+    const status = last.text.includes(': ') ? last : (this.#problems.get(name) ?? last)
+    const reason = status.text.replace(/^failed: /, '')
+    this.#args.environment.stderr(`${status.name} ${what}: ${reason}\n`)
     return { code: 1, failed: service }
   }
 
