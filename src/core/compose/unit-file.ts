@@ -66,6 +66,12 @@ export function changesNetwork(before: string, after: string): boolean {
   return networksOf(after).some(([line, name]) => (earlier.get(name) ?? line) !== line)
 }
 
+/** The services that the unit file of a service names in `DependsOn=`. */
+export const dependenciesOfFile = (project: string, file: string): readonly string[] =>
+  [...file.matchAll(/^DependsOn=([\w.-]+)@?\.service:/gm)].map(([, prefix = '']) =>
+    prefix.slice(`${project}-`.length),
+  )
+
 /**
  * `up --force-recreate` changes the file of a service, as `kubectl rollout restart` does, so that the containers are
  * replaced as in any update. The added line becomes part of the file's last section.

@@ -329,6 +329,28 @@ t.test('"stop" stops the other containers if one was destroyed by hand', async (
   t.match(await compose('stop'), { code: 0, err: 'web-1: stopped' })
 })
 
+t.test('"down" does not stop a dependent unit that was replaced by hand', async (t) => {
+  const { node, write, compose, jangada } = await setUpShop(t)
+  write('web: {image: "web:1", depends_on: [db]}', db)
+  await compose('up')
+  const file = (await jangada('cat shop-web@1')).out.replace('web:1', 'web:patched')
+  await node.ask('PUT', '/v1/units/shop-web@1.service', { file, replace: true })
+  t.match(await compose('down'), { code: 0 })
+  t.match((await jangada('unit-files --fields unit,dstate')).out, /shop-web@1\S* +launched/)
+})
+
+t.test(
+  '"stop" leaves the dependencies of a service that another command has started',
+  async (t) => {
+    const { write, compose } = await setUpShop(t)
+    write('web: {image: "web:1", depends_on: [db]}', db)
+    await compose('up')
+    const start = beforeRequest('GET', '/v1/units', () => compose('start'))
+    t.match(await compose('stop', start), { code: 1, err: 'were not stopped: db' })
+    t.match((await compose('ps')).out, /db-1 .*running/)
+  },
+)
+
 t.test('"down" never deletes data', async (t) => {
   const { write, compose } = await setUpShop(t)
   write(db)

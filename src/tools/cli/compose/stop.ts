@@ -1,8 +1,11 @@
 /** The commands that stop the containers of a project, or start them again: `down`, `stop`, `start` and `restart`. */
 import { isJangadaError } from '../../../base/errors.ts'
 import { jobNameOf } from '../../../base/units/jobs.ts'
-import { unitsOfService } from '../../../base/units/projects.ts'
+import { filesOfService, unitsOfService } from '../../../base/units/projects.ts'
+import { stopOrder } from '../../../core/compose/stop-order.ts'
 import { jobDescription, oneOffDescription } from '../../../core/compose/unit-file.ts'
+import { parseOptions, unitHash } from '../../../core/units/syntax/options.ts'
+import type { ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
@@ -25,15 +28,16 @@ const listLagMsMax = 5000
 
 /**
  * Waits until no reachable machine has a container of these units. Stops waiting for a unit that another command has
- * started again. Resolves with false after a timeout or Ctrl-C.
+ * started again, and then resolves with `cancelled`, as after Ctrl-C.
  */
 async function waitUntilStopped(
   args: WaitArguments,
   node: NodeClient,
   project: string,
   units: readonly string[],
-): Promise<boolean> {
+): Promise<'stopped' | 'timeout' | 'cancelled'> {
   const { environment, json } = args
+  let isStartedAgain = false
   const remaining = new Set(units)
   const startMs = environment.monotonicMs()
   const endMs = startMs + args['wait-timeout'] * 1000
@@ -52,6 +56,7 @@ async function waitUntilStopped(
           `${containerName(project, unit)}: another command has started it again\n`,
         )
         args.setExitCode(1)
+        isStartedAgain = true
         continue
       }
       if (hasContainer) continue
@@ -61,13 +66,13 @@ async function waitUntilStopped(
         : 'stopped'
       if (!json) environment.stderr(`${containerName(project, unit)}: ${text}\n`)
     }
-    if (remaining.size === 0) return true
+    if (remaining.size === 0) return isStartedAgain ? 'cancelled' : 'stopped'
     if (environment.signal.aborted || environment.monotonicMs() >= endMs) break
     await environment.sleep(pollMs)
   }
   environment.stderr(`these have not stopped yet: ${[...remaining].join(', ')}\n`)
   args.setExitCode(1)
-  return false
+  return isStartedAgain || environment.signal.aborted ? 'cancelled' : 'timeout'
 }
 
 export const down = defineCommand({
@@ -93,18 +98,20 @@ export const down = defineCommand({
     }
     const [node, project] = [openNode(args), await projectNameOf(args)]
     const hasRemovedOneOffs = await removeOrReportOneOffs(args, node, project)
+    const dependents = args.wait ? await stopDependents(args, node, project) : undefined
+    if (dependents?.isCancelled === true) {
+      args.environment.stderr(`The project ${project} is not removed. Run "down" again\n`)
+      return
+    }
     const response = await node.deleteProject(project).catch((error: unknown) => {
       // `compose run` works without a deployed project, so "not found" is fine if one-off containers were removed.
       if (hasRemovedOneOffs && isJangadaError(error, 'JGD_NOT_FOUND')) return { units: [] }
       throw error
     })
-    if (args.wait)
-      await waitUntilStopped(
-        args,
-        node,
-        project,
-        response.units.map(({ name }) => name),
-      )
+    const others = response.units.flatMap(({ name }) =>
+      dependents?.units.includes(name) ? [] : name,
+    )
+    if (args.wait) await waitUntilStopped(args, node, project, others)
     if (args.json) printJson(args.environment, response)
     else
       args.environment.stderr(
@@ -141,29 +148,107 @@ async function removeOrReportOneOffs(
   return removeOrphans === true && oneOffs.length > 0
 }
 
-async function stopServices(
-  args: WaitArguments & { services: string[] },
+interface StopPlan {
+  /** The services to stop, in the stages of `stopOrder`. */
+  readonly stages: readonly (readonly ServiceRecord[])[]
+  /** The services that the caller stops afterwards. */
+  readonly later?: readonly ServiceRecord[]
+  readonly unitsOf: (service: ServiceRecord) => readonly string[]
+}
+
+interface StopResult {
+  /** The units whose stop was requested. */
+  readonly units: readonly string[]
+  readonly isCancelled: boolean
+}
+
+/**
+ * Stops one stage after another. A timeout does not keep the later stages from stopping. After Ctrl-C or an error they
+ * keep running, because a container that is still stopping may need them.
+ */
+async function stopInStages(
+  args: WaitArguments,
   node: NodeClient,
   project: string,
-): Promise<readonly string[]> {
+  { stages, later = [], unitsOf }: StopPlan,
+): Promise<StopResult> {
+  const requested: string[] = []
+  let untouched = [...stages.flat(), ...later].map(({ name }) => name)
+  try {
+    for (const stage of stages) {
+      const units = (await pauseAutoscalers(node, project, stage)).flatMap(unitsOf)
+      // Use `loaded`, not `inactive`: the units stay placed, and start again on the same machines.
+      for (const unit of units) {
+        await requestState(node, unit, 'loaded').catch((error: unknown) => {
+          // A user may have destroyed the unit.
+          if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN')) throw error
+        })
+      }
+      requested.push(...units)
+      untouched = untouched.slice(stage.length)
+      if (args.wait && (await waitUntilStopped(args, node, project, units)) === 'cancelled')
+        return { units: requested, isCancelled: true }
+    }
+    untouched = []
+    return { units: requested, isCancelled: false }
+  } finally {
+    if (requested.length > 0 && untouched.length > 0)
+      args.environment.stderr(`these services were not stopped: ${untouched.join(', ')}\n`)
+  }
+}
+
+/** Resolves with the current records of the services, whose number of replicas no autoscaler changes any more. */
+async function pauseAutoscalers(
+  node: NodeClient,
+  project: string,
+  services: readonly ServiceRecord[],
+): Promise<readonly ServiceRecord[]> {
+  const names = services.map(({ name }) => name)
   let revision = await readRevision(node, project)
-  const names = chooseServices(revision, args.services).map(({ name }) => name)
   if (names.some((name) => revision.autoscaled?.includes(name))) {
     await node.pauseProjectAutoscalers(project, { services: names })
     // An autoscaler may have added units just before its pause.
     revision = await readRevision(node, project)
   }
-  const services = chooseServices(revision, args.services)
-  const units = services.flatMap((service) => unitsOfService(project, service))
-  // Use `loaded`, not `inactive`: the units stay placed, and start again on the same machines.
-  for (const unit of units) {
-    await requestState(node, unit, 'loaded').catch((error: unknown) => {
-      // A user may have destroyed the unit.
-      if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN')) throw error
+  return revision.services.filter(({ name }) => names.includes(name))
+}
+
+/** The first step of `down`: stops all stages but the last, which the removal of the project stops. */
+async function stopDependents(
+  args: WaitArguments,
+  node: NodeClient,
+  project: string,
+): Promise<StopResult> {
+  const { services } = await readRevision(node, project).catch((error: unknown) => {
+    // A failed first deployment leaves secrets without a revision, and `down` must remove them.
+    if (isJangadaError(error, 'JGD_NOT_FOUND')) return { services: [] }
+    throw error
+  })
+  const stages = stopOrder(project, services)
+  const { unitFiles } = await node.listUnitFiles()
+  // A unit whose file was replaced by hand no longer belongs to the project, and keeps running.
+  const unitsOf = (service: ServiceRecord): readonly string[] =>
+    [...filesOfService(project, service)].flatMap(([unit, file]) => {
+      const hash = unitFiles.find(({ name }) => name === unit)?.hash
+      return hash === unitHash(parseOptions(file).options) ? unit : []
     })
-  }
-  if (args.wait) await waitUntilStopped(args, node, project, units)
-  return units
+  const plan = { stages: stages.slice(0, -1), later: stages.at(-1) ?? [], unitsOf }
+  return stopInStages(args, node, project, plan)
+}
+
+async function stopServices(
+  args: WaitArguments & { services: string[] },
+  node: NodeClient,
+  project: string,
+): Promise<readonly string[]> {
+  const revision = await readRevision(node, project)
+  const chosen = chooseServices(revision, args.services)
+  // Order all services, because a chosen service may depend on another through one that keeps running.
+  const stages = stopOrder(project, revision.services)
+    .map((stage) => stage.filter((service) => chosen.includes(service)))
+    .filter((stage) => stage.length > 0)
+  const unitsOf = (service: ServiceRecord): readonly string[] => unitsOfService(project, service)
+  return (await stopInStages(args, node, project, { stages, unitsOf })).units
 }
 
 async function startServices(

@@ -1,0 +1,137 @@
+/** `compose stop`, `restart` and `down` stop a service before its dependencies, in a simulated cluster. */
+import path from 'node:path'
+import t, { type Test } from 'tap'
+import { projectFiles } from '../../../src/platform/files/project-files.ts'
+import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
+import { runCli } from '../../../src/tools/cli/main.ts'
+import { SimulatedCluster } from '../../sim/cluster.ts'
+import { clusterInvariants } from '../../sim/invariants/all.ts'
+import { testEnvironment } from './fixture.ts'
+import { simulatedEnvironment } from './simulated-environment.ts'
+
+const image = 'busybox:jangada'
+/** Only `db` exits on SIGTERM. Without an order, it would stop first, and `web` last. */
+const services = {
+  db: { image, init: true },
+  api: { image, stop_grace_period: '1s', depends_on: ['db'] },
+  web: { image, stop_grace_period: '4s', depends_on: ['api'] },
+}
+
+async function startShop(t: Test, mode = '--no-spread', changes: object = {}) {
+  const running = () =>
+    cluster.machines.flatMap((machine) =>
+      machine.engine.running.map(({ id, labels }) => ({
+        id,
+        machine,
+        service: labels['com.docker.compose.service'],
+      })),
+    )
+  /** The services, in the order in which their containers have stopped. */
+  const stopped: unknown[] = []
+  let before: ReturnType<typeof running> = []
+  const recordStops = (): void => {
+    const now = running()
+    for (const { id, service } of before)
+      if (!now.some((each) => each.id === id)) stopped.push(service)
+    before = now
+  }
+  const cluster: SimulatedCluster = new SimulatedCluster({
+    seed: 3,
+    shape: { machines: 3, voters: 3 },
+    invariants: [...clusterInvariants, () => ({ name: 'stops', always: recordStops })],
+  })
+  const file = { name: 'shop', services: { ...services, ...changes } }
+  const directory = t.testdir({ 'compose.yaml': JSON.stringify(file) })
+  const compose = async (words: string, environment: Partial<CliEnvironment> = {}) => {
+    let text = ''
+    const print = (more: string) => void (text += more)
+    const code = await runCli(`compose ${words}`.split(' '), {
+      ...testEnvironment(path.join(directory, 'socket'), new Map()),
+      ...simulatedEnvironment(cluster),
+      ...{ stdout: print, stderr: print },
+      projectFiles: async () => ({ ...projectFiles(directory), variables: {} }),
+      ...environment,
+    } as CliEnvironment)
+    return { code, text }
+  }
+  /** Presses Ctrl-C during the command's first pause. */
+  const interrupt = (words: string) => {
+    const controller = new AbortController()
+    const sleep = (ms: number) => {
+      controller.abort()
+      return cluster.runFor(ms)
+    }
+    return compose(words, { signal: controller.signal, sleep })
+  }
+  if (!(await cluster.start())) throw new Error('the cluster did not start')
+  // The leader raises the feature level meanwhile.
+  await cluster.runFor(3000)
+  t.has(await compose(`up ${mode}`), { code: 0 })
+  return { cluster, compose, interrupt, running, stopped }
+}
+
+for (const mode of ['--no-spread', '--spread']) {
+  t.test(`a service stops before its dependencies (${mode})`, async (t) => {
+    const { compose, stopped } = await startShop(t, mode)
+    for (const command of ['restart', 'stop', 'down']) {
+      t.has(await compose('start'), { code: 0 })
+      t.has(await compose(command), { code: 0 })
+      t.same(stopped.splice(0), ['web', 'api', 'db'], command)
+    }
+  })
+}
+
+t.test('the order holds across a service that keeps running', async (t) => {
+  const { compose, stopped } = await startShop(t)
+  await compose('stop db web')
+  t.same(stopped, ['web', 'db'])
+})
+
+t.test('a container on a lost machine does not delay its dependencies', async (t) => {
+  const web = { ...services.web, deploy: { mode: 'global' } }
+  const { cluster, compose, running } = await startShop(t, '--spread', { web })
+  cluster.machines[2]!.crash()
+  await cluster.runFor(8000)
+  t.match(await compose('down'), { code: 0, text: 'web: stops when its machine is back' })
+  const left = running().map(({ machine, service }) => `${service} on ${machine.spec.name}`)
+  t.same(left, ['web on m3'])
+})
+
+t.test('the dependencies of a container that does not stop in time still stop', async (t) => {
+  const web = { ...services.web, stop_grace_period: '1h' }
+  const { compose, stopped } = await startShop(t, '--no-spread', { web })
+  t.match(await compose('down --wait-timeout 3'), {
+    code: 1,
+    text: /not stopped yet: shop-web@1\.service\n[^]*shop is removed/,
+  })
+  t.same(stopped, ['api', 'db'])
+})
+
+t.test('Ctrl-C leaves the dependencies running, and "down" can be repeated', async (t) => {
+  const { cluster, compose, interrupt, running, stopped } = await startShop(t)
+  for (const command of ['stop', 'down']) {
+    const { code, text } = await interrupt(command)
+    t.match({ code, text }, { code: 130, text: 'these services were not stopped: api, db' })
+    t.notMatch(text, 'is removed')
+  }
+  await cluster.runFor(6000)
+  t.same(stopped, ['web'])
+  t.has(await compose('down'), { code: 0 })
+  t.same(running(), [])
+})
+
+t.test('an interrupted "restart" leaves no service stopped', async (t) => {
+  const { cluster, interrupt, running, stopped } = await startShop(t)
+  await interrupt('restart')
+  await cluster.runFor(8000)
+  t.same(stopped, ['web'])
+  t.equal(running().length, 3)
+})
+
+t.test('with --no-wait, all services stop although the command has returned', async (t) => {
+  const { cluster, compose, running } = await startShop(t)
+  await compose('stop --no-wait')
+  t.ok(running().some(({ service }) => service === 'web'))
+  await cluster.runFor(6000)
+  t.same(running(), [])
+})
