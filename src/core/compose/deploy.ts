@@ -1,6 +1,7 @@
 /** The keys that control a service's placement, replicas and lifecycle: `deploy`, `restart`, `scale`, `depends_on`. */
 import { parseNanoCpus } from '../units/docker-values.ts'
 import { hasFixedPort } from './networks.ts'
+import { volumesFromServices } from './mounts.ts'
 import { addFlag, type ServiceContext, type ServicePlan } from './plan.ts'
 import { addGpus, addPairs, addValues, durationMs } from './process.ts'
 import type { Field } from './values.ts'
@@ -225,6 +226,10 @@ function readDependencies(context: ServiceContext): void {
   }
   for (const link of service.get('links').texts()) {
     plan.dependencies.push({ service: link.replace(/:.*$/, ''), kind: 'started' })
+  }
+  for (const [name] of volumesFromServices(service)) {
+    if (!plan.dependencies.some((each) => each.service === name))
+      plan.dependencies.push({ service: name, kind: 'started' })
   }
 }
 

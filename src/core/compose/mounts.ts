@@ -60,6 +60,18 @@ export function readMounts(context: ServiceContext): void {
   }
 }
 
+/** Splits an item of `volumes_from` into the name of the service and the mode. */
+const splitVolumesFrom = (item: Field): readonly string[] =>
+  (item.text() ?? '').replace(/^service:/, '').split(':')
+
+/** The services under `volumes_from`, each with its item. */
+export const volumesFromServices = (service: Field): readonly (readonly [string, Field])[] =>
+  service
+    .get('volumes_from')
+    .items()
+    .filter((item) => item.text()?.startsWith('container:') === false)
+    .map((item) => [splitVolumesFrom(item)[0] ?? '', item])
+
 /**
  * `volumes_from` copies the other service's mounts. Volumes declared in that service's image are not copied, because
  * the image is not inspected here.
@@ -74,7 +86,7 @@ function mountsOf(
     .get('volumes_from')
     .items()
     .flatMap((item) => {
-      const [other = '', mode] = (item.text() ?? '').replace(/^service:/, '').split(':')
+      const [other = '', mode] = splitVolumesFrom(item)
       const otherService = context.root.get('services').get(other)
       if (!otherService.isSet) return item.error('name another service of this project') ?? []
       if (visited.has(other)) return []

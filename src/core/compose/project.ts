@@ -10,7 +10,7 @@ import { isPrivilegedUnit } from '../units/privileged-settings.ts'
 import { readImage } from './build.ts'
 import { checkExclusions, readDeploy, readPullPolicy } from './deploy.ts'
 import type { LoadedProject } from './load.ts'
-import { readMounts } from './mounts.ts'
+import { readMounts, volumesFromServices } from './mounts.ts'
 import { canForwardPorts, hasFixedPort, readNetworks, sharedNameOf } from './networks.ts'
 import {
   addFlag,
@@ -109,6 +109,7 @@ function neededServices(service: Field): readonly (readonly [string, Field])[] {
   return [
     ...service.get('depends_on').entries(),
     ...named(service.get('links'), /^([^:]+)/),
+    ...volumesFromServices(service),
     ...['network_mode', 'pid', 'ipc'].flatMap((key) => named(service.get(key), /^service:(.*)$/)),
   ]
 }

@@ -145,14 +145,22 @@ t.test('a mount with a missing part is refused', (t) => {
   t.end()
 })
 
-t.test('volumes_from mounts the same volumes, even in a cycle', (t) => {
+t.test('volumes_from mounts the same volumes', (t) => {
   const { container } = compose(`services:
-    db: {image: a, volumes: [/data], volumes_from: [db, db, db, db, web]}
-    web: {image: a, volumes_from: ["db:ro"]}`)
+    db: {image: a, volumes: [/data]}
+    web: {image: a, volumes_from: ["db:ro", db, db]}`)
   t.same(
     container().HostConfig?.Binds,
     container('db').HostConfig?.Binds?.map((bind) => `${bind}:ro`),
   )
+  t.end()
+})
+
+t.test('a cycle of volumes_from is refused, as by Docker Compose', (t) => {
+  const { errors } = compose(`services:
+    db: {image: a, volumes: [/data], volumes_from: [db, db, db, db, web]}
+    web: {image: a, volumes_from: ["db:ro"]}`)
+  t.match(joinLines(errors), /depend on each other: db → web → db/)
   t.end()
 })
 

@@ -73,6 +73,14 @@ for (const [mode, more] of [
     })
   })
 
+  t.test(`"run" accepts volumes_from a service that exits at once (${mode})`, async (t) => {
+    const data = { image, command: ['true'], volumes: ['/data'] }
+    t.match(
+      (await run(t, { web: { image, volumes_from: ['data'], ...more }, data })).text,
+      attached,
+    )
+  })
+
   t.test(`"run" waits for a slow dependency while another has failed (${mode})`, async (t) => {
     const both = { ...web, depends_on: { ...web.depends_on, cache: {} } }
     const services = {
