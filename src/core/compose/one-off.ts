@@ -32,7 +32,7 @@ export const oneOffOf = (
   service: ServicePlan,
   options: OneOffOptions,
 ): ServicePlan => ({
-  ...copyOf(service, containerNameOf(project, options.name, '1'), options),
+  ...copyOf(project, service, containerNameOf(project, options.name, '1'), options),
   name: options.name,
   waitsForAttach: true,
 })
@@ -47,16 +47,8 @@ export interface JobOptions extends Pick<OneOffOptions, 'command' | 'flags' | 's
 export function jobOf(project: string, service: ServicePlan, options: JobOptions): ServicePlan {
   const { job, isAlone } = options
   const settings = { ...options, hasTerminal: false, entrypoint: undefined }
-  const copy = copyOf(service, `${job}-${taskSlotPlaceholder}`, settings)
-  // The anonymous volumes of a service have names, so that they survive updates. A job drops these names, because
-  // otherwise each of its containers would leave a volume behind.
-  const anonymous = `${project}_${service.name}-${taskSlotPlaceholder}_`
-  const flags = copy.flags.map((flag) =>
-    flag.name === 'volume' && flag.value?.startsWith(anonymous) === true
-      ? { ...flag, value: flag.value.split(':')[1] }
-      : flag,
-  )
-  return { ...copy, job, flags, group: isAlone ? undefined : copy.group }
+  const copy = copyOf(project, service, `${job}-${taskSlotPlaceholder}`, settings)
+  return { ...copy, job, group: isAlone ? undefined : copy.group }
 }
 
 /**
@@ -64,13 +56,22 @@ export function jobOf(project: string, service: ServicePlan, options: JobOptions
  * reaches it.
  */
 function copyOf(
+  project: string,
   { update: _update, ...service }: ServicePlan,
   containerName: string,
   { command, flags, hasTerminal, skipsDependencies, entrypoint }: Omit<OneOffOptions, 'name'>,
 ): ServicePlan {
+  // The anonymous volumes of a service have names, so that they survive updates. The copy drops these names, so that it
+  // gets empty volumes, which the engine removes with the container.
+  const anonymous = `${project}_${service.name}-${taskSlotPlaceholder}_`
   const kept = service.flags
     .filter((flag) => !replacedFlags.includes(flag.name))
     .map((flag) => (flag.name === 'network' ? withoutAliasesAndAddresses(flag) : flag))
+    .map((flag) =>
+      flag.name === 'volume' && flag.value?.startsWith(anonymous) === true
+        ? { ...flag, value: flag.value.split(':')[1] }
+        : flag,
+    )
   const own = [
     { name: 'name', value: containerName },
     // Reverse proxies that read labels skip containers with this label.

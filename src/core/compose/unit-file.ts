@@ -176,7 +176,7 @@ function placementSection(
     ...new Set(conditions),
     ...(service.forwardsPorts ? ['ForwardPorts=true'] : []),
     // Docker Compose passes a container's anonymous volumes on to its replacement.
-    ...(service.update?.startsFirst === true || service.job !== undefined
+    ...(service.update?.startsFirst === true || service.job !== undefined || service.waitsForAttach
       ? []
       : ['KeepAnonymousVolumes=true']),
     ...(service.waitsForAttach ? ['WaitForAttach=true'] : []),

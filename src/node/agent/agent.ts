@@ -734,7 +734,7 @@ export class Agent {
     this.#volumeGuard.recordDisks(container.volumes ?? [])
     const now = { monotonicMs, wallMs: this.#options.clock.wallMs() }
     const spec = this.#placedUnits.specOf(state.unit as UnitName, state.hash)
-    if (spec?.job !== undefined) return
+    if (spec?.job !== undefined || spec?.waitsForAttach === true) return
     const keepsVolumes = spec?.keepsAnonymousVolumes === true
     for (const event of this.#unitEvents.anonymousVolumeEvents(
       state,

@@ -45,3 +45,19 @@ t.test('a variable of the command line replaces that of an env_file', async (t) 
   t.strictSame(secretsWith('DATABASE=test'), [[key], [key]])
   t.strictSame(secretsWith('DATABASE=test', 'KEY='), [[], []])
 })
+
+t.test('a one-off container gets its own anonymous volumes, and does not keep them', async (t) => {
+  const shop = compose(`
+services:
+  db: {image: db, volumes: [/shared]}
+  web: {image: web, volumes_from: [db], volumes: [/cache, {type: volume, target: /tmp}, "data:/data"]}
+volumes: {data: }`)
+  const options = { name: 'a', command: [], flags: [], entrypoint: undefined }
+  const settings = { ...options, hasTerminal: false, skipsDependencies: false }
+  const oneOff = oneOffOf('shop', shop.service(), settings)
+  t.same(
+    oneOff.flags.flatMap(({ name, value }) => (name === 'volume' ? value : [])),
+    [shop.flags('volume')[0], '/cache', '/tmp', 'shop_data:/data'],
+  )
+  t.notMatch(unitFileOf(shop.plan, oneOff, placeholders), 'KeepAnonymousVolumes')
+})
