@@ -234,7 +234,7 @@ function addDeclaredVolume(context: ServiceContext, mount: Mount): void {
 }
 
 /** The path on the user's computer. Undefined for a host path on the machine that runs the container. */
-function localPath(
+export function localPath(
   { directory, computer }: LoadedProject,
   base: string,
   written: string,

@@ -9,6 +9,7 @@ import {
 import { decodeFile, lookupAt, locationOfFile } from './load.ts'
 import { resolveWithHome } from './paths.ts'
 import { addFlag, type Flag, joinFields, type SecretPlan, type ServiceContext } from './plan.ts'
+import { readSecurityOptions } from './security-options.ts'
 import type { Field } from './values.ts'
 import { type Lookup, parseVariables } from './variables.ts'
 
@@ -91,7 +92,11 @@ const unsupportedKeys: Readonly<Record<string, string>> = {
 
 export function readProcess(context: ServiceContext): void {
   const { service } = context
-  for (const [key, flag] of Object.entries(valueFlags)) addValues(context, service.get(key), flag)
+  for (const [key, flag] of Object.entries(valueFlags)) {
+    // The flags keep this order, because a changed unit file replaces the containers.
+    if (key === 'security_opt') readSecurityOptions(context)
+    else addValues(context, service.get(key), flag)
+  }
   for (const [key, flag] of Object.entries(booleanFlags)) {
     if (service.get(key).boolean() === true) addFlag(context, service.get(key), flag)
   }

@@ -272,6 +272,7 @@ function reportRunLine(
   }
   const { links } = run
   if (run.hasOldFlags || links.length > 0) diagnostics.requireFeature('fleetUnits')
+  if (run.hasInlineProfile) diagnostics.requireFeature('projects')
   const isTogether = placement.machineOf.length > 0 || placement.group !== undefined
   if (links.length > 0 && !isTogether && !placement.global) {
     diagnostics.warn(

@@ -1,5 +1,6 @@
 import t from 'tap'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
+import { isPrivilegedService } from '../../../src/core/compose/project.ts'
 import { parseEnvironmentFile } from '../../../src/core/units/syntax/environment.ts'
 import { joinLines, type Outcome, composeWeb } from './helpers.ts'
 
@@ -134,4 +135,22 @@ t.test('a duration may have days and weeks', (t) => {
   t.equal(service().stopTimeoutSeconds, 9 * 86_400 + 1)
   t.equal(container().Healthcheck?.Interval, 36 * 3600e9)
   t.end()
+})
+
+t.test('a seccomp profile of the project becomes part of the unit file', async (t) => {
+  const profile = '{ "comment": "a  \\"b\\" = 1% $(c) `d`",\n "value": 18446744073709551615 }\n'
+  const files = { 'conf/p.json': profile, 'text.json': 'text', 'list.json': '[]' }
+  const withOption = (option: string) => composeWeb(`security_opt: ["${option}"]`, { files })
+  for (const option of ['=conf/p.json', ':./conf/p.json', '=/home/ana/shop/conf/p.json']) {
+    const { container, plan, service, warnings } = withOption(`seccomp${option}`)
+    const [value = ''] = container().HostConfig?.SecurityOpt ?? []
+    t.same(JSON.parse(value.replace(/^seccomp=/, '')), JSON.parse(profile), option)
+    t.match(value, '"value":18446744073709551615}', 'a 64-bit number keeps its digits')
+    t.same([isPrivilegedService(plan, service()), warnings], [true, []])
+  }
+  for (const option of ['seccomp:unconfined', 'seccomp=/etc/p.json', 'label=disable'])
+    t.same(withOption(option).flags('security-opt'), [option])
+  t.match(withOption('seccomp=no.json').errors, [/the file no.json does not exist/])
+  for (const file of ['text.json', 'list.json'])
+    t.match(withOption(`seccomp=${file}`).errors, [`${file} is not a JSON object`])
 })

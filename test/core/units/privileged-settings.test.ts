@@ -44,6 +44,7 @@ const privileged: readonly string[] = [
   '--cap-add=net_admin',
   '--security-opt seccomp=unconfined',
   '--security-opt seccomp=/etc/profile.json',
+  '--security-opt seccomp={}',
   '--security-opt apparmor=unconfined',
   '--security-opt label=disable',
   '--security-opt label=level:s0:c1,c2',

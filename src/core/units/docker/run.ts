@@ -10,7 +10,7 @@ import { longFlag, shortFlag } from './flags.ts'
 import type { DockerFlag } from './flag-kinds.ts'
 import { newDraft } from './draft.ts'
 import type { Draft, RunContext } from './draft.ts'
-import { containerInMode, isUserDefinedNetwork, toRecord } from './setters.ts'
+import { containerInMode, isInlineProfile, isUserDefinedNetwork, toRecord } from './setters.ts'
 import { type SecretUse, secretConflicts } from '../secret-uses.ts'
 import { isOmittedWord, findEmptyFieldVariable, withoutMarks } from './empty-variables.ts'
 import { localVolumesOf } from './volumes.ts'
@@ -47,6 +47,8 @@ export interface RunLine {
   readonly hasUnknownSecret: boolean
   /** The line has a long flag after a single dash, which earlier releases refuse. */
   readonly hasOldFlags: boolean
+  /** The line has the content of a seccomp profile, which earlier releases refuse. */
+  readonly hasInlineProfile: boolean
 }
 
 export type RunResult =
@@ -82,6 +84,7 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
     blobMounts: draft.blobMounts,
     hasUnknownSecret: reader.hasUnknownSecret,
     hasOldFlags: reader.warnings.length > 0,
+    hasInlineProfile: draft.hostConfig.SecurityOpt?.some(isInlineProfile) === true,
     warnings: [...reader.warnings, ...warningsOf(draft), ...shellInCommand(rest?.slice(1) ?? [])],
   }
   if (rest === undefined) return { ok: true, run: partial }

@@ -244,7 +244,8 @@ export function setSecurityOption(
   }
   if (setting === undefined && key !== 'no-new-privileges') return `${value}: expected key=value`
   let option = value
-  if (key === 'seccomp' && setting !== undefined && setting !== 'unconfined') {
+  const isPath = setting !== undefined && setting !== 'unconfined' && !isInlineProfile(value)
+  if (key === 'seccomp' && isPath) {
     if (!isAbsolute(setting)) return `${value}: expected the absolute path of the profile`
     const file = context.read(setting)
     if (file.kind === 'later') return undefined
@@ -258,6 +259,9 @@ export function setSecurityOption(
   draft.hostConfig.SecurityOpt = [...(draft.hostConfig.SecurityOpt ?? []), option]
   return undefined
 }
+
+/** Whether a `--security-opt` contains a whole seccomp profile, as the engine takes it. `jangada compose` writes these. */
+export const isInlineProfile = (option: string): boolean => option.startsWith('seccomp={')
 
 /** The limit on a unit's networks. It exists because the agent makes a separate request to connect each network. */
 const networksMax = 32

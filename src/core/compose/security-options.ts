@@ -1,0 +1,43 @@
+/** `security_opt`. As in Docker Compose, the client reads a seccomp profile that belongs to the project. */
+import { fromUtf8 } from '../../base/encoding/bytes.ts'
+import { localPath } from './mounts.ts'
+import { addFlag, type ServiceContext } from './plan.ts'
+import type { Field } from './values.ts'
+
+export function readSecurityOptions(context: ServiceContext): void {
+  for (const item of context.service.get('security_opt').items()) {
+    const option = withProfile(context, item, item.text() ?? '')
+    if (option !== undefined && option !== '') addFlag(context, item, 'security-opt', option)
+  }
+}
+
+/** Replaces the path of a profile on the user's computer with its content. Undefined after an error. */
+function withProfile({ project }: ServiceContext, item: Field, option: string): string | undefined {
+  const written = /^seccomp[=:](?!(?:unconfined|builtin)$)(.+)$/.exec(option)?.[1]
+  const path = written && localPath(project, project.directory, written)
+  if (!path) return option
+  const bytes = project.computer.read(path)
+  if (bytes === undefined) return item.error(`the file ${written} does not exist`)
+  const text = fromUtf8(bytes)
+  if (!isJsonObject(text)) return item.error(`the seccomp profile ${written} is not a JSON object`)
+  return `seccomp=${compactJson(text)}`
+}
+
+function isJsonObject(text: string): boolean {
+  try {
+    JSON.parse(text)
+    return text.trimStart().startsWith('{')
+  } catch {
+    return false
+  }
+}
+
+/**
+ * Works on the text, because `JSON.parse` rounds the 64-bit arguments of system calls. Escapes the characters that a
+ * unit file would refuse as a command substitution.
+ */
+const compactJson = (text: string): string =>
+  text
+    .replaceAll(/("(?:[^"\\]|\\.)*")|\s+/g, '$1')
+    .replaceAll('`', '\\u0060')
+    .replaceAll('$', '\\u0024')
