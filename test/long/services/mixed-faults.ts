@@ -222,7 +222,10 @@ await t.test('the engines have the containers of the projects, and no others', a
   const containers = await list()
   t.equal(containers.length, 7, containers.join(', '))
   t.ok(containers.every((each) => each.endsWith(' running')))
-  t.match((await statusOf(rack, 'n1')).machines, Array(5).fill({ status: 'ready' }))
+  t.match(
+    (await statusOf(rack, 'n1')).machines,
+    Array.from({ length: 5 }, () => ({ status: 'ready' })),
+  )
 })
 
 await t.test('no node has crashed', async (t) => {
