@@ -554,7 +554,7 @@ export class ClusterCore {
     return askForSecret({ enrol, connections, members: this.#memberMachines() }, request)
   }
 
-  /** Whether a secret of a project has this value. Rejects like `askWhetherSecretMatches`. */
+  /** Whether a secret has this value, as in `compareSecret`. Rejects like `askWhetherSecretMatches`. */
   secretMatches(request: SecretComparison): Promise<boolean> {
     const { enrol, connections } = this
     return askWhetherSecretMatches({ enrol, connections, members: this.#memberMachines() }, request)

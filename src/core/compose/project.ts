@@ -130,6 +130,7 @@ function readService(shared: ProjectContext, name: string): ServicePlan {
     blobMounts: [],
     volumePaths: [],
     secrets: [],
+    externalSecrets: [],
     networks: [],
     overlayNetworks: [],
     servicePorts: [],

@@ -122,7 +122,7 @@ export interface ApiContext {
   /** Asks the leader to send a test alert to a receiver. Rejects with JGD_NOT_FOUND or JGD_NO_QUORUM. */
   readonly sendTestAlert: (name: string) => Promise<SendResult>
   /**
-   * Whether a secret of a project has this value. Only a voter can decrypt the secret, so this may reject with
+   * Whether a secret has this value, as in `compareSecret`. Only a voter can decrypt the secret, so this may reject with
    * JGD_UNREACHABLE.
    */
   readonly secretMatches: (request: SecretComparison) => Promise<boolean>

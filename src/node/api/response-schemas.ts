@@ -695,7 +695,7 @@ export const secretRowSchema = namedSchema(
   'A secret. The API never returns its value: only the machines that run its units receive it.',
   {
     name: string('The name by which unit files refer to the secret.'),
-    changedMs: time('When the value was last set.'),
+    changedMs: time('When the value last changed.'),
     allowed: nullable(strings('Patterns of the units that may use the secret; null: every unit.')),
     units: strings('The units whose files refer to the secret.'),
     keptFor: strings(
@@ -705,6 +705,14 @@ export const secretRowSchema = namedSchema(
   },
 )
 export type SecretRow = Shape<typeof secretRowSchema>
+
+export const storedSecretSchema = namedSchema('StoredSecret', 'A secret after it was stored.', {
+  ...secretRowSchema.properties,
+  isValueChanged: Type.Boolean({
+    description: 'False if the request had no value, or the value that the secret already had.',
+  }),
+})
+export type StoredSecret = Shape<typeof storedSecretSchema>
 
 export const caResponseSchema = namedSchema('CaResponse', 'The CA of the cluster.', {
   certificatePem: string('The certificate of the CA.'),

@@ -15,7 +15,9 @@ const callTimeoutMs = 2000
  */
 const name = Type.String({ pattern: '^[^/\\0]{1,256}$' })
 const checkRequest = checker(Type.Object({ unit: name, name }))
-const checkComparison = checker(Type.Object({ name, value: Type.String() }))
+const checkComparison = checker(
+  Type.Object({ name, value: Type.String(), isFromAdmin: Type.Optional(Type.Boolean()) }),
+)
 
 /** `context` is a function, because the context does not exist yet when these methods are created. */
 export const secretMethods = (context: () => EnrolContext): CallMethods => ({
@@ -60,12 +62,12 @@ export async function askForSecret(voters: Voters, request: SecretRequest): Prom
   throw new JangadaError('JGD_INTERNAL', 'a voter sent no secret')
 }
 
-/** Asks the voters whether a secret that belongs to a Compose project has this value. Rejects like `askVoters`. */
+/** Asks the voters whether a secret has this value, as in `compareSecret`. Rejects like `askVoters`. */
 export async function askWhetherSecretMatches(
   voters: Voters,
   request: SecretComparison,
 ): Promise<boolean> {
-  const body = { name: request.name, value: toBase64(request.value) }
+  const body = { ...request, value: toBase64(request.value) }
   return (
     (await askVoters(voters, 'secret.compare', body, () =>
       compareSecret(voters.enrol, request),

@@ -42,14 +42,16 @@ export interface SecretChange {
   readonly units: readonly string[] | undefined
   /** The Compose project that owns the secret. If omitted, the secret no longer belongs to any project. */
   readonly project?: string
+  /** Whether the secret already has this value. If so, it keeps its `changedMs`, and `compose up` restarts nothing. */
+  readonly isStoredValue?: (value: Uint8Array) => Promise<boolean>
 }
 
 /** Rejects with JGD_NOT_FOUND for a new secret without a value, and with JGD_TOO_MANY. */
 export async function saveSecret(
   context: Context,
   name: string,
-  { value, units: allowedUnits, project }: SecretChange,
-): Promise<SecretRecord> {
+  { value, units: allowedUnits, project, isStoredValue }: SecretChange,
+): Promise<{ readonly record: SecretRecord; readonly isValueChanged: boolean }> {
   const { store, clock } = context
   return decideAndCommit(store, async () => {
     const ca = await readCa(store)
@@ -59,23 +61,26 @@ export async function saveSecret(
     const sealed = newSealed ?? found?.value.sealed
     if (sealed === undefined) throw unknownSecretError(name)
     const patterns = allowedUnits ?? found?.value.units
+    // The comparison comes after the read of `found`, so the guard on `found` also covers its result.
+    const isValueChanged =
+      value !== undefined && (found === undefined || (await isStoredValue?.(value)) !== true)
     const record: SecretRecord = {
       v: 1,
       name,
       sealed,
-      changedMs: newSealed === undefined ? (found?.value.changedMs ?? 0) : clock.wallMs(),
+      changedMs: isValueChanged ? clock.wallMs() : (found?.value.changedMs ?? 0),
       ...(patterns && { units: [...patterns] }),
       ...(project !== undefined && { project }),
     }
     const message =
       newSealed === undefined
         ? `the units that may use the secret ${name} were changed`
-        : `the secret ${name} was ${found === undefined ? 'created' : 'changed'}`
+        : `the secret ${name} was ${found === undefined ? 'created' : isValueChanged ? 'changed' : 'set to the same value'}`
     const event = putEvent(context, { kind: 'secret.set', severity: 'info', message })
     // The guard on the CA ensures that the stored secret is encrypted for the current CA, even during a concurrent
     // rotation.
     const compare = [unchanged(secrets.key(name), found), unchanged(ca.key, ca)]
-    return { value: record, compare, then: [secrets.put(record, name), event] }
+    return { value: { record, isValueChanged }, compare, then: [secrets.put(record, name), event] }
   })
 }
 
@@ -137,20 +142,23 @@ export async function openSecret(
 export interface SecretComparison {
   readonly name: string
   readonly value: Uint8Array
+  /** The value comes from a user with the scope `admin`. Workers cannot claim this: they may not ask for comparisons. */
+  readonly isFromAdmin?: boolean
 }
 
 /**
- * Whether a secret that belongs to a Compose project has this value. False for all other secrets, so that this call
- * cannot be used to guess them. Rejects with JGD_NOT_LEADER when this machine does not hold the CA's key.
+ * Whether a secret has this value. Without `isFromAdmin`, false for all secrets that belong to no Compose project, so
+ * that this call cannot be used to guess them. Rejects with JGD_NOT_LEADER when this machine does not hold the CA's
+ * key.
  */
 export async function compareSecret(
   { store, clusterKeys: keys }: Pick<EnrolContext, 'store' | 'clusterKeys'>,
-  { name, value }: SecretComparison,
+  { name, value, isFromAdmin = false }: SecretComparison,
 ): Promise<boolean> {
   await keys.requireCa()
   const record = (await readRecord(store, secrets, name))?.value
-  const stored =
-    record?.project === undefined ? undefined : await decrypt(keys, { ...record, name })
+  if (record === undefined || (record.project === undefined && !isFromAdmin)) return false
+  const stored = await decrypt(keys, { ...record, name })
   return stored !== undefined && bytesEqual(stored, value)
 }
 

@@ -59,8 +59,14 @@ async function startShop(t: Test, deploy: object, options = '') {
     } as CliEnvironment)
     return { code, text }
   }
-  const up = (service: object, words = '', otherServices: object = {}, networks = {}) => {
-    const file = { name: 'shop', services: { web: service, ...otherServices }, networks }
+  const up = (
+    service: object,
+    words = '',
+    otherServices: object = {},
+    networks = {},
+    more = {},
+  ) => {
+    const file = { name: 'shop', services: { web: service, ...otherServices }, networks, ...more }
     writeFileSync(path.join(directory, 'compose.yaml'), JSON.stringify(file))
     return compose(`up ${words}`)
   }
@@ -275,6 +281,26 @@ t.test('"--force-recreate" follows the rules of an update', async (t) => {
   t.notMatch((await up(web('v1', rollsBack))).text, 'replaced', 'the next "up" changes nothing')
   t.match(await up(web('unhealthy', rollsBack), '--force-recreate'), { code: 1, text: /goes back/ })
   t.same([healthyVersions(), fewestHealthy()], [['v1', 'v1', 'v1'], 3])
+})
+
+t.test('a changed external secret gives its services a rolling update', async (t) => {
+  const { cluster, compose, up, fewestHealthy } = await startShop(t, pauses)
+  const set = (value: string) => request(cluster, 'PUT', '/v1/secrets/key', { value })
+  const values = () =>
+    cluster.machines.flatMap(({ engine, secretFiles }) =>
+      engine.running
+        .flatMap(({ id }) => engine.specOf(id)?.HostConfig?.Mounts ?? [])
+        .map(({ Source = '' }) => secretFiles.contentAt(Source)),
+    )
+  await set('one')
+  const secrets = { key: { external: true } }
+  t.has(await up(web('v1', pauses, { secrets: ['key'] }), '', {}, {}, { secrets }), { code: 0 })
+  await set('one')
+  t.notMatch((await compose('up')).text, 'replaced', 'the value is the same')
+  await set('two')
+  t.same(values(), ['one', 'one', 'one'])
+  t.has(await compose('up'), { code: 0 })
+  t.same([values(), fewestHealthy()], [['two', 'two', 'two'], 2])
 })
 
 t.test('"--canary" is refused while an earlier update is paused', async (t) => {

@@ -228,6 +228,38 @@ t.test('"up --force-recreate" replaces a service that has not changed', async (t
 
 const withLabel = (value: string): string => `\nnetworks: {default: {labels: {a: ${value}}}}`
 
+t.test('"up" replaces only the services whose external secret or config has changed', async (t) => {
+  const { write, compose, jangada } = await setUpShop(t)
+  const set = async (name: string, value: string) =>
+    (await jangada(`secret set ${name}`, { terminal: pipedTerminal(value) })).out
+  const replaced = async () => (await compose('up')).err.match(/\S+(?=: replaced)/g) ?? []
+  write(
+    'web: {image: "web:1", secrets: [key]}',
+    'proxy: {image: "proxy:1", configs: [rules]}',
+    `${db}\nsecrets: {key: {external: true, name: api-key}}\nconfigs: {rules: {external: true}}`,
+  )
+  for (const name of ['api-key', 'rules']) await set(name, 'one')
+  await compose('up')
+  await jangada('secret allow api-key shop-*')
+  t.equal(await set('rules', 'one'), 'Secret rules already has this value\n')
+  t.same(await replaced(), [])
+
+  t.match(
+    await set('api-key', 'two'),
+    /earlier value: shop-web@1\.service\nnext: .*: jangada compose -p shop up\n$/,
+  )
+  t.same(await replaced(), ['web-1'])
+  await set('rules', 'two')
+  t.same(await replaced(), ['proxy-1'])
+  await compose('up --force-recreate')
+  t.same(await replaced(), [])
+
+  await jangada('secret rm api-key --force')
+  t.same(await replaced(), [], 'a new container could not start without the secret')
+  await set('api-key', 'three')
+  t.same(await replaced(), ['web-1'])
+})
+
 t.test('"up SERVICE" refuses to change a network that another service uses', async (t) => {
   const { write, compose, jangada } = await setUpShop(t)
   write(web, db, withLabel('one'))

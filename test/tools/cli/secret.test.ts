@@ -3,7 +3,14 @@ import { fromUtf8, toBase64, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { secrets, systemPrefix } from '../../../src/core/records/keyspace.ts'
 import { ClusterKeys } from '../../../src/node/enrol/cluster-keys.ts'
 import { openSecret } from '../../../src/node/secrets/secrets.ts'
-import { crypto, ids, type Node, placement, unitFile } from '../../node/api/fixture.ts'
+import {
+  crypto,
+  ids,
+  type Node,
+  placement,
+  putUnitState,
+  unitFile,
+} from '../../node/api/fixture.ts'
 import { memoryBlobs } from '../../node/jobs/memory-blobs.ts'
 import { makeTestCluster, pipedTerminal } from './fixture.ts'
 
@@ -101,8 +108,11 @@ t.test('a unit may use a secret only if the patterns of the secret match its nam
       },
     },
   })
+  t.match(await submit('api-2.service'), { status: 201 })
+  node.store.put(placement('api-1.service', ids.n2))
+  node.store.put(putUnitState(node, 'api-1.service', ids.n2))
   t.match(await jangada('secret set key', piped('new')), {
-    out: /^Secret key stored\nnext: .* jangada restart api-1\.service\n$/,
+    out: /^Secret key stored\n.*value: api-1\.service\nnext: .* jangada restart api-1\.service\n$/,
   })
   t.equal((await submit('other.service')).status, 403, 'a new value keeps the patterns')
   await jangada(['secret', 'allow', 'key', '*'])

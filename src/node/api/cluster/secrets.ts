@@ -11,7 +11,7 @@ import { listRecords } from '../../cluster-state/follow.ts'
 import { readRecord } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { deleteSecret, saveSecret } from '../../secrets/secrets.ts'
-import { type SecretRow, secretRowSchema } from '../response-schemas.ts'
+import { type SecretRow, type StoredSecret, storedSecretSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
@@ -69,14 +69,12 @@ export const secretRoutes = (context: ApiContext): Route[] => [
       operationId: 'setSecret',
       summary: 'Stores a secret, or changes which units may use it',
       body: secretSchema,
-      responses: { 200: secretRowSchema },
+      responses: { 200: storedSecretSchema },
     },
-    handler: async ({ params: { name }, body }): Promise<SecretRow> => {
+    handler: async ({ params: { name }, body }): Promise<StoredSecret> => {
       requireSecretName(name)
       await readAndRequireFeature(context.store, 'secrets')
-      const change = { value: valueOf(body), units: body.allowed?.map(patternOf) }
-      const record = await saveSecret(context, name, change)
-      return rowOf(record, await readSecretConsumers(context))
+      return storeSecret(context, name, body)
     },
   }),
   route({
@@ -102,6 +100,21 @@ export const secretRoutes = (context: ApiContext): Route[] => [
     },
   }),
 ]
+
+async function storeSecret(
+  context: ApiContext,
+  name: string,
+  body: SecretBody,
+): Promise<StoredSecret> {
+  const { record, isValueChanged } = await saveSecret(context, name, {
+    value: valueOf(body),
+    units: body.allowed?.map(patternOf),
+    // If no voter can compare the values, the secret counts as changed. At worst, that causes a needless update.
+    isStoredValue: (value) =>
+      context.secretMatches({ name, value, isFromAdmin: true }).catch(() => false),
+  })
+  return { ...rowOf(record, await readSecretConsumers(context)), isValueChanged }
+}
 
 function requireSecretName(name: string): void {
   if (isSecretName(name)) return

@@ -1,10 +1,10 @@
 import { concat, toBase64, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
-import type { SecretRow } from '../../../node/api/response-schemas.ts'
+import type { SecretRow, UnitRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
 import { interruptedCode } from '../environment.ts'
 import { agoText } from '../format.ts'
-import { openNode } from '../node-client.ts'
+import { type NodeClient, openNode } from '../node-client.ts'
 import { tableOptions, text, repeatableText } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import { prompt } from './prompt.ts'
@@ -40,8 +40,8 @@ const set = defineCommand({
       ])
       .epilogue(
         'A unit uses the secret with "--secret NAME" in its "docker run" line, and reads it from ' +
-          '/run/secrets/NAME. Running units keep the earlier value until they start again. The cluster ' +
-          'stores the value encrypted and never shows it.',
+          '/run/secrets/NAME. Running units keep the earlier value until they start again. The next ' +
+          '"compose up" updates the services that use the secret. The cluster stores the value encrypted and never shows it.',
       ),
   handler: async (args) => {
     const { environment, name, file, units: allowed, json, setExitCode } = args
@@ -51,22 +51,50 @@ const set = defineCommand({
       return
     }
     const body = { value: toBase64(value), encoding: 'base64', allowed } as const
-    const row = await openNode(args).setSecret(name, body)
-    if (json) {
-      printJson(environment, row)
-      return
+    const node = openNode(args)
+    const row = await node.setSecret(name, body)
+    if (json) printJson(environment, row)
+    else if (!row.isValueChanged) environment.printLines([`Secret ${name} already has this value`])
+    else {
+      environment.printLines([`Secret ${name} stored`])
+      environment.printLines(await nextSteps(node, row))
     }
-    environment.printLines([`Secret ${name} stored`, nextStep(row)])
   },
 })
 
-function nextStep({ name, units }: SecretRow): string {
-  // Leave out templates such as `web@.service`, because they cannot be restarted.
-  const runnableUnits = units.filter((unit) => !unit.includes('@.'))
-  if (runnableUnits.length === 0)
-    return `next: add "--secret ${name}" to the "docker run" line of a unit`
-  return `next: restart the units that still have the earlier value: jangada restart ${runnableUnits.join(' ')}`
+/** Names the running units that still have the earlier value, and the commands that give them the new one. */
+async function nextSteps(node: NodeClient, { name, units: users }: SecretRow): Promise<string[]> {
+  if (users.length === 0) return [`next: add "--secret ${name}" to the "docker run" line of a unit`]
+  const usesSecret = new Set(users)
+  const { units } = await node.listUnits()
+  const rows = units.filter((row) => usesSecret.has(row.name) && mayHaveContainer(row))
+  if (rows.length === 0) return ['Its units get the value when they start']
+  const running = new Set(rows.map((row) => row.name))
+  const { projects } = await node.listProjects()
+  const outdated = projects.filter((project) => project.units.some((row) => running.has(row.name)))
+  const inProjects = new Set(outdated.flatMap((project) => project.units.map((row) => row.name)))
+  // A restart would throw away the work of a job's instance. The job's next instances get the new value.
+  const restartable = new Set(rows.flatMap((row) => (row.job === undefined ? row.name : [])))
+  const others = [...restartable.difference(inProjects)]
+  return [
+    `These units still run with the earlier value: ${[...running].join(' ')}`,
+    ...outdated.map(
+      (project) =>
+        `next: in the directory of the Compose file, run: jangada compose -p ${project.name} up`,
+    ),
+    ...(others.length === 0
+      ? []
+      : [
+          `next: for a restart of one unit after the other, run: jangada restart ${others.join(' ')}`,
+        ]),
+  ]
 }
+
+/** The old container of an update runs in the state `activating`. */
+const mayHaveContainer = ({ containerId, active, sub }: UnitRow): boolean =>
+  containerId !== undefined &&
+  ['active', 'activating', 'unknown'].includes(active) &&
+  !['exited', 'auto-restart'].includes(sub)
 
 /**
  * The exact bytes of the file or of standard input. A user at a terminal is asked for the value. Undefined

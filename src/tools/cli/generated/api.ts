@@ -2720,7 +2720,7 @@ export interface SchedulesResponse {
 export interface SecretRow {
   /** The name by which unit files refer to the secret. */
   name: string
-  /** When the value was last set. In Unix milliseconds. */
+  /** When the value last changed. In Unix milliseconds. */
   changedMs: number
   /** Patterns of the units that may use the secret; null: every unit. */
   allowed: readonly string[] | null
@@ -2960,6 +2960,22 @@ export interface StoredSchedule {
     line: number
     reason: string
   }[]
+}
+
+/** A secret after it was stored. */
+export interface StoredSecret {
+  /** The name by which unit files refer to the secret. */
+  name: string
+  /** When the value last changed. In Unix milliseconds. */
+  changedMs: number
+  /** Patterns of the units that may use the secret; null: every unit. */
+  allowed: readonly string[] | null
+  /** The units whose files refer to the secret. */
+  units: readonly string[]
+  /** The projects, jobs and schedules that may need the secret later, for example in a rollback. Each is `project/NAME`, `job/NAME` or `schedule/NAME`. */
+  keptFor: readonly string[]
+  /** False if the request had no value, or the value that the secret already had. */
+  isValueChanged: boolean
 }
 
 export interface SubmitUnitRequest {
@@ -4739,7 +4755,7 @@ export abstract class Operations {
   }
 
   /** Stores a secret, or changes which units may use it. */
-  setSecret(name: string, body?: Loose<SetSecretRequest>): Promise<SecretRow> {
+  setSecret(name: string, body?: Loose<SetSecretRequest>): Promise<StoredSecret> {
     return this.requestJson({
       method: 'PUT',
       path: `/v1/secrets/${encodeURIComponent(name)}`,
