@@ -194,7 +194,7 @@ function* planViolations(
   return violations
 }
 
-function* afterPlanYielding(
+export function* afterPlanYielding(
   snapshot: Snapshot,
   decisions: readonly Decision[],
 ): Generator<undefined, Snapshot> {

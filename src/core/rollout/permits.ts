@@ -44,6 +44,9 @@ export type FindUnits = (name: string) => readonly LaunchedUnit[]
 
 type Wait = PermitRecord['wait']
 
+/** The instances of a template form one service, which has the template's name. Any other unit is its own service. */
+export const serviceOf = (unit: string): string => unit.replace(/@.*\./s, '@.')
+
 /** Whether a container with this unit file hash is running, and has passed its health check or has none. */
 export const isReady = (state: UnitStateRecord | undefined, hash: string): boolean =>
   state?.hash === hash && state.active === 'active' && (state.health ?? 'healthy') === 'healthy'

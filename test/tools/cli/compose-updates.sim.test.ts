@@ -264,6 +264,56 @@ t.test('"up" waits for capacity that a moving replica of another service frees',
   t.has(await up(large('v2', 'm3'), '--remove-orphans', { api: large('v2', 'm1') }), { code: 0 })
 })
 
+/** `api` has one replica on m2, and `web` has two on m1. No replica of `web` fits on a machine with `api`. */
+async function startCrowdedShop(t: Test, order: string) {
+  const shop = await startShop(t, startsFirstOn('ssd', 1))
+  const { memoryBytes } = shop.cluster.records.machines.values[0]!
+  const service =
+    (replicas: number, usualShare: number) =>
+    (version: string, host: string, share = usualShare) =>
+      web(version, {
+        replicas,
+        update_config: { monitor: '4s', order },
+        placement: { constraints: [`node.hostname == ${host}`] },
+        resources: { reservations: { memory: String(Math.round(memoryBytes * share)) } },
+      })
+  const [webOn, apiOn] = [service(2, 0.35), service(1, 0.7)]
+  t.has(await shop.up(webOn('v1', 'm1'), '', { api: apiOn('v1', 'm2') }), { code: 0 })
+  const versionsByMachine = () =>
+    shop.cluster.machines.map(({ engine }) => engine.running.map(({ labels }) => labels['version']))
+  return { ...shop, webOn, apiOn, versionsByMachine }
+}
+
+for (const order of ['start-first', 'stop-first']) {
+  t.test(`a service moves into the capacity that another one frees (${order})`, async (t) => {
+    const { cluster, up, webOn, apiOn, versionsByMachine } = await startCrowdedShop(t, order)
+    t.has(await up(webOn('v2', 'm3'), '', { api: apiOn('v2', 'm1') }), { code: 0 })
+    await cluster.runFor(3000)
+    t.same(versionsByMachine(), [['v2'], [], ['v2', 'v2']])
+
+    t.has(await up(webOn('unhealthy', 'm2'), '', { api: apiOn('v3', 'm3') }), { code: 1 })
+    await cluster.runFor(5000)
+    t.same(versionsByMachine()[0], ['v2'], 'api keeps running while the update of web is paused')
+  })
+}
+
+t.test('a service grows into the capacity that another one frees on its machine', async (t) => {
+  const { cluster, up, webOn, apiOn, versionsByMachine } = await startCrowdedShop(t, 'stop-first')
+  t.has(await up(webOn('v1', 'm1'), '', { api: apiOn('v2', 'm1', 0.2) }), { code: 0 })
+  t.has(await up(webOn('v3', 'm3'), '', { api: apiOn('v3', 'm1') }), { code: 0 })
+  await cluster.runFor(3000)
+  t.same(versionsByMachine(), [['v3'], [], ['v3', 'v3']])
+})
+
+t.test('"up" refuses services that would wait for each other to move', async (t) => {
+  const { up, webOn, apiOn } = await startCrowdedShop(t, 'stop-first')
+  const refusal = { code: 1, text: /no machine could run (api|web)-1/ }
+  const api = apiOn('v2', 'm1')
+  t.match(await up(webOn('v2', 'm2'), '', { api }), refusal, 'the services swap their machines')
+  const dependent = { ...webOn('v2', 'm3'), depends_on: ['api'] }
+  t.match(await up(dependent, '', { api }), refusal, 'web moves only after the update of api')
+})
+
 t.test('a replica that cannot leave a draining machine does not prevent an update', async (t) => {
   const onM2 = { ...pauses, replicas: 1, placement: { constraints: ['node.labels.disk == hdd'] } }
   const { cluster, up } = await startShop(t, onM2)

@@ -7,13 +7,12 @@ import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { MachineId } from '../../../base/ids.ts'
 import { reasonsByMachine } from '../../../base/text/reasons.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
-import { afterPlan } from '../../../core/placement/verify.ts'
 import {
   describeObstacleCounts,
   describeUnplace,
   Explainer,
 } from '../../../core/placement/explain.ts'
-import { planYielding } from '../../../core/placement/plan.ts'
+import { planInStages } from '../../../core/placement/plan-in-stages.ts'
 import {
   type Decision,
   isRemoval,
@@ -21,6 +20,7 @@ import {
   type Removal,
 } from '../../../core/placement/decisions.ts'
 import type { Snapshot } from '../../../core/placement/types.ts'
+import { findBlockedUpdates } from '../../../core/rollout/blocked-updates.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
 import { unitHash, unitTextBytesMax } from '../../../core/units/syntax/options.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
@@ -142,7 +142,15 @@ async function rowsOf(
     refused,
   } = await withUnits(permissions, records, request, slices)
   const snapshot = await snapshotOf({ ...records, units }, clock)
-  const plan = await slices.runToEnd(planYielding(snapshot))
+  const conditions = new Map(
+    [...requestedNames].map((name) => {
+      const record = units.get(name)
+      return [name, (record && unitFileOf(record).order?.startConditions) ?? []]
+    }),
+  )
+  const plan = await slices.runToEnd(
+    planInStages(snapshot, (unplaced) => findBlockedUpdates(conditions, unplaced)),
+  )
   const placedUnits = new Set(records.placements.map(({ value }) => value.unit))
   // Leave out units that were waiting already and that the caller did not ask for: the files in the request are not the
   // reason why they wait.
@@ -156,7 +164,7 @@ async function rowsOf(
   const { visible, isVisible, redactOthers } = visibleTo(permissions, { ...records, units })
   const ownRows = [...changes, ...stayingUnits].filter(({ unit }) => isVisible(unit))
   const rows = [...refused, ...ownRows].toSorted((a, b) => compare(a.unit, b.unit))
-  const detailed = await withReasons(visible, rows, afterPlan(snapshot, plan.decisions), slices)
+  const detailed = await withReasons(visible, rows, plan.after, slices)
   return detailed.map((each) =>
     each.change === 'refused' ? each : { ...each, reason: redactOthers(each.reason) },
   )
@@ -311,7 +319,7 @@ function recordOf(
 function changesOf(
   records: ClusterRecords,
   units: ReadonlyMap<string, UnitRecord>,
-  { decisions, unplaced }: Plan,
+  { decisions, unplaced }: Pick<Plan, 'decisions' | 'unplaced'>,
 ): PlanRow[] {
   const rows: PlanRow[] = []
   const nameOf = namesOf(records)

@@ -25,6 +25,7 @@ import {
   type Instance,
   isReady,
   type LaunchedUnit,
+  serviceOf,
 } from '../../../core/rollout/permits.ts'
 import { sleep, type Timer } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
@@ -43,8 +44,6 @@ const turnCheckMs = 250
 const placementWaitMs = 1000
 /** After a pass, the controller pauses for the pass's computation time multiplied by this factor. */
 const pauseFactor = 3
-
-const serviceOf = (unit: string): string => unit.replace(/@.*\./s, '@.')
 
 const needsOverlay = (unit: UnitRecord): boolean =>
   (unitFileOf(unit).overlay ?? unitFileOf(unit).forwardedPorts) !== undefined

@@ -285,20 +285,27 @@ class RolloutWait {
     const unplaced = waiting.find(({ rows }) =>
       rows.every(({ machine, sub }) => machine === null || sub === 'lost'),
     )
-    if (unplaced !== undefined) return this.#explain(unplaced.unit)
-    const displaced = waiting.find(({ rows }) => rows.every(({ isDisplaced }) => isDisplaced))
-    if (displaced === undefined || !(await this.#explain(displaced.unit))) return false
-    this.#args.environment.stderr(
-      'its old container keeps running; to go back: jangada compose rollback\n',
-    )
+    const displaced = waiting.filter(({ rows }) => rows.every(({ isDisplaced }) => isDisplaced))
+    const { unit } = unplaced ?? displaced[0] ?? {}
+    if (unit === undefined) return false
+    // Another service may be between two turns of its move, and free the capacity later.
+    for (const [service, [next]] of Map.groupBy(displaced, (each) => each.unit.service)) {
+      if (service === unit.service || next === undefined) continue
+      if ((await this.#node.explainUnit(next.unit.name)).machines.some(mayRunUnit)) return false
+    }
+    if (!(await this.#explain(unit))) return false
+    if (unplaced === undefined) {
+      this.#args.environment.stderr(
+        'its old container keeps running; to go back: jangada compose rollback\n',
+      )
+    }
     return true
   }
 
   /** Prints why no machine may run the unit. Prints nothing and resolves with false if the obstacle is temporary. */
   async #explain({ name }: DeployedUnit): Promise<boolean> {
     const { machines } = await this.#node.explainUnit(name)
-    if (machines.some(({ verdict, isTemporary }) => verdict === 'possible' || isTemporary))
-      return false
+    if (machines.some(mayRunUnit)) return false
     this.#args.environment.stderr([
       `no machine can run ${containerName(this.#project, name)} now. It starts as soon as one can.`,
       ...machines.slice(0, 5).map((machine) => `  ${machine.name}: ${machine.reason}`),
@@ -307,6 +314,11 @@ class RolloutWait {
     return true
   }
 }
+
+type MachineVerdict = Awaited<ReturnType<NodeClient['explainUnit']>>['machines'][number]
+
+const mayRunUnit = ({ verdict, isTemporary }: MachineVerdict): boolean =>
+  verdict === 'possible' || isTemporary === true
 
 export function outcomeOf(row: UnitRow): Outcome {
   const { active, sub, health, load } = row
