@@ -7,6 +7,7 @@ import { type OverlaySettings, portKey, type ServicePort } from '../../base/netw
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { UnitStateRecord } from '../records/schemas/unit.ts'
 import type { EndpointRecord } from '../records/schemas/service.ts'
+import { healthAllowsTraffic } from './serving.ts'
 import { isContainerAddress, overlayAddressOf } from './subnets.ts'
 
 export interface PlacedOverlayUnit {
@@ -69,13 +70,6 @@ export function endpointsOf(
   })
 }
 
-/** Whether a container with this unit state is allowed to get traffic, provided that it runs. */
-export const mayGetTraffic = ({
-  health = 'healthy',
-  isNotReady,
-}: Pick<UnitStateRecord, 'health' | 'isNotReady'>): boolean =>
-  health === 'healthy' && isNotReady !== true
-
 /** For `ForwardPorts=true`, the endpoint is the machine itself. Its engine forwards the ports to the container. */
 function machineEndpoints(
   { unit, service, forwardedPorts, machine, state }: PlacedOverlayUnit,
@@ -88,7 +82,7 @@ function machineEndpoints(
     ['active', 'activating', 'unknown'].includes(state.active) &&
     !['auto-restart', 'image-pull-backoff'].includes(state.sub) &&
     state.containerId !== ''
-  const isReady = isRunning && mayGetTraffic(state)
+  const isReady = isRunning && healthAllowsTraffic(state)
   const address = overlayAddressOf(subnet)
   return [
     {

@@ -1,6 +1,6 @@
 /** Builds the state that a machine reports for one unit. */
 import type { MachineId, UnitName } from '../../../base/ids.ts'
-import { mayGetTraffic } from '../../../core/network/endpoints.ts'
+import { healthAllowsTraffic } from '../../../core/network/serving.ts'
 import type { DesiredUnit, UnitState, UnitHistory } from '../../../core/reconcile/types.ts'
 import { textMax } from '../../../core/records/fields.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
@@ -28,7 +28,7 @@ export function stateOf(
   // A container keeps running, and keeps its address and its readiness, while its engine does not answer.
   const isContainerStateUnknown = unitState.active === 'unknown' && unitState.containerId !== ''
   const staysNotReady =
-    isContainerStateUnknown && lastReported !== undefined && !mayGetTraffic(lastReported)
+    isContainerStateUnknown && lastReported !== undefined && !healthAllowsTraffic(lastReported)
   const addresses = (
     unitState.addresses ?? (isContainerStateUnknown ? lastReported?.addresses : undefined)
   )?.slice(0, containerAddressesMax)

@@ -6,12 +6,12 @@ import { sameJson } from '../../../base/encoding/same-json.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { unitName } from '../../../base/ids.ts'
 import { reasonsByMachine } from '../../../base/text/reasons.ts'
-import { mayGetTraffic } from '../../../core/network/endpoints.ts'
+import { hasHealthyContainer } from '../../../core/network/serving.ts'
 import { isRemoval } from '../../../core/placement/decisions.ts'
 import { describeUnplace, Explainer } from '../../../core/placement/explain.ts'
 import { planYielding } from '../../../core/placement/plan.ts'
 import { afterPlan } from '../../../core/placement/verify.ts'
-import type { UnitRecord, UnitStateRecord } from '../../../core/records/schemas/unit.ts'
+import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import {
   type Effect,
   type Interruption,
@@ -104,18 +104,6 @@ export async function findUpdateProblems(
     problems.push({ ...found, reason: redactOthers(found.reason), service, ...place })
   }
   return problems
-}
-
-/** Whether a container of the unit runs, and has passed its health check or has none. It may be of an earlier file. */
-function hasHealthyContainer(state: UnitStateRecord): boolean {
-  const { addresses, oldContainerServes, active, sub, containerId } = state
-  if (addresses !== undefined) return addresses.some(({ isReady }) => isReady)
-  // In these sub states, `containerId` refers to a container that has exited.
-  const isRunning =
-    ['active', 'activating', 'unknown'].includes(active) &&
-    !['exited', 'auto-restart', 'image-pull-backoff'].includes(sub) &&
-    containerId !== ''
-  return oldContainerServes ?? (isRunning && mayGetTraffic(state))
 }
 
 /**

@@ -1,5 +1,5 @@
 /** Reads the unit states (as reported by agents) that the scheduler's next plan depends on. */
-import { mayGetTraffic } from '../../../core/network/endpoints.ts'
+import { hasActiveContainer, healthAllowsTraffic } from '../../../core/network/serving.ts'
 import { generationOf, permits, states, units } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { PlacementRecord, UnitStateRecord } from '../../../core/records/schemas/unit.ts'
@@ -101,9 +101,9 @@ async function isInDesiredState(
   if (desired === 'loaded' || ended !== undefined) return true
   if (state === undefined) return false
   if (state.active === 'inactive' && state.containerId !== '') return true
-  if (!isServing(state)) return false
+  if (!hasActiveContainer(state)) return false
   const isHealthy =
-    state.addresses !== undefined || state.oldContainerServes || mayGetTraffic(state)
+    state.addresses !== undefined || state.oldContainerServes || healthAllowsTraffic(state)
   if (isHealthy) return true
   // Otherwise a drain would wait forever for a unit whose health check fails on every machine.
   const replacesUnhealthy =
@@ -120,23 +120,13 @@ async function startsFirst(store: RecordReader, unit: string): Promise<boolean> 
   return record !== undefined && unitFileOf(record).update?.startsFirst === true
 }
 
-/**
- * A container in the overlay gets traffic only when it is ready. During an update, the serving container may be the old
- * one.
- */
-function isServing(state: UnitStateRecord): boolean {
-  const { addresses, oldContainerServes, active, sub, containerId } = state
-  if (addresses !== undefined) return addresses.some(({ isReady }) => isReady)
-  return oldContainerServes ?? (active === 'active' || (sub === 'waiting' && containerId !== ''))
-}
-
 /** Whether a container of the placement runs, and is ready if it is in the overlay. */
 export async function isPlacementServing(
   store: RecordReader,
   placement: Stored<PlacementRecord>,
 ): Promise<boolean> {
   const state = await stateOf(store, placement)
-  return state !== undefined && state.sub !== 'exited' && isServing(state)
+  return state !== undefined && state.sub !== 'exited' && hasActiveContainer(state)
 }
 
 /**
