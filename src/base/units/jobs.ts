@@ -41,6 +41,11 @@ export const jobLimits = {
    * counted.
    */
   interruptions: 10_000,
+  /**
+   * What a job keeps of failed attempts: the number of rows, the attempts of each, and the characters of each text. These
+   * records are in the store, and all of them must fit into one transaction.
+   */
+  failedAttempts: { rows: 20, perRow: 3, textLength: 512 },
 } as const
 
 /**

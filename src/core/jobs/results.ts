@@ -3,6 +3,7 @@
  */
 import * as Type from 'typebox'
 import { fromUtf8 } from '../../base/encoding/bytes.ts'
+import { cutText } from '../../base/text/text.ts'
 import {
   exitCodeFile,
   type JobInstance,
@@ -10,6 +11,7 @@ import {
   type JobRow,
   type ResultFile,
 } from '../../base/units/jobs.ts'
+import type { FailedAttempt } from '../records/schemas/job.ts'
 
 /** The maximum is that of a `Date`. */
 const timeMs = Type.Number({ minimum: 0, maximum: 8.64e15 })
@@ -65,6 +67,8 @@ export interface Outcome {
   readonly results: readonly RowResult[]
   /** The rows that have failed, and get another attempt. */
   readonly retried: readonly JobRow[]
+  /** Why the first row of `retried` has failed. */
+  readonly failedAttempt?: FailedAttempt | undefined
 }
 
 /** `attempts`: how many times a row may be tried. */
@@ -94,13 +98,25 @@ export function outcomeOf(
   const withOutput = results.find(({ status }) => status === 'failed') ?? results[0]
   // Another attempt or a rerun replaces the result of a failed row, so a row that is done keeps the shared files.
   const withOtherFiles = results.find(({ status }) => status === 'done') ?? results[0]
+  const retried = all.filter(isRetried)
   return {
     results: results.map((each) => ({
       ...each,
       ...(each === withOutput && { output: report.output }),
       ...(each === withOtherFiles && split && { files: [...each.files, ...split.others] }),
     })),
-    retried: all.filter(isRetried).map(({ row, values }) => ({ row, values })),
+    retried: retried.map(({ row, values }) => ({ row, values })),
+    failedAttempt: retried[0] && failedAttemptOf(retried[0], report.output),
+  }
+}
+
+function failedAttemptOf(result: RowResult, output: string): FailedAttempt {
+  const { row, attempt, exitCode, message, machine, machineName, finishedMs } = result
+  const { textLength } = jobLimits.failedAttempts
+  return {
+    ...{ row, attempt, exitCode, machine, machineName, finishedMs },
+    message: cutText(message, textLength).toWellFormed(),
+    output: output.slice(-textLength).toWellFormed(),
   }
 }
 

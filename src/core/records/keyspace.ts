@@ -102,6 +102,10 @@ export const jobInterruptions = defineRecords<
   typeof jobSchemas.jobInterruptionSchema,
   [job: string, number: string]
 >('job-interruptions', jobSchemas.jobInterruptionSchema)
+export const jobAttempts = defineRecords<
+  typeof jobSchemas.jobAttemptsSchema,
+  [job: string, row: string]
+>('job-attempts', jobSchemas.jobAttemptsSchema)
 export const autoscalers = defineRecords<typeof autoscalerSchema, [template: string]>(
   'autoscalers',
   autoscalerSchema,

@@ -282,7 +282,7 @@ class JobRunner {
         otherwise: [],
         term: leaderTerm.term,
       })
-    for (const kind of [keyspace.jobPacks, keyspace.jobInterruptions]) {
+    for (const kind of [keyspace.jobPacks, keyspace.jobInterruptions, keyspace.jobAttempts]) {
       const range = { ...kind.under(name), keysOnly: true, limit: maxKeysDeletedTogether / 5 }
       for (;;) {
         const last = (await store.range(range, 'local')).items.at(-1)

@@ -7,7 +7,7 @@ import { instanceName, jobExistsError, jobLimits, type JobRow } from '../../base
 import { startingStatus } from '../../core/jobs/progress.ts'
 import { findColumnsProblem, rowCount } from '../../core/jobs/table.ts'
 import type { JobRecord, JobSpec, JobStatusRecord } from '../../core/records/schemas/job.ts'
-import { jobs, jobStatuses, units } from '../../core/records/keyspace.ts'
+import { jobAttempts, jobs, jobStatuses, units } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import { instanceFile } from '../../core/units/sections/job-instance.ts'
 import { type EventWriter, putEvent } from '../cluster-state/events.ts'
@@ -156,6 +156,7 @@ export function decideRerun(context: EventWriter, found: FoundJob): Decision<Job
     then: [
       jobs.put(job, name),
       jobStatuses.put(status, name),
+      { kind: 'delete', ...jobAttempts.under(name) },
       eventAbout(context, name, 'rerun', total === 1 ? 'runs again' : `runs ${rows} again`),
     ],
   }

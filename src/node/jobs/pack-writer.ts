@@ -9,7 +9,7 @@ import type { JobRow } from '../../base/units/jobs.ts'
 import { sumOf } from '../../base/collections/sum.ts'
 import type { Outcome } from '../../core/jobs/results.ts'
 import { isSmallPack, packsToMerge, rowsIn, toRanges } from '../../core/jobs/rows.ts'
-import type { JobPackRecord } from '../../core/records/schemas/job.ts'
+import type { FailedAttempt, JobPackRecord } from '../../core/records/schemas/job.ts'
 import { clusterSettings } from '../../core/records/keyspace.ts'
 import { defaults } from '../../core/records/settings.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
@@ -32,6 +32,7 @@ export interface EndedInstance {
   readonly done: readonly number[]
   readonly failed: readonly number[]
   readonly retried: readonly JobRow[]
+  readonly failedAttempt: FailedAttempt | undefined
   readonly bytes: Uint8Array
   /** When the leader received the report, on its monotonic clock. */
   readonly atMs: number
@@ -95,12 +96,12 @@ export class PackWriter {
     return this.#failure?.reason
   }
 
-  add(instance: Instance | undefined, { results, retried }: Outcome): void {
+  add(instance: Instance | undefined, { results, retried, failedAttempt }: Outcome): void {
     const rowsWith = (wanted: string): number[] =>
       results.flatMap(({ row, status }) => (status === wanted ? [row] : []))
     const [bytes, atMs] = [encodeResults(results), this.#context.clock.monotonicMs()]
     const [done, failed] = [rowsWith('done'), rowsWith('failed')]
-    this.#queue.push({ instance, done, failed, retried, bytes, atMs })
+    this.#queue.push({ instance, done, failed, retried, failedAttempt, bytes, atMs })
     this.#queuedBytes += bytes.length
     this.#queuedFailures += failed.length
   }

@@ -30,6 +30,7 @@ import {
 import { FinishedRows, toRanges } from '../../core/jobs/rows.ts'
 import type { HeldBackUnits } from '../../core/placement/wake-plan.ts'
 import {
+  type JobAttemptsRecord,
   type JobHistoryRecord,
   type JobInterruptionRecord,
   type JobPackRecord,
@@ -50,6 +51,7 @@ import { listAll, listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
 import type { JobsContext } from './context.ts'
 import { eventsBetween } from './events.ts'
+import { FailedAttempts } from './failed-attempts.ts'
 import { FailedStarts } from './failed-starts.ts'
 import { EndedInstanceTracker } from './instance-ends.ts'
 import { hasEndedAt, keepsResultAt, readRemovedPlacements } from './instance-records.ts'
@@ -146,6 +148,7 @@ export class JobRound {
    * machine.
    */
   readonly #finishedElsewhere = new Map<Instance, string>()
+  readonly #failedAttempts: FailedAttempts
   readonly #failedStarts: FailedStarts
   readonly #finished: FinishedRows
   readonly #table: TableReader
@@ -184,7 +187,11 @@ export class JobRound {
     const { name } = job.value
     const packs = await listRecords(store, keyspace.jobPacks, 'local', { under: [name] })
     const history = (await readLocalRecord(store, keyspace.jobHistories, name))?.value
-    const records = { job, status, history, packs: packs.map(({ value }) => value) }
+    const attempts = await listRecords(store, keyspace.jobAttempts, 'local', { under: [name] })
+    const records = {
+      ...{ job, status, history, packs: packs.map(({ value }) => value) },
+      attempts: attempts.map(({ value }) => value),
+    }
     const round = new JobRound(context, records, options)
     const slices = new TimeSlices(clock)
     for (const item of (await listAll(store, instanceRange(name), 'local')).items) {
@@ -216,10 +223,11 @@ export class JobRound {
       readonly status: Stored<JobStatusRecord>
       readonly history: JobHistoryRecord | undefined
       readonly packs: readonly JobPackRecord[]
+      readonly attempts: readonly JobAttemptsRecord[]
     },
     options: JobRoundOptions,
   ) {
-    const { job, status, history, packs } = records
+    const { job, status, history, packs, attempts } = records
     const { round, total, nextRow } = status.value
     const nowMs = context.clock.monotonicMs()
     this.#context = context
@@ -229,6 +237,7 @@ export class JobRound {
     this.#status = status.value
     this.#committed = status
     this.#history = history?.round === round ? history : emptyHistory(round)
+    this.#failedAttempts = new FailedAttempts(job.value.name, attempts)
     this.#failedStarts = new FailedStarts(context, this.#instances, options.placements)
     this.#finished = new FinishedRows(total, round, packs)
     this.#table = new TableReader(context.blobs, job.value.spec)
@@ -488,6 +497,8 @@ export class JobRound {
       this.#addInstance(next, record)
       transaction.add(keyspace.units.put(record, record.name))
     }
+    const attempts = ended.flatMap(({ failedAttempt }) => failedAttempt ?? [])
+    for (const each of this.#failedAttempts.update(attempts, this.#finished)) transaction.add(each)
     const { done, failed, retries, resultBytes } = this.#status
     this.#status = {
       ...this.#status,

@@ -35,3 +35,20 @@ t.test('the shared files of a batch go to a row whose result is final', async (t
   t.same(namesOf({ '1/exit-code': '1' }, 1), ['2: batch/summary'], 'a rerun would replace row 1')
   t.same(namesOf({ '1/exit-code': '1', '2/exit-code': '1' }, 1), ['1: batch/summary'])
 })
+
+t.test('the failed attempt of a batch is that of its first retried row', async (t) => {
+  const rows = [1, 2, 3].map((row) => ({ row, values: {} }))
+  const report = {
+    ...{ unit: 'load@1.service', hash: '', startedMs: 0, finishedMs: 0, output: 'oh' },
+    ...{ exitCode: 0, failure: '', files: [{ name: '2/exit-code', bytes: utf8('7') }] },
+  }
+  const attemptOf = (attempts: number) =>
+    outcomeOf(
+      { rows, isBatch: true, attempt: 1 },
+      report,
+      { machine: '', machineName: '' },
+      attempts,
+    ).failedAttempt
+  t.has(attemptOf(2), { row: 2, attempt: 1, exitCode: 7, message: 'exit code 7', output: 'oh' })
+  t.equal(attemptOf(1), undefined, 'the last attempt becomes the result')
+})

@@ -190,6 +190,7 @@ await t.test('jobs', async (t) => {
   await api.call('startJob', { ...job, body: { file, table }, status: 201 })
   await callUntil('getJob', job, (response) => response.job.state === 'failed')
   await api.call('listJobs')
+  t.same(await api.call('listJobAttempts', job), { attempts: [] })
   t.match(await api.call('readJobResults', job), [
     { result: { status: 'done', files: { word: { text: 'hi\n' } } } },
     { result: { status: 'failed', exitCode: 1 } },

@@ -188,3 +188,27 @@ export const jobInterruptionSchema = Type.Object({
   cause: Type.Enum(['lost', 'drained', 'restarted', 'moved']),
 })
 export type JobInterruptionRecord = Type.Static<typeof jobInterruptionSchema>
+
+/** An attempt that has failed, and was not the last one that its row may have. */
+export const failedAttemptSchema = Type.Object({
+  row: rowNumber,
+  attempt: count,
+  exitCode: Type.Union([Type.Integer(), Type.Null()]),
+  message: text,
+  machine: text,
+  machineName: text,
+  finishedMs: timeMs,
+  output: text,
+})
+export type FailedAttempt = Type.Static<typeof failedAttemptSchema>
+
+/**
+ * `/jangada/job-attempts/NAME/ROW`: the latest failed attempts of a row that has no result in the current round, oldest
+ * first.
+ */
+export const jobAttemptsSchema = Type.Object({
+  v: version,
+  row: rowNumber,
+  attempts: Type.Array(failedAttemptSchema),
+})
+export type JobAttemptsRecord = Type.Static<typeof jobAttemptsSchema>

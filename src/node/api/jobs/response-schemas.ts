@@ -1,6 +1,7 @@
 /** The requests and responses about jobs. */
 import * as Type from 'typebox'
 import {
+  failedAttemptSchema,
   jobHistorySchema,
   jobInterruptionSchema,
   jobSpecSchema,
@@ -204,4 +205,25 @@ export const jobInterruptionsSchema = namedSchema(
   {
     interruptions: list(jobInterruptionRowSchema, 'The first 10,000, oldest first.'),
   },
+)
+
+const jobAttemptSchema = namedSchema(
+  'JobAttempt',
+  'An attempt that has failed while its row had further attempts left.',
+  fieldsOf(failedAttemptSchema, {
+    row: 'The number of the row, from 1. For a batch, the first row that has failed.',
+    attempt: 'The number of the attempt, from 1.',
+    exitCode: 'Null if no container has exited.',
+    message: 'Why the attempt has failed.',
+    machine: 'The id of the machine.',
+    machineName: 'The name of the machine.',
+    finishedMs: 'When the container exited. In Unix milliseconds.',
+    output: 'The last 512 characters of the output.',
+  }),
+)
+
+export const jobAttemptsResponseSchema = namedSchema(
+  'JobAttempts',
+  'The failed attempts of the rows that have no result in the current round.',
+  { attempts: list(jobAttemptSchema, 'The last 3 attempts of up to 20 rows, by row and attempt.') },
 )

@@ -1,6 +1,6 @@
 /**
  * Streams the results of a job, one for each row of its parameter table. Also lists its interruptions: the instances
- * that lost their machine or container, and ran again.
+ * that lost their machine or container, and ran again; and the failed attempts of rows that have no result.
  */
 import * as Type from 'typebox'
 import { toBase64, utf8 } from '../../../base/encoding/bytes.ts'
@@ -9,7 +9,7 @@ import { jobLimits } from '../../../base/units/jobs.ts'
 import type { RowResult } from '../../../core/jobs/results.ts'
 import { rowsIn } from '../../../core/jobs/rows.ts'
 import type { JobStatusRecord } from '../../../core/records/schemas/job.ts'
-import { jobInterruptions } from '../../../core/records/keyspace.ts'
+import { jobAttempts, jobInterruptions } from '../../../core/records/keyspace.ts'
 import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import type { FoundJob } from '../../jobs/decisions.ts'
@@ -21,6 +21,7 @@ import { jsonLines } from '../responses.ts'
 import { permissionsOf } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
 import {
+  jobAttemptsResponseSchema,
   jobInterruptionsSchema,
   type JobResult,
   type JobResultLine,
@@ -81,6 +82,21 @@ export function jobResultRoutes(context: ApiContext): Route[] {
       handler: async ({ params: { name }, caller }) => {
         await findAccessibleJob(context, permissionsOf(caller), name)
         return { interruptions: await readInterruptions(context, name) }
+      },
+    }),
+    route({
+      ...filteredRead,
+      url: '/v1/jobs/:name/attempts',
+      schema: {
+        operationId: 'listJobAttempts',
+        summary: 'Lists the failed attempts of the rows that have no result',
+        responses: { 200: jobAttemptsResponseSchema },
+      },
+      handler: async ({ params: { name }, caller }) => {
+        await findAccessibleJob(context, permissionsOf(caller), name)
+        const all = await listRecords(context.store, jobAttempts, 'local', { under: [name] })
+        const attempts = all.flatMap(({ value }) => value.attempts)
+        return { attempts: attempts.toSorted((a, b) => a.row - b.row) }
       },
     }),
   ]

@@ -959,6 +959,54 @@ export interface ImagesResponse {
   images: readonly ImageRow[]
 }
 
+/** An attempt that has failed while its row had further attempts left. */
+export interface JobAttempt {
+  /**
+   * The number of the row, from 1. For a batch, the first row that has failed.
+   * @min 1
+   * @max 1000000
+   */
+  row: number
+  /**
+   * The number of the attempt, from 1.
+   * @min 0
+   */
+  attempt: number
+  /** Null if no container has exited. */
+  exitCode: number | null
+  /**
+   * Why the attempt has failed.
+   * @maxLength 1024
+   */
+  message: string
+  /**
+   * The id of the machine.
+   * @maxLength 1024
+   */
+  machine: string
+  /**
+   * The name of the machine.
+   * @maxLength 1024
+   */
+  machineName: string
+  /**
+   * When the container exited. In Unix milliseconds.
+   * @min 0
+   */
+  finishedMs: number
+  /**
+   * The last 512 characters of the output.
+   * @maxLength 1024
+   */
+  output: string
+}
+
+/** The failed attempts of the rows that have no result in the current round. */
+export interface JobAttempts {
+  /** The last 3 attempts of up to 20 rows, by row and attempt. */
+  attempts: readonly JobAttempt[]
+}
+
 /** The job after a change. */
 export interface JobChange {
   /** A job and its progress. */
@@ -4125,6 +4173,14 @@ export abstract class Operations {
     return this.requestJson({
       method: 'GET',
       path: `/v1/jobs/${encodeURIComponent(name)}/interruptions`,
+    })
+  }
+
+  /** Lists the failed attempts of the rows that have no result. */
+  listJobAttempts(name: string): Promise<JobAttempts> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/jobs/${encodeURIComponent(name)}/attempts`,
     })
   }
 

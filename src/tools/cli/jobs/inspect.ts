@@ -6,7 +6,14 @@ import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
 import { type Column, formatColumns, printJson, printTable } from '../output.ts'
 import { jobPositional } from './job-positional.ts'
-import { explainStall, failureLines, nextStep, readFailures } from './problems.ts'
+import {
+  attemptLines,
+  explainStall,
+  failureLines,
+  nextStep,
+  readFailedAttempts,
+  readFailures,
+} from './problems.ts'
 import { progressText, rateText, stateColour, stateText } from './progress.ts'
 
 const jobColumns = (nowMs: number): readonly Column<JobSummary>[] => [
@@ -46,11 +53,16 @@ export const status = defineCommand({
     const response = await node.getJob(args.job)
     const { job } = response
     const failures = await readFailures(node, job)
-    if (json) return printJson(environment, { ...response, failures })
+    const failedAttempts = await readFailedAttempts(node, job)
+    if (json) return printJson(environment, { ...response, failures, failedAttempts })
     const conjunction = stateText(job) === 'running' ? 'but' : 'because'
     const reason = job.message === '' ? '' : `, ${conjunction} ${job.message}`
     const stall = job.isBlocked ? [] : await explainStall(node, job)
-    const problems = [...stall, ...failureLines(job, failures)]
+    const problems = [
+      ...stall,
+      ...failureLines(job, failures),
+      ...attemptLines(job, failedAttempts),
+    ]
     environment.printLines([
       [`${job.name}: `, { text: stateText(job), colour: stateColour(job) }, reason],
       ...formatColumns(factsOf(response, environment.wallMs())).map((line) => `  ${line}`),

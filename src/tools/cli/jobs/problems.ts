@@ -7,7 +7,7 @@ import { jobNameOf } from '../../../base/units/jobs.ts'
 import { reasonsByMachine } from '../../../base/text/reasons.ts'
 import { cutText } from '../../../base/text/text.ts'
 import { withoutColours } from '../colour.ts'
-import type { JobResult, JobSummary } from '../generated/api.ts'
+import type { JobAttempt, JobResult, JobSummary } from '../generated/api.ts'
 import type { NodeClient } from '../node-client.ts'
 import { remedyLines } from '../units/remedies.ts'
 import { unitStateText } from '../units/unit-row.ts'
@@ -75,13 +75,38 @@ async function collectFailures(node: NodeClient, { name, failed }: JobSummary) {
 export function failureLines(job: JobSummary, failures: readonly JobResult[]): readonly string[] {
   const more = job.failed - failures.length
   return [
-    ...failures.flatMap((failure) => [
-      cutText(failureText(failure), 2 * lineLengthMax),
-      ...lastLines(failure.output).map((line) => `  | ${cutText(line, lineLengthMax)}`),
-    ]),
+    ...failures.flatMap((failure) => withOutput(failureText(failure), failure.output)),
     ...(more > 0 && failures.length > 0 ? [`and ${more} more`] : []),
   ]
 }
+
+/** The failed attempts of the rows that have no result. */
+export function readFailedAttempts(
+  node: NodeClient,
+  { name, retries, done, failed, total }: JobSummary,
+): Promise<readonly JobAttempt[]> {
+  if (retries === 0 || done + failed >= total) return Promise.resolve([])
+  return emptyOnError(node.listJobAttempts(name).then(({ attempts }) => attempts))
+}
+
+/** The latest failed attempt of the first few rows, with the end of its output. */
+export function attemptLines(job: JobSummary, attempts: readonly JobAttempt[]): readonly string[] {
+  const latest = [...new Map(attempts.map((each) => [each.row, each])).values()]
+  const shown = latest.slice(0, failuresShown)
+  return [
+    ...shown.flatMap(({ row, attempt, machineName, message, output }) =>
+      withOutput(`attempt ${attempt} of row ${row} failed on ${machineName}: ${message}`, output),
+    ),
+    ...(attempts.length > shown.length
+      ? [`for more failed attempts: jangada job status ${job.name} --json`]
+      : []),
+  ]
+}
+
+const withOutput = (reason: string, output: string): readonly string[] => [
+  cutText(reason, 2 * lineLengthMax),
+  ...lastLines(output).map((line) => `  | ${cutText(line, lineLengthMax)}`),
+]
 
 function failureText({ row, values, machineName, attempt, message }: JobResult): string {
   const pairs = Object.entries(values).map(([name, value]) => `${name}=${value}`)

@@ -7,7 +7,14 @@ import { durationText } from '../format.ts'
 import type { JobSummary } from '../generated/api.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
-import { explainStall, failureLines, nextStep, readFailures } from './problems.ts'
+import {
+  attemptLines,
+  explainStall,
+  failureLines,
+  nextStep,
+  readFailedAttempts,
+  readFailures,
+} from './problems.ts'
 import { ProgressLine, progressText, stateColour } from './progress.ts'
 
 /** The pause between polls. `short` applies while the job is expected to end within a few seconds. */
@@ -168,7 +175,10 @@ export async function waitForSuccess(args: GlobalArguments, first: JobSummary): 
   if (job === undefined) return
   if (job.state !== 'succeeded') args.setExitCode(1)
   const { stderr } = args.environment
-  if (!args.json) stderr(failureLines(job, await readFailures(openNodeWithTimeout(args), job)))
+  if (!args.json) {
+    stderr(failureLines(job, await readFailures(openNodeWithTimeout(args), job)))
+    stderr(attemptLines(job, await readFailedAttempts(openNodeWithTimeout(args), job)))
+  }
   printJob(args, job)
   if (!args.json) stderr([nextStep(job)])
 }

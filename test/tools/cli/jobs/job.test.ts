@@ -4,12 +4,17 @@ import path from 'node:path'
 import t from 'tap'
 import { utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
-import { jobs, leavingUnits } from '../../../../src/core/records/keyspace.ts'
+import { jobAttempts, jobs, leavingUnits } from '../../../../src/core/records/keyspace.ts'
 import { openFile } from '../../../../src/platform/files/file-tree.ts'
 import { openHttpClient } from '../../../../src/platform/http/client.ts'
 import type { CliEnvironment } from '../../../../src/tools/cli/environment.ts'
 import { ids, machine, unitFile } from '../../../node/api/fixture.ts'
-import { changeStatus, recordOf, storeResults } from '../../../node/api/jobs/fixture.ts'
+import {
+  changeStatus,
+  newTokenOptions,
+  recordOf,
+  storeResults,
+} from '../../../node/api/jobs/fixture.ts'
 import { pipedTerminal } from '../fixture.ts'
 import { startProgram } from '../program.ts'
 import { makeJobsCluster, rowsOf } from './fixture.ts'
@@ -194,6 +199,31 @@ t.test('the wait survives a restart of the node, and reports the rows that faile
     `${reason}\nnext: jangada job results load --failed`,
   )
   t.equal(JSON.parse((await jangada('job status load --json')).out).failures[0].row, 2)
+})
+
+t.test('a job that has ended early shows the failed attempts of its rows', async (t) => {
+  const { jangada, node } = await makeJobsCluster(t)
+  await jangada('job start load --range 1..10 --attempts 3 -d')
+  for (const row of [10, 2]) {
+    const attempts = [1, 2].map((attempt) => ({
+      ...{ row, attempt, exitCode: 3, message: 'exit code 3', output: `try ${attempt}\u001b[2J\n` },
+      ...{ machine: ids.n1, machineName: 'n1', finishedMs: 1 },
+    }))
+    node.store.put(jobAttempts.put({ v: 1, row, attempts }, 'load', String(row)))
+  }
+  await changeStatus(node, 'load', { state: 'stopped', retries: 4 })
+  const reason =
+    'attempt 2 of row 2 failed on n1: exit code 3\n  | try 2\\u001b[2J\nattempt 2 of row 10'
+  t.match((await jangada('job status load')).out, reason)
+  t.match((await jangada('job wait load')).err, reason)
+  t.equal(JSON.parse((await jangada('job status load --json')).out).failedAttempts.length, 4)
+  for (const token of [
+    { scope: 'monitor' },
+    { scope: 'read', units: ['web*'] as string[] },
+  ] as const) {
+    const options = await newTokenOptions(node, token)
+    t.equal((await node.ask('GET', '/v1/jobs/load/attempts', undefined, options)).status, 403)
+  }
 })
 
 t.test('the wait survives the responses of a node that is stopping', async (t) => {
