@@ -53,6 +53,8 @@ export interface ParseOptions {
   readonly file?: string
   /** The unit is being submitted. The checks are stricter than for a unit that is already stored. */
   readonly isNew?: boolean
+  /** `$(…)` and backquotes in the flags of `docker run` are meant as text. They are never executed in any case. */
+  readonly allowsShellSyntax?: boolean
 }
 
 /** Parses the text of a unit file. */
@@ -68,8 +70,10 @@ export function parseContainerUnit(
   return parseWith(diagnostics, name, parsed.options, options)
 }
 
-const diagnosticsFor = (name: string, { file = name, isNew = false }: ParseOptions): Diagnostics =>
-  new Diagnostics({ file, isNew })
+const diagnosticsFor = (
+  name: string,
+  { file = name, isNew = false, allowsShellSyntax = false }: ParseOptions,
+): Diagnostics => new Diagnostics({ file, isNew, allowsShellSyntax })
 
 /**
  * Makes the instance `name` (`hello@3.service`) from the text of its template. Like `parseContainerUnit`, but fails
@@ -263,7 +267,8 @@ function reportRunLine(
   // `errorsIfNew` mainly refuses shell syntax such as `$(…)`. In a unit from a Compose file, such syntax is meant as
   // plain text, so skip those errors.
   const isFromCompose = options.some(({ section }) => section === 'X-Compose')
-  for (const reason of [...(isFromCompose ? [] : run.errorsIfNew), ...run.unsafeEmptyVariables]) {
+  const errorsIfNew = isFromCompose || diagnostics.allowsShellSyntax ? [] : run.errorsIfNew
+  for (const reason of [...errorsIfNew, ...run.unsafeEmptyVariables]) {
     diagnostics.errorOnSubmit(plan.line, reason)
   }
   for (const text of run.warnings) {

@@ -11,6 +11,8 @@ const reasonCharactersMax = 1000
 export type Report = (line: number, reason: string) => void
 
 export class Diagnostics {
+  /** See `ParseOptions.allowsShellSyntax`. */
+  readonly allowsShellSyntax: boolean
   readonly #file: string
   readonly #isNew: boolean
   readonly #problems: UnitProblem[] = []
@@ -18,9 +20,14 @@ export class Diagnostics {
   readonly #features = new Set<Feature>()
   readonly #needingSystemd = new Set<UnitProblem | undefined>()
 
-  constructor({ file, isNew }: { readonly file: string; readonly isNew: boolean }) {
-    this.#file = file
-    this.#isNew = isNew
+  constructor(options: {
+    readonly file: string
+    readonly isNew: boolean
+    readonly allowsShellSyntax?: boolean
+  }) {
+    this.#file = options.file
+    this.#isNew = options.isNew
+    this.allowsShellSyntax = options.allowsShellSyntax ?? false
   }
 
   /** The unit is refused. */

@@ -4,7 +4,7 @@
  */
 import { utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
-import { jobLimits, jobNamePattern, resultsPath } from '../../../base/units/jobs.ts'
+import { jobLimits, jobNamePattern, type JobRow, resultsPath } from '../../../base/units/jobs.ts'
 import type { CallerPermissions } from '../../../core/records/schemas/autoscale.ts'
 import type { JobPermissions, JobSpec } from '../../../core/records/schemas/job.ts'
 import { parseContainerUnit } from '../../../core/units/container-unit.ts'
@@ -68,6 +68,7 @@ export async function checkNewJob(
   await requireBlocks(context, given)
   const firstRow = await new TableReader(requireBlobStore(context), given).read(1, signal)
   const parsed = parseSample(sampleInstance(name, given, firstRow), file, fileName)
+  if (job.allowsShellSyntax !== true) refuseShellSyntax(name, given, firstRow, fileName)
   authorizeSubmit(callerPermissions, parsed, fileName)
   const submitter = await readSubmitter(context, callerPermissions, job)
   requireFileSubmitterMaySubmit(submitter, parsed, fileName)
@@ -173,13 +174,30 @@ function parseSample(sample: { name: string; file: string }, file: string, fileN
   if (reserved !== undefined) throw refusal(reserved.line, jobSectionRefusal)
   const runAs = valuesOfKey(options, 'X-Fleet', 'RunAs').at(-1)
   if (runAs?.value === 'host') throw refusal(runAs.line, 'a job runs containers: remove RunAs=host')
-  const parsed = parseContainerUnit(sample.name, sample.file, { file: fileName, isNew: true })
+  const parsed = parseContainerUnit(sample.name, sample.file, {
+    file: fileName,
+    isNew: true,
+    allowsShellSyntax: true,
+  })
   if (!parsed.ok) throw unitFileError(fileName, parsed.problems)
   if (mountTargets(parsed).some((target) => /^\/+results\/*$/.test(target))) {
     const reason = `the job mounts its own directory at ${resultsPath}: choose another path`
     throw refusal(parsed.spec.container.line, reason)
   }
   return parsed
+}
+
+/**
+ * Throws if the job's file has shell syntax in a flag, because its author probably expects a shell. The values of a row
+ * are only text, so this check masks their shell syntax. All other checks must use the real values.
+ */
+function refuseShellSyntax(name: string, spec: JobSpec, row: JobRow, fileName: string): void {
+  const masked = Object.entries(row.values).map(
+    ([column, value]) => [column, value.replaceAll(/`|\$(?=\()/g, '_')] as const,
+  )
+  const sample = sampleInstance(name, spec, { ...row, values: Object.fromEntries(masked) })
+  const parsed = parseContainerUnit(sample.name, sample.file, { file: fileName, isNew: true })
+  if (!parsed.ok) throw unitFileError(fileName, parsed.problems)
 }
 
 const restartWarnings = ({ options }: ParsedFile, file: string): readonly UnitWarning[] =>

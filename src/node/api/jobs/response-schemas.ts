@@ -63,6 +63,9 @@ export const newJobSchema = namedSchema(
     fileName: Type.Optional(
       Type.String({ maxLength: 256, description: 'The file name to show in errors and warnings.' }),
     ),
+    allowsShellSyntax: Type.Optional(
+      boolean('Accepts `$(…)` and backquotes in the flags that `file` writes. They stay text.'),
+    ),
     fromUnit: Type.Optional(
       Type.String({
         maxLength: 256,

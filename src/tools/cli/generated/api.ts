@@ -1920,6 +1920,8 @@ export interface NewJob {
    * @maxLength 256
    */
   fileName?: string
+  /** Accepts `$(…)` and backquotes in the flags that `file` writes. They stay text. */
+  allowsShellSyntax?: boolean
   /**
    * The unit or template from which `file` was copied. The job is then limited to the permissions of that unit's submitter.
    * @maxLength 256

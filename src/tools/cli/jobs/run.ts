@@ -64,7 +64,11 @@ export const run = defineCommand({
     const file = unitFileOf({ flags, words, machineLabels, isAttached: !detach })
     const retention = args.retention ?? (detach ? undefined : attachedRetentionMs)
     const body = await readNewJob({ ...args, retention }, { file, fileName: 'jangada run' })
-    const job = await startJob(args, args.name ?? newName(environment), body)
+    // The user's shell has already handled the flags, so any shell syntax that is left is meant as text.
+    const job = await startJob(args, args.name ?? newName(environment), {
+      ...body,
+      allowsShellSyntax: true,
+    })
     if (detach) return waitUnlessDetached(args, job)
     environment.whenOutputCloses('interrupt')
     const waitsForMachine = args.deadline !== undefined

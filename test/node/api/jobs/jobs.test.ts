@@ -93,6 +93,27 @@ t.test('the warnings name Restart=, and variables that are not columns', async (
   ])
 })
 
+t.test('shell syntax is text in a row, and a mistake in the file', async (t) => {
+  const node = await makeJobsNode()
+  const token = await newTokenOptions(node, { scope: 'deploy' })
+  const table = (await upload(node, '["TEXT"]\n["$(id) `id` `"]', token)).value
+  let count = 0
+  const start = async (flags: string, more = {}): Promise<string> => {
+    const body = { file: unitFile(`${flags} busybox`), table, ...more }
+    const { value } = await node.ask('PUT', `/v1/jobs/load${(count += 1)}`, body, token)
+    return value.error?.message ?? 'started'
+  }
+  t.equal(await start('-e T=${TEXT} --label t=${TEXT}'), 'started')
+  t.equal(await start('-e T=${JANGADA_ROWS}', { batch: 2 }), 'started')
+  t.match(await start('-e T=${TEXT} -e ID=$(id)'), '-e: ID=…: only a shell replaces')
+  t.match(await start('-e "T=$(echo ${TEXT})"'), '-e: T=…: only a shell replaces')
+  t.equal(await start('-e ID=$(id)', { allowsShellSyntax: true }), 'started')
+  for (const more of [{}, { allowsShellSyntax: true }]) {
+    t.match(await start('-e T=${TEXT} --pid host', more), '--pid=host')
+    t.match(await start('-v /${TEXT}:/data', more), '--volume=/$(id) `id` `:/data')
+  }
+})
+
 t.test('a table that is larger than any JSON body is stored in blocks', async (t) => {
   const node = await makeJobsNode()
   const row = `["${'é'.repeat(250)}"]`

@@ -88,6 +88,18 @@ t.test("Docker's flags and the command reach the container unchanged", async (t)
   }
 })
 
+t.test('a flag may contain shell syntax, which stays text', async (t) => {
+  const { jangada, node } = await makeJobsCluster(t)
+  const Env = ['A=$(id) ${HOME}', 'B=`id`', 'C=` --privileged "']
+  const flags = Env.flatMap((each) => ['-e', each])
+  t.has(await jangada(['run', '-d', '--name', 'once', ...flags, 'busybox']), { code: 0 })
+  const parsed = parseContainerUnit(unit, (await recordOf(node, 'once'))!.spec.file)
+  t.same(parsed.ok && parsed.spec.container.words, [
+    ...Env.map((each) => [{ kind: 'text', text: `--env=${each}` }]),
+    [{ kind: 'text', text: 'busybox' }],
+  ])
+})
+
 t.test('an unknown option is named, even if a value follows it', async (t) => {
   const { jangada } = await makeJobsCluster(t)
   t.match(await jangada('run --memroy 64m busybox -- true'), {
