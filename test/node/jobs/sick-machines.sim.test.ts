@@ -29,12 +29,22 @@ t.test('rows on an engine that hangs run elsewhere after five minutes', async (t
   await cluster.runFor(40_000)
   t.has(await waitForJob(cluster, 'load', undefined, 1000), { state: 'succeeded', done: 3 })
   t.match(await interruptionsOf(cluster, 'load'), [{ machine: sick.id, cause: 'moved' }])
+  t.match(await eventMessages(cluster, 'unit.moving'), [`could not finish on ${sick.name}`])
   sick.engine.resume()
   t.ok(await cluster.runUntil(() => sick.engine.all.length === 0, 30_000))
   t.same(
     (await resultsOf(cluster, 'load')).map(({ attempt }) => attempt),
     [1, 1, 1],
   )
+})
+
+t.test('the event about a moved row says that the row has never started', async (t) => {
+  const cluster = await startCluster(3)
+  const sick = nonLeaders(cluster)[0]!
+  sick.engine.hang()
+  await startJob(cluster, 'load', { file: jobFile('sleep 1'), table: range(3) })
+  t.has(await waitForJob(cluster, 'load'), { state: 'succeeded' })
+  t.match(await eventMessages(cluster, 'unit.moving'), [`could not start on ${sick.name}`])
 })
 
 t.test('rows stay on an engine that hangs only briefly, however often', async (t) => {

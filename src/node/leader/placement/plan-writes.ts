@@ -29,7 +29,7 @@ type PlacementLookup = Pick<
   SchedulerUpdater,
   | 'placementsOnOtherMachines'
   | 'stuckPlacementsOnOtherMachines'
-  | 'isJobInstance'
+  | 'isWaitingToStart'
   | 'isDisplaced'
   | 'isMachineReady'
 >
@@ -210,9 +210,9 @@ export class PlanWrites {
     to: MachineId,
   ): GuardedWrites {
     const from = machineId(oldPlacement.value.machine)
-    const problem = this.#updater().isJobInstance(unit)
-      ? `could not finish on ${this.#nameOf(from)}, because the container engine there does not work`
-      : `could not start on ${this.#nameOf(from)}, because no container starts there at the moment`
+    const problem = this.#updater().isWaitingToStart(oldPlacement.value)
+      ? `could not start on ${this.#nameOf(from)}, because no container starts there at the moment`
+      : `could not finish on ${this.#nameOf(from)}, because the container engine there does not work`
     const message = `${unit} ${problem}. It moves to ${this.#nameOf(to)}`
     return {
       compare: [unchanged(oldPlacement.key, oldPlacement)],

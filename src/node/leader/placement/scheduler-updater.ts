@@ -153,7 +153,7 @@ export class SchedulerUpdater {
    * neither read the instance's exit code nor enforce its timeout, so the job would never end.
    */
   #isEngineOverdue(machine: string, unit: string): boolean {
-    if (!this.isJobInstance(unit)) return false
+    if (this.#input.unit(unit)?.isJobInstance !== true) return false
     const { conditions = [] } = this.#records.machines.get(machine)?.value ?? {}
     const condition = conditions.find(({ type }) => type === 'EngineReady')
     if (condition === undefined || condition.reason === engineRecovering) return false
@@ -179,8 +179,9 @@ export class SchedulerUpdater {
     return this.#input.isDisplaced(placement)
   }
 
-  isJobInstance(unit: string): boolean {
-    return this.#input.unit(unit)?.isJobInstance === true
+  /** See `PlacementState.isWaiting`. False unless the last plan has read the placement's unit state. */
+  isWaitingToStart(placement: PlacementRecord): boolean {
+    return this.#stateOf(placement)?.isWaiting === true
   }
 
   /** As of the last plan. The machine's record may be newer. */

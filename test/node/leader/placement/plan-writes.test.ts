@@ -33,7 +33,7 @@ t.test(
       placementsOnOtherMachines,
       stuckPlacementsOnOtherMachines: placementsOnOtherMachines,
       isDisplaced: () => false,
-      isJobInstance: () => false,
+      isWaitingToStart: () => true,
       isMachineReady: () => true,
     }
     const planWrites = new PlanWrites(
@@ -103,7 +103,7 @@ t.test(
           placementsOnOtherMachines: () => [],
           stuckPlacementsOnOtherMachines: () => [],
           isDisplaced: () => false,
-          isJobInstance: () => false,
+          isWaitingToStart: () => true,
           isMachineReady: () => wasReadyInPlan,
         }),
       ).computeUpdate(placement, new Set(), 1)
