@@ -148,9 +148,23 @@ export class JangadaError extends Error {
 export const isJangadaError = (error: unknown, code?: ErrorCode): error is JangadaError =>
   error instanceof JangadaError && (code === undefined || error.code === code)
 
-/** Formats `error` with its causes as one line for a log or a message. */
+/** Formats `error` with its causes as one line for a log or a message. Leaves out causes that the line already quotes. */
 export function describeError(error: unknown): string {
-  if (!(error instanceof Error)) return String(error)
-  const ownText = error instanceof JangadaError ? `${error.code}: ${error.message}` : error.message
-  return error.cause === undefined ? ownText : `${ownText} (${describeError(error.cause)})`
+  const text = ownTextOf(error)
+  return `${text}${describeCauses(error, text)}`
+}
+
+function ownTextOf(error: unknown): string {
+  if (error instanceof JangadaError) return `${error.code}: ${error.message}`
+  return error instanceof Error ? error.message : String(error)
+}
+
+/** `described`: the texts that the line has so far. */
+function describeCauses(error: unknown, described: string): string {
+  if (!(error instanceof Error) || error.cause === undefined) return ''
+  const { cause } = error
+  const text = ownTextOf(cause)
+  const isQuoted = described.includes(cause instanceof Error ? cause.message : text)
+  if (isQuoted) return describeCauses(cause, described)
+  return ` (${text}${describeCauses(cause, `${described}\n${text}`)})`
 }
