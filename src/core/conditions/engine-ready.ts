@@ -81,7 +81,9 @@ export function updateEngineState(
   // An engine that did not answer a probe has been silent since the probe was sent.
   const sinceMs = previous.changingSinceMs ?? (hasAnswered ? nowMs : sentMs)
   const neededMs = hasAnswered ? requiredSteadyMs(previous.failures) : engineResponseTimeoutMs
-  if (nowMs - sinceMs < neededMs) {
+  // One failed probe is never enough, however long it took: the whole machine may have been frozen meanwhile.
+  const isFirstProbe = previous.changingSinceMs === undefined
+  if (isFirstProbe || nowMs - sinceMs < neededMs) {
     const isRecovering = hasAnswered && nowMs - sinceMs >= engineRecoveryMs
     const condition = isRecovering ? recovering(neededMs, name) : previous.condition
     return { ...previous, changingSinceMs: sinceMs, condition }

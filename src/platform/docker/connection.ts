@@ -103,7 +103,10 @@ export class DockerConnection {
       // Avoid `AbortSignal.timeout`: it cannot be cancelled, so it would fire even after the request has finished.
       const timeout = new AbortController()
       const signal = Object.assign(timeout.signal, briefDescription)
-      const timer = setTimeout(() => timeout.abort(), limitMs).unref()
+      // Wait in two halves. After a freeze of the machine, one overdue timer would fire before the response is read.
+      let timer = setTimeout(() => {
+        timer = setTimeout(() => timeout.abort(), limitMs / 2).unref()
+      }, limitMs / 2).unref()
       this.#currentTimeout = signal
       let response: Promise<T>
       try {

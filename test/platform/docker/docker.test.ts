@@ -153,7 +153,7 @@ const running = (id: string, health?: string, failedChecks?: number) => ({
   HostConfig: {},
 })
 
-async function startEngine(t: Test, signal?: AbortSignal) {
+async function startEngine(t: Test, signal?: AbortSignal, readTimeoutMs?: number) {
   const scriptedEngine = new ScriptedEngine()
   // The path of a socket has at most about a hundred characters.
   const directory = mkdtempSync(path.join(tmpdir(), 'jgd-'))
@@ -164,7 +164,14 @@ async function startEngine(t: Test, signal?: AbortSignal) {
     scriptedEngine.server.close()
     rmSync(directory, { recursive: true })
   })
-  return { scriptedEngine, engine: dockerContainers({ socketPath, ...(signal && { signal }) }) }
+  return {
+    scriptedEngine,
+    engine: dockerContainers({
+      socketPath,
+      ...(signal && { signal }),
+      ...(readTimeoutMs && { readTimeoutMs }),
+    }),
+  }
 }
 
 t.test(
@@ -292,6 +299,15 @@ t.test('an engine looks deadlocked if only its networks hang, and nothing starts
   t.same(await engine.probeEngine(), { command: 'docker network ls', looksDeadlocked: true })
   scriptedEngine.whileNetworksHang = () => engine.start(ids[0])
   t.equal(await engine.probeEngine(), undefined, 'an engine that starts containers is only slow')
+})
+
+t.test('a probe succeeds although this process was frozen beyond its time limit', async (t) => {
+  const { scriptedEngine, engine } = await startEngine(t, undefined, 1000)
+  scriptedEngine.server.on('request', ({ url }) => {
+    if (url?.includes('/networks'))
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1100)
+  })
+  t.equal(await engine.probeEngine(), undefined)
 })
 
 t.test('an engine that is not docker.service is never restarted', async (t) => {

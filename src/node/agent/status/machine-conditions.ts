@@ -105,7 +105,7 @@ export class MachineConditions {
   #nextNameServersCheckMs = -Infinity
   #nextTestWriteMs = -Infinity
   /** Unfinished checks. A check of a hung disk may never return. */
-  readonly #diskChecks = new Map<DiskName, { hasTimedOut: boolean; readonly timer: Timer }>()
+  readonly #diskChecks = new Map<DiskName, { hasTimedOut: boolean; timer: Timer }>()
   /** True once the engine has answered, or has been silent for too long. */
   #isEngineStateKnown = false
   #reported: readonly ReportedCondition[] | undefined
@@ -217,15 +217,20 @@ export class MachineConditions {
    */
   async #checkDisk(disk: DiskName, runCheck: () => Promise<void>): Promise<void> {
     if (this.#diskChecks.has(disk)) return
-    const timer = this.#options.clock.after(diskTimeoutMs, () => {
+    const { clock } = this.#options
+    const onTimeout = (): void => {
       check.hasTimedOut = true
       if (disk === 'engine') this.#setWhyNotWritable(`no response in ${diskTimeoutMs / 1000} s`)
       this.#updateIfKnown()
+    }
+    // Wait in two halves. After a freeze of the machine, one overdue timer would fire before the disk can answer.
+    const firstHalf: Timer = clock.after(diskTimeoutMs / 2, () => {
+      check.timer = clock.after(diskTimeoutMs / 2, onTimeout)
     })
-    const check = { hasTimedOut: false, timer }
+    const check = { hasTimedOut: false, timer: firstHalf }
     this.#diskChecks.set(disk, check)
     await this.#safely(runCheck)
-    timer.cancel()
+    check.timer.cancel()
     this.#diskChecks.delete(disk)
     this.#updateIfKnown()
   }
