@@ -1,7 +1,7 @@
 /**
  * Keeps the store small: deletes old events, old records of used boot nonces, crash records that no longer have an
  * effect, the contents of removed directories of etcd's v2 API, and old history. It also revokes the keys of
- * machines whose removal was interrupted.
+ * machines whose removal was interrupted, and limits the number of machines that wait for admission.
  */
 import { describeError } from '../../base/errors.ts'
 import { type Revision, revision } from '../../base/ids.ts'
@@ -24,6 +24,7 @@ import { listRecords } from '../cluster-state/follow.ts'
 import { findUnrevoked, revocationOf } from '../cluster-state/left-machines.ts'
 import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
+import { limitJoinRequests } from './join-requests.ts'
 
 const roundEveryMs = 60_000
 /**
@@ -87,7 +88,8 @@ export class Housekeeping {
       await sleep(this.#context.clock, roundEveryMs, this.#leaderTerm.signal)
       if (this.#leaderTerm.signal.aborted) return
       try {
-        await this.#deleteOldRecords()
+        const neededNonces = await limitJoinRequests(this.#context, this.#leaderTerm)
+        await this.#deleteOldRecords(neededNonces)
         await this.#compactHistory()
         await this.#finishRemovals()
         await this.#deleteObsoleteKeyRequests()
@@ -145,13 +147,13 @@ export class Housekeeping {
     }
   }
 
-  async #deleteOldRecords(): Promise<void> {
+  async #deleteOldRecords(neededNonces: ReadonlySet<string>): Promise<void> {
     const { store, clock } = this.#context
     const then: Operation[] = [...(await this.#deletionsOfEvents())]
     const redeemed = await store.range({ ...nonces.range, keysOnly: true }, 'local')
     for (const key of this.#oldNonces(redeemed.items.map((item) => item.key))) {
       if (then.length >= deletionsPerRound) break
-      then.push({ kind: 'delete', key })
+      if (!neededNonces.has(key)) then.push({ kind: 'delete', key })
     }
     then.push(...(await this.#deletionsOfCrashes(clock.wallMs())))
     if (then.length === 0) return

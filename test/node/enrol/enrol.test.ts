@@ -590,6 +590,20 @@ t.test('an expired, forged or foreign nonce is refused', async (t) => {
   await t.rejects(boot(cluster, nonce, facts), invalid)
 })
 
+t.test('a waiting machine whose request was deleted asks again with its old nonce', async (t) => {
+  const cluster = await makeCluster(t)
+  const facts = factsOf(5)
+  const proof = { kind: 'nonce', nonce: await nonceFor(cluster, facts) } as const
+  const csrPem = await crypto.createCsr(await crypto.generateKey(), 'joining')
+  const ask = () => enrol(cluster.context, { proof, csrPem, facts }, facts.address)
+  await ask()
+  cluster.shiftWall(48 * hourMs)
+  const then = [{ kind: 'delete', key: keyspace.admissions.key(idOf(facts)) } as const]
+  await cluster.access.transact({ compare: [], then, otherwise: [] })
+  t.match(await ask(), { state: 'pending' })
+  t.match(await pendingMachines(cluster.access), [{ machineId: idOf(facts) }])
+})
+
 t.test('two machines with one UUID get different ids', async (t) => {
   const cluster = await makeCluster(t)
   const token = await tokenFor(cluster, 2)

@@ -12,6 +12,7 @@ import {
   units,
   votingPreferences,
 } from '../../../src/core/records/keyspace.ts'
+import type { AdmissionRecord } from '../../../src/core/records/schemas/trust.ts'
 import { listRecords } from '../../../src/node/cluster-state/follow.ts'
 import { readLocalRecord } from '../../../src/node/cluster-state/record-access.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
@@ -170,4 +171,65 @@ t.test('a machine no longer waits for admission once it is back with its own key
   }
   t.same(await admissionAfterRound('lost'), { ...admission, newKeyRequest })
   t.same(await admissionAfterRound('ready'), admission)
+})
+
+/** `ask` writes the records of a machine that has redeemed its nonce and waits. It returns their keys. */
+async function setUpWaitingMachines(t: Test) {
+  const { store, runRoundAt } = await startHousekeeping(t)
+  const { value: first } = (await listRecords(store, admissions, 'local'))[0]!
+  const redeem = (n: number, machineId: string): string => {
+    const hash = n.toString(16).padStart(64, '0')
+    const nonce = { v: 1, keyHash: first.keyHash, machineId, redeemedMs: 1, expiresMs: 2 } as const
+    store.put(nonces.put(nonce, hash))
+    return nonces.key(hash)
+  }
+  const ask = (n: number, state: AdmissionRecord['state'] = 'pending') => {
+    const machineId = n.toString(16).padStart(32, '0')
+    store.put(admissions.put({ ...first, machineId, state }, machineId))
+    return { admission: admissions.key(machineId), nonce: redeem(n, machineId) }
+  }
+  const has = (key: string): boolean => store.store.get(key) !== undefined
+  return { store, runRoundAt, ask, redeem, has }
+}
+
+t.test('the oldest requests are deleted when too many machines wait for admission', async (t) => {
+  const { store, runRoundAt, ask, has } = await setUpWaitingMachines(t)
+  const decided = [ask(1, 'approved'), ask(2, 'refused'), ask(3, 'joined')]
+  // The later requests have the lower ids.
+  const flood = Array.from({ length: 1024 + 600 }, (_, at) => ask(5000 - at))
+  await runRoundAt(0)
+  t.equal(flood.filter(({ admission }) => has(admission)).length, 1024)
+  t.ok(flood.slice(600).every(({ admission }) => has(admission)))
+  t.ok(
+    decided.every(({ admission }) => has(admission)),
+    'the decisions of operators stay',
+  )
+  await runRoundAt(0)
+  const all = (await listRecords(store, events, 'local')).map(({ value }) => value)
+  t.match(
+    all.filter(({ kind }) => kind === 'machine.requests-deleted'),
+    { length: 1, 0: { severity: 'warning', message: /the 600 oldest/ } },
+  )
+})
+
+t.test('a machine that has waited for days can repeat its deleted request', async (t) => {
+  const { runRoundAt, ask, has } = await setUpWaitingMachines(t)
+  const [waiting, joined] = [ask(1), ask(2, 'joined')]
+  await runRoundAt(0)
+  await runRoundAt(48 * hourMs)
+  for (let n = 0; n < 1024; n += 1) ask(10 + n)
+  await runRoundAt(49 * hourMs)
+  t.notOk(has(waiting.admission))
+  t.ok(has(waiting.nonce), 'without this record, the cluster would refuse the expired nonce')
+  t.notOk(has(joined.nonce))
+})
+
+t.test('a flood of requests leaves a limited number of used nonces', async (t) => {
+  const { runRoundAt, ask, redeem, has } = await setUpWaitingMachines(t)
+  const waiting = ask(1)
+  const flood = Array.from({ length: 16_384 + 700 }, (_, at) => redeem(50_000 - at, ids.n2))
+  await runRoundAt(0)
+  t.equal(flood.filter(has).length, 16_384)
+  t.ok(flood.slice(700).every(has))
+  t.ok(has(waiting.nonce))
 })

@@ -1,0 +1,95 @@
+/**
+ * Limits the records that requests to join leave in the store. Any host on a boot link can get nonces for invented
+ * machines, and each request writes a pending admission and a used nonce.
+ *
+ * The leader deletes the oldest records. It does not refuse new requests, because a flood would then lock out real
+ * machines. A real machine repeats its request every few seconds, which writes its admission record again.
+ */
+import { admissions, nonces } from '../../core/records/keyspace.ts'
+import type { Stored } from '../../core/records/record.ts'
+import type { AdmissionRecord, NonceRecord } from '../../core/records/schemas/trust.ts'
+import type { KeyValue } from '../../core/store/types.ts'
+import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
+import { reportAction } from '../cluster-state/events.ts'
+import { listRecords } from '../cluster-state/follow.ts'
+import { unchanged } from '../cluster-state/record-access.ts'
+import type { ControllerContext, LeaderTerm } from './context.ts'
+
+/** Enough for a row of racks that is switched on at once. */
+const pendingAdmissionsMax = 1024
+/**
+ * A nonce whose record is deleted can be redeemed again until it expires. Only a flood uses this many nonces within the
+ * lifetime of one, and its sender can get new nonces anyway.
+ */
+const usedNoncesMax = 16_384
+const deletionsInFlightMax = 64
+
+type Written = Pick<KeyValue, 'key' | 'modRevision'>
+
+/** Resolves with the keys of the used nonces that waiting machines still need. The caller must not delete them. */
+export async function limitJoinRequests(
+  context: ControllerContext,
+  leaderTerm: LeaderTerm,
+): Promise<ReadonlySet<string>> {
+  const reader = timeSlicedReader(context)
+  const pending = (await listRecords(reader, admissions, 'local')).filter(
+    ({ value }) => value.state === 'pending',
+  )
+  const used = await listRecords(reader, nonces, 'local')
+  const needed = noncesOfWaitingMachines(pending, used)
+  const otherNonces = used.filter(({ key }) => !needed.has(key))
+  await deleteOldest(context, leaderTerm, otherNonces, usedNoncesMax)
+  const count = await deleteOldest(context, leaderTerm, pending, pendingAdmissionsMax)
+  if (count === 0) return needed
+  const message =
+    `more than ${pendingAdmissionsMax} machines wait for admission, so the ${count} oldest requests were deleted. ` +
+    'Machines that still wait ask again. Next: check which hosts are on the boot links: jangada machines --pending'
+  await reportAction(context, { kind: 'machine.requests-deleted', severity: 'warning', message })
+  return needed
+}
+
+/**
+ * The last nonce that each waiting machine has redeemed with its key. If the machine's admission record is deleted,
+ * only this record lets it ask again with an expired nonce (`core/trust/redemption.ts`).
+ */
+function noncesOfWaitingMachines(
+  pending: readonly Stored<AdmissionRecord>[],
+  used: readonly Stored<NonceRecord>[],
+): ReadonlySet<string> {
+  const keyHashes = new Map(pending.map(({ value }) => [value.machineId, value.keyHash]))
+  const own = used.filter(({ value }) => keyHashes.get(value.machineId) === value.keyHash)
+  return new Set(new Map(oldestFirst(own).map(({ key, value }) => [value.machineId, key])).values())
+}
+
+/** Orders by revision, which no wrong clock can change. */
+const oldestFirst = <T extends Written>(records: readonly T[]): readonly T[] =>
+  records.toSorted((a, b) => a.modRevision - b.modRevision)
+
+/**
+ * Deletes all but the newest `keptMax` records, and resolves with the number of deletions. Each has its own
+ * transaction, so that a record that has changed meanwhile, for example by an approval, does not keep the others.
+ */
+async function deleteOldest(
+  { store }: ControllerContext,
+  { term }: LeaderTerm,
+  records: readonly Written[],
+  keptMax: number,
+): Promise<number> {
+  if (records.length <= keptMax) return 0
+  const old = oldestFirst(records).slice(0, -keptMax)
+  let count = 0
+  for (let at = 0; at < old.length; at += deletionsInFlightMax) {
+    const results = await Promise.all(
+      old.slice(at, at + deletionsInFlightMax).map((record) =>
+        store.transact({
+          compare: [unchanged(record.key, record)],
+          then: [{ kind: 'delete', key: record.key }],
+          otherwise: [],
+          term,
+        }),
+      ),
+    )
+    count += results.filter(({ succeeded }) => succeeded).length
+  }
+  return count
+}
