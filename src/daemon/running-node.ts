@@ -572,7 +572,7 @@ export class RunningNode {
       stateDiskSpace: () => readDiskSpace(this.#config.stateDirectory),
       foreignDhcpServer: () => this.#bootService?.foreignServer(),
       bootAddresses: () => this.#bootLinks.flatMap((name) => findLink(name)?.address ?? []),
-      dhcpSubnets: () => dhcpSubnetsOf(this.#bootLinks, this.#networkOf),
+      dhcpSubnets: () => dhcpSubnetsOf(this.#bootLinks, this.#networkOf, this.#bootService),
       heartbeats: core.heartbeatTransport(),
       jobReports: core.jobs,
       fetchSecret: (request) => core.fetchSecret(request),
@@ -730,7 +730,7 @@ export class RunningNode {
       signal: this.#stopController.signal,
       createNonce: (machine) => nodeForwarder.bootNonce(machine),
       isUnusedNonce: (nonce) => nodeForwarder.isUnusedBootNonce(nonce),
-      onLinkOpen: () => this.#agent?.factsChanged(),
+      onLinkChange: () => this.#agent?.factsChanged(),
     }
   }
 

@@ -79,8 +79,8 @@ export interface BootServiceOptions {
   readonly createNonce: (machine: NonceRequest) => Promise<string>
   /** Asks a voter whether the nonce is still unused. */
   readonly isUnusedNonce: (nonce: string) => Promise<boolean>
-  /** Called when a boot link has opened. */
-  readonly onLinkOpen: () => void
+  /** Called when a boot link has opened, and when another DHCP server appears or disappears on one. */
+  readonly onLinkChange: () => void
 }
 
 /**
@@ -91,7 +91,7 @@ export async function openBootService(
   options: BootServiceOptions,
   assets: Assets,
   images: Pick<ImageCopies, 'bootMachines'>,
-): Promise<Pick<Bootd, 'routes' | 'foreignServer'> | undefined> {
+): Promise<Pick<Bootd, 'routes' | 'foreignServer' | 'otherServerOn'> | undefined> {
   const { config, core, clock, log, metrics, timeline, signal } = options
   if (config.bootLinks.length === 0) return undefined
   requireMayBootOthers(core)
@@ -163,6 +163,7 @@ const dhcpEvents = (
         ? `${other} answers on ${link}, so this machine leaves the addresses to it`
         : `${other} no longer answers on ${link}, so this machine assigns addresses itself`
     writeEvent(options, { kind: 'boot.dhcp-mode', severity: 'info', message })
+    options.onLinkChange()
   },
   onForeignServer: ({ link, server }) => {
     const message = `another DHCP server, ${formatIpv4(server)}, answers on ${link}`
@@ -225,7 +226,7 @@ async function keepLinkOpen(
   name: string,
   settingsOf: (subnet: Subnet) => SubnetSettings,
   bootd: Pick<Bootd, 'openLink'>,
-  { clock, log, signal, onLinkOpen }: BootServiceOptions,
+  { clock, log, signal, onLinkChange }: BootServiceOptions,
 ): Promise<void> {
   let open: (OpenLink & { readonly link: Link }) | undefined
   let hasDisappeared = false
@@ -242,7 +243,7 @@ async function keepLinkOpen(
         open = { ...(await bootd.openLink(bootLink)), link: bootLink.link }
         loggedCause = undefined
         log.info('network boot is ready', { link: name })
-        onLinkOpen()
+        onLinkChange()
       } catch (error) {
         const cause = describeError(error)
         if (cause !== loggedCause) log.warn('network boot is not ready', { link: name, cause })

@@ -7,6 +7,7 @@ import { formatIpv4, formatSubnet, isHostIn, parseIpv4 } from '../../base/networ
 import type { NodeNetwork } from '../../core/netboot/subnet-settings.ts'
 import type { DhcpSubnetRecord } from '../../core/records/schemas/machine.ts'
 import { readNameServers } from '../../node/agent/name-servers.ts'
+import type { Bootd } from '../../node/boot/bootd.ts'
 import { readDefaultGateways } from '../../platform/network/routes.ts'
 import { sleep, type Clock } from '../../ports/clock.ts'
 import type { Host } from '../../ports/host/host.ts'
@@ -69,6 +70,7 @@ export function pollGatewaysAndNameServers(
 export const dhcpSubnetsOf = (
   links: readonly string[],
   networkOf: (link: string) => NodeNetwork,
+  bootd: Pick<Bootd, 'otherServerOn'> | undefined,
 ): readonly DhcpSubnetRecord[] =>
   links.flatMap((name) => {
     const link = findLink(name)
@@ -76,9 +78,11 @@ export const dhcpSubnetsOf = (
     if (link === undefined || address === undefined) return []
     const subnet = { address, prefixLength: link.prefixLength }
     const { router, nameServers } = networkOf(name)
+    const otherServer = bootd?.otherServerOn(name)
     return {
       subnet: formatSubnet(subnet),
       ...(router !== undefined && isHostIn(subnet, router) && { router: formatIpv4(router) }),
       nameServers: nameServers.slice(0, nameServersMax).map(formatIpv4),
+      ...(otherServer !== undefined && { otherServer: formatIpv4(otherServer) }),
     }
   })

@@ -247,6 +247,9 @@ export const leasesResponseSchema = namedSchema(
   'DHCP leases, ordered by address.',
   {
     leases: list(leaseRowSchema),
+    warnings: Type.Optional(
+      strings('Why reservations among these leases have no effect. Earlier releases omit it.'),
+    ),
   },
 )
 export type LeasesResponse = Shape<typeof leasesResponseSchema>

@@ -3,6 +3,7 @@
  * routes for plain HTTP.
  */
 import { utf8 } from '../../base/encoding/bytes.ts'
+import type { Ipv4 } from '../../base/network/ipv4.ts'
 import type { ForeignServer } from '../../core/conditions/foreign-dhcp-server.ts'
 import type { NonceRequest } from '../../core/netboot/nonce.ts'
 import { renderGrubConfig } from '../../core/netboot/scripts/grub.ts'
@@ -69,6 +70,8 @@ export interface Bootd {
   openLink(link: BootLink): Promise<OpenLink>
   /** A DHCP server that competes with this node on one of the open links. */
   foreignServer(): ForeignServer | undefined
+  /** The other DHCP server that probes have found on the open link with this name. */
+  otherServerOn(link: string): Ipv4 | undefined
 }
 
 export interface OpenLink {
@@ -92,6 +95,8 @@ export function createBootd(options: BootdOptions): Bootd {
         .values()
         .map((each) => each.foreignServer)
         .find((each) => each !== undefined),
+    otherServerOn: (name) =>
+      dhcpServers.entries().find(([{ link }]) => link.name === name)?.[1].otherServer,
     openLink: async (link) => {
       const opened: { close(): void }[] = []
       const close = (): void => {

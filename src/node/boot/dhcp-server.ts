@@ -69,6 +69,8 @@ export type OnUnknownRelay = (relay: {
 export interface DhcpServer {
   /** A server outside the cluster that competes with this one, while there is one. */
   readonly foreignServer: ForeignServer | undefined
+  /** The other DHCP server that probes have found on the link, whether or not it is expected. */
+  readonly otherServer: Ipv4 | undefined
   close(): void
 }
 
@@ -160,6 +162,10 @@ class Server implements DhcpServer {
       throw error
     }
     void this.#mode.run()
+  }
+
+  get otherServer(): Ipv4 | undefined {
+    return this.#mode.otherServer
   }
 
   get foreignServer(): ForeignServer | undefined {

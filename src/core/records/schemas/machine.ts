@@ -84,6 +84,8 @@ const dhcpSubnetSchema = Type.Object({
   /** The machine's default gateway, if it is on this subnet. */
   router: Type.Optional(text),
   nameServers: Type.Array(text, { maxItems: 8 }),
+  /** The other DHCP server that the machine's probes have found. Current only while the subnet has `dhcp=auto`. */
+  otherServer: Type.Optional(text),
 })
 export type DhcpSubnetRecord = Type.Static<typeof dhcpSubnetSchema>
 

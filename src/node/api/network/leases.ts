@@ -50,7 +50,7 @@ export const leaseRoutes = (context: ApiContext): Route[] => [
       summary: 'Lists the addresses that DHCP has given to machines',
       responses: { 200: leasesResponseSchema },
     },
-    handler: async (): Promise<LeasesResponse> => ({ leases: await readRows(context) }),
+    handler: (): Promise<LeasesResponse> => readLeases(context),
   }),
   route({
     method: 'PUT',
@@ -66,7 +66,7 @@ export const leaseRoutes = (context: ApiContext): Route[] => [
       const address = await commitAndAwaitApplied(context.store, () =>
         decideReservation(context, params.lease, body.address),
       )
-      return { leases: (await readRows(context)).filter((row) => row.address === address) }
+      return readLeases(context, address)
     },
   }),
   route({
@@ -84,10 +84,36 @@ export const leaseRoutes = (context: ApiContext): Route[] => [
   }),
 ]
 
-async function readRows(context: ApiContext): Promise<readonly LeaseRow[]> {
+/** All leases, or only the lease of `address`. */
+async function readLeases(context: ApiContext, address?: string): Promise<LeasesResponse> {
+  const subnets = await readSubnets(context)
+  const leases = (await readRows(context, subnets)).filter(
+    (row) => address === undefined || row.address === address,
+  )
+  const reserved = leases.filter(({ isReserved }) => isReserved)
+  const withReservations = new Set(reserved.map((row) => findSubnet(subnets, row.address)))
+  const warnings = [...withReservations].flatMap(
+    (each) => (each && describeOtherServer(each)) ?? [],
+  )
+  return { leases, warnings }
+}
+
+/** Undefined if the boot nodes assign the addresses of the subnet. */
+function describeOtherServer({ name, settings, otherServer }: KnownSubnet): string | undefined {
+  if (otherServer === undefined && settings.dhcp !== 'proxy') return undefined
+  const server =
+    otherServer === undefined
+      ? 'another DHCP server (dhcp=proxy)'
+      : `the DHCP server ${formatIpv4(otherServer)}`
+  return `reservations on ${name} have no effect while ${server} assigns the addresses. Next: reserve the address on that server`
+}
+
+async function readRows(
+  context: ApiContext,
+  subnets: readonly KnownSubnet[],
+): Promise<readonly LeaseRow[]> {
   const { store, clock } = context
   const bindings = await listRecords(store, bindingsByAddress, 'linearizable')
-  const subnets = await readSubnets(context)
   const subnetsByName = new Map(subnets.map((subnet) => [subnet.name, subnet]))
   const namesById = new Map(
     (await listRecords(store, machines, 'local')).map(({ value }) => [value.id, value.name]),

@@ -3,7 +3,7 @@ import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { nearestWord } from '../../../base/text/nearest.ts'
 import { formatSubnet, overlap, parseIpv4, parseSubnet } from '../../../base/network/ipv4.ts'
-import type { Subnet } from '../../../base/network/ipv4.ts'
+import type { Ipv4, Subnet } from '../../../base/network/ipv4.ts'
 import { isLeased } from '../../../core/netboot/binding-state.ts'
 import {
   effectiveSettings,
@@ -213,6 +213,8 @@ export interface KnownSubnet {
   readonly nodes: readonly string[]
   /** The addresses to which the relays of the subnet can forward requests. */
   readonly relayTargets: readonly string[]
+  /** The other DHCP server to which a node leaves the addresses, with `dhcp=auto`. */
+  readonly otherServer: Ipv4 | undefined
 }
 
 /** The subnets on which a node serves DHCP, and those with settings, in the order of their addresses. */
@@ -246,7 +248,11 @@ export async function readSubnets({
     })
     const serverNames = [...new Set(servers.map((server) => server.name))]
     const relayTargets = record?.relays === undefined ? [] : bootAddresses
-    return [{ name, subnet, record, settings, nodes: serverNames, relayTargets }]
+    const [otherServer] =
+      settings.dhcp === 'auto'
+        ? servers.flatMap(({ network }) => parseIpv4(network.otherServer ?? '') ?? [])
+        : []
+    return [{ name, subnet, record, settings, nodes: serverNames, relayTargets, otherServer }]
   })
   return found.toSorted((a, b) => a.subnet.address - b.subnet.address)
 }

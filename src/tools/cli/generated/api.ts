@@ -1470,6 +1470,8 @@ export interface LeasesFreed {
 /** DHCP leases, ordered by address. */
 export interface LeasesResponse {
   leases: readonly LeaseRow[]
+  /** Why reservations among these leases have no effect. Earlier releases omit it. */
+  warnings?: readonly string[]
 }
 
 /** The progress of a leaving machine. */

@@ -1,4 +1,4 @@
-import type { LeaseRow } from '../../../node/api/operation-response-schemas.ts'
+import type { LeaseRow, LeasesResponse } from '../../../node/api/operation-response-schemas.ts'
 import { defineCommand, defineGroup } from '../command.ts'
 import { agoText, idText } from '../format.ts'
 import { openNode } from '../node-client.ts'
@@ -20,6 +20,9 @@ const columns = (nowMs: number): readonly Column<LeaseRow>[] => [
   { name: 'seen', cell: ({ seenMs }) => (seenMs === null ? '' : agoText(seenMs, nowMs)) },
 ]
 
+const warningLines = ({ warnings = [] }: LeasesResponse): readonly string[] =>
+  warnings.map((warning) => `warning: ${warning}`)
+
 const ls = defineCommand({
   command: 'ls',
   describe: 'List the addresses that DHCP has given to machines',
@@ -38,6 +41,7 @@ const ls = defineCommand({
       const emptyMessage =
         'DHCP has given no address to a machine yet\nnext: jangada subnets shows where it answers'
       printTable(args, columns(environment.wallMs()), response.leases, emptyMessage)
+      environment.stderr(warningLines(response))
     }
   },
 })
@@ -74,6 +78,7 @@ const reserve = defineCommand({
     else {
       const lines = response.leases.map((row) => `${row.address} is reserved for ${row.mac}`)
       environment.printLines(lines)
+      environment.stderr(warningLines(response))
     }
   },
 })
