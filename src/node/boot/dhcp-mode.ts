@@ -6,6 +6,7 @@ import { assertPresent } from '../../base/assert.ts'
 import type { DhcpMode } from '../../core/netboot/dhcp/link.ts'
 import {
   updateAfterProbe,
+  updateWithoutProbes,
   initialOtherServer,
   encodeProbe,
   findOfferingServer,
@@ -13,6 +14,7 @@ import {
 } from '../../core/netboot/dhcp/probe.ts'
 import { clientPort, serverPort } from '../../core/netboot/dhcp/reply.ts'
 import { type Mac, parseMac } from '../../core/netboot/hardware.ts'
+import type { DhcpSetting } from '../../core/netboot/subnet-settings.ts'
 import { formatIpv4, parseIpv4 } from '../../base/network/ipv4.ts'
 import type { Ipv4, Subnet } from '../../base/network/ipv4.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
@@ -67,6 +69,8 @@ export type OnProbeFailure = (failure: {
  */
 const probeWaitsMs = [1500, 3500]
 const probeEveryMs = 60_000
+/** How often the setting `dhcp` is read between two probes. */
+const settingEveryMs = 1000
 
 export class DhcpModeDetector {
   readonly #options: DhcpModeOptions
@@ -125,27 +129,43 @@ export class DhcpModeDetector {
 
   /** Probes the link periodically until `close`. Never rejects. */
   async run(): Promise<void> {
-    const { clock, link, knownServers } = this.#options
     while (!this.#closed.signal.aborted) {
-      const { dhcp } = link.settings()
-      if (dhcp === 'proxy' && this.#hasServedAlone) {
-        // The operator has accepted the other server. It stays accepted if the setting returns to `auto`.
-        this.#hasServedAlone = false
-        knownServers.update(link, { hasServedAlone: false })
-      } else if (dhcp === 'auto') {
+      const { dhcp } = this.#options.link.settings()
+      if (dhcp === 'auto') {
         await this.#probe().then(
           (server) => this.#onProbeEnd(server),
           (error: unknown) => this.#onProbeFailure(error),
         )
-      }
-      const pause = new AbortController()
-      this.#endPause = () => pause.abort()
-      await sleep(clock, probeEveryMs, AbortSignal.any([pause.signal, this.#closed.signal]))
+      } else this.#onModeSet(dhcp)
+      await this.#pause(dhcp)
     }
   }
 
   close(): void {
     this.#closed.abort()
+  }
+
+  /** Waits until the next probe is due, or until the setting is no longer `dhcp`. */
+  async #pause(dhcp: DhcpSetting): Promise<void> {
+    const { clock, link } = this.#options
+    const pause = new AbortController()
+    this.#endPause = () => pause.abort()
+    const end = AbortSignal.any([pause.signal, this.#closed.signal])
+    for (let waitedMs = 0; waitedMs < probeEveryMs; waitedMs += settingEveryMs) {
+      if (end.aborted || link.settings().dhcp !== dhcp) return
+      await sleep(clock, settingEveryMs, end)
+    }
+  }
+
+  #onModeSet(mode: DhcpMode): void {
+    const { link, knownServers } = this.#options
+    this.#otherServer = updateWithoutProbes(this.#otherServer, mode)
+    this.#hasProbeFailed = false
+    if (mode === 'proxy' && this.#hasServedAlone) {
+      // The operator has accepted the other server. It stays accepted if the setting returns to `auto`.
+      this.#hasServedAlone = false
+      knownServers.update(link, { hasServedAlone: false })
+    }
   }
 
   #onProbeEnd(response: Ipv4 | undefined): void {

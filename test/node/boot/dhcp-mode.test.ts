@@ -225,3 +225,41 @@ t.test(
     }
   },
 )
+
+t.test('after a return to dhcp=auto, a node probes before it assigns addresses', async (t) => {
+  for (const dhcp of ['full', 'proxy'] as const) {
+    const { detector, time, events, otherServer, settings } = startDetector(t)
+    await time.runFor(10_000)
+    settings.dhcp = dhcp
+    otherServer.address = '10.77.0.1'
+    await time.runFor(5000)
+    settings.dhcp = 'auto'
+    t.equal(detector.mode, 'proxy', `the probe from before dhcp=${dhcp} no longer counts`)
+    await time.runFor(2000)
+    t.same(events, ['proxy 10.77.0.1'])
+  }
+})
+
+t.test('after a change to dhcp=auto, a node that is alone assigns addresses soon', async (t) => {
+  for (const dhcp of ['full', 'proxy'] as const) {
+    const { detector, time, settings } = startDetector(t, dhcp)
+    await time.runFor(10_000)
+    settings.dhcp = 'auto'
+    await time.runFor(7000)
+    t.equal(detector.mode, 'full', dhcp)
+  }
+})
+
+t.test('a node waits for a known server after dhcp=proxy, but not after dhcp=full', async (t) => {
+  for (const dhcp of ['full', 'proxy'] as const) {
+    const { detector, time, otherServer, settings } = startDetector(t)
+    otherServer.address = '10.77.0.1'
+    await time.runFor(10_000)
+    otherServer.address = undefined
+    settings.dhcp = dhcp
+    await time.runFor(5000)
+    settings.dhcp = 'auto'
+    await time.runFor(7000)
+    t.equal(detector.mode, dhcp)
+  }
+})

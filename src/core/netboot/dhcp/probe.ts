@@ -87,3 +87,13 @@ export function updateAfterProbe(before: OtherServer, server: Ipv4 | undefined):
     ? { ...before, missedProbes }
     : { mode: 'full', server: undefined, missedProbes: 0 }
 }
+
+/**
+ * The state while an operator has set the mode. The node does not probe then, so it must probe again before it assigns
+ * addresses with `dhcp=auto`. With `full`, the operator has declared the known server gone, and one unanswered probe
+ * confirms that.
+ */
+export const updateWithoutProbes = ({ server }: OtherServer, setting: DhcpMode): OtherServer => ({
+  ...initialOtherServer(server),
+  missedProbes: setting === 'full' ? missedProbesMax - 1 : 0,
+})
