@@ -7,6 +7,7 @@ import { describeError } from '../../src/base/errors.ts'
 import { toHex } from '../../src/base/encoding/bytes.ts'
 import type { MachineId } from '../../src/base/ids.ts'
 import type { SeededRandom } from '../../src/base/random.ts'
+import type { DhcpSubnetRecord } from '../../src/core/records/schemas/machine.ts'
 import type { ForeignServer } from '../../src/core/conditions/foreign-dhcp-server.ts'
 import { binaryFeatureLevel } from '../../src/core/records/features.ts'
 import { checkAndRecordHardware } from '../../src/node/enrol/hardware.ts'
@@ -121,6 +122,7 @@ export class SimulatedMachine {
   }
   kernelResources: readonly KernelResource[] = []
   foreignDhcpServer: ForeignServer | undefined
+  dhcpSubnets: readonly DhcpSubnetRecord[] = []
   /** The machine's mount points; undefined when the kernel does not report them. */
   mountPoints: readonly string[] | undefined
   /** Whether the firewall has the rules of the container engine. */
@@ -281,6 +283,7 @@ export class SimulatedMachine {
       notifier: this.#environment.receivers.connect(this.name, clock),
       urlReader: this.#environment.urls.connect(clock),
       foreignDhcpServer: () => this.foreignDhcpServer,
+      dhcpSubnets: () => this.dhcpSubnets,
       log: this.#environment.log(this),
       join: (disk) => this.#join(disk, newProcess),
       onApiOpen: () => this.#environment.onApiOpen(),

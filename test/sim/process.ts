@@ -4,6 +4,7 @@
  */
 import { assert } from '../../src/base/assert.ts'
 import { describeError } from '../../src/base/errors.ts'
+import type { DhcpSubnetRecord } from '../../src/core/records/schemas/machine.ts'
 import type { ForeignServer } from '../../src/core/conditions/foreign-dhcp-server.ts'
 import { firstFeatureLevel } from '../../src/core/records/features.ts'
 import { NodeForwarder } from '../../src/daemon/forward.ts'
@@ -112,6 +113,7 @@ export interface ProcessOptions {
   readonly syslog: Syslog
   readonly urlReader: UrlReader
   readonly foreignDhcpServer: () => ForeignServer | undefined
+  readonly dhcpSubnets: () => readonly DhcpSubnetRecord[]
   readonly log: LogSink
   /** Returns this machine's identity. Joins the cluster first if necessary. */
   readonly join: (disk: Disk) => Promise<IdentityFiles>
@@ -494,6 +496,7 @@ export class SimulatedProcess {
       bootAddresses: () => (this.#options.bootBinary === undefined ? [] : [core.address]),
       certificateExpiresMs: () => this.#options.crypto.expiryOf(this.#certificatePem),
       foreignDhcpServer: this.#options.foreignDhcpServer,
+      dhcpSubnets: this.#options.dhcpSubnets,
       caKeyHash: () => this.#options.crypto.issuerKeyHashes(this.#certificatePem)[0],
       heartbeats: core.heartbeatTransport(),
       fetchSecret: (request) => core.fetchSecret(request),

@@ -1,6 +1,7 @@
 /** The alert rules about machines. */
 import { shellSafeMachineName } from '../../base/machines/argument.ts'
 import { statusOf } from '../../base/machines/status.ts'
+import { formatSubnet, overlap, parseSubnet, type Subnet } from '../../base/network/ipv4.ts'
 import type { ConditionType, MachineRecord } from '../records/schemas/machine.ts'
 import type { ClusterFacts, Problem, AlertRule } from './rule.ts'
 
@@ -110,6 +111,55 @@ export const foreignDhcpServer: AlertRule = {
   problems: (facts) =>
     conditionProblems(facts, ['ForeignDhcpServer'], (name) => `${name} sees a foreign DHCP server`),
 }
+
+/** A boot node applies only the settings of a subnet that has exactly the prefix length of its link. */
+export const subnetSettingsIgnored: AlertRule = {
+  name: 'JangadaSubnetSettingsIgnored',
+  severity: 'warning',
+  forMs: 30_000,
+  plural: 'subnets have DHCP settings that a boot node ignores',
+  command: 'jangada subnets ls',
+  *problems({ machines, subnets }) {
+    const links = subnets.length === 0 ? [] : bootLinksOf(machines)
+    for (const record of subnets) {
+      // A subnet with a relay is served under its own prefix length.
+      const subnet = record.relays === undefined ? parseSubnet(record.subnet) : undefined
+      if (subnet === undefined) continue
+      const link = links.find(
+        ({ served }) => served.prefixLength !== subnet.prefixLength && overlap(served, subnet),
+      )
+      yield link && ignoredSettingsOf(record.subnet, link)
+    }
+  },
+}
+
+interface BootLink {
+  readonly machine: MachineRecord
+  readonly served: Subnet
+}
+
+/** The links of ready machines come first. Restricted workers serve no DHCP, whatever they report. */
+const bootLinksOf = (machines: readonly MachineRecord[]): readonly BootLink[] =>
+  ['ready', 'lost']
+    .flatMap((status) => machines.filter((machine) => statusOf(machine) === status))
+    .filter(({ roleCeiling }) => roleCeiling === 'voter')
+    .flatMap((machine) =>
+      (machine.dhcpSubnets ?? [])
+        .flatMap(({ subnet }) => parseSubnet(subnet) ?? [])
+        .map((served) => ({ machine, served })),
+    )
+
+const ignoredSettingsOf = (subnet: string, { machine, served }: BootLink): Problem => ({
+  subject: subnet.replace('/', '-'),
+  machine,
+  summary: `${machine.name} ignores the DHCP settings of ${subnet}`,
+  description:
+    `${machine.name} serves ${formatSubnet(served)}, so it uses the default range, router, name servers and DHCP mode ` +
+    `instead of the settings of ${subnet}. Next: correct the prefix length of its link, or move the settings: read them ` +
+    `with "jangada subnets ls --full", then run "jangada subnets unset ${subnet}" and ` +
+    `"jangada subnets set ${formatSubnet(served)} NAME=VALUE…"`,
+  isOutdated: statusOf(machine) === 'lost',
+})
 
 const limitConditions = [
   'FileDescriptorPressure',

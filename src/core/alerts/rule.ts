@@ -1,5 +1,6 @@
 /** The form of an alert rule, and the facts about the cluster that rules read. */
 import type { AlertRecord } from '../records/schemas/alert.ts'
+import type { SubnetRecord } from '../records/schemas/boot.ts'
 import type { JobStatusRecord } from '../records/schemas/job.ts'
 import type { ScheduleStatusRecord } from '../records/schemas/schedule.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
@@ -39,6 +40,7 @@ export interface ClusterFacts {
   readonly machines: readonly MachineRecord[]
   readonly voters: readonly { readonly name: string; readonly isReachable: boolean }[]
   readonly users: readonly UserRecord[]
+  readonly subnets: readonly SubnetRecord[]
   readonly isStoreFull: boolean
   readonly jobs: readonly JobFacts[]
   /** The schedules that are not paused. */

@@ -8,6 +8,7 @@ import {
   foreignDhcpServer,
   machineLost,
   nearLimit,
+  subnetSettingsIgnored,
 } from './machine-rules.ts'
 import type { AlertRule } from './rule.ts'
 import { unitFailing, unitNotPlaced } from './unit-rules.ts'
@@ -26,5 +27,6 @@ export const rules: readonly AlertRule[] = [
   nearLimit,
   clockSkew,
   foreignDhcpServer,
+  subnetSettingsIgnored,
   certificateExpiring,
 ]

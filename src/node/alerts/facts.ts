@@ -15,6 +15,7 @@ import {
   schedules,
   scheduleStatuses,
   states,
+  subnets,
   users,
 } from '../../core/records/keyspace.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
@@ -50,6 +51,7 @@ export class FactSource {
       states: watchRecords(context, suspectStates, leaderTerm, ignoreChange),
       members: watchRecords(context, members, leaderTerm, ignoreChange),
       users: watchRecords(context, users, leaderTerm, ignoreChange),
+      subnets: watchRecords(context, subnets, leaderTerm, ignoreChange),
       jobs: watchRecords(context, jobs, leaderTerm, ignoreChange),
       jobStatuses: watchRecords(context, jobStatuses, leaderTerm, ignoreChange),
       schedules: watchRecords(context, schedules, leaderTerm, ignoreChange),
@@ -86,6 +88,7 @@ export class FactSource {
           isReachable,
         })),
       users: this.#views.users.values,
+      subnets: this.#views.subnets.values,
       isStoreFull: this.#views.quota.get('alarm') !== undefined,
       jobs: this.#jobs(),
       schedules: this.#schedules(),

@@ -7,7 +7,11 @@ import {
   quorumLost,
 } from '../../../src/core/alerts/cluster-rules.ts'
 import { jobFailed, jobNotPlaced, scheduleStalled } from '../../../src/core/alerts/job-rules.ts'
-import { diskFillingUp, machineLost } from '../../../src/core/alerts/machine-rules.ts'
+import {
+  diskFillingUp,
+  machineLost,
+  subnetSettingsIgnored,
+} from '../../../src/core/alerts/machine-rules.ts'
 import type { ClusterFacts, JobFacts, Problem, AlertRule } from '../../../src/core/alerts/rule.ts'
 import { rules } from '../../../src/core/alerts/rules.ts'
 import { unitFailing } from '../../../src/core/alerts/unit-rules.ts'
@@ -23,6 +27,7 @@ const healthy: ClusterFacts = {
   machines: [],
   voters: [],
   users: [],
+  subnets: [],
   isStoreFull: false,
   jobs: [],
   schedules: [],
@@ -182,6 +187,24 @@ t.test('a blocked job raises no second alert about its unplaced instances', asyn
   const jobs = [job('full', { isBlocked: true })]
   const unplacedInstances = [{ job: 'full', unit: '', reason: '' }]
   t.same(problemsOf(jobNotPlaced, { jobs, unplacedInstances }), [])
+})
+
+t.test('the settings of a subnet are ignored on a link with another prefix length', async (t) => {
+  const settings = { v: 1, subnet: '10.77.0.0/24', router: '10.77.0.1' } as const
+  const problemsOn = (subnet: string, changes: Partial<MachineRecord> = {}, more = {}) => {
+    const dhcpSubnets = [{ subnet, nameServers: [] }]
+    const machines = [machine({ roleCeiling: 'voter', dhcpSubnets, ...changes })]
+    return problemsOf(subnetSettingsIgnored, { machines, subnets: [{ ...settings, ...more }] })
+  }
+  t.match(problemsOn('10.77.0.0/23'), [
+    { description: /subnets unset 10.77.0.0\/24.*subnets set 10.77.0.0\/23/, isOutdated: false },
+  ])
+  t.match(problemsOn('10.77.0.128/25', { status: 'lost' }), [{ isOutdated: true }])
+  t.same(problemsOn('10.77.0.0/24'), [])
+  t.same(problemsOn('10.77.1.0/25'), [])
+  t.same(problemsOn('10.77.0.0/23', { status: 'left' }), [])
+  t.same(problemsOn('10.77.0.0/23', { roleCeiling: 'worker' }), [], 'a worker serves no DHCP')
+  t.same(problemsOn('10.77.0.0/23', {}, { relays: ['10.77.0.1'] }), [])
 })
 
 t.test('the documentation has each rule with its severity and its hold time', async (t) => {

@@ -97,6 +97,10 @@ async function causeProblems(
   sick.engine.imageStore.otherInodes = 920_000
   sick.kernelResources = [{ kind: 'process-fds', used: 1000, max: 1024 }]
   sick.foreignDhcpServer = { server: '10.0.0.99', subnet: '10.0.0.0/24' }
+  const settings = { subnet: '10.0.0.0/24', settings: { router: '10.0.0.254' } }
+  await request(cluster, 'PATCH', '/v1/subnets', settings)
+  sick.dhcpSubnets = [{ subnet: '10.0.0.0/23', nameServers: [] }]
+  sick.process?.agent?.factsChanged()
   sick.stepWallClock(60_000)
   const lifetime = { createdMs: lost.wallMs - 360 * dayMs, expiresMs: lost.wallMs + 5 * dayMs }
   await write(
@@ -121,6 +125,8 @@ async function solveProblems(cluster: SimulatedCluster, sick: SimulatedMachine):
   sick.engine.imageStore.isReadOnly = false
   sick.kernelResources = []
   sick.foreignDhcpServer = undefined
+  const defaults = { subnet: '10.0.0.0/24', settings: { router: '' } }
+  await request(cluster, 'PATCH', '/v1/subnets', defaults)
   sick.stepWallClock(-60_000)
 }
 
@@ -143,6 +149,7 @@ t.test('every rule fires once and is resolved once', async (t) => {
     `JangadaNearLimit: ${sick.name} is near a limit of sockets, files or processes`,
     'JangadaQuorumAtRisk: the cluster cannot lose another voter',
     'JangadaScheduleStalled: the schedule hung starts no jobs',
+    `JangadaSubnetSettingsIgnored: ${sick.name} ignores the DHCP settings of 10.0.0.0/24`,
     'JangadaUnitFailing: bad.service is failing',
     'JangadaUnitNotPlaced: homeless.service is not placed',
   ]
