@@ -98,6 +98,10 @@ export function parseImageManifest(text: string): ImageManifest {
 export const rootImageOf = ({ files, joins }: ImageManifest): string | undefined =>
   joins === false ? undefined : files.find(({ name }) => name === 'root.squashfs')?.sha256
 
+/** The kernel arguments and the digests of the files, as one text. Images with the same text boot the same system. */
+export const imageContentOf = ({ bootArguments, files }: ImageManifest): string =>
+  [bootArguments, ...files.map(({ name, sha256 }) => `${name} ${sha256}`).toSorted()].join('\n')
+
 /** The arguments of an image with the URL of each file in place of `{{NAME}}`. */
 export const withFileUrls = (
   bootArguments: string,

@@ -11,7 +11,12 @@
  * earlier image.
  */
 import { JangadaError } from '../../base/errors.ts'
-import { type ImageManifest, isImageName, rootImageOf } from '../../base/machines/image-manifest.ts'
+import {
+  imageContentOf,
+  type ImageManifest,
+  isImageName,
+  rootImageOf,
+} from '../../base/machines/image-manifest.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { Release, UpgradeRecord } from '../records/schemas/upgrade.ts'
 
@@ -56,10 +61,12 @@ export function toRelease(manifest: ImageManifest): Release {
  * their root image, so the upgrade would count as complete although no machine had booted the changed files.
  */
 export function requireUpgradeTarget(manifest: ImageManifest, current: ImageManifest): void {
-  if (!isRelease(current, toRelease(manifest))) return
-  const contentOf = ({ bootArguments, files }: ImageManifest): string =>
-    [bootArguments, ...files.map(({ name, sha256 }) => `${name} ${sha256}`).toSorted()].join('\n')
-  if (contentOf(manifest) === contentOf(current)) return
+  requireUpgradeContent(toRelease(manifest).sha256, imageContentOf(manifest), current)
+}
+
+/** As `requireUpgradeTarget`, for a file of which only the root image's digest and `imageContentOf` are known. */
+export function requireUpgradeContent(root: string, content: string, current: ImageManifest): void {
+  if (rootImageOf(current) !== root || content === imageContentOf(current)) return
   throw new JangadaError(
     'JGD_IMAGE_FORMAT',
     `the file has the same root image as the image ${current.name}, and an upgrade cannot change only the kernel, the initramfs or the kernel arguments`,

@@ -170,6 +170,22 @@ t.test('the plan for a system image names the machines that an operator must reb
   t.notMatch(plan.out, /n1/, 'the plan omits a machine that is not netbooted')
   t.match(await jangada('upgrade status'), { err: /no upgrade yet/ })
 
+  const current = imageWith(1).manifest
+  const planFor = (manifest: typeof current) =>
+    jangada(command, { ...files, readImageManifest: async () => manifest })
+  const withNew = (name: string) => ({
+    ...current,
+    files: current.files.map((file) =>
+      file.name === name ? { ...file, sha256: nextSha256 } : file,
+    ),
+  })
+  const withArguments = { ...current, bootArguments: 'quiet a=b&c+d' }
+  for (const manifest of [withNew('vmlinuz'), withNew('initrd.img'), withArguments]) {
+    const err = /cannot change only the kernel[^]*jangada image import/
+    t.match(await planFor(manifest), { code: 1, out: /^$/, err }, 'the plan shows the refusal')
+  }
+  t.match(await planFor(current), { code: 0, out: /n2 .* runs this image already/ })
+
   t.match(await jangada(`${command} --yes --no-block`, image), {
     code: 0,
     out: /n2 .* waiting\n[^]*upgrade of the image jangada from version-1 to version-2 is in progress/,

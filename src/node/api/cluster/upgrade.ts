@@ -20,6 +20,7 @@ import type { Operation } from '../../../core/store/types.ts'
 import {
   isUpgradableName,
   renamesForRollback,
+  requireUpgradeContent,
   requireUpgradeTarget,
   toRelease,
   versionName,
@@ -109,6 +110,14 @@ const planQuery = Type.Object({
     pattern: '^[0-9a-f]{64}$',
     description: 'The digest of the new root image.',
   }),
+  content: Type.Optional(
+    Type.String({
+      maxLength: 4096,
+      description:
+        'The kernel arguments of the new image, then a line `NAME SHA256` for each of its files, sorted. With this ' +
+        'parameter, the plan fails if the upgrade would refuse the image.',
+    }),
+  ),
 })
 
 const imageRoutes = (context: ApiContext): Route[] => [
@@ -122,7 +131,7 @@ const imageRoutes = (context: ApiContext): Route[] => [
       querystring: planQuery,
       responses: { 200: imagePlanResponseSchema },
     },
-    handler: ({ query: { name, root } }) => planImageUpgrade(context, name, root),
+    handler: ({ query: { name, root, content } }) => planImageUpgrade(context, name, root, content),
   }),
   route({
     method: 'POST',
@@ -280,10 +289,13 @@ async function planImageUpgrade(
   context: ApiContext,
   image: string,
   root: string,
+  content: string | undefined,
 ): Promise<ImagePlanResponse> {
+  const current = await requireUpgradableImage(context, image)
   // Called only as a check: `toRelease` throws for a third-party operating system, whose machines do not join the
   // cluster.
-  toRelease(await requireUpgradableImage(context, image))
+  toRelease(current)
+  if (content !== undefined) requireUpgradeContent(root, content, current)
   const to = { sha256: root }
   const rows = await readMachineRows(context, { image, to, state: 'running', absent: [] })
   const ids = new Set(rows.map(({ id }) => id))

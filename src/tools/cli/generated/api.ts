@@ -4614,6 +4614,11 @@ export abstract class Operations {
        * @pattern ^[0-9a-f]{64}$
        */
       root: string
+      /**
+       * The kernel arguments of the new image, then a line `NAME SHA256` for each of its files, sorted. With this parameter, the plan fails if the upgrade would refuse the image.
+       * @maxLength 4096
+       */
+      content?: string
     }>,
   ): Promise<ImagePlanResponse> {
     return this.requestJson({

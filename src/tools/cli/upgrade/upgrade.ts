@@ -1,6 +1,10 @@
 import { assertNever } from '../../../base/assert.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
-import { type ImageManifest, rootImageOf } from '../../../base/machines/image-manifest.ts'
+import {
+  imageContentOf,
+  type ImageManifest,
+  rootImageOf,
+} from '../../../base/machines/image-manifest.ts'
 import type {
   ImagePlanResponse,
   UpgradeResponse,
@@ -125,11 +129,14 @@ interface NewImage {
   readonly version: string
   /** The digest of its root image. */
   readonly root: string
+  /** See `imageContentOf`. */
+  readonly content: string
 }
 
 function toNewImage(manifest: ImageManifest, name = manifest.name): NewImage {
   const root = rootImageOf(manifest)
-  if (root !== undefined) return { name, version: manifest.version, root }
+  if (root !== undefined)
+    return { name, version: manifest.version, root, content: imageContentOf(manifest) }
   throw usageError(
     'this is not a Jangada system image: its machines do not join the cluster',
     'import it with "jangada image import", and reboot its machines',
@@ -217,11 +224,11 @@ function describePlan({ isUpgraded, skipReason, status, unmovableUnits }: PlanRo
 async function showImagePlan(
   args: GlobalArguments & TableArguments,
   node: NodeClient,
-  { name, version, root }: NewImage,
+  { name, version, root, content }: NewImage,
   sha256: string,
 ): Promise<void> {
   const { environment, json } = args
-  const { machines } = await node.planImageUpgrade({ name, root })
+  const { machines } = await node.planImageUpgrade({ name, root, content })
   if (json) {
     printJson(environment, { image: name, version, sha256, machines })
     return
