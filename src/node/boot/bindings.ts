@@ -43,8 +43,6 @@ export interface BindRequest {
    * client gets the address back.
    */
   readonly address?: Ipv4 | undefined
-  /** The client may change its address now, so it gets its declined reservation back if the conflict has ended. */
-  readonly retriesReservation?: boolean
 }
 
 export interface Bindings {
@@ -54,12 +52,10 @@ export interface Bindings {
   lookupAddress(address: Ipv4): Mac | undefined
   /** Whether `mac` declined `address` and no other machine has got it since. */
   hasDeclined(mac: Mac, address: Ipv4): boolean
-  /** Whether `mac` declined its reserved address on the subnet, and the address may be tried again. */
-  mayRetryReservation(mac: Mac, subnet: ServedSubnet): boolean
   /**
-   * Resolves when the binding is committed. A machine that is already bound on the subnet keeps its binding, except
-   * with `retriesReservation`. Rejects with JGD_POOL_FULL, JGD_NO_QUORUM, JGD_OVERLOADED or JGD_OUTCOME_UNKNOWN; the
-   * client then asks again by itself.
+   * Resolves when the binding is committed. A machine that is already bound on the subnet keeps its binding. Rejects
+   * with JGD_POOL_FULL, JGD_NO_QUORUM, JGD_OVERLOADED or JGD_OUTCOME_UNKNOWN; the client then asks again by
+   * itself.
    */
   bind(request: BindRequest): Promise<Binding>
   /** Records that the machine has received or renewed a lease. Most calls write nothing. */

@@ -46,10 +46,7 @@ export interface DhcpServerOptions {
   /** The subnets whose machines reach this node through relays. */
   readonly relayedSubnets: () => readonly RelayedSubnet[]
   readonly knownServers: KnownServers
-  readonly boots: Pick<
-    BootsInProgress,
-    'begin' | 'continue' | 'isInProgress' | 'setForeignAddress' | 'useBinding'
-  >
+  readonly boots: Pick<BootsInProgress, 'begin' | 'continue' | 'setForeignAddress' | 'useBinding'>
   readonly httpPort: number
   readonly onBootStep: OnBootStep
   readonly onModeChange: OnModeChange
@@ -270,9 +267,7 @@ class Server implements DhcpServer {
     }
     if (this.#waiting.size >= bindingsInFlightMax) return this.#countDropped('too-many-waiting')
     this.#waiting.set(key, packet)
-    const retriesReservation = this.#retriesReservation(packet)
-    const request = { mac, subnet, isNetbootClient, address, retriesReservation }
-    void this.#bind(request, key, this.#options.clock.wallMs())
+    void this.#bind({ mac, subnet, isNetbootClient, address }, key, this.#options.clock.wallMs())
   }
 
   /**
@@ -448,24 +443,12 @@ class Server implements DhcpServer {
     return [this.#options.link.address, ...others.filter((address) => address !== otherServer)]
   }
 
-  /**
-   * A machine returns to a reservation that it has declined only when it asks for a new lease. Its address must not
-   * change after the boot loader has run, because the boot nonce is valid for only one address.
-   */
-  #retriesReservation({ mac, messageType, options, subnet }: ClientPacket): boolean {
-    const { bindings, boots } = this.#options
-    if (messageType !== 'discover' || !bindings.mayRetryReservation(mac, subnet)) return false
-    if (observedClient(options) !== 'os') return true
-    return classifyClient(options).kind === 'os' && !boots.isInProgress(mac)
-  }
-
   #machineView(packet: ClientPacket, newBinding: Binding | undefined): MachineDhcpState {
     const { bindings, cluster } = this.#options
     const { mac, ciaddr, subnet } = packet
     return {
       binding: newBinding ?? bindings.lookup(mac, subnet),
       declined: newBinding === undefined && bindings.hasDeclined(mac, ciaddr) ? ciaddr : undefined,
-      retriesReservation: newBinding === undefined && this.#retriesReservation(packet),
       hostname: cluster.hostnameFor(mac),
       loaders: debianLoaders,
     }

@@ -30,7 +30,7 @@ import { startFollowing } from '../cluster-state/follow.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import { BindingCopy, type StoredBinding } from './binding-copy.ts'
-import { BindingWriter, replaceBindings, withQuarantinedAddress } from './binding-writes.ts'
+import { BindingWriter, replaceBindings } from './binding-writes.ts'
 import type { BindRequest, Bindings, ServedSubnet } from './bindings.ts'
 
 export interface StoreBindingsOptions {
@@ -173,13 +173,8 @@ export class StoreBindings implements Bindings {
     return value?.mac === mac && value.declinedMs !== undefined && value.moved !== true
   }
 
-  mayRetryReservation(mac: Mac, subnet: ServedSubnet): boolean {
-    return this.#reservationToRetry(mac, subnet) !== undefined
-  }
-
   async bind(request: BindRequest): Promise<Binding> {
     const { mac, subnet, address: addressInUse } = request
-    if (request.retriesReservation === true) await this.#retryReservation(request)
     for (let attempt = 0; attempt < attemptsMax; attempt += 1) {
       const existing = this.#find(mac, subnet)
       if (addressInUse !== undefined && this.hasDeclined(mac, addressInUse)) {
@@ -236,54 +231,10 @@ export class StoreBindings implements Bindings {
 
   /** The binding of the machine on this subnet. */
   #find(mac: Mac, subnet: ServedSubnet): StoredBinding | undefined {
-    const found = this.#copy.bindingsOf(mac).filter(({ value }) => {
+    return this.#copy.bindingsOf(mac).find(({ value }) => {
       const address = parseIpv4(value.address)
       return value.declinedMs === undefined && address !== undefined && isHostIn(subnet, address)
     })
-    // After `#retryReservation`, the copy also has the earlier binding until the watch has delivered the write.
-    return found.find(({ value }) => value.reserved === true) ?? found[0]
-  }
-
-  /** A declined reservation whose quarantine is over, if the machine has an ordinary lease instead. */
-  #reservationToRetry(mac: Mac, subnet: ServedSubnet): Claim | undefined {
-    const { clock } = this.#options
-    for (const previous of this.#copy.bindingsOf(mac)) {
-      const { reserved, declinedMs } = previous.value
-      if (reserved !== true || declinedMs === undefined) continue
-      const address = parseIpv4(previous.value.address)
-      if (address === undefined || !isHostIn(subnet, address)) continue
-      const existing = this.#find(mac, subnet)
-      if (existing === undefined || existing.value.reserved === true) return undefined
-      const isDue =
-        isQuarantineOver(declinedMs, subnet.settings().leaseSeconds, clock.wallMs()) &&
-        (this.#usedUntilMs.get(address) ?? -Infinity) <= clock.monotonicMs() &&
-        !this.#reservedOn(subnet).has(address)
-      if (isDue) return { address, previous }
-    }
-    return undefined
-  }
-
-  /**
-   * Moves the machine back to its reserved address, unless another host still uses it. Behind a relay, only the machine
-   * can check this, and declines the address again. Without a quorum, the machine keeps the address that it has.
-   */
-  async #retryReservation(request: BindRequest): Promise<void> {
-    const { mac, subnet } = request
-    const claim = this.#reservationToRetry(mac, subnet)
-    const existing = this.#find(mac, subnet)
-    if (claim?.previous === undefined || existing === undefined) return
-    const { probe, clock, log } = this.#options
-    // Whatever the result is, the next requests of this boot are answered without another attempt.
-    this.#avoidAddress(claim.address)
-    const user = subnet.link && (await probe.userOf(formatIpv4(claim.address), subnet.link.name))
-    if (user !== undefined && user !== mac) return
-    const move = replaceBindings([claim.previous, existing], this.#newRecord(request, claim))
-    const write = this.#writer
-      .write(withQuarantinedAddress(move, existing.value, clock.wallMs()))
-      .catch((error: unknown) => {
-        log.debug('cannot restore a reservation', { cause: describeError(error) })
-      })
-    await Promise.race([write, sleep(clock, renewalMsMax)])
   }
 
   #toBinding({ value }: StoredBinding, subnet: ServedSubnet): Binding {
@@ -423,21 +374,13 @@ export class StoreBindings implements Bindings {
 
   /** Binds the claimed address, and ends the machine's `existing` binding on the subnet. */
   async #write(
-    request: BindRequest,
-    claim: Claim,
-    existing: StoredBinding | undefined,
-  ): Promise<void> {
-    const replaced = [claim.previous, existing].filter((binding) => binding !== undefined)
-    await this.#writer.write(replaceBindings(replaced, this.#newRecord(request, claim)))
-  }
-
-  #newRecord(
     { mac, subnet, isNetbootClient }: BindRequest,
     { address, previous }: Claim,
-  ): BindingRecord {
+    existing: StoredBinding | undefined,
+  ): Promise<void> {
     const nowMs = this.#options.clock.wallMs()
     const isReserved = previous?.value.mac === mac && previous.value.reserved === true
-    return {
+    const record: BindingRecord = {
       v: 1,
       mac,
       address: formatIpv4(address),
@@ -448,6 +391,8 @@ export class StoreBindings implements Bindings {
       ...(isNetbootClient && { boots: true }),
       ...(isReserved && { reserved: true }),
     }
+    const replaced = [previous, existing].filter((binding) => binding !== undefined)
+    await this.#writer.write(replaceBindings(replaced, record))
   }
 
   /**
@@ -455,7 +400,7 @@ export class StoreBindings implements Bindings {
    * address until the caller deletes that entry. Rejects with JGD_POOL_FULL.
    */
   async #claimAddress(request: BindRequest): Promise<Claim> {
-    const { probe, log } = this.#options
+    const { probe, clock, log } = this.#options
     const { link } = request.subnet
     for (let probes = 0; ; probes += 1) {
       const address = this.#chooseAddress(request)
@@ -466,17 +411,13 @@ export class StoreBindings implements Bindings {
       const user = await probe.userOf(formatIpv4(address), link.name)
       if (user === undefined || user === request.mac) return claim
       this.#claims.delete(address)
-      this.#avoidAddress(address)
+      if (this.#usedUntilMs.size >= usedByOtherHostsMax) this.#usedUntilMs.clear()
+      this.#usedUntilMs.set(address, clock.monotonicMs() + usedByOtherHostMs)
       log.warn('another host uses an address of the DHCP range', {
         address: formatIpv4(address),
         host: user,
       })
     }
-  }
-
-  #avoidAddress(address: Ipv4): void {
-    if (this.#usedUntilMs.size >= usedByOtherHostsMax) this.#usedUntilMs.clear()
-    this.#usedUntilMs.set(address, this.#options.clock.monotonicMs() + usedByOtherHostMs)
   }
 
   /**

@@ -128,18 +128,17 @@ function recordedDatagrams(): Pick<SimulatedLink, 'receive'> & {
   }
 }
 
-/** Stops the server when the test `t` ends. `hosts` has the MAC addresses that answer ARP, by IP address. */
+/** Stops the server when the test `t` ends. */
 export async function simulatedLink(
   t: { readonly teardown: (stop: () => void) => void },
   link = bootLink,
   changes: SimulatedLinkChanges = {},
-  hosts: ReadonlyMap<string, string> = new Map(),
 ): Promise<SimulatedLink> {
   const { access } = localStore()
   const stop = new AbortController()
   const { clock, wait } = shiftableClock()
   const shared = { store: access, clock, log: quietLog, signal: stop.signal }
-  const probe = { userOf: async (address: string) => hosts.get(address) }
+  const probe = { userOf: async () => undefined }
   const bindings = new StoreBindings({
     ...shared,
     probe,

@@ -15,8 +15,7 @@ export type Decision =
   | { readonly kind: 'no-reply'; readonly reason: NoReplyReason }
   /**
    * The machine has no binding (assigned address) on this link, or only an expired one. Or it renews `address`, which
-   * was quarantined after a DECLINE in its name. Or it may get its reserved address back. The caller creates or renews
-   * the binding, and then decides again.
+   * was quarantined after a DECLINE in its name. The caller creates or renews the binding, and then decides again.
    */
   | {
       readonly kind: 'needs-binding'
@@ -126,8 +125,7 @@ function decideDiscover(packet: DhcpPacket, link: LinkContext, view: MachineDhcp
       ? noReply('proxy-mode')
       : replyIfFits(proxyReply(packet, response, link))
   }
-  const { binding, retriesReservation = false } = view
-  if (retriesReservation) return needsBinding(packet, undefined)
+  const { binding } = view
   if (binding === undefined || binding.isExpired || !isHostIn(link.subnet, binding.address)) {
     return needsBinding(packet, undefined)
   }

@@ -56,8 +56,6 @@ export interface MachineDhcpState {
    * other machine is bound to it. Otherwise undefined.
    */
   readonly declined: Ipv4 | undefined
-  /** The machine has earlier declined its reserved address, and may get it back with this DISCOVER. */
-  readonly retriesReservation?: boolean
   readonly hostname: string | undefined
   readonly loaders: Loaders
 }

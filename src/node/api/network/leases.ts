@@ -210,10 +210,10 @@ async function decideReservation(
     await requireAddressUnused(context, mac, text, holder?.value)
   }
   // After a change of the prefix length, the card may have a binding for each length.
-  const ofCard = all.filter(({ value }) => value.mac === mac && contains(subnet, value.address))
-  const currentBindings = ofCard.filter(({ value }) => value.declinedMs === undefined)
-  // The card would later return to a reservation that it has declined.
-  const reservations = ofCard.filter(({ value }) => value.reserved === true)
+  const currentBindings = all.filter(
+    ({ value }) =>
+      value.mac === mac && contains(subnet, value.address) && value.declinedMs === undefined,
+  )
   const record: BindingRecord = {
     v: 1,
     mac,
@@ -225,7 +225,7 @@ async function decideReservation(
     ...(own?.boots === true && { boots: true }),
     reserved: true,
   }
-  const replaced = [...new Set([holder, ...currentBindings, ...reservations])].filter(
+  const replaced = [...new Set([holder, ...currentBindings])].filter(
     (binding) => binding !== undefined,
   )
   let write = replaceBindings(replaced, record)

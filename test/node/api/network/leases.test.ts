@@ -208,15 +208,3 @@ t.test('a reservation replaces the leases of a card under both prefix lengths', 
     ['10.77.1.20'],
   )
 })
-
-t.test('a reservation ends an earlier one that the card has declined', async (t) => {
-  const node = await makeNodeWithLeases()
-  const declined = { v: 1, mac: newcomer, address: '10.77.0.20', subnet, reserved: true } as const
-  const times = { boundMs: 1, seenMs: 1, declinedMs: 1 }
-  node.store.put(keyspace.bindingsByAddress.put({ ...declined, ...times }, declined.address))
-  await node.ask('PUT', `/v1/leases/${newcomer}`, { address: '10.77.0.21' })
-  t.same(
-    (await list(node)).map((row: { address: string }) => row.address),
-    ['10.77.0.9', '10.77.0.21', '10.77.0.150'],
-  )
-})
