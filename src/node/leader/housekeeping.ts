@@ -44,6 +44,8 @@ const historyRounds = 10
  * nonce. A new leader restarts this period.
  */
 const noncesKeptMs = 24 * 3_600_000
+/** A redeemed nonce has expired after this time, measured like `noncesKeptMs`. A nonce is valid for ten minutes. */
+const nonceExpiredMs = 30 * 60_000
 /**
  * How long a machine that has left gets to stop its units before its key is revoked. Without a limit, a compromised
  * worker could keep its key by reporting a unit forever. The time is measured like `noncesKeptMs`, and begins after the
@@ -88,7 +90,11 @@ export class Housekeeping {
       await sleep(this.#context.clock, roundEveryMs, this.#leaderTerm.signal)
       if (this.#leaderTerm.signal.aborted) return
       try {
-        const neededNonces = await limitJoinRequests(this.#context, this.#leaderTerm)
+        const neededNonces = await limitJoinRequests(
+          this.#context,
+          this.#leaderTerm,
+          (key) => this.#nonceAgeMs(key) >= nonceExpiredMs,
+        )
         await this.#deleteOldRecords(neededNonces)
         await this.#compactHistory()
         await this.#finishRemovals()
@@ -176,7 +182,12 @@ export class Housekeeping {
   #oldNonces(keys: readonly string[]): readonly string[] {
     const nowMs = this.#context.clock.monotonicMs()
     this.#noncesSeen = new Map(keys.map((key) => [key, this.#noncesSeen.get(key) ?? nowMs]))
-    return keys.filter((key) => nowMs - (this.#noncesSeen.get(key) ?? nowMs) >= noncesKeptMs)
+    return keys.filter((key) => this.#nonceAgeMs(key) >= noncesKeptMs)
+  }
+
+  #nonceAgeMs(key: string): number {
+    const seenMs = this.#noncesSeen.get(key)
+    return seenMs === undefined ? 0 : this.#context.clock.monotonicMs() - seenMs
   }
 
   /**

@@ -17,10 +17,7 @@ import type { ControllerContext, LeaderTerm } from './context.ts'
 
 /** Enough for a row of racks that is switched on at once. */
 const pendingAdmissionsMax = 1024
-/**
- * A nonce whose record is deleted can be redeemed again until it expires. Only a flood uses this many nonces within the
- * lifetime of one, and its sender can get new nonces anyway.
- */
+/** Records of nonces that may still be valid stay beyond this limit, because each nonce may be redeemed only once. */
 const usedNoncesMax = 16_384
 const deletionsInFlightMax = 64
 
@@ -30,6 +27,7 @@ type Written = Pick<KeyValue, 'key' | 'modRevision'>
 export async function limitJoinRequests(
   context: ControllerContext,
   leaderTerm: LeaderTerm,
+  hasNonceExpired: (key: string) => boolean,
 ): Promise<ReadonlySet<string>> {
   const reader = timeSlicedReader(context)
   const pending = (await listRecords(reader, admissions, 'local')).filter(
@@ -38,8 +36,12 @@ export async function limitJoinRequests(
   const used = await listRecords(reader, nonces, 'local')
   const needed = noncesOfWaitingMachines(pending, used)
   const otherNonces = used.filter(({ key }) => !needed.has(key))
-  await deleteOldest(context, leaderTerm, otherNonces, usedNoncesMax)
-  const count = await deleteOldest(context, leaderTerm, pending, pendingAdmissionsMax)
+  const oldNonces = allButNewest(otherNonces, usedNoncesMax).filter(({ key }) =>
+    hasNonceExpired(key),
+  )
+  await deleteUnchanged(context, leaderTerm, oldNonces)
+  const oldRequests = allButNewest(pending, pendingAdmissionsMax)
+  const count = await deleteUnchanged(context, leaderTerm, oldRequests)
   if (count === 0) return needed
   const message =
     `more than ${pendingAdmissionsMax} machines wait for admission, so the ${count} oldest requests were deleted. ` +
@@ -65,22 +67,22 @@ function noncesOfWaitingMachines(
 const oldestFirst = <T extends Written>(records: readonly T[]): readonly T[] =>
   records.toSorted((a, b) => a.modRevision - b.modRevision)
 
+const allButNewest = (records: readonly Written[], count: number): readonly Written[] =>
+  records.length <= count ? [] : oldestFirst(records).slice(0, -count)
+
 /**
- * Deletes all but the newest `keptMax` records, and resolves with the number of deletions. Each has its own
- * transaction, so that a record that has changed meanwhile, for example by an approval, does not keep the others.
+ * Resolves with the number of deletions. Each has its own transaction, so that a record that has changed meanwhile, for
+ * example by an approval, does not keep the others.
  */
-async function deleteOldest(
+async function deleteUnchanged(
   { store }: ControllerContext,
   { term }: LeaderTerm,
   records: readonly Written[],
-  keptMax: number,
 ): Promise<number> {
-  if (records.length <= keptMax) return 0
-  const old = oldestFirst(records).slice(0, -keptMax)
   let count = 0
-  for (let at = 0; at < old.length; at += deletionsInFlightMax) {
+  for (let at = 0; at < records.length; at += deletionsInFlightMax) {
     const results = await Promise.all(
-      old.slice(at, at + deletionsInFlightMax).map((record) =>
+      records.slice(at, at + deletionsInFlightMax).map((record) =>
         store.transact({
           compare: [unchanged(record.key, record)],
           then: [{ kind: 'delete', key: record.key }],
