@@ -136,8 +136,10 @@ export const templateCannotRunError = (name: string): JangadaError =>
 function unitResponse(records: ClusterRecords, listing: Listing, name: string): UnitResponse {
   const { file, hash, desired, submittedMs } = requireUnit(records, name)
   const parsed = parseUnit(name, file)
+  const isJobInstance =
+    parsed.ok && parsed.spec.runsAs === 'container' && parsed.spec.job !== undefined
   // Parse the file again as if it were new, to find problems that this release refuses but an earlier release accepted.
-  const parsedAsNew = parseUnit(name, file, { isNew: true })
+  const parsedAsNew = parseUnit(name, file, { isNew: true, allowsShellSyntax: isJobInstance })
   return {
     ...listing,
     name,

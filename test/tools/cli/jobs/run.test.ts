@@ -100,6 +100,18 @@ t.test('a flag may contain shell syntax, which stays text', async (t) => {
   ])
 })
 
+t.test('status does not complain about shell syntax in the flags of an instance', async (t) => {
+  const { jangada, node } = await makeJobsCluster(t)
+  await jangada(['run', '-d', '--name', 'once', '-e', 'A=$(id)', 'busybox'])
+  const job = (await recordOf(node, 'once'))!
+  const instance = firstAttempt(job, '1.1', [{ row: 1, values: {} }])
+  const record = unitOf(job.spec, unit, instance, { desired: 'launched', submittedMs: 0 })
+  node.store.put(units.put(record, unit))
+  const { out } = await jangada(['status', unit])
+  t.match(out, 'Runs as: container')
+  t.notMatch(out, 'not accepted')
+})
+
 t.test('an unknown option is named, even if a value follows it', async (t) => {
   const { jangada } = await makeJobsCluster(t)
   t.match(await jangada('run --memroy 64m busybox -- true'), {
