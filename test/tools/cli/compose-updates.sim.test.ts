@@ -314,6 +314,22 @@ t.test('"up" refuses services that would wait for each other to move', async (t)
   t.match(await up(dependent, '', { api }), refusal, 'web moves only after the update of api')
 })
 
+t.test('a service that fits nowhere is reported although a dependent one must move', async (t) => {
+  const { up, webOn, apiOn } = await startCrowdedShop(t, 'stop-first')
+  // `up` skips its placement check when it removes containers.
+  const options = '--wait-timeout 20 --scale web=1'
+  const dependent = { ...webOn('v2', 'm3'), depends_on: ['api'] }
+  const result = await up(dependent, options, { api: apiOn('v2', 'm2', 5) })
+  t.match(result, { code: 3, text: /no machine can run api-1 now[^]*old container keeps running;/ })
+})
+
+t.test('a service that fits nowhere is reported although its dependent comes first', async (t) => {
+  const { up, webOn, apiOn } = await startCrowdedShop(t, 'stop-first')
+  const api = { ...apiOn('v2', 'm3'), depends_on: ['web'] }
+  const result = await up(webOn('v2', 'm1', 5), '--wait-timeout 20 --scale web=1', { api })
+  t.match(result, { code: 3, text: 'no machine can run web-1 now' })
+})
+
 t.test('a replica that cannot leave a draining machine does not prevent an update', async (t) => {
   const onM2 = { ...pauses, replicas: 1, placement: { constraints: ['node.labels.disk == hdd'] } }
   const { cluster, up } = await startShop(t, onM2)

@@ -1,5 +1,6 @@
 /** Waits until the containers of a deployment are ready, and prints each step. */
 import { unitsOfService } from '../../../base/units/projects.ts'
+import { dependenciesOfFile } from '../../../core/compose/unit-file.ts'
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type {
   DeployedUnit,
@@ -141,6 +142,7 @@ class RolloutWait {
   readonly #args: WaitArguments
   readonly #node: NodeClient
   readonly #project: string
+  readonly #services: readonly ServiceRecord[]
   readonly #mustKeepRunning: ReadonlySet<string>
   #units: readonly DeployedUnit[]
   /** Keyed by unit. */
@@ -154,12 +156,13 @@ class RolloutWait {
   constructor(
     args: WaitArguments,
     node: NodeClient,
-    { project, mustKeepRunning = new Set() }: Rollout,
+    { project, services, mustKeepRunning = new Set() }: Rollout,
     units: readonly DeployedUnit[],
   ) {
     this.#args = args
     this.#node = node
     this.#project = project
+    this.#services = services
     this.#mustKeepRunning = mustKeepRunning
     this.#units = units
     this.#changedMs = args.environment.monotonicMs()
@@ -286,32 +289,46 @@ class RolloutWait {
       rows.every(({ machine, sub }) => machine === null || sub === 'lost'),
     )
     const displaced = waiting.filter(({ rows }) => rows.every(({ isDisplaced }) => isDisplaced))
-    const { unit } = unplaced ?? displaced[0] ?? {}
-    if (unit === undefined) return false
+    const candidates = [unplaced ?? [], displaced].flat().map(({ unit }) => unit)
+    const stuck = new Map<DeployedUnit, readonly MachineVerdict[]>()
+    const movable: string[] = []
+    for (const [service, [next]] of Map.groupBy(candidates, (each) => each.service)) {
+      if (next === undefined) continue
+      const { machines } = await this.#node.explainUnit(next.name)
+      if (machines.some(mayRunUnit)) movable.push(service)
+      else stuck.set(next, machines)
+    }
+    const [first] = stuck
+    const blocked = this.#withDependents([...stuck.keys()], waiting)
     // Another service may be between two turns of its move, and free the capacity later.
-    for (const [service, [next]] of Map.groupBy(displaced, (each) => each.unit.service)) {
-      if (service === unit.service || next === undefined) continue
-      if ((await this.#node.explainUnit(next.unit.name)).machines.some(mayRunUnit)) return false
-    }
-    if (!(await this.#explain(unit))) return false
-    if (unplaced === undefined) {
-      this.#args.environment.stderr(
-        'its old container keeps running; to go back: jangada compose rollback\n',
-      )
-    }
+    if (first === undefined || movable.some((service) => !blocked.has(service))) return false
+    const [unit, machines] = first
+    this.#args.environment.stderr([
+      `no machine can run ${containerName(this.#project, unit.name)} now. It starts as soon as one can.`,
+      ...machines.slice(0, 5).map((machine) => `  ${machine.name}: ${machine.reason}`),
+      `next: jangada why ${unit.name}`,
+      ...(unit === unplaced?.unit
+        ? []
+        : ['its old container keeps running; to go back: jangada compose rollback']),
+    ])
     return true
   }
 
-  /** Prints why no machine may run the unit. Prints nothing and resolves with false if the obstacle is temporary. */
-  async #explain({ name }: DeployedUnit): Promise<boolean> {
-    const { machines } = await this.#node.explainUnit(name)
-    if (machines.some(mayRunUnit)) return false
-    this.#args.environment.stderr([
-      `no machine can run ${containerName(this.#project, name)} now. It starts as soon as one can.`,
-      ...machines.slice(0, 5).map((machine) => `  ${machine.name}: ${machine.reason}`),
-      `next: jangada why ${name}`,
-    ])
-    return true
+  /** The services of `units`, and the waiting services that depend on them, directly or through each other. */
+  #withDependents(
+    units: readonly DeployedUnit[],
+    waiting: readonly { readonly unit: DeployedUnit }[],
+  ): ReadonlySet<string> {
+    const found = new Set(units.map(({ service }) => service))
+    const others = this.#services.filter(({ name }) =>
+      waiting.some(({ unit }) => unit.service === name),
+    )
+    // The loop also visits the services that it adds.
+    for (const service of found) {
+      for (const { name, file } of others)
+        if (dependenciesOfFile(this.#project, file).includes(service)) found.add(name)
+    }
+    return found
   }
 }
 
