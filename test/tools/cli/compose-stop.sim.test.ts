@@ -87,6 +87,17 @@ t.test('the order holds across a service that keeps running', async (t) => {
   t.same(stopped, ['web', 'db'])
 })
 
+t.test('"down" keeps the order for a replica that is added during an earlier stage', async (t) => {
+  const { cluster, compose, stopped } = await startShop(t)
+  let scaling: Promise<unknown> | undefined
+  const sleep = async (ms: number) => {
+    await (scaling ??= compose('up --no-wait --no-deps --scale api=2 api'))
+    await cluster.runFor(ms)
+  }
+  t.has(await compose('down', { sleep }), { code: 0 })
+  t.same(stopped, ['web', 'api', 'api', 'db'])
+})
+
 t.test('a container on a lost machine does not delay its dependencies', async (t) => {
   const web = { ...services.web, deploy: { mode: 'global' } }
   const { cluster, compose, running } = await startShop(t, '--spread', { web })

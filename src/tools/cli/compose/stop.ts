@@ -153,7 +153,8 @@ interface StopPlan {
   readonly stages: readonly (readonly ServiceRecord[])[]
   /** The services that the caller stops afterwards. */
   readonly later?: readonly ServiceRecord[]
-  readonly unitsOf: (service: ServiceRecord) => readonly string[]
+  /** Called when the stage begins, because the units may have changed during the earlier stages. */
+  readonly unitsOf: (stage: readonly ServiceRecord[]) => Promise<readonly string[]>
 }
 
 interface StopResult {
@@ -176,7 +177,7 @@ async function stopInStages(
   let untouched = [...stages.flat(), ...later].map(({ name }) => name)
   try {
     for (const stage of stages) {
-      const units = (await pauseAutoscalers(node, project, stage)).flatMap(unitsOf)
+      const units = await unitsOf(await pauseAutoscalers(node, project, stage))
       // Use `loaded`, not `inactive`: the units stay placed, and start again on the same machines.
       for (const unit of units) {
         await requestState(node, unit, 'loaded').catch((error: unknown) => {
@@ -225,13 +226,15 @@ async function stopDependents(
     throw error
   })
   const stages = stopOrder(project, services)
-  const { unitFiles } = await node.listUnitFiles()
   // A unit whose file was replaced by hand no longer belongs to the project, and keeps running.
-  const unitsOf = (service: ServiceRecord): readonly string[] =>
-    [...filesOfService(project, service)].flatMap(([unit, file]) => {
+  const unitsOf: StopPlan['unitsOf'] = async (stage) => {
+    const { unitFiles } = await node.listUnitFiles()
+    const files = stage.flatMap((service) => [...filesOfService(project, service)])
+    return files.flatMap(([unit, file]) => {
       const hash = unitFiles.find(({ name }) => name === unit)?.hash
       return hash === unitHash(parseOptions(file).options) ? unit : []
     })
+  }
   const plan = { stages: stages.slice(0, -1), later: stages.at(-1) ?? [], unitsOf }
   return stopInStages(args, node, project, plan)
 }
@@ -247,7 +250,8 @@ async function stopServices(
   const stages = stopOrder(project, revision.services)
     .map((stage) => stage.filter((service) => chosen.includes(service)))
     .filter((stage) => stage.length > 0)
-  const unitsOf = (service: ServiceRecord): readonly string[] => unitsOfService(project, service)
+  const unitsOf: StopPlan['unitsOf'] = (stage) =>
+    Promise.resolve(stage.flatMap((service) => unitsOfService(project, service)))
   return (await stopInStages(args, node, project, { stages, unitsOf })).units
 }
 
