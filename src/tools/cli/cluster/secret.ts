@@ -53,8 +53,10 @@ const set = defineCommand({
     const body = { value: toBase64(value), encoding: 'base64', allowed } as const
     const node = openNode(args)
     const row = await node.setSecret(name, body)
+    // A node of an earlier release does not send this field.
+    const isValueChanged = (row as Partial<typeof row>).isValueChanged ?? true
     if (json) printJson(environment, row)
-    else if (!row.isValueChanged) environment.printLines([`Secret ${name} already has this value`])
+    else if (!isValueChanged) environment.printLines([`Secret ${name} already has this value`])
     else {
       environment.printLines([`Secret ${name} stored`])
       environment.printLines(await nextSteps(node, row))
