@@ -1,9 +1,11 @@
 /**
- * `npm run test:long -- newer-engine [FILTER…]` runs the tests of real engines with the Docker and containerd of Debian 14.
- * Nothing is installed: the packages are mounted over /usr in a private mount namespace.
+ * `npm run test:long -- newer-engine [--containerd-images] [FILTER…]` runs the tests of real engines with the Docker and
+ * containerd of Debian 14. Nothing is installed: the packages are mounted over /usr in a private mount namespace.
+ * `--containerd-images` selects containerd's image store, which is the default since Docker 29.
  */
 import { spawnSync } from 'node:child_process'
 import path from 'node:path'
+import { parseArgs } from 'node:util'
 import { debianPrograms } from '../../bench/debian-programs.ts'
 
 const testsOfEngines = [
@@ -19,13 +21,24 @@ const testsOfEngines = [
   'test/systemd/',
 ]
 
-// The computer's own runc stays, because the newer one needs a newer C library.
-const programs = await debianPrograms(['docker.io', 'docker-cli', 'containerd'], 'forky')
-const script = `mount -t overlay -o "lowerdir=$0/usr:/usr" overlay /usr
+const { values, positionals } = parseArgs({
+  options: { 'containerd-images': { type: 'boolean', default: false } },
+  allowPositionals: true,
+})
+
+/** The hosts of a rack copy the computer's docker.service. $0 is the directory of the packages. */
+const script = `
+unit=usr/lib/systemd/system/docker.service
+sed 's/dockerd /&--feature containerd-snapshotter=${values['containerd-images']} /' "$0/$unit" >"$0/changed.service"
+mount -t overlay -o "lowerdir=$0/usr:/usr" overlay /usr
+mount --bind "$0/changed.service" /$unit
 dockerd --version
 containerd --version
 exec "$@"`
-const filters = process.argv.length > 2 ? process.argv.slice(2) : testsOfEngines
+
+// The computer's own runc stays, because the newer one needs a newer C library.
+const programs = await debianPrograms(['docker.io', 'docker-cli', 'containerd'], 'forky')
+const filters = positionals.length > 0 ? positionals : testsOfEngines
 const tests = [process.execPath, path.join(import.meta.dirname, '../../../scripts/test.mjs')]
 const inNamespace = ['--mount', '--propagation=private', 'sh', '-ec', script, programs]
 const { status } = spawnSync('unshare', [...inNamespace, ...tests, ...filters], {

@@ -56,8 +56,8 @@ done
 mount --bind /proc/sys /proc/sys
 mount --bind /proc/sys/net /proc/sys/net
 mount -o remount,bind,ro /proc/sys
-# If IP forwarding is off when the engine starts, the engine sets the FORWARD policy to DROP.
-echo 1 >/proc/sys/net/ipv4/ip_forward
+# IP forwarding is off, as on a new machine. The engine then switches it on, and sets the FORWARD policy to DROP.
+echo 0 >/proc/sys/net/ipv4/ip_forward
 
 # A machine that was switched off and on has another boot id.
 cat /proc/sys/kernel/random/uuid >/run/rack/boot_id
