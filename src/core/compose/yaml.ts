@@ -68,7 +68,19 @@ function parseStrictly(text: string) {
   const options = { lineCounter, schema: 'failsafe', prettyErrors: false, uniqueKeys: false }
   const documents = [...yaml.parseAllDocuments(text, options)]
   const errors = documents.flatMap((document) => document.errors)
+  if (text.slice(text.lastIndexOf('\n') + 1).trim() !== '')
+    dropAddedNewline(documents.at(-1), text.length)
   return { documents, error: errors[0], errorCount: errors.length, lineAt }
+}
+
+/** If a file ends within a `|` or `>` block, without a newline, the library adds one to the value. Docker Compose does not. */
+function dropAddedNewline(document: yaml.Document | undefined, fileLength: number): void {
+  yaml.visit(document ?? null, {
+    Scalar: (_key, node) => {
+      if (node.type?.startsWith('BLOCK_') === true && node.range?.[1] === fileLength)
+        node.value = String(node.value).replace(/\n$/, '')
+    },
+  })
 }
 
 /**

@@ -74,6 +74,20 @@ t.test('a printed file has the same values when it is read again', (t) => {
   t.end()
 })
 
+t.test('a block at the end of a file ends with a newline only if the file does', async (t) => {
+  for (const [written, expected] of [
+    ['|\n      one', 'one'],
+    ['>\n      one\n      two', 'one two'],
+    ['|+\n      one\n\n      two  ', 'one\n\ntwo  '],
+    ['|\n      one\n', 'one\n'],
+    ['|\n      one\n    ', 'one\n'],
+    ['|\n      one\n# comment', 'one\n'],
+  ]) {
+    const { merged } = compose(`services:\n  web:\n    image: a\n    x-a: ${written}`)
+    t.strictSame(merged?.['web'], { image: 'a', 'x-a': expected }, JSON.stringify(written))
+  }
+})
+
 t.test('the later lines of a list, a mapping or a quoted string need no indentation', (t) => {
   for (const [written, expected] of [
     ['["a",\n    "b"]', ['a', 'b']],
