@@ -13,6 +13,8 @@ interface Obstacle {
   readonly reason: string
   /** The warning to print if `--spread` overrides the obstacle. Undefined if the obstacle cannot be overridden. */
   readonly effect?: string
+  /** The file's author expects the effect, so the project is spread even without `--spread`. */
+  readonly isExpected?: boolean
 }
 
 /**
@@ -62,11 +64,13 @@ function spreadsDespiteObstacles(
   wanted: boolean | undefined,
 ): boolean {
   const obstacles = [...networkObstacles(root), ...more, ...socketObstacles(root)]
-  if (wanted === undefined) {
-    const { field, reason, effect } = obstacles.find((each) => !each.effect) ?? obstacles[0] ?? {}
-    const way = effect === undefined ? '' : '. To spread it anyway: --spread'
-    field?.warn(`the project runs on one machine, because ${reason}${way}`)
-    return obstacles.length === 0
+  const blocking =
+    obstacles.find(({ effect }) => effect === undefined) ??
+    obstacles.find(({ isExpected }) => isExpected !== true)
+  if (wanted === undefined && blocking !== undefined) {
+    const way = blocking.effect === undefined ? '' : '. To spread it anyway: --spread'
+    blocking.field.warn(`the project runs on one machine, because ${blocking.reason}${way}`)
+    return false
   }
   for (const { field, reason, effect } of obstacles) {
     if (effect !== undefined) field.warn(effect)
@@ -132,14 +136,25 @@ function socketObstacles(root: Field): readonly Obstacle[] {
       return services.flatMap(([other, keys]) => unlistedService(root, other, keys) ?? [])
     // A global service expects to see only its own machine, unless it passes the socket on to other services.
     const isGlobal = service.get('deploy').get('mode').text()?.startsWith('global') === true
-    if (isGlobal && !/socket-proxy/.test(service.get('image').text() ?? '')) return []
+    const passesSocketOn = /socket-proxy/.test(service.get('image').text() ?? '')
+    if (isGlobal && !passesSocketOn) return []
     return {
       field,
+      // Swarm's engines also list only their own containers.
+      isExpected: isPlacedBySwarmRole(service) && !passesSocketOn,
       reason: `${name} finds containers through docker.sock, which shows only one machine`,
       effect: `${name} sees only the containers of its own machine through docker.sock. If it only lists containers, add "x-cluster-socket: true" to it`,
     }
   })
 }
+
+const isPlacedBySwarmRole = (service: Field): boolean =>
+  service
+    .get('deploy')
+    .get('placement')
+    .get('constraints')
+    .items()
+    .some((constraint) => /^\s*node\.role\b/.test(constraint.text() ?? ''))
 
 /**
  * Returns an obstacle if the service has labels but is outside the overlay. The cluster's socket lists only containers

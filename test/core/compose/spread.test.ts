@@ -104,6 +104,20 @@ t.test('a proxy that reads container labels gets the cluster-wide Docker socket'
   t.same(stack.warnings, [])
 })
 
+t.test("a stack is spread although a service on Swarm's managers mounts docker.sock", async (t) => {
+  const planOf = (image: string, constraint: string) =>
+    compose(`services:
+  web: {image: a, ports: ["80:80"], deploy: {replicas: 5}}
+  monitor: {image: ${image}, volumes: ["/var/run/docker.sock:/var/run/docker.sock"],
+    deploy: {placement: {constraints: [${constraint}]}}}`)
+  const stack = planOf('dockersamples/visualizer', 'node.role == manager')
+  t.ok(stack.plan.isSpread)
+  t.equal(stack.service('web').replicas, 5)
+  t.match(joinLines(stack.warnings), /monitor sees only the containers of its own machine/)
+  t.notOk(planOf('nginxproxy/nginx-proxy', 'node.hostname == n1').plan.isSpread)
+  t.notOk(planOf('tecnativa/docker-socket-proxy', 'node.role == manager').plan.isSpread)
+})
+
 t.test('a stack whose proxy would miss containers stays on one machine', async (t) => {
   const socket = 'volumes: ["/var/run/docker.sock:/var/run/docker.sock"]'
   const planOf = (services: string) =>
