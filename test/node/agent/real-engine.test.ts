@@ -495,8 +495,10 @@ t.test('a container is stopped as ExecStop= in its unit file says', async (t) =>
 
 t.test('a unit runs again even if its old container cannot be removed', async (t) => {
   const driver = await rack.sh('n1', ['docker', 'info', '--format', '{{.Driver}}'])
-  if (driver.trim() === 'overlayfs')
-    return t.pass("containerd's image store has no UpperDir", { skip: true })
+  if (driver.trim() === 'overlayfs') {
+    t.pass("containerd's image store has no UpperDir", { skip: true })
+    return
+  }
   const command = "busybox:jangada sh -c 'echo > /busy; sleep 1000'"
   place('volume.service', `--volume db:/data ${command}`, ['Restart=always'])
   await untilState('volume.service', 'active/running')
