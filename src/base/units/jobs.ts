@@ -42,8 +42,8 @@ export const jobLimits = {
    */
   interruptions: 10_000,
   /**
-   * What a job keeps of failed attempts: the number of rows, the attempts of each, and the characters of each text. These
-   * records are in the store, and all of them must fit into one transaction.
+   * A job stores failed attempts for at most `rows` rows, and `perRow` attempts for each. The message and the output of an
+   * attempt are cut to `textLength` characters. All these records must fit into one transaction.
    */
   failedAttempts: { rows: 20, perRow: 3, textLength: 512 },
 } as const

@@ -81,7 +81,7 @@ export function updateEngineState(
   // An engine that did not answer a probe has been silent since the probe was sent.
   const sinceMs = previous.changingSinceMs ?? (hasAnswered ? nowMs : sentMs)
   const neededMs = hasAnswered ? requiredSteadyMs(previous.failures) : engineResponseTimeoutMs
-  // One failed probe is never enough, however long it took: the whole machine may have been frozen meanwhile.
+  // The condition changes at the second probe at the earliest, because a frozen machine can make a single probe time out.
   const isFirstProbe = previous.changingSinceMs === undefined
   if (isFirstProbe || nowMs - sinceMs < neededMs) {
     const isRecovering = hasAnswered && nowMs - sinceMs >= engineRecoveryMs

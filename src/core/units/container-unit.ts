@@ -53,7 +53,7 @@ export interface ParseOptions {
   readonly file?: string
   /** The unit is being submitted. The checks are stricter than for a unit that is already stored. */
   readonly isNew?: boolean
-  /** `$(…)` and backquotes in the flags of `docker run` are meant as text. They are never executed in any case. */
+  /** `$(…)` and backquotes in the flags of `docker run` are accepted as text. Jangada never executes them. */
   readonly allowsShellSyntax?: boolean
 }
 
