@@ -1,11 +1,11 @@
 /**
- * `npm test [-- FILTER…]`: sets up and builds the project, then runs every test/**\/*.test.ts, or only the
- * files whose paths contain a filter. `npm run test:unit [-- FILTER…]` runs only the files that need neither
- * root nor Debian packages. The last line is `N passed, N failed`, which counts assertions.
+ * `npm test [-- [SELECTION] [FILTER…]]`: sets up and builds the project, then runs the files test/**\/*.test.ts. With
+ * filters, it runs only the files whose paths contain one of them. `selections` has the values of SELECTION. The last
+ * line is `N passed, N failed`, which counts assertions.
  */
 import path from 'node:path'
 import { buildBinary } from './lib/binary.mjs'
-import { UserError, filesUnder, inRoot, root, runMain } from './lib/project.mjs'
+import { UserError, filesUnder, inRoot, root, runMain, say } from './lib/project.mjs'
 import { setUp } from './lib/setup.mjs'
 import { TestReport } from './lib/test-report.mjs'
 import { isInterrupted, runInWorkers } from './lib/test-workers.mjs'
@@ -37,6 +37,32 @@ const regressionsInRealTime = [
   'test/regressions/machine-without-network',
   'test/regressions/placement/broken-plan-for-one-unit',
   'test/regressions/placement/plan-is-committed-after',
+]
+
+/**
+ * The scenarios that each start a test cluster (a rack) and take up to three minutes. `npm test` leaves them out unless
+ * a filter selects them. It keeps the scenarios of the main path: `blank-machines`, `failover` and `compose`.
+ * The longest files come first.
+ */
+const longScenarios = [
+  'test/scenarios/stack',
+  'test/scenarios/fleet',
+  'test/node/leader/liveness/conditions.rack',
+  'test/docs/real-commands',
+  'test/scenarios/upkeep',
+  'test/node/upgrade/binary.rack',
+  'test/node/leader/voters/members.rack',
+  'test/node/agent/host-units.rack',
+  'test/node/leader/units/finished-jobs.rack',
+  'test/tools/offline/recover.rack',
+  'test/node/api/api.rack',
+  'test/scenarios/history',
+  'test/node/jobs/tables.rack',
+  'test/node/agent/fencing.rack',
+  'test/node/agent/restart.rack',
+  'test/scenarios/untrusted',
+  'test/node/secrets/secrets.rack',
+  'test/node/enrol/ca-rotation.rack',
 ]
 
 /**
@@ -129,40 +155,25 @@ const groups = [
     isolate: true,
     paths: [
       'test/scenarios/blank-machines',
-      'test/scenarios/stack',
       'test/scenarios/compose',
-      'test/node/leader/liveness/conditions.rack',
-      'test/scenarios/fleet',
-      'test/node/api/api.rack',
-      'test/node/enrol/ca-rotation.rack',
-      'test/scenarios/failover',
-      'test/node/agent/fencing.rack',
-      'test/scenarios/history',
-      'test/node/agent/host-units.rack',
-      'test/node/jobs/tables.rack',
-      'test/node/leader/units/finished-jobs.rack',
-      'test/node/leader/voters/members.rack',
-      'test/tools/offline/recover.rack',
-      'test/node/agent/restart.rack',
-      'test/node/secrets/secrets.rack',
-      'test/scenarios/untrusted',
+      ...longScenarios,
       '.rack.test.ts',
       'test/scenarios/',
-      'test/docs/real-',
       'test/dashboard/',
-      'test/tools/rack/',
-      'test/grub/',
-      'test/node/boot/real-',
       'test/node/agent/real-',
-      'test/node/agent/images/real-',
+      'test/node/boot/real-',
+      'test/tools/rack/',
       'test/systemd/',
-      'test/prometheus/',
+      'test/docs/real-',
       'test/contract/containers',
-      'test/contract/docker-run',
-      'test/platform/network/container-firewall',
-      'test/platform/docker/private-registry',
-      'test/scripts/set-up',
       'test/tools/cli/completion/real-shells',
+      'test/platform/network/container-firewall',
+      'test/contract/docker-run',
+      'test/node/agent/images/real-',
+      'test/platform/docker/private-registry',
+      'test/prometheus/',
+      'test/scripts/set-up',
+      'test/grub/',
     ],
   },
   // These tests run alone, because they measure time: a machine with a new address must reconnect within one second,
@@ -180,6 +191,30 @@ const positionIn = ({ paths }, file) => paths.findIndex((part) => file.includes(
 const isExcepted = ({ except = [] }, file) => except.some((part) => file.includes(part))
 const groupOf = (file) =>
   groups.findLast((group) => positionIn(group, file) >= 0 && !isExcepted(group, file))
+
+const isLongScenario = (file) => longScenarios.some((part) => file.includes(part))
+
+/** The options that select files, and the commands that pass them. */
+const selections = {
+  // `npm run test:unit`: the files that need neither root nor Debian packages.
+  '--unit': (file) => groupOf(file).isUnit,
+  // `npm run test:long -- scenarios`
+  '--long': isLongScenario,
+  // `.ci/run`
+  '--all': () => true,
+}
+
+/** Throws a `UserError` for an unknown option, for more than one option, or if no file is selected. */
+function selectFiles(options, filters) {
+  const [option = filters.length > 0 ? '--all' : undefined, ...others] = options
+  const isSelected = option === undefined ? (file) => !isLongScenario(file) : selections[option]
+  if (isSelected === undefined || others.length > 0) {
+    throw new UserError(`Give at most one of these options: ${Object.keys(selections).join(', ')}.`)
+  }
+  const files = testFiles(filters).filter(isSelected)
+  if (files.length === 0) throw new UserError('no test file has a path that contains a filter')
+  return files
+}
 
 function testFiles(filters) {
   return filesUnder(inRoot('test'))
@@ -224,10 +259,11 @@ async function runGroup(group, foreground, report) {
 }
 
 await runMain(async () => {
-  const filters = process.argv.slice(2).filter((word) => word !== '--unit')
-  const isUnitOnly = process.argv.includes('--unit')
-  const files = testFiles(filters).filter((name) => !isUnitOnly || groupOf(name).isUnit)
-  if (files.length === 0) throw new UserError('no test file has a path that contains a filter')
+  const words = process.argv.slice(2)
+  const options = words.filter((word) => word.startsWith('--'))
+  const filters = words.filter((word) => !options.includes(word))
+  const files = selectFiles(options, filters)
+  const isUnitOnly = options.includes('--unit')
   await setUp({ machine: !isUnitOnly })
   const report = new TestReport(inRoot('.cache/test.log'))
   if (files.some((name) => !groupOf(name).isUnit)) await buildBinary()
@@ -242,5 +278,8 @@ await runMain(async () => {
     }))
     .filter((group) => group.files.length > 0)
   await runGroups(runs, report)
+  if (words.length === 0) {
+    say(`not run: ${longScenarios.length} long scenarios; "npm test -- --all" includes them`)
+  }
   return report.end() ? 0 : 1
 })

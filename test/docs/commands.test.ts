@@ -43,7 +43,7 @@ t.test(
       'add a story to test/docs/quick-stories.ts or long-stories.ts',
     )
     t.comment(
-      `${commands.length} in blocks: ${quick.size} in npm test, ${long.size} in test:long, ${others.length} are tests themselves`,
+      `${commands.length} in blocks: ${quick.size} in quick stories, ${long.size} in test:long, ${others.length} are tests themselves`,
     )
   },
 )

@@ -1,5 +1,5 @@
 /**
- * The stories that `npm test` runs, one after the other, on one cluster of three hosts. A story runs the commands of a
+ * The stories that `npm test -- --all` runs, one after the other, on one cluster of three hosts. A story runs the commands of a
  * documentation page (see `story.ts`).
  */
 import type { Command } from './pages.ts'

@@ -1,0 +1,12 @@
+/**
+ * Runs the scenarios on the rack that `npm test` leaves out (`longScenarios` in scripts/test.mjs). `.ci/run` runs them
+ * too.
+ *
+ *     npm run test:long -- scenarios [FILTER…]
+ */
+import { spawnSync } from 'node:child_process'
+import { root } from '../tidy/source.ts'
+
+const args = ['scripts/test.mjs', '--long', ...process.argv.slice(2)]
+const { status } = spawnSync(process.execPath, args, { cwd: root, stdio: 'inherit' })
+process.exitCode = status ?? 1
