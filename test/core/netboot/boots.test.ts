@@ -182,6 +182,18 @@ t.test('retrying the request for the boot script does not count as a new boot', 
   t.end()
 })
 
+// This is what the iPXE of QEMU's network cards does: it checks the kernel before it loads the initramfs.
+t.test('an iPXE that refuses the kernel under Secure Boot is not blamed on a driver', (t) => {
+  const attempt = (at: number): Observed => [
+    ...exchange(at, 'ipxe'),
+    [at + 2, { kind: 'script' }],
+    ...download(at + 2, 'vmlinuz'),
+  ]
+  const boot = bootOf([0, 15, 30, 45, 60, 75].flatMap(attempt))
+  t.match(findProblem(boot, 80 * second), { cause: /Secure Boot is on, .* iPXE/ })
+  t.end()
+})
+
 t.test('a boot loop is diagnosed by the stage at which each boot ended', (t) => {
   let boot: Boot | undefined
   for (const start of [0, 90, 180]) {
@@ -328,6 +340,7 @@ t.test('each problem is detected when its stage lasts too long', (t) => {
     stage('script', 'failed', { detail: 'no voter has issued a boot nonce' }),
     stage('script', 'failed', { detail: 'this node has not seen this machine begin to boot' }),
     stage('file', 'running', { subject: 'vmlinuz' }),
+    stage('file', 'done', { subject: 'vmlinuz' }),
     stage('file', 'done', { subject: 'initrd.img' }),
     stage('file', 'running', { subject: 'root.squashfs' }),
     stage('system', 'failed', { detail: 'no-memory' }),

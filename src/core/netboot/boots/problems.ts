@@ -128,6 +128,14 @@ export const problemRules: readonly ProblemRule[] = [
     afterSeconds: 60,
   },
   {
+    symptom: 'has loaded the kernel, but not the initramfs',
+    cause:
+      'Secure Boot is on, and the kernel is not signed, or the network card boots with its own iPXE',
+    remedy: 'switch off Secure Boot, or the boot ROM of the card',
+    matches: (stage) => isFile(stage, ['vmlinuz']),
+    afterSeconds: 60,
+  },
+  {
     symptom: 'has loaded the kernel, but requests no address',
     cause: 'the image has no driver for the network card, or the switch port does not forward yet',
     remedy: 'read the serial console; enable port fast on the switch',
