@@ -385,6 +385,11 @@ export const enabledUnits = [
   { unit: 'jangada.service', wantedBy: 'multi-user.target', in: '/etc/systemd/system' },
   { unit: 'jangada-disk.service', wantedBy: 'multi-user.target', in: '/etc/systemd/system' },
   { unit: 'jangada-disk.path', wantedBy: 'multi-user.target', in: '/etc/systemd/system' },
+  {
+    unit: 'jangada-name-servers.service',
+    wantedBy: 'multi-user.target',
+    in: '/etc/systemd/system',
+  },
   { unit: 'systemd-networkd.service', wantedBy: 'multi-user.target', in: '/lib/systemd/system' },
   { unit: 'docker.service', wantedBy: 'multi-user.target', in: '/lib/systemd/system' },
   { unit: 'docker.socket', wantedBy: 'sockets.target', in: '/lib/systemd/system' },

@@ -78,6 +78,8 @@ export function rootEntries(readAsset: ReadAsset): readonly TreeEntry[] {
     file('usr/lib/jangada/settle-boot-disk', 'systemd/image/settle-boot-disk'),
     file(`${units}/jangada-cloud-config.service`, 'systemd/image/jangada-cloud-config.service'),
     file('usr/lib/jangada/apply-cloud-config', 'systemd/image/apply-cloud-config'),
+    file(`${units}/jangada-name-servers.service`, 'systemd/image/jangada-name-servers.service'),
+    file('usr/lib/jangada/update-name-servers', 'systemd/image/update-name-servers'),
     file('etc/cloud/cloud.cfg', 'systemd/image/cloud.cfg'),
     file('etc/ssh/sshd_config.d/jangada.conf', 'systemd/image/sshd.conf'),
     // If this file is empty, systemd creates a machine id at each boot. If it were missing, systemd would also run its

@@ -5,7 +5,7 @@
  */
 import { execFileSync, spawn } from 'node:child_process'
 import type { ChildProcess } from 'node:child_process'
-import { mkdirSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import t from 'tap'
@@ -59,6 +59,7 @@ function makeNetwork(t: Test, ...bridgeOptions: string[]): Network {
     [
       ...['netns', 'exec', lan, 'dnsmasq', '--no-daemon', '--conf-file=/dev/null', '--port=0'],
       ...['--interface=lan', '--bind-interfaces', '--no-ping', '--leasefile-ro'],
+      ...['--dhcp-option=option:dns-server,10.77.0.53,10.77.0.54', '--domain=lab.test'],
       ...['--dhcp-range=10.77.0.50,10.77.0.99,1h', `--dhcp-host=${bootMac},${reservedAddress}`],
     ],
     { stdio: 'ignore' },
@@ -93,8 +94,14 @@ async function bootMachine(t: Test, { machine }: Network): Promise<{ systemd: st
   return { systemd }
 }
 
-/** Starts networkd without systemd. `settings` is a directory with .network files. Returns what it logs. */
-function startNetworkd(t: Test, { machine }: Network, settings: string): { log: () => string } {
+interface Networkd {
+  readonly pid: string
+  /** What it has logged so far. */
+  readonly log: () => string
+}
+
+/** Starts networkd without systemd. `settings` is a directory with .network files. */
+function startNetworkd(t: Test, { machine }: Network, settings: string): Networkd {
   const script = `set -e
 mount -t tmpfs tmpfs /run
 mkdir /run/systemd
@@ -120,7 +127,31 @@ exec /lib/systemd/systemd-networkd`
   t.teardown(() => networkd.kill())
   let log = ''
   networkd.stderr.on('data', (text: Buffer) => (log += text.toString()))
-  return { log: () => log }
+  return { pid: String(networkd.pid), log: () => log }
+}
+
+const oldNameServers = 'nameserver 10.77.0.9\n'
+
+/**
+ * Starts the image's `update-name-servers` beside networkd, with an /etc of its own that has `oldNameServers`. Resolves
+ * after the script's first check.
+ */
+async function startNameServerUpdates(t: Test, networkd: Networkd, settings: string) {
+  const etc = path.dirname(path.dirname(settings))
+  const file = path.join(etc, 'resolv.conf')
+  writeFileSync(file, oldNameServers)
+  // networkd has its own mounts once it logs.
+  await until(() => networkd.log() !== '')
+  const script = readAsset('systemd/image/update-name-servers')
+  const child = spawn('nsenter', [
+    ...['--target', networkd.pid, '--mount', '--net', 'unshare', '--mount', 'sh', '-ec'],
+    ...['mount --bind "$1" /etc; exec sh -xc "$2" sh 0.05', 'sh', etc, script],
+  ])
+  t.teardown(() => child.kill())
+  let trace = ''
+  child.stderr.on('data', (text: Buffer) => (trace += text.toString()))
+  await until(() => trace.split('+ sleep').length > 2)
+  return { file, child, read: () => readFileSync(file, 'utf8') }
 }
 
 async function until(condition: () => boolean): Promise<void> {
@@ -185,6 +216,30 @@ t.test('a machine keeps its address while its cable is unplugged', { skip }, asy
   await until(() => log().split('eth0: Gained carrier').length === 3)
   t.equal(addressOf(network, 'eth0'), address)
   t.same(addresses.lost(), [])
+})
+
+t.test('a machine keeps its name servers until a lease brings new ones', { skip }, async (t) => {
+  const network = makeNetwork(t)
+  const { systemd } = await bootMachine(t, network)
+  network.dhcpServer.kill('SIGSTOP')
+  t.teardown(() => network.dhcpServer.kill('SIGCONT'))
+  const updates = await startNameServerUpdates(t, startNetworkd(t, network, systemd), systemd)
+  t.equal(updates.read(), oldNameServers)
+  network.dhcpServer.kill('SIGCONT')
+  await until(() => updates.read() !== oldNameServers)
+  t.equal(updates.read(), 'search lab.test\nnameserver 10.77.0.53\nnameserver 10.77.0.54\n')
+})
+
+t.test("a lease does not replace the operator's own name servers", { skip }, async (t) => {
+  const network = makeNetwork(t)
+  const { systemd } = await bootMachine(t, network)
+  network.dhcpServer.kill('SIGSTOP')
+  t.teardown(() => network.dhcpServer.kill('SIGCONT'))
+  const updates = await startNameServerUpdates(t, startNetworkd(t, network, systemd), systemd)
+  writeFileSync(updates.file, 'nameserver 10.1.1.1\n')
+  network.dhcpServer.kill('SIGCONT')
+  await until(() => updates.child.exitCode !== null || !updates.read().includes('10.1.1.1'))
+  t.equal(updates.read(), 'nameserver 10.1.1.1\n')
 })
 
 t.test('an address that another host uses is declined', { skip }, async (t) => {
