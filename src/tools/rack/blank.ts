@@ -55,6 +55,9 @@ const withOwnSharedMemory = [
 export const serialLog = (rack: RackSpec, blank: string): string =>
   path.join(rackPaths(rack.stateDir).blank(blank), 'serial.log')
 
+/** The machine's SMBIOS serial number, such as `RACK b1`. It has a space, as those of some vendors do. */
+export const serialNumberOf = ({ name }: BlankSpec): string => `RACK ${name}`
+
 /** The machine's disk image is next to its serial log. */
 export const diskFile = (serialFile: string): string =>
   path.join(path.dirname(serialFile), 'disk.img')
@@ -86,6 +89,7 @@ export function qemuArguments(blank: BlankSpec, serialFile: string): string[] {
     ['-m', String(blank.memoryMb)],
     ['-smp', String(blank.cpus)],
     ['-uuid', blank.uuid],
+    ['-smbios', `type=1,serial=${serialNumberOf(blank)}`],
     ['-chardev', `file,id=serial,path=${serialFile},append=on`],
     ['-serial', 'chardev:serial'],
     ['-netdev', `tap,id=lan,ifname=${portName(blank.name)},script=no,downscript=no`],

@@ -1,8 +1,9 @@
 /**
  * A netbooted machine gets a new system image with `jangada upgrade`, and the earlier one with `jangada upgrade back`.
- * With `--disk`, the machine is a worker that starts the new image from its disk.
+ * With `--disk`, the machine is a worker that starts the new image from its disk. With `--voter`, it is one of three
+ * voters, and keeps its Raft log on its disk.
  *
- *     npm run test:long -- upgrade-image [--disk]      (as root)
+ *     npm run test:long -- upgrade-image [--disk | --voter]      (as root)
  */
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -27,7 +28,9 @@ import { until } from '../../../src/tools/rack/until.ts'
 import { startRack } from '../../scenarios/rack-fixture.ts'
 import { deriveImage } from '../machines/derived-image.ts'
 
-const { values: options } = parseArgs({ options: { disk: { type: 'boolean', default: false } } })
+const flag = { type: 'boolean', default: false } as const
+const { values: options } = parseArgs({ options: { disk: flag, voter: flag } })
+const hasDisk = options.disk || options.voter
 t.setTimeout(1_800_000)
 const wait = { timeoutMs: 600_000, pollMs: 1000 }
 
@@ -35,8 +38,8 @@ const image = path.join(import.meta.dirname, '../../../dist/jangada-image.tar.zs
 await runScript('build-image.mjs')
 const manifest = assertPresent(await readImageManifest(image), 'the manifest of the image')
 
-const blanks = [{ memoryMb: 2048, ...(options.disk && { diskBytes: 8 * 2 ** 30 }) }]
-const rack = await startRack(t, { hosts: 1, blanks })
+const blanks = [{ memoryMb: 2048, ...(hasDisk && { diskBytes: 8 * 2 ** 30 }) }]
+const rack = await startRack(t, { hosts: options.voter ? 2 : 1, blanks })
 const blank = assertPresent(rack.spec.blanks[0], 'the blank machine')
 const id = blank.uuid.replaceAll('-', '')
 await bringUpCluster(rack, {
@@ -87,7 +90,7 @@ await t.test('a blank machine joins, and runs a unit that cannot move', async (t
     const response = await jangada(rack, 'n1', 'machines', '--pending', '--json')
     return (JSON.parse(response) as { machines: readonly PendingMachine[] }).machines[0]
   })
-  await jangada(rack, 'n1', 'admit', id)
+  await jangada(rack, 'n1', 'admit', id, ...(options.voter ? ['--disk'] : []))
   await retryJangada(rack, 'n1', 'start', '--no-block', file)
   await until(
     rack.clock,
@@ -97,10 +100,20 @@ await t.test('a blank machine joins, and runs a unit that cannot move', async (t
   say('the unit runs')
   t.match(await readMachine(), {
     rootImage: rootImageOf(manifest),
-    roleCeiling: 'worker',
-    durable: options.disk,
+    roleCeiling: options.voter ? 'voter' : 'worker',
+    durable: hasDisk,
   })
 })
+
+/** Resolves with the machine's member id once it votes. Undefined without `--voter`. */
+async function untilVoting(): Promise<number | undefined> {
+  if (!options.voter) return undefined
+  return until(rack.clock, { what: 'the machine votes', ...wait }, async () => {
+    const { members } = await statusOf(rack, 'n1')
+    return members.find(({ machineId, role }) => machineId === id && role === 'voter')?.id
+  })
+}
+const memberId = await untilVoting()
 
 await t.test('the machine is drained, and reboots with the new image', async (t) => {
   const plan = await jangada(rack, 'n1', 'upgrade', secondImage)
@@ -112,6 +125,7 @@ await t.test('the machine is drained, and reboots with the new image', async (t)
   t.match(await readMachine(), { rootImage: secondRoot, drain: undefined })
   t.match(await jangada(rack, 'n1', 'image', 'ls'), /\njangada +second .*\njangada\.previous /)
   if (options.disk) t.match(await readConsole(), /starting slot b of this machine's disk/)
+  if (options.voter) t.equal(await untilVoting(), memberId, 'it is the same member')
 })
 
 await t.test('the machine goes back to the earlier image', async (t) => {
@@ -119,6 +133,7 @@ await t.test('the machine goes back to the earlier image', async (t) => {
   t.equal(await followUpgrade(), 'done')
   say('the machine runs the earlier image')
   t.match(await readMachine(), { rootImage: rootImageOf(manifest), drain: undefined })
+  if (options.voter) t.equal(await untilVoting(), memberId, 'it is the same member')
   await until(
     rack.clock,
     { what: 'the unit runs', ...wait },
