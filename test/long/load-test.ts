@@ -31,7 +31,7 @@ import { onInterrupt } from '../../src/tools/rack/processes/interrupt.ts'
 import { snapshotSystem } from '../../src/tools/rack/lifecycle/leftovers.ts'
 import { rackDown } from '../../src/tools/rack/lifecycle/lifecycle.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
-import { until } from '../../src/tools/rack/until.ts'
+import { rackError, until } from '../../src/tools/rack/until.ts'
 import { rackDependencies } from '../tools/rack/dependencies.ts'
 import { buildLoadTestImage, loadTestBase } from './machines/load-test-image.ts'
 
@@ -116,13 +116,24 @@ interface PowerCut {
   readonly atMs: number
 }
 
+async function readJob(rack: Rack, host: string): Promise<JobSummary> {
+  const status = await jangada(rack, host, 'job', 'status', 'people', '--json')
+  return (JSON.parse(status) as { job: JobSummary }).job
+}
+
 async function cutPower(rack: Rack, chatHost: string, people: number): Promise<PowerCut> {
   const wait = { what: 'all people are in the chat', timeoutMs: 3 * stallMs, pollMs: 5000 }
   await until(rack.clock, wait, async () => {
     const output = await jangada(rack, chatHost, 'logs', 'chat')
     const open = Number([...output.matchAll(/(\d+) sockets are open/g)].at(-1)?.[1] ?? 0)
     steps.showActivity(`${open} of ${people} people are in the chat`)
-    return open >= people || undefined
+    if (open >= people) return true
+    const { failed } = await readJob(rack, chatHost)
+    if (failed === 0) return undefined
+    throw rackError(
+      `${failed} of ${people} people have failed before all were in the chat`,
+      'The browsers need two idle processors. Stop other programs, or start fewer people.',
+    )
   })
   const others = hostNames(rack).filter((name) => name !== chatHost)
   const instances = Map.groupBy(await containersOn(rack, others), ({ machine }) => machine)
@@ -139,8 +150,7 @@ async function cutPower(rack: Rack, chatHost: string, people: number): Promise<P
 async function waitForJob(rack: Rack, host: string): Promise<string> {
   const wait = { what: 'the job ends', timeoutMs: jobMsMax, pollMs: 5000 }
   const job = await until(rack.clock, wait, async () => {
-    const status = await jangada(rack, host, 'job', 'status', 'people', '--json')
-    const now = (JSON.parse(status) as { job: JobSummary }).job
+    const now = await readJob(rack, host)
     steps.showActivity(
       `${now.running} people are running, ${now.done} are done, ${now.failed} have failed`,
     )
