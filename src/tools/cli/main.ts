@@ -4,7 +4,7 @@ import { errorCodes, isJangadaError, type JangadaError } from '../../base/errors
 import { type CommandContext, globalOptions, usageError } from './command.ts'
 import { commands } from './commands.ts'
 import { printCompletion } from './completion/complete.ts'
-import { normalizeComposeArguments } from './compose/compose.ts'
+import { normalizeComposeArguments, refuseComposeFlags } from './compose/compose.ts'
 import { documentedRemedy } from './docs.ts'
 import { type CliEnvironment, interruptedCode } from './environment.ts'
 import { normalizeRunArguments } from './jobs/run-arguments.ts'
@@ -117,6 +117,7 @@ export async function runCli(
     command = ['jangada', ...words].join(' ')
   })
   try {
+    refuseComposeFlags(argv)
     await parser.parseAsync(
       isHelp ? [...rest, '--help'] : normalizeArguments(argv),
       context,

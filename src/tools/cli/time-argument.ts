@@ -2,13 +2,14 @@
 import { usageError } from './command.ts'
 import { durationMs } from './options.ts'
 
-/** Parses a time, or a duration before now. Throws JGD_USAGE. */
+/** Parses a time, a Unix time in seconds, or a duration before now. Throws JGD_USAGE. */
 export function timeOf(
   option: string,
   value: string | undefined,
   nowMs: number,
 ): number | undefined {
   if (value === undefined) return undefined
+  if (/^\d{10}$/.test(value)) return Number(value) * 1000
   // A date must contain a year, and must not be a plain number: `Date.parse` would read 10 as October 2001.
   const dateMs =
     /\b\d{4}\b/.test(value) && Number.isNaN(Number(value)) ? Date.parse(value) : Number.NaN

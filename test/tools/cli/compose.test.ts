@@ -19,6 +19,7 @@ import { openHttpClient } from '../../../src/platform/http/client.ts'
 import { normalizeComposeArguments } from '../../../src/tools/cli/compose/compose.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { startWithRetries } from '../../../src/tools/cli/unit-changes/restart-units.ts'
+import { fixedLogs, linesOf } from '../../support/fixed-logs.ts'
 import { ids, machine, type Node, putUnitState } from '../../node/api/fixture.ts'
 import { memoryBlobs } from '../../node/jobs/memory-blobs.ts'
 import { makeTestCluster, pipedTerminal, simulateAgents } from './fixture.ts'
@@ -400,6 +401,7 @@ t.test('command lines mean the same as in Docker Compose', async (t) => {
     'compose run --rm -e A=1 web ls -l': 'compose run --rm -e A=1 web -- ls -l',
     'compose -f - logs -f': 'compose --file=- logs --follow',
     'compose -f - exec db tar -x -f -': 'compose --file=- exec db -- tar -x -f -',
+    'compose logs -tf': 'compose logs --follow -t',
     'logs -f compose': 'logs -f compose',
   }
   for (const [typed, parsed] of Object.entries(cases)) {
@@ -691,21 +693,168 @@ t.test('"up --no-deps" leaves the dependencies as they are', async (t) => {
 t.test('commands and options that only Docker Compose has say what to do instead', async (t) => {
   const { write, compose } = await setUpShop(t)
   write(web)
-  for (const options of [
-    '-v ./a:/a',
-    '--volume ./a:/a',
-    '-p 90:80',
-    '-p 90',
-    '--service-ports',
-    '-d',
-    '--name x',
-  ])
-    t.match(
-      await compose(`run ${options} web true`),
-      { code: 2, err: /does not support -/ },
-      options,
-    )
+  for (const [line, message] of [
+    ['run -v ./a:/a web true', /does not support -v[^]*next: set this in the file/],
+    ['run --volume ./a:/a web true', /does not support -v/],
+    ['run -Td web true', /does not support -d[^]*compose job/],
+    ['run --name=x web true', /does not support --name/],
+    ['run --label a=b web true', /does not support --label/],
+    ['exec -d web true', /does not support -d[^]*nohup/],
+    ['exec --interactive=false web true', /dev.null/],
+    ['up --no-start', /does not support --no-start/],
+    ['--parallel 2 up', /"compose" does not support --parallel/],
+    ['down --rmi all', /does not support --rmi/],
+    ['ps --format {{.Name}}', /--fields/],
+    ['ps --filter name=x', /unknown status/],
+    ['logs -f --until 1h', /exclude each other/],
+    ['up --no-recreate --force-recreate', /exclude each other/],
+    ['up -d --exit-code-from web', /cannot wait for an exit/],
+    ['up --exit-code-from nobody', /does not start nobody/],
+  ] as const)
+    t.match(await compose(line), { code: 2, err: message }, line)
+  t.match(await compose('--ansi never up -y --quiet-pull --no-color'), { code: 0 })
+  t.match(await compose('exec --no-TTY web ls -d'), { code: 0 }, 'the command keeps its flags')
   t.match(await compose('pull web'), { code: 2, err: /pull_policy: always/ })
+})
+
+t.test('"logs" takes the times, lines and prefixes of Docker Compose', async (t) => {
+  const requests: unknown[] = []
+  const logs = fixedLogs({ past: () => linesOf(['ready'], 2000) })
+  const { write, compose } = await setUpShop(t, undefined, {
+    logs: { ...logs, read: (...all) => (requests.push(all[1]), logs.read(...all)) },
+  })
+  write(db)
+  await compose('up')
+  t.equal((await compose('logs -t --tail all')).out, 'db-1 | 1970-01-01T00:00:00.002Z ready\n')
+  t.equal((await compose('logs --no-log-prefix --no-color --index 1')).out, 'ready\n')
+  await compose('logs --since 1700000000 --until 2024-01-01T00:00:00Z')
+  t.match(JSON.stringify(requests.at(-1)), /1700000000000000.*1704067200000999/)
+})
+
+t.test('"up --exit-code-from" returns the code of the service, and stops the others', async (t) => {
+  let outcome: 'ends' | 'fails' = 'ends'
+  const { write, compose } = await setUpShop(
+    t,
+    (name) => (name.includes('tests') ? outcome : 'runs'),
+    { logs: fixedLogs({ past: () => linesOf(['output'], Date.now() * 1000) }) },
+  )
+  write(db, 'tests: {image: "tests:1", depends_on: [db]}')
+  await compose('up --no-wait')
+  outcome = 'fails'
+  t.match(
+    await compose('up --exit-code-from tests'),
+    { code: 1, err: /tests-1 exited with code 1\n[^]*db-1: stopped/ },
+    'an earlier success does not count',
+  )
+  t.equal((await compose('ps --services')).out, '')
+  outcome = 'ends'
+  t.match(await compose('up --abort-on-container-exit'), { code: 0, err: 'db-1: stopped' })
+  t.match(await compose('up --exit-code-from db'), { code: 1, err: 'db has not finished' })
+})
+
+t.test('"up --exit-code-from" outlasts a migration, and stops all after Ctrl-C', async (t) => {
+  const { write, compose } = await setUpShop(t, (name) => (name.includes('db') ? 'ends' : 'runs'))
+  write(db, 'tests: {image: "t:1", depends_on: {db: {condition: service_completed_successfully}}}')
+  const interrupt = new AbortController()
+  let nowMs = 0
+  const result = await compose('up --exit-code-from tests', {
+    signal: interrupt.signal,
+    monotonicMs: () => nowMs,
+    sleep: async (ms) => {
+      if ((nowMs += ms) > 5000) interrupt.abort()
+      await new Promise(setImmediate)
+    },
+  })
+  t.match(result, { code: 130, err: 'tests-1: stopped' })
+  t.notMatch(result.err, 'exited with')
+})
+
+t.test('"up" obeys --no-recreate, --pull and --no-build', async (t) => {
+  const { write, compose, jangada } = await setUpShop(t)
+  write(db)
+  await compose('up')
+  await compose('stop')
+  write(web, db.replace('db:1', 'db:2'))
+  t.match((await compose('up --no-recreate')).err, /db-1: started\nweb-1: created/)
+  await compose('up --pull always')
+  t.match((await compose('up --pull always db')).err, 'db-1: replaced', 'every "up" pulls')
+  t.match((await jangada('cat shop-db@1')).out, '--pull always')
+  write('app: {image: "app:7", build: ./missing}')
+  t.match(await compose('up --no-build'), { code: 0 })
+  t.match((await jangada('cat shop-app@1')).out, 'app:7')
+  write('app: {build: {dockerfile_inline: "FROM x"}}')
+  t.match(await compose('up --no-build'), { code: 2, err: 'no image for app' })
+})
+
+t.test('"ps" filters by status, and prints services or the JSON of Docker Compose', async (t) => {
+  const { node, write, compose } = await setUpShop(t)
+  write(web, db)
+  await compose('up')
+  const failed = { active: 'failed', sub: 'failed', message: 'ended by signal 15' } as const
+  node.store.put(putUnitState(node, 'shop-db@1.service', ids.n1, failed))
+  t.match((await compose('ps')).out, /^NAME +SERVICE .*\ndb-1 +db +n1/)
+  t.equal((await compose('ps --services')).out, 'web\n')
+  t.equal((await compose('ps --services --filter status=exited')).out, 'db\n')
+  t.notMatch((await compose('ps --status running')).out, 'db-1')
+  const { out } = await compose('ps -a --format json')
+  t.match(
+    out
+      .trimEnd()
+      .split('\n')
+      .map((line) => JSON.parse(line) as unknown),
+    [
+      { Name: 'shop-db-1', Service: 'db', State: 'exited', ExitCode: 143 },
+      { Name: 'shop-web-1', State: 'running', Ports: '10.77.0.1:8080->80/tcp' },
+    ],
+  )
+})
+
+t.test('"config" lists images, volumes, networks and profiles', async (t) => {
+  const { directory, compose } = await setUpShop(t)
+  const services = {
+    app: { build: { dockerfile_inline: 'FROM x' }, volumes: ['data:/d'], networks: ['front'] },
+    db: { image: 'db:1' },
+    debug: { image: 'debug:1', profiles: ['z', 'a'], volumes: ['dumps:/d'] },
+  }
+  const file = { name: 'shop', services, volumes: { data: {}, dumps: {} }, networks: { front: {} } }
+  writeFileSync(path.join(directory, 'compose.yaml'), JSON.stringify(file))
+  for (const [flags, out] of Object.entries({
+    '--images': 'shop-app\ndb:1\n',
+    '--images db': 'db:1\n',
+    '--volumes': 'data\n',
+    '--networks': 'front\ndefault\n',
+    '--profiles': 'a\nz\n',
+  }))
+    t.equal((await compose(`config ${flags}`)).out, out, flags)
+  t.match(JSON.parse((await compose('config --format json')).out), { name: 'shop' })
+})
+
+t.test('no container gets less time to stop than --timeout asks for', async (t) => {
+  const { write, compose } = await setUpShop(t)
+  write(db)
+  await compose('up')
+  for (const command of ['down', 'stop', 'restart', 'up'])
+    t.match(await compose(`${command} -t 60`), { code: 2, err: 'stop_grace_period: 60s' })
+  t.equal((await compose('ps --services')).out, 'db\n')
+  t.notMatch((await compose('restart -t 10')).err, 'warning')
+  t.match(await compose('down -t 0'), { code: 0, err: /warning: .* db, which is 10 s/ })
+})
+
+t.test('"run" publishes ports only on request', async (t) => {
+  let file = ''
+  const { write, compose, jangada } = await setUpShop(t, () => 'waits', {
+    async *unitExec({ unit }) {
+      file = (await jangada(`cat ${unit}`)).out
+      yield { kind: 'exit', code: 0 }
+    },
+  })
+  for (const service of [web, web.replace('}', ', scale: 2}')]) {
+    write(service)
+    await compose('run --service-ports -p 90:81 web')
+    t.same(file.match(/(?<=--publish )\S+/g), ['8080:80', '90:81'])
+    await compose('run web')
+    t.notMatch(file, '--publish')
+  }
 })
 
 t.test('"ps -q" prints only the ids of running containers', async (t) => {

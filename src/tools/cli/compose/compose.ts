@@ -2,6 +2,7 @@
 import type { CommandModule } from 'yargs'
 import { usageError } from '../command.ts'
 import { config } from './config.ts'
+import { cosmeticOptions, refuseUnsupportedFlag } from './flags.ts'
 import { job } from './job.ts'
 import { exec, logs } from './logs.ts'
 import { projectOptions } from './project.ts'
@@ -30,7 +31,7 @@ export const compose: CommandModule = {
   describe: 'Run the services of a Compose file',
   builder: (yargs) =>
     yargs
-      .options(projectOptions)
+      .options({ ...projectOptions, ...cosmeticOptions })
       .command([up, down, ps, logs, exec, run, job, stop, start, restart])
       .command([scale, rollback, config, ls])
       .command(Object.entries(replacedCommands).map(unsupportedCommand))
@@ -40,7 +41,26 @@ export const compose: CommandModule = {
 
 /** The options of `compose`, `compose exec` and `compose run` that are followed by a value. */
 const takesValue =
-  /^(?:-[fpeuwv]|--(?:file|project-name|project-directory|env-file|profile|context|endpoint|token-file|cert-file|index|machine|env|user|workdir|entrypoint|publish|name|upload|volume))$/
+  /^(?:-[fpeuwv]|--(?:file|project-name|project-directory|env-file|profile|context|endpoint|token-file|cert-file|index|machine|env|user|workdir|entrypoint|publish|pull|upload|volume|ansi|progress))$/
+
+/** The index of the first word from `from` on that is neither an option nor its value. */
+function nextWord(argv: readonly string[], from: number): number {
+  let at = from
+  while (argv[at]?.startsWith('-') === true) at += takesValue.test(argv[at] ?? '') ? 2 : 1
+  return at
+}
+
+/** Throws JGD_USAGE for a flag that only Docker Compose has. yargs would only call it unknown. */
+export function refuseComposeFlags(typed: readonly string[]): void {
+  const argv = normalizeComposeArguments(typed)
+  const composeAt = nextWord(argv, 0)
+  if (argv[composeAt] !== 'compose') return
+  const subcommand = argv[nextWord(argv, composeAt + 1)] ?? ''
+  for (const word of argv) {
+    if (word === '--') return
+    refuseUnsupportedFlag(subcommand, word)
+  }
+}
 
 /**
  * Rewrites the forms of Docker Compose's command lines that yargs cannot parse. `-f` means `--file` before the
@@ -48,19 +68,18 @@ const takesValue =
  * in the container.
  */
 export function normalizeComposeArguments(argv: readonly string[]): readonly string[] {
-  const nextWord = (from: number): number => {
-    let at = from
-    while (argv[at]?.startsWith('-') === true) at += takesValue.test(argv[at] ?? '') ? 2 : 1
-    return at
-  }
-  const composeAt = nextWord(0)
+  const composeAt = nextWord(argv, 0)
   if (argv[composeAt] !== 'compose') return argv
-  const subcommand = nextWord(composeAt + 1)
+  const subcommand = nextWord(argv, composeAt + 1)
   if (argv[subcommand] === 'logs')
     return rewriteStdinFileOption(
-      argv.map((word, at) => (at > subcommand && word === '-f' ? '--follow' : word)),
+      argv.flatMap((word, at) =>
+        at > subcommand && /^-(?:f|ft|tf)$/.test(word)
+          ? ['--follow', ...(word === '-f' ? [] : ['-t'])]
+          : word,
+      ),
     )
-  const command = nextWord(subcommand + 1) + 1
+  const command = nextWord(argv, subcommand + 1) + 1
   // After `run`, Docker Compose reads `-p` as `--publish`. Jangada does the same only if the value looks like a port.
   // Otherwise `-p` means `--project-name`.
   const isPublish = (word: string, at: number): boolean =>

@@ -1,21 +1,53 @@
 import { unitsOfService } from '../../../base/units/projects.ts'
 import { planProject } from '../../../core/compose/project.ts'
 import { placeholders, unitFileOf } from '../../../core/compose/unit-file.ts'
-import { toPlainData } from '../../../core/compose/values.ts'
+import { Field, Report, toPlainData } from '../../../core/compose/values.ts'
 import { toYaml } from '../../../core/compose/yaml.ts'
 import { defineCommand } from '../command.ts'
+import { choice } from '../options.ts'
 import { printJson } from '../output.ts'
-import { readProject, requireValid, withProjectOptions } from './project.ts'
+import { readProject, requireValid, servicesPositional, withProjectOptions } from './project.ts'
 import { spreadOption } from './up.ts'
 
+/** As in Docker Compose, only the volumes and networks that the chosen services use are listed. */
+function listsOf(root: Field, project: string, services: readonly string[]) {
+  const all = root.get('services')
+  const sources = services
+    .flatMap((name) => all.get(name).get('volumes').items())
+    .map((item) => (item.isMapping ? item.get('source').text() : item.text()?.split(':')[0]))
+  const networks = services.flatMap((name) => {
+    const named = all.get(name).get('networks').entries()
+    if (named.length > 0 || all.get(name).get('network_mode').isSet)
+      return named.map(([key]) => key)
+    return 'default'
+  })
+  const profiles = all.entries().flatMap(([, service]) => service.get('profiles').texts())
+  return {
+    services,
+    volumes: root
+      .get('volumes')
+      .entries()
+      .flatMap(([name]) => (sources.includes(name) ? name : [])),
+    networks: [...new Set(networks)],
+    profiles: [...new Set(profiles)].toSorted(),
+    images: services.map((name) => all.get(name).get('image').text() ?? `${project}-${name}`),
+  }
+}
+
 export const config = defineCommand({
-  command: 'config',
+  command: 'config [service..]',
   describe: 'Check a Compose file, and print it with its variables replaced',
   builder: (yargs) =>
     withProjectOptions(yargs)
+      .positional('service', servicesPositional)
       .options({
         quiet: { alias: 'q', type: 'boolean', describe: 'Only check the file' },
         services: { type: 'boolean', describe: 'Print the names of the services' },
+        volumes: { type: 'boolean', describe: 'Print the names of their volumes' },
+        networks: { type: 'boolean', describe: 'Print the names of their networks' },
+        images: { type: 'boolean', describe: 'Print the names of their images' },
+        profiles: { type: 'boolean', describe: 'Print the names of all profiles' },
+        format: choice('Format of the file', ['yaml', 'json']),
         units: { type: 'boolean', describe: 'Print the unit files that "up" would submit' },
         ...spreadOption,
       })
@@ -26,7 +58,7 @@ export const config = defineCommand({
     if (report.errors.length > 0) requireValid(environment, report)
     const options = {
       profiles: args.profile ?? [],
-      services: [],
+      services: args.service,
       volumePaths: [],
       existingVolumes: new Set<string>(),
       spread: args.spread,
@@ -38,14 +70,22 @@ export const config = defineCommand({
     const services = Object.fromEntries(names.map((name) => [name, merged.services[name]]))
     const document = { ...merged, name: plan.name, services }
     if (args.quiet) return
-    if (args.services) environment.printLines(names)
+    const lists = listsOf(
+      new Field(loaded.root, loaded.root.at, '', new Report()),
+      plan.name,
+      names,
+    )
+    const list = (['services', 'volumes', 'networks', 'profiles', 'images'] as const).find(
+      (key) => args[key],
+    )
+    if (list !== undefined) environment.printLines(lists[list])
     else if (args.units) {
       const files = plan.services.map(
         (each) =>
           `# ${unitsOfService(plan.name, each).join(', ')}\n${unitFileOf(plan, each, placeholders)}`,
       )
       environment.printText(files.join('\n'))
-    } else if (args.json) printJson(environment, document)
+    } else if (args.json || args.format === 'json') printJson(environment, document)
     else environment.printText(toYaml(document))
   },
 })

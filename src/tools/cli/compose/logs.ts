@@ -1,13 +1,18 @@
 /** The commands that access the containers of a project: `logs` and `exec`. */
+import type { InferredOptionTypes } from 'yargs'
 import { JangadaError } from '../../../base/errors.ts'
 import { execUserPattern } from '../../../base/protocols/exec-frames.ts'
 import type { LogRecord } from '../../../node/api/units/logs.ts'
+import type { ProjectRow } from '../../../node/api/projects/response-schemas.ts'
+import { painter } from '../colour.ts'
 import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
-import { type NodeClient, openNode } from '../node-client.ts'
+import { type NodeClient, openNode, type QueryOf } from '../node-client.ts'
 import { text, repeatableText, wholeNumber } from '../options.ts'
+import { timeOf } from '../time-argument.ts'
 import { type ExecSettings, runInContainer } from '../units/exec.ts'
 import { namesMax } from '../units/logs.ts'
 import { linesMax, type Origin, printLogs } from '../units/print-logs.ts'
+import { terminalOptions } from './flags.ts'
 import {
   chooseServices,
   projectNameOf,
@@ -17,6 +22,24 @@ import {
   withProjectOptions,
 } from './project.ts'
 import { containerName, statusText } from './ps.ts'
+
+export const logFormatOptions = {
+  timestamps: { type: 'boolean', describe: 'Print the time of each line' },
+  'log-prefix': {
+    type: 'boolean',
+    default: true,
+    describe: 'Prefix each line with the container name; --no-log-prefix omits it',
+  },
+  color: { type: 'boolean', hidden: true },
+} as const
+
+export type LogArguments = GlobalArguments & InferredOptionTypes<typeof logFormatOptions>
+
+const tailOption = wholeNumber(
+  `Lines to print from the end of each container's output, or "all" (at most ${linesMax})`,
+  0,
+  linesMax,
+)
 
 export const logs = defineCommand({
   command: 'logs [services..]',
@@ -29,41 +52,63 @@ export const logs = defineCommand({
         tail: {
           alias: 'n',
           default: linesMax,
-          ...wholeNumber(
-            `Lines to print from the end of each container's output (at most ${linesMax})`,
-            0,
-            linesMax,
-          ),
+          ...tailOption,
+          coerce: (value: string) => (value === 'all' ? linesMax : tailOption.coerce(value)),
         },
-        'log-prefix': {
-          type: 'boolean',
-          default: true,
-          describe: 'Prefix each line with the container name; --no-log-prefix omits it',
-        },
+        since: text('Oldest line: a time such as 2026-05-01T12:00Z, or a duration such as 2h'),
+        until: text('Newest line, in the same form'),
+        index: wholeNumber('Only the container with this index'),
+        ...logFormatOptions,
+        timestamps: { alias: 't', ...logFormatOptions.timestamps },
       }),
   handler: async (args) => {
-    const { environment, follow = false, json } = args
+    const { follow = false, tail, index } = args
+    const since = timeOf('--since', args.since, args.environment.wallMs())
+    const until = timeOf('--until', args.until, args.environment.wallMs())
+    if (follow && until !== undefined) throw usageError('--follow and --until exclude each other')
     const [node, project] = [openNode(args), await projectNameOf(args)]
     const services = chooseServices(await readRevision(node, project), args.services)
-    const { units } = await readState(node, project)
-    const rows = units.filter(({ service }) => services.some(({ name }) => name === service))
-    const serviceOf = new Map(rows.map(({ name, service }) => [name, service]))
-    if (serviceOf.size === 0) return
-    const names = [...serviceOf.keys()]
-    const patterns = new Set(names.map((name) => name.replace(/@\d+\./, '@*.')))
-    const query = { unit: names.length > namesMax ? [...patterns] : names, tail: args.tail, follow }
-    // The containers of a global service share one unit name, which has no `@`. So their label also has the machine
-    // name.
-    const labelOf = ({ unit, machineName }: Origin): string =>
-      `${containerName(project, unit)}${unit.includes('@') ? '' : `@${machineName}`}`
-    const toJson = (record: LogRecord): unknown =>
-      record.kind === 'line' ? { ...record, service: serviceOf.get(record.unit) } : record
-    await printLogs(environment, node, query, {
-      labelOf: args['log-prefix'] ? labelOf : () => undefined,
-      toJson: json ? toJson : undefined,
-    })
+    const rows = (await readState(node, project)).units
+      .filter(({ service }) => services.some(({ name }) => name === service))
+      .filter(({ name }) => index === undefined || name.endsWith(`@${index}.service`))
+    if (index !== undefined && rows.length === 0)
+      throw usageError(`no container has the index ${index}`, 'jangada compose ps')
+    await printServiceLogs(args, project, rows, { tail, follow, since, until })
   },
 })
+
+export async function printServiceLogs(
+  args: LogArguments,
+  project: string,
+  rows: ProjectRow['units'],
+  query: Omit<QueryOf<'readLogs'>, 'unit'>,
+): Promise<void> {
+  const serviceOf = new Map(rows.map(({ name, service }) => [name, service]))
+  if (serviceOf.size === 0) return
+  const names = [...serviceOf.keys()]
+  const patterns = new Set(names.map((name) => name.replace(/@\d+\./, '@*.')))
+  const unit = names.length > namesMax ? [...patterns] : names
+  // The containers of a global service share one unit name, which has no `@`. So their label also has the machine
+  // name.
+  const labelOf = (origin: Origin): string =>
+    `${containerName(project, origin.unit)}${origin.unit.includes('@') ? '' : `@${origin.machineName}`}`
+  const toJson = (record: LogRecord): unknown =>
+    record.kind === 'line' ? { ...record, service: serviceOf.get(record.unit) } : record
+  const environment = {
+    ...args.environment,
+    ...(args.color === false && { paint: painter(false) }),
+  }
+  await printLogs(
+    environment,
+    openNode(args),
+    { ...query, unit },
+    {
+      labelOf: args['log-prefix'] ? labelOf : () => undefined,
+      hasTimestamps: args.timestamps,
+      toJson: args.json ? toJson : undefined,
+    },
+  )
+}
 
 export const exec = defineCommand({
   command: 'exec <service>',
@@ -86,9 +131,7 @@ export const exec = defineCommand({
         },
         user: { alias: 'u', ...text('USER[:GROUP] that runs the command') },
         workdir: { alias: 'w', ...text('Working directory of the command') },
-        T: { type: 'boolean', describe: 'Do not allocate a terminal' },
-        i: { type: 'boolean', hidden: true },
-        t: { type: 'boolean', hidden: true },
+        ...terminalOptions,
       })
       .example([
         ['$0 compose exec web sh', 'A shell'],
@@ -108,7 +151,11 @@ export const exec = defineCommand({
       index,
     )
     const hasTerminal =
-      environment.terminal.isInputTty && environment.isOutputTty && !json && !args.T
+      environment.terminal.isInputTty &&
+      environment.isOutputTty &&
+      !json &&
+      !args.T &&
+      args.tty !== false
     args.setExitCode(await runInContainer(args, { unit, machine, command, hasTerminal, settings }))
   },
 })

@@ -20,6 +20,7 @@ import {
 } from '../../../core/compose/unit-file.ts'
 import type { BuildLine, ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
 import type { PackedBlob, ProjectFiles } from '../../../ports/files/blobs.ts'
+import { usageError } from '../command.ts'
 import { sizeText } from '../format.ts'
 import type { NodeClient } from '../node-client.ts'
 import { jsonLines } from '../json-lines.ts'
@@ -41,6 +42,8 @@ export interface PrepareOptions {
   /** Paths that are uploaded whatever their size, relative to the working directory. */
   readonly uploadPaths: readonly string[]
   readonly rebuilds: boolean
+  /** If false, a service keeps its deployed image even if the build inputs have changed. */
+  readonly mayBuild: boolean
   readonly progress: (line: string) => void
 }
 
@@ -218,6 +221,11 @@ async function build(
 ): Promise<BuildRecord> {
   const { node, files, progress } = options
   const { service, context: source, ...settings } = plan
+  if (!options.mayBuild) {
+    const deployed = options.current.find(({ name }) => name === service)?.build
+    if (deployed !== undefined && reusable.includes(deployed)) return deployed
+    throw usageError(`--no-build: the cluster has no image for ${service}`, 'leave out --no-build')
+  }
   const blob = await files.pack(source satisfies BlobSource)
   const context = await blob.digest()
   const inputs = toHex(

@@ -1,12 +1,13 @@
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type { ProjectRow, ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
-import { defineCommand } from '../command.ts'
+import { defineCommand, usageError } from '../command.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
-import { tableOptions } from '../options.ts'
+import { repeatableText, tableOptions, text } from '../options.ts'
 import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
 import { hasEnded, stateColour } from '../units/unit-row.ts'
-import { canaryLines } from './canary.ts'
+import { canaryLines, runsEarlierVersion } from './canary.ts'
+import { flagWithoutEffect } from './flags.ts'
 import {
   chooseServices,
   projectNameOf,
@@ -52,23 +53,73 @@ export const statusText = (row: UnitRow): string => {
   return showsMessage ? `${state}: ${row.message}` : state
 }
 
+/** The exit code of a container that has ended, or 1 if it has failed without one. Otherwise undefined. */
+export function exitCodeOf(row: UnitRow): number | undefined {
+  if (row.active !== 'failed') return hasEnded(row) ? 0 : undefined
+  // The kernel kills with SIGKILL when memory runs out.
+  if (row.message.startsWith('killed ')) return 137
+  const [, code, signal] = /^(?:exit code (\d+)|ended by signal (\d+))/.exec(row.message) ?? []
+  return signal === undefined ? Number(code ?? 1) : 128 + Number(signal)
+}
+
+const dockerStates = ['created', 'running', 'restarting', 'exited', 'dead', 'paused', 'removing']
+
+function dockerStateOf(row: UnitRow): string {
+  const { active, sub, desired } = row
+  if (sub === 'lost') return 'dead'
+  if (active === 'active' || active === 'deactivating' || runsEarlierVersion(row)) return 'running'
+  if (sub === 'auto-restart') return 'restarting'
+  return desired !== 'launched' || exitCodeOf(row) !== undefined ? 'exited' : 'created'
+}
+
+/** The states that `--status` and `--filter` ask for. Throws JGD_USAGE. */
+function wantedStates(status: readonly string[] = [], filters: readonly string[] = []): string[] {
+  const states = [...status, ...filters.map((filter) => filter.replace(/^status=/, ''))]
+  const unknown = states.find((state) => !dockerStates.includes(state))
+  if (unknown === undefined) return states
+  throw usageError(`unknown status "${unknown}"`, `use --status with ${dockerStates.join(', ')}`)
+}
+
+/** A line of `ps --format json`, with Docker Compose's field names. */
+const dockerJsonOf = (project: string, row: ProjectRow['units'][number], ports: string): string =>
+  JSON.stringify({
+    ID: row.containerId ?? '',
+    Name: `${project}-${containerName(project, row.name)}`,
+    Image: row.image ?? '',
+    Project: project,
+    Service: row.service,
+    State: dockerStateOf(row),
+    Status: statusText(row),
+    Health: row.health ?? '',
+    ExitCode: exitCodeOf(row) ?? 0,
+    Ports: ports,
+    Machine: row.machineName ?? '',
+  })
+
+const portsText = (
+  services: readonly ServiceRecord[],
+  { service, machineAddress }: ProjectRow['units'][number],
+): string =>
+  (services.find(({ name }) => name === service)?.ports ?? [])
+    .map((port) =>
+      /^(?:\d+|any)[-\d]*->/.test(port) && machineAddress !== null
+        ? `${machineAddress}:${port}`
+        : port,
+    )
+    .join(', ')
+
 export function printContainers(
   args: TableArguments,
   project: ProjectRow,
   services: readonly ServiceRecord[],
+  emptyMessage = `The project ${project.name} has no containers.`,
 ): void {
-  const portsOf = ({ service, machineAddress }: ProjectRow['units'][number]): string =>
-    (services.find(({ name }) => name === service)?.ports ?? [])
-      .map((port) =>
-        /^(?:\d+|any)[-\d]*->/.test(port) && machineAddress !== null
-          ? `${machineAddress}:${port}`
-          : port,
-      )
-      .join(', ')
+  const portsOf = (row: ProjectRow['units'][number]): string => portsText(services, row)
   const columns: readonly Column<ProjectRow['units'][number]>[] = [
     { name: 'name', cell: ({ name }) => containerName(project.name, name) },
     { name: 'unit', isExtra: true, cell: ({ name }) => name },
     { name: 'image', isExtra: true, cell: ({ image }) => image ?? '' },
+    { name: 'service', cell: ({ service }) => service },
     { name: 'machine', cell: ({ machineName }) => machineName ?? '' },
     { name: 'ports', cell: portsOf },
     { name: 'status', cell: statusText, colour: stateColour },
@@ -81,7 +132,7 @@ export function printContainers(
       (a.machineName ?? '').localeCompare(b.machineName ?? '', 'en', { numeric: true }),
     ),
   )
-  printTable(args, columns, rows, `The project ${project.name} has no containers.`)
+  printTable(args, columns, rows, emptyMessage)
   if (args.legend) args.environment.stderr(canaryLines(services))
   const example = rows.find((row) => row.machineAddress !== null && portsOf(row).includes('*'))
   if (example !== undefined && args.legend)
@@ -91,34 +142,59 @@ export function printContainers(
 }
 
 export const ps = defineCommand({
-  command: 'ps [services..]',
+  command: 'ps [service..]',
   describe: 'List the containers of a project',
   builder: (yargs) =>
     withProjectOptions(yargs)
-      .positional('services', servicesPositional)
+      .positional('service', servicesPositional)
       .options({
         ...tableOptions,
         all: {
           alias: 'a',
           type: 'boolean',
-          describe: 'With --quiet, also print stopped containers; the table always shows them',
+          describe: 'Also print stopped containers; the table always shows them',
         },
         quiet: {
           alias: 'q',
           type: 'boolean',
           describe: 'Print only the ids of running containers',
         },
+        services: { type: 'boolean', describe: 'Print only the names of running services' },
+        status: repeatableText('Only containers that are created, running, restarting or exited'),
+        filter: repeatableText('status=STATUS: the same as --status'),
+        format: text('"table", or "json" for one object per line, as in Docker Compose'),
+        trunc: flagWithoutEffect,
       }),
   handler: async (args) => {
+    const { environment, format = 'table' } = args
+    if (format !== 'table' && format !== 'json')
+      throw usageError('--format takes "table" or "json"', 'in place of a template, use --fields')
+    const states = wantedStates(args.status, args.filter)
     const [node, project] = [openNode(args), await projectNameOf(args)]
-    const services = chooseServices(await readRevision(node, project), args.services)
+    const services = chooseServices(await readRevision(node, project), args.service)
     const state = await readState(node, project)
-    const units = state.units.filter(({ service }) => services.some(({ name }) => name === service))
-    if (args.json) printJson(args.environment, { ...state, units })
-    else if (args.quiet) {
-      const listed = units.filter(({ active }) => args.all === true || active === 'active')
-      args.environment.printLines(listed.flatMap(({ containerId }) => containerId || []))
-    } else printContainers(args, state, services)
+    const units = state.units
+      .filter(({ service }) => services.some(({ name }) => name === service))
+      .filter((row) => states.length === 0 || states.includes(dockerStateOf(row)))
+    const listed = units.filter(
+      (row) => args.all === true || states.length > 0 || dockerStateOf(row) === 'running',
+    )
+    if (args.json) printJson(environment, { ...state, units })
+    else if (args.quiet)
+      environment.printLines(listed.flatMap(({ containerId }) => containerId || []))
+    else if (args.services)
+      environment.printLines([...new Set(listed.map(({ service }) => service))])
+    else if (format === 'json')
+      environment.printText(
+        listed.map((row) => `${dockerJsonOf(project, row, portsText(services, row))}\n`).join(''),
+      )
+    else
+      printContainers(
+        args,
+        { ...state, units },
+        services,
+        states.length > 0 ? 'No container has this status.' : undefined,
+      )
   },
 })
 
@@ -131,7 +207,7 @@ const countsText = ({ units }: ProjectRow): string =>
 export const ls = defineCommand({
   command: 'ls',
   describe: 'List the projects of the cluster',
-  builder: (yargs) => yargs.options(tableOptions),
+  builder: (yargs) => yargs.options({ ...tableOptions, all: { alias: 'a', ...flagWithoutEffect } }),
   handler: async (args) => {
     const { environment } = args
     const response = await openNode(args).listProjects()

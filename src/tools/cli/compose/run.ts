@@ -5,7 +5,7 @@
 import { oneOffName, oneOffOf } from '../../../core/compose/one-off.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { splitWords } from '../../../core/compose/process.ts'
-import type { ProjectPlan } from '../../../core/compose/plan.ts'
+import type { Flag, ProjectPlan, ServicePlan } from '../../../core/compose/plan.ts'
 import type { Lookup } from '../../../core/compose/variables.ts'
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
@@ -16,6 +16,8 @@ import { pollMs } from '../unit-changes/options.ts'
 import { runInContainer } from '../units/exec.ts'
 import { hasEnded } from '../units/unit-row.ts'
 import { dependencyChecker } from './dependency-check.ts'
+import { refuseUnsupportedFlag, terminalOptions } from './flags.ts'
+import { pullOptions } from './image-options.ts'
 import { type PrepareOptions, prepareServices } from './prepare.ts'
 import { deploy, withProjectOptions } from './project.ts'
 import { statusText } from './ps.ts'
@@ -24,15 +26,6 @@ import { unplacedMsMax } from './wait.ts'
 
 /** How long to retry an unreachable node. The container keeps running while that node restarts. */
 const nodeRestartMsMax = 60_000
-
-/** Options of `docker compose run`. They are declared so that the error can say what to do instead. */
-const unsupportedOptions = {
-  v: { type: 'string', hidden: true },
-  publish: { type: 'string', hidden: true },
-  name: { type: 'string', hidden: true },
-  'service-ports': { type: 'boolean', hidden: true },
-  detach: { alias: 'd', type: 'boolean', hidden: true },
-} as const
 
 function entrypointWords(written: string): readonly string[] {
   const refuse = (reason: string): never => {
@@ -48,18 +41,11 @@ function withValue(variable: string, lookup: Lookup): readonly string[] {
   return value === undefined ? [] : [`${variable}=${value}`]
 }
 
-function refuseUnsupportedOptions(args: Readonly<Record<string, unknown>>): void {
-  // Jangada's own `--volume` takes only a path. A value with a colon is meant as Docker's `-v SOURCE:TARGET`.
-  const hasMountSyntax = String(args['volume']).includes(':')
-  const option = hasMountSyntax
-    ? 'v'
-    : Object.keys(unsupportedOptions).find((name) => args[name] !== undefined)
-  if (option === undefined) return
-  throw usageError(
-    `"compose run" does not support ${option.length === 1 ? '-' : '--'}${option}`,
-    'add a service with these settings and a profile to the file, and start it with "compose up SERVICE"',
-  )
-}
+/** A one-off container publishes its ports only on its own machine, even in a spread project. */
+const portFlagsOf = ({ flags, servicePorts }: ServicePlan): readonly Flag[] => [
+  ...flags.filter(({ name }) => name === 'publish'),
+  ...servicePorts.map((value) => ({ name: 'publish', value })),
+]
 
 export const depsOption = {
   deps: {
@@ -91,10 +77,16 @@ export const run = defineCommand({
         rm: { type: 'boolean', describe: 'Has no effect: the container is always removed' },
         entrypoint: text("Run this in place of the service's entrypoint and command"),
         ...depsOption,
-        T: { type: 'boolean', describe: 'Do not allocate a terminal' },
-        ...unsupportedOptions,
-        i: { type: 'boolean', hidden: true },
-        t: { type: 'boolean', hidden: true },
+        publish: repeatableText(
+          "[HOST:]CONTAINER: publish a port on the container's machine; also -p",
+        ),
+        'service-ports': {
+          alias: 'P',
+          type: 'boolean',
+          describe: "Publish the service's ports there",
+        },
+        ...terminalOptions,
+        ...pullOptions,
         ...uploadOptions,
       })
       .example([
@@ -103,24 +95,31 @@ export const run = defineCommand({
         ['$0 compose run -T db psql -h db < dump.sql', ''],
       ]),
   handler: async (args) => {
-    refuseUnsupportedOptions(args)
+    // Jangada's own `--volume` takes only a path. A value with a colon is meant as Docker's `-v SOURCE:TARGET`.
+    if (args.volume?.some((each) => each.includes(':'))) refuseUnsupportedFlag('run', '-v')
     const { plan, loaded, current, prepare } = await planForCluster(args, [args.service])
     const { node } = prepare
     const { environment, deps } = args
     const entrypoint = args.entrypoint === undefined ? undefined : entrypointWords(args.entrypoint)
     if (deps) await startDependencies(plan, args.service, current.number, prepare)
     const settings = { ...args, env: args.env?.flatMap((each) => withValue(each, loaded.lookup)) }
-    const flags = (['env', 'user', 'workdir'] as const).flatMap((name) =>
+    const flags = (['env', 'user', 'workdir', 'publish'] as const).flatMap((name) =>
       [settings[name] ?? []].flat().map((value) => ({ name, value })),
     )
     const name = oneOffName(args.service, environment.wallMs())
     const hasTerminal =
-      environment.terminal.isInputTty && environment.isOutputTty && !args.json && !args.T
+      environment.terminal.isInputTty &&
+      environment.isOutputTty &&
+      !args.json &&
+      !args.T &&
+      args.tty !== false
     const command = wordsAfterDashes(args)
-    const options = { name, command, flags, hasTerminal, entrypoint, skipsDependencies: !deps }
-    const services = plan.services.flatMap((each) =>
-      each.name === args.service ? oneOffOf(plan.name, each, options) : [],
-    )
+    const options = { name, command, hasTerminal, entrypoint, skipsDependencies: !deps }
+    const services = plan.services.flatMap((each) => {
+      if (each.name !== args.service) return []
+      const ports = args['service-ports'] ? portFlagsOf(each) : []
+      return oneOffOf(plan.name, each, { ...options, flags: [...ports, ...flags] })
+    })
     const [prepared] = await prepareServices(plan, prepare, services)
     const unit = `${plan.name}-${name}@1.service`
     environment.whenOutputCloses('interrupt')

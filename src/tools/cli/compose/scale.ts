@@ -5,6 +5,7 @@ import type {
 } from '../../../node/api/projects/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
+import { flagWithoutEffect } from './flags.ts'
 import {
   chooseServices,
   deploy,
@@ -57,7 +58,7 @@ export const scale = defineCommand({
         demandOption: true,
         describe: 'SERVICE=NUMBER',
       })
-      .options(waitOptions)
+      .options({ ...waitOptions, deps: flagWithoutEffect })
       .example('$0 compose scale worker=8', '')
       .epilogue('The next "up" restores the numbers in the Compose file.'),
   handler: async (args) => {

@@ -12,6 +12,7 @@ import { printJson } from '../output.ts'
 import { requestState } from '../unit-changes/change-units.ts'
 import { pollMs } from '../unit-changes/options.ts'
 import { startWithRetries } from '../unit-changes/restart-units.ts'
+import { flagWithoutEffect } from './flags.ts'
 import {
   chooseServices,
   deploy,
@@ -21,6 +22,7 @@ import {
   withProjectOptions,
 } from './project.ts'
 import { containerName } from './ps.ts'
+import { checkStopTimeout, timeoutOption } from './stop-timeout.ts'
 import { finishDeployment, type Rollout, type WaitArguments, waitOptions } from './wait.ts'
 
 /** The list of units may be stale. After this time, the list is assumed to include this command's own changes. */
@@ -86,6 +88,7 @@ export const down = defineCommand({
           describe: 'Also remove the containers of "compose run"',
         },
         volumes: { alias: 'v', type: 'boolean', hidden: true },
+        ...timeoutOption,
         ...waitOptions,
       })
       .epilogue('Volumes stay on their machine. The next "up" places the project there again.'),
@@ -97,6 +100,7 @@ export const down = defineCommand({
       )
     }
     const [node, project] = [openNode(args), await projectNameOf(args)]
+    await checkStopTimeout(args, project)
     const hasRemovedOneOffs = await removeOrReportOneOffs(args, node, project)
     const dependents = args.wait ? await stopDependents(args, node, project) : undefined
     if (dependents?.isCancelled === true) {
@@ -239,7 +243,7 @@ async function stopDependents(
   return stopInStages(args, node, project, plan)
 }
 
-async function stopServices(
+export async function stopServices(
   args: WaitArguments & { services: string[] },
   node: NodeClient,
   project: string,
@@ -277,9 +281,11 @@ const withServices = (yargs: Parameters<typeof withProjectOptions>[0]) =>
 export const stop = defineCommand({
   command: 'stop [services..]',
   describe: 'Stop services until "start" or "up"',
-  builder: withServices,
+  builder: (yargs) => withServices(yargs).options(timeoutOption),
   handler: async (args) => {
-    const units = await stopServices(args, openNode(args), await projectNameOf(args))
+    const project = await projectNameOf(args)
+    await checkStopTimeout(args, project)
+    const units = await stopServices(args, openNode(args), project)
     if (args.json) printJson(args.environment, { units })
   },
 })
@@ -295,8 +301,12 @@ export const start = defineCommand({
 export const restart = defineCommand({
   command: 'restart [services..]',
   describe: 'Stop services and start them in new containers',
-  builder: withServices,
-  handler: async (args) => restartServices(args, await projectNameOf(args)),
+  builder: (yargs) => withServices(yargs).options({ ...timeoutOption, deps: flagWithoutEffect }),
+  handler: async (args) => {
+    const project = await projectNameOf(args)
+    await checkStopTimeout(args, project)
+    await restartServices(args, project)
+  },
 })
 
 async function restartServices(

@@ -19,6 +19,9 @@ import { encryptionWarning } from '../network/encryption.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { completes, repeatableText, wholeNumber } from '../options.ts'
 import { requireFinishedUpdates, runsEarlierVersion, withCanaries } from './canary.ts'
+import { flagWithoutEffect } from './flags.ts'
+import { pullOptions, withImageOptions } from './image-options.ts'
+import { logFormatOptions } from './logs.ts'
 import { checkPlacement } from './placement-check.ts'
 import { draftService, type PrepareOptions, prepareServices } from './prepare.ts'
 import {
@@ -33,10 +36,15 @@ import {
   withProjectOptions,
 } from './project.ts'
 import { withReplicas } from './scale.ts'
+import { checkStopTimeout, timeoutOption } from './stop-timeout.ts'
+import { exitOptions, runUntilExit, waitsForExit } from './until-exit.ts'
 import { finishDeployment, waitOptions } from './wait.ts'
 
 export const uploadOptions = {
-  build: { type: 'boolean', describe: 'Build images even if their files have not changed' },
+  build: {
+    type: 'boolean',
+    describe: 'Build images even if their files have not changed; --no-build never builds',
+  },
   upload: {
     ...repeatableText('Upload this mounted path even if it is large'),
     ...completes('files'),
@@ -75,6 +83,11 @@ export const up = defineCommand({
           type: 'boolean',
           describe: 'Also replace the containers of services that have not changed',
         },
+        recreate: {
+          type: 'boolean',
+          default: true,
+          describe: 'Replace the services that have changed; --no-recreate only starts them',
+        },
         deps: {
           type: 'boolean',
           default: true,
@@ -84,6 +97,12 @@ export const up = defineCommand({
         canary: wholeNumber(
           'Update only this many containers of each changed service. The next "up" updates the others',
         ),
+        ...exitOptions,
+        ...logFormatOptions,
+        ...pullOptions,
+        ...timeoutOption,
+        menu: flagWithoutEffect,
+        yes: { alias: 'y', ...flagWithoutEffect },
         ...spreadOption,
         ...uploadOptions,
         ...waitOptions,
@@ -96,23 +115,32 @@ export const up = defineCommand({
         'Only services that have changed are restarted. This computer needs no Docker, and the cluster needs no registry for built images.',
       ),
   handler: async (args) => {
+    if (args['force-recreate'] && !args.recreate)
+      throw usageError('--force-recreate and --no-recreate exclude each other')
     const { plan: whole, loaded, current, prepare } = await planForCluster(args, args.services)
     const { node } = prepare
     const takesAll = args.deps || args.services.length === 0
-    const plan = {
+    const chosen = {
       ...whole,
       services: whole.services.filter(({ name }) => takesAll || args.services.includes(name)),
     }
+    const start = chosen.services.map(({ name }) => name)
+    const isNew = (name: string): boolean => !current.services.some((each) => each.name === name)
+    const plan = {
+      ...whole,
+      services: chosen.services.filter(({ name }) => args.recreate || isNew(name)),
+    }
+    const isAttached = waitsForExit(args, chosen)
+    await checkStopTimeout(args, plan.name)
     // Check the options with placeholders first, so that a mistake uploads, builds and stores nothing.
     const drafts = plan.services.map((service) => draftService(whole, service))
     const others = keptServices(args, { plan, loaded, current }, drafts)
     servicesToDeploy(args, [...drafts, ...others], current)
     const prepared = withRecreateMarks(
-      args,
+      await servicesToRecreate({ ...args, isAttached }, plan, current),
       await prepareServices(whole, prepare, plan.services),
       current,
     )
-    const start = prepared.map(({ name }) => name)
     const services = servicesToDeploy(args, [...prepared, ...others], current)
     const longRunning = await checkUpdate(node, plan, current, services)
     const deployment = {
@@ -134,7 +162,7 @@ export const up = defineCommand({
       monitorMs,
       mustKeepRunning: longRunning,
     }
-    await finishDeployment(args, node, result)
+    await (isAttached ? runUntilExit(args, chosen, result) : finishDeployment(args, node, result))
     // The machines set up encryption between them only when the first project is spread over several machines. So check
     // for unencrypted traffic after the deployment.
     const warning = plan.isSpread ? await encryptionWarning(node) : undefined
@@ -142,19 +170,44 @@ export const up = defineCommand({
   },
 })
 
+/** The services whose containers are replaced even if they have not changed. */
+async function servicesToRecreate(
+  args: ProjectArguments & {
+    readonly 'force-recreate': boolean | undefined
+    readonly pull: string | undefined
+    readonly isAttached: boolean
+  },
+  plan: ProjectPlan,
+  current: RevisionResponse,
+): Promise<readonly string[]> {
+  // A container that has completed would not run again, and its old exit code would pass for the result.
+  const rows =
+    args.isAttached && current.number > 0 ? (await readState(openNode(args), plan.name)).units : []
+  const isIdle = (name: string): boolean =>
+    rows.some(({ service, active }) => service === name && active !== 'active')
+  // A machine pulls an image only for a new container.
+  const isPulled = (image: unknown): boolean =>
+    args.pull === 'always' && typeof image === 'string' && !image.includes('@')
+  return plan.services.flatMap(({ name, image }) =>
+    args['force-recreate'] || isIdle(name) || isPulled(image) ? name : [],
+  )
+}
+
 /**
- * With `--force-recreate`, marks each unit file with the new revision number, so that its containers are replaced.
- * Otherwise the file keeps its previous mark, because removing the mark would also replace the containers.
+ * Marks the unit files of the `recreated` services with the new revision number, so that their containers are replaced.
+ * Any other file keeps its previous mark, because removing the mark would also replace the containers.
  */
 const withRecreateMarks = (
-  args: { readonly 'force-recreate': boolean | undefined },
+  recreated: readonly string[],
   services: RevisionResponse['services'],
   current: RevisionResponse,
 ): RevisionResponse['services'] =>
   services.map((service) => {
     const earlier = current.services.find(({ name }) => name === service.name)
     if (earlier === undefined) return service
-    const revision = args['force-recreate'] ? current.number + 1 : recreationOf(earlier.file)
+    const revision = recreated.includes(service.name)
+      ? current.number + 1
+      : recreationOf(earlier.file)
     return { ...service, file: withRecreation(service.file, revision) }
   })
 
@@ -265,12 +318,16 @@ function keptServices(
 /** Plans the services with these names, or all of them, and prints the warnings. Throws JGD_COMPOSE_INVALID. */
 export async function planForCluster(
   args: ProjectArguments &
-    InferredOptionTypes<typeof uploadOptions> & { readonly spread?: boolean | undefined },
+    InferredOptionTypes<typeof uploadOptions> & {
+      readonly spread?: boolean | undefined
+      readonly pull?: string | undefined
+    },
   services: readonly string[],
 ) {
   const { environment, json } = args
   const node = openNode(args)
-  const { loaded, files, report } = await readProject(args)
+  const { loaded: written, files, report } = await readProject(args)
+  const loaded = withImageOptions(written, args)
   if (report.errors.length > 0) requireValid(environment, report)
   const { volumes } = await node.listVolumes()
   const existingVolumes = new Set(volumes.map(({ name }) => name))
@@ -293,6 +350,7 @@ export async function planForCluster(
     current: current.services,
     uploadPaths: args.upload ?? [],
     rebuilds: args.build === true,
+    mayBuild: args.build !== false,
     progress: (line) => (json ? undefined : environment.stderr(`${line}\n`)),
   }
   return { plan, loaded, current, prepare }

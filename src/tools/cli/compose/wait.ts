@@ -102,7 +102,11 @@ export async function finishDeployment(
   const state = await readState(node, project)
   if (json) printJson(environment, { ...state, changes: response.units })
   else if (args.wait)
-    printContainers({ environment, legend: true, full: false, fields: undefined }, state, services)
+    printContainers(
+      { environment, legend: true, full: false, fields: 'name,machine,ports,status' },
+      state,
+      services,
+    )
 }
 
 async function followRollback(

@@ -1,0 +1,32 @@
+/** `--pull` and `--no-build`, which override the keys `pull_policy` and `build` of every service. */
+import type { LoadedProject } from '../../../core/compose/load.ts'
+import { mappingOf, type Value } from '../../../core/compose/values.ts'
+import { choice } from '../options.ts'
+import { flagWithoutEffect } from './flags.ts'
+
+export const pullOptions = {
+  pull: choice('Use this pull_policy for all services', ['always', 'missing', 'never', 'policy']),
+  'quiet-pull': flagWithoutEffect,
+  'quiet-build': flagWithoutEffect,
+} as const
+
+export function withImageOptions(
+  loaded: LoadedProject,
+  {
+    pull = 'policy',
+    build,
+  }: { readonly pull?: string | undefined; readonly build: boolean | undefined },
+): LoadedProject {
+  const services = loaded.root.entries.get('services')
+  if (services?.kind !== 'mapping' || (pull === 'policy' && build !== false)) return loaded
+  const override = (service: Value): Value => {
+    if (service.kind !== 'mapping') return service
+    const keys = new Map(service.entries)
+    if (pull !== 'policy') keys.set('pull_policy', { kind: 'scalar', at: service.at, text: pull })
+    if (build === false && keys.has('image')) keys.delete('build')
+    return mappingOf(service.at, keys)
+  }
+  const entries = [...services.entries].map(([name, each]) => [name, override(each)] as const)
+  const root = new Map(loaded.root.entries).set('services', mappingOf(services.at, entries))
+  return { ...loaded, root: mappingOf(loaded.root.at, root) }
+}
