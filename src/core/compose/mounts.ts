@@ -362,7 +362,6 @@ function addConfigOrSecret(
         `the service waits until this is stored as a secret: jangada secret set ${name}`,
       )
     addFlag(context, item, 'secret', `${joinFields([name])},${options}`)
-    plan.externalSecrets.push(name)
   } else if (content !== undefined && kind === 'configs') {
     plan.blobMounts.push({
       source: { ...content, origin, access },

@@ -38,8 +38,6 @@ export interface ServicePlan {
   /** The paths on the user's computer that become volumes, in the format of `BlobMountPlan.displayName`. */
   readonly volumePaths: string[]
   readonly secrets: SecretPlan[]
-  /** The names under which the cluster stores the service's `external` secrets and configs. */
-  readonly externalSecrets: string[]
   readonly networks: NetworkPlan[]
   /** In a spread project, these replace `networks`. An alias may contain `taskSlotPlaceholder`. */
   readonly overlayNetworks: (OverlayNetwork & { readonly isInternal: boolean })[]

@@ -130,7 +130,6 @@ function readService(shared: ProjectContext, name: string): ServicePlan {
     blobMounts: [],
     volumePaths: [],
     secrets: [],
-    externalSecrets: [],
     networks: [],
     overlayNetworks: [],
     servicePorts: [],

@@ -26,8 +26,6 @@ export interface Resolved {
   digestOf(mount: BlobMountPlan): string
   /** The name under which the cluster stores this value of the secret. */
   secretNameOf(secret: SecretPlan): string
-  /** Changes with the value of an external secret, but is not derived from it. Undefined if no version is known. */
-  secretVersionOf(service: ServicePlan, secret: string): number | undefined
   imageOf(build: BuildPlan): string
   /** Returns at least one id. There can be several, because machines may have the same name. */
   machineIdsOf(nameOrId: string): readonly string[]
@@ -37,7 +35,6 @@ export interface Resolved {
 export const placeholders: Resolved = {
   digestOf: () => '0'.repeat(64),
   secretNameOf: ({ name }) => name,
-  secretVersionOf: () => undefined,
   imageOf: () => 'image-to-be-built',
   machineIdsOf: () => ['0'.repeat(32)],
 }
@@ -51,31 +48,12 @@ export function unitFileOf(project: ProjectPlan, service: ServicePlan, resolved:
     Unit: unitSection(project, service),
     Service: serviceSection(service, resolved),
     'X-Fleet': placementSection(project, service, resolved),
-    'X-Compose': [
-      `Project=${project.name}`,
-      `Service=${service.name}`,
-      ...secretVersionLines(service, resolved),
-    ],
+    'X-Compose': [`Project=${project.name}`, `Service=${service.name}`],
   }
   return Object.entries(sections)
     .map(([name, lines]) => `[${name}]\n${lines.map((line) => `${line}\n`).join('')}`)
     .join('\n')
 }
-
-/** A new value of an external secret changes these lines, so that the containers are replaced as in any update. */
-const secretVersionLines = (service: ServicePlan, resolved: Resolved): string[] =>
-  [...new Set(service.externalSecrets)].flatMap((secret) => {
-    const version = resolved.secretVersionOf(service, secret)
-    return version === undefined ? [] : `SecretVersion=${secret}:${version}`
-  })
-
-/** The versions that `unitFileOf` wrote into the file, by the name of the secret. */
-export const secretVersionsOf = (file: string): ReadonlyMap<string, number> =>
-  new Map(
-    file
-      .matchAll(/^SecretVersion=([\w.-]+):(\d{1,15})$/gm)
-      .map(([, secret = '', version]) => [secret, Number(version)]),
-  )
 
 /**
  * Whether the unit file `after` changes the settings of a network in `before`. If so, all containers must leave that

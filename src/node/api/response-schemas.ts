@@ -19,7 +19,9 @@ export const machineNameField = string('The name of the machine.')
 const addressField = string('The IPv4 address of the machine.')
 export const unitNameField = string('The name of the unit, such as `web@1.service`.')
 export const silentMachinesField = strings('The names of the machines that did not answer.')
-const hashField = string('The SHA-1 of the options of the unit file, as in fleet.')
+const hashField = string(
+  'The SHA-1 of the options of the unit file, as in fleet. It also changes with a secret of the unit.',
+)
 const isTemplateField = boolean('The unit is a template, such as `web@.service`.')
 const isGlobalField = boolean('The unit runs on every eligible machine.')
 const unitCountField = integer('The number of units that are placed on the machine.')
@@ -711,6 +713,10 @@ export const storedSecretSchema = namedSchema('StoredSecret', 'A secret after it
   isValueChanged: Type.Boolean({
     description: 'False if the request had no value, or the value that the secret already had.',
   }),
+  restarting: strings('The units that the cluster now restarts with the new value.'),
+  notRestarting: strings(
+    'The healthy units that keep the earlier value, apart from instances of jobs and one-off containers.',
+  ),
 })
 export type StoredSecret = Shape<typeof storedSecretSchema>
 

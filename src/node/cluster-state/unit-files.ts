@@ -37,6 +37,8 @@ export interface UnitFile {
   readonly blobs: readonly string[]
   /** The job's name, if the unit is a job instance. */
   readonly job?: string
+  /** The unit has `WaitForAttach=true`, as the containers of `compose run` do. */
+  readonly isOneOff?: true
   readonly overlay?: OverlaySettings
   readonly hasClusterSocket?: true
   /** The names of the engine's networks that the unit creates. Absent instead of empty. */
@@ -128,6 +130,7 @@ function toUnitFile(parsed: ParseResult): UnitFile {
     ...{ image, needs, secrets, blobs },
     ...(hasPerMachineVolume && { hasPerMachineVolume }),
     ...(parsed.spec.job && { job: parsed.spec.job.job }),
+    ...(parsed.spec.waitsForAttach && { isOneOff: true }),
     ...(overlay && { overlay }),
     ...(parsed.spec.clusterSocket !== undefined && { hasClusterSocket: true }),
     ...(networks.length > 0 && { networks }),

@@ -26,6 +26,7 @@ import { QuotaAlarm } from './quota.ts'
 import { reencryptAfterCaRotations } from './secrets-encryption.ts'
 import { OverlayAndPermitController } from './services/services.ts'
 import { EndedUnits } from './units/ended-units.ts'
+import { startSecretRestarts } from './units/secret-restarts.ts'
 import { UnitStates } from './units/states.ts'
 import { UpgradeController, type UpgradeControllerOptions } from './upgrade/upgrade.ts'
 import { VotersController } from './voters/voters.ts'
@@ -159,7 +160,7 @@ export class LeaderControllers {
     this.#placement?.placementsOnOtherMachines(...args) ?? []
 
   async #start(): Promise<void> {
-    const { context, term, connections, peerPort } = this.#options
+    const { context, term, connections, peerPort, upgradeMachine, sendImageRequest } = this.#options
     const { signal } = this.#abort
     const electedMs = context.clock.monotonicMs()
     await this.#waitForOwnEntry()
@@ -203,11 +204,11 @@ export class LeaderControllers {
     })
     this.#voters = voters
     voters.start()
-    const { upgradeMachine, sendImageRequest } = this.#options
     const quorum = (): QuorumReport => voters.quorum()
     new UpgradeController({ context, leaderTerm, quorum, upgradeMachine, sendImageRequest }).start()
     new OverlayAndPermitController(context, leaderTerm).start()
     this.#options.startRollbacks(context, leaderTerm)
+    startSecretRestarts(context, leaderTerm)
     this.#options.startAutoscalers(context, leaderTerm)
     this.#options.startAlerts(context, leaderTerm, { placement, quorum })
     this.#options.startJobs(context, leaderTerm, clocks)

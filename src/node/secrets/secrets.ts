@@ -42,16 +42,24 @@ export interface SecretChange {
   readonly units: readonly string[] | undefined
   /** The Compose project that owns the secret. If omitted, the secret no longer belongs to any project. */
   readonly project?: string
-  /** Whether the secret already has this value. If so, it keeps its `changedMs`, and `compose up` restarts nothing. */
+  /** Whether the secret already has this value. If so, it keeps its `changedMs`, and restarts nothing. */
   readonly isStoredValue?: (value: Uint8Array) => Promise<boolean>
+  /** Whether a different value makes the leader restart the units of the secret. By default it does not. */
+  readonly restartsUnits?: (isNewSecret: boolean) => boolean
+}
+
+interface SavedSecret {
+  readonly record: SecretRecord
+  readonly isValueChanged: boolean
+  readonly isRestarting: boolean
 }
 
 /** Rejects with JGD_NOT_FOUND for a new secret without a value, and with JGD_TOO_MANY. */
 export async function saveSecret(
   context: Context,
   name: string,
-  { value, units: allowedUnits, project, isStoredValue }: SecretChange,
-): Promise<{ readonly record: SecretRecord; readonly isValueChanged: boolean }> {
+  { value, units: allowedUnits, project, isStoredValue, restartsUnits }: SecretChange,
+): Promise<SavedSecret> {
   const { store, clock } = context
   return decideAndCommit(store, async () => {
     const ca = await readCa(store)
@@ -64,11 +72,20 @@ export async function saveSecret(
     // The comparison comes after the read of `found`, so the guard on `found` also covers its result.
     const isValueChanged =
       value !== undefined && (found === undefined || (await isStoredValue?.(value)) !== true)
+    const isRestarting = isValueChanged && restartsUnits?.(found === undefined) === true
+    const { restartVersion, isRestartPending } = found?.value ?? {}
     const record: SecretRecord = {
       v: 1,
       name,
       sealed,
       changedMs: isValueChanged ? clock.wallMs() : (found?.value.changedMs ?? 0),
+      ...(restartVersion !== undefined && { restartVersion }),
+      ...(isRestartPending && { isRestartPending }),
+      // A counter would repeat its numbers after the secret was removed and stored again.
+      ...(isRestarting && {
+        restartVersion: Math.max(clock.wallMs(), (restartVersion ?? 0) + 1),
+        isRestartPending: true,
+      }),
       ...(patterns && { units: [...patterns] }),
       ...(project !== undefined && { project }),
     }
@@ -80,7 +97,8 @@ export async function saveSecret(
     // The guard on the CA ensures that the stored secret is encrypted for the current CA, even during a concurrent
     // rotation.
     const compare = [unchanged(secrets.key(name), found), unchanged(ca.key, ca)]
-    return { value: { record, isValueChanged }, compare, then: [secrets.put(record, name), event] }
+    const then = [secrets.put(record, name), event]
+    return { value: { record, isValueChanged, isRestarting }, compare, then }
   })
 }
 

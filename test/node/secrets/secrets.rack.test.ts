@@ -27,8 +27,8 @@ const canaryEncodings = [
 const includesCanary = (text: string): boolean =>
   canaryEncodings.some((form) => text.includes(form))
 
-const setSecret = (value: string): Promise<string> =>
-  rack.sh('n1', [jangadaPath, 'secret', 'set', 'password'], { input: value })
+const setSecret = (value: string, ...flags: string[]): Promise<string> =>
+  rack.sh('n1', [jangadaPath, 'secret', 'set', 'password', ...flags], { input: value })
 
 async function inContainer(command: string): Promise<string> {
   const [container] = (await containersOn(rack, ['n2'])).filter(
@@ -37,22 +37,23 @@ async function inContainer(command: string): Promise<string> {
   return rack.sh('n2', ['docker', 'exec', container?.id ?? '', 'sh', '-c', command])
 }
 
-await t.test('a container gets its secret, and keeps it until the unit is restarted', async (t) => {
+await t.test('a container gets its secret, and a new value restarts it', async (t) => {
   await setSecret(canary)
   const flags = '--user 1001 --secret password --secret password,type=env,target=PASSWORD'
   await client.start(unit, unitFile(onWorker, { flags }))
   await client.waitUntilUnitsRunExactlyOnce([unit])
   t.equal(await inContainer('cat /run/secrets/password'), canary)
   t.match(await inContainer('cat /proc/1/environ'), `PASSWORD=${canary}`)
-  await setSecret('another value')
+  await setSecret('another value', '--no-restart')
   t.equal(await inContainer('cat /run/secrets/password'), canary)
   await rack.sh('n1', [jangadaPath, 'restart', unit])
   await client.waitUntilUnitsRunExactlyOnce([unit])
   t.equal(await inContainer('cat /run/secrets/password'), 'another value')
-  await setSecret(canary)
-  await rack.sh('n1', [jangadaPath, 'restart', unit])
-  await client.waitUntilUnitsRunExactlyOnce([unit])
-  t.equal(await inContainer('cat /run/secrets/password'), canary)
+  t.match(await setSecret(canary), `restarts these units with the new value: ${unit}`)
+  const wait = { what: 'a container has the new value', timeoutMs: 60_000 }
+  await until(rack.clock, wait, async () =>
+    (await inContainer('cat /run/secrets/password').catch(String)) === canary ? true : undefined,
+  )
 })
 
 await t.test('a container that prints its secret does not reveal it in its state', async (t) => {

@@ -1,11 +1,22 @@
 /** Secrets in simulated clusters: which machines can read them, and what a partition changes. */
 import t from 'tap'
-import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
+import { fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { isJangadaError } from '../../../src/base/errors.ts'
+import { secrets } from '../../../src/core/records/keyspace.ts'
+import type { StoredSecret } from '../../../src/node/api/response-schemas.ts'
+import { saveSecret } from '../../../src/node/secrets/secrets.ts'
 import { startCluster, timeoutMs, votersOf } from '../../sim/helpers/cluster-helpers.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'
 import type { SimulatedMachine } from '../../sim/machine.ts'
-import { machinesRunning, request, startUnit, unitFile } from '../../sim/helpers/unit-helpers.ts'
+import {
+  machinesRunning,
+  request,
+  runningContainers,
+  setDesiredState,
+  startUnit,
+  unitFile,
+  waitUntilUnitsRunExactlyOnce,
+} from '../../sim/helpers/unit-helpers.ts'
 
 const unit = 'db.service'
 
@@ -101,3 +112,79 @@ t.test(
     t.equal(await requestSecret(cluster, machine), 'JGD_FORBIDDEN')
   },
 )
+
+t.test('a changed secret restarts its unit once, even if the leader crashes', async (t) => {
+  const cluster = await startCluster(3)
+  await request(cluster, 'PUT', '/v1/secrets/password', { value: 'hunter2' })
+  const file = unitFile('', { flags: '--secret password' })
+  await startUnit(cluster, unit, file)
+  await machineOfUnit(cluster)
+  const { machine: leader } = cluster.leader!
+  const other = cluster.machines.find((each) => each !== leader)!
+  const isPending = (): boolean => {
+    const item = cluster.leader?.store.member.store.get(secrets.key('password'))
+    return item !== undefined && secrets.read(item)?.value.isRestartPending === true
+  }
+  const context = other.process!.core!.enrol
+  const change = { value: utf8('new'), units: undefined, restartsUnits: () => true }
+  void saveSecret(context, 'password', change).catch(() => undefined)
+  t.ok(await cluster.runUntil(isPending, timeoutMs))
+  leader.crash()
+  leader.startIfStopped()
+  await cluster.runFor(10_000)
+  t.equal(mountedSecret(await machineOfUnit(cluster)), 'new')
+  t.notOk(isPending())
+  const containers = runningContainers(cluster.machines)
+  await startUnit(cluster, unit, file)
+  await cluster.runFor(2000)
+  t.same(runningContainers(cluster.machines), containers, 'the same file is still accepted')
+})
+
+t.test(
+  'a changed secret restarts no unit that is stopped, has ended, or is unsafe to restart',
+  async (t) => {
+    const cluster = await startCluster(3)
+    await request(cluster, 'PUT', '/v1/secrets/password', { value: 'hunter2' })
+    const flags = '--secret password'
+    const copies = ['web@1.service', 'web@2.service']
+    for (const name of [...copies, 'stopped.service'])
+      await startUnit(cluster, name, unitFile('', { flags }))
+    await setDesiredState(cluster, 'stopped.service', 'loaded')
+    for (const [name, service, command] of [
+      ['done', 'Restart=no', 'true'],
+      ['failed', 'Restart=no', 'false'],
+      ['remains', 'Restart=no\nRemainAfterExit=yes', 'true'],
+    ] as const) {
+      const file = unitFile('UpdateParallelism=1', { flags, service, command })
+      await startUnit(cluster, `${name}.service`, file)
+    }
+    await startUnit(cluster, 'run.service', unitFile('WaitForAttach=true', { flags }))
+    await waitUntilUnitsRunExactlyOnce(cluster, ...copies)
+    await cluster.runFor(3000)
+    const unitFiles = async () =>
+      (
+        await request<{ unitFiles: { hash: string }[] }>(cluster, 'GET', '/v1/unit-files')
+      ).unitFiles.map(({ hash }) => hash)
+    const before = await unitFiles()
+    const response = await request<StoredSecret>(cluster, 'PUT', '/v1/secrets/password', {
+      value: 'new',
+    })
+    t.same([response.restarting, response.notRestarting], [[], copies])
+    await cluster.runFor(2000)
+    t.same(await unitFiles(), before)
+  },
+)
+
+t.test('a changed secret restarts more units than one transaction can hold', async (t) => {
+  const cluster = await startCluster(3)
+  await request(cluster, 'PUT', '/v1/secrets/password', { value: 'hunter2' })
+  const file = unitFile('', { flags: '--secret password' }) + `# ${'x'.repeat(998)}\n`.repeat(120)
+  const names = Array.from({ length: 14 }, (_, at) => `app${at}.service`)
+  for (const name of names) await startUnit(cluster, name, file)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
+  const before = new Set(runningContainers(cluster.machines))
+  await request(cluster, 'PUT', '/v1/secrets/password', { value: 'new' })
+  const areReplaced = (): boolean =>
+    new Set(runningContainers(cluster.machines)).difference(before).size === names.length
+  t.ok(await cluster.runUntil(areReplaced, timeoutMs))
+})

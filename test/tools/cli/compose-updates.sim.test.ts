@@ -10,7 +10,7 @@ import { projectFiles } from '../../../src/platform/files/project-files.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { runCli } from '../../../src/tools/cli/main.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
-import { request } from '../../sim/helpers/unit-helpers.ts'
+import { request, runningContainers } from '../../sim/helpers/unit-helpers.ts'
 import { clusterInvariants } from '../../sim/invariants/all.ts'
 import { testEnvironment } from './fixture.ts'
 import { simulatedEnvironment } from './simulated-environment.ts'
@@ -349,24 +349,100 @@ t.test('"--force-recreate" follows the rules of an update', async (t) => {
   t.same([healthyVersions(), fewestHealthy()], [['v1', 'v1', 'v1'], 3])
 })
 
-t.test('a changed external secret gives its services a rolling update', async (t) => {
-  const { cluster, compose, up, fewestHealthy } = await startShop(t, pauses)
+/** Like `startShop`, and the replicas have the external secret `key` with the value `one`. */
+async function startShopWithSecret(t: Test, deploy: object, options = '', others = {}) {
+  const shop = await startShop(t, deploy, options)
+  const { cluster } = shop
   const set = (value: string) => request(cluster, 'PUT', '/v1/secrets/key', { value })
-  const values = () =>
+  const containers = () =>
     cluster.machines.flatMap(({ engine, secretFiles }) =>
-      engine.running
-        .flatMap(({ id }) => engine.specOf(id)?.HostConfig?.Mounts ?? [])
-        .map(({ Source = '' }) => secretFiles.contentAt(Source)),
+      engine.running.map(({ id }) => {
+        const [mount] = engine.specOf(id)?.HostConfig?.Mounts ?? []
+        return { engine, id, value: secretFiles.contentAt(mount?.Source ?? '') ?? '' }
+      }),
     )
-  await set('one')
+  // The agent replaces the file at each start, but a real container keeps the content that it has mounted.
+  const firstValues = new Map<string, string>()
+  const values = () =>
+    containers()
+      .map(({ id, value }) => firstValues.get(id) ?? firstValues.set(id, value).get(id)!)
+      .toSorted()
+  /** Containers that get a value beginning with `wrong` are killed. */
+  const run = async (ms: number, isDone = () => false) => {
+    for (let at = 0; at < ms && !isDone(); at += 100) {
+      await cluster.runFor(100)
+      values()
+      for (const { engine, id } of containers())
+        if (firstValues.get(id)?.startsWith('wrong') === true) engine.killContainer(id)
+    }
+  }
   const secrets = { key: { external: true } }
-  t.has(await up(web('v1', pauses, { secrets: ['key'] }), '', {}, {}, { secrets }), { code: 0 })
+  const up = (version: string, more = {}) =>
+    shop.up(web(version, deploy, { secrets: ['key'], ...more }), '', others, {}, { secrets })
   await set('one')
-  t.notMatch((await compose('up')).text, 'replaced', 'the value is the same')
-  await set('two')
-  t.same(values(), ['one', 'one', 'one'])
-  t.has(await compose('up'), { code: 0 })
+  t.has(await up('v1'), { code: 0 })
+  values()
+  const runUntilAllHave = (value: string) =>
+    run(20_000, () => values().join() === [value, value, value].join())
+  return { ...shop, up, set, values, run, runUntilAllHave }
+}
+
+t.test('a changed external secret gives its services one rolling update', async (t) => {
+  const migrate = { image: 'busybox:jangada', command: ['true'], secrets: ['key'] }
+  const shop = await startShopWithSecret(t, pauses, '', { migrate })
+  const { cluster, compose, up, set, values, run, runUntilAllHave, fewestHealthy } = shop
+  const containers = () => runningContainers(cluster.machines)
+  const migration = () => request<object>(cluster, 'GET', '/v1/units/shop-migrate@1.service')
+  const [first, { hash }] = [containers(), (await migration()) as { hash: string }]
+  await set('one')
+  await run(1000)
+  t.same(containers(), first, 'the value is the same')
+
+  t.has(await set('two'), { restarting: [1, 2, 3].map((n) => `shop-web@${n}.service`) })
+  await runUntilAllHave('two')
   t.same([values(), fewestHealthy()], [['two', 'two', 'two'], 2])
+  const second = containers()
+  t.has(await compose('up'), { code: 0 })
+  t.same(containers(), second, '"up" restarts nothing')
+  t.has(await migration(), { hash }, 'the finished service does not run again')
+
+  t.has(await up('unhealthy'), { code: 1 })
+  t.has(await compose('rollback'), { code: 0 })
+  const kept = containers().filter((each) => second.includes(each))
+  t.equal(kept.length, 2, 'a rollback keeps the replicas that the failed update has not reached')
+})
+
+for (const [options, deploy, fewest] of [
+  ['--spread', pauses, 2],
+  ['--spread', { ...pauses, restart_policy: { condition: 'any' } }, 2],
+  ['--no-spread', pauses, 2],
+  ['--spread', rollsBack, 3],
+] as const) {
+  const name = `wrong secrets pause the restart, and the right one resumes it (${options} ${JSON.stringify(deploy)})`
+  t.test(name, async (t) => {
+    const { compose, set, values, run, runUntilAllHave, fewestHealthy } = await startShopWithSecret(
+      t,
+      deploy,
+      options,
+    )
+    for (const value of ['wrong', 'wrong again']) {
+      await set(value)
+      await run(6000)
+      t.same(values(), Array(fewest).fill('one'))
+    }
+    await set('two')
+    await runUntilAllHave('two')
+    t.same([values(), fewestHealthy()], [['two', 'two', 'two'], fewest])
+    t.match((await compose('rollback')).text, 'from revision 2', 'no revision was added')
+  })
+}
+
+t.test('"down" stops services in order after their secret has changed', async (t) => {
+  const proxy = { image: 'busybox:jangada', depends_on: ['web'], secrets: ['key'] }
+  const { compose, set, run } = await startShopWithSecret(t, pauses, '', { proxy })
+  await set('two')
+  await run(1000)
+  t.match(await compose('down'), { code: 0, text: /proxy-1: stopped[^]*web-1/ })
 })
 
 t.test('"--canary" is refused while an earlier update is paused', async (t) => {

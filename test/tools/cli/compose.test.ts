@@ -229,7 +229,7 @@ t.test('"up --force-recreate" replaces a service that has not changed', async (t
 
 const withLabel = (value: string): string => `\nnetworks: {default: {labels: {a: ${value}}}}`
 
-t.test('"up" replaces only the services whose external secret or config has changed', async (t) => {
+t.test('"secret set" restarts only the services with that external secret or config', async (t) => {
   const { write, compose, jangada } = await setUpShop(t)
   const set = async (name: string, value: string) =>
     (await jangada(`secret set ${name}`, { terminal: pipedTerminal(value) })).out
@@ -245,20 +245,15 @@ t.test('"up" replaces only the services whose external secret or config has chan
   t.equal(await set('rules', 'one'), 'Secret rules already has this value\n')
   t.same(await replaced(), [])
 
-  t.match(
-    await set('api-key', 'two'),
-    /earlier value: shop-web@1\.service\nnext: .*: jangada compose -p shop up\n$/,
-  )
-  t.same(await replaced(), ['web-1'])
-  await set('rules', 'two')
-  t.same(await replaced(), ['proxy-1'])
+  t.match(await set('api-key', 'two'), /restarts .*: shop-web@1\.service\n/)
+  t.match(await set('rules', 'two'), /restarts .*: shop-proxy@1\.service\n/)
+  t.same(await replaced(), [], '"up" does not restart them again')
   await compose('up --force-recreate')
   t.same(await replaced(), [])
 
   await jangada('secret rm api-key --force')
   t.same(await replaced(), [], 'a new container could not start without the secret')
-  await set('api-key', 'three')
-  t.same(await replaced(), ['web-1'])
+  t.match(await set('api-key', 'three'), /restarts .*: shop-web@1\.service\n/)
 })
 
 t.test('"up SERVICE" refuses to change a network that another service uses', async (t) => {

@@ -112,7 +112,11 @@ t.test('a unit may use a secret only if the patterns of the secret match its nam
   t.match(await submit('api-2.service'), { status: 201 })
   node.store.put(placement('api-1.service', ids.n2))
   node.store.put(putUnitState(node, 'api-1.service', ids.n2))
+  await node.ask('POST', '/v1/units/api-1.service/state', { desired: 'launched' })
   t.match(await jangada('secret set key', piped('new')), {
+    out: /^Secret key stored\n.*restarts .*: api-1\.service\nnext: .* jangada units\n$/,
+  })
+  t.match(await jangada('secret set key --no-restart', piped('newer')), {
     out: /^Secret key stored\n.*value: api-1\.service\nnext: .* jangada restart api-1\.service\n$/,
   })
   t.equal((await submit('other.service')).status, 403, 'a new value keeps the patterns')

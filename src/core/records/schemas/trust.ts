@@ -198,6 +198,10 @@ export const secretSchema = Type.Object({
   v: version,
   name: text,
   changedMs: timeMs,
+  /** Grows with each change that restarts units, and is part of their hashes. It is not derived from the value. */
+  restartVersion: Type.Optional(timeMs),
+  /** The leader has not yet given the units their hashes for `restartVersion`. */
+  isRestartPending: Type.Optional(Type.Literal(true)),
   /** Patterns of the units that may use the secret, as in `tokenSchema`. If absent, every unit may use it. */
   units: Type.Optional(Type.Array(text, { minItems: 1, maxItems: 64 })),
   /** The project that has stored the secret. The secret is deleted when no revision of the project uses it. */

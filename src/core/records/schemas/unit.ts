@@ -13,13 +13,13 @@ const finalStateSchema = Type.Object({
 })
 export type FinalStateRecord = Type.Static<typeof finalStateSchema>
 
-/** `/jangada/units/NAME`. Only `desired` and `ended` ever change. */
+/** `/jangada/units/NAME`. Only `desired`, `ended` and, for a changed secret, `hash` ever change. */
 export const unitSchema = Type.Object({
   v: version,
   name: text,
   /** The unit file as it was submitted. */
   file: Type.String({ maxLength: 262_144 }),
-  /** SHA-1 of the options in fleet's serialization, in hex. */
+  /** SHA-1 of the options in fleet's serialization, in hex. `hashWithSecrets` adds changed secrets to it. */
   hash: text,
   desired: Type.Union([Type.Literal('inactive'), Type.Literal('loaded'), Type.Literal('launched')]),
   submittedMs: timeMs,

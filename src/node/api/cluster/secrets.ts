@@ -4,11 +4,13 @@ import { fromBase64, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { jobs, projects, schedules, secrets } from '../../../core/records/keyspace.ts'
 import { secretBytesMax, type SecretRecord } from '../../../core/records/schemas/trust.ts'
+import { chooseUnitsToRestart } from '../../../core/rollout/secret-restarts.ts'
 import { parseUnitPattern } from '../../../core/trust/token-limits.ts'
 import { isSecretName } from '../../../core/units/secret-uses.ts'
-import { readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
+import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readRecord } from '../../cluster-state/record-access.ts'
+import { secretConsumersOf } from '../../cluster-state/secret-consumers.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { deleteSecret, saveSecret } from '../../secrets/secrets.ts'
 import { type SecretRow, type StoredSecret, storedSecretSchema } from '../response-schemas.ts'
@@ -40,6 +42,12 @@ const secretSchema = Type.Object({
       description:
         'Patterns of the units that may use the secret, as for tokens. If absent, an existing ' +
         'secret keeps its patterns, and a new secret is available to all units.',
+    }),
+  ),
+  restart: Type.Optional(
+    Type.Boolean({
+      description:
+        'Whether a different value restarts the units that use the secret. The default is true.',
     }),
   ),
 })
@@ -106,14 +114,25 @@ async function storeSecret(
   name: string,
   body: SecretBody,
 ): Promise<StoredSecret> {
-  const { record, isValueChanged } = await saveSecret(context, name, {
-    value: valueOf(body),
-    units: body.allowed?.map(patternOf),
-    // If no voter can compare the values, the secret counts as changed. At worst, that causes a needless update.
-    isStoredValue: (value) =>
-      context.secretMatches({ name, value, isFromAdmin: true }).catch(() => false),
+  const [value, units] = [valueOf(body), body.allowed?.map(patternOf)]
+  const records = await readClusterWithFiles(context, 'linearizable')
+  const consumers = secretConsumersOf(records, name)
+  const serving = new Set(consumers.flatMap((each) => (each.isServing ? each.name : [])))
+  const { record, isValueChanged, isRestarting } = await saveSecret(context, name, {
+    value,
+    units,
+    // The request fails if no voter can compare the values, because the same value must not restart anything.
+    isStoredValue: (bytes) => context.secretMatches({ name, value: bytes, isFromAdmin: true }),
+    // Units that wait for a new secret start by themselves. Others may still run with a value that was removed.
+    restartsUnits: (isNewSecret) => body.restart !== false && (!isNewSecret || serving.size > 0),
   })
-  return { ...rowOf(record, await readSecretConsumers(context)), isValueChanged }
+  const restarting = isRestarting ? chooseUnitsToRestart(consumers).toSorted() : []
+  return {
+    ...rowOf(record, await readSecretConsumers(context, records)),
+    isValueChanged,
+    restarting,
+    notRestarting: isValueChanged ? [...serving.difference(new Set(restarting))] : [],
+  }
 }
 
 function requireSecretName(name: string): void {
@@ -157,9 +176,12 @@ async function requireUnused(context: ApiContext, name: string): Promise<void> {
 
 type ConsumersOf = (secret: string) => Pick<SecretRow, 'units' | 'keptFor'>
 
-async function readSecretConsumers(context: ApiContext): Promise<ConsumersOf> {
+async function readSecretConsumers(
+  context: ApiContext,
+  records?: ClusterRecords,
+): Promise<ConsumersOf> {
   const { store } = context
-  const { units } = await readClusterWithFiles(context, 'linearizable')
+  const { units } = records ?? (await readClusterWithFiles(context, 'linearizable'))
   const unitsOf = consumersBySecret(
     [...units.values()].map((unit) => [unit.name, unitFileOf(unit).secrets]),
   )

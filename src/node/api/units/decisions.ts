@@ -29,6 +29,7 @@ import {
   readRecord,
   unchanged,
 } from '../../cluster-state/record-access.ts'
+import { hashWithSecrets } from '../../cluster-state/secret-consumers.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { UnitChangeResponse } from '../response-schemas.ts'
 import type { StoreContext } from '../context.ts'
@@ -162,8 +163,8 @@ export function parseNewFile(
 }
 
 /**
- * Whether the unit's content has this hash. An older binary may have computed the record's hash differently. The
- * record keeps that hash, so that the difference does not cause containers to be replaced.
+ * Whether the unit's content has this hash. The record's hash may include changed secrets, or an older binary may have
+ * computed it differently. The record keeps that hash, so that the difference does not cause containers to be replaced.
  */
 export function hasContent({ hash, file }: UnitRecord, otherHash: string): boolean {
   if (hash === otherHash) return true
@@ -218,8 +219,8 @@ export async function decideNew(
   const mayRunOnHost =
     permissions.mayUseHostUnits && submitter?.mayUseHostUnits !== false && areHostUnitsAllowed
   if (kind === 'template' && desired !== 'inactive') throw templateCannotRunError(name)
+  const usedSecrets = kind !== 'template' && spec.runsAs === 'container' ? spec.secrets : []
   const submittedMs = context.clock.wallMs()
-  const { text } = source
   const acceptedLevel = binaryFeatureLevel
   const isRestricted = !permissions.mayUseHostUnits || permissions.limits !== undefined
   // A stored file keeps its submitter, for example when an administrator rolls a global service back.
@@ -227,8 +228,8 @@ export async function decideNew(
   const record: UnitRecord = {
     v: 1,
     name,
-    file: text,
-    hash,
+    file: source.text,
+    hash: await hashWithSecrets(context.store, hash, usedSecrets),
     desired,
     submittedMs,
     acceptedLevel,

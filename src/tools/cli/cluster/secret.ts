@@ -1,10 +1,10 @@
 import { concat, toBase64, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
-import type { SecretRow, UnitRow } from '../../../node/api/response-schemas.ts'
+import type { SecretRow, StoredSecret } from '../../../node/api/response-schemas.ts'
 import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
 import { interruptedCode } from '../environment.ts'
 import { agoText } from '../format.ts'
-import { type NodeClient, openNode } from '../node-client.ts'
+import { openNode } from '../node-client.ts'
 import { tableOptions, text, repeatableText } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import { prompt } from './prompt.ts'
@@ -32,6 +32,11 @@ const set = defineCommand({
         units: repeatableText(
           'Pattern of the units that may use the secret; repeatable; default: every unit',
         ),
+        restart: {
+          type: 'boolean',
+          default: true,
+          describe: 'Restart the units that use the secret; --no-restart only stores the value',
+        },
       })
       .example([
         ['$0 secret set db-password', 'Asks for the value'],
@@ -40,63 +45,50 @@ const set = defineCommand({
       ])
       .epilogue(
         'A unit uses the secret with "--secret NAME" in its "docker run" line, and reads it from ' +
-          '/run/secrets/NAME. Running units keep the earlier value until they start again. The next ' +
-          '"compose up" updates the services that use the secret. The cluster stores the value encrypted and never shows it.',
+          '/run/secrets/NAME. A different value restarts the running units that use the secret, as a rolling update ' +
+          'with their own update settings. The cluster stores the value encrypted and never shows it.',
       ),
   handler: async (args) => {
-    const { environment, name, file, units: allowed, json, setExitCode } = args
+    const { environment, name, file, units: allowed, restart, json, setExitCode } = args
     const value = await readValue(args, name, file)
     if (value === undefined) {
       setExitCode(interruptedCode)
       return
     }
-    const body = { value: toBase64(value), encoding: 'base64', allowed } as const
-    const node = openNode(args)
-    const row = await node.setSecret(name, body)
+    const body = { value: toBase64(value), encoding: 'base64', allowed, restart } as const
+    const row = await openNode(args).setSecret(name, body)
     // A node of an earlier release does not send this field.
     const isValueChanged = (row as Partial<typeof row>).isValueChanged ?? true
     if (json) printJson(environment, row)
     else if (!isValueChanged) environment.printLines([`Secret ${name} already has this value`])
     else {
       environment.printLines([`Secret ${name} stored`])
-      environment.printLines(await nextSteps(node, row))
+      environment.printLines(nextSteps(row))
     }
   },
 })
 
-/** Names the running units that still have the earlier value, and the commands that give them the new one. */
-async function nextSteps(node: NodeClient, { name, units: users }: SecretRow): Promise<string[]> {
-  if (users.length === 0) return [`next: add "--secret ${name}" to the "docker run" line of a unit`]
-  const usesSecret = new Set(users)
-  const { units } = await node.listUnits()
-  const rows = units.filter((row) => usesSecret.has(row.name) && mayHaveContainer(row))
-  if (rows.length === 0) return ['Its units get the value when they start']
-  const running = new Set(rows.map((row) => row.name))
-  const { projects } = await node.listProjects()
-  const outdated = projects.filter((project) => project.units.some((row) => running.has(row.name)))
-  const inProjects = new Set(outdated.flatMap((project) => project.units.map((row) => row.name)))
-  // A restart would throw away the work of a job's instance. The job's next instances get the new value.
-  const restartable = new Set(rows.flatMap((row) => (row.job === undefined ? row.name : [])))
-  const others = [...restartable.difference(inProjects)]
-  return [
-    `These units still run with the earlier value: ${[...running].join(' ')}`,
-    ...outdated.map(
-      (project) =>
-        `next: in the directory of the Compose file, run: jangada compose -p ${project.name} up`,
-    ),
-    ...(others.length === 0
-      ? []
-      : [
-          `next: for a restart of one unit after the other, run: jangada restart ${others.join(' ')}`,
-        ]),
-  ]
+/** Names the units that restart, and the units that keep the earlier value. */
+function nextSteps(row: StoredSecret): string[] {
+  const { name, units } = row
+  if (units.length === 0) return [`next: add "--secret ${name}" to the "docker run" line of a unit`]
+  // A node of an earlier release does not send these fields.
+  const { restarting = [], notRestarting = [] } = row as Partial<StoredSecret>
+  const lines = []
+  if (restarting.length > 0) {
+    lines.push(
+      `The cluster restarts these units with the new value: ${restarting.join(' ')}`,
+      'next: to see the progress, or why a restart has paused, run: jangada units',
+    )
+  }
+  if (notRestarting.length > 0) {
+    lines.push(
+      `These units keep running with the earlier value: ${notRestarting.join(' ')}`,
+      `next: for a restart of one unit after the other, run: jangada restart ${notRestarting.join(' ')}`,
+    )
+  }
+  return lines.length > 0 ? lines : ['Its units get the value when they start']
 }
-
-/** The old container of an update runs in the state `activating`. */
-const mayHaveContainer = ({ containerId, active, sub }: UnitRow): boolean =>
-  containerId !== undefined &&
-  ['active', 'activating', 'unknown'].includes(active) &&
-  !['exited', 'auto-restart'].includes(sub)
 
 /**
  * The exact bytes of the file or of standard input. A user at a terminal is asked for the value. Undefined

@@ -12,12 +12,7 @@ import type {
   ServicePlan,
 } from '../../../core/compose/plan.ts'
 import { isPrivilegedService } from '../../../core/compose/project.ts'
-import {
-  placeholders,
-  type Resolved,
-  secretVersionsOf,
-  unitFileOf,
-} from '../../../core/compose/unit-file.ts'
+import { placeholders, type Resolved, unitFileOf } from '../../../core/compose/unit-file.ts'
 import type { BuildLine, ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
 import type { PackedBlob, ProjectFiles } from '../../../ports/files/blobs.ts'
 import { usageError } from '../command.ts'
@@ -84,7 +79,6 @@ export async function prepareServices(
   const resolved: Resolved = {
     digestOf: (mount) => digests.get(mount) ?? '',
     secretNameOf: (secret) => secretNames.get(secret) ?? '',
-    secretVersionOf: await createSecretVersionResolver(services, options),
     imageOf: ({ service }) => builds.get(service)?.image ?? '',
     machineIdsOf,
   }
@@ -117,23 +111,6 @@ async function createMachineResolver(
   throw new JangadaError('JGD_COMPOSE_INVALID', problemText({ ...unknownMachine.at, reason }), {
     hint: 'jangada machines',
   })
-}
-
-/**
- * The version of an external secret is the time of its last change. A secret that was deleted keeps its deployed
- * version, because new containers could not start without it.
- */
-async function createSecretVersionResolver(
-  services: readonly ServicePlan[],
-  { node, current }: PrepareOptions,
-): Promise<Resolved['secretVersionOf']> {
-  const isNeeded = services.some(({ externalSecrets }) => externalSecrets.length > 0)
-  const { secrets } = isNeeded ? await node.listSecrets() : { secrets: [] }
-  const stored = new Map(secrets.map(({ name, changedMs }) => [name, changedMs]))
-  return (service, secret) => {
-    const deployed = current.find(({ name }) => name === service.name)
-    return stored.get(secret) ?? secretVersionsOf(deployed?.file ?? '').get(secret)
-  }
 }
 
 async function packMount(

@@ -230,14 +230,22 @@ async function stopDependents(
     throw error
   })
   const stages = stopOrder(project, services)
+  const hashOf = (file: string): string => unitHash(parseOptions(file).options)
+  const fileHashes = new Map<string, string>()
   // A unit whose file was replaced by hand no longer belongs to the project, and keeps running.
   const unitsOf: StopPlan['unitsOf'] = async (stage) => {
     const { unitFiles } = await node.listUnitFiles()
     const files = stage.flatMap((service) => [...filesOfService(project, service)])
-    return files.flatMap(([unit, file]) => {
+    const own: string[] = []
+    for (const [unit, file] of files) {
       const hash = unitFiles.find(({ name }) => name === unit)?.hash
-      return hash === unitHash(parseOptions(file).options) ? unit : []
-    })
+      if (hash === undefined) continue
+      // A changed secret changes the hash of a unit, but not its file.
+      if (hash !== hashOf(file) && !fileHashes.has(hash))
+        fileHashes.set(hash, hashOf((await node.getUnit(unit)).file))
+      if ((fileHashes.get(hash) ?? hash) === hashOf(file)) own.push(unit)
+    }
+    return own
   }
   const plan = { stages: stages.slice(0, -1), later: stages.at(-1) ?? [], unitsOf }
   return stopInStages(args, node, project, plan)

@@ -595,7 +595,7 @@ export interface DeployedUnit {
   name: string
   /** The name of the service. */
   service: string
-  /** The SHA-1 of the options of the unit file, as in fleet. */
+  /** The SHA-1 of the options of the unit file, as in fleet. It also changes with a secret of the unit. */
   hash: string
   /** `started`: the unit was stopped or had failed, and its file is the same. */
   change: 'created' | 'replaced' | 'started' | 'none' | 'removed'
@@ -2272,7 +2272,7 @@ export interface ProjectRow {
     image?: string
     /** The name of the job, if the unit is a job instance. */
     job?: string
-    /** The SHA-1 of the options of the unit file, as in fleet. */
+    /** The SHA-1 of the options of the unit file, as in fleet. It also changes with a secret of the unit. */
     hash: string
     /** How many times the machine has restarted the unit. */
     restarts: number
@@ -2398,7 +2398,7 @@ export interface PublicUnitRow {
   image?: string
   /** The name of the job, if the unit is a job instance. */
   job?: string
-  /** The SHA-1 of the options of the unit file, as in fleet. */
+  /** The SHA-1 of the options of the unit file, as in fleet. It also changes with a secret of the unit. */
   hash: string
   /** How many times the machine has restarted the unit. */
   restarts: number
@@ -2869,6 +2869,8 @@ export interface SetSecretRequest {
    * @minItems 1
    */
   allowed?: readonly string[]
+  /** Whether a different value restarts the units that use the secret. The default is true. */
+  restart?: boolean
 }
 
 export interface SetUnitStateRequest {
@@ -3028,6 +3030,10 @@ export interface StoredSecret {
   keptFor: readonly string[]
   /** False if the request had no value, or the value that the secret already had. */
   isValueChanged: boolean
+  /** The units that the cluster now restarts with the new value. */
+  restarting: readonly string[]
+  /** The healthy units that keep the earlier value, apart from instances of jobs and one-off containers. */
+  notRestarting: readonly string[]
 }
 
 export interface SubmitUnitRequest {
@@ -3144,7 +3150,7 @@ export interface UnitChangeResponse {
   name: string
   /** `inactive`: only submitted. `loaded`: placed on a machine. `launched`: started. */
   desired: DesiredState
-  /** The SHA-1 of the options of the unit file, as in fleet. */
+  /** The SHA-1 of the options of the unit file, as in fleet. It also changes with a secret of the unit. */
   hash: string
   /** The unit did not exist before. */
   created: boolean
@@ -3160,7 +3166,7 @@ export interface UnitChangeResponse {
 export interface UnitFileRow {
   /** The name of the unit, such as `web@1.service`. */
   name: string
-  /** The SHA-1 of the options of the unit file, as in fleet. */
+  /** The SHA-1 of the options of the unit file, as in fleet. It also changes with a secret of the unit. */
   hash: string
   /** `inactive`: only submitted. `loaded`: placed on a machine. `launched`: started. */
   desired: DesiredState
@@ -3204,7 +3210,7 @@ export interface UnitResponse {
   name: string
   /** The unit file as it was submitted. */
   file: string
-  /** The SHA-1 of the options of the unit file, as in fleet. */
+  /** The SHA-1 of the options of the unit file, as in fleet. It also changes with a secret of the unit. */
   hash: string
   /** `inactive`: only submitted. `loaded`: placed on a machine. `launched`: started. */
   desired: DesiredState
@@ -3244,7 +3250,7 @@ export interface UnitRow {
   image?: string
   /** The name of the job, if the unit is a job instance. */
   job?: string
-  /** The SHA-1 of the options of the unit file, as in fleet. */
+  /** The SHA-1 of the options of the unit file, as in fleet. It also changes with a secret of the unit. */
   hash: string
   /** How many times the machine has restarted the unit. */
   restarts: number

@@ -1,0 +1,70 @@
+/** The units that use a secret, and the hashes that make their machines replace the containers. */
+import { toHex, utf8 } from '../../base/encoding/bytes.ts'
+import { sha1 } from '../../base/encoding/sha1.ts'
+import { hasHealthyContainer } from '../../core/network/serving.ts'
+import { secrets } from '../../core/records/keyspace.ts'
+import type { PlacementRecord, UnitRecord } from '../../core/records/schemas/unit.ts'
+import type { SecretConsumer } from '../../core/rollout/secret-restarts.ts'
+import type { ClusterRecords } from './cluster-records.ts'
+import { readLocalRecord, type RecordReader } from './record-access.ts'
+import { unitFileOf } from './unit-files.ts'
+
+/**
+ * The `hash` for the record of a unit: the hash of its file, combined with the `restartVersion` of each secret that has
+ * one. Deployments use it too, so that a rollback or a new replica gets the hash of the containers that already run.
+ */
+export async function hashWithSecrets(
+  store: RecordReader,
+  fileHash: string,
+  names: readonly string[],
+): Promise<string> {
+  const lines = [fileHash]
+  for (const name of names) {
+    const version = (await readLocalRecord(store, secrets, name))?.value.restartVersion
+    if (version !== undefined) lines.push(`${name}:${version}`)
+  }
+  return lines.length === 1 ? fileHash : toHex(sha1(utf8(lines.join('\n'))))
+}
+
+/** Instances of jobs and one-off containers are left out, because a restart would throw away their work. */
+export function secretConsumersOf(records: ClusterRecords, secret: string): SecretConsumer[] {
+  const consumers = [...records.units.values()].filter((unit) => {
+    const { secrets: names, job, isOneOff } = unitFileOf(unit)
+    return unit.desired === 'launched' && names.includes(secret) && job === undefined && !isOneOff
+  })
+  if (consumers.length === 0) return []
+  const placements = Map.groupBy(
+    records.placements.map(({ value }) => value),
+    ({ unit }) => unit,
+  )
+  return consumers.map((unit) => consumerOf(records, unit, placements.get(unit.name) ?? []))
+}
+
+function consumerOf(
+  records: ClusterRecords,
+  unit: UnitRecord,
+  placements: readonly PlacementRecord[],
+): SecretConsumer {
+  const { name, hash } = unit
+  const { update, isGlobal } = unitFileOf(unit)
+  const states = placements.flatMap(({ machine }) => records.states.get(`${machine}/${name}`) ?? [])
+  const serving = states.filter(hasHealthyContainer)
+  const crash = records.crashes.get(name)
+  const results = [
+    ...[unit, ...placements].flatMap(({ ended }) => ended?.active ?? []),
+    ...(crash?.hash === hash && crash.startLimitHit ? ['failed'] : []),
+    // The leader records an exit only after a delay, and never with `RemainAfterExit=`.
+    ...states.flatMap(({ active, sub, containerId }) => {
+      if (sub === 'exited') return 'inactive'
+      return containerId !== '' && (active === 'inactive' || active === 'failed') ? active : []
+    }),
+  ]
+  return {
+    name,
+    hasRollingUpdate: update !== undefined,
+    copies: isGlobal ? Math.max(1, placements.length) : 1,
+    ended: results.includes('inactive') ? 'completed' : results.length > 0 ? 'failed' : undefined,
+    isServing: serving.length > 0,
+    isUpdating: serving.some(({ active }) => active !== 'active' && active !== 'unknown'),
+  }
+}
