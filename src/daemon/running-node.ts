@@ -572,7 +572,7 @@ export class RunningNode {
       stateDiskSpace: () => readDiskSpace(this.#config.stateDirectory),
       foreignDhcpServer: () => this.#bootService?.foreignServer(),
       bootAddresses: () => this.#bootLinks.flatMap((name) => findLink(name)?.address ?? []),
-      dhcpSubnets: () => dhcpSubnetsOf(this.#bootLinks, this.#networkOf, this.#bootService),
+      dhcpSubnets: () => this.#dhcpSubnets(),
       heartbeats: core.heartbeatTransport(),
       jobReports: core.jobs,
       fetchSecret: (request) => core.fetchSecret(request),
@@ -588,6 +588,11 @@ export class RunningNode {
     agent.start()
     const [{ metrics }, { signal }] = [metricsRegistry, this.#stopController]
     this.#logs.start({ runs: agent.runs, machineName: this.#name, disk, metrics, signal })
+  }
+
+  #dhcpSubnets(): ReturnType<typeof dhcpSubnetsOf> {
+    const links = this.#bootLinks.flatMap((name) => findLink(name) ?? [])
+    return dhcpSubnetsOf(links, this.#networkOf, this.#bootService)
   }
 
   /** Copies the system images from other nodes, and stores the running image in this machine's boot slots. */

@@ -11,7 +11,7 @@ import type { Bootd } from '../../node/boot/bootd.ts'
 import { readDefaultGateways } from '../../platform/network/routes.ts'
 import { sleep, type Clock } from '../../ports/clock.ts'
 import type { Host } from '../../ports/host/host.ts'
-import { findLink } from './machine.ts'
+import type { Link } from '../../ports/network/datagrams.ts'
 
 /** The gateway and the name servers can change with a new DHCP lease, or when an administrator edits a file. */
 const readEveryMs = 30_000
@@ -68,17 +68,16 @@ export function pollGatewaysAndNameServers(
 
 /** The subnets of these boot links, in the format of the machine's record. */
 export const dhcpSubnetsOf = (
-  links: readonly string[],
+  links: readonly Pick<Link, 'name' | 'address' | 'prefixLength'>[],
   networkOf: (link: string) => NodeNetwork,
   bootd: Pick<Bootd, 'otherServerOn'> | undefined,
 ): readonly DhcpSubnetRecord[] =>
-  links.flatMap((name) => {
-    const link = findLink(name)
-    const address = parseIpv4(link?.address ?? '')
-    if (link === undefined || address === undefined) return []
+  links.flatMap((link) => {
+    const address = parseIpv4(link.address)
+    if (address === undefined) return []
     const subnet = { address, prefixLength: link.prefixLength }
-    const { router, nameServers } = networkOf(name)
-    const otherServer = bootd?.otherServerOn(name)
+    const { router, nameServers } = networkOf(link.name)
+    const otherServer = bootd?.otherServerOn(link.name)
     return {
       subnet: formatSubnet(subnet),
       ...(router !== undefined && isHostIn(subnet, router) && { router: formatIpv4(router) }),

@@ -546,3 +546,14 @@ t.test('specifiers in a description are expanded', async (t) => {
   t.equal(description('%p number %i, 5%%', 'web@3.service'), 'web number 3, 5%')
   t.equal(description('on %H, 100 % of %h', 'web.service'), 'on %H, 100 % of %h')
 })
+
+t.test('an inline seccomp profile needs the feature `projects`', async (t) => {
+  const featuresOf = (profile: string): unknown => {
+    const text = `[Service]\nExecStart=docker run --security-opt seccomp=${profile} busybox`
+    const parsed = parseContainerUnit('web.service', text, { isNew: true })
+    return parsed.ok && parsed.features
+  }
+  t.same(featuresOf('{}'), ['projects'])
+  t.same(featuresOf('unconfined'), [])
+  t.same(featuresOf('/etc/profile.json'), [])
+})

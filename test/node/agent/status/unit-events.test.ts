@@ -100,6 +100,24 @@ t.test('data in an anonymous volume is reported once, before it is lost', async 
   t.equal(reported.length, 1)
 })
 
+t.test('the anonymous volume of a "compose run" container is not reported', async (t) => {
+  const fixture = new AgentFixture()
+  const unit = 'db-run.service'
+  const start = 'ExecStart=/usr/bin/docker run -v /var/lib/db busybox:jangada sleep 100000'
+  fixture.place(unit, [start, '[X-Fleet]', 'WaitForAttach=true'])
+  fixture.engine.attach = () => Promise.resolve({} as never)
+  fixture.agent.start()
+  await fixture.time.runFor(5000)
+  const client = fixture.agent.exec.run(
+    { unit, session: '0'.repeat(32) },
+    new AbortController().signal,
+  )
+  await fixture.time.runUntilSettled(client.next(), 60_000)
+  await fixture.untilState(unit, 'active/running')
+  await fixture.time.runFor(10_000)
+  t.same(await kindsOf(fixture), [])
+})
+
 t.test('a unit that failed permanently is reported once', async (t) => {
   const { fixture, id } = await startUnit(['Restart=no'])
   fixture.engine.killContainer(id)
