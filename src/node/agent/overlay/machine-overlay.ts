@@ -1,6 +1,6 @@
 /**
  * Keeps the kernel's routing and firewall tables for the overlay (the network between containers on different machines)
- * up to date, and answers the DNS queries of this machine's containers. It does nothing until the leader has given the
+ * up to date, and answers the DNS queries of this machine's containers. It changes nothing until the leader has given the
  * machine a subnet. Without contact to the cluster, it keeps the last known tables and names.
  */
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
@@ -9,15 +9,23 @@ import type { MachineId } from '../../../base/ids.ts'
 import { portKey } from '../../../base/network/overlay.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import { NameTable } from '../../../core/network/names.ts'
+import { assignSubnets } from '../../../core/network/subnets.ts'
 import { findOverlaps, tablesFor } from '../../../core/network/tables.ts'
-import { endpoints, machines, overlaySubnets } from '../../../core/records/keyspace.ts'
+import {
+  clusterSettings,
+  endpoints,
+  machines,
+  overlaySubnets,
+} from '../../../core/records/keyspace.ts'
 import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import type { EncryptionRecord, EndpointRecord } from '../../../core/records/schemas/service.ts'
+import { defaults } from '../../../core/records/settings.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { Entropy } from '../../../ports/entropy.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { OverlayDevice } from '../../../ports/network/overlay.ts'
 import { follow } from '../../cluster-state/follow.ts'
+import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import { RecordView } from '../../cluster-state/record-view.ts'
 import type { StoreAccess } from '../../replica/store-access.ts'
 
@@ -29,6 +37,8 @@ const applyEveryMs = 50
  * A machine without WireGuard tries again after this time, because an operator may have installed WireGuard meanwhile.
  */
 const encryptionRetryMs = 30_000
+
+const notReadyYet = 'this machine is still joining it'
 
 export interface MachineOverlayOptions {
   readonly machineId: MachineId
@@ -78,10 +88,7 @@ export class MachineOverlay {
   #encryptionDueMs = -Infinity
   /** The last reported failure. */
   #failure: string | undefined
-  #status: OverlayStatus = {
-    kind: 'waiting',
-    reason: 'this machine has no subnet yet. If that lasts, widen the setting overlay-range',
-  }
+  #status: OverlayStatus = { kind: 'waiting', reason: notReadyYet }
 
   constructor(options: MachineOverlayOptions) {
     this.#options = options
@@ -108,11 +115,12 @@ export class MachineOverlay {
 
   async #update(): Promise<void> {
     const { machineId, facts, clock, log, signal, onEvent } = this.#options
-    if (signal.aborted || this.#subnets.get(machineId) === undefined) return
+    if (signal.aborted || this.#subnets.items.size === 0) return
     if (!this.#isWatchingRecords) void this.#watchRecordsAndCheck()
     if (this.#machines.revision === undefined || this.#endpoints.revision === undefined) return
     try {
-      await this.#apply()
+      if (this.#subnets.get(machineId) === undefined) await this.#explainMissingSubnet()
+      else await this.#apply()
       this.#failure = undefined
     } catch (error) {
       const reason = describeError(error)
@@ -127,6 +135,26 @@ export class MachineOverlay {
       this.#failure = reason
     }
     await sleep(clock, applyEveryMs, signal)
+  }
+
+  /** Applies the leader's rule, to tell a full range from a subnet that the leader has not written yet. */
+  async #explainMissingSubnet(): Promise<void> {
+    const { machineId, store } = this.#options
+    // If the store does not answer, the next periodic check tries again.
+    const settings = await readLocalRecord(store, clusterSettings, 'cluster').catch(() => undefined)
+    if (settings === undefined || this.#machines.get(machineId) === undefined) return
+    const range = settings.value.overlayRange ?? defaults.overlayRange
+    const current = new Map(this.#subnets.values.map(({ machine, subnet }) => [machine, subnet]))
+    const subnets = assignSubnets({
+      range,
+      machines: this.#machines.values,
+      current,
+      inUse: new Set(),
+    })
+    const reason = subnets.has(machineId)
+      ? notReadyYet
+      : `${range} has no free subnet for this machine. Widen the range with "jangada settings overlay-range=…"`
+    this.#status = { kind: 'waiting', reason }
   }
 
   async #watchRecordsAndCheck(): Promise<void> {

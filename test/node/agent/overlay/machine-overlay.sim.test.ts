@@ -1,0 +1,46 @@
+/** What a unit's state says while its machine has no subnet of the overlay. */
+import t from 'tap'
+import { SimulatedCluster } from '../../../sim/cluster.ts'
+import { timeoutMs } from '../../../sim/helpers/cluster-helpers.ts'
+import { machinesRunning, request, startUnit, unitFile } from '../../../sim/helpers/unit-helpers.ts'
+import { clusterInvariants } from '../../../sim/invariants/all.ts'
+
+/** Starts a unit in the overlay on five machines, and records all messages of its states. */
+async function startInRange(range: string) {
+  const messages = new Set<string>()
+  const recordMessages = (): void => {
+    for (const { process } of cluster.machines)
+      for (const { message = '' } of process?.agent?.unitStates() ?? []) messages.add(message)
+  }
+  const cluster: SimulatedCluster = new SimulatedCluster({
+    seed: 1,
+    shape: { machines: 5, voters: 3 },
+    invariants: [...clusterInvariants, () => ({ name: 'messages', always: recordMessages })],
+  })
+  const setRange = (value: string) =>
+    request(cluster, 'PATCH', '/v1/settings', { settings: { 'overlay-range': value } })
+  const runsOn = (count: number) =>
+    cluster.runUntil(() => machinesRunning(cluster, 'web.service').length === count, timeoutMs)
+  if (!(await cluster.start())) throw new Error('the cluster did not start')
+  // The leader raises the feature level meanwhile.
+  await cluster.runFor(3000)
+  await setRange(range)
+  await startUnit(cluster, 'web.service', unitFile('Global=true\nOverlayNetwork=shop:web'))
+  return { cluster, setRange, runsOn, allMessages: () => [...messages].join('\n') }
+}
+
+t.test('the first unit in the overlay waits for a subnet without advice', async (t) => {
+  const { runsOn, allMessages } = await startInRange('10.192.0.0/19')
+  t.ok(await runsOn(5))
+  t.match(allMessages(), 'it waits for the overlay network')
+  t.notMatch(allMessages(), 'overlay-range')
+})
+
+t.test('a unit asks for a wider range if no subnet is left for its machine', async (t) => {
+  const { cluster, setRange, runsOn, allMessages } = await startInRange('10.192.0.0/20')
+  t.ok(await runsOn(4))
+  await cluster.runFor(3000)
+  t.match(allMessages(), '10.192.0.0/20 has no free subnet for this machine. Widen')
+  await setRange('10.192.0.0/19')
+  t.ok(await runsOn(5))
+})
