@@ -145,6 +145,12 @@ export class JangadaError extends Error {
   }
 }
 
+/**
+ * The container engine has refused a request, and `message` is its own text. The code only tells callers how to react.
+ * It would mislead a user, who has sent no such request, so `describeError` omits it.
+ */
+export class EngineRefusal extends JangadaError {}
+
 export const isJangadaError = (error: unknown, code?: ErrorCode): error is JangadaError =>
   error instanceof JangadaError && (code === undefined || error.code === code)
 
@@ -155,6 +161,7 @@ export function describeError(error: unknown): string {
 }
 
 function ownTextOf(error: unknown): string {
+  if (error instanceof EngineRefusal) return error.message
   if (error instanceof JangadaError) return `${error.code}: ${error.message}`
   return error instanceof Error ? error.message : String(error)
 }

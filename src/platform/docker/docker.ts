@@ -2,7 +2,7 @@
  * Implements `ports/Containers` with a Docker engine, through its HTTP API on a unix socket.
  */
 import type Docker from 'dockerode'
-import { JangadaError } from '../../base/errors.ts'
+import { EngineRefusal, JangadaError } from '../../base/errors.ts'
 import { type ContainerSpec, keptVolumePrefix } from '../../base/units/container-spec.ts'
 import type {
   ContainerEvent,
@@ -305,7 +305,8 @@ class DockerEngine implements Containers {
       if (statusOf(error) !== 404) throw error
       // The engine also answers 404 for a missing plugin, such as the driver of a volume.
       const { message } = engineError(error)
-      if (/\bplugin\b.* not found/.test(message)) throw new JangadaError('JGD_BAD_REQUEST', message)
+      if (/\bplugin\b.* not found/.test(message))
+        throw new EngineRefusal('JGD_BAD_REQUEST', message)
       // The engine's error is not attached as the cause. It adds nothing, and users read this message in the state of
       // the unit.
       throw new JangadaError('JGD_IMAGE_MISSING', `image ${spec.Image} is not on this machine`)

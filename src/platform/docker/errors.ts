@@ -1,10 +1,9 @@
 /** Turns errors of the Docker engine into `JangadaError`s. */
-import { describeError, JangadaError } from '../../base/errors.ts'
+import { describeError, EngineRefusal, JangadaError } from '../../base/errors.ts'
 
 /** The HTTP status of an error from `engineError` or from dockerode; undefined when there is none. */
 export function statusOf(error: unknown): number | undefined {
-  const original = error instanceof JangadaError ? error.cause : error
-  const { statusCode } = (original ?? {}) as { statusCode?: unknown }
+  const { statusCode } = (error ?? {}) as { statusCode?: unknown }
   return typeof statusCode === 'number' ? statusCode : undefined
 }
 
@@ -33,11 +32,14 @@ export function engineError(error: unknown): JangadaError {
     })
   }
   const { json } = error as { json?: { message?: unknown } }
-  const message = typeof json?.message === 'string' ? json.message : describeError(error)
+  // For a streaming request, dockerode has the engine's text only in its own message.
+  const message =
+    typeof json?.message === 'string'
+      ? json.message
+      : describeError(error)
+          .replace(/^\(HTTP code \d+\) .*? - /, '')
+          .trim()
   const code =
     status === 404 ? 'JGD_NOT_FOUND' : status === 409 ? 'JGD_CONFLICT' : 'JGD_BAD_REQUEST'
-  // dockerode's message repeats the engine's message. Only the HTTP status is new, so only the status is
-  // kept.
-  const cause = Object.assign(new Error(`HTTP ${status}`), { statusCode: status })
-  return new JangadaError(code, message, { cause })
+  return Object.assign(new EngineRefusal(code, message), { statusCode: status })
 }

@@ -203,11 +203,8 @@ export class DockerImages {
   }
 }
 
-/** The engine's message, without the HTTP status that dockerode puts before it. */
 const reasonOf = (error: unknown): string =>
-  (error instanceof Error ? error.message : String(error))
-    .replace(/^\(HTTP code \d+\) [a-z ]+ - /, '')
-    .trim()
+  (error instanceof Error ? error.message : String(error)).trim()
 
 /**
  * True when the message may mean that a login is missing. Registries report an image as absent to clients

@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import util from 'node:util'
 import t, { type Test } from 'tap'
+import { describeError } from '../../../src/base/errors.ts'
 import { dockerContainers } from '../../../src/platform/docker/docker.ts'
 import type { PullLimits } from '../../../src/ports/engine/images.ts'
 import { pullOptions } from '../../support/pull-options.ts'
@@ -271,6 +272,14 @@ t.test('a missing volume plugin is not reported as a missing image', async (t) =
   await t.rejects(engine.create('web', { Image: 'app' }), { code: 'JGD_IMAGE_MISSING' })
   scriptedEngine.createError = 'create data: error looking up volume plugin x: plugin "x" not found'
   await t.rejects(engine.create('web', { Image: 'app' }), { code: 'JGD_BAD_REQUEST' })
+})
+
+t.test("an error of the engine is described in the engine's words only", async (t) => {
+  const { scriptedEngine, engine } = await startEngine(t)
+  scriptedEngine.startErrors.push('port is already allocated')
+  t.equal(await engine.start(ids[0]).catch(describeError), 'port is already allocated')
+  scriptedEngine.createError = 'plugin "x" not found'
+  t.equal(await engine.create('web', { Image: 'app' }).catch(describeError), 'plugin "x" not found')
 })
 
 t.test('a restart of containerd is an outage, but a long absence fails the start', async (t) => {

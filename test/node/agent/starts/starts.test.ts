@@ -424,7 +424,7 @@ t.test('a start fails and leaves no container if the program is not in the image
   fixture.place('web.service', dockerRun('busybox:jangada no-such-program'))
   fixture.agent.start()
   await fixture.untilState('web.service', 'failed/failed')
-  t.match(fixture.state('web.service')?.message, /JGD_BAD_REQUEST.*no-such-program/)
+  t.match(fixture.state('web.service')?.message, /^no such program: no-such-program/)
   await fixture.until('nothing is left', () => fixture.engine.all.length === 0)
 })
 

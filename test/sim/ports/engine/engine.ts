@@ -3,7 +3,7 @@
  * keep running when the engine stops, as with dockerd and live-restore.
  */
 import type { ContainerSpec } from '../../../../src/base/units/container-spec.ts'
-import { isJangadaError, JangadaError } from '../../../../src/base/errors.ts'
+import { EngineRefusal, isJangadaError, JangadaError } from '../../../../src/base/errors.ts'
 import type { OutputLine } from '../../../../src/base/logs/output-lines.ts'
 import type { SeededRandom } from '../../../../src/base/random.ts'
 import type {
@@ -389,10 +389,10 @@ export class SimulatedEngine implements Containers {
         throw new JangadaError('JGD_IMAGE_MISSING', `${spec.Image} is not on this machine`)
       }
       if (this.imageStore.isReadOnly) {
-        throw new JangadaError('JGD_BAD_REQUEST', 'mkdir /var/lib/docker: read-only file system')
+        throw new EngineRefusal('JGD_BAD_REQUEST', 'mkdir /var/lib/docker: read-only file system')
       }
       if ([...this.#containers.values()].some((each) => each.name === name)) {
-        throw new JangadaError('JGD_CONFLICT', `the name ${name} is taken`)
+        throw new EngineRefusal('JGD_CONFLICT', `the name ${name} is taken`)
       }
       for (const volume of localVolumesOf(spec.HostConfig ?? {})) this.#volumesOnDisk.add(volume)
       const id = Buffer.from(this.#random.bytes(32)).toString('hex')
@@ -421,7 +421,7 @@ export class SimulatedEngine implements Containers {
       const { Entrypoint = [], Cmd = [] } = container.spec
       const program = this.programOf(container.spec) ?? readProgram([...Entrypoint, ...Cmd])
       if (program === undefined) {
-        throw new JangadaError('JGD_BAD_REQUEST', `no such program: ${Cmd[0] ?? ''}`)
+        throw new EngineRefusal('JGD_BAD_REQUEST', `no such program: ${Cmd[0] ?? ''}`)
       }
       const others = [...this.#containers.values()].filter(({ state }) => state === 'running')
       requireFreePorts(
@@ -495,7 +495,7 @@ export class SimulatedEngine implements Containers {
   rename(id: string, name: string): Promise<void> {
     return this.#execute(5, 20, () => {
       if ([...this.#containers.values()].some((each) => each.name === name)) {
-        throw new JangadaError('JGD_CONFLICT', `the name ${name} is taken`)
+        throw new EngineRefusal('JGD_CONFLICT', `the name ${name} is taken`)
       }
       this.#update(this.#find(id), { name })
     })
@@ -679,7 +679,8 @@ export class SimulatedEngine implements Containers {
 
   #find(id: string): SimulatedContainer {
     const container = this.#containers.get(id)
-    if (container === undefined) throw new JangadaError('JGD_NOT_FOUND', `no such container: ${id}`)
+    if (container === undefined)
+      throw new EngineRefusal('JGD_NOT_FOUND', `no such container: ${id}`)
     return container
   }
 
@@ -720,7 +721,7 @@ export class SimulatedEngine implements Containers {
     if (container.state === 'running') this.#end(container, sigkillExitCode, this.#reportsEvents)
     if (this.unremovable.has(id)) {
       this.#update(container, { state: 'dead' })
-      throw new JangadaError('JGD_BAD_REQUEST', 'the root filesystem cannot be removed')
+      throw new EngineRefusal('JGD_BAD_REQUEST', 'the root filesystem cannot be removed')
     }
     this.#containers.delete(id)
     this.#sendEvent(container, 'destroy')

@@ -1,6 +1,6 @@
 /** Host ports of simulated containers. Only one running container can bind a port. */
 import type { ContainerSpec } from '../../../../src/base/units/container-spec.ts'
-import { JangadaError } from '../../../../src/base/errors.ts'
+import { EngineRefusal } from '../../../../src/base/errors.ts'
 
 /** The host ports that a container binds. The address `0.0.0.0` means all addresses. */
 function portsOf({ HostConfig }: ContainerSpec): { ip: string; port: string }[] {
@@ -20,7 +20,7 @@ export function requireFreePorts(spec: ContainerSpec, running: readonly Containe
     const overlaps = (other: string): boolean => [other, ip].includes('0.0.0.0') || other === ip
     if (!usedPorts.some((other) => other.port === port && overlaps(other.ip))) continue
     const [number = ''] = port.split('/')
-    throw new JangadaError(
+    throw new EngineRefusal(
       'JGD_BAD_REQUEST',
       `driver failed programming external connectivity: Bind for ${ip}:${number} failed: port is already allocated`,
     )
