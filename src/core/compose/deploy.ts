@@ -4,6 +4,7 @@ import { hasFixedPort } from './networks.ts'
 import { volumesFromServices } from './mounts.ts'
 import { addFlag, type ServiceContext, type ServicePlan } from './plan.ts'
 import { addGpus, addPairs, addValues, durationMs } from './process.ts'
+import type { ConflictAdvice } from './spread.ts'
 import type { Field } from './values.ts'
 
 const conditions = {
@@ -162,6 +163,7 @@ function readConstraint({ plan }: ServiceContext, field: Field): void {
 export function checkExclusions(
   services: readonly ServicePlan[],
   fieldOf: (service: ServicePlan) => Field,
+  advise: ConflictAdvice,
 ): void {
   const grouped = services.filter(({ group, replicas }) => group !== undefined && replicas !== 0)
   for (const service of services) {
@@ -174,7 +176,8 @@ export function checkExclusions(
       const what = label === undefined ? `the machine ${machine}` : `the label ${label.join('=')}`
       const reason =
         other === service ? 'it also' : `it runs on the same machine as ${other.name}, which`
-      fieldOf(service).error(`the service excludes ${what}, but ${reason} requires it`)
+      const advice = advise(service.name, other.name)
+      fieldOf(service).error(`the service excludes ${what}, but ${reason} requires it${advice}`)
     }
   }
 }

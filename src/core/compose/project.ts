@@ -22,7 +22,7 @@ import {
   type ServicePlan,
 } from './plan.ts'
 import { readProcess } from './process.ts'
-import { decideSpread, groupsOf } from './spread.ts'
+import { type ConflictAdvice, decideSpread, groupsOf, spreadAdvice } from './spread.ts'
 import { placeholders, unitFileOf } from './unit-file.ts'
 import { Field, Report } from './values.ts'
 
@@ -49,10 +49,11 @@ export function planProject(
   for (const service of services)
     keepUsableDependencies(service, services, fieldOf(service), isSpread)
   assignGroups(shared, services)
+  const advise: ConflictAdvice = isSpread ? () => '' : spreadAdvice(project.name, root, services)
   for (const [group, members] of Map.groupBy(services, (each) => each.group))
-    if (group !== undefined) checkOneMachine(members, fieldOf, isSpread)
+    if (group !== undefined) checkOneMachine(members, fieldOf, isSpread, advise)
   if (!isSpread) checkGlobalServices(services, fieldOf)
-  checkExclusions(services, fieldOf)
+  checkExclusions(services, fieldOf, advise)
   checkPorts(services, fieldOf)
   checkNestedPaths(services, fieldOf)
   const plan = { name: project.name, isSpread, services }
@@ -208,6 +209,7 @@ function checkOneMachine(
   services: readonly ServicePlan[],
   fieldOf: (service: ServicePlan) => Field,
   isSpread: boolean,
+  advise: ConflictAdvice,
 ): void {
   const together = isSpread
     ? 'services that share a volume or a namespace run on one machine'
@@ -226,7 +228,7 @@ function checkOneMachine(
       required.set(key, other)
       if (other.value === value) continue
       fieldOf(service).error(
-        `${together}, but ${key} must be ${value} for ${name} and ${other.value} for ${other.by}`,
+        `${together}, but ${key} must be ${value} for ${name} and ${other.value} for ${other.by}${advise(name, other.by)}`,
       )
     }
     if (replicas === 1) continue

@@ -200,6 +200,20 @@ export function groupsOf(
   )
 }
 
+/** Returns a sentence to append to an error about two services whose constraints conflict, or an empty text. */
+export type ConflictAdvice = (first: string, second: string) => string
+
+/** Advises `--spread` only if the project can be spread, and the two services then need not share a machine. */
+export const spreadAdvice =
+  (project: string, root: Field, services: readonly ServicePlan[]): ConflictAdvice =>
+  (first, second) => {
+    const groups = groupsOf(project, services)
+    const stayTogether =
+      first === second || (groups.has(first) && groups.get(first) === groups.get(second))
+    if (stayTogether || networkObstacles(root).length > 0) return ''
+    return '. To run them on different machines, use --spread'
+  }
+
 function shareableResourcesOf({ name, flags, dependencies }: ServicePlan): readonly string[] {
   const volumes = flags.flatMap(({ name: flag, value = '' }) => {
     // A volume with options or another driver is usually on a file server, which all machines reach.

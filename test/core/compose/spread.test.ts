@@ -118,6 +118,25 @@ t.test("a stack is spread although a service on Swarm's managers mounts docker.s
   t.notOk(planOf('tecnativa/docker-socket-proxy', 'node.role == manager').plan.isSpread)
 })
 
+t.test('an error about conflicting constraints names --spread if that solves it', async (t) => {
+  const errorsOf = (constraint: string, volume = 'other', topLevel = '') =>
+    compose(`services:
+  proxy: {image: a/docker-socket-proxy, volumes: ["/var/run/docker.sock:/var/run/docker.sock", "data:/d"],
+    deploy: {placement: {constraints: [node.hostname == n1]}}}
+  web: {image: a, volumes: ["${volume}:/d"], deploy: {placement: {constraints: [${constraint}]}}}
+volumes: {data: {}, other: {}}
+${topLevel}`).errors
+  for (const constraint of ['node.hostname == n2', 'node.hostname != n1']) {
+    t.match(errorsOf(constraint), [/\. To run them on different machines, use --spread$/])
+    const sharingVolume = errorsOf(constraint, 'data')
+    const withIpv6 = errorsOf(constraint, 'other', 'networks: {default: {enable_ipv6: true}}')
+    for (const errors of [sharingVolume, withIpv6]) {
+      t.equal(errors.length, 1)
+      t.notMatch(joinLines(errors), '--spread')
+    }
+  }
+})
+
 t.test('a stack whose proxy would miss containers stays on one machine', async (t) => {
   const socket = 'volumes: ["/var/run/docker.sock:/var/run/docker.sock"]'
   const planOf = (services: string) =>
