@@ -1,6 +1,7 @@
 /** `compose stop`, `restart` and `down` stop a service before its dependencies, in a simulated cluster. */
 import path from 'node:path'
 import t, { type Test } from 'tap'
+import { JangadaError } from '../../../src/base/errors.ts'
 import { projectFiles } from '../../../src/platform/files/project-files.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { runCli } from '../../../src/tools/cli/main.ts'
@@ -16,6 +17,19 @@ const services = {
   api: { image, stop_grace_period: '1s', depends_on: ['db'] },
   web: { image, stop_grace_period: '4s', depends_on: ['api'] },
 }
+
+/** Calls `hook` with the method and the path of each request, before the request is sent. */
+const beforeRequests = (
+  cluster: SimulatedCluster,
+  hook: (request: string) => void,
+): Partial<CliEnvironment> => ({
+  openNode: (...args) => ({
+    request: async (request) => {
+      hook(`${request.method} ${request.path}`)
+      return simulatedEnvironment(cluster).openNode!(...args).request(request)
+    },
+  }),
+})
 
 async function startShop(t: Test, mode = '--no-spread', changes: object = {}) {
   const running = () =>
@@ -129,6 +143,45 @@ t.test('Ctrl-C leaves the dependencies running, and "down" can be repeated', asy
   t.same(stopped, ['web'])
   t.has(await compose('down'), { code: 0 })
   t.same(running(), [])
+})
+
+for (const isCtrlC of [true, false]) {
+  const reason = isCtrlC ? 'Ctrl-C' : 'the loss of its node'
+  t.test(`"down" lists what still runs after ${reason} during a request`, async (t) => {
+    const { cluster, compose } = await startShop(t)
+    /** Requests fail from the first one that matches, except for `passing` more. */
+    const downUntil = async (first: RegExp, passing = 0): Promise<string> => {
+      await compose('up')
+      const controller = new AbortController()
+      let count = 0
+      const failing = beforeRequests(cluster, (request) => {
+        if (count > 0 || first.test(request)) count += 1
+        if (count <= passing) return
+        if (isCtrlC) controller.abort()
+        throw new JangadaError('JGD_UNREACHABLE', 'the node does not answer')
+      })
+      const { code, text } = await compose('down', { ...failing, signal: controller.signal })
+      t.equal(code, isCtrlC ? 130 : 1)
+      return text
+    }
+    const stopOfWeb = /^(?!GET).*shop-web/
+    t.match(await downUntil(stopOfWeb), 'were not stopped: web, api, db\n')
+    t.match(await downUntil(stopOfWeb, 1), /not stopped yet: shop-web@1.service\n.*: api, db\n/)
+    t.match(await downUntil(/^DELETE/), 'were not stopped: db\n')
+    t.match(await downUntil(/^DELETE/, 1), 'not stopped yet: shop-db@1.service\n')
+  })
+}
+
+t.test('"down --json" reports a container whose machine is lost meanwhile', async (t) => {
+  const db = { image, deploy: { placement: { constraints: ['node.hostname == m3'] } } }
+  const { cluster, compose } = await startShop(t, '--spread', { db })
+  const losingPower = beforeRequests(cluster, (request) => {
+    if (request.startsWith('DELETE')) cluster.machines[2]!.losePower()
+  })
+  t.match(await compose('down --json', losingPower), {
+    code: 0,
+    text: 'db-1: stops when its machine is back',
+  })
 })
 
 t.test('an interrupted "restart" leaves no service stopped', async (t) => {

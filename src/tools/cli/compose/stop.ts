@@ -6,6 +6,7 @@ import { stopOrder } from '../../../core/compose/stop-order.ts'
 import { jobDescription, oneOffDescription } from '../../../core/compose/unit-file.ts'
 import { parseOptions, unitHash } from '../../../core/units/syntax/options.ts'
 import type { ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
+import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
@@ -30,7 +31,8 @@ const listLagMsMax = 5000
 
 /**
  * Waits until no reachable machine has a container of these units. Stops waiting for a unit that another command has
- * started again, and then resolves with `cancelled`, as after Ctrl-C.
+ * started again, and then resolves with `cancelled`, as after Ctrl-C. However the wait ends, it lists the units that
+ * have not stopped.
  */
 async function waitUntilStopped(
   args: WaitArguments,
@@ -43,38 +45,51 @@ async function waitUntilStopped(
   const remaining = new Set(units)
   const startMs = environment.monotonicMs()
   const endMs = startMs + args['wait-timeout'] * 1000
-  for (;;) {
-    const { units: rows } = await node.listUnits()
-    const isListCurrent = environment.monotonicMs() - startMs > listLagMsMax
-    for (const unit of remaining) {
-      const rowsOfUnit = rows.filter(({ name }) => name === unit)
-      const hasContainer = rowsOfUnit.some(
-        ({ sub, active, containerId }) =>
-          sub !== 'lost' && (active !== 'inactive' || containerId !== undefined),
-      )
-      if (isListCurrent && rowsOfUnit.some(({ desired }) => desired === 'launched')) {
+  try {
+    for (;;) {
+      const { units: rows } = await node.listUnits()
+      const isListCurrent = environment.monotonicMs() - startMs > listLagMsMax
+      for (const unit of remaining) {
+        const name = containerName(project, unit)
+        const rowsOfUnit = rows.filter((row) => row.name === unit)
+        if (isListCurrent && rowsOfUnit.some(({ desired }) => desired === 'launched')) {
+          remaining.delete(unit)
+          environment.stderr(`${name}: another command has started it again\n`)
+          args.setExitCode(1)
+          isStartedAgain = true
+          continue
+        }
+        if (rowsOfUnit.some(hasReachableContainer)) continue
         remaining.delete(unit)
-        environment.stderr(
-          `${containerName(project, unit)}: another command has started it again\n`,
-        )
-        args.setExitCode(1)
-        isStartedAgain = true
-        continue
+        if (rowsOfUnit.some(({ sub }) => sub === 'lost'))
+          environment.stderr(`${name}: stops when its machine is back\n`)
+        else if (!json) environment.stderr(`${name}: stopped\n`)
       }
-      if (hasContainer) continue
-      remaining.delete(unit)
-      const text = rowsOfUnit.some(({ sub }) => sub === 'lost')
-        ? 'stops when its machine is back'
-        : 'stopped'
-      if (!json) environment.stderr(`${containerName(project, unit)}: ${text}\n`)
+      if (remaining.size === 0) return isStartedAgain ? 'cancelled' : 'stopped'
+      if (environment.signal.aborted || environment.monotonicMs() >= endMs) break
+      await environment.sleep(pollMs)
     }
-    if (remaining.size === 0) return isStartedAgain ? 'cancelled' : 'stopped'
-    if (environment.signal.aborted || environment.monotonicMs() >= endMs) break
-    await environment.sleep(pollMs)
+  } catch (error) {
+    // Ctrl-C also aborts the requests.
+    if (!environment.signal.aborted || !isJangadaError(error, 'JGD_UNREACHABLE')) throw error
+  } finally {
+    if (remaining.size > 0)
+      environment.stderr(`these have not stopped yet: ${[...remaining].join(', ')}\n`)
   }
-  environment.stderr(`these have not stopped yet: ${[...remaining].join(', ')}\n`)
   args.setExitCode(1)
   return isStartedAgain || environment.signal.aborted ? 'cancelled' : 'timeout'
+}
+
+const hasReachableContainer = ({ sub, active, containerId }: UnitRow): boolean =>
+  sub !== 'lost' && (active !== 'inactive' || containerId !== undefined)
+
+function reportNotStopped(
+  { environment }: WaitArguments,
+  services: readonly ServiceRecord[],
+): void {
+  if (services.length === 0) return
+  const names = services.map(({ name }) => name)
+  environment.stderr(`these services were not stopped: ${names.join(', ')}\n`)
 }
 
 export const down = defineCommand({
@@ -110,6 +125,8 @@ export const down = defineCommand({
     const response = await node.deleteProject(project).catch((error: unknown) => {
       // `compose run` works without a deployed project, so "not found" is fine if one-off containers were removed.
       if (hasRemovedOneOffs && isJangadaError(error, 'JGD_NOT_FOUND')) return { units: [] }
+      if (!isJangadaError(error, 'JGD_NOT_FOUND'))
+        reportNotStopped(args, dependents?.untouched ?? [])
       throw error
     })
     const others = response.units.flatMap(({ name }) =>
@@ -164,6 +181,8 @@ interface StopPlan {
 interface StopResult {
   /** The units whose stop was requested. */
   readonly units: readonly string[]
+  /** The services whose stop was not requested. */
+  readonly untouched: readonly ServiceRecord[]
   readonly isCancelled: boolean
 }
 
@@ -178,7 +197,8 @@ async function stopInStages(
   { stages, later = [], unitsOf }: StopPlan,
 ): Promise<StopResult> {
   const requested: string[] = []
-  let untouched = [...stages.flat(), ...later].map(({ name }) => name)
+  let untouched = [...stages.flat(), ...later]
+  let isComplete = false
   try {
     for (const stage of stages) {
       const units = await unitsOf(await pauseAutoscalers(node, project, stage))
@@ -192,13 +212,12 @@ async function stopInStages(
       requested.push(...units)
       untouched = untouched.slice(stage.length)
       if (args.wait && (await waitUntilStopped(args, node, project, units)) === 'cancelled')
-        return { units: requested, isCancelled: true }
+        return { units: requested, untouched, isCancelled: true }
     }
-    untouched = []
-    return { units: requested, isCancelled: false }
+    isComplete = true
+    return { units: requested, untouched, isCancelled: false }
   } finally {
-    if (requested.length > 0 && untouched.length > 0)
-      args.environment.stderr(`these services were not stopped: ${untouched.join(', ')}\n`)
+    if (!isComplete) reportNotStopped(args, untouched)
   }
 }
 
