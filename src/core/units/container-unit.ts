@@ -264,11 +264,10 @@ function reportRunLine(
   options: readonly LocatedOption[],
   diagnostics: Diagnostics,
 ): void {
-  // `errorsIfNew` mainly refuses shell syntax such as `$(…)`. In a unit from a Compose file, such syntax is meant as
-  // plain text, so skip those errors.
+  // In a unit from a Compose file, shell syntax such as `$(…)` is meant as plain text.
   const isFromCompose = options.some(({ section }) => section === 'X-Compose')
-  const errorsIfNew = isFromCompose || diagnostics.allowsShellSyntax ? [] : run.errorsIfNew
-  for (const reason of [...errorsIfNew, ...run.unsafeEmptyVariables]) {
+  const shellErrors = isFromCompose || diagnostics.allowsShellSyntax ? [] : run.shellSyntaxErrors
+  for (const reason of [...run.errorsIfNew, ...shellErrors, ...run.unsafeEmptyVariables]) {
     diagnostics.errorOnSubmit(plan.line, reason)
   }
   for (const text of run.warnings) {

@@ -32,6 +32,8 @@ export interface RunLine {
    * unit. A unit that an earlier release accepted still starts.
    */
   readonly errorsIfNew: readonly string[]
+  /** Like `errorsIfNew`, for `$(…)` and backquotes in flags. Some submitters mean these as plain text. */
+  readonly shellSyntaxErrors: readonly string[]
   /**
    * Messages about empty variables that make a flag give more access than its author intended. If there are any, the
    * container must not start, unless an earlier release accepted its unit.
@@ -77,7 +79,8 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
     name: draft.name,
     pullPolicy: draft.pullPolicy,
     needs: needsOf(draft),
-    errorsIfNew: [...reader.errorsIfNew, ...shellInFlags(reader.values, rest?.[0])],
+    errorsIfNew: reader.errorsIfNew,
+    shellSyntaxErrors: shellInFlags(reader.values, rest?.[0]),
     unsafeEmptyVariables: reader.unsafeEmptyVariables,
     links: linkedContainers(draft.hostConfig),
     secrets: draft.secrets,
@@ -90,7 +93,11 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
   if (rest === undefined) return { ok: true, run: partial }
   const [image, ...command] = rest.map(withoutMarks)
   const refusal = imageProblems(image)
-  if (refusal.length > 0) return { ok: false, reasons: [...partial.errorsIfNew, ...refusal] }
+  if (refusal.length > 0)
+    return {
+      ok: false,
+      reasons: [...partial.errorsIfNew, ...partial.shellSyntaxErrors, ...refusal],
+    }
   if (image === undefined || image.includes(unknownValue)) return { ok: true, run: partial }
   if (reader.isIncomplete) return { ok: true, run: { ...partial, image } }
   const reasons = conflicts(draft)

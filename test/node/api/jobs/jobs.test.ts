@@ -110,6 +110,7 @@ t.test('shell syntax is text in a row, and a mistake in the file', async (t) => 
   t.equal(await start('-e ID=$(id)', { allowsShellSyntax: true }), 'started')
   for (const more of [{}, { allowsShellSyntax: true }]) {
     t.match(await start('-e T=${TEXT} --pid host', more), '--pid=host')
+    t.match(await start('-link db:db', more), '-link: write --link')
     t.match(await start('-v /${TEXT}:/data', more), '--volume=/$(id) `id` `:/data')
   }
 })
