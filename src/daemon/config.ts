@@ -48,6 +48,8 @@ export interface JoinConfig extends MachineConfig {
 export interface UpConfig extends MachineConfig {
   readonly socketPath: string
   readonly dockerSocket: string
+  /** If false, a deadlocked container engine is only reported. */
+  readonly allowsEngineRestart: boolean
   readonly metadata: Readonly<Record<string, string>>
   /** The interfaces on which this node serves network boot; empty disables network boot. */
   readonly bootLinks: readonly string[]

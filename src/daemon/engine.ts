@@ -76,12 +76,13 @@ interface EngineOptions extends Pick<
 }
 
 export function openEngine(
-  { dockerSocket, socketPath, stateDirectory }: UpConfig,
+  { dockerSocket, allowsEngineRestart, socketPath, stateDirectory }: UpConfig,
   { blobs, registryCredentials, pullImage, signal, ...node }: EngineOptions,
 ): EngineAccess {
   const ownCredentials = dockerConfigCredentials()
   const containers = dockerContainers({
     socketPath: dockerSocket,
+    allowsRestart: allowsEngineRestart,
     credentials: async (registry, abort) =>
       (await registryCredentials(registry)) ?? ownCredentials(registry, abort),
     signal,

@@ -45,6 +45,8 @@ export interface DockerOptions {
   readonly readTimeoutMs?: number
   /** Called before each pull. */
   readonly credentials?: RegistryCredentials
+  /** If false, `restartEngine` always rejects. The default is true. */
+  readonly allowsRestart?: boolean
 }
 
 export const defaultDockerSocket = '/var/run/docker.sock'
@@ -108,7 +110,7 @@ export function dockerContainers(options: DockerOptions = {}): Containers {
     keepAlive: false,
   })
   const images = new DockerImages(connection, root, credentials)
-  return new DockerEngine(connection, newConnections, images, root)
+  return new DockerEngine(connection, newConnections, images, root, options.allowsRestart ?? true)
 }
 
 class DockerEngine implements Containers {
@@ -122,6 +124,7 @@ class DockerEngine implements Containers {
   readonly #unpooledConnection: DockerConnection
   readonly #images: DockerImages
   readonly #logs: DockerLogs
+  readonly #allowsRestart: boolean
   #liveRestore = false
   /** The number of successful container starts. */
   #startCount = 0
@@ -148,12 +151,14 @@ class DockerEngine implements Containers {
     unpooledConnection: DockerConnection,
     images: DockerImages,
     root: string,
+    allowsRestart: boolean,
   ) {
     this.#connection = connection
     this.#unpooledConnection = unpooledConnection
     this.#images = images
     this.#logs = new DockerLogs(connection, root)
     this.#root = root
+    this.#allowsRestart = allowsRestart
   }
 
   async info(): Promise<EngineInfo> {
@@ -209,8 +214,10 @@ class DockerEngine implements Containers {
     return undefined
   }
 
-  restartEngine(): Promise<void> {
-    return restartDocker(this.#connection.socketPath)
+  async restartEngine(): Promise<void> {
+    if (!this.#allowsRestart)
+      throw new JangadaError('JGD_CONFLICT', 'the node runs with --no-engine-restart')
+    await restartDocker(this.#connection.socketPath)
   }
 
   async list(label: string, value: string): Promise<readonly ContainerFacts[]> {

@@ -31,8 +31,8 @@ export interface Containers extends Images {
   probeEngine(): Promise<FailedProbe | undefined>
   /**
    * Ends the engine's daemon, and has it started again. Resolves before the new daemon responds. Rejects with
-   * `JGD_CONFLICT`, and changes nothing, if the containers would not survive or the engine is not the machine's own.
-   * Rejects with `JGD_COMMAND_FAILED` if the service manager refuses.
+   * `JGD_CONFLICT`, and changes nothing, if the containers would not survive, the engine is not the machine's own, or
+   * the operator has forbidden restarts. Rejects with `JGD_COMMAND_FAILED` if the service manager refuses.
    */
   restartEngine(): Promise<void>
   /**

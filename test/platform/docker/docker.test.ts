@@ -324,6 +324,11 @@ t.test('an engine that is not docker.service is never restarted', async (t) => {
   await t.rejects(engine.restartEngine(), { message: /is not the socket of docker.service/ })
 })
 
+t.test('an engine is not restarted if the operator has forbidden it', async (t) => {
+  const engine = dockerContainers({ socketPath: '/nonexistent', allowsRestart: false })
+  await t.rejects(engine.restartEngine(), { code: 'JGD_CONFLICT', message: /--no-engine-restart/ })
+})
+
 t.test('the variables of a container are not in the URL, which an engine may log', async (t) => {
   const { scriptedEngine, engine } = await startEngine(t)
   const urls: unknown[] = []

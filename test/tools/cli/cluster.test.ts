@@ -297,10 +297,11 @@ t.test('init, join and up get the options of the command line', async (t) => {
   }
   t.equal((await jangada('up', env)).code, 0)
   t.match(up, { bootLinks: [], metadata: {}, logLevel: 'info', join: undefined })
+  t.equal(up?.allowsEngineRestart, true)
   t.same(up?.dockerSocket, '/var/run/docker.sock')
   const line =
     'up --link eth0 --link eth1.5 --link eth0 --metadata disk=ssd --metadata a=b=c --join h --token-file join-token ' +
-    '--docker-socket /d --socket /x --log-level debug --port-api 17381'
+    '--docker-socket /d --socket /x --log-level debug --port-api 17381 --no-engine-restart'
   t.equal((await jangada(line, env)).code, 0)
   t.match(up, {
     bootLinks: ['eth0', 'eth1.5'],
@@ -309,6 +310,7 @@ t.test('init, join and up get the options of the command line', async (t) => {
     dockerSocket: '/d',
     socketPath: '/x',
     logLevel: 'debug',
+    allowsEngineRestart: false,
     ports: { plain: 7380, api: 17381 },
   })
   t.equal(await up?.join?.readToken(), token)

@@ -24,6 +24,11 @@ export const up = defineCommand({
         join: text('First join the cluster at this address; needs a join token'),
         'token-file': joinTokenFileOption,
         'docker-socket': text('Socket of the container engine (default /var/run/docker.sock)'),
+        'engine-restart': {
+          type: 'boolean',
+          default: true,
+          describe: 'Restart a deadlocked dockerd; --no-engine-restart only reports it',
+        },
         socket: text('Socket on which the node serves the CLI (default /run/jangada/jangada.sock)'),
         'log-level': {
           default: 'info' as const,
@@ -59,6 +64,7 @@ export const up = defineCommand({
       ...machineConfig(args),
       socketPath: absolutePathOf(args, 'socket') ?? defaults.socketPath,
       dockerSocket: absolutePathOf(args, 'docker-socket') ?? defaults.dockerSocket,
+      allowsEngineRestart: args['engine-restart'],
       metadata: parseLabels(args.metadata ?? []),
       bootLinks,
       kernelArguments: args['kernel-argument'] ?? [],
