@@ -271,6 +271,7 @@ export class SimulatedMachine {
       resourceChecks: {
         memory: async () => this.memory,
         mountPoints: async () => this.mountPoints,
+        devices: async () => undefined,
         detectFileSystemFailure: async () =>
           this.engine.imageStore.isReadOnly ? 'EROFS' : undefined,
         kernelResources: async () => this.kernelResources,

@@ -91,6 +91,7 @@ export interface ProcessOptions {
     Host,
     | 'memory'
     | 'mountPoints'
+    | 'devices'
     | 'detectFileSystemFailure'
     | 'kernelResources'
     | 'hasEngineFirewallRules'

@@ -38,6 +38,7 @@ const operations = {
     'reading the firewall rules': 'iptables -w 3 -t nat -S PREROUTING',
     'raising the priority': 'renice -n -14 $$',
     'reading the mounts of process 1': 'cat /proc/1/mountinfo',
+    'listing the devices of process 1': 'ls /proc/1/root/dev/',
     "writing to the engine's disk": 'touch /var/lib/docker/trial',
     'reserving a port': 'echo 45000 >/proc/sys/net/ipv4/ip_local_reserved_ports',
   },

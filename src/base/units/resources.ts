@@ -19,6 +19,8 @@ export interface Needs extends Capacity {
    * none.
    */
   readonly volumes?: readonly string[]
+  /** The paths of the devices that the machine must have. They are not reserved. Absent if there are none. */
+  readonly devices?: readonly string[]
 }
 
 export interface HostPort {

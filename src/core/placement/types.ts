@@ -26,6 +26,8 @@ export interface SchedulerMachine {
   readonly cannotFence?: true
   /** The machine can run host units: units that its systemd runs outside a container. */
   readonly hasSystemd?: true
+  /** The paths of the machine's devices. Absent if they are unknown; see `constraints/devices.ts`. */
+  readonly devices?: readonly string[]
   /** The container engine does not answer; see `constraints/engine-ready.ts`. */
   readonly engineDown?: true
   /** The container engine cannot write to its disk; see `constraints/readonly-filesystem.ts`. */

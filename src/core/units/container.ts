@@ -241,7 +241,7 @@ export function checkAtSubmit(unit: Omit<PlannedUnit, 'steps'>): SubmitCheck {
   if (!withLetterId.result.ok) return withLetterId
   const run = {
     ...withLetterId.result.run,
-    needs: withoutMachineVolumes(withLetterId.result.run.needs, withDigitId.result.run.needs),
+    needs: needsOnEveryMachine(withLetterId.result.run.needs, withDigitId.result.run.needs),
     hasUnknownSecret:
       withLetterId.result.run.hasUnknownSecret || differInSecrets(withLetterId, withDigitId),
   }
@@ -251,12 +251,17 @@ export function checkAtSubmit(unit: Omit<PlannedUnit, 'steps'>): SubmitCheck {
 }
 
 /**
- * Removes the volumes whose names depend on the machine. Each machine has its own, so they do not restrict
+ * Removes the volumes and devices whose names depend on the machine. Each machine has its own, so they do not restrict
  * the placement.
  */
-function withoutMachineVolumes({ volumes, ...needs }: Needs, onOtherMachine: Needs): Needs {
-  const common = volumes?.filter((name) => onOtherMachine.volumes?.includes(name)) ?? []
-  return common.length === 0 ? needs : { ...needs, volumes: common }
+function needsOnEveryMachine({ volumes, devices, ...needs }: Needs, onOtherMachine: Needs): Needs {
+  const commonVolumes = volumes?.filter((name) => onOtherMachine.volumes?.includes(name)) ?? []
+  const commonDevices = devices?.filter((path) => onOtherMachine.devices?.includes(path)) ?? []
+  return {
+    ...needs,
+    ...(commonVolumes.length > 0 && { volumes: commonVolumes }),
+    ...(commonDevices.length > 0 && { devices: commonDevices }),
+  }
 }
 
 /** Whether the name of a secret contains the machine's id or host name. */

@@ -45,6 +45,7 @@ import { UnitAddresses } from './overlay/unit-addresses.ts'
 import { Permits } from './permits.ts'
 import { PlacedUnits } from './placed-units.ts'
 import { MachineConditions } from './status/machine-conditions.ts'
+import { MachineDevices } from './status/devices.ts'
 import { VolumeGuard } from './volumes/guard.ts'
 import { PreviousRuns } from './logs/previous-runs.ts'
 import { stopNoticeTimeoutMsMin, HeartbeatLoop } from './status/heartbeat.ts'
@@ -111,6 +112,7 @@ export class Agent {
   readonly #volumeGuard: VolumeGuard
   readonly #unlistedContainers: UnlistedContainers
   readonly #machineConditions: MachineConditions
+  readonly #devices: MachineDevices
   readonly #dataMounts: DataMounts
   readonly #exitsWhileEngineDown: ExitsWhileEngineDown
   readonly #stuckContainers: StuckContainers
@@ -140,6 +142,7 @@ export class Agent {
     this.#options = { ...options, containers }
     const { clock, log, host } = options
     this.#hostFacts = host.facts()
+    this.#devices = new MachineDevices({ ...options, onChange: () => this.factsChanged() })
     this.#reportRemovedUnitsTask = new CoalescedTask(() => this.#reportGoneUnits())
     this.#placedUnits = this.#createPlacedUnits()
     this.#resources = this.#createResources()
@@ -191,6 +194,7 @@ export class Agent {
     const { signal } = this.#stop
     void this.#heartbeatLoop.run(signal)
     this.#registerTask.request()
+    void this.#devices.run(signal)
     this.#hostUnits.start()
     void this.#placedUnits.run(signal)
     void this.#resources.addresses.run()
@@ -826,6 +830,7 @@ export class Agent {
   #registerUntilDone(): Promise<void> {
     return this.#retryUntilDone('cannot register this machine yet', async () => {
       const host = await this.#hostFacts
+      await this.#devices.firstRead
       const outcome = await register(this.#options, () => this.#machineFacts(host))
       if (outcome === 'written') {
         this.#options.log.info('this machine is registered as ready')
@@ -856,6 +861,7 @@ export class Agent {
     const caKeyHash = this.#options.caKeyHash?.()
     const certificateExpiresMs = this.#options.certificateExpiresMs?.()
     const { encryption } = this.#resources.addresses
+    const devices = this.#devices.reported
     return {
       ...this.#options.facts,
       ...(caKeyHash !== undefined && { caKeyHash }),
@@ -871,6 +877,7 @@ export class Agent {
       memoryBytes: Math.min(memoryBytes, engine?.memoryBytes ?? memoryBytes),
       liveRestore: engine?.liveRestore ?? false,
       ...(encryption && { encryption }),
+      ...(devices && { devices: [...devices] }),
     }
   }
 

@@ -89,6 +89,7 @@ function hasPlacementConstraints(unit: UnitRecord): boolean {
     rules.excludedMachineIds.length + rules.excludedMetadata.length > 0 ||
     rules.group !== undefined ||
     rules.maxPerMachine !== undefined ||
+    needs.devices !== undefined ||
     lists.some(({ length }) => length > 0)
   )
 }

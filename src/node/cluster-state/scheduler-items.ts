@@ -119,6 +119,7 @@ export function toSchedulerMachine(
       ? { cannotFence: true as const }
       : {}),
     ...(record.hasSystemd && { hasSystemd: true }),
+    ...(record.devices && { devices: record.devices }),
     ...conditionsOf(record),
   }
 }

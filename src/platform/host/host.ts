@@ -10,6 +10,7 @@ import type { Host, HostFacts } from '../../ports/host/host.ts'
 import { containersWithProcesses } from '../engine/container-processes.ts'
 import { hasEngineFirewallRules } from '../engine/firewall.ts'
 import { networkInterfaces } from '../network/interfaces.ts'
+import { readDevices } from './devices.ts'
 import {
   readKernelResources,
   readMountPoints,
@@ -31,6 +32,7 @@ export function systemHost(options: HostOptions = {}): Host {
     memory: () => readHostMemory('/'),
     usage: () => readMachineUsage('/'),
     mountPoints: () => readMountPoints('/'),
+    devices: () => readDevices('/'),
     detectFileSystemFailure,
     kernelResources: () => readKernelResources('/'),
     hasEngineFirewallRules: () => hasEngineFirewallRules('/'),

@@ -14,6 +14,11 @@ export interface Host {
    */
   mountPoints(): Promise<readonly string[] | undefined>
   /**
+   * The sorted paths under `/dev` that `isReportedDevice` accepts, including directories and links. Undefined if the
+   * system never lists them. Rejects if they cannot be read now.
+   */
+  devices(): Promise<readonly string[] | undefined>
+  /**
    * The system's error name, such as `EROFS` or `EIO`, when the file system of `directory` has failed and
    * accepts no writes. Otherwise undefined, even when a write fails for another reason, such as missing permissions.
    * With `shouldTestWrite`, the check writes to the disk: this finds more faults and costs a little disk

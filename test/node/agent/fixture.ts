@@ -72,6 +72,7 @@ export class AgentFixture {
   readonly files = new Map<string, string>()
   /** The mount points of the machine. Undefined if the kernel does not report them. */
   mountPoints: readonly string[] | undefined
+  devices: Host['devices'] = () => Promise.resolve(undefined)
   readonly reservedPorts: number[] = []
   /** While true, every access to the disk of the container engine hangs. */
   engineDiskHangs = false
@@ -163,6 +164,7 @@ export class AgentFixture {
         return Promise.resolve(new Set(runningIds.filter((id) => ids.includes(id))))
       },
       mountPoints: () => Promise.resolve(this.mountPoints),
+      devices: () => this.devices(),
       detectFileSystemFailure: () => this.#resolveUnlessDiskHangs(undefined),
       kernelResources: () => Promise.resolve([]),
       hasEngineFirewallRules: () => Promise.resolve(undefined),

@@ -12,6 +12,7 @@ import { capacity } from './capacity.ts'
 import { conflicts } from './conflicts.ts'
 import type { Constraint, DescribeContext, RemedyContext } from './constraint.ts'
 import { crashLoop } from './crash-loop.ts'
+import { devices } from './devices.ts'
 import { drain } from './drain.ts'
 import { engineReady } from './engine-ready.ts'
 import { exclusions } from './exclusions.ts'
@@ -40,6 +41,7 @@ const memberRules = [
   maxPerMachine,
   exclusions,
   systemd,
+  devices,
   volumes,
   fencing,
 ]
@@ -59,6 +61,7 @@ const constraints = {
   drain,
   engineReady,
   readonlyFilesystem,
+  devices,
   volumes,
   fencing,
   group: groupConstraint(memberRules),

@@ -124,6 +124,8 @@ export const diskPermissionSchema = Type.Object({
 })
 export type DiskPermission = Type.Static<typeof diskPermissionSchema>
 
+export const devicesMax = 1024
+
 /** `/jangada/machines/ID`. Written when a machine registers, is lost, returns or changes. */
 export const machineSchema = Type.Object({
   v: version,
@@ -193,6 +195,11 @@ export const machineSchema = Type.Object({
   liveRestore: Type.Boolean(),
   /** The agent can hand host units to the machine's systemd. */
   hasSystemd: Type.Optional(Type.Literal(true)),
+  /**
+   * The paths under `/dev` that `isReportedDevice` accepts. Absent if they are unknown or too many. Earlier releases do
+   * not report them.
+   */
+  devices: Type.Optional(Type.Array(Type.String({ maxLength: 4096 }), { maxItems: devicesMax })),
   /**
    * The machine's WireGuard key; absent until it has joined the overlay network. Other machines use the copy in its
    * overlay subnet record.

@@ -13,6 +13,7 @@ import type { Draft, RunContext } from './draft.ts'
 import { containerInMode, isInlineProfile, isUserDefinedNetwork, toRecord } from './setters.ts'
 import { type SecretUse, secretConflicts } from '../secret-uses.ts'
 import { isOmittedWord, findEmptyFieldVariable, withoutMarks } from './empty-variables.ts'
+import { neededDevicesOf } from './devices.ts'
 import { localVolumesOf } from './volumes.ts'
 import type { PullPolicy } from '../types.ts'
 import { unknownValue } from '../syntax/words.ts'
@@ -468,11 +469,13 @@ function needsOf({ hostConfig, portBindings }: Draft): Needs {
       ),
   )
   const volumes = localVolumesOf(hostConfig)
+  const devices = neededDevicesOf(hostConfig)
   return {
     memoryBytes: hostConfig.MemoryReservation || hostConfig.Memory || 0,
     nanoCpus: hostConfig.NanoCpus ?? Math.round((quota / period) * 1e9),
     ports,
     ...(volumes.length === 0 ? {} : { volumes }),
+    ...(devices.length === 0 ? {} : { devices }),
   }
 }
 

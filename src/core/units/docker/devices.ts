@@ -1,0 +1,10 @@
+/** Finds the devices in a `docker run` line that restrict its placement. */
+import { isReportedDevice } from '../../../base/machines/devices.ts'
+import type { HostConfig } from '../../../base/units/container-spec.ts'
+import { normalizeTarget } from './volumes.ts'
+
+/** Sorted, without duplicates. Leaves out the paths that machines do not report. */
+export function neededDevicesOf({ Devices = [] }: HostConfig): string[] {
+  const paths = Devices.map(({ PathOnHost }) => normalizeTarget(PathOnHost))
+  return [...new Set(paths.filter(isReportedDevice))].toSorted()
+}

@@ -1,0 +1,61 @@
+/** Watches the devices of this machine, so that its record lists them for the scheduler. */
+import { utf8 } from '../../../base/encoding/bytes.ts'
+import { sameJson } from '../../../base/encoding/same-json.ts'
+import { describeError } from '../../../base/errors.ts'
+import { devicesMax } from '../../../core/records/schemas/machine.ts'
+import { type Clock, sleep } from '../../../ports/clock.ts'
+import type { Host } from '../../../ports/host/host.ts'
+import type { Log } from '../../../ports/log.ts'
+
+const checkEveryMs = 5000
+/** Leaves room for the other fields: the store accepts a record of at most 64 KiB from a worker. */
+const listBytesMax = 16_384
+
+export interface MachineDevicesOptions {
+  readonly host: Pick<Host, 'devices'>
+  readonly clock: Clock
+  readonly log: Log
+  readonly onChange: () => void
+}
+
+export class MachineDevices {
+  readonly #options: MachineDevicesOptions
+  /** The agent waits for this before it registers. Otherwise the machine would at first be offered every unit. */
+  readonly firstRead: Promise<void>
+  /** The result of the last successful read; empty before it. Undefined if the system does not list its devices. */
+  #lastRead: { readonly devices?: readonly string[] } | undefined = {}
+
+  constructor(options: MachineDevicesOptions) {
+    this.#options = options
+    this.firstRead = this.#read()
+  }
+
+  /** Undefined if the devices are unknown, or too many. A part of the list would hide the other devices. */
+  get reported(): readonly string[] | undefined {
+    return this.#lastRead?.devices
+  }
+
+  /** Runs until `signal` aborts. Never rejects. */
+  async run(signal: AbortSignal): Promise<void> {
+    await this.firstRead
+    while (this.#lastRead !== undefined) {
+      await sleep(this.#options.clock, checkEveryMs, signal)
+      if (signal.aborted) return
+      const before = this.reported
+      await this.#read()
+      if (!sameJson(before, this.reported)) this.#options.onChange()
+    }
+  }
+
+  async #read(): Promise<void> {
+    try {
+      const devices = await this.#options.host.devices()
+      this.#lastRead = devices && (fitsInRecord(devices) ? { devices } : {})
+    } catch (error) {
+      this.#options.log.debug('cannot list the devices', { cause: describeError(error) })
+    }
+  }
+}
+
+const fitsInRecord = (devices: readonly string[]): boolean =>
+  devices.length <= devicesMax && utf8(JSON.stringify(devices)).length <= listBytesMax
