@@ -1,10 +1,11 @@
 /** The keys that control a service's placement, replicas and lifecycle: `deploy`, `restart`, `scale`, `depends_on`. */
+import { listNames } from '../../base/text/text.ts'
 import { parseNanoCpus } from '../units/docker-values.ts'
 import { hasFixedPort } from './networks.ts'
 import { volumesFromServices } from './mounts.ts'
 import { addFlag, type ServiceContext, type ServicePlan } from './plan.ts'
 import { addGpus, addPairs, addValues, durationMs } from './process.ts'
-import type { ConflictAdvice } from './spread.ts'
+import { type ConflictAdvice, isWrittenForSwarm } from './spread.ts'
 import type { Field } from './values.ts'
 
 const conditions = {
@@ -31,8 +32,11 @@ export function readDeploy(context: ServiceContext): void {
   // Swarm never restarts a task of a job that has succeeded.
   if (isJob && plan.restart.policy === 'always')
     plan.restart = { ...plan.restart, policy: 'on-failure' }
-  // The value is validated but ignored: a service name always resolves to its containers' addresses, as with `dnsrr`.
-  deploy.get('endpoint_mode').choice(['vip', 'dnsrr'])
+  const endpointMode = deploy.get('endpoint_mode')
+  if (endpointMode.choice(['vip', 'dnsrr']) === 'vip')
+    endpointMode.warnIfSet(
+      'there are no virtual addresses. The name resolves to the containers, as with dnsrr, so clients must resolve it again when they reconnect',
+    )
   if (isJob) deploy.get('update_config').warnIfSet('all containers of a job are replaced at once')
   else readUpdate(context, deploy.get('update_config'))
   deploy
@@ -208,6 +212,22 @@ function readRestart({ service, plan }: ServiceContext, policy: Field): void {
     ...(delayMs !== undefined && { delayMs }),
     ...(attemptsMax > 0 && { attemptsMax }),
   }
+}
+
+/** Warns once if a file for Swarm relies on Swarm's default, which restarts every container that exits. */
+export function checkDefaultRestart(root: Field, services: readonly ServicePlan[]): void {
+  if (!isWrittenForSwarm(root)) return
+  const fieldOf = (name: string): Field => root.get('services').get(name)
+  const names = services.flatMap(({ name, replicas }) => {
+    const deploy = fieldOf(name).get('deploy')
+    const hasPolicy = fieldOf(name).get('restart').isSet || deploy.get('restart_policy').isSet
+    const isJob = deploy.get('mode').text()?.endsWith('-job') === true
+    return hasPolicy || isJob || replicas === 0 ? [] : name
+  })
+  if (names[0] === undefined) return
+  fieldOf(names[0]).warn(
+    `Swarm would restart ${listNames(names)} after an exit, but Jangada does not without a restart policy. Add "restart: always", or "restart: no" to a service that runs once`,
+  )
 }
 
 function readDependencies(context: ServiceContext): void {

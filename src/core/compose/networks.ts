@@ -11,6 +11,7 @@ import {
   joinFields,
   type NetworkPlan,
   type ServiceContext,
+  type ServicePlan,
 } from './plan.ts'
 import type { Field } from './values.ts'
 
@@ -148,6 +149,26 @@ function joinOverlay(
   // Mark these keys as known. `decideSpread` has already checked the first two.
   for (const key of ['driver', 'enable_ipv6', 'enable_ipv4', 'attachable']) declared.get(key)
   declared.rejectOtherKeys()
+}
+
+/** Warns once if the file keeps two services apart with networks, because the overlay does not separate their traffic. */
+export function checkIsolation(
+  services: readonly ServicePlan[],
+  fieldOf: (service: ServicePlan) => Field,
+): void {
+  const joined = services.filter(
+    ({ overlayNetworks, replicas }) => overlayNetworks.length > 0 && replicas !== 0,
+  )
+  // `joinOverlay` has warned already.
+  if (joined.some(({ overlayNetworks }) => overlayNetworks.some((each) => each.isInternal))) return
+  for (const service of joined) {
+    const names = new Set(service.overlayNetworks.map(({ name }) => name))
+    const other = joined.find((each) => !each.overlayNetworks.some(({ name }) => names.has(name)))
+    if (other === undefined) continue
+    return fieldOf(other).warn(
+      `${service.name} and ${other.name} share no network, but can reach each other by address: the networks of a spread project separate only names. For full isolation, use --no-spread`,
+    )
+  }
 }
 
 /** Returns the network's name if other projects can use it, because it is external or has an explicit `name`. */

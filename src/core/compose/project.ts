@@ -8,10 +8,16 @@ import { unitsOfService } from '../../base/units/projects.ts'
 import { parseContainerUnit } from '../units/container-unit.ts'
 import { isPrivilegedUnit } from '../units/privileged-settings.ts'
 import { readImage } from './build.ts'
-import { checkExclusions, readDeploy, readPullPolicy } from './deploy.ts'
+import { checkDefaultRestart, checkExclusions, readDeploy, readPullPolicy } from './deploy.ts'
 import type { LoadedProject } from './load.ts'
 import { readMounts, volumesFromServices } from './mounts.ts'
-import { canForwardPorts, hasFixedPort, readNetworks, sharedNameOf } from './networks.ts'
+import {
+  canForwardPorts,
+  checkIsolation,
+  hasFixedPort,
+  readNetworks,
+  sharedNameOf,
+} from './networks.ts'
 import {
   addFlag,
   containerNameOf,
@@ -55,6 +61,8 @@ export function planProject(
   if (!isSpread) checkGlobalServices(services, fieldOf)
   checkExclusions(services, fieldOf, advise)
   checkPorts(services, fieldOf)
+  checkIsolation(services, fieldOf)
+  checkDefaultRestart(root, services)
   checkNestedPaths(services, fieldOf)
   const plan = { name: project.name, isSpread, services }
   if (report.errors.length > 0) return plan

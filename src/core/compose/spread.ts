@@ -87,16 +87,37 @@ function isStack(root: Field): boolean {
   const asksForCluster = ([, service]: readonly [string, Field]): boolean => {
     const deploy = service.get('deploy')
     const replicas = Number(deploy.get('replicas').text() ?? service.get('scale').text() ?? 1)
-    const keys = ['placement', 'labels', 'restart_policy', 'update_config']
-    const isGlobal = deploy.get('mode').text()?.startsWith('global') === true
-    return replicas > 1 || isGlobal || keys.some((key) => deploy.get(key).isSet)
+    return replicas > 1 || deploy.get('restart_policy').isSet || hasSwarmOnlyKey(service)
   }
-  const networks = root.get('networks').entries()
-  return (
-    root.get('services').entries().some(asksForCluster) ||
-    networks.some(([, network]) => network.get('driver').text() === 'overlay')
-  )
+  return root.get('services').entries().some(asksForCluster) || hasOverlayNetwork(root)
 }
+
+/**
+ * Whether the file uses a feature that only Swarm has, and no `depends_on` condition, which Swarm refuses. Replicas and
+ * restart policies do not count, because Docker Compose supports them too.
+ */
+export function isWrittenForSwarm(root: Field): boolean {
+  const services = root
+    .get('services')
+    .entries()
+    .map(([, service]) => service)
+  const hasCondition = services
+    .flatMap((service) => service.get('depends_on').entries())
+    .some(([, field]) => (field.get('condition').text() ?? 'service_started') !== 'service_started')
+  return !hasCondition && (services.some(hasSwarmOnlyKey) || hasOverlayNetwork(root))
+}
+
+function hasSwarmOnlyKey(service: Field): boolean {
+  const deploy = service.get('deploy')
+  const isGlobal = deploy.get('mode').text()?.startsWith('global') === true
+  return isGlobal || ['placement', 'labels', 'update_config'].some((key) => deploy.get(key).isSet)
+}
+
+const hasOverlayNetwork = (root: Field): boolean =>
+  root
+    .get('networks')
+    .entries()
+    .some(([, network]) => network.get('driver').text() === 'overlay')
 
 function networkObstacles(root: Field): readonly Obstacle[] {
   const uses = root

@@ -120,3 +120,30 @@ t.test('on one machine, only one replica runs if the service publishes a fixed p
   t.match(joinLines(fixed.warnings), /only 1 of 3 replicas runs/)
   t.end()
 })
+
+t.test('an explicit endpoint_mode vip gets a warning', async (t) => {
+  t.match(composeWeb('deploy: {endpoint_mode: vip}').warnings, [/no virtual addresses/])
+  t.same(composeWeb('deploy: {endpoint_mode: dnsrr}').warnings, [])
+})
+
+t.test('a file for Swarm gets one warning about services that only Swarm restarts', async (t) => {
+  const { warnings, service } = compose(`services:
+    once: {image: a, restart: no}
+    web: {image: a, deploy: {labels: [a=b]}}
+    api: {image: a, deploy: {restart_policy: {condition: none}}}
+    job: {image: a, deploy: {mode: replicated-job}}
+    off: {image: a, deploy: {replicas: 0}}
+    db: {image: a}`)
+  t.equal(warnings.length, 1)
+  t.match(warnings[0], /^compose.yaml:3: .* Swarm would restart web, db .*"restart: always"/)
+  t.equal(service().restart.policy, 'no')
+})
+
+t.test('a file that may be meant for Docker Compose gets no warning about restarts', async (t) => {
+  t.same(composeWeb('deploy: {replicas: 2}').warnings, [])
+  t.same(composeWeb('', { spread: true }).warnings, [])
+  const withCondition = compose(`services:
+    web: {image: a, deploy: {labels: [a=b]}, depends_on: {migrate: {condition: service_completed_successfully}}}
+    migrate: {image: a}`)
+  t.same(withCondition.warnings, [])
+})

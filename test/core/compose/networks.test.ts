@@ -110,3 +110,20 @@ t.test('network_mode may stand beside an empty list of networks', (t) => {
   t.same(composeWeb('network_mode: host, networks: []').flags('network'), ['host'])
   t.end()
 })
+
+t.test('a spread project gets one warning if its networks separate two services', async (t) => {
+  const warningsOf = (dbNetworks: string, spread = true, back = '') =>
+    compose(
+      `services:
+        proxy: {image: a, networks: [front]}
+        api: {image: a, networks: [front, back]}
+        db: {image: a, networks: ${dbNetworks}}
+        cache: {image: a, networks: ${dbNetworks}}
+        agent: {image: a, network_mode: host}\nnetworks: {front: {}, back: {${back}}}`,
+      { spread },
+    ).warnings
+  t.match(joinLines(warningsOf('[back]')), /^.* proxy and db share no network, .* --no-spread$/)
+  t.same(warningsOf('[front, back]'), [])
+  t.same(warningsOf('[back]', false), [])
+  t.equal(warningsOf('[back]', true, 'internal: true').length, 1, 'internal has its own warning')
+})
