@@ -87,6 +87,8 @@ export interface ServicePlan {
   /** The labels over whose values the replicas are spread. */
   readonly spreadLabels: string[]
   replicasPerMachineMax?: number
+  /** The unit file gets `Fencing=stop`. */
+  isFenced?: true
 }
 
 /** A flag of `docker run`, without its dashes. */

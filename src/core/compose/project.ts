@@ -9,6 +9,7 @@ import { parseContainerUnit } from '../units/container-unit.ts'
 import { isPrivilegedUnit } from '../units/privileged-settings.ts'
 import { readImage } from './build.ts'
 import { checkDefaultRestart, checkExclusions, readDeploy, readPullPolicy } from './deploy.ts'
+import { assignFencing } from './fencing.ts'
 import type { LoadedProject } from './load.ts'
 import { readMounts, volumesFromServices } from './mounts.ts'
 import {
@@ -54,7 +55,9 @@ export function planProject(
   const fieldOf = ({ name }: ServicePlan): Field => root.get('services').get(name)
   for (const service of services)
     keepUsableDependencies(service, services, fieldOf(service), isSpread)
-  assignGroups(shared, services)
+  const groups = groupsOfFile(shared, services)
+  for (const service of services) service.group = groups.get(service.name)
+  assignFencing(root, services, groups)
   const advise: ConflictAdvice = isSpread ? () => '' : spreadAdvice(project.name, root, services)
   for (const [group, members] of Map.groupBy(services, (each) => each.group))
     if (group !== undefined) checkOneMachine(members, fieldOf, isSpread, advise)
@@ -191,16 +194,22 @@ function keepUsableDependencies(
 }
 
 /**
- * Assigns the groups: services that must run on the same machine. The groups are the same whichever services are
- * chosen, so that "up SERVICE" does not move a service away from the others.
+ * The group of each service in the file that must run on the same machine as others. The groups are the same whichever
+ * services are chosen, so that "up SERVICE" does not move a service away from the others.
  */
-function assignGroups(shared: ProjectContext, services: readonly ServicePlan[]): void {
+function groupsOfFile(
+  shared: ProjectContext,
+  services: readonly ServicePlan[],
+): ReadonlyMap<string, string> {
   const { project, root, isSpread } = shared
-  const grouped = services.filter(({ replicas }) => replicas !== 'global')
   if (!isSpread) {
     const group = singleMachineGroupOf(project.name, services, root)
-    for (const service of grouped) service.group = group
-    return
+    const globals = services.flatMap(({ name, replicas }) => (replicas === 'global' ? name : []))
+    const names = root
+      .get('services')
+      .entries()
+      .map(([name]) => name)
+    return new Map(names.filter((name) => !globals.includes(name)).map((name) => [name, group]))
   }
   // The problems of the services that were not chosen are not reported.
   const report = new Report()
@@ -209,8 +218,7 @@ function assignGroups(shared: ProjectContext, services: readonly ServicePlan[]):
     .get('services')
     .entries()
     .map(([name]) => services.find((each) => each.name === name) ?? readService(quiet, name))
-  const groups = groupsOf(project.name, all)
-  for (const service of grouped) service.group = groups.get(service.name)
+  return groupsOf(project.name, all)
 }
 
 function checkOneMachine(

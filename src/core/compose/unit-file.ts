@@ -162,6 +162,7 @@ function placementSection(
   return [
     ...(isGlobal ? ['Global=true'] : []),
     ...(group === undefined ? [] : [`Group=${group}`]),
+    ...(service.isFenced ? ['Fencing=stop'] : []),
     ...(machine === undefined ? [] : [`MachineID=${resolved.machineIdsOf(machine)[0]}`]),
     ...[...labels].map(
       ([label, value]) => `MachineMetadata="${`${label}=${value}`.replaceAll('%', '%%')}"`,

@@ -1,0 +1,38 @@
+/** `x-fencing: stop` gives services `Fencing=stop`. At the top level, the key is the default of all services. */
+import type { ServicePlan } from './plan.ts'
+import type { Field } from './values.ts'
+
+const policyOf = (owner: Field) => owner.get('x-fencing').choice(['keep', 'stop'])
+
+/**
+ * A group is fenced as one. `groups` has the group of every service in the file, so that the result does not depend on
+ * which `services` were chosen.
+ */
+export function assignFencing(
+  root: Field,
+  services: readonly ServicePlan[],
+  groups: ReadonlyMap<string, string>,
+): void {
+  const defaultPolicy = policyOf(root)
+  const fieldOf = (name: string): Field => root.get('services').get(name)
+  for (const service of services) {
+    const { name, group, replicas, update } = service
+    const field = fieldOf(name)
+    if (replicas === 'global') {
+      if (policyOf(field) === 'stop')
+        field.get('x-fencing').error('a global service runs on every machine, and cannot be fenced')
+      continue
+    }
+    const members = [...groups].flatMap(([other, itsGroup]) => (itsGroup === group ? other : []))
+    const cause = [name, ...members].find(
+      (each) => (policyOf(fieldOf(each)) ?? defaultPolicy) === 'stop',
+    )
+    if (cause === undefined) continue
+    service.isFenced = true
+    if (policyOf(field) === 'keep')
+      field.get('x-fencing').warnIfSet(`the service moves and stops together with ${cause}`)
+    if (update?.startsFirst !== true) continue
+    const order = field.get('deploy').get('update_config').get('order')
+    order.error(`x-fencing of ${cause} does not let this service run twice. Use stop-first`)
+  }
+}

@@ -1,0 +1,56 @@
+import t from 'tap'
+import { jobOf, oneOffOf } from '../../../src/core/compose/one-off.ts'
+import { placeholders, unitFileOf } from '../../../src/core/compose/unit-file.ts'
+import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
+import { compose, composeWeb, type Outcome } from './helpers.ts'
+
+const fenced = ({ plan, unitFile }: Outcome): string[] =>
+  plan.services.flatMap(({ name }) => (unitFile(name).includes('\nFencing=stop\n') ? name : []))
+
+const file = `services:
+  db: {image: a, x-fencing: stop, volumes: ["data:/d"]}
+  backup: {image: a, volumes: ["data:/d"]}
+  web: {image: a}\nvolumes: {data: }`
+
+t.test('x-fencing of a service applies to its whole group', async (t) => {
+  t.same(fenced(compose(file)), ['db', 'backup', 'web'])
+  t.same(fenced(compose(file, { spread: true })), ['db', 'backup'])
+  t.same(fenced(compose(file, { services: ['web'] })), ['web'], 'whichever services are chosen')
+  t.same(fenced(compose(file, { services: ['backup'], spread: true })), ['backup'])
+  t.same(fenced(composeWeb('')), [])
+})
+
+t.test('x-fencing at the top level is the default of all but global services', async (t) => {
+  const text = `x-fencing: stop\nservices:
+    db: {image: a, restart: always}
+    web: {image: a, restart: always, x-fencing: keep}
+    agent: {image: a, restart: always, network_mode: host, deploy: {mode: global}}`
+  t.same([fenced(compose(text)), compose(text).warnings], [['db'], []])
+  const grouped = compose(text, { spread: false })
+  t.same(fenced(grouped), ['db', 'web'])
+  t.match(grouped.warnings, [/web.x-fencing: this has no effect: .* together with db/])
+})
+
+t.test('x-fencing is refused where two containers must run', async (t) => {
+  t.match(composeWeb('x-fencing: true').errors, [/expected one of keep, stop/])
+  t.match(composeWeb('x-fencing: stop, deploy: {mode: global}').errors, [/on every machine/])
+  const startsFirst = 'deploy: {update_config: {order: start-first}}'
+  t.match(composeWeb(startsFirst, {}, 'x-fencing: stop').errors, [/order: .* Use stop-first/])
+})
+
+t.test('the containers of run and job are fenced like their service', async (t) => {
+  const { plan, service } = composeWeb('x-fencing: stop')
+  const options = { command: [], flags: [], skipsDependencies: false }
+  for (const copy of [
+    oneOffOf('shop', service(), {
+      ...options,
+      name: 'x',
+      hasTerminal: false,
+      entrypoint: undefined,
+    }),
+    jobOf('shop', service(), { ...options, job: 'x', isAlone: true }),
+  ]) {
+    const parsed = parseContainerUnit('x@1.service', unitFileOf(plan, copy, placeholders))
+    t.equal(parsed.ok && parsed.spec.placement.fencing, 'stop')
+  }
+})
