@@ -7,7 +7,7 @@ import { JangadaError } from '../../../src/base/errors.ts'
 import { machineId } from '../../../src/base/ids.ts'
 import { oneOffDescription } from '../../../src/core/compose/unit-file.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
-import { jobs } from '../../../src/core/records/keyspace.ts'
+import { jobs, members } from '../../../src/core/records/keyspace.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
 import { readScaleTarget } from '../../../src/node/api/autoscalers/target.ts'
 import { permissionsOf } from '../../../src/node/api/permissions.ts'
@@ -266,6 +266,26 @@ t.test('"up SERVICE" refuses to change a network that another service uses', asy
   write(web, withLabel('two'))
   t.match(await compose('up'), { code: 2, err: /next: .*--remove-orphans/ })
   t.equal((await compose('up --remove-orphans')).code, 0)
+})
+
+t.test('"up" warns once if no second member has taken its files', async (t) => {
+  const blobs = { ...memoryBlobs(), exists: async () => true, replicate: async () => copies }
+  let copies = 1
+  const { node, write, compose, directory } = await setUpShop(t, undefined, { blobs })
+  for (const name of ['a', 'b']) writeFileSync(path.join(directory, name), name)
+  write('db: {image: "db:1"}', 'web: {image: "web:1", volumes: ["./a:/a:ro", "./b:/b:ro"]}')
+  const warnings = async () => (await compose('up --no-wait')).err.match(/^warning: .*/gm) ?? []
+  t.same(await warnings(), [], 'a cluster with one member has only one copy of everything')
+  for (const [at, id] of ['1'.repeat(32), '2'.repeat(32)].entries()) {
+    const member = { memberId: at + 1, machineId: id, address: '', incarnation: '', addedMs: 0 }
+    node.store.put(members.put({ v: 1, ...member }, String(at + 1)))
+  }
+  t.match(
+    (await warnings()).join('\n'),
+    /^warning: compose.yaml:4: only one member has .* web\b.*$/,
+  )
+  copies = 2
+  t.same(await warnings(), [])
 })
 
 t.test('a privileged service reuses no image that an unprivileged token recorded', async (t) => {

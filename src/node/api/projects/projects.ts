@@ -2,9 +2,10 @@
 import * as Type from 'typebox'
 import { fromBase64, toHex } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
+import { listNames } from '../../../base/text/text.ts'
 import { isProjectName, projectUnitsMax, unitsOfService } from '../../../base/units/projects.ts'
-import { projectRevisions, projects, secrets } from '../../../core/records/keyspace.ts'
-import type { ProjectRecord } from '../../../core/records/schemas/project.ts'
+import { members, projectRevisions, projects, secrets } from '../../../core/records/keyspace.ts'
+import type { ProjectRecord, ServiceRecord } from '../../../core/records/schemas/project.ts'
 import { secretBytesMax } from '../../../core/records/schemas/trust.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
@@ -27,6 +28,7 @@ import { readMemberView } from '../status/status.ts'
 import {
   type DeploymentResponse,
   deploymentResponseSchema,
+  type DeploymentWarning,
   type ProjectRow,
   type ProjectsResponse,
   projectsResponseSchema,
@@ -125,13 +127,14 @@ export const projectRoutes = (context: ApiContext): Route[] => [
     handler: async ({ params, body, caller }) => {
       const project = requireProjectName(params.name)
       await readAndRequireFeature(context.store, 'projects')
-      for (const digest of referencedBlobsAndSecrets(project, body.services).blobs)
-        await requireBlobStore(context).replicate(digest)
+      const copyWarnings = await replicateBlobs(context, project, body.services)
       const { services, start, basedOn, rollsBack } = body
       const deployment = { project, services, start, basedOn, ...(rollsBack && { rollsBack }) }
-      return commitAndAwaitApplied(context.store, () =>
+      const response = await commitAndAwaitApplied(context.store, () =>
         decideDeployment({ ...context, permissions: permissionsOf(caller) }, deployment),
       )
+      const warnings = [...(response.warnings ?? []), ...copyWarnings]
+      return { ...response, ...(warnings.length > 0 && { warnings }) }
     },
   }),
   route({
@@ -186,6 +189,33 @@ const pauseRoute = (context: ApiContext): Route =>
       ),
     }),
   })
+
+/** Gives the blobs of the services to two members. Returns one warning if other members exist, but took no copy. */
+async function replicateBlobs(
+  context: ApiContext,
+  project: string,
+  services: readonly ServiceRecord[],
+): Promise<DeploymentWarning[]> {
+  const singleCopies = new Set<string>()
+  for (const digest of referencedBlobsAndSecrets(project, services).blobs) {
+    if ((await requireBlobStore(context).replicate(digest)) < 2) singleCopies.add(digest)
+  }
+  if (singleCopies.size === 0) return []
+  const allMembers = await listRecords(context.store, members, 'local')
+  // With one member, the blobs are as safe as the store itself.
+  if (new Set(allMembers.map(({ value }) => value.machineId)).size < 2) return []
+  const affected = services.filter((service) =>
+    referencedBlobsAndSecrets(project, [service]).blobs.some((digest) => singleCopies.has(digest)),
+  )
+  const reason =
+    `only one member has the files or built images of ${listNames(affected.map(({ name }) => name))}: the others did not ` +
+    'take a copy, and will try again. If that member is lost first, run "jangada compose up" again. ' +
+    'Next: check the members and their disks with "jangada status"'
+  return affected.slice(0, 1).map((service) => {
+    const [file = service.name] = unitsOfService(project, service)
+    return { service: service.name, file, line: 0, reason }
+  })
+}
 
 function requireProjectName(name: string): string {
   if (isProjectName(name)) return name

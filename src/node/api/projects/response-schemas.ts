@@ -87,7 +87,8 @@ export type DeployedUnit = Shape<typeof deployedUnitSchema>
 
 const deploymentWarningSchema = namedSchema(
   'DeploymentWarning',
-  'Healthy containers of a service stop outside the order of its rolling update.',
+  'Healthy containers of a service stop outside the order of its rolling update, or only ' +
+    'one member has its files.',
   {
     service: serviceNameField,
     file: string('A unit of the service.'),

@@ -610,7 +610,7 @@ export interface DeploymentResponse {
   warnings?: readonly DeploymentWarning[]
 }
 
-/** Healthy containers of a service stop outside the order of its rolling update. */
+/** Healthy containers of a service stop outside the order of its rolling update, or only one member has its files. */
 export interface DeploymentWarning {
   /** The name of the service. */
   service: string
