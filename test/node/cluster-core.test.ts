@@ -50,7 +50,7 @@ async function oneMachine(onFatal: (reason: string) => void) {
       notifier: networkNotifier(),
       blobs: memoryBlobs(),
       urlReader: networkUrlReader(),
-      metricsHistory: { latestUsage: async () => [] },
+      metricsHistory: { latestUsage: async () => [], recordUrlValue: () => undefined },
       webPort: 7380,
       clusterId: cluster.clusterId,
       roleCeiling: 'voter',

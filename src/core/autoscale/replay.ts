@@ -1,7 +1,8 @@
 /**
- * The autoscaler's dry run: replays its periodic decisions (rounds) against the recorded total usage of all instances.
+ * The autoscaler's dry run: replays its periodic decisions (rounds) against the recorded total usage of all instances,
+ * and the recorded values of a URL.
  */
-import { type Reading, readingFromUsage, type UsageGoal } from './formula.ts'
+import { type Reading, readingFromTotal, readingFromUsage, type UsageGoal } from './formula.ts'
 import { type Bound, roundMs, Scaler, type Scaling, type ScalingRules } from './scaler.ts'
 
 export interface RecordedUsage {
@@ -12,6 +13,13 @@ export interface RecordedUsage {
     readonly goal: UsageGoal
     readonly totals: readonly (number | null)[]
   }[]
+}
+
+export interface RecordedUrl {
+  /** The share of the value that one instance can handle. */
+  readonly target: number
+  /** One value for each step of the `RecordedUsage`. Null if none was read. */
+  readonly totals: readonly (number | null)[]
 }
 
 export interface Replay {
@@ -26,21 +34,28 @@ export interface Replay {
  * Assumes that the total usage does not depend on the number of instances, and that new instances take their share
  * within one round. Undefined if nothing was measured.
  */
-export function replay(rules: ScalingRules, usage: RecordedUsage): Replay | undefined {
+export function replay(
+  rules: ScalingRules,
+  usage: RecordedUsage,
+  url?: RecordedUrl,
+): Replay | undefined {
   const { stepMs, metrics } = usage
-  const steps = Math.max(0, ...metrics.map(({ totals }) => totals.length))
+  const recorded = url === undefined ? metrics : [...metrics, url]
+  const steps = Math.max(0, ...recorded.map(({ totals }) => totals.length))
   const first = Array.from({ length: steps }).findIndex((_, step) =>
-    metrics.some(({ totals }) => typeof totals[step] === 'number'),
+    recorded.some(({ totals }) => typeof totals[step] === 'number'),
   )
   if (first < 0) return undefined
-  const readingsAt = (step: number, count: number): readonly Reading[] =>
-    metrics.map(({ goal, totals }) => {
+  const readingsAt = (step: number, count: number): readonly Reading[] => [
+    ...metrics.map(({ goal, totals }) => {
       const total = totals[step] ?? undefined
       return readingFromUsage(
         goal,
         Array(count).fill(total === undefined ? 'missing' : total / count),
       )
-    })
+    }),
+    ...(url === undefined ? [] : urlReadingsAt(url, step, count)),
+  ]
   const firstNeeds = readingsAt(first, 1).map(({ result }) => result?.needed ?? 0)
   const startCount = Math.min(rules.max, Math.max(rules.min, ...firstNeeds))
   const scaler = new Scaler(rules)
@@ -53,6 +68,17 @@ export function replay(rules: ScalingRules, usage: RecordedUsage): Replay | unde
     if (scaling.to !== count) changes.push({ ...scaling, atMs: usage.startMs + nowMs })
   }
   return { startMs: usage.startMs + first * stepMs, startCount, changes }
+}
+
+/**
+ * Empty before the URL's first value, so that the other metrics can scale down until then. A later gap counts as
+ * missing data.
+ */
+function urlReadingsAt({ target, totals }: RecordedUrl, step: number, count: number): Reading[] {
+  const total = totals[step] ?? null
+  if (total !== null) return [readingFromTotal('url', total, target, count)]
+  const hasBegun = totals.slice(0, step).some((each) => each !== null)
+  return hasBegun ? [{ metric: 'url', target, result: null, note: 'no value was recorded' }] : []
 }
 
 /** `firstRound` ignores measurements that are older than this. */

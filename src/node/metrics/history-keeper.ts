@@ -199,6 +199,11 @@ export class HistoryKeeper implements MetricsHistory {
     return found
   }
 
+  /** Adds the value of a URL to the next frames (`url-values.ts`). Does nothing unless this machine leads. */
+  recordUrlValue(name: string, value: number | null): void {
+    this.#leadingNow()?.recorder.receiveUrlValue(name, value)
+  }
+
   /**
    * The current time on the leader's wall clock, which timestamps the frames. A member uses its own clock until it has
    * first copied frames from the leader.

@@ -23,9 +23,12 @@ import { parseUnitName } from '../../core/units/names.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { NewSha256 } from '../../ports/digest.ts'
 import type { Report, UnitCounts } from './messages.ts'
+import { urlRowOf } from './url-values.ts'
 
 /** A report stays valid for this long, so that one lost report leaves no gap. */
 const reportAgeMsMax = 2.5 * finestStepMs
+/** The value of a URL stays valid for this long. An autoscaler reads it every 15 s, and a read can take 5 s. */
+const urlValueAgeMsMax = 2.5 * finestStepMs
 /** A new leader waits this long for the reports of all machines. Without them, its sums would be too low. */
 const firstReportsMs = 1.2 * finestStepMs
 /** The minimum interval between two reports of a machine. The leader ignores a report that comes sooner. */
@@ -90,6 +93,8 @@ export class Recorder {
   readonly #beganMs: number
   /** Keyed by machine. `record` removes the old ones. */
   readonly #reports = new Map<string, ReceivedReport>()
+  /** The latest value of each URL that an autoscaler reads. `record` removes the old ones. */
+  readonly #urlValues = new Map<RowKey, { readonly receivedMs: number; readonly value: number }>()
   /** The store's revision at the last frame, and the time on the monotonic clock. */
   #last: { readonly revision: number; readonly atMs: number }
 
@@ -119,6 +124,14 @@ export class Recorder {
     this.#reports.set(machine, { receivedMs, key, usage, unitKeys, unitRows, unitCounts })
   }
 
+  /** `name` comes from `urlRowName`. `value` is null if the read has failed. */
+  receiveUrlValue(name: string, value: number | null): void {
+    const { clock, newSha256 } = this.#options
+    const key = rowKeyOf(name, newSha256)
+    if (value === null) this.#urlValues.delete(key)
+    else this.#urlValues.set(key, { receivedMs: clock.monotonicMs(), value })
+  }
+
   /** Returns a frame of each table for the step at `atMs`, or none while the first reports are missing. */
   *record(atMs: number, facts: ClusterFacts): Generator<undefined, readonly Frame[]> {
     const nowMs = this.#options.clock.monotonicMs()
@@ -140,6 +153,10 @@ export class Recorder {
       builders.cluster.add(clusterKey, usage)
       builders.machines.add(key, usage)
     })
+    for (const [key, { receivedMs, value }] of this.#urlValues) {
+      if (nowMs - receivedMs > urlValueAgeMsMax) this.#urlValues.delete(key)
+      else builders.units.add(key, urlRowOf(value))
+    }
     for (const { unitRows } of reports) yield* builders.units.addAll(unitRows)
     const frames: Frame[] = []
     for (const table of tableNames) {

@@ -2,7 +2,7 @@ import t from 'tap'
 import { revision } from '../../../src/base/ids.ts'
 import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
 import { clusterKey, findRow } from '../../../src/core/metrics/frame.ts'
-import { Recorder } from '../../../src/node/metrics/recorder.ts'
+import { Recorder, rowKeyOf } from '../../../src/node/metrics/recorder.ts'
 import { countUnits } from '../../../src/node/metrics/reports.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import { newSha256 } from '../../../src/platform/crypto/digest.ts'
@@ -20,6 +20,17 @@ function newLeader() {
     reportAt(atMs: number, machine: string): void {
       nowMs = atMs
       recorder.receive(machine, { usage: [1], containers: [], unitCounts: countUnits([]) })
+    },
+    readUrlAt(atMs: number, value: number | null): void {
+      nowMs = atMs
+      recorder.receiveUrlValue('url', value)
+    },
+    urlValueAt(atMs: number): number | null | undefined {
+      nowMs = atMs
+      const facts = { machines, unplacedUnitCount: 0, storeUsedBytes: 0 }
+      const frames = runWithoutYielding(recorder.record(atMs, facts))
+      const { rows } = frames.find(({ table }) => table === 'units')!
+      return findRow('units', rows, rowKeyOf('url', newSha256))?.[0]
     },
     /** The number of cores in use in the cluster; undefined when no frame is recorded. */
     coresAt(atMs: number): number | null | undefined {
@@ -51,4 +62,14 @@ t.test('the last report of a machine fills in for one missing report, but not tw
   leader.reportAt(11_000, 'a')
   t.equal(leader.coresAt(20_000), 2)
   t.equal(leader.coresAt(30_000), 1)
+})
+
+t.test('the value of a URL is recorded until a read fails or the reads end', async (t) => {
+  const leader = newLeader()
+  leader.readUrlAt(19_000, 7)
+  const values = [20_000, 30_000, 40_000, 50_000].map((atMs) => leader.urlValueAt(atMs))
+  t.same(values, [7, 7, 7, undefined])
+  leader.readUrlAt(51_000, 8)
+  leader.readUrlAt(59_000, null)
+  t.equal(leader.urlValueAt(60_000), undefined)
 })

@@ -1,6 +1,8 @@
 /** `jangada autoscale`, with stubs for the leader's responses and for the metrics history. */
 import t, { type Test } from 'tap'
+import { usageSeries } from '../../../src/core/metrics/series.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
+import { urlRowOf } from '../../../src/node/metrics/url-values.ts'
 import { unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, pipedTerminal } from './fixture.ts'
 
@@ -45,9 +47,29 @@ t.test('a dry run replays the metrics history, reads a URL once, and stores noth
   const { out } = await jangada(line)
   t.match(out, /^30m\d+s ago +1 +4 +CPU needs 4 \(2 per instance, target 0.5\)$/m)
   t.match(out, /^It would scale from 0 to 1 now: .*the minimum is 1\.$/m)
-  t.match(out, /A URL has no history[^]*url +0 in all +5 each +0/)
+  t.match(out, /The URL has no history: no autoscaler has read[^]*url +0 in all +5 each +0/)
   t.match((await jangada('autoscale')).err, /there are no autoscalers/)
 })
+
+t.test(
+  'a dry run replays the history of a URL, and shows a decision to change nothing',
+  async (t) => {
+    const values = [...Array(180).fill(5), ...Array(180).fill(20)]
+    const columns = usageSeries.map((name, at) => [name, values.map((each) => urlRowOf(each)[at])])
+    const history = { startMs: Date.now() - 3_600_000, stepMs: 10_000 }
+    const jangada = await withTemplate(t, {
+      metricsHistory: {
+        read: async () => ({ ...history, series: Object.fromEntries(columns) }),
+        machineLoads: async () => ({ atMs: null, machines: [] }),
+      },
+    })
+    const line = 'autoscale set web@ --min 0 --max 9 --url http://q/ --per-instance 5 --dry-run'
+    const { out } = await jangada(line)
+    t.match(out, /^30m\d+s ago +1 +4 +the URL needs 4 \(20 in all, target 5 per instance\)$/m)
+    t.match(out, /^The history of the URL begins 1h.* ago\.$/m)
+    t.match(out, /^It would keep 0 instances now: the URL needs 0 /m)
+  },
+)
 
 t.test('a URL with a password comes from standard input, and is never shown', async (t) => {
   const jangada = await withTemplate(t)

@@ -15,6 +15,7 @@ import {
   unchanged,
 } from '../../cluster-state/record-access.ts'
 import { readCa } from '../../enrol/ca.ts'
+import { urlRowName, urlValueAt } from '../../metrics/url-values.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
@@ -64,7 +65,7 @@ export const autoscalerRoutes = (context: ApiContext): Route[] => [
       operationId: 'previewAutoscaler',
       summary: 'Shows what an autoscaler would have done in the last hour, and changes nothing',
       description:
-        'A URL metric has no recorded history, so the leader reads only its current value.',
+        'A URL has a history only if an autoscaler has read it in that hour. The leader also reads its current value.',
       body: settingsSchema,
       responses: { 200: dryRunSchema },
     },
@@ -277,20 +278,24 @@ async function dryRun(
   const { target, goals, rules } = await check(context, permissions, name, settings)
   const instances = target.instances.length
   const { url } = settings
-  const { startMs, stepMs, series } = await context.metricsHistory.read({
-    scope: { kind: 'unit', name },
-    rangeMs: dryRunRangeMs,
-  })
+  const historyOf = (row: string) =>
+    context.metricsHistory.read({ scope: { kind: 'unit', name: row }, rangeMs: dryRunRangeMs })
+  const { startMs, stepMs, series } = await historyOf(name)
   const withTotals = (goal: UsageGoal) => ({ goal, totals: series[seriesOf[goal.metric]] ?? [] })
   const usage = { startMs, stepMs, metrics: goals.map(withTotals) }
+  const urlHistory = url && (await historyOf(urlRowName(context.crypto, url)))
+  // The two histories may begin at different steps, so the URL's values are looked up by time.
+  const times = (series[seriesOf.cpu] ?? []).map((_, step) => startMs + step * stepMs)
+  const totals = urlHistory ? times.map((atMs) => urlValueAt(urlHistory, atMs)) : []
   const reading = url
     ? urlReading(await context.autoscalers.readUrl(url), url.perInstance, instances)
     : null
   const now = { count: instances, url: reading, bounds: target.bounds }
   return {
     instances,
-    replay: replay(rules, usage) ?? null,
+    replay: replay(rules, usage, url && { target: url.perInstance, totals }) ?? null,
     url: reading,
+    urlHistoryStartMs: times[totals.findIndex((total) => total !== null)] ?? null,
     firstRound: target.whyPaused === undefined ? firstRound(rules, usage, now) : null,
   }
 }

@@ -4,9 +4,12 @@ import { JangadaError } from '../../../base/errors.ts'
 import { parseUrlMetric, type UrlMetric } from '../../../core/autoscale/url-metric.ts'
 import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.ts'
 import { autoscalers } from '../../../core/records/keyspace.ts'
+import type { Crypto } from '../../../ports/crypto.ts'
 import { readTimeoutMs, type UrlReader } from '../../../ports/network/url-reader.ts'
 import type { ClusterKeys } from '../../enrol/cluster-keys.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../../leader/context.ts'
+import type { HistoryKeeper } from '../../metrics/history-keeper.ts'
+import { urlRowName } from '../../metrics/url-values.ts'
 import type { CallMethods } from '../../wire/calls.ts'
 import type { PeerConnections } from '../../wire/peer-connections.ts'
 import { RunningStates } from './instances.ts'
@@ -33,7 +36,8 @@ const concurrentReadsMax = 16
 export interface AutoscalingOptions {
   readonly machineId: string
   readonly urlReader: UrlReader
-  readonly metricsHistory: LoopSources['history']
+  readonly metricsHistory: Pick<HistoryKeeper, 'latestUsage' | 'recordUrlValue'>
+  readonly crypto: Pick<Crypto, 'sha256'>
   readonly clusterKeys: Pick<ClusterKeys, 'decrypt'>
   /** Rejects with JGD_NO_QUORUM. */
   readonly leaderMachine: () => Promise<string>
@@ -119,11 +123,17 @@ export class Autoscaling implements LeaderAutoscalers {
     })
   }
 
+  /** Reads the autoscaler's URL, and records its value for later dry runs. */
   async #readSealed(autoscaler: AutoscalerRecord, signal: AbortSignal): Promise<UrlMetric> {
     if (signal.aborted) return { kind: 'failed', reason: 'the autoscaler has ended' }
-    const address = await openUrl(this.#options.clusterKeys, autoscaler).catch(() => undefined)
+    const { clusterKeys, crypto, metricsHistory } = this.#options
+    const address = await openUrl(clusterKeys, autoscaler).catch(() => undefined)
     if (address === undefined) return { kind: 'failed', reason: 'the leader cannot decrypt it' }
-    return this.#readHere({ ...autoscaler.url, address })
+    const request = { ...autoscaler.url, address }
+    const found = await this.#readHere(request)
+    const value = found.kind === 'number' ? found.value : null
+    metricsHistory.recordUrlValue(urlRowName(crypto, request), value)
+    return found
   }
 
   async #readHere({ address, field }: UrlRequest): Promise<UrlMetric> {

@@ -120,10 +120,13 @@ export const dryRunSchema = namedSchema('AutoscalerDryRun', 'A preview of an aut
         startCount: integer('The number of instances required at the first measurement.'),
         changes: list(Type.Object({ atMs: time('The time of the round.'), ...scalingFields })),
       },
-      { description: 'A replay of the recorded CPU and memory usage. Null if none is recorded.' },
+      { description: 'A replay of the recorded metrics. Null if none is recorded.' },
     ),
   ),
   url: nullable(readingSchema),
+  urlHistoryStartMs: nullable(
+    time('The time from which the replay includes the URL. Null if the URL has no history.'),
+  ),
   firstRound: nullable(
     Type.Object(scalingFields, {
       description:

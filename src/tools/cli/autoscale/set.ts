@@ -110,11 +110,17 @@ const changeColumns = (nowMs: number): readonly Column<Change>[] => [
   { name: 'cause', cell: ({ reason }) => reason },
 ]
 
+/** A node of an earlier release does not send `startMs`. */
+const urlHistoryText = (startMs: number | null | undefined, nowMs: number): string =>
+  typeof startMs === 'number'
+    ? `The history of the URL begins ${agoText(startMs, nowMs)}.`
+    : 'The URL has no history: no autoscaler has read a number from it in the last hour.'
+
 function printDryRun(
   args: TableArguments,
   name: string,
   { cpu, memory }: AutoscalerSettings,
-  { instances, replay, url, firstRound }: AutoscalerDryRun,
+  { instances, replay, url, urlHistoryStartMs, firstRound }: AutoscalerDryRun,
 ): void {
   const { printLines, wallMs } = args.environment
   if (replay !== null) {
@@ -127,12 +133,13 @@ function printDryRun(
     printLines([`No instance of ${name} was measured in the last hour.`])
   }
   if (url !== null) {
-    printLines(['A URL has no history, so it is not replayed. The leader has read it once:'])
+    printLines([urlHistoryText(urlHistoryStartMs, wallMs()), 'Its current value:'])
     printTable({ ...args, fields: undefined }, readingColumns, [url])
   }
-  if (firstRound !== null && firstRound.to !== firstRound.from) {
+  if (firstRound !== null) {
     const { from, to, reason } = firstRound
-    printLines([`It would scale from ${from} to ${to} now: ${reason}.`])
+    const action = from === to ? `keep ${countText(to, 'instance')}` : `scale from ${from} to ${to}`
+    printLines([`It would ${action} now: ${reason}.`])
   }
   printLines([`Nothing was changed: ${name} has ${countText(instances, 'instance')}.`])
 }

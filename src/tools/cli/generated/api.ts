@@ -171,7 +171,7 @@ export interface AuditRow {
 export interface AutoscalerDryRun {
   /** The number of instances that exist now. */
   instances: number
-  /** A replay of the recorded CPU and memory usage. Null if none is recorded. */
+  /** A replay of the recorded metrics. Null if none is recorded. */
   replay: {
     /** The time of the first measurement within the last hour. In Unix milliseconds. */
     startMs: number
@@ -189,6 +189,8 @@ export interface AutoscalerDryRun {
     }[]
   } | null
   url: MetricReading | null
+  /** The time from which the replay includes the URL. Null if the URL has no history. In Unix milliseconds. */
+  urlHistoryStartMs: number | null
   /** An estimate of the autoscaler's first decision. Null if the autoscaler would be paused. */
   firstRound: {
     /** The number of instances before the round. */

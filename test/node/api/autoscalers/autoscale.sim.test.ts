@@ -2,7 +2,10 @@
 import t from 'tap'
 import { fromUtf8 } from '../../../../src/base/encoding/bytes.ts'
 import { autoscalers } from '../../../../src/core/records/keyspace.ts'
-import type { AutoscalersResponse } from '../../../../src/node/api/autoscalers/response-schemas.ts'
+import type {
+  AutoscalerDryRun,
+  AutoscalersResponse,
+} from '../../../../src/node/api/autoscalers/response-schemas.ts'
 import type {
   ProjectsResponse,
   RevisionResponse,
@@ -149,6 +152,43 @@ t.test('a URL metric scales to zero and back, and a failing URL removes no insta
   t.same(running(cluster), [], 'the autoscaler does not work against an operator')
   t.match(await lastRound(cluster), { state: 'paused', reason: /worker@1.service is stopped/ })
 })
+
+t.test(
+  'a dry run replays the values of a URL, also those that an earlier leader read',
+  async (t) => {
+    const cluster = await startCluster()
+    const path = '/v1/autoscalers/worker@.service'
+    const rules = { min: 0, max: 8, downWindowMs: 0 }
+    const dryRun = (url: object) =>
+      request<AutoscalerDryRun>(cluster, 'POST', `${path}/dry-run`, {
+        ...rules,
+        url: { address, perInstance: 10, ...url },
+      })
+    const serve = async (body: string): Promise<void> => {
+      cluster.urls.bodies.set(address, body)
+      await cluster.runFor(40_000)
+    }
+    await submitUnit(cluster, 'worker@.service', unitFile(''))
+    await request(cluster, 'PUT', path, { ...rules, url: { address, perInstance: 100 } })
+    for (const body of ['20', '50', 'not a number']) await serve(body)
+    await request(cluster, 'POST', '/v1/leader/transfer', { machine: nonLeaders(cluster)[0]!.id })
+    await serve('10')
+
+    const { instances, replay, urlHistoryStartMs } = await dryRun({})
+    t.equal(instances, 1)
+    t.match(replay, { startMs: urlHistoryStartMs, startCount: 2 })
+    t.same(
+      replay?.changes.map(({ to, reason }) => [to, reason]),
+      [
+        [5, 'the URL needs 5 (50 in all, target 10 per instance)'],
+        [1, 'the URL needs 1 (10 in all, target 10 per instance)'],
+      ],
+    )
+    for (const other of [{ address: `${address}?queue=b` }, { field: 'length' }]) {
+      t.has(await dryRun(other), { replay: null, urlHistoryStartMs: null })
+    }
+  },
+)
 
 t.test(
   'scaling a service creates no project revision, and deployments keep its replica count',
