@@ -105,6 +105,16 @@ t.test('a machine keeps the result of a blocked job past its drain deadline', as
   t.same(await finish(), { state: 'succeeded', machines: 1, starts: 1 })
 })
 
+t.test('Replaces= leaves an ended row and its result on the machine', async (t) => {
+  const { cluster, machine, finish } = await startBlockedJob()
+  await setMetadata(cluster, machine, { pool: 'b' })
+  await startUnit(cluster, 'web.service', unitFile('Replaces=load@*\nMachineMetadata=pool=b'))
+  t.ok(await cluster.runUntil(() => unitsOn(machine).includes('web.service'), timeoutMs))
+  await cluster.runFor(1000)
+  await transferLeadership(cluster)
+  t.same(await finish(), { state: 'succeeded', machines: 1, starts: 2 }, 'the row and web start')
+})
+
 t.test('a row does not run again while the leader has the result of a lost machine', async (t) => {
   const { cluster, machine, finish } = await startBlockedJob()
   machine.losePower()

@@ -2,7 +2,8 @@
  * `Replaces=`: placing the unit on a machine evicts the units with matching names, and keeps them off that
  * machine for as long as the unit stays. Two units that list each other in `Replaces=` would replace each other
  * forever, so fleet ignores `Replaces=` between them. The scheduler also ignores it in longer cycles, and where a unit
- * would replace the unit that it follows (`MachineOf=`).
+ * would replace the unit that it follows (`MachineOf=`). A job instance that has ended is never replaced, because its
+ * machine would delete its result.
  */
 import type { UnitName } from '../../../base/ids.ts'
 import { forEachYielding, runWithoutYielding } from '../../../base/concurrency/parts.ts'
@@ -19,10 +20,15 @@ interface ReplacedObstacle {
   readonly pattern: string
 }
 
+export const isReplaceable = ({ isJobInstance, endedOnMachine }: SchedulerUnit): boolean =>
+  isJobInstance !== true || endedOnMachine === undefined
+
 export const replaces: Constraint<ReplacedObstacle> = {
   enforced: 'always',
   titles: { replaced: 'Replaces' },
-  findObstacle({ name }, state, cluster) {
+  findObstacle(unit, state, cluster) {
+    if (!isReplaceable(unit)) return undefined
+    const { name } = unit
     const found = findUnitThatRejects(name, state, cluster, (other) =>
       cluster.replacesRelation.pattern(other.name, name),
     )
@@ -33,7 +39,9 @@ export const replaces: Constraint<ReplacedObstacle> = {
   remedy: ({ by }) => `add a machine, or unload ${by}`,
   findViolation({ name, rules }, { units, replacesRelation }) {
     if (rules.replaces.length === 0) return undefined
-    const other = units.find((each) => replacesRelation.pattern(name, each.name) !== undefined)
+    const other = units.find(
+      (each) => isReplaceable(each) && replacesRelation.pattern(name, each.name) !== undefined,
+    )
     return other && `${other.name} is still there`
   },
 }
@@ -48,7 +56,7 @@ export function victimsOf(
   if (unit.rules.replaces.length === 0) return victims
   for (const other of state.units.values()) {
     const pattern = cluster.replacesRelation.pattern(unit.name, other.name)
-    if (pattern !== undefined) victims.push({ victim: other, pattern })
+    if (pattern !== undefined && isReplaceable(other)) victims.push({ victim: other, pattern })
   }
   return victims.toSorted((a, b) => (a.victim.name < b.victim.name ? -1 : 1))
 }

@@ -12,7 +12,7 @@ import type { Availability } from '../availability.ts'
 import type { MachineState } from '../scheduler-view.ts'
 import type { SchedulerState } from '../scheduler-state.ts'
 import { preemptionFor, type Preemption } from '../preemption.ts'
-import type { ReplacesRelation } from '../constraints/replaces.ts'
+import { isReplaceable, type ReplacesRelation } from '../constraints/replaces.ts'
 import { obstacleTitles, obstacleOf, type ObstacleKind } from '../constraints/list.ts'
 import { requestedMachines } from '../search.ts'
 import type { ObstacleCounts } from '../decisions.ts'
@@ -304,11 +304,12 @@ export class ObstacleCache {
       .join(';')
   }
 
-  #makeKey({ name, rules, needs, crashes, endedOnMachine }: SchedulerUnit): string {
+  #makeKey(unit: SchedulerUnit): string {
+    const { name, rules, needs, crashes, endedOnMachine } = unit
     const { patterns, replacesRelation } = this.#cluster
     return JSON.stringify([
       { ...rules, ...ignoredRules },
-      [needs, crashes?.hold, endedOnMachine !== undefined],
+      [needs, crashes?.hold, endedOnMachine !== undefined, isReplaceable(unit)],
       // The name decides which units this one replaces, and which units would replace it.
       rules.replaces.length > 0 || replacesRelation.cycles.has(name) ? name : '',
       patterns.matching(name).toSorted(),

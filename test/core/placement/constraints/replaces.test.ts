@@ -44,3 +44,19 @@ t.test('a unit that replaces another one can use its memory and ports immediatel
   t.same(applyPlan({ ...first.after, units: [old, next] }).where, { 'new.service': [1] })
   t.end()
 })
+
+t.test('a job instance is replaced while it runs, but not after it has ended', async (t) => {
+  const running = { ...unit('load@1.service'), isJobInstance: true } as const
+  const ended = { ...running, endedOnMachine: id(1) }
+  const next = unit('new.service', { replaces: ['load@*'], machineId: id(1) })
+  const machines = [machine(1), machine(2)]
+  const placements = [{ unit: running.name, machine: id(1) }]
+  const { where, after } = applyPlan({ machines, units: [ended, next], placements })
+  t.same(where, { 'load@1.service': [1], 'new.service': [1] })
+  t.same(plan(after).decisions, [])
+  t.same(
+    applyPlan({ ...after, units: [running, next] }).where,
+    { 'load@1.service': [2], 'new.service': [1] },
+    'an instance that must run again leaves',
+  )
+})
