@@ -10,6 +10,7 @@ import { examplesDirectory, jangada } from '../../src/tools/rack/demo/expected-s
 import { containersOn, isRunning, requestNode } from '../../src/tools/rack/demo/view.ts'
 import { forwardPort } from '../../src/tools/rack/forward.ts'
 import { inNetwork } from '../../src/tools/rack/network/network.ts'
+import { pointAtGraphStart, seeProgress } from '../dashboard/job-progress.ts'
 import { confirm, fill, press, seeText, signIn } from '../dashboard/person.ts'
 import { startRack, unitsOn, waitFor } from '../scenarios/rack-fixture.ts'
 import {
@@ -81,6 +82,51 @@ await t.test('a Compose service is scaled, and its project rolled back', async (
   await confirm(page, 'Roll counter back')
   await waitForRunning('counter-store@', 1)
   t.same(problems, [])
+})
+
+/** Row 2 fails. The rows after the sixth wait until their host has the file `/run/gate/open`. */
+const gatedJob = `[Service]
+ExecStart=/usr/bin/docker run --pull never --init -v /run/gate:/gate busybox:jangada sh -c '\\
+  if [ $$N -eq 2 ]; then echo "row $$N is broken"; exit 1; fi; \\
+  while [ $$N -gt 6 ] && [ ! -e /gate/open ]; do sleep 1; done'
+`
+
+await t.test('the page of a job follows its progress, in numbers and graphs', async (t) => {
+  await rack.sh('n1', ['sh', '-c', 'cat >/run/gated.service'], { input: gatedJob })
+  const options = ['--range', '1..12', '--parallel', '3', '--allow-failures', '1', '--detach']
+  await jangada(rack, 'n1', 'job', 'start', '/run/gated.service', ...options)
+  await page.goto(`${origin}/job?name=gated`)
+  const rate = /^[1-9][\d.]*\/(s|min)$/
+  const duration = /^\d+ (s|min)/
+  await seeProgress(page, {
+    ...{ Done: '5 / 12', Failed: '1', Running: '3', Rate: rate, 'Time left': duration },
+    percent: '41',
+    'graph Rate': /^[1-9][\d.]*\/(s|min), At most .*, drawn$/,
+    'graph Running': '3, At most 3, drawn',
+    'graph Done': '5, At most 5, drawn',
+    'graph Failed': '1, At most 1, drawn',
+  })
+  const { jobs } = JSON.parse(await jangada(rack, 'n1', 'job', 'ls', '--json'))
+  t.has(jobs, [{ total: 12, done: 5, failed: 1, running: 3 }], 'the command line agrees')
+  await seeText(page, 'row 2 is broken')
+  await saveScreenshot(page, 'rack-job')
+
+  // The page is not reloaded, so the new values must arrive as live updates.
+  for (const host of hosts) await rack.sh(host, ['sh', '-c', 'mkdir -p /run/gate; >/run/gate/open'])
+  await seeProgress(page, {
+    ...{ Done: '11 / 12', Failed: '1', Running: '0', 'Mean rate': rate, Duration: duration },
+    percent: '91',
+    'graph Running': '0, At most 3, drawn',
+    'graph Done': '11, At most 11, drawn',
+    'graph Failed': '1, At most 1, drawn',
+  })
+  await seeText(page, 'succeeded')
+  await pointAtGraphStart(page, 'Done')
+  await seeProgress(page, { 'graph Done': '0, At most 11, drawn' })
+  t.same(problems, [])
+  await page.mouse.move(0, 0)
+  await page.goto(`${origin}/`)
+  await jangada(rack, 'n1', 'job', 'rm', 'gated')
 })
 
 await t.test('a machine is drained', async (t) => {
