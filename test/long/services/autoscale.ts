@@ -1,11 +1,12 @@
 /**
- * Autoscaling up and down on three hosts. A Compose service scales with the CPU load of real requests, and a template
- * scales with a number from a password-protected URL.
+ * Autoscaling up and down on three hosts. A Compose service scales with the CPU load of real requests. One template
+ * scales with a number from a password-protected URL, and another with the memory of its containers.
  *
  *     npm run test:long -- autoscale      (as root; the results are in docs/bench/autoscale.md)
  */
 import t from 'tap'
 import type { AutoscalerRow } from '../../../src/node/api/autoscalers/response-schemas.ts'
+import type { EventsResponse } from '../../../src/node/api/response-schemas.ts'
 import { jangada } from '../../../src/tools/rack/demo/expected-state.ts'
 import { containersOn, isRunning } from '../../../src/tools/rack/demo/view.ts'
 import { until } from '../../../src/tools/rack/until.ts'
@@ -58,6 +59,14 @@ await shop.write('www/cgi-bin/work', work)
 await shop.run('chmod +x www/cgi-bin/work && jangada compose up --spread')
 await pageAt(rack, 'n1', 'http://127.0.0.1:8080/cgi-bin/work', /done/)
 
+// Fill the memory now, so that it has been measured when its test begins. Files in /dev/shm are not a cache.
+const units = new UnitClient(rack, 'n1')
+const inCache = (...line: string[]) => jangada(rack, 'n1', 'exec', 'cache@1', '--', ...line)
+await units.submit('cache@.service', unitFile(''))
+await units.start('cache@1.service')
+await units.waitUntilActive('cache@1.service')
+await inCache('dd', 'if=/dev/zero', 'of=/dev/shm/data', 'bs=1048576', 'count=50')
+
 await t.test('a service grows under CPU load, and shrinks after it', async (t) => {
   const settings = ['shop/web', '--max=6', '--cpu=50%', `--down-after=${downAfterSeconds}s`]
   await jangada(rack, 'n2', 'autoscale', 'set', ...settings)
@@ -84,7 +93,7 @@ await t.test(
   'a template scales by a URL, and keeps its instances while the URL fails',
   async (t) => {
     const inQueue = (script: string) => shop.run(`jangada compose exec -T queue sh -c '${script}'`)
-    await new UnitClient(rack, 'n1').submit('worker@.service', unitFile(''))
+    await units.submit('worker@.service', unitFile(''))
     await inQueue('echo 25 >/q/length')
     const settings = `--min 0 --max 6 --per-instance 10 --down-after ${downAfterSeconds}s`
     const url = 'http://ann:secret@127.0.0.1:8081/length'
@@ -105,3 +114,27 @@ await t.test(
     await print('events', '--unit', 'worker@.service')
   },
 )
+
+await t.test('a template grows with its memory use, and shrinks when that falls', async (t) => {
+  // The first instance holds 50 MiB. Three instances are right as long as an idle one uses less than 5 MiB.
+  await jangada(
+    rack,
+    'n2',
+    'autoscale',
+    'set',
+    'cache@',
+    '--max=6',
+    '--memory=20M',
+    '--down-after=0s',
+  )
+  await waitUntil('three caches run', async () => (await countOf('cache@')) === 3)
+  await inCache('rm', '/dev/shm/data')
+  await waitUntil('one cache runs', async () => (await countOf('cache@')) === 1)
+  await print('events', '--unit', 'cache@.service')
+  const listed = await jangada(rack, 'n1', 'events', '--unit', 'cache@.service', '--json')
+  const changes = (JSON.parse(listed) as EventsResponse).events
+    .map(({ message }) => message)
+    .filter((message) => message.includes('was scaled'))
+  t.match(changes[0], /from 1 to 3: memory needs 3 \(5\d(\.\d)? MiB per instance, target 20 MiB\)$/)
+  t.match(changes.at(-1), /to 1: memory needs [01] \(\d(\.\d)? MiB per instance/)
+})
