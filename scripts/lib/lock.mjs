@@ -7,6 +7,8 @@ import { say } from './project.mjs'
 
 /** A process that waits longer than this for the lock prints `waitingMessage`. */
 const messageDelayMs = 500
+/** The message is repeated, because `npm start` stops a build that shows no progress for a minute. */
+const messageRepeatMs = 30_000
 
 /**
  * Runs `work` while no other process holds the lock on the same `directory`. Without flock(1) there is no
@@ -29,8 +31,10 @@ function acquireLock(directory, waitingMessage) {
       stdio: ['pipe', 'pipe', 'ignore'],
     })
     const timer = setTimeout(() => say(waitingMessage), messageDelayMs)
+    const repeater = setInterval(() => say(waitingMessage), messageRepeatMs)
     const finish = () => {
       clearTimeout(timer)
+      clearInterval(repeater)
       resolve(() => holder.stdin.end())
     }
     holder.on('error', finish)

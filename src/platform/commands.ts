@@ -6,18 +6,26 @@ import path from 'node:path'
 import { createInterface } from 'node:readline'
 import { pipeline } from 'node:stream/promises'
 import { JangadaError } from '../base/errors.ts'
+import { watchForStall } from './time-limits.ts'
 
 /** How many characters to keep from the end of the output, for the result and for the error message. */
 const outputCharactersMax = 1024 * 1024
 const tailLines = 12
 const killAfterMsDefault = 5000
 
-export interface CommandOptions {
+/** At its time limit the program gets SIGTERM, and the call fails whatever the exit code is. */
+type TimeLimit =
+  /** A limit on the total time. */
+  | { readonly timeoutMs: number }
+  /** A limit on the time without progress; see `watchForStall`. */
+  | { readonly stallMs: number }
+
+export type CommandOptions = ProgramOptions & TimeLimit
+
+export interface ProgramOptions {
   readonly cwd?: string
   /** Added to this process's own environment. */
   readonly env?: Readonly<Record<string, string>>
-  /** After this time the program gets SIGTERM, and the call fails whatever the exit code is. */
-  readonly timeoutMs: number
   /** How long to wait after SIGTERM before sending SIGKILL. */
   readonly killAfterMs?: number
   /** Standard output goes into this new file instead of into the result. */
@@ -77,7 +85,7 @@ export async function runCommand(
 /** Resolves with the reason why the program failed, or undefined. Rejects when it cannot run or is aborted. */
 function waitForEnd(
   child: ChildProcessWithoutNullStreams,
-  { timeoutMs, killAfterMs = killAfterMsDefault }: CommandOptions,
+  { killAfterMs = killAfterMsDefault, ...limit }: CommandOptions,
 ): Promise<string | undefined> {
   const { promise, resolve, reject } = Promise.withResolvers<string | undefined>()
   let timeoutText: string | undefined
@@ -88,18 +96,34 @@ function waitForEnd(
     child.stdout.destroy()
     child.stderr.destroy()
   }
-  // `timeout` of `spawn` is not used: its timer keeps running when the program could not be started.
-  let timer = setTimeout(() => {
-    timeoutText = `timed out after ${timeoutMs} ms`
-    timer = setTimeout(kill, killAfterMs)
+  let killTimer: NodeJS.Timeout | undefined
+  const endWatch = watchTimeLimit(child.pid, limit, (problem) => {
+    timeoutText = problem
+    killTimer = setTimeout(kill, killAfterMs)
     child.kill('SIGTERM')
-  }, timeoutMs)
+  })
   child.once('error', reject)
   child.once('close', (code, signal) => {
     const failure = code === 0 ? undefined : `ended with ${code ?? signal ?? 'no exit code'}`
     resolve(timeoutText ?? failure)
   })
-  return promise.finally(() => clearTimeout(timer))
+  return promise.finally(() => {
+    endWatch()
+    clearTimeout(killTimer)
+  })
+}
+
+/** Returns a function that ends the watch. `pid` is undefined if the program could not be started. */
+function watchTimeLimit(
+  pid: number | undefined,
+  limit: TimeLimit,
+  onExceeded: (problem: string) => void,
+): () => void {
+  if (pid === undefined) return () => undefined
+  if ('stallMs' in limit) return watchForStall(pid, limit.stallMs, onExceeded)
+  const { timeoutMs } = limit
+  const timer = setTimeout(() => onExceeded(`timed out after ${timeoutMs} ms`), timeoutMs)
+  return () => clearTimeout(timer)
 }
 
 /**

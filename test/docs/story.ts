@@ -18,7 +18,8 @@ import type { Test } from 'tap'
 import { systemClock } from '../../src/platform/clock.ts'
 import type { RunResult } from '../../src/tools/rack/processes/processes.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
-import { orUndefined, timeLimit, until } from '../../src/tools/rack/until.ts'
+import { timeLimit } from '../../src/platform/time-limits.ts'
+import { orUndefined, until } from '../../src/tools/rack/until.ts'
 import { type Command, isTestOrBenchmark, readPage, repository } from './pages.ts'
 
 export interface Step {

@@ -1,5 +1,6 @@
 import t from 'tap'
 import { hasProgram, runCommand } from '../../src/platform/commands.ts'
+import { timeLimit } from '../../src/platform/time-limits.ts'
 
 const timeoutMs = 20_000
 const failed = (message: RegExp) => ({ code: 'JGD_COMMAND_FAILED', message })
@@ -47,4 +48,17 @@ t.test('the timeout applies even when a child of the program keeps the output op
   const script = '(while echo waiting; do sleep 0.02; done) & wait'
   const run = runCommand('sh', ['-c', script], { timeoutMs: 300, killAfterMs: 20 })
   await t.rejects(run, failed(/^sh timed out after 300 ms/))
+})
+
+t.test('with `stallMs`, a program fails only when it makes no progress', async (t) => {
+  const stallMs = 300
+  // `timeout` waits idly, so only its descendants show progress. Both loops outlast the limit.
+  const seconds = String((3 * timeLimit(stallMs)) / 1000)
+  const work = (loop: string) =>
+    runCommand('sh', ['-c', `timeout ${seconds} sh -c '${loop}'; true`], { stallMs })
+  await Promise.all([
+    t.resolves(work('while :; do :; done'), 'it computes silently'),
+    t.resolves(work('while :; do echo; sleep 0.02; done'), 'it prints'),
+    t.rejects(runCommand('sleep', ['600'], { stallMs }), failed(/^sleep made no progress for/)),
+  ])
 })

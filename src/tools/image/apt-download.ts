@@ -1,9 +1,7 @@
 /** Downloads Debian packages without installing them. */
 import path from 'node:path'
-import { runCommand } from '../../platform/commands.ts'
 import { makeDirectories, namesIn, writeText } from '../../platform/files/file-tree.ts'
-
-const downloadMsMax = 10 * 60_000
+import { runTool } from './run-tool.ts'
 
 /**
  * Downloads the packages `names` below `directory`, and returns the paths of their files. `sources` has the format of
@@ -31,8 +29,8 @@ export async function downloadPackages(
     'APT::Architecture=amd64',
     'Acquire::Retries=5',
   ].flatMap((setting) => ['-o', setting])
-  const options = { cwd: archives, timeoutMs: downloadMsMax }
-  await runCommand('apt-get', [...settings, '-qq', 'update'], options)
-  await runCommand('apt-get', [...settings, '-qq', 'download', ...names], options)
+  const options = { cwd: archives }
+  await runTool('apt-get', [...settings, '-qq', 'update'], options)
+  await runTool('apt-get', [...settings, '-qq', 'download', ...names], options)
   return (await namesIn(archives)).map((name) => path.join(archives, name))
 }

@@ -4,7 +4,6 @@
  */
 import path from 'node:path'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
-import { runCommand } from '../../platform/commands.ts'
 import {
   fileExists,
   makeDirectories,
@@ -15,9 +14,8 @@ import { downloadPackages } from './apt-download.ts'
 import type { AptSource } from './apt-sources.ts'
 import type { KernelModules } from './kernel.ts'
 import { packagesFile, listPackageFiles, sourceLines, unpack } from './packages.ts'
+import { runTool } from './run-tool.ts'
 
-const copyMsMax = 10 * 60_000
-const modinfoMsMax = 60_000
 const component = 'non-free-firmware'
 const firmwareDirectory = 'usr/lib/firmware'
 
@@ -37,13 +35,7 @@ export async function downloadFirmware(
   for (const deb of debs) {
     const unpacked = path.join(apt, 'unpacked')
     await unpack(deb, unpacked)
-    await runCommand(
-      'cp',
-      ['-a', `${unpacked}/lib/firmware/.`, path.join(tree, firmwareDirectory)],
-      {
-        timeoutMs: copyMsMax,
-      },
-    )
+    await runTool('cp', ['-a', `${unpacked}/lib/firmware/.`, path.join(tree, firmwareDirectory)])
     await removeTree(unpacked)
   }
   await writeText(path.join(directory, packagesFile), await listPackageFiles(debs))
@@ -76,9 +68,7 @@ export async function bootFirmware(
   files: readonly string[],
 ): Promise<readonly string[]> {
   const modules = files.map((file) => path.join(tree, 'lib/modules', release, file))
-  const output = await runCommand('modinfo', ['-F', 'firmware', ...modules], {
-    timeoutMs: modinfoMsMax,
-  })
+  const output = await runTool('modinfo', ['-F', 'firmware', ...modules])
   const requested = new Set(output.split('\n').filter((name) => name !== ''))
   const existing: string[] = []
   for (const name of requested) {

@@ -4,7 +4,6 @@
  * system. So each driver is downloaded once, and only the drivers in use are unpacked.
  */
 import path from 'node:path'
-import { runCommand } from '../../platform/commands.ts'
 import {
   copyOneFile,
   followLinksInTree,
@@ -19,9 +18,7 @@ import { copyModules, copySingleModule, initramfsModuleFiles, unpackedKernel } f
 import { initramfsFirstModules, initramfsPrograms, initramfsProgramsFromRoot } from './recipe.ts'
 import { packSquashfs, squashOptions } from './root.ts'
 import type { ReadAsset } from './root.ts'
-
-const packMsMax = 5 * 60_000
-const lddMsMax = 60_000
+import { runTool } from './run-tool.ts'
 
 /** Module indexes that kmod does not need in the initramfs. The root image has the full set. */
 const unusedIndexes = ['modules.alias', 'modules.dep', 'modules.symbols', 'modules.symbols.bin']
@@ -122,7 +119,7 @@ export async function copyFromRoot(
 
 /** The libraries that `program` needs, as paths in `root`. They depend on the Debian release. */
 async function librariesOf(root: string, program: string): Promise<readonly string[]> {
-  return parseLdd(await runCommand('chroot', [root, 'ldd', `/${program}`], { timeoutMs: lddMsMax }))
+  return parseLdd(await runTool('chroot', [root, 'ldd', `/${program}`]))
 }
 
 /** Parses the output of ldd(1). The kernel's own `linux-vdso.so.1` has no path and is left out. */
@@ -134,5 +131,5 @@ async function pack(tree: string, image: string, level: number): Promise<void> {
   const script = `set -e -o pipefail
 find . -exec touch -h -d @0 {} +
 find . | LC_ALL=C sort | cpio -o -H newc --quiet --reproducible -R 0:0 | zstd -q -${level} -T0 -o "$1"`
-  await runCommand('bash', ['-c', script, 'pack', image], { cwd: tree, timeoutMs: packMsMax })
+  await runTool('bash', ['-c', script, 'pack', image], { cwd: tree })
 }

@@ -1,7 +1,6 @@
 /** Selects the kernel modules for the root image and for the initramfs. */
 import path from 'node:path'
 import { assert, assertPresent } from '../../base/assert.ts'
-import { runCommand } from '../../platform/commands.ts'
 import {
   copyOneFile,
   filesBelow,
@@ -10,10 +9,7 @@ import {
   readText,
 } from '../../platform/files/file-tree.ts'
 import { rootImageOnlyDrivers, initramfsDrivers } from './recipe.ts'
-
-const depmodMsMax = 5 * 60_000
-const modprobeMsMax = 60_000
-const unpackMsMax = 60_000
+import { runTool } from './run-tool.ts'
 
 /** The kernel release, as `uname -r` will report it. `tree` must contain exactly one unpacked kernel. */
 export async function kernelRelease(tree: string): Promise<string> {
@@ -24,7 +20,7 @@ export async function kernelRelease(tree: string): Promise<string> {
 
 /** Writes the module indexes of the tree `base`, into `base/lib/modules/RELEASE`. */
 export async function indexModules(base: string, release: string): Promise<void> {
-  await runCommand('depmod', ['-b', base, release], { timeoutMs: depmodMsMax })
+  await runTool('depmod', ['-b', base, release])
 }
 
 /** The modules of a kernel that is unpacked at `tree`, where `indexModules` must already have run. */
@@ -55,7 +51,7 @@ export async function moduleFiles(
   const { tree, release } = kernel
   // The build host's configuration, such as a module blacklist, must not change the image.
   const options = ['-C', '/dev/null', '-d', tree, '-S', release, '--all', '--show-depends']
-  const output = await runCommand('modprobe', [...options, ...names], { timeoutMs: modprobeMsMax })
+  const output = await runTool('modprobe', [...options, ...names])
   const files = [...output.matchAll(/^insmod (\S+)/gm)].map(([, file = '']) =>
     path.relative(modulesDirectory(kernel), file),
   )
@@ -110,7 +106,7 @@ export async function copySingleModule(
 async function copyUncompressed(from: string, to: string): Promise<void> {
   if (!from.endsWith('.xz')) return copyOneFile(from, to)
   await copyOneFile(from, `${to}.xz`)
-  await runCommand('xz', ['--decompress', `${to}.xz`], { timeoutMs: unpackMsMax })
+  await runTool('xz', ['--decompress', `${to}.xz`])
 }
 
 /** Copies `files` (as returned by `moduleFiles`) unchanged to the tree `to`, and indexes them there. */

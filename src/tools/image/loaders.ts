@@ -6,9 +6,7 @@
 import { open, readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { assert } from '../../base/assert.ts'
-import { runCommand } from '../../platform/commands.ts'
-
-const toolMsMax = 60_000
+import { runTool } from './run-tool.ts'
 
 /** The first sector of partition 1. This partition contains GRUB's core image for BIOS. */
 export const coreSector = 2048
@@ -59,9 +57,7 @@ async function buildBiosLoader(directory: string, grub: string, config: string):
     `--config=${config}`,
     '--prefix=/boot',
   ]
-  await runCommand('grub-mkimage', [...options, `--output=${core}`, ...biosModules], {
-    timeoutMs: toolMsMax,
-  })
+  await runTool('grub-mkimage', [...options, `--output=${core}`, ...biosModules])
   const coreBytes = await readFile(core)
   // The first sector of the core loads the remaining sectors. Patch in the position at which they begin on the disk.
   coreBytes.writeBigUInt64LE(BigInt(coreSector + 1), 500)
@@ -80,13 +76,12 @@ async function buildEfiPartition(image: string, packages: string, config: string
   await file.truncate(efiPartitionBytes)
   await file.close()
   const options = {
-    timeoutMs: toolMsMax,
     // mtools writes this time into the file system, instead of the current one.
     env: { SOURCE_DATE_EPOCH: String(firstFatDate), TZ: 'UTC' },
   }
   const label = ['-v', 'JANGADA-ESP', '-N', efiVolumeId]
-  await runCommand('mformat', ['-i', image, '-F', ...label, '::'], options)
-  await runCommand('mmd', ['-i', image, '::EFI', '::EFI/BOOT', '::EFI/debian'], options)
+  await runTool('mformat', ['-i', image, '-F', ...label, '::'], options)
+  await runTool('mmd', ['-i', image, '::EFI', '::EFI/BOOT', '::EFI/debian'], options)
   const copies = [
     // Firmware tries this fallback path on every disk, so no boot entry is needed.
     [path.join(packages, 'usr/lib/shim/shimx64.efi.signed'), 'EFI/BOOT/BOOTX64.EFI'],
@@ -99,6 +94,6 @@ async function buildEfiPartition(image: string, packages: string, config: string
     [config, 'EFI/debian/grub.cfg'],
   ] as const
   for (const [from, to] of copies) {
-    await runCommand('mcopy', ['-i', image, from, `::${to}`], options)
+    await runTool('mcopy', ['-i', image, from, `::${to}`], options)
   }
 }

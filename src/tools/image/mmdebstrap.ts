@@ -1,11 +1,9 @@
 /** Runs mmdebstrap, which installs Debian into a new directory. */
 import { isJangadaError } from '../../base/errors.ts'
-import { runCommand } from '../../platform/commands.ts'
 import { removeTree } from '../../platform/files/file-tree.ts'
 import { sleep } from '../../ports/clock.ts'
 import type { Clock } from '../../ports/clock.ts'
-
-const installMsMax = 20 * 60_000
+import { runTool } from './run-tool.ts'
 
 /** Enough attempts and pauses to outlast a restart of the mirror. */
 const attemptsMax = 6
@@ -44,8 +42,7 @@ export async function installDebian(installation: DebianInstallation): Promise<v
   const allArgs = ['--mode=root', '--format=directory', `--essential-hook=${procHook}`, ...args]
   for (let attempt = 1; ; attempt += 1) {
     try {
-      await runCommand('mmdebstrap', [...allArgs, codename, root, sourcesList], {
-        timeoutMs: installMsMax,
+      await runTool('mmdebstrap', [...allArgs, codename, root, sourcesList], {
         env,
         onStderrLine: (line) => {
           const stage = stageOf(line)

@@ -4,7 +4,6 @@
  */
 import path from 'node:path'
 import { assert } from '../../base/assert.ts'
-import { runCommand } from '../../platform/commands.ts'
 import {
   fileExists,
   makeDirectories,
@@ -19,8 +18,8 @@ import type { AptSource } from './apt-sources.ts'
 import { indexModules, unpackedKernel } from './kernel.ts'
 import { installDebian } from './mmdebstrap.ts'
 import { busyboxPackage, kernelMetaPackage, loaderPackages, rootPackages } from './recipe.ts'
+import { runTool } from './run-tool.ts'
 
-const unpackMsMax = 5 * 60_000
 const keyring = '/usr/share/keyrings/debian-archive-keyring.gpg'
 
 /**
@@ -130,7 +129,7 @@ export async function installPackages(
 async function listPackages(directory: string, debs: readonly string[]): Promise<string> {
   const database = path.join(directory, 'root/var/lib/dpkg')
   const query = [`--admindir=${database}`, '--show', `--showformat=${packageFormat}`]
-  const installed = await runCommand('dpkg-query', query, { timeoutMs: unpackMsMax })
+  const installed = await runTool('dpkg-query', query)
   return installed + (await listPackageFiles(debs))
 }
 
@@ -139,7 +138,7 @@ export async function listPackageFiles(debs: readonly string[]): Promise<string>
   const lines: string[] = []
   for (const deb of debs) {
     const show = ['--show', `--showformat=${packageFormat}`, deb]
-    lines.push(await runCommand('dpkg-deb', show, { timeoutMs: unpackMsMax }))
+    lines.push(await runTool('dpkg-deb', show))
   }
   return lines.join('')
 }
@@ -158,7 +157,7 @@ export const sourceLines = (
  * This function adds symbolic links, so that the build finds the files under the old paths too.
  */
 export async function unpack(deb: string, into: string): Promise<void> {
-  await runCommand('dpkg-deb', ['-x', deb, into], { timeoutMs: unpackMsMax })
+  await runTool('dpkg-deb', ['-x', deb, into])
   for (const name of ['bin', 'lib']) {
     if (await fileExists(path.join(into, name))) continue
     await writeTree(into, [{ kind: 'link', path: name, target: `usr/${name}` }])

@@ -1,6 +1,5 @@
 /** Builds the root image: Debian's packages, the kernel's modules, and the files of a Jangada host. */
 import path from 'node:path'
-import { runCommand } from '../../platform/commands.ts'
 import {
   copyOneFile,
   makeDirectories,
@@ -20,12 +19,10 @@ import {
   removedFromRoot,
   removedModules,
 } from './recipe.ts'
+import { runTool } from './run-tool.ts'
 
 /** Where a running machine finds the boot loaders for its disk. */
 const loadersDirectory = 'usr/lib/jangada/loaders'
-
-const copyMsMax = 5 * 60_000
-const squashMsMax = 20 * 60_000
 
 const zstd = (level: number, blockSize: string): readonly string[] => [
   '-comp',
@@ -123,14 +120,14 @@ export interface RootSources {
 export async function buildRoot(directory: string, sources: RootSources): Promise<void> {
   const { packages, firmware, loaders, entries, compressionOptions } = sources
   const root = path.join(directory, 'root')
-  await runCommand('cp', ['-a', path.join(packages, 'root'), root], { timeoutMs: copyMsMax })
+  await runTool('cp', ['-a', path.join(packages, 'root'), root])
   await removePaths(root, removedFromRoot)
   // Remove Python's bytecode caches: they differ from build to build, and Python recreates them.
   const caches = ['-name', '__pycache__', '-prune', '-exec', 'rm', '-r', '{}', '+']
-  await runCommand('find', [path.join(root, 'usr/lib'), ...caches], { timeoutMs: copyMsMax })
+  await runTool('find', [path.join(root, 'usr/lib'), ...caches])
   await writeTree(root, entries)
   await addModules(root, path.join(packages, 'kernel'))
-  await runCommand('cp', ['-a', `${firmware}/.`, root], { timeoutMs: copyMsMax })
+  await runTool('cp', ['-a', `${firmware}/.`, root])
   const kernel = await unpackedKernel(packages)
   const drivers = await initramfsModuleFiles(kernel)
   await removePaths(root, [
@@ -152,8 +149,7 @@ export async function packSquashfs(
   compressionOptions: readonly string[],
 ): Promise<void> {
   const options = ['-noappend', '-quiet', '-no-progress', ...compressionOptions]
-  await runCommand('mksquashfs', [root, image, ...options], {
-    timeoutMs: squashMsMax,
+  await runTool('mksquashfs', [root, image, ...options], {
     env: { SOURCE_DATE_EPOCH: '0' },
   })
 }
@@ -163,13 +159,7 @@ export async function addModules(root: string, kernel: string): Promise<void> {
   const release = await kernelRelease(kernel)
   const modules = path.join('usr/lib/modules', release)
   await makeDirectories(path.join(root, 'usr/lib/modules'))
-  await runCommand(
-    'cp',
-    ['-a', path.join(kernel, 'lib/modules', release), path.join(root, modules)],
-    {
-      timeoutMs: copyMsMax,
-    },
-  )
+  await runTool('cp', ['-a', path.join(kernel, 'lib/modules', release), path.join(root, modules)])
   await removePaths(
     root,
     removedModules.map((part) => path.join(modules, 'kernel', part)),

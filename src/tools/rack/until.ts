@@ -1,6 +1,6 @@
 /** `until` waits for a condition, and extends its time limit on a busy computer. */
-import { availableParallelism, loadavg } from 'node:os'
 import { JangadaError } from '../../base/errors.ts'
+import { timeLimit } from '../../platform/time-limits.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 
@@ -26,16 +26,6 @@ export interface Wait {
 const pollMsDefault = 20
 /** At most this many progress items extend a wait, so that a state that keeps changing cannot extend it forever. */
 const progressItemsMax = 1000
-const loadFactorMax = 10
-
-/**
- * Extends a time limit on an overloaded computer. The time limits of the test cluster assume a computer with idle
- * processors. With three runnable processes for each processor, everything takes three times as long.
- */
-export const timeLimit = (idleMs: number): number => {
-  const [load = 0] = loadavg()
-  return Math.round(idleMs * Math.min(loadFactorMax, Math.max(1, load / availableParallelism())))
-}
 
 /**
  * Calls `check` until it returns a value other than undefined, and resolves with that value. Throws

@@ -4,7 +4,8 @@
  */
 import { sleep } from '../../../ports/clock.ts'
 import type { PowerCut, Rack } from '../rack.ts'
-import { orUndefined, rackError, timeLimit } from '../until.ts'
+import { timeLimit } from '../../../platform/time-limits.ts'
+import { orUndefined, rackError } from '../until.ts'
 import { stallMs } from './expected-state.ts'
 import type { FileRules } from './unit-rules.ts'
 import { onUnitStart } from '../host/engine.ts'

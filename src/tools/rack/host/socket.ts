@@ -2,7 +2,8 @@
 import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { type IncomingMessage, request } from 'node:http'
-import { rackError, timeLimit } from '../until.ts'
+import { timeLimit } from '../../../platform/time-limits.ts'
+import { rackError } from '../until.ts'
 
 /**
  * The time limit of an ordinary request. It is long, so that it catches only hung processes: on a shared computer,

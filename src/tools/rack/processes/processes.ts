@@ -2,7 +2,8 @@
 import { type ChildProcess, type StdioOptions, spawn } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
 import { readFile, readlink } from 'node:fs/promises'
-import { ProgramFailed, rackError, timeLimit } from '../until.ts'
+import { timeLimit } from '../../../platform/time-limits.ts'
+import { ProgramFailed, rackError } from '../until.ts'
 
 export interface RunOptions {
   readonly input?: string | Uint8Array
