@@ -15,9 +15,9 @@ t.test('a program gets arguments, input and environment, and returns its output'
 })
 
 t.test('a failure shows the last output of the program', async (t) => {
-  const script = 'seq 1 100; echo no room left >&2; exit 3'
+  const script = 'seq 1 100; echo no space left >&2; exit 3'
   const run = runCommand('sh', ['-c', script], { timeoutMs })
-  await t.rejects(run, failed(/^sh ended with 3:\nno room left$/))
+  await t.rejects(run, failed(/^sh ended with 3:\nno space left$/))
   await t.rejects(runCommand('no-such-program', [], { timeoutMs }), failed(/could not run/))
   await t.rejects(runCommand('sleep', ['60'], { timeoutMs: 20 }), failed(/timed out/))
 })

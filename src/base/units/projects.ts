@@ -6,7 +6,7 @@ import { JangadaError } from '../errors.ts'
 /** Limited because a deployment must fit into a single transaction, which has two operations for each unit. */
 export const projectUnitsMax = 200
 
-/** Compose's rule for project names, with a limit that leaves room for the names of units, volumes and secrets. */
+/** Compose's rule for project names, with a limit that leaves space for the names of units, volumes and secrets. */
 export const isProjectName = (text: string): boolean => /^[a-z0-9][a-z0-9_-]{0,62}$/.test(text)
 
 /** `shop-web@1.service`, `shop-web@2.service`, …; for a global service, `shop-web.service`. */

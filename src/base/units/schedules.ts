@@ -1,7 +1,7 @@
 /** The names and limits of schedules (cron jobs), shared by clients and the leader. See docs/schedules.md. */
 import { jobLimits } from './jobs.ts'
 
-/** The length limit leaves room for the time that `scheduledJobName` appends, so the result is a valid job name. */
+/** The length limit leaves space for the time that `scheduledJobName` appends, so the result is a valid job name. */
 export const scheduleNamePattern = '^[A-Za-z0-9][A-Za-z0-9_.-]{0,99}$'
 
 /** The policies for a run that could not start within its grace time. */

@@ -25,7 +25,7 @@ export const groupIntervalMs = 60_000
  */
 export const overflowSubject = '+more'
 /**
- * Length limits in characters. Workers supply some of the texts, and one transaction must have room for two copies of
+ * Length limits in characters. Workers supply some of the texts, and one transaction must have space for two copies of
  * the largest group.
  */
 const summaryMax = 320

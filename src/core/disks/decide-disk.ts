@@ -9,11 +9,11 @@ import type { BlockDevice, DiskLabel } from '../../base/machines/block-device.ts
 import { cutText } from '../../base/text/text.ts'
 import type { DiskPermission, DiskRecord } from '../records/schemas/machine.ts'
 
-/** The smallest disk that has room for boot files, a few container images and the state of a node. */
+/** The smallest disk that has space for boot files, a few container images and the state of a node. */
 export const diskBytesMin = 4_000_000_000
 /** Limits the size of the machine's record. Only storage servers have more disks. */
 export const disksMax = 16
-/** Truncates the output of a failed program, because a disk's record has room for only 1024 characters. */
+/** Truncates the output of a failed program, because a disk's record holds only 1024 characters. */
 const reasonCharactersMax = 700
 
 export interface DiskInput {

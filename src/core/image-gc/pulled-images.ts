@@ -37,7 +37,7 @@ export const noPulledImages: PulledImages = { images: [], pulls: [] }
  * forgotten, and stay on the disk.
  */
 export const imagesMax = 4096
-/** Leaves room for all concurrent pulls, plus abandoned pulls that no agent saw finish. */
+/** Leaves capacity for all concurrent pulls, plus abandoned pulls that no agent saw finish. */
 export const pullsMax = 64
 /**
  * The maximum number of names per image. Beyond this the oldest are forgotten, and the image is not removed while it

@@ -24,9 +24,11 @@ const unplacedMin = 100
  */
 const unitBytesMax = { job: 64 * 2 ** 20, all: 128 * 2 ** 20 }
 
-/** Whether the store has room for another instance. A job without instances always gets one, so that no job starves. */
-export const hasRoomForUnit = (bytes: { readonly job: number; readonly all: number }): boolean =>
-  bytes.job === 0 || (bytes.job < unitBytesMax.job && bytes.all < unitBytesMax.all)
+/** Whether another instance fits into the store. A job without instances always gets one, so that no job starves. */
+export const hasCapacityForUnit = (bytes: {
+  readonly job: number
+  readonly all: number
+}): boolean => bytes.job === 0 || (bytes.job < unitBytesMax.job && bytes.all < unitBytesMax.all)
 
 /** The number of new instances that `parallel` allows. */
 export function newInstancesAllowed(parallel: number, counts: InstanceCounts): number {
@@ -72,7 +74,7 @@ export class StartRate {
   }
 
   /**
-   * Whether another instance may wait for a machine. Waiting instances all start at once when a machine has room, which
+   * Whether another instance may wait for a machine. Waiting instances all start at once when capacity is free, which
    * would exceed the rate. So only as many may wait as the rate allows within `placementMsMax`.
    */
   allowsMore({ unplaced }: Pick<InstanceCounts, 'unplaced'>): boolean {

@@ -9,7 +9,7 @@ import type { Resolution, TableName } from './series.ts'
 export interface ArchiveContents {
   readonly table: TableName
   readonly stepMs: number
-  /** The archive has no room for frames before this time. */
+  /** The archive has no space for frames before this time. */
   readonly wantedFromMs: number
   /** The first and last time of each run of frames without a gap. */
   readonly runs: readonly { readonly firstMs: number; readonly lastMs: number }[]
@@ -66,7 +66,7 @@ export class Archive {
   }
 
   /**
-   * Adds a frame unless there is already one for its time, and returns whether the archive has kept it. To make room,
+   * Adds a frame unless there is already one for its time, and returns whether the archive has kept it. To free space,
    * it drops the frames that are farthest from `nowMs`. No frame is dropped for its age, so a wall clock that is wrong
    * for a minute loses only a minute of history (`docs/decisions/wrong-wall-clocks.md`).
    */
@@ -84,7 +84,7 @@ export class Archive {
     return this.#frames.has(frame.atMs)
   }
 
-  /** The frames of this archive that an archive with `contents` lacks and has room for. */
+  /** The frames of this archive that an archive with `contents` lacks and has space for. */
   missingFrom({ wantedFromMs, runs }: ArchiveContents): readonly Frame[] {
     return this.frames.filter(
       ({ atMs }) =>

@@ -41,7 +41,7 @@ export class History {
     return this.#archives.map(({ contents }) => contents)
   }
 
-  /** Returns false for a frame that is malformed, that is already stored, or for which there is no room. */
+  /** Returns false for a frame that is malformed, that is already stored, or for which there is no space. */
   add(frame: Frame, nowMs: number): boolean {
     const isValid = hasValidLength(frame) && frame.atMs % frame.stepMs === 0
     return isValid && (this.#archive(frame)?.add(frame, nowMs) ?? false)

@@ -561,7 +561,7 @@ class PlanBuilder {
    */
   #evict(unit: SchedulerUnit, state: MachineState, obstacle: Obstacle): void {
     const [machine, reason] = [state.machine.id, { kind: 'obstacle', obstacle } as const]
-    if (makesRoom(reason) || !this.#canDisplace(unit, state)) {
+    if (freesCapacityNow(reason) || !this.#canDisplace(unit, state)) {
       this.#unplace(unit, machine, reason)
       return
     }
@@ -582,7 +582,7 @@ class PlanBuilder {
 
   #unplace(unit: SchedulerUnit, machine: MachineId, reason: UnplaceReason): void {
     if (!this.#decideRemoval(unit.name, machine, reason)) return
-    this.#cluster.remove(unit, machine, { freesCapacity: makesRoom(reason) })
+    this.#cluster.remove(unit, machine, { freesCapacity: freesCapacityNow(reason) })
     this.#availability.recordRemoved(unit, machine)
   }
 
@@ -597,6 +597,6 @@ class PlanBuilder {
   }
 }
 
-/** A replaced or preempted unit makes room for a unit that is placed in the same plan. */
-const makesRoom = (reason: UnplaceReason): boolean =>
+/** A replaced or preempted unit frees capacity for a unit that is placed in the same plan. */
+const freesCapacityNow = (reason: UnplaceReason): boolean =>
   reason.kind === 'preempted' || (reason.kind === 'obstacle' && reason.obstacle.kind === 'replaced')

@@ -57,8 +57,8 @@ export function* preemptionFor(
 }
 
 /**
- * The fewest units of the lowest priority whose removal makes room. Returns undefined if there would be no room even if
- * they were all removed. Returns `waits` if some units that cannot leave now may leave later.
+ * The fewest units of the lowest priority whose removal frees enough capacity. Returns undefined if the unit would not
+ * fit even if they were all removed. Returns `waits` if some units that cannot leave now may leave later.
  */
 function victimsOn(
   unit: SchedulerUnit,

@@ -315,7 +315,7 @@ class LeavingReservations {
     { unit, machine, reason }: Removal,
     unitsThere: ReadonlyMap<UnitName, ReservingUnit> | undefined,
   ): void {
-    // A preempted or replaced unit makes room for a unit that the same plan places on the machine.
+    // A preempted or replaced unit frees capacity for a unit that the same plan places on the machine.
     const freesCapacity =
       reason.kind === 'preempted' ||
       (reason.kind === 'obstacle' && reason.obstacle.kind === 'replaced')

@@ -183,7 +183,7 @@ export function handleAppendAccepted(state: RaftState, progress: Progress, match
     if (committed) broadcastAppend(state)
     else if (!isOwn && progress.canBumpCommit(state.log.committed)) sendAppend(state, progress)
   }
-  // The acknowledgement may have made room for several messages.
+  // The acknowledgement may have freed capacity for several messages.
   if (!isOwn) while (maybeSendAppend(state, progress, false));
   return true
 }

@@ -9,7 +9,7 @@ import type { ClusterSettingsRecord } from './schemas/cluster.ts'
 export const defaults = {
   /** When many machines are lost, this many of their units start elsewhere each second. */
   replacementsPerSecond: 25,
-  /** The same as kubelet's default. The remaining 15 % of a disk leaves room for several large images. */
+  /** The same as kubelet's default. The remaining 15 % of a disk leaves space for several large images. */
   imageGcCeilingPercent: 85,
   /** The disk usage at which image GC stops. The gap to the ceiling avoids a cleanup after every pull. */
   imageGcFloorPercent: 75,

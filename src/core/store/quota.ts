@@ -12,7 +12,7 @@ import type { Command, Operation } from './types.ts'
 
 /** With 256-byte values, about two million keys. */
 export const defaultQuotaBytes = 1_073_741_824
-/** A smaller quota would leave no room for the system's own records. */
+/** A smaller quota would leave no space for the system's own records. */
 export const quotaBytesMin = 1_048_576
 /** The approximate memory overhead per key, excluding the key's characters and its value. */
 export const keyOverheadBytes = 256

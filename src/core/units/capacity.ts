@@ -1,7 +1,7 @@
 /**
  * The capacity of a machine: the memory and processors that units may reserve there. By default this is the machine's
  * total. The labels `capacity.memory` and `capacity.cpus` override it, with an amount (`48g`, `12.5`) or a share of
- * what the machine has (`150%`). A lower value keeps room for other work. A higher value overcommits the machine.
+ * what the machine has (`150%`). A lower value keeps capacity for other work. A higher value overcommits the machine.
  * Without such a label, a machine is never overcommitted.
  */
 import type { Capacity } from '../../base/units/resources.ts'

@@ -2,7 +2,7 @@
 import { JangadaError } from '../../base/errors.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 
-/** About a quarter of a 1 Gbit/s link, to leave room for heartbeats and Raft traffic. */
+/** About a quarter of a 1 Gbit/s link, to leave bandwidth for heartbeats and Raft traffic. */
 export const bytesPerSecondMax = 32 * 1024 * 1024
 /** The shortest pause that the rate limiter makes. Shorter pauses would only waste CPU time. */
 export const pauseMsMin = 20

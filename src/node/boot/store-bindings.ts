@@ -81,7 +81,7 @@ const renewalMsMax = 500
  */
 const freeBindingsMax = 256
 const cleanupEveryMs = 60_000
-/** A cleanup queues one write at a time. This limit leaves room for new bindings in the same transaction. */
+/** A cleanup queues one write at a time. This limit leaves space for new bindings in the same transaction. */
 const deletionsPerWriteMax = 64
 
 const poolFullEveryMs = 600_000
@@ -270,7 +270,7 @@ export class StoreBindings implements Bindings {
   ): Promise<void> {
     const isNetbootClient = request.isNetbootClient || existing.value.boots === true
     const returning = { ...request, isNetbootClient }
-    this.#requireRoomFor(returning)
+    this.#requireCapacityFor(returning)
     this.#claims.set(address, returning)
     try {
       await this.#startRenewal(existing, returning)
@@ -438,7 +438,7 @@ export class StoreBindings implements Bindings {
     )
     const reservedAddress = parseIpv4(reservation?.value.address ?? '')
     if (reservedAddress !== undefined) return reservedAddress
-    this.#requireRoomFor(request)
+    this.#requireCapacityFor(request)
     const reserved = this.#reservedOn(subnet)
     const address = chooseAddress(
       pool,
@@ -455,7 +455,7 @@ export class StoreBindings implements Bindings {
   }
 
   /** Throws JGD_POOL_FULL if the client is not admitted, and such clients already use their share of the range. */
-  #requireRoomFor({ mac, subnet, isNetbootClient }: BindRequest): void {
+  #requireCapacityFor({ mac, subnet, isNetbootClient }: BindRequest): void {
     if (this.#isAdmitted(mac)) return
     const count = this.#countUnadmitted(subnet)
     if (mayAddUnadmitted(subnet.settings().pool, count, isNetbootClient)) return

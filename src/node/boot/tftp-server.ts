@@ -142,7 +142,7 @@ class Server implements TftpServer {
     // The client was reset, or wants another file. Close the old transfer, or the client would mistake its blocks for
     // those of the new one.
     running?.close()
-    if (!this.#hasRoomFor(from)) return this.#countDropped('too-many-transfers')
+    if (!this.#hasCapacityFor(from)) return this.#countDropped('too-many-transfers')
     const content = assertPresent(files.get(name), 'a file of the allow-list')
     const transfer = new RunningTransfer(this.#options, request, name, content, from, () => {
       this.#transfers.delete(client)
@@ -151,7 +151,7 @@ class Server implements TftpServer {
     void transfer.run(this.#transfers.size)
   }
 
-  #hasRoomFor({ address }: Endpoint): boolean {
+  #hasCapacityFor({ address }: Endpoint): boolean {
     const unanswered = [...this.#transfers.values()].filter(({ isAnswered }) => !isAnswered)
     return (
       this.#transfers.size < transfersMax &&

@@ -67,16 +67,16 @@ export class JobController {
 
   needsReport(machine: string, key: Pick<InstanceReport, 'unit' | 'hash'>): boolean {
     const round = this.#roundOf(key.unit)
-    return round?.needsReport(key) === true && this.#hasRoomForReport(round, machine, key)
+    return round?.needsReport(key) === true && this.#hasCapacityForReport(round, machine, key)
   }
 
   /**
-   * Queues the report of an ended instance in memory. Throws JGD_OVERLOADED when there is no room, or the job is not
+   * Queues the report of an ended instance in memory. Throws JGD_OVERLOADED when the queue is full, or the job is not
    * loaded yet.
    */
   receive(machine: string, report: InstanceReport): void {
     const round = this.#roundOf(report.unit)
-    if (round === undefined || !this.#hasRoomForReport(round, machine, report)) {
+    if (round === undefined || !this.#hasCapacityForReport(round, machine, report)) {
       throw new JangadaError('JGD_OVERLOADED', 'the leader cannot take the result now')
     }
     round.receive(machine, report)
@@ -99,17 +99,17 @@ export class JobController {
     return this.#runners.get(jobNameOf(unit) ?? '')?.round
   }
 
-  /** Whether the leader has room for another report. If not, notifies the round that the report was refused. */
-  #hasRoomForReport(
+  /** Whether the leader has capacity for another report. If not, notifies the round that the report was refused. */
+  #hasCapacityForReport(
     round: JobRound,
     machine: string,
     key: Pick<InstanceReport, 'unit' | 'hash'>,
   ): boolean {
-    const hasRoom =
-      round.hasRoomForReports &&
+    const hasCapacity =
+      round.hasCapacityForReports &&
       sumOf(this.#active, (each) => each.round?.queuedBytes ?? 0) < queuedBytesMax
-    if (!hasRoom) round.reportWasRefused(machine, key)
-    return hasRoom
+    if (!hasCapacity) round.reportWasRefused(machine, key)
+    return hasCapacity
   }
 
   #jobsChanged(): void {

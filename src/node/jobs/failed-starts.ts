@@ -16,7 +16,7 @@ import type { JobsContext } from './context.ts'
 import { jobEvent } from './events.ts'
 import type { Instance, InstancePlacement, InstancePlacements, Instances } from './instances.ts'
 
-/** The scheduler places the instance on another machine within this time, if one has room. */
+/** The scheduler places the instance on another machine within this time, if one has capacity. */
 const placementMsMax = 1500
 /** The longest wait for capacity that other instances of the job occupy. */
 const capacityWaitMsMax = 300_000

@@ -18,7 +18,12 @@ import {
 import { sumOf } from '../../base/collections/sum.ts'
 import { cutText } from '../../base/text/text.ts'
 import { clockErrorMsMax } from '../../core/conditions/clock-in-sync.ts'
-import { newInstancesAllowed, hasRoomForUnit, mayResume, StartRate } from '../../core/jobs/pace.ts'
+import {
+  newInstancesAllowed,
+  hasCapacityForUnit,
+  mayResume,
+  StartRate,
+} from '../../core/jobs/pace.ts'
 import { emptyHistory, type Ending, endingOf, withSample } from '../../core/jobs/progress.ts'
 import {
   type InstanceReport,
@@ -269,7 +274,7 @@ export class JobRound {
     return this.#instances.bytes
   }
 
-  get hasRoomForReports(): boolean {
+  get hasCapacityForReports(): boolean {
     return this.queuedBytes < queuedBytesMax
   }
 
@@ -297,7 +302,7 @@ export class JobRound {
     return { job: name, like: unitName(newest.unit), names: names.map(unitName) }
   }
 
-  /** Call this when a report must wait on its machine, because the leader has no room for it. */
+  /** Call this when a report must wait on its machine, because the leader has no capacity for it. */
   reportWasRefused(machine: string, key: Pick<InstanceReport, 'unit' | 'hash'>): void {
     this.#reportRefusedMs = this.#context.clock.monotonicMs()
     const instance = this.#instances.get(key.unit)
@@ -690,8 +695,8 @@ export class JobRound {
     const parallel = this.#parallel
     const slices = new TimeSlices(clock)
     const bytesOfOthers = this.#options.unitBytes() - this.unitBytes
-    while (!transaction.isFull && this.#mayStart && this.hasRoomForReports) {
-      if (!hasRoomForUnit({ job: this.unitBytes, all: bytesOfOthers + this.unitBytes })) return
+    while (!transaction.isFull && this.#mayStart && this.hasCapacityForReports) {
+      if (!hasCapacityForUnit({ job: this.unitBytes, all: bytesOfOthers + this.unitBytes })) return
       const counts = { ...this.#instances.counts, ended: this.#writer.length }
       if (newInstancesAllowed(parallel, counts) === 0 || this.#nextRow === undefined) return
       if (this.#mustWaitForUnplaced()) return
@@ -813,7 +818,7 @@ export class JobRound {
 
   /**
    * Whether the instance has ended, even if its report has not arrived yet. A result waits on its machine while the
-   * leader has no room for it, or while the machine's node restarts.
+   * leader has no capacity for it, or while the machine's node restarts.
    */
   async #hasEndedOnMachine(instance: Instance): Promise<boolean> {
     if (await this.#isResultOnReadyMachine(instance)) return true

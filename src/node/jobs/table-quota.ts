@@ -38,7 +38,7 @@ export class TableQuota {
 
   /**
    * Resolves with a function that the upload must call before it stores a block. That function throws JGD_TOO_MANY if
-   * the quota has no room for the block.
+   * the quota has no space for the block.
    */
   async beginUpload(): Promise<(block: Uint8Array) => void> {
     const { clock, crypto } = this.#context
@@ -61,7 +61,7 @@ export class TableQuota {
  * Rejects with JGD_TOO_MANY if the table of a new job or schedule does not fit beside the tables in use. The check of the
  * upload is not enough, because it misses older uploads and those through other nodes.
  */
-export async function requireRoomForTable(
+export async function requireCapacityForTable(
   context: TableQuotaContext,
   spec: JobSpec,
 ): Promise<void> {

@@ -25,7 +25,7 @@ export class BoundedQueue<T> {
     return this.#size >= this.#sizeMax
   }
 
-  /** Adds the item immediately. Resolves when there is room for another one. */
+  /** Adds the item immediately. Resolves when the queue can take another one. */
   async put(item: T, size: number): Promise<void> {
     this.#items.push(item)
     this.#size += size

@@ -110,7 +110,7 @@ export class CopyStore {
     return this.put(machine, { ...known, lastUs: copy.lastUs, bytes: copy.bytes }, unplacedSinceMs)
   }
 
-  /** Replaces the copy of the same run. To make room, the machine with the most bytes loses its oldest copies. */
+  /** Replaces the copy of the same run. To free space, the machine with the most bytes loses its oldest copies. */
   put(
     machine: string,
     { unit, run, generation, lastUs, bytes }: RunCopy,

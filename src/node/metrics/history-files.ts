@@ -124,8 +124,8 @@ export class HistoryFiles {
 
   #fileFor({ table, stepMs }: Frame): HistoryFile {
     const last = this.#files.findLast((file) => file.table === table && file.stepMs === stepMs)
-    const hasRoom = last?.bytes !== undefined && last.bytes < fileBytesMax
-    if (hasRoom && last.timesMs.length < fileFramesMax) return last
+    const hasSpace = last?.bytes !== undefined && last.bytes < fileBytesMax
+    if (hasSpace && last.timesMs.length < fileFramesMax) return last
     const path = `${historyDirectory}/${table}-${stepMs}-${this.#nextNumber}.v1`
     const file = { table, stepMs, path, timesMs: [], bytes: 0 }
     this.#nextNumber += 1

@@ -105,7 +105,7 @@ export class LocalReplica {
   }
 
   /**
-   * Opens the replica on the disk, if there is one. Never rejects. If the disk has no room or
+   * Opens the replica on the disk, if there is one. Never rejects. If the disk has no space or
    * refuses writes, the replica is opened again later, until that succeeds.
    */
   open(): Promise<void> {

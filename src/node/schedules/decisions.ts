@@ -75,7 +75,7 @@ export async function decidePut(
   found: FoundSchedule | undefined,
 ): Promise<Decision<ScheduleRecord>> {
   const { name, settings } = fields
-  await requireRoom(context.store, name, retainedJobsMax(settings))
+  await requireCapacity(context.store, name, retainedJobsMax(settings))
   const before = found?.schedule.value
   const hasSameTimes =
     before?.settings.cron === settings.cron && before.settings.timeZone === settings.timeZone
@@ -97,7 +97,7 @@ export async function decidePut(
   }
 }
 
-async function requireRoom(store: RecordReader, name: string, needed: number): Promise<void> {
+async function requireCapacity(store: RecordReader, name: string, needed: number): Promise<void> {
   const all = await listRecords(store, schedules, 'local')
   const kept = sumOf(all, ({ value }) =>
     value.name === name ? 0 : retainedJobsMax(value.settings),

@@ -71,8 +71,8 @@ export async function decideDue(
 const namesOf = (jobs: readonly EarlierJob[]): string[] => jobs.map(({ name }) => name)
 
 /**
- * A run that started no job does not stop earlier jobs. It still removes old jobs, because that may make room for the
- * next run.
+ * A run that started no job does not stop earlier jobs. It still removes old jobs, because that may free capacity for
+ * the next run.
  */
 function outdatedBy(
   { outcome }: ScheduledRun,

@@ -65,7 +65,7 @@ export async function saveSecret(
     const ca = await readCa(store)
     const newSealed = value && (await seal(context, ca.value, name, value))
     const found = await readRecord(store, secrets, name)
-    if (found === undefined) await requireRoom(context)
+    if (found === undefined) await requireCapacity(context)
     const sealed = newSealed ?? found?.value.sealed
     if (sealed === undefined) throw unknownSecretError(name)
     const patterns = allowedUnits ?? found?.value.units
@@ -102,7 +102,7 @@ export async function saveSecret(
   })
 }
 
-async function requireRoom({ store }: Context): Promise<void> {
+async function requireCapacity({ store }: Context): Promise<void> {
   const { items } = await listAll(store, secrets.range, 'local', { keysOnly: true })
   if (items.length < secretsMax) return
   throw new JangadaError('JGD_TOO_MANY', `the cluster has ${secretsMax} secrets already`, {

@@ -33,7 +33,7 @@ export function frameLength(payloadLength: number): number {
 }
 
 /**
- * Returns a writer that leaves room for the header. Pass it to `finishFrame` when the payload is
+ * Returns a writer that leaves space for the header. Pass it to `finishFrame` when the payload is
  * complete.
  */
 export function beginFrame(payloadCapacity: number): ByteWriter {

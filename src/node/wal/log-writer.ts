@@ -19,7 +19,7 @@ import { createSegment, firstFrameOffset, sealBytes, type Segment } from './segm
 import { type AppendRequest, recordsOf, sizeOf } from './append-request.ts'
 
 /**
- * Room for the records that the writer itself adds to a frame: a start record and a delayed
+ * Space for the records that the writer itself adds to a frame: a start record and a delayed
  * hard state.
  */
 const frameExtraBytes = 128
@@ -203,7 +203,7 @@ export class LogWriter {
     if (!syncsHardState && requests.every((each) => recordsOf(each).next().done === true)) return
     if (first?.snapshot !== undefined) await this.#options.activateSnapshot(first)
     const bytes = requests.reduce((sum, request) => sum + sizeOf(request), frameExtraBytes)
-    await this.#makeRoom(frameLength(bytes))
+    await this.#ensureCapacity(frameLength(bytes))
     const writer = beginFrame(bytes)
     for (const record of this.#leadingRecords(requests)) writeRecord(writer, record)
     for (const request of requests) {
@@ -253,7 +253,7 @@ export class LogWriter {
     onDurable?.()
   }
 
-  async #makeRoom(bytes: number): Promise<void> {
+  async #ensureCapacity(bytes: number): Promise<void> {
     const needed = bytes + sealBytes
     if (this.#current.offset + needed <= this.#current.capacity) return
     if (this.#current.offset > firstFrameOffset) await this.#rotate()

@@ -152,7 +152,7 @@ async function requireSpace(root: string, bytes: number): Promise<void> {
   if (bavail * bsize >= bytes) return
   throw new JangadaError(
     'JGD_DISK_FULL',
-    `the disk of ${path.dirname(root)} has no room for the files`,
+    `the disk of ${path.dirname(root)} has no space for the files`,
   )
 }
 

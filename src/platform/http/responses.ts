@@ -23,7 +23,7 @@ export interface ResponseLimits {
   /** The limit for the unread responses of one remote address. */
   readonly unreadBytesPerAddress: number
   /**
-   * When there is no room for another response, clients that have read nothing for this long are disconnected.
+   * When there is no capacity for another response, clients that have read nothing for this long are disconnected.
    */
   readonly slowAfterMs: number
   /** The interval at which the limits are checked while there are unread responses. */
@@ -92,7 +92,11 @@ export class HttpResponses {
     }
     const bufferedBytes = bufferedBytesOf(request, payload)
     // Only GET requests are refused. The response to a write is always sent, because the write has already happened.
-    if (bufferedBytes > 0 && request.method === 'GET' && !this.#hasRoom(address, bufferedBytes)) {
+    if (
+      bufferedBytes > 0 &&
+      request.method === 'GET' &&
+      !this.#hasCapacity(address, bufferedBytes)
+    ) {
       this.#onLimit('unread-bytes', address)
       if (payload instanceof Readable) payload.destroy()
       return done(overloadedError(address))
@@ -151,26 +155,26 @@ export class HttpResponses {
       const isStalled = nowMs - response.progressMs >= response.stalledMs
       if (isStalled && unreadBytes(response) > 0) this.#disconnect(response, 'no-progress')
     }
-    this.#makeRoom([...this.#responses], 0, this.#limits.unreadBytesMax)
+    this.#freeCapacity([...this.#responses], 0, this.#limits.unreadBytesMax)
   }
 
-  #hasRoom(address: string, bytes: number): boolean {
+  #hasCapacity(address: string, bytes: number): boolean {
     const { unreadBytesMax, unreadBytesPerAddress } = this.#limits
     const sameAddress = [...this.#responses].filter((response) => response.address === address)
     return (
-      this.#makeRoom(sameAddress, bytes, unreadBytesPerAddress) &&
-      this.#makeRoom([...this.#responses], bytes, unreadBytesMax)
+      this.#freeCapacity(sameAddress, bytes, unreadBytesPerAddress) &&
+      this.#freeCapacity([...this.#responses], bytes, unreadBytesMax)
     )
   }
 
   /**
-   * Disconnects slow clients, those with the longest responses first, until there is room for `bytes`. Returns whether
-   * there is room. If nothing else is unread, a single response is allowed to exceed the limit.
+   * Disconnects slow clients, those with the longest responses first, until `bytes` more fit. Returns whether
+   * they fit. If nothing else is unread, a single response is allowed to exceed the limit.
    */
-  #makeRoom(responses: readonly PendingResponse[], bytes: number, bytesMax: number): boolean {
+  #freeCapacity(responses: readonly PendingResponse[], bytes: number, bytesMax: number): boolean {
     let unread = responses.reduce((sum, response) => sum + unreadBytes(response), 0)
-    const hasRoom = (): boolean => unread === 0 || unread + bytes <= bytesMax
-    if (hasRoom()) return true
+    const hasCapacity = (): boolean => unread === 0 || unread + bytes <= bytesMax
+    if (hasCapacity()) return true
     const slowSinceMs = performance.now() - this.#limits.slowAfterMs
     const slowResponses = responses
       .filter((response) => response.progressMs <= slowSinceMs && unreadBytes(response) > 0)
@@ -178,7 +182,7 @@ export class HttpResponses {
     for (const response of slowResponses) {
       unread -= unreadBytes(response)
       this.#disconnect(response, 'unread-bytes')
-      if (hasRoom()) return true
+      if (hasCapacity()) return true
     }
     return false
   }
@@ -195,7 +199,7 @@ const isFileRequest = ({ routeOptions }: FastifyRequest): boolean =>
 
 /**
  * The unread bytes that count towards the limits. A file download counts as at most `sliceBytes`, although its slices
- * are four times as large, because otherwise 64 booting machines would leave no room for other responses. So downloads
+ * are four times as large, because otherwise 64 booting machines would leave nothing for other responses. So downloads
  * can hold four times the limit, unless they share their chunks (`node/assets/shared-chunks.ts`).
  */
 function unreadBytes({ raw, bufferedBytes, isFile }: PendingResponse): number {

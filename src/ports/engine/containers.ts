@@ -133,7 +133,7 @@ export interface ExecOptions {
 export interface ExecProcess {
   /** Ends with the command. The caller must read it: a command blocks when its output is not read. */
   readonly output: AsyncIterable<ExecOutput>
-  /** Resolves when there is room for more bytes. */
+  /** Resolves when more bytes can be written. */
   write(bytes: Uint8Array): Promise<void>
   /** Closes standard input. */
   end(): void

@@ -110,10 +110,10 @@ t.test('the kernel command line lists as many other boot nodes as fit', (t) => {
       /jangada\.servers=(\S+)/.exec(line)?.[1]?.split(',') ?? []
     const short = lineWith(1)
     t.same(serversIn(short), otherServers.slice(0, 4))
-    const room = commandLineBytesMax - short.length + 1
-    t.equal(serversIn(lineWith(room)).length, 4)
-    t.equal(serversIn(lineWith(room + 1)).length, 3)
-    const withoutServers = room + short.length - short.indexOf(' jangada.servers')
+    const freeBytes = commandLineBytesMax - short.length + 1
+    t.equal(serversIn(lineWith(freeBytes)).length, 4)
+    t.equal(serversIn(lineWith(freeBytes + 1)).length, 3)
+    const withoutServers = freeBytes + short.length - short.indexOf(' jangada.servers')
     t.same(serversIn(lineWith(withoutServers)), [])
     t.throws(() => lineWith(withoutServers + 1), { code: 'JGD_TOO_LARGE' })
   }

@@ -81,7 +81,7 @@ t.test('Prefer: the highest weight wins, and a preference excludes no machine', 
   t.end()
 })
 
-t.test('Strategy=pack: the fullest machine with room is chosen, others stay empty', (t) => {
+t.test('Strategy=pack: the fullest machine with capacity is chosen, others stay empty', (t) => {
   const packed = instances(5, { strategy: 'pack' }).map((instance) => ({
     ...instance,
     needs: { ...noNeeds, memoryBytes: 1.5 * gib },

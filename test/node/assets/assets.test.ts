@@ -176,7 +176,7 @@ t.test('a copy from another node resumes where it was interrupted', async (t) =>
   t.ok((await bytesOf(await openAssets(disk), rootFile.sha256)).equals(root))
 })
 
-t.test('an image is refused if it would leave no room for the Raft log', async (t) => {
+t.test('an image is refused if it would leave no space for the Raft log', async (t) => {
   const medium = new SimulatedDisk(new SeededRandom(1), { capacityBytes: 256 * 1024 * 1024 })
   const assets = await openAssets(medium.mount())
   const image = await smallImage(t.testdir(), contents)

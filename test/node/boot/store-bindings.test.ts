@@ -584,7 +584,7 @@ t.test('50 netbooting machines still get addresses after 50 BMCs have got theirs
       .catch(() => undefined),
   )
   const added = (await Promise.all(flood)).filter((binding) => binding !== undefined)
-  t.ok(added.length < 20, 'a flood of fake MAC addresses leaves room for admitted machines')
+  t.ok(added.length < 20, 'a flood of fake MAC addresses leaves capacity for admitted machines')
   readBindings(t, cluster)
 })
 

@@ -106,7 +106,7 @@ t.test('new requests are ignored while many transfers wait for their first ACK',
   }
   t.equal((await request('a')).length, unansweredMax)
   connections[0]?.receive(ack(1))
-  t.equal((await request('a')).length, unansweredMax + 1, 'a response makes room')
+  t.equal((await request('a')).length, unansweredMax + 1, 'a response frees capacity')
 })
 
 t.test('a client that never answers does not lock out the others', async (t) => {

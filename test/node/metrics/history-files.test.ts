@@ -64,7 +64,7 @@ t.test('after damage, only the rest of that file is lost, and later frames are k
   ])
 })
 
-t.test('the history is not written to a nearly full disk, to leave room for Raft', async (t) => {
+t.test('the history is not written to a nearly full disk, to leave space for Raft', async (t) => {
   const disk = newDisk()
   disk.capacityBytes = 100 * 2 ** 20
   await (await startProcess(disk)).record(1, 3)

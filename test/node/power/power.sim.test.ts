@@ -32,7 +32,7 @@ import {
 t.setTimeout(300_000)
 
 const memberSizes = { segmentBytes: 65_536 }
-/** Each worker has room for one such unit. The voters cannot run it, because they lack the label `pool=farm`. */
+/** Each worker has capacity for one such unit. The voters cannot run it, because they lack the label `pool=farm`. */
 const large = unitFile('MachineMetadata=pool=farm', { flags: '--memory 1200m' })
 const filled = (byte: number): Uint8Array => new Uint8Array(100).fill(byte)
 

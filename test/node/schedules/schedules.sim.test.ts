@@ -193,7 +193,7 @@ t.test('earlier jobs are stopped and removed only when the next run starts', asy
   t.same(await states(), ['running', 'running', 'stopped', 'stopped'], 'a new leader stops no job')
 })
 
-t.test('a run fails while the store has no room for its job', async (t) => {
+t.test('a run fails while the store has no capacity for its job', async (t) => {
   const cluster = await startCluster(3)
   const job = { file: jobFile('true') + `#${'x'.repeat(999)}\n`.repeat(16) }
   await write(cluster, putKey('filler', 'x'.repeat(2 ** 20)))

@@ -600,7 +600,7 @@ t.test('unread large responses block further large responses, but not small ones
   t.match(await get(client, '/v1/machines'), { status: 200 })
   slowClient.destroy()
   while (response.status === 503) response = await get(client, '/v1/kv?key=big')
-  t.equal(response.status, 200, 'there is room again')
+  t.equal(response.status, 200, 'there is capacity again')
 })
 
 t.test('all responses buffered for slow clients share one memory limit', async (t) => {

@@ -69,7 +69,7 @@ t.test('a flood from many addresses does not keep a new client out', (t) => {
 })
 
 t.test(
-  'connections with unauthenticated requests are closed to make room for a new client',
+  'connections with unauthenticated requests are closed to free capacity for a new client',
   (t) => {
     const { connections, add } = setUp()
     const flood = ['a', 'a', 'a', 'b', 'b', 'b'].map((address) => add(address))

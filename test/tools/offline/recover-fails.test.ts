@@ -18,7 +18,7 @@ t.test('a recovery without enough space changes nothing', { skip: mountSkipReaso
   mkdirSync(directory)
   const clusterId = await createLastSurvivingVoter(directory)
   const before = digestsOf(directory)
-  const makeRoom = disk.fill()
+  const freeSpace = disk.fill()
   // Uses a separate process, as in production, so that its open files are closed when it exits.
   const { status, stderr } = spawnSync(
     process.execPath,
@@ -32,7 +32,7 @@ t.test('a recovery without enough space changes nothing', { skip: mountSkipReaso
     ['wal'],
     'no temporary file is left',
   )
-  makeRoom()
+  freeSpace()
   await recover(directory)
   const { store, stop } = await startMember(directory, clusterId)
   // Recovery keeps the last log entry, even if it was never committed.

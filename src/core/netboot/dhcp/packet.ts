@@ -142,8 +142,8 @@ export interface PacketFields {
 export function encodePacket(fields: PacketFields): Uint8Array {
   const file = utf8(fields.file)
   const sname = utf8(fields.sname)
-  assert(file.length < fileBytes, 'a boot file name leaves room for its NUL')
-  assert(sname.length < snameBytes, 'a server name leaves room for its NUL')
+  assert(file.length < fileBytes, 'a boot file name leaves space for its NUL')
+  assert(sname.length < snameBytes, 'a server name leaves space for its NUL')
   assert(fields.chaddr.length === 16, 'chaddr is copied whole')
   const options = writeOptions(fields.options)
   const bytes = new Uint8Array(Math.max(packetBytesMin, fixedBytes + 4 + options.length))

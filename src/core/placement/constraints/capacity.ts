@@ -184,7 +184,7 @@ const othersStopping = (
 const sumOf = (holders: readonly ReservingUnit[], resource: Resource): number =>
   holders.reduce((sum, { needs }) => sum + needs[resource], 0)
 
-/** Whether the machine will have room once the units that are being stopped there are gone. */
+/** Whether the machine will have capacity once the units that are being stopped there are gone. */
 export function willHaveCapacity(
   unit: SchedulerUnit,
   state: MachineState,

@@ -153,7 +153,7 @@ export function valuesOf(
  * every unit.
  */
 const namesMax = 256
-/** Longer than any unit name, with room for character classes. */
+/** Longer than any unit name, with space for character classes. */
 const patternCharactersMax = 1024
 
 function addName(

@@ -34,7 +34,7 @@ import {
 const pieceBytes = 65_536
 /**
  * The limit on open forwarded requests per worker. It is below the connection's limit (`maxInFlight` in
- * `wire/calls.ts`), to leave room for the worker's own calls.
+ * `wire/calls.ts`), to leave capacity for the worker's own calls.
  */
 const requestsMax = 1024
 /**

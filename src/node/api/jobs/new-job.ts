@@ -14,7 +14,7 @@ import { mountTargets, type ParsedFile } from '../../../core/units/privileged-se
 import { valuesOfKey } from '../../../core/units/sections/service.ts'
 import type { UnitWarning } from '../../../core/units/types.ts'
 import { requireValidTable, sampleInstance } from '../../jobs/decisions.ts'
-import { requireRoomForTable } from '../../jobs/table-quota.ts'
+import { requireCapacityForTable } from '../../jobs/table-quota.ts'
 import { TableReader } from '../../jobs/tables.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
@@ -64,7 +64,7 @@ export async function checkNewJob(
   const { file, fileName = `${name}.service`, table } = job
   const given: JobSpec = { file, ...(table && { table: tableOf(table) }), ...settingsOf(job) }
   requireValidTable(given)
-  await requireRoomForTable(context, given)
+  await requireCapacityForTable(context, given)
   await requireBlocks(context, given)
   const firstRow = await new TableReader(requireBlobStore(context), given).read(1, signal)
   const parsed = parseSample(sampleInstance(name, given, firstRow), file, fileName)

@@ -262,7 +262,7 @@ export class Snapshots {
     await this.#runExclusive(() => this.#discardPartial()).catch(() => undefined)
   }
 
-  /** Deletes the partial snapshot, so that its bytes do not take up room. */
+  /** Deletes the partial snapshot, so that its bytes do not take up space. */
   async #discardPartial(): Promise<void> {
     const receiving = this.#receiving
     this.#receiving = undefined

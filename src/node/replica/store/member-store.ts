@@ -189,7 +189,7 @@ export class MemberStore extends StoreWrites {
   }
 
   /**
-   * Proposes a command to this member's own log, if this member leads and the store has room.
+   * Proposes a command to this member's own log, if this member leads and the store has space.
    * Rejects like `Member.propose`, or with JGD_STORE_FULL or JGD_FEATURE_LEVEL.
    */
   async proposeHere(command: Command, isContinuation = false): Promise<Pick<Committed, 'result'>> {

@@ -84,9 +84,9 @@ t.test('when its file changes, a unit stays if it still fits, and moves if it do
       units: [neighbour, unit('a.service', {}, true, { memoryBytes: gibs * gib })],
       placements: placementsOf(hasNewFile),
     }).where['a.service']
-  t.same(machinesFor(3, true), [1], 'there is room for it')
-  t.same(machinesFor(4, true), [2], 'there is no room for it')
-  t.same(machinesFor(100, true), undefined, 'no machine has room for it')
+  t.same(machinesFor(3, true), [1], 'there is capacity for it')
+  t.same(machinesFor(4, true), [2], 'there is no capacity for it')
+  t.same(machinesFor(100, true), undefined, 'no machine has capacity for it')
   t.same(machinesFor(100, false), [1], 'an unchanged unit stays, even on a full machine')
   t.end()
 })
@@ -228,7 +228,7 @@ t.test('capacity that a plan frees is not used in the same plan', (t) => {
 })
 
 t.test(
-  'a preempted unit makes room in the same plan, and nothing is preempted if a stopping unit will free enough capacity',
+  'a preempted unit frees capacity in the same plan, and nothing is preempted if a stopping unit will free enough capacity',
   (t) => {
     const memoryBytes = 3 * gib
     const low = unit('low.service', { priority: 10 }, true, { memoryBytes })

@@ -38,7 +38,7 @@ t.test(
   },
 )
 
-t.test('a changed unit with a new volume moves to a machine that has room for the unit', (t) => {
+t.test('a changed unit with a new volume moves to a machine that has capacity for it', (t) => {
   const db = unit('db.service', {}, true, { memoryBytes: 3 * gib, volumes: ['data'] })
   const neighbour = unit('neighbour.service', {}, true, { memoryBytes: 2 * gib })
   const placements = [

@@ -78,7 +78,7 @@ t.test('a watch of a future revision reports no progress beyond the store', asyn
   t.hasStrict(responses[1], { header: { revision } })
 })
 
-t.test('a stream has at most 4,096 watches, and a cancellation makes room', async (t) => {
+t.test('a stream has at most 4,096 watches, and a cancellation frees capacity', async (t) => {
   const { open } = await start(t)
   const creations = Array.from({ length: 4097 }, () => create())
   const { responses } = await open([...creations, { cancel_request: { watch_id: 5 } }, create()])
@@ -86,7 +86,7 @@ t.test('a stream has at most 4,096 watches, and a cancellation makes room', asyn
   t.match((await open([create()])).responses, [accepted], 'another stream has its own limit')
 })
 
-t.test('a node has at most 16,384 watches, and a closed stream makes room', async (t) => {
+t.test('a node has at most 16,384 watches, and a closed stream frees capacity', async (t) => {
   const { time, node, open } = await start(t)
   // Set the counter directly, because opening this many watches would take seconds.
   node.watches = 16_382
