@@ -6,10 +6,10 @@
 import { resolvePath } from './paths.ts'
 import { type Mapping, mappingOf, toPlainData, type Value } from './values.ts'
 
-type Normalizer = (value: Value) => Value
+export type Normalizer = (value: Value) => Value
 
 /** Applies each normalizer to the entry with its key, and `*` to all other entries. */
-const forKeys =
+export const forKeys =
   (normalizers: Readonly<Record<string, Normalizer>>): Normalizer =>
   (value) => {
     if (value.kind !== 'mapping') return value

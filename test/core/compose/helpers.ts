@@ -8,6 +8,7 @@ import { type LoadOptions, loadProject } from '../../../src/core/compose/load.ts
 import { resolvePath } from '../../../src/core/compose/paths.ts'
 import type { PlanOptions, ProjectPlan, ServicePlan } from '../../../src/core/compose/plan.ts'
 import { planProject } from '../../../src/core/compose/project.ts'
+import { asSingleFile } from '../../../src/core/compose/single-file.ts'
 import { placeholders, unitFileOf } from '../../../src/core/compose/unit-file.ts'
 import { type Problem, Report, toPlainData } from '../../../src/core/compose/values.ts'
 import { containerFor } from '../../../src/core/units/container.ts'
@@ -55,6 +56,8 @@ export interface Outcome {
   readonly warnings: readonly string[]
   /** The services after all merges, as plain data. */
   readonly merged: Readonly<Record<string, Readonly<Record<string, unknown>>>>
+  /** The project as `compose config` prints it. */
+  readonly singleFile: () => unknown
   readonly plan: ProjectPlan
   readonly service: (name?: string) => ServicePlan
   /** The values of this flag of `docker run`. */
@@ -94,6 +97,7 @@ export function compose(text: string, setup: Setup = {}): Outcome {
     errors,
     warnings: report.warnings.map(textOf),
     merged: (toPlainData(loaded.root) as { services: Outcome['merged'] }).services,
+    singleFile: () => toPlainData(asSingleFile(loaded)),
     plan,
     service,
     flags: (flag, name) =>

@@ -941,3 +941,24 @@ t.test('"-f -" refuses input that is missing, cut off or needed for something el
   ] as const)
     t.match(await compose(`-f - ${line}`, changes), { code: 2, out: '', err }, line)
 })
+
+t.test(
+  '"config" prints the paths and variables of an included file as "up" uses them',
+  async (t) => {
+    const { write, compose, directory } = await setUpShop(t)
+    const job = 'job: {build: ., volumes: ["./conf:/conf:ro"], environment: [FROM_SHELL]}'
+    mkdirSync(path.join(directory, 'more'))
+    for (const [file, text] of [
+      ['compose.yaml', `services: {${job}}`],
+      ['Dockerfile', 'FROM busybox'],
+      ['conf', 'text'],
+    ] as const)
+      writeFileSync(path.join(directory, 'more', file), text)
+    write(db, '\ninclude: [more/compose.yaml]')
+    t.same(JSON.parse((await compose('config --json')).out).services.job, {
+      build: { context: './more' },
+      volumes: ['./more/conf:/conf:ro'],
+      environment: { FROM_SHELL: 'yes' },
+    })
+  },
+)

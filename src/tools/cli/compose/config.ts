@@ -1,5 +1,6 @@
 import { unitsOfService } from '../../../base/units/projects.ts'
 import { planProject } from '../../../core/compose/project.ts'
+import { asSingleFile } from '../../../core/compose/single-file.ts'
 import { placeholders, unitFileOf } from '../../../core/compose/unit-file.ts'
 import { Field, Report, toPlainData } from '../../../core/compose/values.ts'
 import { toYaml } from '../../../core/compose/yaml.ts'
@@ -66,7 +67,7 @@ export const config = defineCommand({
     const plan = planProject(loaded, options, report)
     requireValid(environment, report)
     const names = plan.services.map(({ name }) => name)
-    const merged = toPlainData(loaded.root) as { services: Record<string, unknown> }
+    const merged = toPlainData(asSingleFile(loaded)) as { services: Record<string, unknown> }
     const services = Object.fromEntries(names.map((name) => [name, merged.services[name]]))
     const document = { ...merged, name: plan.name, services }
     if (args.quiet) return
