@@ -1,6 +1,6 @@
 /**
- * Compose projects on a rack (a test cluster on one computer). Commands run on n1, the only host that has the project
- * files.
+ * Compose projects on a rack (a test cluster on one computer). Commands run on one host, n1 by default, and no other
+ * host has the project files.
  */
 import path from 'node:path'
 import type { ProjectRow, ProjectsResponse } from '../../src/node/api/projects/response-schemas.ts'
@@ -15,11 +15,11 @@ export const waitOptions = (what: string) => ({ what, timeoutMs: 90_000, pollMs:
 
 export type Project = ReturnType<typeof projectOn>
 
-/** A directory on n1 with a Compose file. */
-export function projectOn(rack: Rack, name: string) {
+/** A directory on the host `client` with a Compose file. */
+export function projectOn(rack: Rack, name: string, client = 'n1') {
   const directory = `/run/projects/${name}`
   const shell = (script: string, input = '') =>
-    rack.exec('n1', ['sh', '-c', `mkdir -p ${directory} && cd ${directory} && ${script}`], {
+    rack.exec(client, ['sh', '-c', `mkdir -p ${directory} && cd ${directory} && ${script}`], {
       input,
       timeoutMs: 180_000,
     })
