@@ -29,6 +29,8 @@ export interface Instance {
 }
 
 export interface OrderedUnit extends LaunchedUnit {
+  /** Instances of one file take turns, even if their own secrets give each of them another `hash`. */
+  readonly fileHash: string
   readonly startConditions: readonly StartCondition[]
   readonly update: UpdateRule | undefined
   /** The unit is placed on some machine, even on a lost one. */
@@ -98,14 +100,17 @@ export function decidePermits(
     })
   const unplaced = service.filter(({ instances }) => instances.length === 0)
   // Canaries use a different unit file from the other instances, and do not wait for them.
-  for (const [hash, sameFile] of Map.groupBy(candidates, ({ unit }) => unit.hash)) {
+  for (const [fileHash, sameFile] of Map.groupBy(candidates, ({ unit }) => unit.fileHash)) {
     const unavailable = sameFile
       .filter(({ unit, instance, needsTurn }) => !needsTurn && !isAvailable(unit, instance))
       .map(({ unit }) => unit)
       // A displaced instance and its replacement share one turn.
       .filter((unit, at, all) => unit !== all[at - 1] || !hasDisplacedInstance(unit))
       .concat(
-        unplaced.filter((unit) => wasRemovedAfterTurn(unit, hash) || isAboutToStart(unit, hash)),
+        unplaced.filter(
+          (unit) =>
+            unit.fileHash === fileHash && (wasRemovedAfterTurn(unit) || isAboutToStart(unit)),
+        ),
       )
       .map(({ name }) => name)
     // Instances that are not healthy yet go first. If a healthy one went first, both would be down.
@@ -162,12 +167,11 @@ function isReplaced({ instances, update }: OrderedUnit, wait: Wait): boolean {
  * Whether the scheduler has taken the instance off its machine after permitting its update, as happens after a crash
  * loop. Such an instance pauses the update. An instance that is still placed on a lost machine does not pause it.
  */
-const wasRemovedAfterTurn = ({ isPlaced, permits }: OrderedUnit, hash: string): boolean =>
+const wasRemovedAfterTurn = ({ isPlaced, permits, hash }: OrderedUnit): boolean =>
   !isPlaced && permits.some((permit) => permit.hash === hash && permit.wait === undefined)
 
 /** An instance that is down gets the first turn. It must not lose that turn because its placement is written a moment later. */
-const isAboutToStart = (unit: OrderedUnit, hash: string): boolean =>
-  unit.mayBePlacedSoon === true && unit.hash === hash
+const isAboutToStart = (unit: OrderedUnit): boolean => unit.mayBePlacedSoon === true
 
 /** `other` is undefined for a global unit, whose instances have the same name. */
 const waitForUpdateOf = (other: string | undefined): Wait => ({

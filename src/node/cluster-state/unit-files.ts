@@ -14,6 +14,7 @@ import type { UnitRecord } from '../../core/records/schemas/unit.ts'
 import type { KeyValue } from '../../core/store/types.ts'
 import { parseUnitName, unitTypeOf } from '../../core/units/names.ts'
 import { createdNetworks } from '../../core/units/docker/network-create.ts'
+import { unitHash } from '../../core/units/syntax/options.ts'
 import type { ContainerUnitSpec, ParseResult } from '../../core/units/types.ts'
 import { parseUnit } from '../../core/units/unit.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
@@ -48,7 +49,10 @@ export interface UnitFile {
   /** Only for a unit with rolling updates, in either `OrderScope=`. */
   readonly update?: ContainerUnitSpec['update']
   /** Only for `OrderScope=cluster`. */
-  readonly order?: Pick<ContainerUnitSpec, 'startConditions' | 'update'>
+  readonly order?: Pick<ContainerUnitSpec, 'startConditions' | 'update'> & {
+    /** Unlike the hash in the unit's record, it does not change with a secret. */
+    readonly fileHash: string
+  }
   /** Undefined for a file that this binary does not understand. */
   readonly rules: PlacementRules | undefined
 }
@@ -136,7 +140,9 @@ function toUnitFile(parsed: ParseResult): UnitFile {
     ...(networks.length > 0 && { networks }),
     ...(forwardedPorts.length > 0 && { forwardedPorts }),
     ...(update && { update }),
-    ...(orderScope === 'cluster' && { order: { startConditions, update } }),
+    ...(orderScope === 'cluster' && {
+      order: { startConditions, update, fileHash: unitHash(parsed.options) },
+    }),
   }
 }
 

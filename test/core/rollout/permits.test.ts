@@ -26,6 +26,7 @@ const instanceOn = (machine: string, more: Partial<Instance> = {}): Instance => 
 const unit = (name: string, more: Partial<OrderedUnit> = {}): OrderedUnit => ({
   name,
   hash: 'new',
+  fileHash: more.hash ?? 'new',
   instances: [instanceOn('a')],
   ended: undefined,
   startConditions: [],
@@ -118,7 +119,11 @@ t.test(
       'starts',
       'waits until web@1 is ready',
     ])
-    const broken = { ...old('web@2', state('old', { health: 'unhealthy' })), hash: 'old' }
+    const broken = {
+      ...old('web@2', state('old', { health: 'unhealthy' })),
+      hash: 'old',
+      fileHash: 'old',
+    }
     t.same(outcomesOf([old('web@1'), broken]), ['starts', 'starts'])
   },
 )

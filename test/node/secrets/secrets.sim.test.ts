@@ -188,3 +188,31 @@ t.test('a changed secret restarts more units than one transaction can hold', asy
     new Set(runningContainers(cluster.machines)).difference(before).size === names.length
   t.ok(await cluster.runUntil(areReplaced, timeoutMs))
 })
+
+t.test(
+  'instances still take turns in an update after their own secrets have changed',
+  async (t) => {
+    const cluster = await startCluster(3)
+    const names = [1, 2, 3].map((n) => `web@${n}.service`)
+    const fileOf = (command: string) =>
+      unitFile('UpdateParallelism=1\nOrderScope=cluster', { flags: '--secret key-%i', command })
+    for (const [at, name] of names.entries()) {
+      for (const value of ['one', 'two'])
+        await request(cluster, 'PUT', `/v1/secrets/key-${at + 1}`, { value })
+      await startUnit(cluster, name, fileOf(''))
+    }
+    await waitUntilUnitsRunExactlyOnce(cluster, ...names)
+    await cluster.runFor(1000)
+    for (const name of names)
+      await request(cluster, 'PUT', `/v1/units/${name}`, {
+        file: fileOf('false'),
+        desired: 'launched',
+        replace: true,
+      })
+    await cluster.runFor(4000)
+    t.same(
+      names.slice(1).map((name) => machinesRunning(cluster, name).length),
+      [1, 1],
+    )
+  },
+)
