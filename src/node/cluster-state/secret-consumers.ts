@@ -46,7 +46,11 @@ function consumerOf(
   placements: readonly PlacementRecord[],
 ): SecretConsumer {
   const { name, hash } = unit
-  const { update, isGlobal } = unitFileOf(unit)
+  const { update, isGlobal, order } = unitFileOf(unit)
+  // Copies take turns with those on their machine, or with `OrderScope=cluster` with those that have the same file.
+  const queues = placements
+    .slice(0, isGlobal ? undefined : 1)
+    .map(({ machine }) => order?.fileHash ?? machine)
   const states = placements.flatMap(({ machine }) => records.states.get(`${machine}/${name}`) ?? [])
   const serving = states.filter(hasHealthyContainer)
   const crash = records.crashes.get(name)
@@ -61,8 +65,8 @@ function consumerOf(
   ]
   return {
     name,
-    hasRollingUpdate: update !== undefined,
-    copies: isGlobal ? Math.max(1, placements.length) : 1,
+    update,
+    queues: queues.length > 0 ? queues : [order?.fileHash ?? name],
     ended: results.includes('inactive') ? 'completed' : results.length > 0 ? 'failed' : undefined,
     isServing: serving.length > 0,
     isUpdating: serving.some(({ active }) => active !== 'active' && active !== 'unknown'),

@@ -216,3 +216,25 @@ t.test(
     )
   },
 )
+
+const setPassword = (cluster: SimulatedCluster, value: string): Promise<StoredSecret> =>
+  request(cluster, 'PUT', '/v1/secrets/password', { value })
+
+t.test('a changed secret does not restart copies that would all stop at once', async (t) => {
+  const cluster = await startCluster(3)
+  await setPassword(cluster, 'hunter2')
+  const start = (name: string, rules: string, command = '') =>
+    startUnit(cluster, name, unitFile(rules, { flags: '--secret password', command }))
+  await start('global.service', 'Global=true\nUpdateParallelism=1')
+  for (const n of [1, 2]) {
+    await start(`apart@${n}.service`, 'UpdateParallelism=1\nConflicts=apart@*')
+    await start(`wide@${n}.service`, 'UpdateParallelism=2\nOrderScope=cluster')
+    await start(`canary@${n}.service`, 'UpdateParallelism=1\nOrderScope=cluster', `sleep 999${n}`)
+    await start(`first@${n}.service`, 'UpdateOrder=start-first\nConflicts=first@*')
+    await start(`turns@${n}.service`, 'UpdateParallelism=1\nOrderScope=cluster')
+  }
+  await cluster.runFor(3000)
+  const { restarting, notRestarting } = await setPassword(cluster, 'new')
+  t.same(restarting, ['first@1.service', 'first@2.service', 'turns@1.service', 'turns@2.service'])
+  t.equal(notRestarting.length, 7)
+})
