@@ -238,3 +238,21 @@ t.test('a changed secret does not restart copies that would all stop at once', a
   t.same(restarting, ['first@1.service', 'first@2.service', 'turns@1.service', 'turns@2.service'])
   t.equal(notRestarting.length, 7)
 })
+
+t.test('a new secret keeps the hash of an update that waits for it', async (t) => {
+  const cluster = await startCluster(3)
+  await startUnit(cluster, unit, unitFile(''))
+  const machine = await machineOfUnit(cluster)
+  const file = unitFile('', { flags: '--secret password' })
+  const path = `/v1/units/${unit}`
+  const body = { file, desired: 'launched', replace: true }
+  const { hash } = await request<{ hash: string }>(cluster, 'PUT', path, body)
+  await cluster.runFor(2000)
+  t.match(await setPassword(cluster, 'one'), { restarting: { length: 0 } })
+  t.ok(await cluster.runUntil(() => mountedSecret(machine) === 'one', timeoutMs))
+  t.has(await request(cluster, 'GET', path), { hash }, 'clients wait for this hash')
+
+  await cluster.runFor(1000)
+  await request(cluster, 'DELETE', '/v1/secrets/password?force=true')
+  t.same((await setPassword(cluster, 'two')).restarting, [unit], 'it runs with a removed value')
+})
