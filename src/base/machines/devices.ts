@@ -5,8 +5,17 @@
  * machines larger. A later release may add to this pattern, but not remove from it: the machines of this release would
  * seem to lack those devices.
  */
-const unreported =
-  /^\/dev\/(?:block|char|cpu|fd|hugepages|mqueue|pts|shm|disk\/(?!by-id(?:\/|$))[^/]+|(?:loop|tty|vcs[au]?)\d*)(?:\/|$)|\/\./
+const unreported = new RegExp(
+  `^/dev/(?:${[
+    // Not hardware.
+    'block|char|core|cpu|fd|hugepages|initctl|log|mqueue|pts|shm|stderr|stdin|stdout',
+    // On nearly every machine. The kernel creates serial ports whether or not the hardware exists.
+    'autofs|btrfs-control|console|cpu_dma_latency|full|hpet|kmsg|loop-control|mcelog|mem|null|nvram',
+    'port|psaux|ptmx|u?random|snapshot|userfaultfd|vga_arbiter|zero|(?:loop|nbd|z?ram|ttyS?|vcs[au]?)\\d*',
+    // Partitions, mapped volumes and other names of disks. A server can have hundreds.
+    'bsg|disk|mapper|(?:dm-|sg|ng\\d+n|(?:sd|vd|xvd)[a-z]+|(?:nvme\\d+n|mmcblk)\\d+p)\\d+',
+  ].join('|')})(?:/|$)|/\\.`,
+)
 
 /** `path` has no repeated or trailing slashes. */
 export const isReportedDevice = (path: string): boolean =>

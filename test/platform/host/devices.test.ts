@@ -23,3 +23,19 @@ t.test('the devices are those that process 1 sees, with directories and links', 
 t.test('an unreadable directory is an error, not a machine without devices', async (t) => {
   await t.rejects(readDevices(t.testdir()), { code: 'ENOENT' })
 })
+
+t.test('the list leaves out standard devices, and the parts and aliases of disks', async (t) => {
+  const files = (names: string) => Object.fromEntries(names.split(' ').map((name) => [name, '']))
+  const dev = {
+    ...files('null urandom kmsg stdin loop-control ttyS31 i2c-3 ram15 nbd7 sg2 ng0n1 dm-12'),
+    ...files('sda1 sdab12 nvme0n1p2 mmcblk0p1 kvm nvme0n1 random-key sda ttySC0 video0'),
+    disk: { 'by-id': files('wwn-0x5000') },
+    mapper: files('control vg-data'),
+    bsg: files('0:0:0:0'),
+  }
+  const devices = await readDevices(t.testdir({ proc: { 1: { root: { dev } } } }))
+  t.equal(
+    devices.join(' ').replaceAll('/dev/', ''),
+    'i2c-3 kvm nvme0n1 random-key sda ttySC0 video0',
+  )
+})

@@ -8,8 +8,8 @@ import type { Host } from '../../../ports/host/host.ts'
 import type { Log } from '../../../ports/log.ts'
 
 const checkEveryMs = 5000
-/** Leaves room for the other fields: the store accepts a record of at most 64 KiB from a worker. */
-const listBytesMax = 16_384
+/** Every machine keeps the records of all machines, so they must stay small. A server needs about 1.5 KiB. */
+const listBytesMax = 4096
 
 export interface MachineDevicesOptions {
   readonly host: Pick<Host, 'devices'>

@@ -29,7 +29,7 @@ t.test('the record of a machine follows its devices', async (t) => {
   slowRead.resolve([])
   t.same(await after(1000), [])
 
-  fixture.devices = async () => Array.from({ length: 5000 }, (_, n) => `/dev/dm-${n}`)
+  fixture.devices = async () => Array.from({ length: 300 }, (_, n) => `/dev/vg/data${n}`)
   t.equal(await after(6000), undefined, 'a list that is too long is not reported')
   await fixture.agent.stop()
 })
