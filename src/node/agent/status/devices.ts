@@ -1,4 +1,5 @@
 /** Watches the devices of this machine, so that its record lists them for the scheduler. */
+import { TokenBucket } from '../../../base/concurrency/token-bucket.ts'
 import { utf8 } from '../../../base/encoding/bytes.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import { describeError } from '../../../base/errors.ts'
@@ -8,6 +9,9 @@ import type { Host } from '../../../ports/host/host.ts'
 import type { Log } from '../../../ports/log.ts'
 
 const checkEveryMs = 5000
+/** Each change of a machine's record is sent to all machines, so a device that flaps must not cause one at each check. */
+const changesBurst = 10
+const changesPerSecond = 1 / 300
 /** Every machine keeps the records of all machines, so they must stay small. A server needs about 1.5 KiB. */
 const listBytesMax = 4096
 
@@ -37,13 +41,19 @@ export class MachineDevices {
 
   /** Runs until `signal` aborts. Never rejects. */
   async run(signal: AbortSignal): Promise<void> {
+    const { clock, onChange } = this.#options
+    const changes = new TokenBucket(changesPerSecond, changesBurst, clock.monotonicMs())
+    let hasChanged = false
     await this.firstRead
     while (this.#lastRead !== undefined) {
-      await sleep(this.#options.clock, checkEveryMs, signal)
+      await sleep(clock, checkEveryMs, signal)
       if (signal.aborted) return
       const before = this.reported
       await this.#read()
-      if (!sameJson(before, this.reported)) this.#options.onChange()
+      hasChanged ||= !sameJson(before, this.reported)
+      if (!hasChanged || !changes.take(clock.monotonicMs())) continue
+      hasChanged = false
+      onChange()
     }
   }
 

@@ -33,3 +33,25 @@ t.test('the record of a machine follows its devices', async (t) => {
   t.equal(await after(6000), undefined, 'a list that is too long is not reported')
   await fixture.agent.stop()
 })
+
+t.test(
+  'a device that keeps changing causes few writes, and its last state is stored',
+  async (t) => {
+    const fixture = new AgentFixture()
+    const stored = async () => (await listRecords(fixture.store, machines, 'local'))[0]
+    let number = 0
+    fixture.devices = async () => [`/dev/bus/usb/001/${(number += 1)}`]
+    fixture.agent = fixture.makeAgent()
+    fixture.agent.start()
+    const seen = new Set<string | undefined>()
+    for (let check = 0; check < 60; check += 1) {
+      await fixture.time.runUntil(() => false, 5000)
+      seen.add((await stored())?.value.devices?.[0])
+    }
+    t.ok(seen.size <= 13, `${seen.size} lists in five minutes`)
+    fixture.devices = async () => ['/dev/ttyUSB0']
+    await fixture.time.runUntil(() => false, 305_000)
+    t.same((await stored())?.value.devices, ['/dev/ttyUSB0'])
+    await fixture.agent.stop()
+  },
+)
