@@ -260,6 +260,10 @@ function withIncludes(root: Mapping, context: Context): Mapping {
     const envFiles = item.isMapping ? item.get('env_file').texts().map(resolve) : []
     if (item.isMapping) item.rejectOtherKeys()
     const included = loadFiles(paths, { ...own, lookup: withVariableFiles(own, envFiles) })
+    // After the merge, this default would apply to the services of all files, or the default of another file would replace it.
+    new Field(included, included.at, '', report)
+      .get('x-fencing')
+      .rejectIfSet('in an included file, write the key in each service')
     // The including file may override what it includes.
     merged = mergeMappings({ ...without(included, 'name'), at: root.at }, merged)
   }

@@ -54,3 +54,15 @@ t.test('the containers of run and job are fenced like their service', async (t) 
     t.equal(parsed.ok && parsed.spec.placement.fencing, 'stop')
   }
 })
+
+t.test('x-fencing at the top level of an included file is refused', async (t) => {
+  const including = (included: string): Outcome =>
+    compose('include: [db.yaml]\nservices: {web: {image: a}}', {
+      spread: true,
+      files: { 'db.yaml': included },
+    })
+  t.match(including('x-fencing: stop\nservices: {db: {image: a}}').errors, [
+    /^db.yaml:1: x-fencing: .* included file/,
+  ])
+  t.same(fenced(including('services: {db: {image: a, x-fencing: stop}}')), ['db'])
+})
