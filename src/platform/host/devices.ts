@@ -10,6 +10,10 @@ export async function readDevices(root: string): Promise<readonly string[]> {
   for (const directory of directories) {
     const entries = await readdir(path.join(root, 'proc/1/root', directory), {
       withFileTypes: true,
+    }).catch((error: NodeJS.ErrnoException) => {
+      // udev removes a directory together with its last device.
+      if (error.code === 'ENOENT' && directory !== '/dev') return []
+      throw error
     })
     for (const entry of entries) {
       const device = `${directory}/${entry.name}`

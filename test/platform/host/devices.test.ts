@@ -1,3 +1,5 @@
+import fs from 'node:fs/promises'
+import { syncBuiltinESMExports } from 'node:module'
 import t from 'tap'
 import { readDevices } from '../../../src/platform/host/devices.ts'
 
@@ -38,4 +40,20 @@ t.test('the list leaves out standard devices, and the parts and aliases of disks
     devices.join(' ').replaceAll('/dev/', ''),
     'i2c-3 kvm nvme0n1 random-key sda ttySC0 video0',
   )
+})
+
+t.test('a directory that vanishes during the scan does not hide the other devices', async (t) => {
+  const root = t.testdir({ proc: { 1: { root: { dev: { fuse: '', serial: {} } } } } })
+  const { readdir } = fs
+  fs.readdir = (async (directory: string, options: { withFileTypes: true }) => {
+    if (directory.endsWith('/serial')) await fs.rmdir(directory)
+    return readdir(directory, options)
+  }) as typeof readdir
+  syncBuiltinESMExports()
+  try {
+    t.same(await readDevices(root), ['/dev/fuse', '/dev/serial'])
+  } finally {
+    fs.readdir = readdir
+    syncBuiltinESMExports()
+  }
 })
