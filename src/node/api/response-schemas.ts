@@ -458,6 +458,9 @@ const needsSchema = namedSchema('Needs', 'The resources that a unit reserves on 
   volumes: Type.Optional(
     strings('Named volumes. The unit is placed on the machine that has them.'),
   ),
+  devices: Type.Optional(
+    strings('Paths under `/dev`. The unit is placed on a machine that has them.'),
+  ),
 })
 
 /** A field that is undefined in the handler's value, and so is absent from the JSON. */

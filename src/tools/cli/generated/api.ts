@@ -1877,6 +1877,8 @@ export interface Needs {
   }[]
   /** Named volumes. The unit is placed on the machine that has them. */
   volumes?: readonly string[]
+  /** Paths under `/dev`. The unit is placed on a machine that has them. */
+  devices?: readonly string[]
 }
 
 /** The file, the table and the settings of a job. */
