@@ -784,6 +784,24 @@ t.test('"up --exit-code-from" outlasts a migration, and stops all after Ctrl-C',
   t.notMatch(result.err, 'exited with')
 })
 
+t.test('"up --exit-code-from" with names leaves their dependencies running', async (t) => {
+  const { node, write, compose } = await setUpShop(t, (name) =>
+    name.includes('tests') ? 'ends' : 'runs',
+  )
+  write(
+    'db: {image: "db:1", restart: always, scale: 2}',
+    'tests: {image: "t:1", depends_on: [db], profiles: [test]}',
+  )
+  await compose('up')
+  const command = 'up --exit-code-from tests tests'
+  t.match(await compose(command), { code: 0, err: 'tests-1: stopped' })
+  t.equal((await compose('ps --services')).out, 'db\n')
+  const restarting = { active: 'activating', sub: 'auto-restart' } as const
+  node.store.put(putUnitState(node, 'shop-db@1.service', ids.n1, restarting))
+  const { err } = await compose(`${command} --wait-timeout 1`)
+  t.notMatch(err, 'db-2: replaced', 'a restart of another replica is not an exit')
+})
+
 t.test('"up" obeys --no-recreate, --pull and --no-build', async (t) => {
   const { write, compose, jangada } = await setUpShop(t)
   write(db)

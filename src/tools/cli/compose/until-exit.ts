@@ -47,7 +47,7 @@ export function waitsForExit(
 }
 
 export async function runUntilExit(
-  args: ExitArguments,
+  args: ExitArguments & { readonly services: readonly string[] },
   plan: ProjectPlan,
   rollout: Rollout,
 ): Promise<void> {
@@ -72,12 +72,9 @@ export async function runUntilExit(
     })
     // Ctrl-C has aborted the command's signal, but must stop the services, as in Docker Compose.
     const stopArgs = environment.signal.aborted ? withSignal(new AbortController().signal) : args
-    if (stops)
-      await stopServices(
-        { ...stopArgs, services: [...rollout.start] },
-        openNode(stopArgs),
-        plan.name,
-      )
+    // The dependencies of named services keep running, because other services may use them.
+    const services = [...(args.services.length > 0 ? args.services : rollout.start)]
+    if (stops) await stopServices({ ...stopArgs, services }, openNode(stopArgs), plan.name)
     if (code !== 0) args.setExitCode(code)
     await environment.sleep(lastLinesMs)
   } finally {

@@ -35,6 +35,7 @@ import {
   servicesPositional,
   withProjectOptions,
 } from './project.ts'
+import { exitCodeOf } from './ps.ts'
 import { withReplicas } from './scale.ts'
 import { checkStopTimeout, timeoutOption } from './stop-timeout.ts'
 import { exitOptions, runUntilExit, waitsForExit } from './until-exit.ts'
@@ -184,7 +185,10 @@ async function servicesToRecreate(
   const rows =
     args.isAttached && current.number > 0 ? (await readState(openNode(args), plan.name)).units : []
   const isIdle = (name: string): boolean =>
-    rows.some(({ service, active }) => service === name && active !== 'active')
+    rows.some(
+      (row) =>
+        row.service === name && (row.desired !== 'launched' || exitCodeOf(row) !== undefined),
+    )
   // A machine pulls an image only for a new container.
   const isPulled = (image: unknown): boolean =>
     args.pull === 'always' && typeof image === 'string' && !image.includes('@')
