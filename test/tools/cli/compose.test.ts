@@ -802,6 +802,14 @@ t.test('"up --exit-code-from" with names leaves their dependencies running', asy
   t.notMatch(err, 'db-2: replaced', 'a restart of another replica is not an exit')
 })
 
+t.test('"up --exit-code-from" treats a closed output like Ctrl-C', async (t) => {
+  const { write, compose } = await setUpShop(t, () => 'ends')
+  write(db)
+  const actions: string[] = []
+  await compose('up --exit-code-from db', { whenOutputCloses: (each) => void actions.push(each) })
+  t.equal(actions[0], 'interrupt')
+})
+
 t.test('"up" obeys --no-recreate, --pull and --no-build', async (t) => {
   const { write, compose, jangada } = await setUpShop(t)
   write(db)

@@ -52,6 +52,8 @@ export async function runUntilExit(
   rollout: Rollout,
 ): Promise<void> {
   const { environment } = args
+  // Otherwise `up … | head` would exit with 0 before the result is known, and stop nothing.
+  environment.whenOutputCloses('interrupt')
   const sleep = (ms: number) => environment.sleep(ms, { ignoresInterrupt: true })
   const withSignal = (signal: AbortSignal) => ({
     ...args,
