@@ -718,6 +718,7 @@ t.test('commands and options that only Docker Compose has say what to do instead
     ['exec --interactive=false web true', /dev.null/],
     ['up --no-start', /does not support --no-start/],
     ['--parallel 2 up', /"compose" does not support --parallel/],
+    ['down web', /"compose down" does not take services[^]*compose stop web/],
     ['down --rmi all', /does not support --rmi/],
     ['ps --format {{.Name}}', /--fields/],
     ['ps --filter name=x', /unknown status/],

@@ -93,10 +93,11 @@ function reportNotStopped(
 }
 
 export const down = defineCommand({
-  command: 'down',
+  command: 'down [services..]',
   describe: 'Stop and remove the containers, networks and secrets of a project',
   builder: (yargs) =>
     withProjectOptions(yargs)
+      .positional('services', { ...servicesPositional, describe: 'Not supported; use "stop"' })
       .options({
         'remove-orphans': {
           type: 'boolean',
@@ -108,6 +109,12 @@ export const down = defineCommand({
       })
       .epilogue('Volumes stay on their machine. The next "up" places the project there again.'),
   handler: async (args) => {
+    if (args.services.length > 0) {
+      throw usageError(
+        '"compose down" does not take services: it removes the whole project',
+        `jangada compose stop ${args.services.join(' ')}; to remove a service, delete it from the file and run "up --remove-orphans"`,
+      )
+    }
     if (args.volumes) {
       throw usageError(
         'the cluster never deletes data',
