@@ -416,6 +416,7 @@ t.test('command lines mean the same as in Docker Compose', async (t) => {
     'compose run --rm -e A=1 web ls -l': 'compose run --rm -e A=1 web -- ls -l',
     'compose -f - logs -f': 'compose --file=- logs --follow',
     'compose -f - exec db tar -x -f -': 'compose --file=- exec db -- tar -x -f -',
+    'compose run -p 53/udp web': 'compose run --publish 53/udp web',
     'compose logs -tf': 'compose logs --follow -t',
     'logs -f compose': 'logs -f compose',
   }

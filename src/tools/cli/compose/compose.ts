@@ -87,7 +87,7 @@ export function normalizeComposeArguments(argv: readonly string[]): readonly str
     at > subcommand &&
     at < command &&
     word === '-p' &&
-    /:|^[\d-]+$/.test(argv[at + 1] ?? '')
+    /[:/]|^[\d-]+$/.test(argv[at + 1] ?? '')
   const words = argv.map((word, at) => (isPublish(word, at) ? '--publish' : word))
   const needsDashes =
     /^(?:exec|run)$/.test(argv[subcommand] ?? '') && command < argv.length && argv[command] !== '--'
