@@ -86,7 +86,7 @@ write_files:
       # CHOWN: files with secrets belong to the users of containers.
       # DAC_OVERRIDE: env files and disks with other owners. KILL: the fencer. NET_BIND_SERVICE: DHCP and TFTP.
       # NET_ADMIN, NET_RAW: the firewall and the overlay network. SYS_NICE: the node runs before
-      # containers. SYS_PTRACE: the mounts of process 1. SYS_TIME: the clock.
+      # containers. SYS_PTRACE: the mounts and devices of process 1. SYS_TIME: the clock.
       CapabilityBoundingSet=CAP_CHOWN CAP_DAC_OVERRIDE CAP_KILL CAP_NET_BIND_SERVICE CAP_NET_ADMIN CAP_NET_RAW
       CapabilityBoundingSet=CAP_SYS_NICE CAP_SYS_PTRACE CAP_SYS_TIME
       # These settings are left off, because the node would not work:
