@@ -99,6 +99,7 @@ export function decidePermits(
       })
     })
   const unplaced = service.filter(({ instances }) => instances.length === 0)
+  const expectedBack = unplaced.filter((unit) => wasRemovedAfterTurn(unit) || isAboutToStart(unit))
   // Canaries use a different unit file from the other instances, and do not wait for them.
   for (const [fileHash, sameFile] of Map.groupBy(candidates, ({ unit }) => unit.fileHash)) {
     const unavailable = sameFile
@@ -106,12 +107,7 @@ export function decidePermits(
       .map(({ unit }) => unit)
       // A displaced instance and its replacement share one turn.
       .filter((unit, at, all) => unit !== all[at - 1] || !hasDisplacedInstance(unit))
-      .concat(
-        unplaced.filter(
-          (unit) =>
-            unit.fileHash === fileHash && (wasRemovedAfterTurn(unit) || isAboutToStart(unit)),
-        ),
-      )
+      .concat(expectedBack.filter((unit) => unit.fileHash === fileHash))
       .map(({ name }) => name)
     // Instances that are not healthy yet go first. If a healthy one went first, both would be down.
     const waiting = sameFile
