@@ -38,7 +38,8 @@ export function readImage(context: ServiceContext): void {
           ([, each]) => each.get('build').isSet && name !== '' && each.get('image').text() === name,
         ) ?? [])
   if (builder !== undefined && builderKeys !== undefined) {
-    plan.image = readBuild(context, builder, builderKeys.get('build')) ?? ''
+    const build = readBuild(context, builder, builderKeys.get('build'))
+    plan.image = build === undefined ? '' : { ...build, imageName: name }
   } else if (isImageReference(name)) plan.image = name
   else if (image.isSet) image.error(`"${name}" is not the name of an image. Is a variable empty?`)
   else service.error('the service needs "image" or "build"')
@@ -48,7 +49,7 @@ function readBuild(
   { project, report, root }: ServiceContext,
   service: string,
   build: Field,
-): BuildPlan | undefined {
+): Omit<BuildPlan, 'imageName'> | undefined {
   const { computer, lookup } = project
   const written = build.get('context').text() ?? '.'
   const { at, isSet } = build.get('context')

@@ -101,6 +101,8 @@ export interface Flag {
 export interface BuildPlan {
   /** The name of the service that has the `build` key. Other services may use its image. */
   readonly service: string
+  /** The `image` of that service, or an empty string. The built image does not get this name. */
+  readonly imageName: string
   readonly context: BlobSource
   readonly args: Readonly<Record<string, string>>
   readonly labels: Readonly<Record<string, string>>

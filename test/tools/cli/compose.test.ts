@@ -328,6 +328,21 @@ t.test('a privileged service reuses no image that an unprivileged token recorded
   t.match((await jangada('cat shop-app@1')).out, built)
 })
 
+t.test('"up --no-build" keeps a built image until the file names another one', async (t) => {
+  const built = 'a'.repeat(64)
+  const { write, compose, jangada } = await setUpShop(t, undefined, {
+    blobs: { ...memoryBlobs(), exists: async () => true, replicate: async () => 2 },
+    builds: { run: async () => built },
+  })
+  write('app: {image: "app:7", build: {dockerfile_inline: "FROM x"}}')
+  await compose('up')
+  await compose('up --no-build')
+  t.match((await jangada('cat shop-app@1')).out, built, 'no registry has app:7')
+  write('app: {image: "app:8", build: {dockerfile_inline: "FROM x"}}')
+  await compose('up --no-build')
+  t.match((await jangada('cat shop-app@1')).out, 'app:8')
+})
+
 t.test('a large path is not uploaded until the user chooses --upload or --volume', async (t) => {
   const { write, compose, directory } = await setUpShop(t)
   write('db: {image: "db:1", volumes: ["./dump:/dump:ro"]}')

@@ -36,6 +36,8 @@ export const serviceSchema = Type.Object({
       isUnprivileged: Type.Optional(Type.Boolean()),
     }),
   ),
+  /** The `image` in the Compose file of a service that has `build` too. */
+  builtImageName: Type.Optional(text),
 })
 export type ServiceRecord = Type.Static<typeof serviceSchema>
 

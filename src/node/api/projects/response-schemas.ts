@@ -23,6 +23,7 @@ export const serviceSchema = namedSchema(
       'Only if the cluster builds the image. The image is not rebuilt while `inputs` is ' +
       'unchanged. The node sets `isUnprivileged` if an unprivileged caller submitted the ' +
       'build. Do not reuse such an image for a privileged service.',
+    builtImageName: 'The `image` in the Compose file, if the cluster has built that image.',
   }),
 )
 export type ServiceRecord = Shape<typeof serviceSchema>

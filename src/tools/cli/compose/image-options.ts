@@ -1,6 +1,7 @@
 /** `--pull` and `--no-build`, which override the keys `pull_policy` and `build` of every service. */
 import type { LoadedProject } from '../../../core/compose/load.ts'
 import { mappingOf, type Value } from '../../../core/compose/values.ts'
+import type { ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
 import { choice } from '../options.ts'
 import { flagWithoutEffect } from './flags.ts'
 
@@ -10,23 +11,31 @@ export const pullOptions = {
   'quiet-build': flagWithoutEffect,
 } as const
 
+/**
+ * With `--no-build`, a service that has `image` gets it from a registry, unless the cluster has built the image of that
+ * name for the `deployed` service.
+ */
 export function withImageOptions(
   loaded: LoadedProject,
   {
     pull = 'policy',
     build,
   }: { readonly pull?: string | undefined; readonly build: boolean | undefined },
+  deployed: readonly ServiceRecord[],
 ): LoadedProject {
   const services = loaded.root.entries.get('services')
   if (services?.kind !== 'mapping' || (pull === 'policy' && build !== false)) return loaded
-  const override = (service: Value): Value => {
+  const override = (name: string, service: Value): Value => {
     if (service.kind !== 'mapping') return service
     const keys = new Map(service.entries)
     if (pull !== 'policy') keys.set('pull_policy', { kind: 'scalar', at: service.at, text: pull })
-    if (build === false && keys.has('image')) keys.delete('build')
+    const image = keys.get('image')
+    const builtName = deployed.find((each) => each.name === name)?.builtImageName
+    if (build === false && image?.kind === 'scalar' && image.text !== builtName)
+      keys.delete('build')
     return mappingOf(service.at, keys)
   }
-  const entries = [...services.entries].map(([name, each]) => [name, override(each)] as const)
+  const entries = [...services.entries].map(([name, each]) => [name, override(name, each)] as const)
   const root = new Map(loaded.root.entries).set('services', mappingOf(services.at, entries))
   return { ...loaded, root: mappingOf(loaded.root.at, root) }
 }

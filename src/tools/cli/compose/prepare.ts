@@ -91,6 +91,8 @@ export async function prepareServices(
       ports,
       file: unitFileOf(plan, service, resolved),
       ...(built && { build: built }),
+      ...(typeof image !== 'string' &&
+        image.imageName !== '' && { builtImageName: image.imageName }),
     }
   })
 }
@@ -197,7 +199,7 @@ async function build(
   options: PrepareOptions,
 ): Promise<BuildRecord> {
   const { node, files, progress } = options
-  const { service, context: source, ...settings } = plan
+  const { service, context: source, imageName: _imageName, ...settings } = plan
   if (!options.mayBuild) {
     const deployed = options.current.find(({ name }) => name === service)?.build
     if (deployed !== undefined && reusable.includes(deployed)) return deployed

@@ -331,8 +331,9 @@ export async function planForCluster(
   const { environment, json } = args
   const node = openNode(args)
   const { loaded: written, files, report } = await readProject(args)
-  const loaded = withImageOptions(written, args)
   if (report.errors.length > 0) requireValid(environment, report)
+  const current = await readCurrentRevision(node, written.name)
+  const loaded = withImageOptions(written, args, current.services)
   const { volumes } = await node.listVolumes()
   const existingVolumes = new Set(volumes.map(({ name }) => name))
   const options = { profiles: args.profile ?? [], volumePaths: args.volume ?? [], existingVolumes }
@@ -340,7 +341,6 @@ export async function planForCluster(
   const otherNetworks = projects.flatMap(({ name, networks }) =>
     name === loaded.name ? [] : networks,
   )
-  const current = await readCurrentRevision(node, loaded.name)
   const wasSpread = current.services[0] && isSpreadFile(current.services[0].file)
   const plan = planProject(
     loaded,

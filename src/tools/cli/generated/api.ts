@@ -2828,6 +2828,11 @@ export interface Service {
     image: string
     isUnprivileged?: boolean
   }
+  /**
+   * The `image` in the Compose file, if the cluster has built that image.
+   * @maxLength 1024
+   */
+  builtImageName?: string
 }
 
 export interface SetQuotaRequest {
