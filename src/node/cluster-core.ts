@@ -551,13 +551,14 @@ export class ClusterCore {
   /** A secret for a unit that is placed on this machine. Rejects like `askForSecret`. */
   fetchSecret(request: SecretRequest): Promise<Uint8Array> {
     const { enrol, connections } = this
-    return askForSecret({ enrol, connections, members: this.#memberMachines() }, request)
+    return askForSecret({ local: enrol, connections, members: this.#memberMachines() }, request)
   }
 
   /** Whether a secret has this value, as in `compareSecret`. Rejects like `askWhetherSecretMatches`. */
   secretMatches(request: SecretComparison): Promise<boolean> {
     const { enrol, connections } = this
-    return askWhetherSecretMatches({ enrol, connections, members: this.#memberMachines() }, request)
+    const members = this.#memberMachines()
+    return askWhetherSecretMatches({ local: enrol, connections, members }, request)
   }
 
   /** The transport for the heartbeats of this machine's agent. */

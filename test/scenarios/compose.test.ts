@@ -38,14 +38,15 @@ const logsWith = ({ run }: Project, service: string, text: string): Promise<stri
 await waitForStatus(rack, 'n1', 'three machines', (status) => readyMachines(status).length === 3)
 await jangada('metadata', 'n2', 'zone=far')
 await jangada('metadata', 'n3', 'zone=far')
-const far = 'deploy: {placement: {constraints: [node.labels.zone == far]}}'
+/** Keeps a service off n1, which runs the commands. */
+const notOnN1 = 'deploy: {placement: {constraints: [node.labels.zone == far]}}'
 
 await t.test('services start in order, find each other by name, and keep their data', async (t) => {
   const shop = project('shop')
   await shop.write(
     'compose.yaml',
     `services:
-  store: {${serviceDefaults}, container_name: one-store, networks: [back], volumes: ["./data:/d"], ${far},
+  store: {${serviceDefaults}, container_name: one-store, networks: [back], volumes: ["./data:/d"], ${notOnN1},
     command: "sh -c 'echo x >>/d/index.html; sleep 1; exec httpd -fp 9000 -h /d'",
     healthcheck: {test: [CMD, wget, -qO-, "http://127.0.0.1:9000/"], interval: 500ms, retries: 60}}
   migrate: {${serviceDefaults}, networks: [back], volumes: ["log:/log"], depends_on: {store: {condition: service_healthy}},
@@ -116,7 +117,7 @@ await t.test('files, variables, secrets and a built image move with the project'
   await site.write(
     'compose.yaml',
     `services:
-  site: {${serviceDefaults}, command: httpd -fp 80 -h /www, ports: ["8081:80"], env_file: site.env, ${far},
+  site: {${serviceDefaults}, command: httpd -fp 80 -h /www, ports: ["8081:80"], env_file: site.env, ${notOnN1},
     volumes: ["./www:/www:ro"], configs: [{source: robots, target: /etc/robots.txt, mode: 0440}], secrets: [pin]}
   app: {build: {context: ./app, args: {WORD: "\${WORD:-first}"}}, stop_grace_period: 0s, command: "sh -c 'cat /word; sleep 99999'"}
 configs: {robots: {content: "Disallow: \${HIDE:-/}"}}
@@ -127,11 +128,11 @@ secrets: {pin: {file: ./pin.txt}}`,
     'FROM busybox:jangada\nARG WORD\nRUN --mount=type=cache,target=/c echo $WORD >/word\n',
   )
   t.match(await site.run('jangada compose up --no-spread'), /Building app\n[^]*RUN --mount/)
-  const before = await site.host()
-  await jangada('drain', before)
+  const originalHost = await site.host()
+  await jangada('drain', originalHost)
   const host = await site.host()
   t.same(new Set((await site.containers()).map(({ machineName }) => machineName)), new Set([host]))
-  t.not(host, before)
+  t.not(host, originalHost)
   t.equal(await page(host, 8081, /page/), 'first page\n')
   await site.waitUntilReported('site', 'app')
   const inside = 'echo $GREETING; stat -c %A /etc/robots.txt; cat /etc/robots.txt /run/secrets/pin'
@@ -141,7 +142,7 @@ secrets: {pin: {file: ./pin.txt}}`,
   )
   t.notMatch(await jangada('cat', 'site-site@1'), /canary|hello/)
   t.match(await logsWith(site, 'app', 'app-1 |'), 'app-1 | first\n')
-  await jangada('undrain', before)
+  await jangada('undrain', originalHost)
 
   await site.write('www/index.html', 'second page\n')
   const update = await site.run('jangada compose up --no-spread')
@@ -154,7 +155,7 @@ secrets: {pin: {file: ./pin.txt}}`,
   await site.run('jangada compose rollback --to 1')
   await rack.powerOff(host)
   t.equal(
-    await page(before, 8081, /page/),
+    await page(originalHost, 8081, /page/),
     'first page\n',
     'the first revision runs on the other machine',
   )

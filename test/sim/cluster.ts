@@ -292,7 +292,7 @@ export class SimulatedCluster {
     const change = this.raftLogs.readChanges(memberStore.member)
     for (const invariant of this.invariants) {
       invariant.member?.(machine, memberStore)
-      invariant.log?.(change)
+      invariant.logChanged?.(change)
     }
   }
 

@@ -63,7 +63,7 @@ function violationOf(
   } as unknown as SimulatedCluster
   const invariant = make(cluster)
   try {
-    for (const state of states) invariant.log?.(logs.readChanges(fakeMember(state)))
+    for (const state of states) invariant.logChanged?.(logs.readChanges(fakeMember(state)))
     return undefined
   } catch (error) {
     return (error as Error).message

@@ -87,35 +87,36 @@ export function loadProject(
     envFiles.length === 0 && parseBoolean(fromShell('COMPOSE_DISABLE_ENV_FILE') ?? '') === true
   const withEnvFiles = (context: Context): Lookup =>
     readsNoEnvFile ? context.lookup : withVariableFiles(context, envFiles)
-  const start = resolve(options.projectDirectory ?? '.')
+  const searchDirectory = resolve(options.projectDirectory ?? '.')
   const shell = {
     computer,
     report,
     lookup: fromShell,
-    directory: start,
+    directory: searchDirectory,
     depth: 0,
     reads: { count: 0 },
   }
   // Without --file, the `.env` of the working directory is read too, and may set `COMPOSE_FILE`.
-  const fromStart = options.files.length > 0 ? fromShell : withEnvFiles(shell)
+  const searchLookup = options.files.length > 0 ? fromShell : withEnvFiles(shell)
   const named =
     options.files.length > 0
       ? options.files
-      : (fromStart('COMPOSE_FILE') ?? '')
-          .split(fromStart('COMPOSE_PATH_SEPARATOR') || ':')
+      : (searchLookup('COMPOSE_FILE') ?? '')
+          .split(searchLookup('COMPOSE_PATH_SEPARATOR') || ':')
           .filter(Boolean)
-  const files = named.length > 0 ? named.map(resolve) : findFiles(computer, start)
+  const files = named.length > 0 ? named.map(resolve) : findFiles(computer, searchDirectory)
   if (files[0] === undefined) return undefined
   const directory = resolve(options.projectDirectory ?? directoryOf(files[0]))
-  const fromFiles = withEnvFiles({ ...shell, directory, lookup: fromStart })
+  const fromShellAndEnvFiles = withEnvFiles({ ...shell, directory, lookup: searchLookup })
   // A missing env file might have set the project name. The error for a missing file has line 0.
   const missingFileError = report.errors.find(({ line }) => line === 0)
-  const written = readName(files, { ...shell, directory, lookup: fromFiles })
-  const name = options.projectName ?? (fromFiles('COMPOSE_PROJECT_NAME') || written.name)
+  const written = readName(files, { ...shell, directory, lookup: fromShellAndEnvFiles })
+  const name = options.projectName ?? (fromShellAndEnvFiles('COMPOSE_PROJECT_NAME') || written.name)
   const nameError = fromShell('COMPOSE_PROJECT_NAME')
     ? undefined
     : (missingFileError ?? written.error)
-  const lookup: Lookup = (each) => (each === 'COMPOSE_PROJECT_NAME' ? name : fromFiles(each))
+  const lookup: Lookup = (each) =>
+    each === 'COMPOSE_PROJECT_NAME' ? name : fromShellAndEnvFiles(each)
   const root = withoutReplacedItems(loadFiles(files, { ...shell, directory, lookup }))
   new Field(root, root.at, '', report).get('name').text()
   if (!isProjectName(name)) {

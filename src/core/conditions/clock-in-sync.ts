@@ -44,7 +44,7 @@ export interface ClockErrors {
    * How far the clock of each machine is ahead, in milliseconds; undefined when the clock is right. A machine is left
    * out until its state has been stable for `clockErrorDelayMs`.
    */
-  readonly decided: ReadonlyMap<MachineId, number | undefined>
+  readonly stableErrorsMs: ReadonlyMap<MachineId, number | undefined>
 }
 
 /** `nowMs` is monotonic. Machines that are not in `offsetsMs` are forgotten. */
@@ -55,8 +55,8 @@ export function updateClockErrors(
 ): ClockErrors {
   const common = commonOffsetMs([...offsetsMs.values()])
   const states = new Map<MachineId, ClockState>()
-  const decided = new Map<MachineId, number | undefined>()
-  if (common === undefined) return { states, decided }
+  const stableErrorsMs = new Map<MachineId, number | undefined>()
+  if (common === undefined) return { states, stableErrorsMs }
   for (const [machine, offsetMs] of offsetsMs) {
     const errorMs = offsetMs - common
     const isWrong = Math.abs(errorMs) > clockErrorMsMax
@@ -64,10 +64,10 @@ export function updateClockErrors(
     const sinceMs = known?.isWrong === isWrong ? known.sinceMs : nowMs
     states.set(machine, { isWrong, sinceMs })
     if (nowMs - sinceMs >= clockErrorDelayMs) {
-      decided.set(machine, isWrong ? errorMs : undefined)
+      stableErrorsMs.set(machine, isWrong ? errorMs : undefined)
     }
   }
-  return { states, decided }
+  return { states, stableErrorsMs }
 }
 
 /** `name`: the machine's name in the message. */

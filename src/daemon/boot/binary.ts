@@ -57,9 +57,15 @@ export function createCompressedBinaryCache(
   const copies = new Map<string, FileContent | undefined>()
   const create = async (digest: string): Promise<void> => {
     try {
-      const others = [...copies.keys()]
+      const digestsToKeep = [...copies.keys()]
       copies.set(digest, undefined)
-      const copy = await compressAndPrune(originalOf(digest), directory, digest, others, signal)
+      const copy = await compressAndPrune(
+        originalOf(digest),
+        directory,
+        digest,
+        digestsToKeep,
+        signal,
+      )
       copies.set(digest, copy)
     } catch (error) {
       if (signal.aborted) return
@@ -88,8 +94,8 @@ export async function compressAndPrune(
   if (!(await fileExists(target))) {
     await makeDirectories(directory)
     const isKept = (name: string): boolean => keep.some((each) => name.startsWith(each))
-    const others = (await namesIn(directory)).filter((name) => !isKept(name))
-    await removePaths(directory, others)
+    const obsolete = (await namesIn(directory)).filter((name) => !isKept(name))
+    await removePaths(directory, obsolete)
     await compressFile(file, target, signal)
   }
   return contentOf(target, await sizeOfFile(target))

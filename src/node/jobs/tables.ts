@@ -66,13 +66,13 @@ const invalidTableError = (message: string): JangadaError =>
 /**
  * Stores a table on two members. Each item of `rows` must be an array with a text for each column. The blobs are removed
  * after an hour unless a job uses them. Rejects with JGD_BAD_REQUEST, JGD_TOO_LARGE, and the errors of `Blobs`
- * and `requireCapacity`.
+ * and `checkQuota`.
  */
 export async function storeTable(
   blobs: Pick<JobBlobs, 'receive' | 'replicate'>,
   columns: readonly string[],
   rows: AsyncIterable<unknown> | Iterable<unknown>,
-  requireCapacity: (block: Uint8Array) => void = () => undefined,
+  checkQuota: (block: Uint8Array) => void = () => undefined,
 ): Promise<StoredTable> {
   const columnsProblem = findColumnsProblem(columns)
   if (columnsProblem !== undefined) throw invalidTableError(columnsProblem)
@@ -80,7 +80,7 @@ export async function storeTable(
   const store = async (block: Block | undefined): Promise<void> => {
     if (block === undefined) return
     if (blocks.length >= jobLimits.blocks) throw tooLargeError('512 MiB')
-    requireCapacity(block.bytes)
+    checkQuota(block.bytes)
     blocks.push({ digest: (await storeBlob(blobs, block.bytes)).digest, rows: block.rows })
   }
   let count = 0

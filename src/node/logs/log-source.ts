@@ -127,7 +127,7 @@ export class LogSource {
     const hanging = new AbortController()
     let timer = clock.after(idleTimeoutMs, () => hanging.abort())
     const found = new LastLines(tail, sizeMax)
-    let hasMore = false
+    let hasOmittedLines = false
     try {
       this.#failure = await this.#readWhyDown()
       if (this.isFailing) return noBacklog
@@ -141,7 +141,7 @@ export class LogSource {
         timer = clock.after(idleTimeoutMs, () => hanging.abort())
         this.#advance(batch)
         found.add(batch.lines)
-        hasMore ||= batch.isAfterGap === true
+        hasOmittedLines ||= batch.isAfterGap === true
         onProgress()
       }
       if (hanging.signal.aborted) throw new JangadaError('JGD_UNREACHABLE', 'no response in time')
@@ -154,7 +154,7 @@ export class LogSource {
     }
     const { length } = found.lines
     const message = `only the last ${length} lines of ${this.#name} fit into one request`
-    const isTruncated = hasMore && (length < tail || tail === tailMax)
+    const isTruncated = hasOmittedLines && (length < tail || tail === tailMax)
     const notices = isTruncated ? [notice('missing', message, unit)] : []
     return { lines: this.#toRecords(found.lines), notices }
   }

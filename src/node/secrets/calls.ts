@@ -45,18 +45,22 @@ export const secretMethods = (context: () => EnrolContext): CallMethods => ({
 export const isSecretRefusal = (error: unknown): error is JangadaError =>
   isJangadaError(error, 'JGD_FORBIDDEN') || isJangadaError(error, 'JGD_NOT_FOUND')
 
-interface Voters {
-  readonly enrol: EnrolContext
+interface SecretCallContext {
+  /** This machine's id, store and keys, with which it answers its own call if it is a member. */
+  readonly local: EnrolContext
   /** The ids of the machines that have a Raft member, which may be a voter or a learner. */
   readonly members: readonly string[]
   readonly connections: Pick<PeerConnections, 'callStreamTo'>
 }
 
 /** Asks the voters for a secret. Rejects like `askVoters`. */
-export async function askForSecret(voters: Voters, request: SecretRequest): Promise<Uint8Array> {
-  const { enrol } = voters
-  const response = await askVoters(voters, 'secret.open', request, () =>
-    openSecret(enrol, enrol.machineId, request),
+export async function askForSecret(
+  context: SecretCallContext,
+  request: SecretRequest,
+): Promise<Uint8Array> {
+  const { local } = context
+  const response = await askVoters(context, 'secret.open', request, () =>
+    openSecret(local, local.machineId, request),
   )
   if (response instanceof Uint8Array) return response
   throw new JangadaError('JGD_INTERNAL', 'a voter sent no secret')
@@ -64,13 +68,13 @@ export async function askForSecret(voters: Voters, request: SecretRequest): Prom
 
 /** Asks the voters whether a secret has this value, as in `compareSecret`. Rejects like `askVoters`. */
 export async function askWhetherSecretMatches(
-  voters: Voters,
+  context: SecretCallContext,
   request: SecretComparison,
 ): Promise<boolean> {
   const body = { ...request, value: toBase64(request.value) }
   return (
-    (await askVoters(voters, 'secret.compare', body, () =>
-      compareSecret(voters.enrol, request),
+    (await askVoters(context, 'secret.compare', body, () =>
+      compareSecret(context.local, request),
     )) === true
   )
 }
@@ -80,13 +84,13 @@ export async function askWhetherSecretMatches(
  * refusal of the first voter that answers, or with the last error when none does.
  */
 async function askVoters(
-  { enrol, members, connections }: Voters,
+  { local, members, connections }: SecretCallContext,
   method: string,
   body: unknown,
   answerHere: () => Promise<unknown>,
 ): Promise<unknown> {
   let lastError: unknown = new JangadaError('JGD_UNREACHABLE', 'this machine knows no member')
-  const isOwn = (machine: string): boolean => machine === enrol.machineId
+  const isOwn = (machine: string): boolean => machine === local.machineId
   for (const machine of members.toSorted((a, b) => Number(isOwn(b)) - Number(isOwn(a)))) {
     try {
       if (isOwn(machine)) return await answerHere()

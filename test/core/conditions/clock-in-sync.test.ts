@@ -28,10 +28,10 @@ t.test(
 t.test('clock skew is reported, and cleared, only after a delay', async (t) => {
   const offsets = offsetsOfMachines(0, -yearMs, -yearMs)
   const first = updateClockErrors(new Map(), offsets, 0)
-  t.equal(first.decided.size, 0)
+  t.equal(first.stableErrorsMs.size, 0)
   const afterDelay = updateClockErrors(first.states, offsets, clockErrorDelayMs)
   t.same(
-    [...afterDelay.decided],
+    [...afterDelay.stableErrorsMs],
     [
       ['m1', yearMs],
       ['m2', undefined],
@@ -43,7 +43,7 @@ t.test('clock skew is reported, and cleared, only after a delay', async (t) => {
     offsetsOfMachines(0, 0, 0),
     clockErrorDelayMs + 1,
   )
-  t.notOk(corrected.decided.has('m1' as MachineId))
+  t.notOk(corrected.stableErrorsMs.has('m1' as MachineId))
   t.match(clockCondition(yearMs, 'n1'), { reason: 'ClockAhead', message: /365 days ahead of/ })
   t.match(clockCondition(-90_000, 'n1'), { reason: 'ClockBehind', message: /90 seconds behind/ })
 })

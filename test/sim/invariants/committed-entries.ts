@@ -14,7 +14,7 @@ export function committedEntries(cluster: SimulatedCluster): Invariant {
   const configs = new WeakMap<Member, RaftStatus['config']>()
   return {
     name,
-    log: ({ member, status }) => {
+    logChanged: ({ member, status }) => {
       const { commit, config } = status
       const from = (checkedUpto.get(member) ?? status.firstIndex - 1) + 1
       // Entries that were committed under the previous configuration are not checked against the current

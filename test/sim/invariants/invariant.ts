@@ -14,7 +14,7 @@ export interface Invariant {
   /** Called after an event in which `member` started, was elected, stopped leading, or applied an entry. */
   member?(machine: SimulatedMachine, member: MemberStore): void
   /** Called after the same events as `member`, with the new entries of the member's log. */
-  log?(change: LogChange): void
+  logChanged?(change: LogChange): void
   /** Called once for each revision, as soon as any member has applied it. */
   revision?(batch: EventBatch): void
   /** Called when an agent has asked its engine to end a running container. */

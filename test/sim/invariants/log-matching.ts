@@ -21,7 +21,7 @@ export function logMatching({ raftLogs }: SimulatedCluster): Invariant {
   const known = new Map<number, KnownEntry[]>()
   return {
     name,
-    log: ({ member, newEntries }) => {
+    logChanged: ({ member, newEntries }) => {
       for (const entry of newEntries) {
         const termBefore = raftLogs.termOf(member.id, entry.index - 1)
         const atIndex = known.get(entry.index) ?? []

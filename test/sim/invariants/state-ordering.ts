@@ -8,7 +8,7 @@ export function stateOrdering(): Invariant {
   const name = 'state ordering'
   return {
     name,
-    log: ({ member, status }) => {
+    logChanged: ({ member, status }) => {
       const { firstIndex, applied, commit, durableIndex, lastIndex, isRestoring } = status
       const { role, config } = status
       // While a snapshot is being installed, its index is higher than the applied index. The log begins after

@@ -208,9 +208,9 @@ t.test('a restored snapshot is a new cluster with the same state', async (t) => 
   t.equal(await countOf(admissions.range), 1)
   t.equal(await countOf(machines.range), 0)
   t.equal(await countOf(projects.range), 1)
-  const waiting = await restored.store.range(labels.range, 'linearizable')
+  const labelsOfAbsentMachines = await restored.store.range(labels.range, 'linearizable')
   t.match(
-    waiting.items.map((item) => labels.read(item)?.value),
+    labelsOfAbsentMachines.items.map((item) => labels.read(item)?.value),
     [{ machineId: machineRecord('n2').id, overrides: labelOverrides }],
     'labels are kept until their machines join',
   )

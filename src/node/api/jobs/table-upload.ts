@@ -38,12 +38,12 @@ export const jobTableRoute = (context: ApiContext, quota: TableQuota): Route =>
       const chunks = asByteStream(body)
       if (chunks === undefined) throw badRequest('the table is missing', formatHint)
       await readAndRequireFeature(context.store, 'jobs')
-      const requireCapacity = await quota.beginUpload()
+      const checkQuota = await quota.beginUpload()
       return readUpload(chunks, jobLimits.blocks * blockBytesMax, async (upload) => {
         const lines = parseLines(upload)
         const { value: columns } = await lines.next()
         if (!isStringArray(columns)) throw badRequest('line 1 must name the columns', formatHint)
-        return storeTable(requireBlobStore(context), columns, lines, requireCapacity)
+        return storeTable(requireBlobStore(context), columns, lines, checkQuota)
       })
     },
   })

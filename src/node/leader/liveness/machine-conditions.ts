@@ -84,10 +84,10 @@ export class MachineConditions {
         if (nowMs - atMs > clocksEveryMs) this.#reports.delete(id)
         else if (offsetMs !== undefined) offsets.set(id, offsetMs)
       }
-      const { states, decided } = updateClockErrors(this.#clocks, offsets, nowMs)
+      const { states, stableErrorsMs } = updateClockErrors(this.#clocks, offsets, nowMs)
       this.#clocks = states
-      this.#clockErrors = decided
-      for (const id of decided.keys()) void this.#writeConditions(id)
+      this.#clockErrors = stableErrorsMs
+      for (const id of stableErrorsMs.keys()) void this.#writeConditions(id)
     }
   }
 
