@@ -85,7 +85,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.instance }} has a problem with the condition {{ $labels.type }}. See "jangada machines".'
+          summary: 'The condition {{ $labels.type }} reports a problem on {{ $labels.instance }}. See "jangada machines".'
       - alert: JangadaDiskFillingUp
         expr: jangada_engine_disk_free_bytes / jangada_engine_disk_size_bytes < 0.25 and predict_linear(jangada_engine_disk_free_bytes[1h], 4 * 3600) < 0
         for: 10m
@@ -114,7 +114,8 @@ groups:
         annotations:
           summary: 'Units have failed on {{ $labels.instance }}. See "jangada units".'
       # The leader takes a crash-looping unit off its machine during the backoff, so the rule above misses it.
-      # The label `rule` here names the leader's built-in alert, not the Prometheus alert of the same name above.
+      # Jangada also has built-in alerts (docs/alerts.md), which it exports as jangada_alerts_firing. The built-in
+      # JangadaUnitFailing, unlike the Prometheus alert of that name above, covers crash loops.
       - alert: JangadaUnitInCrashLoop
         expr: jangada_alerts_firing{rule="JangadaUnitFailing"} > 0
         for: 10m

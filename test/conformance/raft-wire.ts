@@ -16,8 +16,8 @@ export const responseKinds: ReadonlySet<Message['kind']> = new Set([
 export class ScriptWire {
   #packets: Packet[] = []
   /**
-   * The latest session of each pair `from>to`. Jangada's replication messages contain a session, which etcd's
-   * do not have. A message that the script itself creates needs one too.
+   * The latest session of each pair `from>to`. A session identifies one period in which a leader replicates to one
+   * member. Jangada's replication messages contain it; etcd's do not. A message that the script creates needs one too.
    */
   readonly #sessions = new Map<string, Session>()
 

@@ -163,7 +163,7 @@ tests:
         exp_alerts:
           - exp_labels: { job: jangada, severity: warning, instance: n1, type: MemoryPressure }
             exp_annotations:
-              summary: 'n1 has a problem with the condition MemoryPressure. See "jangada machines".'
+              summary: 'The condition MemoryPressure reports a problem on n1. See "jangada machines".'
   - interval: 1m
     input_series:
       - series: 'jangada_engine_disk_free_bytes{job="jangada",instance="n1"}'

@@ -57,6 +57,7 @@ const bootHost = 'n2'
 await bringUpCluster(rack, {
   bootLink: 'eth0',
   bootHosts: [bootHost],
+  // A new machine waits for `jangada admit` once. Its later boots are admitted automatically.
   admission: 'sticky',
   kernelArguments: emulationArguments,
 })
@@ -146,7 +147,7 @@ await t.test('after its admission the machine gets units, and is not a voter', a
     'has loaded root.squashfs',
     'is admitted',
   ]) {
-    t.match(timeline, stage, `a node that does not boot machines shows: ${stage}`)
+    t.match(timeline, stage, `n1, which is not a boot node, also shows: ${stage}`)
   }
   t.notOk(
     members.some(({ machineId }) => machineId === blankId),

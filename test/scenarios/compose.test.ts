@@ -1,6 +1,6 @@
 /**
- * Compose projects whose services all run on one machine, on three hosts with real engines. For projects whose services
- * run on different machines, see `stack.test.ts`.
+ * Compose projects that keep all their services on one machine. The rack has three hosts with real engines. For
+ * projects whose services run on different machines, see `stack.test.ts`.
  */
 import t from 'tap'
 import type { ProjectRow } from '../../src/node/api/projects/response-schemas.ts'
@@ -262,7 +262,8 @@ t.test('"compose restart" leaves no service stopped if the command gets SIGHUP',
 
 t.test('"up" says what has failed', async (t) => {
   const broken = project('broken')
-  // The health check is needed: without it, "up" would succeed if the exit were reported more than a second late.
+  // Without a health check, "up" succeeds once a container has run for a second, so it could miss an exit that is
+  // reported late. This check never passes, so "up" waits for the exit.
   await broken.write(
     'compose.yaml',
     `services:

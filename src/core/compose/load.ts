@@ -62,8 +62,9 @@ interface Context {
   readonly computer: LocalComputer
   readonly report: Report
   readonly lookup: Lookup
+  /** Relative paths in the current file are resolved against this directory. */
   readonly directory: string
-  /** See `SourceLocation`. */
+  /** Set only while `extends` is resolved: the directory of the project, or included project, that uses `extends`. */
   readonly projectDirectory?: string
   readonly depth: number
   /** All contexts of a project share this counter. */
@@ -118,6 +119,7 @@ export function loadProject(
   const lookup: Lookup = (each) =>
     each === 'COMPOSE_PROJECT_NAME' ? name : fromShellAndEnvFiles(each)
   const root = withoutReplacedItems(loadFiles(files, { ...shell, directory, lookup }))
+  // Reports an error if `name` has the wrong type.
   new Field(root, root.at, '', report).get('name').text()
   if (!isProjectName(name)) {
     const rule =
@@ -146,8 +148,8 @@ function readName(
       const field = new Field(root, root.at, '', report).get('name')
       if (!root.entries.has('name')) continue
       written = field.text() || written
-      // An unset variable is only a warning, but changes the name too. A valid name clears the error from earlier
-      // files.
+      // An unset variable in `name:` is only a warning, but it makes the name wrong, so it counts as an error here.
+      // A valid name clears the error from earlier files.
       error = [...report.errors, ...report.warnings].find(({ line }) => line === field.at.line)
     }
   }
@@ -261,7 +263,8 @@ function withIncludes(root: Mapping, context: Context): Mapping {
     const envFiles = item.isMapping ? item.get('env_file').texts().map(resolve) : []
     if (item.isMapping) item.rejectOtherKeys()
     const included = loadFiles(paths, { ...own, lookup: withVariableFiles(own, envFiles) })
-    // After the merge, this default would apply to the services of all files, or the default of another file would replace it.
+    // A top-level `x-fencing` is the default for its file's services. Merging would spread it to other files or
+    // overwrite it, so an included file may not set it.
     new Field(included, included.at, '', report)
       .get('x-fencing')
       .rejectIfSet('in an included file, write the key in each service')

@@ -31,7 +31,7 @@ export interface PowerFacts {
    * were not read.
    */
   readonly volume?: string | undefined
-  /** A volume on the machine that a loaded or started unit uses. Absent if the volumes were not read. */
+  /** A volume on the machine that a loaded or launched unit uses. Absent if the volumes were not read. */
   readonly usedVolume?: string | undefined
 }
 

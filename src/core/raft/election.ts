@@ -78,7 +78,7 @@ function requestVotes(state: RaftState, campaign: Campaign): void {
  * Repeats the pre-vote request to the voters that have not responded. Earlier responses stay valid.
  */
 export function repeatPreVote(state: RaftState): void {
-  assert(state.role === 'preCandidate', 'only a pre-candidate keeps its term')
+  assert(state.role === 'preCandidate', 'only a pre-candidate repeats a pre-vote')
   for (const to of voterIds(state.config)) {
     if (to === state.id || state.votes.has(to)) continue
     sendVoteRequest(state, to, (state.term + 1) as Term, 'preElection')

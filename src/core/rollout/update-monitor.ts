@@ -10,7 +10,7 @@ export interface UpdatedUnit {
   readonly hash: string
   /** The unit's states on the machines where it is placed, except lost ones. */
   readonly states: readonly UnitStateRecord[]
-  /** The unit was running before the update. So the update fails even if its new container exits with 0. */
+  /** Whether the unit ran before the update. If so, it must keep running: even an exit with 0 fails the update. */
   readonly wasRunning?: boolean
 }
 

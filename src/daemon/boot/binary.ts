@@ -53,7 +53,7 @@ export function createCompressedBinaryCache(
   { stateDirectory, log, signal }: OwnBinaryOptions,
 ): (digest: string) => FileContent | undefined {
   const directory = path.join(stateDirectory, compressedDirectory)
-  /** Needs no size limit, because a node stores only a few binaries from other nodes. */
+  /** Needs no size limit: the entries are this node's binary and the few binaries copied from other nodes. */
   const copies = new Map<string, FileContent | undefined>()
   const create = async (digest: string): Promise<void> => {
     try {

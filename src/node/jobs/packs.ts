@@ -63,7 +63,8 @@ export async function* readResults(
   const { name, total } = status.value
   const readIndex = async () => {
     const stored = await listRecords(store, jobPacks, 'linearizable', { under: [name] })
-    // The packs may belong to a new job of the same name, which the caller may not be allowed to read.
+    // Check that the job was not removed and recreated meanwhile: the caller might not be allowed to read the new
+    // job's packs.
     const current = await readLocalRecord(store, jobs, name)
     if (current?.createRevision !== job.createRevision || current.value.desired === 'removed') {
       throw new JangadaError('JGD_NOT_FOUND', `the job ${name} was removed with its results`)

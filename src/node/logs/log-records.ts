@@ -44,7 +44,11 @@ const packedLinesSchema = Type.Object(
     isStderr: Type.Array(Type.Boolean()),
     texts: Type.Array(Type.String()),
   },
-  { title: 'LogLines', description: 'Consecutive lines. With `packed`, it replaces `line`.' },
+  {
+    title: 'LogLines',
+    description:
+      'Consecutive lines. Sent instead of `line` items when the request has `packed=true`.',
+  },
 )
 
 const noticeSchema = Type.Object(
@@ -55,7 +59,9 @@ const noticeSchema = Type.Object(
       Type.Literal('resumed', { description: 'The output that was missing follows.' }),
       Type.Literal('started', { description: 'A new run of the unit has begun.' }),
       Type.Literal('ended', { description: 'The unit will print nothing more.' }),
-      Type.Literal('waiting', { description: 'A unit has no machine, or a pattern no unit.' }),
+      Type.Literal('waiting', {
+        description: 'A unit is not placed, or a pattern matches no unit.',
+      }),
     ]),
     message: Type.String({ description: 'A sentence for people.' }),
     unit: Type.Optional(unit),
@@ -69,7 +75,7 @@ export const logRecordSchema = Type.Union(
     title: 'LogRecord',
   },
 )
-/** An item on the wire. Unlike a `LogRecord`, it may pack several lines (`kind: 'lines'`). */
+/** An item on the wire. Unlike the TypeScript type `LogRecord` below, it may pack several lines (`kind: 'lines'`). */
 export type SentLogRecord = Readonly<Type.Static<typeof logRecordSchema>>
 export type LogRecord = Exclude<SentLogRecord, { kind: 'lines' }>
 export type LogLine = Extract<LogRecord, { kind: 'line' }>

@@ -2,6 +2,8 @@
  * The output of one unit on one machine, for one request. The source remembers the last line that it has passed on from
  * each *run* (a container of the unit, or its journal). So no line is lost or repeated when a connection breaks, or
  * when the agent or the engine restarts.
+ *
+ * Members keep a *copy* of the last lines of each run. The source reads it when the machine cannot supply the run.
  */
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import { statusOf } from '../../base/machines/status.ts'
@@ -84,7 +86,7 @@ export class LogSource {
   readonly #runs = new Map<string, LinePosition | undefined>()
   /** Why the output cannot be read from the machine; undefined while reading works. */
   #failure: string | undefined
-  /** The status of the machine when it was last read. */
+  /** The machine's status, as last seen in its record. */
   #status: MachineRecord['status'] = 'ready'
   /**
    * Whether the machine itself was unreachable, rather than only its engine. If so, even an empty batch shows that it
@@ -119,7 +121,10 @@ export class LogSource {
     this.#isExpected = isExpected
   }
 
-  /** Asks the machine for the past lines. If it fails, the result is empty, and `readCopies` says why. */
+  /**
+   * Asks the machine for the past lines. On failure, returns no lines and sets `#failure`, which a later `readCopies`
+   * reports as a notice.
+   */
   async readBacklog(sizeMax: number, onProgress: () => void): Promise<Backlog> {
     const { logs, clock, filter, tail, previous, signal } = this.#context
     const { unit } = this
@@ -160,9 +165,10 @@ export class LogSource {
   }
 
   /**
-   * Reads the members' copies of the runs that `readBacklog` did not get: all runs if the machine has failed, and
-   * otherwise those that it has lost, for example in a restart without a disk. `isGuess` is true if no record says that
-   * the unit has run on the machine. In that case, the notice about missing output is omitted unless a copy exists.
+   * Reads the members' copies of the runs that `readBacklog` did not get: all runs if the machine could not be read,
+   * and otherwise those that it no longer has, for example because it is diskless and has rebooted. `isGuess` is true
+   * if no record says that the unit has run on the machine. In that case, the notice about missing output is omitted
+   * unless a copy exists.
    */
   async readCopies(finder: CopyFinder, sizeMax: number, isGuess = false): Promise<Backlog> {
     const { tail, previous, select } = this.#context
@@ -258,8 +264,8 @@ export class LogSource {
   async #reportFailure(reason: string, emit: Emit): Promise<void> {
     const isReported = this.isFailing
     this.#failure = reason
-    // Copies have truncated lines, so they are not used while the machine is `ready` and may only be unreachable from
-    // this node.
+    // Copies have truncated lines, so use them only if the machine is not `ready`. A `ready` machine might just be
+    // unreachable from this node.
     if (this.#status !== 'ready' && !this.#hasReadCopies) await this.#continueFromCopies(emit)
     const message = `${reason}: later output of ${this.#name} is missing`
     if (!isReported) await emit([notice('missing', message, this.unit)])

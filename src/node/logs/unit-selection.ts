@@ -38,8 +38,8 @@ export interface SelectionOptions {
 export interface SelectedUnit {
   readonly name: string
   /**
-   * The create revision of the unit or its job. Output of a lower generation belongs to an earlier unit of the same
-   * name.
+   * The create revision of the unit or its job. Output is tagged with a generation: the create revision of its
+   * placement. Output with a generation below this value belongs to an earlier unit of the same name.
    */
   readonly generationMin: number
   /** Undefined for a job instance that has ended. */
@@ -86,7 +86,7 @@ export class UnitSelection {
     return this.#matchers.size > 0
   }
 
-  /** Empty before `list`. It may include units that `readUnit` hides. */
+  /** Empty until `list` is called. May include units that the client is not allowed to read. */
   get placements(): readonly PlacementRecord[] {
     return this.#placements.values
   }

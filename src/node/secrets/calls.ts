@@ -41,7 +41,7 @@ export const secretMethods = (context: () => EnrolContext): CallMethods => ({
   streamingCalls: new Map(),
 })
 
-/** Whether a voter refused the request because of the cluster's records, as every other voter would. */
+/** Whether the refusal is final (access denied, or not found): every other voter would give the same answer. */
 export const isSecretRefusal = (error: unknown): error is JangadaError =>
   isJangadaError(error, 'JGD_FORBIDDEN') || isJangadaError(error, 'JGD_NOT_FOUND')
 

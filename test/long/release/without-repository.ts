@@ -1,7 +1,7 @@
 /**
- * Tests the binary and the system image on a Debian machine without the repository. The machine first runs as a
- * single-node cluster and then becomes a boot node. Finally a blank machine joins it. Both are virtual machines on a
- * separate LAN. The blank machine has no disk and boots over the network.
+ * Tests the binary and the system image on a Debian machine without a checkout of the source code. The machine first
+ * runs as a single-node cluster and then becomes a boot node. Finally a blank machine joins it. Both are virtual
+ * machines on a separate LAN. The blank machine has no disk and boots over the network.
  *
  *     npm run test:long -- without-repository      (as root; ten minutes on an idle computer)
  */

@@ -81,7 +81,11 @@ t.test('a user who connects to the plain HTTP port learns where the API is', asy
   const client = openHttpClient({ kind: 'tls', ...target, bearer: 'secret' })
   await t.rejects(client.request(request), expected)
   const limits = { timeoutMs: 60_000, responseBytesMax: 1000 }
-  await t.rejects(nodePinnedHttps().request(target, { ...request, ...limits }), expected, 'join')
+  await t.rejects(
+    nodePinnedHttps().request(target, { ...request, ...limits }),
+    expected,
+    'the client that "jangada join" uses gives the same hint',
+  )
 })
 
 t.test('a user who may not open the socket is told to use sudo', async (t) => {

@@ -26,9 +26,10 @@ const filesIn = (folder: string): string[] =>
     .map((entry) => path.join(entry.parentPath, entry.name))
 
 /**
- * The first two alternatives find tokens among the arguments of jangada. They allow the error message that
- * begins with "--token would show". The third finds `JANGADA_TOKEN=…` after `sudo` or `env`, where the assignment is a
- * visible argument too.
+ * Matches a token on a command line:
+ * - `--token VALUE`, except in the error message that begins with "--token would show"
+ * - a literal token after `jangada` (tokens begin with `A1.` or `J1.`)
+ * - `JANGADA_TOKEN=…` after `sudo` or `env`, where the assignment is a visible argument too
  */
 const tokenAsArgument =
   /--token[ =](?!would show)|jangada[^\n`"']* [AJ]1\.|(?:sudo|env) [^\n`]*JANGADA_TOKEN=/
@@ -74,7 +75,7 @@ t.test(
         defaults: { ...defaults, ...changes },
         openNode: (target) => {
           bearers.push(target.kind === 'tls' ? target.bearer : undefined)
-          throw new Error('enough')
+          throw new Error('token recorded; no need to connect')
         },
       }).catch(() => undefined)
     await run('--token-file token', { token: 'A1.other' })

@@ -125,7 +125,7 @@ t.test('a save whose reader has stopped reading is cancelled after ten minutes',
   )
 })
 
-t.test('the cluster is stopped', stop)
+t.test('stop the old cluster before the offline tests', stop)
 
 t.test('a flipped byte or a truncation is always detected', async (t) => {
   const whole = readFileSync(at('a.snapshot'))
@@ -162,7 +162,7 @@ t.test('an interrupted transfer leaves no file', async (t) => {
   t.same(partialFiles(), [])
 })
 
-t.test('saving replaces nothing but a regular file of the given name', async (t) => {
+t.test('saving overwrites only the named file, and only if it is a regular file', async (t) => {
   const save = (name: string) =>
     saveSnapshot(at(name), createReadStream(at('a.snapshot')), { replace: true })
   writeFileSync(at('e.snapshot.part'), 'notes')

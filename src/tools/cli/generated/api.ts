@@ -1509,7 +1509,7 @@ export interface LogLine {
   text: string
 }
 
-/** Consecutive lines. With `packed`, it replaces `line`. */
+/** Consecutive lines. Sent instead of `line` items when the request has `packed=true`. */
 export interface LogLines {
   kind: 'lines'
   origins: readonly {

@@ -38,7 +38,7 @@ function ratePerSecondOf(value: string): number {
   return (Number(count) * 1000) / durationMs(`1${unit}`)
 }
 
-/** Without this margin, 2.3 % of 3,000 rows would be 68. */
+/** Without this margin, floating-point error would round 2.3 % of 3,000 rows down to 68 instead of 69. */
 const roundingError = 1e-9
 
 /** Parses `--allow-failures`. The returned function takes the total number of rows, and returns how many may fail. */
@@ -68,7 +68,11 @@ export const jobOptions = {
     ...completes('files'),
   },
   range: parsedOption('Use a range such as 1..1000 as the table; its column is named N', rangeOf),
-  batch: wholeNumber('Give each instance up to this many rows', 1, jobLimits.batchRows),
+  batch: wholeNumber(
+    'Let each instance (container) process up to this many rows',
+    1,
+    jobLimits.batchRows,
+  ),
   parallel: wholeNumber(
     'Maximum number of instances at a time (default: one for each processor)',
     1,
