@@ -12,9 +12,9 @@ import t from 'tap'
 import { assertPresent } from '../../../src/base/assert.ts'
 import { serialNumberOf } from '../../../src/tools/rack/blank.ts'
 import { bringUpCluster } from '../../../src/tools/rack/cluster.ts'
-import { serveRegistry } from '../../../src/tools/rack/demo/blank-steps.ts'
+import { importImage, serveRegistry } from '../../../src/tools/rack/demo/blank-steps.ts'
 import { kernelArguments } from '../../../src/tools/rack/demo/cluster-steps.ts'
-import { jangada, retryJangada } from '../../../src/tools/rack/demo/expected-state.ts'
+import { jangada } from '../../../src/tools/rack/demo/expected-state.ts'
 import { statusOf } from '../../../src/tools/rack/demo/view.ts'
 import type { Firmware } from '../../../src/tools/rack/firmware.ts'
 import { until } from '../../../src/tools/rack/until.ts'
@@ -34,7 +34,7 @@ const rack = await startRack(t, { hosts: 1, blanks: [{ firmware, memoryMb: 1536 
 const blank = assertPresent(rack.spec.blanks[0], 'the blank machine')
 const onNode = (...args: string[]): Promise<string> => jangada(rack, 'n1', ...args)
 await bringUpCluster(rack, { bootLink: 'eth0', kernelArguments })
-await retryJangada(rack, 'n1', 'image', 'import', image)
+await importImage(rack, 'n1', image)
 await onNode('subnets', 'set', subnet, 'name-servers=10.77.0.53', 'lease-time=1m')
 const serial = serialNumberOf(blank)
 await onNode('profiles', 'set', 'other', `match-serial=${serial}0`, 'labels=profile=other')

@@ -19,9 +19,9 @@ import { statusOf } from './view.ts'
 const pollMs = 500
 
 /** Imports the system image on `host`, which then boots blank machines with it. */
-export async function importImage(rack: Rack, host: string): Promise<void> {
-  const { sha256 } = await digestOfFile(imageFile)
-  await retryJangada(rack, host, 'image', 'import', imageFile, '--sha256', sha256)
+export async function importImage(rack: Rack, host: string, file = imageFile): Promise<void> {
+  const { sha256 } = await digestOfFile(file)
+  await retryJangada(rack, host, 'image', 'import', file, '--sha256', sha256)
 }
 
 /** Switches on the machine named `blank`. Resolves with its entry in the cluster status when it is ready. */
