@@ -78,10 +78,20 @@ function followUpgrade(): Promise<string> {
   })
 }
 
+/** Resolves with the machine's member id once it votes. Undefined without `--voter`. */
+async function untilVoting(): Promise<number | undefined> {
+  if (!options.voter) return undefined
+  return until(rack.clock, { what: 'the machine votes', ...wait }, async () => {
+    const { members } = await statusOf(rack, 'n1')
+    return members.find(({ machineId, role }) => machineId === id && role === 'voter')?.id
+  })
+}
+
 await rack.powerOnBlank(blank.name)
 const secondImage = path.join(rack.spec.stateDir, 'second.tar.zst')
 const secondRoot = await deriveImage(image, secondImage)
 
+let memberId: number | undefined
 await t.test('a blank machine joins, and runs a unit that cannot move', async (t) => {
   const file = path.join(rack.spec.stateDir, 'pinned.service')
   const run = `/usr/bin/docker run --init ${await serveRegistry(rack, 'n1')} sleep 1000000`
@@ -98,22 +108,13 @@ await t.test('a blank machine joins, and runs a unit that cannot move', async (t
     async () => (await isUnitActive()) || undefined,
   )
   say('the unit runs')
+  memberId = await untilVoting()
   t.match(await readMachine(), {
     rootImage: rootImageOf(manifest),
     roleCeiling: options.voter ? 'voter' : 'worker',
     durable: hasDisk,
   })
 })
-
-/** Resolves with the machine's member id once it votes. Undefined without `--voter`. */
-async function untilVoting(): Promise<number | undefined> {
-  if (!options.voter) return undefined
-  return until(rack.clock, { what: 'the machine votes', ...wait }, async () => {
-    const { members } = await statusOf(rack, 'n1')
-    return members.find(({ machineId, role }) => machineId === id && role === 'voter')?.id
-  })
-}
-const memberId = await untilVoting()
 
 await t.test('the machine is drained, and reboots with the new image', async (t) => {
   const plan = await jangada(rack, 'n1', 'upgrade', secondImage)
