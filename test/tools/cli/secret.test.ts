@@ -114,7 +114,7 @@ t.test('a unit may use a secret only if the patterns of the secret match its nam
   node.store.put(putUnitState(node, 'api-1.service', ids.n2))
   await node.ask('POST', '/v1/units/api-1.service/state', { desired: 'launched' })
   t.match(await jangada('secret set key', piped('new')), {
-    out: /^Secret key stored\n.*restarts .*: api-1\.service\nnext: .* jangada units\n$/,
+    out: /^Secret key stored\n.*restarts .*: api-1\.service\nnext: .* jangada units --full\n$/,
   })
   t.match(await jangada('secret set key --no-restart', piped('newer')), {
     out: /^Secret key stored\n.*value: api-1\.service\nnext: .* jangada restart api-1\.service\n$/,

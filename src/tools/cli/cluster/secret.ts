@@ -78,7 +78,7 @@ function nextSteps(row: StoredSecret): string[] {
   if (restarting.length > 0) {
     lines.push(
       `The cluster restarts these units with the new value: ${restarting.join(' ')}`,
-      'next: to see the progress, or why a restart has paused, run: jangada units',
+      'next: to see the progress, or why a restart has paused, run: jangada units --full',
     )
   }
   if (notRestarting.length > 0) {
