@@ -819,6 +819,15 @@ t.test('"up --exit-code-from" with names leaves their dependencies running', asy
   t.notMatch(err, 'db-2: replaced', 'a restart of another replica is not an exit')
 })
 
+t.test('"up --exit-code-from" reports an unplaced container only in its progress', async (t) => {
+  const { write, compose } = await setUpShop(t, () => 'unplaced', { logs: fixedLogs({}) })
+  write(db)
+  const { err } = await compose('up --exit-code-from db')
+  t.match(err, 'db-1: waiting for a machine')
+  t.notMatch(err, 'is on no machine now')
+  t.match((await compose('logs')).err, 'is on no machine now', '"logs" has no progress lines')
+})
+
 t.test('"up --exit-code-from" treats a closed output like Ctrl-C', async (t) => {
   const { write, compose } = await setUpShop(t, () => 'ends')
   write(db)

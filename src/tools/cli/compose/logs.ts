@@ -11,7 +11,7 @@ import { text, repeatableText, wholeNumber } from '../options.ts'
 import { timeOf } from '../time-argument.ts'
 import { type ExecSettings, runInContainer } from '../units/exec.ts'
 import { namesMax } from '../units/logs.ts'
-import { linesMax, type Origin, printLogs } from '../units/print-logs.ts'
+import { linesMax, type LogFormat, type Origin, printLogs } from '../units/print-logs.ts'
 import { terminalOptions } from './flags.ts'
 import {
   chooseServices,
@@ -82,6 +82,7 @@ export async function printServiceLogs(
   project: string,
   rows: ProjectRow['units'],
   query: Omit<QueryOf<'readLogs'>, 'unit'>,
+  { omitsProgress }: Pick<LogFormat, 'omitsProgress'> = {},
 ): Promise<void> {
   const serviceOf = new Map(rows.map(({ name, service }) => [name, service]))
   if (serviceOf.size === 0) return
@@ -105,6 +106,7 @@ export async function printServiceLogs(
     {
       labelOf: args['log-prefix'] ? labelOf : () => undefined,
       hasTimestamps: args.timestamps,
+      omitsProgress,
       toJson: args.json ? toJson : undefined,
     },
   )

@@ -31,6 +31,8 @@ export interface LogFormat {
    */
   readonly labelOf: (origin: Origin, placed: readonly Origin[]) => string | undefined
   readonly hasTimestamps?: boolean | undefined
+  /** Omits the notices that a unit has no machine or has started, for a caller that reports this itself. */
+  readonly omitsProgress?: boolean | undefined
   /** If set, each record is printed as the JSON of the returned value, and nothing else is printed. */
   readonly toJson?: ((record: LogRecord) => unknown) | undefined
 }
@@ -75,7 +77,7 @@ class LogPrinter {
   /** Combines consecutive lines into one write. */
   async print(records: readonly LogRecord[]): Promise<void> {
     const { stdoutBytes, stderr } = this.#environment
-    const { toJson } = this.#format
+    const { toJson, omitsProgress = false } = this.#format
     let text = ''
     for (const record of records) {
       if (toJson !== undefined) text += `${JSON.stringify(toJson(record))}\n`
@@ -83,7 +85,7 @@ class LogPrinter {
       else if (record.kind === 'start') {
         this.#placed = record.placements
         for (const origin of record.placements) this.#labelOf(origin)
-      } else {
+      } else if (!omitsProgress || (record.code !== 'waiting' && record.code !== 'started')) {
         if (text !== '') await stdoutBytes(utf8(text))
         text = ''
         const colour = record.code === 'missing' ? 'yellow' : 'dim'
