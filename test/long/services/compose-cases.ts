@@ -14,6 +14,7 @@ import {
   type Project,
   projectOn,
   serviceDefaults,
+  underLoad,
   waitOptions,
 } from '../../scenarios/compose-fixture.ts'
 import { startRack } from '../../scenarios/rack-fixture.ts'
@@ -288,6 +289,69 @@ secrets: {pin: {file: ./pin.txt}, key: {external: true}}`,
     t.notMatch(await vault.run(`jangada ${command}`), 'canary', `"${command}" shows no secret`)
   t.notMatch((await inspect(vault, '{{json .}}')).join(), 'canary', 'nor does "docker inspect"')
   await vault.run('jangada compose down')
+})
+
+t.test('a project waits for a device, and starts on the machine that gets it', async (t) => {
+  // A device makes a service privileged, which the laptop's token does not allow. Root on a voter may deploy it.
+  const home = projectOn(rack, 'home', 'n1')
+  await home.write(
+    'compose.yaml',
+    `services:
+  radio: {${serviceDefaults}, command: sleep 99999, devices: ["/dev/ttyUSB7:/dev/radio"]}
+  ui: {${serviceDefaults}, command: sleep 99999}`,
+  )
+  t.equal((await home.shell('jangada compose up')).code, 3)
+  const { stdout } = await home.shell('jangada why home-radio@1')
+  t.equal(stdout.match(/refused +the machine has no device \/dev\/ttyUSB7/g)?.length, 3)
+
+  // These are the numbers of /dev/null.
+  await rack.sh('n3', ['mknod', '/dev/ttyUSB7', 'c', '1', '3'])
+  await home.waitUntilReported('radio', 'ui')
+  for (const service of ['radio', 'ui']) t.same(await machinesOf(home, service), ['n3'])
+  t.equal((await home.shell('jangada compose exec radio test -c /dev/radio')).code, 0)
+  await home.run('jangada compose down')
+})
+
+t.test('a new secret restarts the replicas in turn, and a wrong one stops none', async (t) => {
+  const bank = project('bank')
+  await bank.write(
+    'compose.yaml',
+    `services:
+  web: {${serviceDefaults}, restart: always, ports: ["8084:80"], secrets: [word],
+    command: "sh -c 'grep good /run/secrets/word >/tmp/index.html && exec httpd -fp 80 -h /tmp'",
+    healthcheck: {test: "wget -qO- http://127.0.0.1/", interval: 1s, retries: 60},
+    deploy: {replicas: 3, update_config: {order: start-first, monitor: 2s}}}
+secrets: {word: {external: true}}`,
+  )
+  const setSecret = (input: string) =>
+    rack.sh('n1', [jangadaPath, 'secret', 'set', 'word'], { input })
+  const waitForPs = (pattern: RegExp) => waitForOutput(bank, 'jangada compose ps', pattern)
+  const waitForRestart = async (): Promise<void> => {
+    await waitForPs(/web-3 .*old container keeps running/)
+    await waitForPs(/(running \(healthy\)[^]*){3}/)
+  }
+  await setSecret('good-1')
+  await bank.run('jangada compose up')
+  const urls = hosts.map((host) => urlOf(host, 8084))
+  for (const url of urls) await pageAt(rack, laptop, url, /good-1/)
+
+  const load = { client: laptop, urls, rate: 5, answersFirst: 1 }
+  const { responses, failures } = await underLoad(rack, load, async () => {
+    await setSecret('good-2')
+    await waitForRestart()
+    const otherIds = async () => (await bank.containers()).slice(1).map((row) => row.containerId)
+    const before = await otherIds()
+    await setSecret('wrong')
+    await waitForPs(/web-1 .*exit code 1[^]*(keeps running until \S*web@1[^]*){2}/)
+    t.same(await otherIds(), before, 'the other replicas keep their containers')
+    t.match(await bank.run('jangada units --full'), /bank-web@2.* until bank-web@1/)
+    await setSecret('good-3')
+    await waitForRestart()
+  })
+  t.same(failures, [], 'no request has failed')
+  t.same(Object.keys(responses).toSorted(), ['good-1', 'good-2', 'good-3'])
+  t.notMatch(await bank.run('jangada compose up'), /created|replaced|started/)
+  await bank.run('jangada compose down')
 })
 
 for (const mode of ['no-spread', 'spread']) {
