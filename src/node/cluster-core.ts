@@ -557,8 +557,8 @@ export class ClusterCore {
   /** Whether a secret has this value, as in `compareSecret`. Rejects like `askWhetherSecretMatches`. */
   secretMatches(request: SecretComparison): Promise<boolean> {
     const { enrol, connections } = this
-    const members = this.#memberMachines()
-    return askWhetherSecretMatches({ local: enrol, connections, members }, request)
+    const memberMachines = this.#memberMachines()
+    return askWhetherSecretMatches({ local: enrol, connections, members: memberMachines }, request)
   }
 
   /** The transport for the heartbeats of this machine's agent. */
