@@ -65,6 +65,13 @@ const longScenarios = [
   'test/node/enrol/ca-rotation.rack',
 ]
 
+/** The long scenarios that `.ci/run` leaves out to stay below 20 minutes. Run them after a change to their subject. */
+const scenariosOutsideCi = [
+  'test/node/leader/liveness/conditions.rack',
+  'test/scenarios/upkeep',
+  'test/node/upgrade/binary.rack',
+]
+
 /**
  * The groups run one after another, except that the group with `usesIdleTime` runs in parallel with the groups with
  * `hasIdleTime`, whose tests spend about a quarter of their time waiting.
@@ -201,6 +208,7 @@ const selections = {
   // `npm run test:long -- scenarios`
   '--long': isLongScenario,
   // `.ci/run`
+  '--ci': (file) => !scenariosOutsideCi.some((part) => file.includes(part)),
   '--all': () => true,
 }
 

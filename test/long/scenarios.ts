@@ -1,6 +1,6 @@
 /**
- * Runs the scenarios on the rack that `npm test` leaves out (`longScenarios` in scripts/test.mjs). `.ci/run` runs them
- * too.
+ * Runs the scenarios on the rack that `npm test` leaves out (`longScenarios` in scripts/test.mjs). `.ci/run` runs most
+ * of them too.
  *
  *     npm run test:long -- scenarios [FILTER…]
  */
