@@ -65,7 +65,7 @@ const longScenarios = [
   'test/node/enrol/ca-rotation.rack',
 ]
 
-/** The long scenarios that `.ci/run` leaves out to stay below 20 minutes. Run them after a change to their subject. */
+/** The long scenarios that `.ci/run` leaves out to save time. Run them after a change to their subject. */
 const scenariosOutsideCi = [
   'test/node/leader/liveness/conditions.rack',
   'test/scenarios/upkeep',
