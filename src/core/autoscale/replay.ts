@@ -18,7 +18,7 @@ export interface RecordedUsage {
 export interface RecordedUrl {
   /** The share of the value that one instance can handle. */
   readonly target: number
-  /** One value for each step of the `RecordedUsage`. Null if none was read. */
+  /** The URL's value at each time step of `RecordedUsage`; null where the URL was not read. */
   readonly totals: readonly (number | null)[]
 }
 

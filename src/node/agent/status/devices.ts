@@ -12,7 +12,7 @@ const checkEveryMs = 5000
 /** Each change of a machine's record is sent to all machines, so a device that flaps must not cause one at each check. */
 const changesBurst = 10
 const changesPerSecond = 1 / 300
-/** Every machine keeps the records of all machines, so they must stay small. A server needs about 1.5 KiB. */
+/** Every machine keeps the records of all machines, so they must stay small. This allows about 200 paths. */
 const listBytesMax = 4096
 
 export interface MachineDevicesOptions {
@@ -26,7 +26,10 @@ export class MachineDevices {
   readonly #options: MachineDevicesOptions
   /** The agent waits for this before it registers. Otherwise the machine would at first be offered every unit. */
   readonly firstRead: Promise<void>
-  /** The result of the last successful read; empty before it. Undefined if the system does not list its devices. */
+  /**
+   * The result of the last successful read. `devices` is absent before that read, and if the list is too long. Undefined
+   * if the system does not list its devices.
+   */
   #lastRead: { readonly devices?: readonly string[] } | undefined = {}
 
   constructor(options: MachineDevicesOptions) {
