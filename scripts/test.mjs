@@ -1,236 +1,14 @@
 /**
  * `npm test [-- [SELECTION] [FILTER…]]`: sets up and builds the project, then runs the files test/**\/*.test.ts. With
- * filters, it runs only the files whose paths contain one of them. `selections` has the values of SELECTION. The last
- * line is `N passed, N failed`, which counts assertions.
+ * filters, it runs only the files whose paths contain one of them. `selections` in lib/test-groups.mjs has the values
+ * of SELECTION. The last line is `N passed, N failed`, which counts assertions.
  */
-import path from 'node:path'
 import { buildBinary } from './lib/binary.mjs'
-import { UserError, filesUnder, inRoot, root, runMain, say } from './lib/project.mjs'
+import { inRoot, runMain, say } from './lib/project.mjs'
 import { setUp } from './lib/setup.mjs'
+import { groupFiles, longScenarios, selectFiles } from './lib/test-groups.mjs'
 import { TestReport } from './lib/test-report.mjs'
 import { isInterrupted, runInWorkers } from './lib/test-workers.mjs'
-
-/**
- * The number of files that run in parallel: the cores of the smallest machine on which the tests must run
- * well.
- */
-const cores = 2
-
-/**
- * These tests use a real API and no simulated cluster, so they run in the process that has already loaded fastify and
- * the CLI.
- */
-const regressionsOfTheApi = [
-  'test/regressions/boot/boot-node-does-not-recognise',
-  'test/regressions/security/a-forged-certificate',
-  'test/regressions/security/idle-connections',
-  'test/regressions/security/pending-machine',
-  'test/regressions/security/revoked-token',
-  'test/regressions/security/worker-suggests',
-  'test/regressions/start-replace-returns',
-]
-
-/** These wait for real timers, so they must not run with a low priority. */
-const regressionsInRealTime = [
-  'test/regressions/agent/pipe-as-environment-file',
-  'test/regressions/boot/node-serves-dhcp-before',
-  'test/regressions/machine-without-network',
-  'test/regressions/placement/broken-plan-for-one-unit',
-  'test/regressions/placement/plan-is-committed-after',
-]
-
-/**
- * The scenarios that each start a test cluster (a rack) and take up to three minutes. `npm test` leaves them out unless
- * a filter selects them. It keeps the scenarios of the main path: `blank-machines`, `failover` and `compose`.
- * The longest files come first.
- */
-const longScenarios = [
-  'test/scenarios/stack',
-  'test/scenarios/fleet',
-  'test/node/leader/liveness/conditions.rack',
-  'test/docs/real-commands',
-  'test/scenarios/upkeep',
-  'test/node/upgrade/binary.rack',
-  'test/node/leader/voters/members.rack',
-  'test/node/agent/host-units.rack',
-  'test/node/leader/units/finished-jobs.rack',
-  'test/tools/offline/recover.rack',
-  'test/node/api/api.rack',
-  'test/scenarios/history',
-  'test/node/jobs/tables.rack',
-  'test/node/agent/fencing.rack',
-  'test/node/agent/restart.rack',
-  'test/scenarios/untrusted',
-  'test/node/secrets/secrets.rack',
-  'test/node/enrol/ca-rotation.rack',
-]
-
-/** The long scenarios that `.ci/run` leaves out to save time. Run them after a change to their subject. */
-const scenariosOutsideCi = [
-  'test/node/leader/liveness/conditions.rack',
-  'test/scenarios/upkeep',
-  'test/node/upgrade/binary.rack',
-]
-
-/**
- * The groups run one after another, except that the group with `usesIdleTime` runs in parallel with the groups with
- * `hasIdleTime`, whose tests spend about a quarter of their time waiting.
- *
- * A group's `paths` are substrings of the paths of its files, and the files start in this order. A file that matches
- * several groups belongs to the last of them, unless it matches that group's `except`. `npm run test:unit` runs only
- * the groups with `isUnit`. `runInWorkers` explains the other options.
- */
-const groups = [
-  // Each process runs the tests of its own directories (`shares`), so that it loads and compiles only a part of the
-  // code. The third process mostly waits for sockets, timers and child processes. The tests that spawn child processes
-  // come first in its list, because spawning is fastest while the heap is small.
-  {
-    name: 'parts',
-    isUnit: true,
-    processes: cores + 1,
-    paths: ['test/'],
-    shares: [
-      [
-        'test/node/api/',
-        'test/platform/http/',
-        'test/fuzz/kv-api',
-        'test/fuzz/etcd-api',
-        'test/openapi/',
-        'test/docs/',
-        ...regressionsOfTheApi,
-        'test/tools/cli/',
-      ],
-      ['test/node/', 'test/core/', 'test/fuzz/'],
-      ['test/history/', 'test/planted/', 'test/daemon/', 'test/platform/', 'test/'],
-    ],
-  },
-  // V8 needs several seconds to compile the code of a simulated cluster, so these files run in the same
-  // processes. Other tests do not run in these processes, because the simulation turns on a check of every scheduler
-  // plan, which slows down planning.
-  {
-    name: 'simulated clusters',
-    isUnit: true,
-    usesIdleTime: true,
-    processes: cores,
-    paths: ['test/sim/seeds', '.sim.test.ts', 'test/sim/', 'test/regressions/'],
-    except: [...regressionsOfTheApi, ...regressionsInRealTime],
-  },
-  // These mount loop devices. A mount namespace that another test creates meanwhile would get a copy of such a
-  // mount, and keep the device in use. So the mounts are private.
-  {
-    name: 'real disks',
-    isUnit: false,
-    hasIdleTime: true,
-    processes: cores + 1,
-    ownMounts: true,
-    paths: [
-      'test/node/replica/disk-failures',
-      'test/daemon/machine/disk-setup',
-      'test/platform/host/block-devices',
-      'test/tools/offline/recover-fails',
-    ],
-  },
-  {
-    name: 'network namespaces',
-    isUnit: false,
-    hasIdleTime: true,
-    processes: cores + 1,
-    paths: [
-      'test/etcd/',
-      'test/tools/image/addresses',
-      'test/tools/image/downloads',
-      'test/tools/image/initramfs-disk',
-      'test/node/boot/wake',
-      'test/platform/network/address-probe',
-      'test/platform/network/interfaces',
-      'test/platform/sockets/datagrams',
-      'test/platform/overlay/device',
-      'test/platform/syslog',
-      'test/regressions/boot/laptops-of-another-network',
-      'test/regressions/port-in-use',
-      'test/daemon/one-node',
-      'test/regressions/boot/rack-switched-on-together',
-    ],
-  },
-  // These need root and Debian packages. With more test clusters (racks) running than there are cores, nodes on a slow
-  // computer miss their deadlines. The longest files come first, so that none of them runs alone at the end.
-  {
-    name: 'real engines, networks and firmware',
-    isUnit: false,
-    hasIdleTime: true,
-    processes: cores,
-    isolate: true,
-    paths: [
-      'test/scenarios/blank-machines',
-      'test/scenarios/compose',
-      ...longScenarios,
-      '.rack.test.ts',
-      'test/scenarios/',
-      'test/dashboard/',
-      'test/node/agent/real-',
-      'test/node/boot/real-',
-      'test/tools/rack/',
-      'test/systemd/',
-      'test/docs/real-',
-      'test/contract/containers',
-      'test/tools/cli/completion/real-shells',
-      'test/platform/network/container-firewall',
-      'test/contract/docker-run',
-      'test/node/agent/images/real-',
-      'test/platform/docker/private-registry',
-      'test/prometheus/',
-      'test/scripts/set-up',
-      'test/grub/',
-    ],
-  },
-  // These tests run alone, because they measure time: a machine with a new address must reconnect within one second,
-  // and the startup time of the binary is compared with that of an empty program.
-  {
-    name: 'tests that need idle processors',
-    isUnit: false,
-    processes: 1,
-    isolate: true,
-    paths: ['test/node/wire/addresses.rack', 'test/e2e/'],
-  },
-]
-
-const positionIn = ({ paths }, file) => paths.findIndex((part) => file.includes(part))
-const isExcepted = ({ except = [] }, file) => except.some((part) => file.includes(part))
-const groupOf = (file) =>
-  groups.findLast((group) => positionIn(group, file) >= 0 && !isExcepted(group, file))
-
-const isLongScenario = (file) => longScenarios.some((part) => file.includes(part))
-
-/** The options that select files, and the commands that pass them. */
-const selections = {
-  // `npm run test:unit`: the files that need neither root nor Debian packages.
-  '--unit': (file) => groupOf(file).isUnit,
-  // `npm run test:long -- scenarios`
-  '--long': isLongScenario,
-  // `.ci/run`
-  '--ci': (file) => !scenariosOutsideCi.some((part) => file.includes(part)),
-  '--all': () => true,
-}
-
-/** Throws a `UserError` for an unknown option, for more than one option, or if no file is selected. */
-function selectFiles(options, filters) {
-  const [option = filters.length > 0 ? '--all' : undefined, ...others] = options
-  const isSelected = option === undefined ? (file) => !isLongScenario(file) : selections[option]
-  if (isSelected === undefined || others.length > 0) {
-    throw new UserError(`Give at most one of these options: ${Object.keys(selections).join(', ')}.`)
-  }
-  const files = testFiles(filters).filter(isSelected)
-  if (files.length === 0) throw new UserError('no test file has a path that contains a filter')
-  return files
-}
-
-function testFiles(filters) {
-  return filesUnder(inRoot('test'))
-    .map((file) => path.relative(root, file))
-    .filter((name) => name.endsWith('.test.ts'))
-    .filter((name) => filters.length === 0 || filters.some((filter) => name.includes(filter)))
-    .sort()
-}
 
 /** Runs the groups in their order. Resolves to false if a signal has interrupted them. */
 async function runGroups([group, ...later], report) {
@@ -270,21 +48,13 @@ await runMain(async () => {
   const words = process.argv.slice(2)
   const options = words.filter((word) => word.startsWith('--'))
   const filters = words.filter((word) => !options.includes(word))
-  const files = selectFiles(options, filters)
   const isUnitOnly = options.includes('--unit')
+  const groups = groupFiles(selectFiles(options, filters))
   await setUp({ machine: !isUnitOnly })
   const report = new TestReport(inRoot('.cache/test.log'))
-  if (files.some((name) => !groupOf(name).isUnit)) await buildBinary()
+  if (groups.some(({ isUnit }) => !isUnit)) await buildBinary()
 
-  const runs = groups
-    .map((group) => ({
-      ...group,
-      isQuick: isUnitOnly,
-      files: files
-        .filter((file) => groupOf(file) === group)
-        .sort((a, b) => positionIn(group, a) - positionIn(group, b)),
-    }))
-    .filter((group) => group.files.length > 0)
+  const runs = groups.map((group) => ({ ...group, isQuick: isUnitOnly }))
   await runGroups(runs, report)
   if (words.length === 0) {
     say(`not run: ${longScenarios.length} long scenarios; "npm test -- --all" includes them`)

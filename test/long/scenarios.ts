@@ -1,5 +1,5 @@
 /**
- * Runs the scenarios on the rack that `npm test` leaves out (`longScenarios` in scripts/test.mjs). `.ci/run` runs most
+ * Runs the scenarios on the rack that `npm test` leaves out (`longScenarios` in scripts/lib/test-groups.mjs). `.ci/run` runs most
  * of them too.
  *
  *     npm run test:long -- scenarios [FILTER…]

@@ -1,0 +1,20 @@
+import t from 'tap'
+import type { UpConfig } from '../../src/daemon/config.ts'
+import { openEngine } from '../../src/daemon/engine.ts'
+
+function restartEngine(allowsEngineRestart: boolean): Promise<unknown> {
+  const directory = t.testdir()
+  const config = {
+    allowsEngineRestart,
+    dockerSocket: `${directory}/docker.sock`,
+    socketPath: `${directory}/jangada.sock`,
+    stateDirectory: directory,
+  } as UpConfig
+  const node = { signal: new AbortController().signal } as Parameters<typeof openEngine>[1]
+  return openEngine(config, node).containers.restartEngine()
+}
+
+t.test('--no-engine-restart reaches the engine of the node', async (t) => {
+  await t.rejects(restartEngine(false), { message: /--no-engine-restart/ })
+  await t.rejects(restartEngine(true), { message: /is not the socket of docker.service/ })
+})
