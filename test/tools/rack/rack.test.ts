@@ -2,6 +2,7 @@
  * The rack: a test cluster on one computer, whose hosts are namespaces with real Docker engines. Every scenario test
  * relies on it.
  */
+import { execFileSync } from 'node:child_process'
 import { renameSync, writeFileSync } from 'node:fs'
 import { access } from 'node:fs/promises'
 import path from 'node:path'
@@ -388,6 +389,9 @@ await t.test('rackDown leaves nothing behind', async (t) => {
     )
   }
   await rackDown(deps, { name })
+  // Another program's namespace is no leftover, even if its name begins like those of the rack's cgroups.
+  execFileSync('ip', ['netns', 'add', `${name}-other`])
+  t.teardown(() => execFileSync('ip', ['netns', 'del', `${name}-other`]))
   t.same(findLeftovers(before, await snapshotSystem({ name })), [])
   await t.rejects(access(rack.spec.stateDir), 'its directory is gone')
   await t.rejects(openRack(deps, { name }), { code: 'JGD_RACK' })

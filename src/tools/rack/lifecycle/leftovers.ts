@@ -16,7 +16,7 @@ export interface SystemResource {
   readonly id: string
   /** A readable description. */
   readonly label: string
-  /** The item has the rack's name, or a process in the rack's cgroups holds it. */
+  /** The rack creates items of this name or path, or a process in the rack's cgroups holds the item. */
   readonly belongsToRack: boolean
 }
 
@@ -33,7 +33,7 @@ export async function snapshotSystem(options: RackLocation = {}): Promise<System
   const parts = await Promise.all([
     processItems(rack),
     mountItems(rack),
-    interfaceItems(rack),
+    interfaceItems(),
     cgroupItems(rack),
   ])
   return parts.flat()
@@ -122,8 +122,7 @@ async function mountItems(rack: ResolvedRack): Promise<SystemResource[]> {
   const lines = (await readFile('/proc/self/mountinfo', 'utf8')).trimEnd().split('\n')
   return lines.map((line) => {
     const [id = '', , , root = '', point = ''] = line.split(' ')
-    const belongsToRack =
-      line.includes(rack.stateDir) || path.basename(point).startsWith(`${rack.name}-`)
+    const belongsToRack = line.includes(rack.stateDir)
     return { kind: 'mount', id: `${id} ${point}`, label: `${root} on ${point}`, belongsToRack }
   })
 }
@@ -132,12 +131,14 @@ async function mountItems(rack: ResolvedRack): Promise<SystemResource[]> {
  * Finds the network interfaces. The rack creates its switch ports (`p-MACHINE`) in the network namespace of
  * the switch, so a port that is visible here was left behind.
  */
-async function interfaceItems(rack: ResolvedRack): Promise<SystemResource[]> {
+async function interfaceItems(): Promise<SystemResource[]> {
   const names = (await orUndefined(readdir('/sys/class/net'))) ?? []
-  return names.map((id) => {
-    const belongsToRack = id.startsWith('p-') || id.startsWith(`${rack.name}-`)
-    return { kind: 'interface', id, label: id, belongsToRack }
-  })
+  return names.map((id) => ({
+    kind: 'interface',
+    id,
+    label: id,
+    belongsToRack: id.startsWith('p-'),
+  }))
 }
 
 async function cgroupItems(rack: ResolvedRack): Promise<SystemResource[]> {
