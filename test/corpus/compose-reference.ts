@@ -30,6 +30,7 @@ export interface ReferenceService {
   } | null>
   readonly ports?: readonly {
     readonly host_ip?: string
+    readonly mode?: string
     readonly published?: string
     readonly target: number
     readonly protocol: string

@@ -1,7 +1,7 @@
 /**
- * Runs public Compose files on a real engine, and checks their behaviour against Docker Compose's interpretation of
- * each file: names resolve only on shared networks, ports answer, services start in order, and volumes survive `down`
- * and `up`.
+ * Runs public Compose files on three real engines, and checks their behaviour against Docker Compose's interpretation of
+ * each file: names resolve only on shared networks, ports answer on every machine, services start in order, and volumes
+ * survive `down` and `up`.
  *
  * The images of the files are not available. So an override file gives each service a stub, which answers with the
  * name of its service on each of its ports. The override also removes settings that depend on the author's images and
@@ -14,6 +14,7 @@ import path from 'node:path'
 import { describeError } from '../../src/base/errors.ts'
 import type { ProjectRow } from '../../src/node/api/projects/response-schemas.ts'
 import { jangadaPath } from '../../src/tools/rack/cluster.ts'
+import { hostNames } from '../../src/tools/rack/demo/expected-state.ts'
 import { busyboxImage } from '../../src/tools/rack/lifecycle/images.ts'
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { withRack } from '../bench/rack.ts'
@@ -24,6 +25,7 @@ import {
   variables,
 } from './compose-reference.ts'
 
+/** The host on which the commands of `jangada` run. */
 const host = 'n1'
 const copyDirectory = '/run/corpus'
 /** Each stub also answers on this port plus the position of its service, even if the service publishes none. */
@@ -35,9 +37,10 @@ export function startComposeFiles(
   files: readonly string[],
   program: string,
 ): Promise<string> {
-  return withRack({ hosts: 1 }, async (rack) => {
+  return withRack({ hosts: 3 }, async (rack) => {
     const problems: string[] = []
     const counts = { names: 0, ports: 0, dependencies: 0, volumes: 0 }
+    let spreadCount = 0
     for (const [at, file] of files.entries()) {
       const reference = referenceOf(program, path.resolve(directory, file)) ?? { services: {} }
       const run = new StubRun(rack, `p${at}`, reference, counts)
@@ -45,11 +48,13 @@ export function startComposeFiles(
       process.stderr.write(`${at + 1} of ${files.length}: ${file}: ${problem ?? 'ok'}\n`)
       if (problem !== undefined)
         problems.push(`${file}: ${problem.split('\n').slice(-2).join(' ')}`)
+      if (run.hostCount > 1) spreadCount += 1
       await run.remove()
     }
     const checked = Object.entries(counts).map(([what, count]) => `${count} ${what}`)
     const summary = `${files.length - problems.length} of ${files.length} files behave as written`
-    return [...problems, `${summary}. Checked: ${checked.join(', ')}`, ''].join('\n')
+    const spread = `${spreadCount} ran on several machines`
+    return [...problems, `${summary}; ${spread}. Checked: ${checked.join(', ')}`, ''].join('\n')
   })
 }
 
@@ -58,8 +63,8 @@ class StubRun {
   readonly #project: string
   readonly #reference: Reference
   readonly #counts: Record<'names' | 'ports' | 'dependencies' | 'volumes', number>
-  /** The id of the first container of each service. */
-  #containers = new Map<string, string>()
+  /** One container of each service. */
+  #containers = new Map<string, { readonly host: string; readonly id: string }>()
   /** The directory of the Compose file on the host. Commands run in this directory. */
   #directory = '/'
 
@@ -73,6 +78,10 @@ class StubRun {
     this.#project = project
     this.#reference = reference
     this.#counts = counts
+  }
+
+  get hostCount(): number {
+    return new Set(this.#containers.values().map((container) => container.host)).size
   }
 
   /** Rejects with the first difference from the file. */
@@ -89,8 +98,10 @@ class StubRun {
     for (const { name, external } of [...Object.values(secrets), ...Object.values(configs)]) {
       if (external) await this.#rack.sh(host, [jangadaPath, 'secret', 'set', name], { input: 'x' })
     }
-    for (const [name, subnet] of externalSubnetsOf(this.#reference))
-      await this.#rack.sh(host, ['docker', 'network', 'create', `--subnet=${subnet}`, name])
+    for (const [name, subnet] of externalSubnetsOf(this.#reference)) {
+      for (const each of hostNames(this.#rack))
+        await this.#rack.sh(each, ['docker', 'network', 'create', `--subnet=${subnet}`, name])
+    }
     this.#directory = path.dirname(path.join(copyDirectory, file))
     await this.#up(file)
     await this.#checkOrder()
@@ -104,8 +115,10 @@ class StubRun {
 
   async remove(): Promise<void> {
     await this.#compose('down').catch(() => undefined)
-    for (const name of externalSubnetsOf(this.#reference).keys())
-      await this.#rack.exec(host, ['docker', 'network', 'rm', name])
+    for (const name of externalSubnetsOf(this.#reference).keys()) {
+      for (const each of hostNames(this.#rack))
+        await this.#rack.exec(each, ['docker', 'network', 'rm', name])
+    }
   }
 
   #compose(...words: string[]): Promise<string> {
@@ -118,7 +131,12 @@ class StubRun {
     const files = [file, 'stubs.yaml'].flatMap((each) => ['-f', path.join(copyDirectory, each)])
     await this.#compose(...files, 'up', '--wait-timeout', '30')
     const { units } = JSON.parse(await this.#compose('ps', '--json')) as ProjectRow
-    this.#containers = new Map(units.map(({ service, containerId = '' }) => [service, containerId]))
+    this.#containers = new Map(
+      units.map(({ service, machineName, containerId = '' }) => [
+        service,
+        { host: machineName ?? host, id: containerId },
+      ]),
+    )
   }
 
   /** The services whose stubs keep running. */
@@ -128,15 +146,22 @@ class StubRun {
     )
   }
 
+  #containerOf(service: string): { readonly host: string; readonly id: string } {
+    const container = this.#containers.get(service)
+    if (container === undefined) throw new Error(`${service} has no container`)
+    return container
+  }
+
   #execInContainer(service: string, script: string): Promise<string> {
-    const container = this.#containers.get(service) ?? ''
-    return this.#rack.sh(host, ['docker', 'exec', '-u', '0', container, '/bin/sh', '-c', script])
+    const { host: own, id } = this.#containerOf(service)
+    return this.#rack.sh(own, ['docker', 'exec', '-u', '0', id, '/bin/sh', '-c', script])
   }
 
   async #checkOrder(): Promise<void> {
     const timeOf = async (service: string, field: string): Promise<number> => {
-      const words = ['inspect', '-f', `{{.State.${field}}}`, this.#containers.get(service) ?? '']
-      return Date.parse((await this.#rack.sh(host, ['docker', ...words])).trim())
+      const { host: own, id } = this.#containerOf(service)
+      const words = ['docker', 'inspect', '-f', `{{.State.${field}}}`, id]
+      return Date.parse((await this.#rack.sh(own, words)).trim())
     }
     for (const [name, { depends_on: dependencies = {} }] of this.#running()) {
       for (const other of Object.keys(dependencies).filter((each) => this.#containers.has(each))) {
@@ -175,12 +200,22 @@ class StubRun {
 
   async #checkPorts(): Promise<void> {
     for (const [name, service] of this.#running()) {
-      for (const { published, host_ip: ip = '0.0.0.0' } of tcpPortsOf(service)) {
+      for (const { published, mode, host_ip: ip = '0.0.0.0' } of tcpPortsOf(service)) {
         if (!/^[1-9]\d*$/.test(published ?? '') || service.network_mode === 'host') continue
-        const address = ip === '0.0.0.0' ? this.#rack.host(host).address : ip
-        const url = `telnet://${address}:${published}`
-        const { stdout } = await this.#rack.exec(host, ['curl', '-s', '-m', '5', url])
-        if (stdout.trim() !== name) throw new Error(`${name} does not answer on port ${published}`)
+        const isLocal = mode === 'host' || ip !== '0.0.0.0'
+        for (const each of isLocal ? [this.#containerOf(name).host] : hostNames(this.#rack)) {
+          const address = ip === '0.0.0.0' ? this.#rack.host(each).address : ip
+          const url = `telnet://${address}:${published}`
+          const { stdout } = await this.#rack.exec(isLocal ? each : host, [
+            'curl',
+            '-s',
+            '-m',
+            '5',
+            url,
+          ])
+          if (stdout.trim() !== name)
+            throw new Error(`${name} does not answer on port ${published} of ${each}`)
+        }
         this.#counts.ports += 1
       }
     }
