@@ -52,6 +52,7 @@ import type { EnrolContext } from './enrol/context.ts'
 import { Autoscaling, type AutoscalingOptions } from './api/autoscalers/autoscaling.ts'
 import { forwardMethod } from './api/forward.ts'
 import { startAutomaticRollbacks } from './api/projects/automatic-rollback.ts'
+import { startInstanceRollbacks } from './api/units/revisions/instance-rollbacks.ts'
 import { requireInstanceAllowed } from './api/jobs/access.ts'
 import { writePeers } from './enrol/identity-files.ts'
 import { ListedKeys } from './enrol/listed-keys.ts'
@@ -702,7 +703,7 @@ export class ClusterCore {
       peerPort: listen.port,
       featureLevel: this.#options.featureLevel ?? binaryFeatureLevel,
       sealKeysForNewVoter: (machine) => this.#sealKeysForNewVoter(machine),
-      startRollbacks: startAutomaticRollbacks,
+      rollbackControllers: [startAutomaticRollbacks, startInstanceRollbacks],
       startAutoscalers: (...args) => this.autoscaling.lead(...args),
       startAlerts: (...args) => void this.alerting.lead(...args),
       startJobs: (...args) => this.#startJobs(...args),

@@ -54,6 +54,10 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
     'jangada compose': withComposeFile,
     'jangada compose rollback': { before: 'jangada compose scale store=2' },
     'jangada compose rollback --to': { replace: { ' N': ' 2' } },
+    'jangada rollback web@': {
+      before: `sed -i '/^Description=/s/$/ again/' web@.service; jangada submit --replace web@.service`,
+      after: 'cp worker@.service web@.service',
+    },
     'jangada compose job': { replace: { SERVICE: 'web -- true' }, prints: /1 of 1 done|succeeded/ },
     'jangada autoscale set shop/web': {
       before: `echo 'services: { web: { image: "busybox:jangada", command: sleep 1d, init: true,

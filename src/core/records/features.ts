@@ -91,6 +91,8 @@ export const features = {
   power: 5,
   /** `/jangada/schedules/NAME`. A leader of an earlier release would never start their jobs. */
   schedules: 5,
+  /** `/jangada/unit-revisions/NAME/NUMBER`. Earlier releases would not delete them with their unit. */
+  unitRevisions: 5,
 } as const
 export type Feature = keyof typeof features
 

@@ -46,6 +46,7 @@ import {
   crashSchema,
   leavingSchema,
   placementSchema,
+  unitRevisionSchema,
   unitSchema,
   unitStateSchema,
   volumeSchema,
@@ -74,6 +75,10 @@ export const labels = defineRecords<typeof labelsSchema, [machineId: string]>(
   labelsSchema,
 )
 export const units = defineRecords<typeof unitSchema, [name: string]>('units', unitSchema)
+export const unitRevisions = defineRecords<
+  typeof unitRevisionSchema,
+  [unit: string, number: string]
+>('unit-revisions', unitRevisionSchema)
 export const projects = defineRecords<typeof projectSchema, [name: string]>(
   'projects',
   projectSchema,

@@ -1,7 +1,7 @@
 /**
  * Keeps the store small: deletes old events, old records of used boot nonces, crash records that no longer have an
- * effect, the contents of removed directories of etcd's v2 API, and old history. It also revokes the keys of
- * machines whose removal was interrupted, and limits the number of machines that wait for admission.
+ * effect, old revisions of units, the contents of removed directories of etcd's v2 API, and old history. It also revokes
+ * the keys of machines whose removal was interrupted, and limits the number of machines that wait for admission.
  */
 import { describeError } from '../../base/errors.ts'
 import { type Revision, revision } from '../../base/ids.ts'
@@ -11,16 +11,17 @@ import {
   events,
   machines,
   nonces,
+  unitRevisions,
   units,
 } from '../../core/records/keyspace.ts'
 import { rangesToDelete } from '../../core/records/latest.ts'
 import { isObsolete } from '../../core/placement/constraints/crash-loop.ts'
-import type { Operation } from '../../core/store/types.ts'
+import { maxOperationsPerTransaction, type Operation } from '../../core/store/types.ts'
 import { hasObsoleteKeyRequest } from '../../core/trust/admission.ts'
 import { sleep } from '../../ports/clock.ts'
 import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import { sweepDirectories } from '../cluster-state/etcd-v2-sweep.ts'
-import { listRecords } from '../cluster-state/follow.ts'
+import { listAll, listRecords } from '../cluster-state/follow.ts'
 import { findUnrevoked, revocationOf } from '../cluster-state/left-machines.ts'
 import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
@@ -57,6 +58,8 @@ const deletionsPerRound = 300
 const crashesPerRound = 100
 /** The maximum number of events deleted per round. */
 const eventsPerRound = 4000
+/** The maximum number of earlier files of all units. Without it, 100,000 units could have 400,000 of them. */
+export const unitRevisionsMax = 10_000
 
 export class Housekeeping {
   readonly #context: ControllerContext
@@ -99,6 +102,7 @@ export class Housekeeping {
         await this.#compactHistory()
         await this.#finishRemovals()
         await this.#deleteObsoleteKeyRequests()
+        await this.#limitUnitRevisions()
         this.#nextSweepKey = await sweepDirectories(this.#context.store, this.#nextSweepKey)
       } catch (error) {
         this.#context.log.debug('housekeeping failed; trying again later', {
@@ -209,6 +213,22 @@ export class Housekeeping {
       if (hasExpired || unit.items.length === 0) deletions.push({ kind: 'delete', key: item.key })
     }
     return deletions
+  }
+
+  /** Deletes the revisions that were replaced longest ago. */
+  async #limitUnitRevisions(): Promise<void> {
+    const reader = timeSlicedReader(this.#context)
+    const { items } = await listAll(reader, unitRevisions.range, 'local', { keysOnly: true })
+    const old = items.toSorted((a, b) => b.modRevision - a.modRevision).slice(unitRevisionsMax)
+    while (old.length > 0) {
+      const batch = old.splice(-maxOperationsPerTransaction / 2)
+      await this.#context.store.transact({
+        compare: batch.map((item) => unchanged(item.key, item)),
+        then: batch.map(({ key }) => ({ kind: 'delete', key })),
+        otherwise: [],
+        term: this.#leaderTerm.term,
+      })
+    }
   }
 
   async #compactHistory(): Promise<void> {

@@ -52,9 +52,12 @@ export interface LeaderControllersOptions {
   /** Re-encrypts the secrets of units and registries for the new key after a CA rotation. */
   readonly encryptSecretsAgain: () => Promise<void>
   readonly upgradeMachine: UpgradeControllerOptions['upgradeMachine']
-  /** Starts the rollback controller. It is injected because it uses API code, which this folder cannot import. */
-  readonly startRollbacks: (context: ControllerContext, leaderTerm: LeaderTerm) => void
-  /** Starts the autoscalers. Injected for the same reason as `startRollbacks`. */
+  /** Each starts a controller. They are injected because they use API code, which this folder cannot import. */
+  readonly rollbackControllers: readonly ((
+    context: ControllerContext,
+    leaderTerm: LeaderTerm,
+  ) => void)[]
+  /** Starts the autoscalers. Injected for the same reason as `rollbackControllers`. */
   readonly startAutoscalers: (context: ControllerContext, leaderTerm: LeaderTerm) => void
   /** Starts the controllers of `node/alerts`. Injected to avoid an import cycle. */
   readonly startAlerts: (
@@ -207,7 +210,7 @@ export class LeaderControllers {
     const quorum = (): QuorumReport => voters.quorum()
     new UpgradeController({ context, leaderTerm, quorum, upgradeMachine, sendImageRequest }).start()
     new OverlayAndPermitController(context, leaderTerm).start()
-    this.#options.startRollbacks(context, leaderTerm)
+    for (const start of this.#options.rollbackControllers) start(context, leaderTerm)
     startSecretRestarts(context, leaderTerm)
     this.#options.startAutoscalers(context, leaderTerm)
     this.#options.startAlerts(context, leaderTerm, { placement, quorum })

@@ -45,12 +45,14 @@ import { snapshot } from './snapshots/snapshot.ts'
 import { destroy } from './unit-changes/destroy.ts'
 import { load } from './unit-changes/load.ts'
 import { restart } from './unit-changes/restart.ts'
+import { rollback } from './unit-changes/rollback.ts'
 import { start } from './unit-changes/start.ts'
 import { stop } from './unit-changes/stop.ts'
 import { submit } from './unit-changes/submit.ts'
 import { unload } from './unit-changes/unload.ts'
 import { cat } from './units/cat.ts'
 import { exec } from './units/exec.ts'
+import { history } from './units/history.ts'
 import { logs } from './units/logs.ts'
 import { plan } from './units/plan.ts'
 import { unitFiles } from './units/unit-files.ts'
@@ -62,9 +64,9 @@ import { why } from './units/why.ts'
 import { upgrade } from './upgrade/upgrade.ts'
 
 export const commands: readonly CommandModule[] = [
-  ...[start, stop, restart, submit, load, unload, destroy, verify, plan, exec, compose, autoscale],
-  ...[job, run],
-  ...[units, unitFiles, cat, status, logs, top, why, volumes],
+  ...[start, stop, restart, submit, load, unload, destroy, rollback, verify, plan, exec],
+  ...[compose, autoscale, job, run],
+  ...[units, unitFiles, cat, status, logs, top, why, history, volumes],
   ...[machines, metadata, drain, undrain, leave, rebalance, connect, acceptHardware],
   ...[boots, power],
   ...[init, up, token, join, admit, user, ca],

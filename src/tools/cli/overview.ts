@@ -4,7 +4,7 @@ export const overview = `Usage: jangada COMMAND [OPTIONS]
 Run units
   start, stop, restart      Start and stop units
   submit, load, unload      Store unit files, and assign units to machines
-  destroy                   Stop units and delete their unit files
+  destroy, rollback         Stop and delete units, or restore an earlier file
   verify, plan              Check unit files, and preview what a start changes
   exec                      Run a command in the container of a unit
   compose, autoscale        Run Compose files, and scale with the load
@@ -13,7 +13,7 @@ Run units
 Inspect units
   units, unit-files, cat    List units and print their files
   status, logs, top         Show the state, output and resource usage of units
-  why                       Explain where units may run, and why
+  why, history              Explain where units may run; list earlier files
   volumes                   List named volumes and their machines
 
 Manage machines

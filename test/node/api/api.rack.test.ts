@@ -76,6 +76,10 @@ await t.test('units', async (t) => {
   await api.call('listUnitFiles')
   await api.call('explainUnit', web)
   await api.call('explainUnit', { path: ['nowhere.service'] })
+  const changed = { file: unitFile('MachineMetadata=no=other'), replace: true }
+  await api.call('submitUnit', { path: ['nowhere.service'], body: changed })
+  await api.call('rollBackUnit', { path: ['nowhere.service'], body: {} })
+  t.equal((await api.call('listUnitRevisions', { path: ['nowhere.service'] })).revisions.length, 3)
   t.equal((await api.call('getUsage')).units.length, 1)
   t.match(await api.call('readLogs', { query: { unit: web.path } }), [
     { kind: 'start' },

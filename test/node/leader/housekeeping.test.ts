@@ -9,6 +9,7 @@ import {
   eventKey,
   events,
   nonces,
+  unitRevisions,
   units,
   votingPreferences,
 } from '../../../src/core/records/keyspace.ts'
@@ -16,7 +17,7 @@ import type { AdmissionRecord } from '../../../src/core/records/schemas/trust.ts
 import { listRecords } from '../../../src/node/cluster-state/follow.ts'
 import { readLocalRecord } from '../../../src/node/cluster-state/record-access.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
-import { Housekeeping } from '../../../src/node/leader/housekeeping.ts'
+import { Housekeeping, unitRevisionsMax } from '../../../src/node/leader/housekeeping.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
 import { ids, machine, makeNode, type Node, silentLog, putUnitState } from '../api/fixture.ts'
 
@@ -235,4 +236,18 @@ t.test('a flood of requests leaves a limited number of used nonces', async (t) =
   t.equal(flood.filter(has).length, 16_384)
   t.ok(flood.slice(700).every(has))
   t.ok(has(waiting.nonce))
+})
+
+t.test('the oldest revisions of units are deleted when the cluster has too many', async (t) => {
+  const { store, runRoundAt } = await startHousekeeping(t)
+  const add = (prefix: string, length: number): void => {
+    const record = { v: 1, number: 1, file: '', submittedMs: 0 } as const
+    store.put(...Array.from({ length }, (_, at) => unitRevisions.put(record, prefix + at, '1')))
+  }
+  add('old', 300)
+  for (let at = 0; at < unitRevisionsMax / 500; at += 1) add(`new${at}-`, 500)
+  await runRoundAt(0)
+  const kept = await listRecords(store, unitRevisions, 'local')
+  t.equal(kept.length, unitRevisionsMax)
+  t.notOk(kept.some(({ key }) => key.includes('old')))
 })

@@ -13,7 +13,7 @@ const finalStateSchema = Type.Object({
 })
 export type FinalStateRecord = Type.Static<typeof finalStateSchema>
 
-/** `/jangada/units/NAME`. Only `desired`, `ended` and, for a changed secret, `hash` ever change. */
+/** `/jangada/units/NAME`. Only `desired`, `ended`, `pendingRollback` and, for a changed secret, `hash` ever change. */
 export const unitSchema = Type.Object({
   v: version,
   name: text,
@@ -39,6 +39,15 @@ export const unitSchema = Type.Object({
    * that are made from the file are limited to these permissions. An instance does not have this field.
    */
   submitter: Type.Optional(callerPermissionsSchema),
+  /** Counts the files that the unit has had. Absent for the first file, and for an instance. */
+  revision: Type.Optional(count),
+  /**
+   * Only for a template that was rolled back. The leader gives `file` to the instances whose file has one of
+   * `fileHashes`, with the `permissions` of the caller who caused the rollback, and then deletes this field.
+   */
+  pendingRollback: Type.Optional(
+    Type.Object({ fileHashes: Type.Array(text), permissions: callerPermissionsSchema }),
+  ),
   /**
    * The final state, and the machine where the unit ended. Deleted when `desired` changes. Never present for
    * a global unit, because it ends on each machine separately.
@@ -47,6 +56,19 @@ export const unitSchema = Type.Object({
 })
 export type UnitRecord = Type.Static<typeof unitSchema>
 export type DesiredState = UnitRecord['desired']
+
+/**
+ * `/jangada/unit-revisions/NAME/NUMBER`: an earlier file of a template or a single unit. Written in the transaction that
+ * replaces the file. The current file is only in the unit's record, and instances have no revisions.
+ */
+export const unitRevisionSchema = Type.Object({
+  v: version,
+  number: count,
+  file: unitSchema.properties.file,
+  submittedMs: timeMs,
+  submitter: unitSchema.properties.submitter,
+})
+export type UnitRevisionRecord = Type.Static<typeof unitRevisionSchema>
 
 /** The resources that a unit reserves; see `base/units/resources.ts`. */
 const needs = Type.Object({

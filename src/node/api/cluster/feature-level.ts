@@ -31,7 +31,10 @@ export function requireFeature(records: ClusterRecords, feature: Feature): void 
 
 /** Like `requireFeature`, but reads the feature level from the store. */
 export async function readAndRequireFeature(store: RecordStore, feature: Feature): Promise<void> {
+  if (!(await hasFeature(store, feature))) requireFeature(await readCluster(store), feature)
+}
+
+export async function hasFeature(store: RecordStore, feature: Feature): Promise<boolean> {
   const settings = await readLocalRecord(store, clusterSettings, 'cluster')
-  const level = settings?.value.featureLevel ?? firstFeatureLevel
-  if (level < features[feature]) requireFeature(await readCluster(store), feature)
+  return (settings?.value.featureLevel ?? firstFeatureLevel) >= features[feature]
 }

@@ -28,7 +28,7 @@ import {
   findUnit,
   hasContent,
 } from '../units/decisions.ts'
-import { requireStartFirstHolds } from '../units/update-check.ts'
+import { decideReplacement } from '../units/revisions/replacement.ts'
 import { findNameError } from './names.ts'
 import { type ApiRequest, type Route, route } from '../route.ts'
 import { bodyValidatorFor } from '../validator.ts'
@@ -193,8 +193,9 @@ async function decideSet(
   }
   const source = { text: fileOf(options), fileName: name.name }
   checkFleetRules(name, source.text)
-  const decision = await decideNew(context, permissions, name, found, source, desired ?? 'inactive')
-  await requireStartFirstHolds(context, permissions, found?.value, source.text, decision.value)
+  const decision = await (found === undefined
+    ? decideNew(context, permissions, name, found, source, desired ?? 'inactive')
+    : decideReplacement(context, permissions, name, found, source, desired ?? 'inactive'))
   return { ...decision, value: 201 }
 }
 

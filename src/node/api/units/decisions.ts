@@ -2,7 +2,13 @@
 import { JangadaError } from '../../../base/errors.ts'
 import type { CallerPermissions } from '../../../core/records/schemas/autoscale.ts'
 import { binaryFeatureLevel } from '../../../core/records/features.ts'
-import { clusterSettings, crashes, secrets, units } from '../../../core/records/keyspace.ts'
+import {
+  clusterSettings,
+  crashes,
+  secrets,
+  unitRevisions,
+  units,
+} from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { DesiredState, UnitRecord } from '../../../core/records/schemas/unit.ts'
 import type { Operation } from '../../../core/store/types.ts'
@@ -127,6 +133,8 @@ export interface UnitFileSource {
    * caller that originally submitted it, and is undefined if that caller had all permissions.
    */
   readonly record?: { readonly submitter: CallerPermissions | undefined }
+  /** The fields of the new record that `revisions/` manages. */
+  readonly history?: Pick<UnitRecord, 'revision' | 'pendingRollback'>
 }
 
 export const sourceOfTemplate = ({ name, file, submitter }: UnitRecord): UnitFileSource => ({
@@ -235,6 +243,7 @@ export async function decideNew(
     acceptedLevel,
     ...(mayRunOnHost && { mayRunOnHost }),
     ...(kind !== 'instance' && recorded && { submitter: recorded }),
+    ...source.history,
   }
   const verb = found === undefined ? 'submitted' : 'replaced'
   const message = `${name} was ${verb}${stateAfterSubmit[desired]}`
@@ -374,6 +383,7 @@ export async function decideDestroy(
     compare: [unchanged(found.key, found)],
     then: [
       { kind: 'delete', key: found.key },
+      ...(found.value.revision === undefined ? [] : [forgetRevisions(name)]),
       forgetCrashes(name),
       putEvent(context, { kind: 'unit.destroyed', severity: 'info', message, unit: name }),
     ],
@@ -381,6 +391,11 @@ export async function decideDestroy(
 }
 
 const forgetCrashes = (name: string): Operation => ({ kind: 'delete', key: crashes.key(name) })
+
+const forgetRevisions = (name: string): Operation => ({
+  kind: 'delete',
+  ...unitRevisions.under(name),
+})
 
 /** `fileChange` is absent when the request neither creates nor replaces the unit's file. */
 const toResponse = (

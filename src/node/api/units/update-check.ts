@@ -180,21 +180,32 @@ export function updateRefusal(
   })
 }
 
+/** A unit's record before and after its file is replaced. */
+export interface FileChange {
+  readonly current: UnitRecord
+  readonly next: UnitRecord
+}
+
 /**
- * Rejects with JGD_CONFLICT if the new file of a single unit has start-first, but its healthy container would stop
- * first.
+ * Rejects with JGD_CONFLICT if the new file has start-first, but a healthy container would stop first. `service` is a
+ * unit, or the template of the changed instances.
  */
 export async function requireStartFirstHolds(
   context: StoreContext,
   permissions: Permissions,
-  current: UnitRecord | undefined,
-  file: string,
-  { hash, desired }: Pick<UnitRecord, 'hash' | 'desired'>,
+  service: string,
+  changes: readonly FileChange[],
 ): Promise<void> {
-  if (current?.desired !== 'launched' || desired !== 'launched') return
-  const unit = { ...current, file, hash }
-  if (unitFileOf(unit).update?.startsFirst !== true || !mayInterrupt(current, unit)) return
-  const services = new Map([[unit.name, [unit]]])
-  const [problem] = await findUpdateProblems(context, permissions, { services })
-  if (problem !== undefined) throw updateRefusal(problem, `jangada stop ${unit.name}`)
+  const launched = changes.filter(
+    ({ current, next }) => current.desired === 'launched' && next.desired === 'launched',
+  )
+  const slices = new TimeSlices(context.clock)
+  for (const { current, next } of launched) {
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
+    if (unitFileOf(next).update?.startsFirst !== true || !mayInterrupt(current, next)) continue
+    const services = new Map([[service, launched.map((each) => each.next)]])
+    const [problem] = await findUpdateProblems(context, permissions, { services })
+    if (problem === undefined) return
+    throw updateRefusal(problem, `jangada stop ${service.replace(/^(.*)@(\.\w+)$/, "'$1@*$2'")}`)
+  }
 }

@@ -23,8 +23,8 @@ import {
   type UnitFileSource,
   readTemplate,
 } from './decisions.ts'
+import { decideReplacement } from './revisions/replacement.ts'
 import { unknownUnitError } from './units.ts'
-import { requireStartFirstHolds } from './update-check.ts'
 
 const desiredSchema = Type.Enum(['inactive', 'loaded', 'launched'])
 const submitSchema = Type.Object({
@@ -148,9 +148,7 @@ async function decideSubmit(
   const desired = submit.desired ?? found.value.desired
   if (hasContent(found.value, hash)) return decideDesired(context, name, found, desired)
   if (submit.replace !== true) throw otherContentError(name.name, found.value.hash, hash)
-  const decision = await decideNew(context, permissions, name, found, source, desired)
-  await requireStartFirstHolds(context, permissions, found.value, source.text, decision.value)
-  return decision
+  return decideReplacement(context, permissions, name, found, source, desired)
 }
 
 /** The given file, or the template's file. Throws when there is neither. */

@@ -2645,6 +2645,31 @@ export interface RevisionResponse {
   autoscaled: readonly string[]
 }
 
+export interface RollBackUnitRequest {
+  /**
+   * The revision to restore, for all instances that have the file of a stored revision. If absent, the previous revision is restored, only for the instances that have the current file.
+   * @min 1
+   */
+  to?: number
+  /**
+   * The request is refused unless this is the number of the current revision.
+   * @min 1
+   */
+  basedOn?: number
+}
+
+/** The result of a rollback. */
+export interface RollbackResponse {
+  /** The number of the current revision, after the rollback. */
+  number: number
+  /** The number of the revision whose file was restored. */
+  restored: number
+  /** The units that get the file. The leader changes the instances of a template in the next moments. */
+  units: readonly UnitChangeResponse[]
+  /** The number of instances that keep a different file. */
+  otherInstances: number
+}
+
 export interface RotateCaRequest {
   /** Begin a new rotation even if the previous one is still in progress. */
   force?: boolean
@@ -3237,6 +3262,28 @@ export interface UnitResponse {
     reason: string
   }[]
   states: readonly UnitRow[]
+}
+
+/** A file that a unit has, or has had. */
+export interface UnitRevision {
+  /** The number of the revision. The first one is 1. */
+  number: number
+  /** When the unit got this file. In Unix milliseconds. */
+  submittedMs: number
+  /** The hash of the file's content. */
+  hash: string
+  /** The unit file. */
+  file: string
+  /** Only for a template: the number of instances with this content. They count for the newest such revision. */
+  instances?: number
+}
+
+/** The revisions of a template or a single unit. */
+export interface UnitRevisionsResponse {
+  /** The name of the unit, such as `web@1.service`. */
+  name: string
+  /** The stored revisions. The current one comes last. */
+  revisions: readonly UnitRevision[]
 }
 
 /** The state of a unit on one machine. A unit without a machine has one row with `machine: null`. The state that a machine last reported is used only while the machine is alive, and only for the current placement. */
@@ -3991,6 +4038,23 @@ export abstract class Operations {
     return this.requestJson({
       method: 'POST',
       path: `/v1/units/${encodeURIComponent(name)}/state`,
+      body,
+    })
+  }
+
+  /** Lists the current and the earlier files of a template or a single unit. */
+  listUnitRevisions(name: string): Promise<UnitRevisionsResponse> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/units/${encodeURIComponent(name)}/revisions`,
+    })
+  }
+
+  /** Gives an earlier file to a single unit, or to a template and its instances. */
+  rollBackUnit(name: string, body?: Loose<RollBackUnitRequest>): Promise<RollbackResponse> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/units/${encodeURIComponent(name)}/rollback`,
       body,
     })
   }

@@ -1,0 +1,110 @@
+/**
+ * The revisions of a template or a single unit: its current file, and a few earlier ones. An instance has none of its
+ * own. It is at the revision of its template that has the same content.
+ */
+import { unitRevisions, units } from '../../../../core/records/keyspace.ts'
+import { prefixEnd, type Stored } from '../../../../core/records/record.ts'
+import { revisionsKept } from '../../../../core/records/schemas/project.ts'
+import type {
+  DesiredState,
+  UnitRecord,
+  UnitRevisionRecord,
+} from '../../../../core/records/schemas/unit.ts'
+import { parseOptions, unitHash } from '../../../../core/units/syntax/options.ts'
+import type { ParsedUnitName } from '../../../../core/units/types.ts'
+import { TimeSlices } from '../../../../ports/time-slices.ts'
+import { timeSlicedReader } from '../../../cluster-state/cluster-records.ts'
+import { listAll, listRecords } from '../../../cluster-state/follow.ts'
+import type { Decision } from '../../../cluster-state/record-access.ts'
+import { hasFeature } from '../../cluster/feature-level.ts'
+import type { StoreContext } from '../../context.ts'
+import { hasAccess, type Permissions } from '../../permissions.ts'
+import type { UnitChangeResponse } from '../../response-schemas.ts'
+import { decideNew, type UnitFileSource } from '../decisions.ts'
+
+export interface Revision extends UnitRevisionRecord {
+  readonly fileHash: string
+}
+
+export interface Instance {
+  readonly found: Stored<UnitRecord>
+  readonly fileHash: string
+}
+
+export const revisionOf = ({ revision = 1 }: UnitRecord): number => revision
+
+/** Unlike the hash in a unit's record, it does not change with a secret. */
+export const fileHashOf = (file: string): string => unitHash(parseOptions(file).options)
+
+function toRevisionRecord(unit: UnitRecord): UnitRevisionRecord {
+  const { file, submittedMs, submitter } = unit
+  return { v: 1, number: revisionOf(unit), file, submittedMs, ...(submitter && { submitter }) }
+}
+
+/** Like `decideNew` for an existing unit. The same transaction keeps the replaced file. */
+export async function decideNextRevision(
+  context: StoreContext,
+  permissions: Permissions,
+  parsedName: ParsedUnitName,
+  found: Stored<UnitRecord>,
+  source: UnitFileSource,
+  desired: DesiredState,
+): Promise<Decision<UnitChangeResponse>> {
+  const { name, kind } = parsedName
+  if (kind === 'instance' || !(await hasFeature(context.store, 'unitRevisions')))
+    return decideNew(context, permissions, parsedName, found, source, desired)
+  const replaced = toRevisionRecord(found.value)
+  const revision = replaced.number + 1
+  const next = { ...source, history: { ...source.history, revision } }
+  const decision = await decideNew(context, permissions, parsedName, found, next, desired)
+  const then = [...decision.then, unitRevisions.put(replaced, name, String(replaced.number))]
+  if (revision > revisionsKept)
+    then.push({ kind: 'delete', key: unitRevisions.key(name, String(revision - revisionsKept)) })
+  return { ...decision, then }
+}
+
+/**
+ * The revisions that the caller may see, oldest first. A caller who is limited to some machines does not see a file
+ * for other machines.
+ */
+export async function readRevisions(
+  { store }: StoreContext,
+  permissions: Permissions,
+  unit: UnitRecord,
+): Promise<readonly Revision[]> {
+  const stored = await listRecords(store, unitRevisions, 'local', { under: [unit.name] })
+  // A node of an earlier release resets the number, and leaves the records. They may belong to a destroyed unit. Each
+  // is overwritten before the number passes it again.
+  const earlier = stored.flatMap(({ value }) => (value.number < revisionOf(unit) ? value : []))
+  return [...earlier.toSorted((a, b) => a.number - b.number), toRevisionRecord(unit)]
+    .map((each) => ({ ...each, fileHash: fileHashOf(each.file) }))
+    .filter(({ file, fileHash: hash }) =>
+      hasAccess(permissions, unit.name, { ...unit, file, hash }),
+    )
+}
+
+/** The instances of a template that the caller may see. Empty for any other unit. */
+export async function readInstances(
+  context: StoreContext,
+  permissions: Permissions,
+  { name, kind, prefix }: ParsedUnitName,
+): Promise<readonly Instance[]> {
+  if (kind !== 'template') return []
+  const key = `${units.prefix}${prefix}@`
+  const range = { key, rangeEnd: prefixEnd(key) }
+  const { items } = await listAll(timeSlicedReader(context), range, 'local')
+  const suffix = name.slice(name.lastIndexOf('.'))
+  const slices = new TimeSlices(context.clock)
+  const hashes = new Map<string, string>()
+  const instances: Instance[] = []
+  for (const item of items) {
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
+    const found = units.read(item)
+    if (found === undefined || found.value.name === name || !item.key.endsWith(suffix)) continue
+    if (!hasAccess(permissions, found.value.name, found.value)) continue
+    const fileHash = hashes.get(found.value.file) ?? fileHashOf(found.value.file)
+    hashes.set(found.value.file, fileHash)
+    instances.push({ found, fileHash })
+  }
+  return instances
+}

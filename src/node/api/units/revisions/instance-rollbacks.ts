@@ -1,0 +1,99 @@
+/**
+ * Runs on the leader, and gives the file of a rolled-back template to its instances. The machines then replace the
+ * containers as in any update. The template's record has `pendingRollback` until all instances are written, so the next
+ * leader resumes the work.
+ */
+import { CoalescedTask } from '../../../../base/concurrency/coalesced-task.ts'
+import { describeError } from '../../../../base/errors.ts'
+import { units } from '../../../../core/records/keyspace.ts'
+import type { Stored } from '../../../../core/records/record.ts'
+import type { UnitRecord } from '../../../../core/records/schemas/unit.ts'
+import { isEvent } from '../../../../core/records/worker-access.ts'
+import type { Operation } from '../../../../core/store/types.ts'
+import { sleep } from '../../../../ports/clock.ts'
+import { TimeSlices } from '../../../../ports/time-slices.ts'
+import { putEvent } from '../../../cluster-state/events.ts'
+import { type Decision, unchanged } from '../../../cluster-state/record-access.ts'
+import { type ControllerContext, type LeaderTerm, watchRecords } from '../../../leader/context.ts'
+import { restorePermissions } from '../../permissions.ts'
+import { requireName, sourceOfTemplate } from '../decisions.ts'
+import { readInstances } from './history.ts'
+import { decideInstanceRollback, isRollbackRefusal } from './rollback.ts'
+
+const retryMs = 500
+/** A transaction ends at either bound, and so stays within the limits of the store. */
+const batchUnitsMax = 100
+const batchCharactersMax = 65_536
+
+export function startInstanceRollbacks(context: ControllerContext, leaderTerm: LeaderTerm): void {
+  const { clock, log } = context
+  const { signal } = leaderTerm
+  const task = new CoalescedTask(async () => {
+    let isDone = true
+    for (const template of [...pending.items.values()]) {
+      if (signal.aborted) return
+      try {
+        if (!(await rollBackInstances(context, leaderTerm, template))) isDone = false
+      } catch (error) {
+        isDone = false
+        const cause = describeError(error)
+        log.info('cannot roll the instances back yet', { template: template.value.name, cause })
+      }
+    }
+    if (!isDone) void sleep(clock, retryMs, signal).then(() => task.request())
+  })
+  const read: typeof units.read = (item) => {
+    const stored = item.key.includes('@.') ? units.read(item) : undefined
+    return stored?.value.pendingRollback === undefined ? undefined : stored
+  }
+  const pending = watchRecords(context, { ...units, read }, leaderTerm, () => task.request())
+}
+
+/** Resolves with false if a record has changed meanwhile. A repetition skips the instances that have the file. */
+export async function rollBackInstances(
+  context: ControllerContext,
+  { term }: LeaderTerm,
+  template: Stored<UnitRecord>,
+): Promise<boolean> {
+  const { pendingRollback, ...record } = template.value
+  if (pendingRollback === undefined) return true
+  const permissions = restorePermissions(pendingRollback.permissions)
+  const commit = async (decisions: readonly Omit<Decision<unknown>, 'value'>[]) => {
+    const compare = [
+      unchanged(template.key, template),
+      ...decisions.flatMap((each) => each.compare),
+    ]
+    const then = decisions.flatMap((each) => each.then)
+    return (await context.store.transact({ compare, then, otherwise: [], term })).succeeded
+  }
+  const source = sourceOfTemplate(record)
+  const batchSize = Math.min(batchUnitsMax, Math.ceil(batchCharactersMax / record.file.length))
+  const slices = new TimeSlices(context.clock)
+  const batch: Decision<unknown>[] = []
+  const refused: { readonly unit: string; readonly error: unknown }[] = []
+  for (const { found, fileHash } of await readInstances(
+    context,
+    permissions,
+    requireName(record.name),
+  )) {
+    if (!pendingRollback.fileHashes.includes(fileHash)) continue
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
+    try {
+      const decision = await decideInstanceRollback(context, permissions, found, source)
+      batch.push({ ...decision, then: decision.then.filter((write) => !isEvent(write)) })
+    } catch (error) {
+      if (!isRollbackRefusal(error)) throw error
+      refused.push({ unit: found.value.name, error })
+    }
+    if (batch.length === batchSize && !(await commit(batch.splice(0)))) return false
+  }
+  if (batch.length > 0 && !(await commit(batch))) return false
+  const then: Operation[] = [units.put(record, record.name)]
+  if (refused[0] !== undefined) {
+    const { unit, error } = refused[0]
+    const others = refused.length > 1 ? ` and ${refused.length - 1} more` : ''
+    const message = `${unit}${others} cannot be rolled back: ${describeError(error)}. Next: jangada history ${record.name}`
+    then.push(putEvent(context, { kind: 'unit.rollback-failed', severity: 'alarm', message, unit }))
+  }
+  return commit([{ compare: [], then }])
+}

@@ -1,0 +1,54 @@
+import { defineCommand } from '../command.ts'
+import { countText } from '../format.ts'
+import { openNode } from '../node-client.ts'
+import { wholeNumber } from '../options.ts'
+import { unitOrTemplate } from '../units/history.ts'
+import { resolveUnit } from '../units/unit-names.ts'
+import { finishChange } from './change-units.ts'
+import { placementWaitOptions } from './options.ts'
+import { launchOutcome } from './outcomes.ts'
+
+export const rollback = defineCommand({
+  command: 'rollback <unit>',
+  describe: 'Give a unit, or a template and its instances, an earlier file again',
+  builder: (yargs) =>
+    yargs
+      .positional('unit', unitOrTemplate)
+      .options({
+        to: wholeNumber('Number of the revision; by default the one before the current one'),
+        ...placementWaitOptions,
+      })
+      .example([
+        ['$0 rollback web', ''],
+        ['$0 rollback hello@ --to 2', 'The template hello@.service and its instances'],
+      ])
+      .epilogue(
+        'A rollback is an update with the settings of the earlier file. It is a new revision, so a second rollback ' +
+          'undoes the first. Stopped units stay stopped, and the data in volumes does not change. Without --to, ' +
+          'only the instances that have the current file change. "jangada history" lists the revisions.',
+      ),
+  handler: async (args) => {
+    const { environment, json, to } = args
+    const node = openNode(args)
+    const { name, revisions } = await node.listUnitRevisions(await resolveUnit(node, args.unit))
+    const basedOn = revisions.at(-1)?.number ?? 1
+    const { restored, units, otherInstances } = await node.rollBackUnit(name, {
+      basedOn,
+      ...(to !== undefined && { to }),
+    })
+    if (!json) {
+      environment.printLines(
+        units.length === 0
+          ? `Unit ${name} already has the file of revision ${restored}\n`
+          : `Unit ${name} goes back from revision ${basedOn} to the file of revision ${restored}\n`,
+      )
+    }
+    if (otherInstances > 0) {
+      environment.stderr(
+        `not changed: ${countText(otherInstances, 'instance')} with another file. To give an instance the file of ${name}: jangada start --replace INSTANCE\n`,
+      )
+    }
+    const done = units.filter(({ desired }) => desired === 'launched')
+    await finishChange(args, node, { done, failed: [] }, launchOutcome)
+  },
+})

@@ -1,0 +1,170 @@
+/** The revisions of templates and single units, and who may roll them back. */
+import t from 'tap'
+import { term } from '../../../../../src/base/ids.ts'
+import { clusterSettings, unitRevisions, units } from '../../../../../src/core/records/keyspace.ts'
+import { rollBackInstances } from '../../../../../src/node/api/units/revisions/instance-rollbacks.ts'
+import { readEvents } from '../../../../../src/node/cluster-state/events.ts'
+import { listRecords } from '../../../../../src/node/cluster-state/follow.ts'
+import { readRecord } from '../../../../../src/node/cluster-state/record-access.ts'
+import type { ControllerContext } from '../../../../../src/node/leader/context.ts'
+import { type AskOptions, makeNode, type TestResponse, unitFile } from '../../fixture.ts'
+import { newTokenOptions } from '../../jobs/fixture.ts'
+
+const version = (number: number): string => unitFile(`busybox sleep ${number}`)
+const messageOf = ({ value }: TestResponse): string => value.error?.message ?? 'accepted'
+
+async function start() {
+  const node = await makeNode()
+  const recordOf = (name: string) => readRecord(node.store, units, `${name}.service`)
+  const leaderTerm = { term: term(1), electedMs: 0, signal: new AbortController().signal }
+  return {
+    node,
+    recordOf,
+    fileOf: async (name: string) => (await recordOf(name))?.value.file,
+    submit: (name: string, file?: string, caller?: AskOptions) =>
+      node.ask('PUT', `/v1/units/${name}.service`, { file, replace: true }, caller),
+    rollBack: (name: string, body: object = {}, caller?: AskOptions) =>
+      node.ask('POST', `/v1/units/${name}.service/rollback`, body, caller),
+    numbersOf: async (name: string, caller?: AskOptions): Promise<number[]> => {
+      const path = `/v1/units/${name}.service/revisions`
+      const { value } = await node.ask('GET', path, undefined, caller)
+      return value.revisions.map(({ number }: { number: number }) => number)
+    },
+    storedCount: async () => (await listRecords(node.store, unitRevisions, 'local')).length,
+    finishRollback: async (name: string) =>
+      rollBackInstances(
+        node.context as unknown as ControllerContext,
+        leaderTerm,
+        (await recordOf(name))!,
+      ),
+  }
+}
+
+t.test('a unit keeps five revisions until it is destroyed', async (t) => {
+  const { node, submit, rollBack, numbersOf, fileOf, storedCount } = await start()
+  await submit('web', version(1))
+  t.equal(await storedCount(), 0)
+  t.match(messageOf(await rollBack('web')), 'has no earlier revision')
+  for (const number of [2, 3, 4, 5, 6, 6]) await submit('web', version(number))
+  t.same([await numbersOf('web'), await storedCount()], [[2, 3, 4, 5, 6], 4])
+  t.match(messageOf(await rollBack('web', { to: 1 })), 'has no revision 1')
+  t.match(messageOf(await rollBack('web', { basedOn: 5 })), 'somebody else has changed')
+  t.has((await rollBack('web', { to: 2 })).value, { number: 7, restored: 2 })
+  t.equal(await fileOf('web'), version(2))
+  t.has((await rollBack('web', { to: 7 })).value, { number: 7 }, 'a repetition changes nothing')
+  await rollBack('web')
+  t.equal(await fileOf('web'), version(6))
+  await node.ask('DELETE', '/v1/units/web.service')
+  t.equal(await storedCount(), 0)
+})
+
+t.test("a replacement through fleet's API is a revision", async (t) => {
+  const { node, submit, numbersOf } = await start()
+  await submit('web', version(1))
+  const options = [{ section: 'Service', name: 'ExecStart', value: '/usr/bin/docker run busybox' }]
+  await node.ask('PUT', '/fleet/v1/units/web.service', { options, desiredState: 'inactive' })
+  t.same(await numbersOf('web'), [1, 2])
+})
+
+t.test('nodes of an earlier release cause no wrong revisions', async (t) => {
+  const { node, submit, numbersOf, storedCount } = await start()
+  for (const number of [1, 2, 3]) await submit('web', version(number))
+  node.store.put({ kind: 'delete', key: units.key('web.service') })
+  await submit('web', version(4))
+  t.same(await numbersOf('web'), [1], 'the files of the destroyed unit stay hidden')
+  const { value } = (await readRecord(node.store, clusterSettings, 'cluster'))!
+  node.store.put(clusterSettings.put({ ...value, featureLevel: 4 }, 'cluster'))
+  for (const number of [1, 2]) t.equal(messageOf(await submit('db', version(number))), 'accepted')
+  t.same([await numbersOf('db'), await storedCount()], [[1], 2])
+})
+
+t.test('a rollback of a template changes only the instances that follow it', async (t) => {
+  const { submit, rollBack, fileOf, finishRollback, storedCount } = await start()
+  const files = () => Promise.all(['web@1', 'web@2', 'web@3', 'web@own'].map(fileOf))
+  for (const number of [1, 2, 3]) {
+    await submit('web@', version(number))
+    for (let at = number; at <= 3; at += 1) await submit(`web@${at}`)
+  }
+  await submit('web@own', version(9))
+  t.equal(await storedCount(), 2, 'instances have no revisions')
+  t.match(messageOf(await rollBack('web@3')), 'is an instance')
+  t.has((await rollBack('web@')).value, { otherInstances: 2 })
+  await finishRollback('web@')
+  t.same(await files(), [1, 2, 2, 9].map(version))
+  await rollBack('web@', { to: 3 })
+  await finishRollback('web@')
+  t.same(await files(), [3, 3, 3, 9].map(version))
+})
+
+t.test('a rollback of many instances resumes after an interruption', async (t) => {
+  const { node, submit, rollBack, recordOf, finishRollback } = await start()
+  for (const number of [1, 2]) await submit('web@', version(number))
+  await submit('web@0')
+  const { value } = (await recordOf('web@0'))!
+  for (let at = 1; at < 300; at += 1) {
+    const name = `web@${at}.service`
+    node.store.put(units.put({ ...value, name }, name))
+  }
+  await rollBack('web@')
+  const restoredCount = async () =>
+    (await listRecords(node.store, units, 'local')).filter((each) => each.value.file === version(1))
+      .length
+  const transact = node.store.transact.bind(node.store)
+  node.store.transact = (transaction) => {
+    node.store.transact = () => Promise.reject(new Error('deposed'))
+    return transact(transaction)
+  }
+  await t.rejects(finishRollback('web@'), /deposed/)
+  t.equal(await restoredCount(), 101)
+  node.store.transact = transact
+  t.ok(await finishRollback('web@'))
+  t.equal(await restoredCount(), 301)
+  t.notOk((await recordOf('web@'))?.value.pendingRollback)
+})
+
+t.test('a token cannot restore a file that it could not submit', async (t) => {
+  const { node, submit, rollBack } = await start()
+  const token = await newTokenOptions(node, { scope: 'deploy' })
+  await submit('web', unitFile('--privileged busybox'))
+  await submit('web', version(2))
+  t.match(messageOf(await rollBack('web', {}, token)), 'may not submit privileged units')
+  // Only instance 7 is privileged: it publishes the port of the API.
+  for (const file of [unitFile('-p %i381:80 busybox'), version(2)]) {
+    await submit('api@', file)
+    await submit('api@7')
+  }
+  const { revision } = await node.store.view()
+  t.match(messageOf(await rollBack('api@', {}, token)), 'may not submit privileged units')
+  t.equal((await node.store.view()).revision, revision, 'nothing was written')
+})
+
+t.test("an administrator's rollback keeps the permissions of the earlier submitter", async (t) => {
+  const { node, submit, rollBack, fileOf, finishRollback } = await start()
+  const file = unitFile('-p %i381:80 busybox')
+  await submit('web@', file, await newTokenOptions(node, { scope: 'deploy' }))
+  await submit('web@', version(2))
+  await submit('web@1')
+  t.equal(messageOf(await rollBack('web@')), 'accepted')
+  t.match(messageOf(await submit('web@7')), 'the submitter of web@.service')
+  await submit('web@7', version(2))
+  await finishRollback('web@')
+  t.same([await fileOf('web@1'), await fileOf('web@7')], [file, version(2)])
+  t.match((await readEvents(node.store, 1)).events, [
+    { kind: 'unit.rollback-failed', unit: 'web@7.service' },
+  ])
+})
+
+t.test('a limited token sees and changes only its own revisions and instances', async (t) => {
+  const { node, submit, rollBack, numbersOf, fileOf, finishRollback } = await start()
+  const on = (team: string, number: number) =>
+    `${version(number)}[X-Fleet]\nMachineMetadata=team=${team}\n`
+  const limits = { units: ['web@.service', 'web@1.service'], machines: { team: ['a'] } }
+  const token = await newTokenOptions(node, { scope: 'deploy', ...limits })
+  for (const file of [on('b', 1), on('a', 2), on('a', 3)]) await submit('web@', file)
+  for (const name of ['web@1', 'web@2']) await submit(name)
+  t.same(await numbersOf('web@', token), [2, 3])
+  t.match(messageOf(await rollBack('web@', { to: 1 }, token)), 'has no revision 1')
+  t.notMatch((await rollBack('web@', {}, token)).text, 'web@2')
+  await finishRollback('web@')
+  t.same([await fileOf('web@1'), await fileOf('web@2')], [on('a', 2), on('a', 3)])
+})

@@ -1,0 +1,79 @@
+/** Rollbacks of plain unit files, with the real commands against a simulated cluster. */
+import t from 'tap'
+import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
+import { runCli } from '../../../src/tools/cli/main.ts'
+import { SimulatedCluster } from '../../sim/cluster.ts'
+import { runningContainers, unitFile } from '../../sim/helpers/unit-helpers.ts'
+import { clusterInvariants } from '../../sim/invariants/all.ts'
+import { testEnvironment } from './fixture.ts'
+import { simulatedEnvironment } from './simulated-environment.ts'
+
+t.setTimeout(300_000)
+
+const instances = './web@{1..3}.service'
+
+/** The version `unhealthy` fails its health check. All others become healthy after a second. */
+const fileOf = (version: string, rules: string): string =>
+  unitFile(`OrderScope=cluster\nUpdateDelay=2s\n${rules}`, {
+    flags: `--label version=${version} --health-cmd "sleep 1; ${version !== 'unhealthy'}"`,
+  })
+
+/** `units` run `v1`. */
+async function startWeb(units: string, rules = '') {
+  const healthyVersions = (): string =>
+    cluster.machines
+      .flatMap(({ engine }) => engine.running)
+      .flatMap(({ health, labels }) => (health?.status === 'healthy' ? labels['version']! : []))
+      .toSorted()
+      .join(' ')
+  const cluster = new SimulatedCluster({
+    seed: 3,
+    shape: { machines: 3, voters: 3 },
+    invariants: clusterInvariants,
+  })
+  const files = new Map<string, string>()
+  const jangada = async (words: string) => {
+    let text = ''
+    const print = (more: string) => void (text += more)
+    const code = await runCli(words.trim().split(' '), {
+      ...testEnvironment('/no-socket', files),
+      ...simulatedEnvironment(cluster),
+      ...{ stdout: print, stderr: print },
+    } as CliEnvironment)
+    return { code, text }
+  }
+  const update = (version: string, words = '', moreRules = '') => {
+    const file = fileOf(version, `${rules}\n${moreRules}`)
+    for (const name of ['./web@.service', './web.service']) files.set(name, file)
+    return jangada(`start --replace ${units} ${words}`)
+  }
+  const waitForVersions = async (versions: string): Promise<string> => {
+    await cluster.runUntil(() => healthyVersions() === versions, 30_000)
+    return healthyVersions()
+  }
+  if (!(await cluster.start())) throw new Error('the cluster did not start')
+  t.has(await update('v1'), { code: 0 })
+  await waitForVersions(units === instances ? 'v1 v1 v1' : 'v1')
+  return { cluster, jangada, update, healthyVersions, waitForVersions }
+}
+
+t.test('"rollback" undoes a paused update, and restarts only the updated instance', async (t) => {
+  const { cluster, jangada, update, waitForVersions } = await startWeb(instances)
+  const others = () => runningContainers(cluster.machines).slice(1)
+  const before = others()
+  await update('unhealthy', '--no-block')
+  await cluster.runFor(4000)
+  t.match(await jangada('rollback web@'), {
+    code: 0,
+    text: /from revision 2 to the file of revision 1\n(Unit web@\d.service launched.*\n){3}$/,
+  })
+  t.equal(await waitForVersions('v1 v1 v1'), 'v1 v1 v1')
+  t.same(others(), before)
+  t.match(
+    (await jangada('history web@')).text,
+    /^REVISION +HASH +SUBMITTED +INSTANCES +NOTE\n1 .* 0 +-\n2 .* 0 +-\n3 .* 3 +current; same as revision 1\n$/,
+  )
+  t.match((await jangada('history web@ --revision 2')).text, 'version=unhealthy')
+  t.match(await jangada('rollback web@ --to 9'), { code: 1, text: /has no revision 9/ })
+  t.match(await jangada('rollback web@ --to 1'), { code: 0, text: /already has the file/ })
+})
