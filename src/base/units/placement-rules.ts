@@ -75,6 +75,8 @@ export interface UpdateRule {
   readonly delayMs: number
   /** The old container stops only when the new one is available. */
   readonly startsFirst: boolean
+  /** The leader restores the earlier file if a new container fails within `delayMs`. */
+  readonly rollsBack?: true
 }
 
 /** `OrderScope=`: whether `DependsOn=` and `UpdateParallelism=` apply per machine or across the cluster. */

@@ -49,6 +49,7 @@ import {
   unitRevisionSchema,
   unitSchema,
   unitStateSchema,
+  unitUpdateSchema,
   volumeSchema,
 } from './schemas/unit.ts'
 import {
@@ -79,6 +80,10 @@ export const unitRevisions = defineRecords<
   typeof unitRevisionSchema,
   [unit: string, number: string]
 >('unit-revisions', unitRevisionSchema)
+export const unitUpdates = defineRecords<typeof unitUpdateSchema, [service: string, unit: string]>(
+  'unit-updates',
+  unitUpdateSchema,
+)
 export const projects = defineRecords<typeof projectSchema, [name: string]>(
   'projects',
   projectSchema,

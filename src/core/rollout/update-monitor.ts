@@ -42,6 +42,10 @@ export class UpdateMonitor {
     this.#monitorMs = monitorMs
   }
 
+  get finishedUnits(): ReadonlySet<string> {
+    return this.#finishedUnits
+  }
+
   /** `units`: the launched units that the update has replaced. */
   observe(units: readonly UpdatedUnit[], nowMs: number): UpdateOutcome {
     const unfinished = units.filter(({ name }) => !this.#finishedUnits.has(name))

@@ -230,7 +230,7 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly links: readonly string[]
   readonly dependencies: Dependencies
   readonly startConditions: readonly StartCondition[]
-  /** `UpdateParallelism=`, `UpdateDelay=` and `UpdateOrder=`. Undefined when the file has none of them. */
+  /** `UpdateParallelism=`, `UpdateDelay=`, `UpdateOrder=` and `UpdateFailureAction=`. Undefined without any of them. */
   readonly update: UpdateRule | undefined
   /** `OrderScope=`: whether the start order and the update order apply per machine or across the cluster. */
   readonly orderScope: OrderScope

@@ -561,6 +561,11 @@ export const unitChangeResponseSchema = namedSchema(
     replaced: boolean('The unit existed, and its content has changed.'),
     isTemplate: isTemplateField,
     isGlobal: isGlobalField,
+    watchedRevision: Type.Optional(
+      integer(
+        'The leader rolls this revision of the unit, or of its template, back if the new container fails.',
+      ),
+    ),
   },
 )
 export type UnitChangeResponse = Shape<typeof unitChangeResponseSchema>

@@ -538,6 +538,7 @@ const publicTexts: ReadonlyMap<string, string> = new Map([
   ['unit.crash-loop', 'fails repeatedly'],
   ['unit.start-limit-hit', 'fails repeatedly'],
   ['unit.outdated-file', 'has an outdated file'],
+  ['unit.rolled-back', 'was rolled back'],
   ['unit.rollback-failed', 'cannot be rolled back'],
   ['unit.exec', 'had a command executed in its container'],
   ['job.blocked', 'starts no more rows'],

@@ -77,3 +77,36 @@ t.test('"rollback" undoes a paused update, and restarts only the updated instanc
   t.match(await jangada('rollback web@ --to 9'), { code: 1, text: /has no revision 9/ })
   t.match(await jangada('rollback web@ --to 1'), { code: 0, text: /already has the file/ })
 })
+
+const rollsBack = 'UpdateFailureAction=rollback'
+
+t.test('a failed start-first update is rolled back, and no container stops', async (t) => {
+  const rules = `${rollsBack}\nUpdateOrder=start-first`
+  const { cluster, jangada, update, healthyVersions } = await startWeb(instances, rules)
+  const before = runningContainers(cluster.machines)
+  t.match(await update('unhealthy'), {
+    code: 1,
+    text: /web@3.service is rolled back, because web@1.service has failed/,
+  })
+  await cluster.runFor(4000)
+  t.same(runningContainers(cluster.machines), before)
+  t.match((await jangada('history web@')).text, /\n3 .* 3 +current.*automatic rollback, because/)
+  t.match(await jangada('rollback web@'), { code: 1, text: /has already rolled it back/ })
+  t.has(await update('v2'), { code: 0 })
+  t.equal(healthyVersions(), 'v2 v2 v2')
+  const { text } = await jangada('history web@ --json')
+  t.same(JSON.parse(text).watchedUnits, [], 'a later failure causes no rollback')
+})
+
+t.test('a new leader rolls back the failed update of a single unit', async (t) => {
+  const { cluster, jangada, update, waitForVersions } = await startWeb('./web.service', rollsBack)
+  await update('unhealthy', '--no-block')
+  const leader = cluster.leader!.machine
+  leader.crash()
+  await waitForVersions('')
+  await cluster.runFor(1000)
+  leader.start()
+  t.equal(await waitForVersions('v1'), 'v1')
+  await cluster.runFor(2000)
+  t.match((await jangada('events')).text, 'revision 2 of web.service was rolled back to revision 1')
+})

@@ -41,6 +41,8 @@ export const unitSchema = Type.Object({
   submitter: Type.Optional(callerPermissionsSchema),
   /** Counts the files that the unit has had. Absent for the first file, and for an instance. */
   revision: Type.Optional(count),
+  /** Set if the leader created this revision by an automatic rollback: the failure that caused it. */
+  rollbackCause: Type.Optional(Type.Object({ unit: text, reason: text })),
   /**
    * Only for a template that was rolled back. The leader gives `file` to the instances whose file has one of
    * `fileHashes`, with the `permissions` of the caller who caused the rollback, and then deletes this field.
@@ -67,8 +69,32 @@ export const unitRevisionSchema = Type.Object({
   file: unitSchema.properties.file,
   submittedMs: timeMs,
   submitter: unitSchema.properties.submitter,
+  rollbackCause: unitSchema.properties.rollbackCause,
 })
 export type UnitRevisionRecord = Type.Static<typeof unitRevisionSchema>
+
+/**
+ * `/jangada/unit-updates/SERVICE/UNIT`: the leader rolls the service back if the update of this unit fails. Written in
+ * the transaction that replaces the unit's file. The leader deletes it when the update has ended.
+ */
+export const unitUpdateSchema = Type.Object({
+  v: version,
+  /** The unit's template, or the unit itself if it has none. */
+  service: text,
+  unit: text,
+  /** The revision of the service that has the new file. */
+  revision: count,
+  fileHash: text,
+  /** The revision of the service whose file the unit had before. */
+  earlierRevision: count,
+  /** If true, even an exit with 0 fails the update. */
+  wasRunning: Type.Boolean(),
+  /** The update has succeeded when the new container has been ready for this long. */
+  monitorMs: timeMs,
+  /** The permissions of the caller who replaced the file. */
+  permissions: callerPermissionsSchema,
+})
+export type UnitUpdateRecord = Type.Static<typeof unitUpdateSchema>
 
 /** The resources that a unit reserves; see `base/units/resources.ts`. */
 const needs = Type.Object({

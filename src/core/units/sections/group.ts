@@ -18,6 +18,7 @@ export const groupKeys: readonly string[] = [
   'UpdateParallelism',
   'UpdateDelay',
   'UpdateOrder',
+  'UpdateFailureAction',
   'OrderScope',
   'KeepAnonymousVolumes',
   'RestartUnhealthy',
@@ -82,7 +83,8 @@ export function readUpdateRule(
     valuesOfKey(options, 'X-Fleet', key).at(-1),
   )
   const order = readChoice(options, 'UpdateOrder', ['stop-first', 'start-first'], report)
-  if (count === undefined && delay === undefined && order === undefined) return undefined
+  const action = readChoice(options, 'UpdateFailureAction', ['pause', 'rollback'], report)
+  if ((count ?? delay ?? order ?? action) === undefined) return undefined
   if (count !== undefined && !/^[1-9]\d{0,5}$/.test(count.value)) {
     report(
       count.line,
@@ -93,7 +95,12 @@ export function readUpdateRule(
   if (delay !== undefined && delayMs > updateDelayMsMax) {
     report(delay.line, `UpdateDelay=${delay.value}: expected a time of at most 1 h`)
   }
-  return { parallelism: Number(count?.value ?? 1), delayMs, startsFirst: order === 'start-first' }
+  return {
+    parallelism: Number(count?.value ?? 1),
+    delayMs,
+    startsFirst: order === 'start-first',
+    ...(action === 'rollback' && { rollsBack: true }),
+  }
 }
 
 export const readOrderScope = (options: readonly LocatedOption[], report: Report): OrderScope =>

@@ -1,125 +1,47 @@
 /**
  * Runs on the leader. It monitors the updates of Compose projects that have `failure_action: rollback`, and deploys the
- * previous revision when an update fails. The update is stored in the project's record, so monitoring survives a change
- * of leader and needs no connected client.
+ * previous revision when an update fails. The update is stored in the project's record.
  */
-import { describeError, isJangadaError } from '../../../base/errors.ts'
+import { describeError } from '../../../base/errors.ts'
 import { cutText } from '../../../base/text/text.ts'
-import {
-  machines,
-  placements,
-  projectRevisions,
-  projects,
-  states,
-  units,
-} from '../../../core/records/keyspace.ts'
+import { projectRevisions, projects } from '../../../core/records/keyspace.ts'
 import type { ProjectRecord } from '../../../core/records/schemas/project.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import { textMax } from '../../../core/records/fields.ts'
-import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
-import { type UpdatedUnit, UpdateMonitor } from '../../../core/rollout/update-monitor.ts'
 import type { Operation } from '../../../core/store/types.ts'
-import { sleep } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
-import { type ControllerContext, type LeaderTerm, watchRecords } from '../../leader/context.ts'
+import type { ControllerContext, LeaderTerm } from '../../leader/context.ts'
+import { type MonitoredUpdate, monitorUpdates } from '../../leader/units/update-monitors.ts'
+import { isRollbackRefusal } from '../units/revisions/rollback.ts'
 import { decideDeployment } from './deployment.ts'
 
-const checkEveryMs = 200
-
 type Project = Stored<ProjectRecord>
-type Update = NonNullable<ProjectRecord['update']>
 
-export function startAutomaticRollbacks(context: ControllerContext, leaderTerm: LeaderTerm): void {
-  /** One monitor for each update in progress, keyed by the `modRevision` of the project's record. */
-  const monitors = new Map<number, AbortController>()
-  const view = watchRecords(context, projects, leaderTerm, () => {
-    const current = new Map(view.items.values().map((each) => [each.modRevision as number, each]))
-    for (const [modRevision, stop] of monitors) {
-      if (current.has(modRevision)) continue
-      stop.abort()
-      monitors.delete(modRevision)
-    }
-    for (const [modRevision, project] of current) {
-      const { update } = project.value
-      if (update === undefined || monitors.has(modRevision)) continue
-      const stop = new AbortController()
-      monitors.set(modRevision, stop)
-      const signal = AbortSignal.any([stop.signal, leaderTerm.signal])
-      void monitorUpdate(context, { ...leaderTerm, signal }, project, update)
-    }
-  })
+export function startProjectRollbacks(context: ControllerContext, leaderTerm: LeaderTerm): void {
+  monitorUpdates(context, leaderTerm, projects, (all) =>
+    all.flatMap((project) => updateOf(context, project) ?? []),
+  )
 }
 
-/**
- * Runs until the project's record changes. The monitor ends itself in the same way: its final write changes that
- * record. Never rejects.
- */
-async function monitorUpdate(
-  context: ControllerContext,
-  leaderTerm: LeaderTerm,
-  project: Project,
-  update: Update,
-): Promise<void> {
-  const { store, clock, log } = context
-  const { signal, term } = leaderTerm
-  const read: typeof states.read = (item) => {
-    const [, unitName] = states.partsOf(item.key)
-    return update.units.includes(unitName) ? states.read(item) : undefined
+function updateOf(context: ControllerContext, project: Project): MonitoredUpdate | undefined {
+  const { update } = project.value
+  if (update === undefined) return undefined
+  const runningUnits = new Set(update.runningUnits)
+  return {
+    id: `${project.value.name}/${project.modRevision}`,
+    monitorMs: update.monitorMs,
+    units: update.units.map((name) => ({ name, wasRunning: runningUnits.has(name) })),
+    async decide(outcome) {
+      if (outcome.kind === 'running') return undefined
+      if (outcome.kind === 'failed') {
+        const failure = `${outcome.unit} has failed: ${outcome.reason}`
+        return buildRollbackTransaction(context, project, failure)
+      }
+      const events = outcome.kind === 'stalled' ? [stalledEvent(context, project)] : []
+      return clearUpdateTransaction(project, events)
+    },
   }
-  const view = watchRecords(context, { ...states, read }, leaderTerm, () => undefined)
-  const monitor = new UpdateMonitor(update.monitorMs)
-  while (!signal.aborted) {
-    await sleep(clock, checkEveryMs, signal)
-    try {
-      const outcome = monitor.observe(
-        await readUnits(context, update, view.values),
-        clock.monotonicMs(),
-      )
-      if (outcome.kind === 'running' || signal.aborted) continue
-      const { compare, then } =
-        outcome.kind === 'failed'
-          ? await buildRollbackTransaction(
-              context,
-              project,
-              `${outcome.unit} has failed: ${outcome.reason}`,
-            )
-          : clearUpdateTransaction(
-              project,
-              outcome.kind === 'stalled' ? [stalledEvent(context, project)] : [],
-            )
-      await store.transact({ compare, then, otherwise: [], term })
-    } catch (error) {
-      log.debug('cannot check an update', {
-        project: project.value.name,
-        cause: describeError(error),
-      })
-    }
-  }
-}
-
-async function readUnits(
-  { store }: ControllerContext,
-  update: Update,
-  allStates: readonly UnitStateRecord[],
-): Promise<readonly UpdatedUnit[]> {
-  const usableStates: UnitStateRecord[] = []
-  for (const state of allStates) {
-    // Any machine can report a state for any unit, so use only the reports of machines on which the unit is placed.
-    const isPlaced =
-      (await readLocalRecord(store, placements, state.machine, state.unit)) !== undefined
-    const machine = isPlaced ? await readLocalRecord(store, machines, state.machine) : undefined
-    if (machine?.value.status === 'ready') usableStates.push(state)
-  }
-  const byUnit = Map.groupBy(usableStates, ({ unit }) => unit)
-  const found: UpdatedUnit[] = []
-  for (const name of update.units) {
-    const { desired, hash = '' } = (await readLocalRecord(store, units, name))?.value ?? {}
-    const wasRunning = update.runningUnits?.includes(name) === true
-    if (desired === 'launched')
-      found.push({ name, hash, wasRunning, states: byUnit.get(name) ?? [] })
-  }
-  return found
 }
 
 const stalledEvent = (context: ControllerContext, { value: { name } }: Project): Operation =>
@@ -181,14 +103,7 @@ async function buildRollbackTransaction(
       ],
     }
   } catch (error) {
-    const refusals = [
-      'JGD_FORBIDDEN',
-      'JGD_CONFLICT',
-      'JGD_UNIT_EXISTS',
-      'JGD_TOO_LARGE',
-      'JGD_TOO_MANY',
-    ] as const
-    if (!refusals.some((code) => isJangadaError(error, code))) throw error
+    if (!isRollbackRefusal(error)) throw error
     const result = `has failed, and cannot be rolled back: ${describeError(error)}. Next: jangada compose -p ${name} rollback`
     return clearUpdateTransaction(project, [report('alarm', result)])
   }

@@ -134,7 +134,7 @@ export interface UnitFileSource {
    */
   readonly record?: { readonly submitter: CallerPermissions | undefined }
   /** The fields of the new record that `revisions/` manages. */
-  readonly history?: Pick<UnitRecord, 'revision' | 'pendingRollback'>
+  readonly history?: Pick<UnitRecord, 'revision' | 'rollbackCause' | 'pendingRollback'>
 }
 
 export const sourceOfTemplate = ({ name, file, submitter }: UnitRecord): UnitFileSource => ({

@@ -3194,6 +3194,8 @@ export interface UnitChangeResponse {
   isTemplate: boolean
   /** The unit runs on every eligible machine. */
   isGlobal: boolean
+  /** The leader rolls this revision of the unit, or of its template, back if the new container fails. */
+  watchedRevision?: number
 }
 
 /** A unit file, without its text. */
@@ -3274,6 +3276,8 @@ export interface UnitRevision {
   hash: string
   /** The unit file. */
   file: string
+  /** For an automatic rollback: the failure that caused it. */
+  rollbackCause?: string
   /** Only for a template: the number of instances with this content. They count for the newest such revision. */
   instances?: number
 }
@@ -3284,6 +3288,8 @@ export interface UnitRevisionsResponse {
   name: string
   /** The stored revisions. The current one comes last. */
   revisions: readonly UnitRevision[]
+  /** The leader rolls back if one of these units fails during the update. */
+  watchedUnits: readonly string[]
 }
 
 /** The state of a unit on one machine. A unit without a machine has one row with `machine: null`. The state that a machine last reported is used only while the machine is alive, and only for the current placement. */

@@ -6,6 +6,7 @@ import { noMachineCode } from '../environment.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 import type { NodeClient } from '../node-client.ts'
 import { printJson } from '../output.ts'
+import { MonitoredUpdates } from './monitored-updates.ts'
 import type { WaitArguments } from './options.ts'
 import type { CheckOutcome } from './outcomes.ts'
 import { requireReplaceable } from './require-replaceable.ts'
@@ -143,11 +144,13 @@ export async function finishChange(
     printRequested(args, changed)
     if (block) await reportUnplacedGlobals(environment, node, changed)
   }
+  const updates = new MonitoredUpdates(node, changed.done)
   const result =
     block && names.length > 0
       ? await waitForUnits(args, node, {
           names,
-          checkOutcome: ignoreOldContent(changed, checkOutcome),
+          checkOutcome: updates.checkOutcome(ignoreOldContent(changed, checkOutcome)),
+          beforeEachPoll: () => updates.refresh(),
           nextCommand,
         })
       : 'succeeded'

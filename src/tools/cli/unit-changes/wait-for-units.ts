@@ -11,6 +11,8 @@ import { UnplacedUnitWatch } from './unplaced-units.ts'
 export interface UnitWait {
   readonly names: readonly string[]
   readonly checkOutcome: CheckOutcome
+  /** Reads what `checkOutcome` needs besides the unit list. */
+  readonly beforeEachPoll?: () => Promise<void>
   /** The command to suggest when the time is up. By default `status` or `why` of the first unit. */
   readonly nextCommand?: string | undefined
 }
@@ -25,7 +27,7 @@ export type WaitResult = 'succeeded' | 'failed' | 'noMachine'
 export async function waitForUnits(
   args: WaitArguments,
   node: NodeClient,
-  { names, checkOutcome, nextCommand }: UnitWait,
+  { names, checkOutcome, beforeEachPoll, nextCommand }: UnitWait,
 ): Promise<WaitResult> {
   const { environment, json } = args
   const timeoutMs = timeoutMsOf(args)
@@ -43,6 +45,7 @@ export async function waitForUnits(
   let hasSucceeded = true
   for (;;) {
     const nowMs = environment.monotonicMs()
+    await beforeEachPoll?.()
     const { units } = await node.listUnits()
     for (const name of [...remaining]) {
       const rows = units.filter((row) => row.name === name)

@@ -27,11 +27,12 @@ const columnsOf = (
 ]
 
 function noteOf(revision: UnitRevision, revisions: readonly UnitRevision[]): string {
-  const { number, hash } = revision
+  const { number, hash, rollbackCause } = revision
   const original = revisions.find((each) => each.hash === hash && each.number < number)
   return [
     ...(revision === revisions.at(-1) ? ['current'] : []),
     ...(original === undefined ? [] : [`same as revision ${original.number}`]),
+    ...(rollbackCause === undefined ? [] : [`automatic rollback, because ${rollbackCause}`]),
   ].join('; ')
 }
 

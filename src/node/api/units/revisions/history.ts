@@ -37,8 +37,15 @@ export const revisionOf = ({ revision = 1 }: UnitRecord): number => revision
 export const fileHashOf = (file: string): string => unitHash(parseOptions(file).options)
 
 function toRevisionRecord(unit: UnitRecord): UnitRevisionRecord {
-  const { file, submittedMs, submitter } = unit
-  return { v: 1, number: revisionOf(unit), file, submittedMs, ...(submitter && { submitter }) }
+  const { file, submittedMs, submitter, rollbackCause } = unit
+  return {
+    v: 1,
+    number: revisionOf(unit),
+    file,
+    submittedMs,
+    ...(submitter && { submitter }),
+    ...(rollbackCause && { rollbackCause }),
+  }
 }
 
 /** Like `decideNew` for an existing unit. The same transaction keeps the replaced file. */

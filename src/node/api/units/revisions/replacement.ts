@@ -1,14 +1,20 @@
 /** Decides how a client's request replaces the file of one unit, for both Jangada's API and fleet's API. */
+import { units, unitUpdates } from '../../../../core/records/keyspace.ts'
 import type { Stored } from '../../../../core/records/record.ts'
-import type { DesiredState, UnitRecord } from '../../../../core/records/schemas/unit.ts'
+import type {
+  DesiredState,
+  UnitRecord,
+  UnitUpdateRecord,
+} from '../../../../core/records/schemas/unit.ts'
 import type { ParsedUnitName } from '../../../../core/units/types.ts'
-import type { Decision } from '../../../cluster-state/record-access.ts'
+import { type Decision, readLocalRecord } from '../../../cluster-state/record-access.ts'
+import { unitFileOf } from '../../../cluster-state/unit-files.ts'
 import type { StoreContext } from '../../context.ts'
-import type { Permissions } from '../../permissions.ts'
+import { type Permissions, storablePermissions } from '../../permissions.ts'
 import type { UnitChangeResponse } from '../../response-schemas.ts'
-import type { UnitFileSource } from '../decisions.ts'
-import { requireStartFirstHolds } from '../update-check.ts'
-import { decideNextRevision } from './history.ts'
+import { hasContent, type UnitFileSource } from '../decisions.ts'
+import { type FileChange, requireStartFirstHolds } from '../update-check.ts'
+import { decideNextRevision, fileHashOf, readRevisions, revisionOf } from './history.ts'
 
 /** Rejects like `decideNew` and `requireStartFirstHolds`. */
 export async function decideReplacement(
@@ -22,5 +28,61 @@ export async function decideReplacement(
   const decision = await decideNextRevision(context, permissions, name, found, source, desired)
   const next = { ...found.value, file: source.text, hash: decision.value.hash, desired }
   await requireStartFirstHolds(context, permissions, name.name, [{ current: found.value, next }])
-  return decision
+  const update = await findUpdateToMonitor(context, permissions, name, {
+    current: found.value,
+    next,
+  })
+  if (update === undefined) return decision
+  return {
+    compare: decision.compare,
+    then: [...decision.then, unitUpdates.put(update, update.service, update.unit)],
+    value: { ...decision.value, watchedRevision: update.revision },
+  }
+}
+
+/** Undefined unless a launched unit gets a file with `UpdateFailureAction=rollback`, and has a revision to go back to. */
+async function findUpdateToMonitor(
+  context: StoreContext,
+  permissions: Permissions,
+  { name, kind, templateName }: ParsedUnitName,
+  { current, next }: FileChange,
+): Promise<UnitUpdateRecord | undefined> {
+  if (current.desired !== 'launched' || next.desired !== 'launched') return undefined
+  const { update, isGlobal } = unitFileOf(next)
+  if (update?.rollsBack !== true) return undefined
+  const service = templateName ?? name
+  const fileHash = fileHashOf(next.file)
+  const numbers =
+    kind === 'instance'
+      ? await findTemplateRevisions(
+          context,
+          permissions,
+          service,
+          fileHashOf(current.file),
+          fileHash,
+        )
+      : { revision: revisionOf(current) + 1, earlierRevision: revisionOf(current) }
+  if (numbers === undefined) return undefined
+  return {
+    ...{ v: 1, service, unit: name, fileHash, ...numbers },
+    // The record of a global unit does not show whether the unit has ended.
+    wasRunning: current.ended === undefined && !isGlobal,
+    monitorMs: update.delayMs,
+    permissions: storablePermissions(permissions),
+  }
+}
+
+/** Undefined unless the instance goes from a kept revision of its template to the current one. */
+async function findTemplateRevisions(
+  context: StoreContext,
+  permissions: Permissions,
+  templateName: string,
+  oldFileHash: string,
+  newFileHash: string,
+): Promise<Pick<UnitUpdateRecord, 'revision' | 'earlierRevision'> | undefined> {
+  const template = (await readLocalRecord(context.store, units, templateName))?.value
+  if (template === undefined || !hasContent(template, newFileHash)) return undefined
+  const revisions = await readRevisions(context, permissions, template)
+  const earlier = revisions.findLast(({ fileHash }) => fileHash === oldFileHash)
+  return earlier && { revision: revisionOf(template), earlierRevision: earlier.number }
 }

@@ -1,6 +1,6 @@
 /** The response schemas of the routes for the revisions of units. */
 import * as Type from 'typebox'
-import { integer, list, namedSchema, string, time } from '../../fields.ts'
+import { integer, list, namedSchema, string, strings, time } from '../../fields.ts'
 import { unitChangeResponseSchema, unitNameField } from '../../response-schemas.ts'
 import type { Shape } from '../../responses.ts'
 
@@ -9,6 +9,7 @@ const unitRevisionSchema = namedSchema('UnitRevision', 'A file that a unit has, 
   submittedMs: time('When the unit got this file.'),
   hash: string("The hash of the file's content."),
   file: string('The unit file.'),
+  rollbackCause: Type.Optional(string('For an automatic rollback: the failure that caused it.')),
   instances: Type.Optional(
     integer(
       'Only for a template: the number of instances with this content. They count for the newest such revision.',
@@ -23,6 +24,7 @@ export const unitRevisionsResponseSchema = namedSchema(
   {
     name: unitNameField,
     revisions: list(unitRevisionSchema, 'The stored revisions. The current one comes last.'),
+    watchedUnits: strings('The leader rolls back if one of these units fails during the update.'),
   },
 )
 export type UnitRevisionsResponse = Shape<typeof unitRevisionsResponseSchema>

@@ -1,14 +1,17 @@
 /** Lists the revisions of a template or a single unit, and rolls it back to one. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../../base/errors.ts'
+import { unitUpdates } from '../../../../core/records/keyspace.ts'
 import type { Stored } from '../../../../core/records/record.ts'
 import type { UnitRecord } from '../../../../core/records/schemas/unit.ts'
 import type { ParsedUnitName } from '../../../../core/units/types.ts'
 import { TimeSlices } from '../../../../ports/time-slices.ts'
+import { timeSlicedReader } from '../../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../../cluster-state/events.ts'
+import { listRecords } from '../../../cluster-state/follow.ts'
 import { commitAndAwaitApplied, type Decision } from '../../../cluster-state/record-access.ts'
 import type { ApiContext, StoreContext } from '../../context.ts'
-import { type Permissions, permissionsOf } from '../../permissions.ts'
+import { type Permissions, permissionsOf, requireAccess } from '../../permissions.ts'
 import type { UnitChangeResponse } from '../../response-schemas.ts'
 import { type Route, route } from '../../route.ts'
 import { findUnit, requireName, sourceOfTemplate } from '../decisions.ts'
@@ -92,17 +95,33 @@ async function listRevisions(
   permissions: Permissions,
   name: ParsedUnitName,
 ): Promise<UnitRevisionsResponse> {
+  requireAccess(permissions, name.name)
+  // A rollback deletes these records after it has written its revision. With this order, a client sees one of the two.
+  const updates = await listRecords(timeSlicedReader(context), unitUpdates, 'linearizable', {
+    under: [name.name],
+  })
   const found = await requireUnitWithRevisions(context, permissions, name)
   const all = await readRevisions(context, permissions, found.value)
-  const instances = Map.groupBy(
-    await readInstances(context, permissions, name),
+  const instances = await readInstances(context, permissions, name)
+  const visible = new Set([name.name, ...instances.map((each) => each.found.value.name)])
+  const byRevision = Map.groupBy(
+    instances,
     ({ fileHash }) => all.findLast((each) => each.fileHash === fileHash)?.number,
   )
-  const revisions = all.map(({ number, submittedMs, fileHash, file }) => ({
+  const describe = ({ unit, reason }: NonNullable<Revision['rollbackCause']>): string => {
+    if (permissions.limits === undefined) return `${unit} has failed: ${reason}`
+    // The reason may name other units, or quote the output of a container.
+    return `${visible.has(unit) ? unit : 'another unit'} has failed`
+  }
+  const revisions = all.map(({ number, submittedMs, fileHash, file, rollbackCause }) => ({
     ...{ number, submittedMs, hash: fileHash, file },
-    ...(name.kind === 'template' && { instances: instances.get(number)?.length ?? 0 }),
+    ...(rollbackCause && { rollbackCause: describe(rollbackCause) }),
+    ...(name.kind === 'template' && { instances: byRevision.get(number)?.length ?? 0 }),
   }))
-  return { name: name.name, revisions }
+  const watchedUnits = updates.flatMap(({ value: { unit, revision } }) =>
+    revision === revisionOf(found.value) && visible.has(unit) ? unit : [],
+  )
+  return { name: name.name, revisions, watchedUnits }
 }
 
 /** Throws JGD_CONFLICT or JGD_NOT_FOUND. */
@@ -115,6 +134,12 @@ function chooseTarget(
   const hint = `to list the revisions: jangada history ${name}`
   if (basedOn !== undefined && basedOn !== current)
     throw new JangadaError('JGD_CONFLICT', `somebody else has changed ${name} meanwhile`, { hint })
+  if (to === undefined && unit.rollbackCause !== undefined) {
+    const message = `revision ${current - 1} of ${name} has failed, and the cluster has already rolled it back`
+    throw new JangadaError('JGD_CONFLICT', message, {
+      hint: `to restore a revision anyway: jangada rollback ${name} --to NUMBER`,
+    })
+  }
   const target = revisions.find(({ number }) => number === (to ?? current - 1))
   if (target !== undefined) return target
   const missing = to === undefined ? 'earlier revision' : `revision ${to}`

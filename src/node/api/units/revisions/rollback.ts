@@ -19,6 +19,8 @@ export interface Rollback {
   readonly target: Revision
   /** The instances that have one of these files get the target's file. */
   readonly fileHashes: readonly string[]
+  /** Only for an automatic rollback. */
+  readonly cause?: NonNullable<UnitRecord['rollbackCause']>
 }
 
 /**
@@ -28,14 +30,17 @@ export interface Rollback {
 export async function decideRollback(
   context: StoreContext,
   permissions: Permissions,
-  { found, target, fileHashes }: Rollback,
+  { found, target, fileHashes, cause }: Rollback,
 ): Promise<Decision<UnitChangeResponse | undefined>> {
   const name = requireName(found.value.name)
   const pendingRollback = {
     fileHashes: fileHashes.filter((each) => each !== target.fileHash),
     permissions: storablePermissions(permissions),
   }
-  const history = name.kind === 'template' ? { pendingRollback } : {}
+  const history = {
+    ...(name.kind === 'template' && { pendingRollback }),
+    ...(cause && { rollbackCause: cause }),
+  }
   if (hasContent(found.value, target.fileHash)) {
     const then = history.pendingRollback
       ? [units.put({ ...found.value, ...history }, name.name)]

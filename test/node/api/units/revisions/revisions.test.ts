@@ -1,7 +1,13 @@
 /** The revisions of templates and single units, and who may roll them back. */
 import t from 'tap'
 import { term } from '../../../../../src/base/ids.ts'
-import { clusterSettings, unitRevisions, units } from '../../../../../src/core/records/keyspace.ts'
+import {
+  clusterSettings,
+  unitRevisions,
+  units,
+  unitUpdates,
+} from '../../../../../src/core/records/keyspace.ts'
+import { decideNextStep } from '../../../../../src/node/api/units/revisions/automatic-rollback.ts'
 import { rollBackInstances } from '../../../../../src/node/api/units/revisions/instance-rollbacks.ts'
 import { readEvents } from '../../../../../src/node/cluster-state/events.ts'
 import { listRecords } from '../../../../../src/node/cluster-state/follow.ts'
@@ -29,6 +35,14 @@ async function start() {
       const path = `/v1/units/${name}.service/revisions`
       const { value } = await node.ask('GET', path, undefined, caller)
       return value.revisions.map(({ number }: { number: number }) => number)
+    },
+    launch: (name: string, file?: string) =>
+      node.ask('PUT', `/v1/units/${name}.service`, { file, desired: 'launched' }),
+    /** Does what the leader does when the monitored update of the unit fails. */
+    failUpdate: async (name: string) => {
+      const records = await listRecords(node.store, unitUpdates, 'local')
+      const outcome = { kind: 'failed', unit: `${name}.service`, reason: 'its output' } as const
+      node.store.put(...(await decideNextStep(node.context, records, outcome, new Set()))!.then)
     },
     storedCount: async () => (await listRecords(node.store, unitRevisions, 'local')).length,
     finishRollback: async (name: string) =>
@@ -167,4 +181,40 @@ t.test('a limited token sees and changes only its own revisions and instances', 
   t.notMatch((await rollBack('web@', {}, token)).text, 'web@2')
   await finishRollback('web@')
   t.same([await fileOf('web@1'), await fileOf('web@2')], [on('a', 2), on('a', 3)])
+})
+
+const monitored = (file: string): string => `${file}[X-Fleet]\nUpdateFailureAction=rollback\n`
+
+t.test(
+  'an automatic rollback has the permissions of the caller who started the update',
+  async (t) => {
+    const { node, launch, submit, fileOf, failUpdate } = await start()
+    await launch('web', unitFile('--privileged busybox'))
+    await submit('web', monitored(version(2)), await newTokenOptions(node, { scope: 'deploy' }))
+    await failUpdate('web')
+    t.equal(await fileOf('web'), monitored(version(2)))
+    t.match((await readEvents(node.store, 1)).events, [
+      { kind: 'unit.rollback-failed', message: /may not submit privileged units/ },
+    ])
+    t.same(await listRecords(node.store, unitUpdates, 'local'), [])
+  },
+)
+
+t.test('an automatic rollback restores the file that most instances had, only once', async (t) => {
+  const { node, launch, submit, fileOf, recordOf, failUpdate, finishRollback } = await start()
+  const names = ['web@1', 'web@2', 'web@3']
+  await submit('web@', version(1), await newTokenOptions(node, { scope: 'deploy' }))
+  for (const name of names) await launch(name)
+  await submit('web@', version(2))
+  await submit('web@1')
+  await submit('web@', monitored(version(3)))
+  for (const name of names) await submit(name)
+  await failUpdate('web@1')
+  await failUpdate('web@2')
+  await finishRollback('web@')
+  t.same(await Promise.all(names.map(fileOf)), [1, 1, 1].map(version))
+  t.has((await recordOf('web@'))?.value, { revision: 4, submitter: { isPrivileged: false } })
+  const token = await newTokenOptions(node, { scope: 'deploy', units: ['web@.service'] })
+  const { text } = await node.ask('GET', '/v1/units/web@.service/revisions', undefined, token)
+  t.match(text, '"another unit has failed"')
 })
