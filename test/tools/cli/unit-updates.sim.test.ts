@@ -1,4 +1,4 @@
-/** Rollbacks of plain unit files, with the real commands against a simulated cluster. */
+/** Rollbacks and canaries of plain unit files, with the real commands against a simulated cluster. */
 import t from 'tap'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { runCli } from '../../../src/tools/cli/main.ts'
@@ -63,6 +63,7 @@ t.test('"rollback" undoes a paused update, and restarts only the updated instanc
   const before = others()
   await update('unhealthy', '--no-block')
   await cluster.runFor(4000)
+  t.match(await update('v2', '--canary 1'), { code: 2, text: /has not finished/ })
   t.match(await jangada('rollback web@'), {
     code: 0,
     text: /from revision 2 to the file of revision 1\n(Unit web@\d.service launched.*\n){3}$/,
@@ -109,4 +110,22 @@ t.test('a new leader rolls back the failed update of a single unit', async (t) =
   t.equal(await waitForVersions('v1'), 'v1')
   await cluster.runFor(2000)
   t.match((await jangada('events')).text, 'revision 2 of web.service was rolled back to revision 1')
+})
+
+t.test('"--canary" updates some instances, until a rollback or the full update', async (t) => {
+  const { cluster, jangada, update, waitForVersions } = await startWeb(instances)
+  const others = () => runningContainers(cluster.machines).slice(1)
+  const before = others()
+  t.match(await jangada('start --canary 1 web@1'), { code: 2, text: /needs --replace/ })
+  t.match(await jangada('start --replace --canary 1 web'), { code: 2, text: /needs instances/ })
+  t.match(await update('v2', '--canary 1'), { code: 0, text: /1 of 3 instances get the new file/ })
+  t.equal(await waitForVersions('v1 v1 v2'), 'v1 v1 v2')
+  t.match((await jangada('history web@')).text, /\n1 .* 2 +-\n2 .* 1 +current\n/)
+  t.has(await jangada('rollback web@'), { code: 0 })
+  t.equal(await waitForVersions('v1 v1 v1'), 'v1 v1 v1')
+  t.same(others(), before)
+  await update('v3', '--canary 2')
+  t.equal(await waitForVersions('v1 v3 v3'), 'v1 v3 v3')
+  await update('v3')
+  t.equal(await waitForVersions('v3 v3 v3'), 'v3 v3 v3')
 })

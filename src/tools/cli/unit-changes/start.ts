@@ -1,6 +1,8 @@
-import { defineCommand } from '../command.ts'
+import { defineCommand, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
+import { wholeNumber } from '../options.ts'
 import { resolvePatterns } from '../units/unit-names.ts'
+import { canaryLines, chooseCanaries } from './canary.ts'
 import { finishChange, submitUnits } from './change-units.ts'
 import { placementWaitOptions } from './options.ts'
 import { launchOutcome } from './outcomes.ts'
@@ -13,7 +15,11 @@ export const start = defineCommand({
   builder: (yargs) =>
     yargs
       .positional('units', unitsOrFiles)
-      .options({ ...replaceOption, ...placementWaitOptions })
+      .options({
+        ...replaceOption,
+        canary: wholeNumber('With --replace: update only this many instances of each template'),
+        ...placementWaitOptions,
+      })
       .example([
         ['$0 start web.service', ''],
         ['$0 start hello@{1..6}', 'Six instances of hello@.service'],
@@ -26,15 +32,21 @@ export const start = defineCommand({
           'unit now, the exit code is 3, and the unit starts as soon as a machine can run it.',
       ),
   handler: async (args) => {
-    const { environment, replace } = args
+    const { environment, replace, canary } = args
+    if (canary !== undefined && replace !== true) throw usageError('--canary needs --replace')
     const node = openNode(args)
     const words = await resolvePatterns(node, environment, args.units)
-    const units = await readUnitArguments(environment, words)
+    const named = await readUnitArguments(environment, words)
+    const groups =
+      canary === undefined ? [] : chooseCanaries(named, (await node.listUnits()).units, canary)
+    const skipped = new Set(groups.flatMap(({ others }) => others))
+    const units = named.filter(({ name }) => !skipped.has(name))
     const ended = await endedUnits(
       node,
       units.map(({ name }) => name),
     )
     const changed = await submitUnits(node, units, { desired: 'launched', replace })
+    if (!args.json) for (const line of canaryLines(groups, changed)) environment.stderr(`${line}\n`)
     await restartEndedUnits(args, node, changed, ended)
     await finishChange(args, node, changed, launchOutcome)
   },
