@@ -546,10 +546,12 @@ const publicTexts: ReadonlyMap<string, string> = new Map([
 ])
 
 /**
- * The public messages, keyed by the first word of the event's kind. The full messages contain names that only an admin
- * may list.
+ * The public messages, keyed by the event's kind or by its first word. The full messages contain names that only an
+ * admin may list, or quote a unit file or the output of a container.
  */
 const publicMessages: ReadonlyMap<string, string> = new Map([
+  ['project.rolled-back', 'the update of a project has failed'],
+  ['project.update-warning', 'the update of a project interrupts a service'],
   ['user', 'a user was added, changed or removed'],
   ['token', 'a token was created or revoked'],
   ['secret', 'a secret was stored or removed'],
@@ -560,7 +562,8 @@ const publicMessages: ReadonlyMap<string, string> = new Map([
 /** The public form of an event. It says that a user or token has acted, but not which one. */
 export function publicEventRow(event: PublicEvent): PublicEvent {
   const text = publicTexts.get(event.kind)
-  const message = publicMessages.get(event.kind.split('.')[0] ?? '')
+  const message =
+    publicMessages.get(event.kind) ?? publicMessages.get(event.kind.split('.')[0] ?? '')
   const { author } = event
   const isClient = author?.kind === 'user' || author?.kind === 'token'
   return {

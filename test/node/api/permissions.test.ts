@@ -5,6 +5,7 @@
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { events, volumes } from '../../../src/core/records/keyspace.ts'
+import { eventRecord } from '../../../src/core/records/schemas/event.ts'
 import type { TokenRecord } from '../../../src/core/records/schemas/trust.ts'
 import type { Route } from '../../../src/node/api/route.ts'
 import { createToken } from '../../../src/node/enrol/tokens.ts'
@@ -405,6 +406,14 @@ t.test('a monitor token reads states, but no files, messages, keys or output', a
         unit,
       },
       '9999999999999-x',
+    ),
+    ...[
+      'unit.rolled-back',
+      'unit.rollback-failed',
+      'project.rolled-back',
+      'project.update-warning',
+    ].map((kind) =>
+      events.put(eventRecord(1, { kind, severity: 'warning', message }), `9999999999999-${kind}`),
     ),
   )
   const client = await clientWith(node, 'monitor')
