@@ -4,7 +4,7 @@
  * leader resumes the work.
  */
 import { CoalescedTask } from '../../../../base/concurrency/coalesced-task.ts'
-import { describeError } from '../../../../base/errors.ts'
+import { describeError, isJangadaError } from '../../../../base/errors.ts'
 import { units } from '../../../../core/records/keyspace.ts'
 import type { Stored } from '../../../../core/records/record.ts'
 import type { UnitRecord } from '../../../../core/records/schemas/unit.ts'
@@ -16,6 +16,7 @@ import { putEvent } from '../../../cluster-state/events.ts'
 import { type Decision, unchanged } from '../../../cluster-state/record-access.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../../../leader/context.ts'
 import { restorePermissions } from '../../permissions.ts'
+import type { UnitChangeResponse } from '../../response-schemas.ts'
 import { requireName, sourceOfTemplate } from '../decisions.ts'
 import { readInstances } from './history.ts'
 import { decideInstanceRollback, isRollbackRefusal } from './rollback.ts'
@@ -69,13 +70,17 @@ export async function rollBackInstances(
   const source = sourceOfTemplate(record)
   const batchSize = Math.min(batchUnitsMax, Math.ceil(batchCharactersMax / record.file.length))
   const slices = new TimeSlices(context.clock)
-  const batch: Decision<unknown>[] = []
+  const batch: Decision<UnitChangeResponse>[] = []
   const refused: { readonly unit: string; readonly error: unknown }[] = []
-  for (const { found, fileHash } of await readInstances(
-    context,
-    permissions,
-    requireName(record.name),
-  )) {
+  const commitBatch = async (): Promise<boolean> => {
+    const decisions = batch.splice(0)
+    const error = findQuotaError(context, decisions)
+    if (error === undefined) return commit(decisions)
+    refused.push(...decisions.map(({ value }) => ({ unit: value.name, error })))
+    return true
+  }
+  const instances = await readInstances(context, permissions, requireName(record.name))
+  for (const { found, fileHash } of instances) {
     if (!pendingRollback.fileHashes.includes(fileHash)) continue
     if (slices.isSliceOver) await slices.yieldToEventLoop()
     try {
@@ -85,9 +90,9 @@ export async function rollBackInstances(
       if (!isRollbackRefusal(error)) throw error
       refused.push({ unit: found.value.name, error })
     }
-    if (batch.length === batchSize && !(await commit(batch.splice(0)))) return false
+    if (batch.length === batchSize && !(await commitBatch())) return false
   }
-  if (batch.length > 0 && !(await commit(batch))) return false
+  if (batch.length > 0 && !(await commitBatch())) return false
   const then: Operation[] = [units.put(record, record.name)]
   if (refused[0] !== undefined) {
     const { unit, error } = refused[0]
@@ -96,4 +101,19 @@ export async function rollBackInstances(
     then.push(putEvent(context, { kind: 'unit.rollback-failed', severity: 'alarm', message, unit }))
   }
   return commit([{ compare: [], then }])
+}
+
+/** The leader's own writes bypass the store's quota. So check the quota here, as if a user had replaced the files. */
+function findQuotaError(
+  { store }: ControllerContext,
+  decisions: readonly Decision<unknown>[],
+): unknown {
+  const transaction = { compare: [], then: decisions.flatMap(({ then }) => then), otherwise: [] }
+  try {
+    store.gate.check({ kind: 'transaction', transaction })
+    return undefined
+  } catch (error) {
+    if (!isJangadaError(error, 'JGD_STORE_FULL')) throw error
+    return error
+  }
 }

@@ -1,5 +1,6 @@
 /** The revisions of templates and single units, and who may roll them back. */
 import t from 'tap'
+import { JangadaError } from '../../../../../src/base/errors.ts'
 import { term } from '../../../../../src/base/ids.ts'
 import {
   clusterSettings,
@@ -23,8 +24,11 @@ async function start() {
   const node = await makeNode()
   const recordOf = (name: string) => readRecord(node.store, units, `${name}.service`)
   const leaderTerm = { term: term(1), electedMs: 0, signal: new AbortController().signal }
+  const gate = { check: (): void => undefined }
+  Object.assign(node.store, { gate })
   return {
     node,
+    gate,
     recordOf,
     fileOf: async (name: string) => (await recordOf(name))?.value.file,
     submit: (name: string, file?: string, caller?: AskOptions) =>
@@ -217,4 +221,20 @@ t.test('an automatic rollback restores the file that most instances had, only on
   const token = await newTokenOptions(node, { scope: 'deploy', units: ['web@.service'] })
   const { text } = await node.ask('GET', '/v1/units/web@.service/revisions', undefined, token)
   t.match(text, '"another unit has failed"')
+})
+
+t.test('the leader writes no instances of a rollback into a full store', async (t) => {
+  const { node, gate, submit, rollBack, fileOf, recordOf, finishRollback } = await start()
+  for (const number of [1, 2]) await submit('web@', version(number))
+  for (const name of ['web@1', 'web@2']) await submit(name)
+  await rollBack('web@')
+  gate.check = () => {
+    throw new JangadaError('JGD_STORE_FULL', 'the store is full')
+  }
+  t.ok(await finishRollback('web@'))
+  t.equal(await fileOf('web@1'), version(2))
+  t.notOk((await recordOf('web@'))?.value.pendingRollback)
+  t.match((await readEvents(node.store, 1)).events, [
+    { kind: 'unit.rollback-failed', message: /web@1.service and 1 more .* the store is full/ },
+  ])
 })
