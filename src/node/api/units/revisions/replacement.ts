@@ -82,6 +82,8 @@ async function findTemplateRevisions(
 ): Promise<Pick<UnitUpdateRecord, 'revision' | 'earlierRevision'> | undefined> {
   const template = (await readLocalRecord(context.store, units, templateName))?.value
   if (template === undefined || !hasContent(template, newFileHash)) return undefined
+  // A failure would restore the revision that the leader has just rolled back.
+  if (template.rollbackCause !== undefined) return undefined
   const revisions = await readRevisions(context, permissions, template)
   const earlier = revisions.findLast(({ fileHash }) => fileHash === oldFileHash)
   return earlier && { revision: revisionOf(template), earlierRevision: earlier.number }

@@ -238,3 +238,16 @@ t.test('the leader writes no instances of a rollback into a full store', async (
     { kind: 'unit.rollback-failed', message: /web@1.service and 1 more .* the store is full/ },
   ])
 })
+
+t.test('an automatic rollback never restores the revision that has just failed', async (t) => {
+  const { launch, submit, fileOf, failUpdate } = await start()
+  await submit('web@', monitored(version(1)))
+  await launch('web@1')
+  await submit('web@', monitored(version(2)))
+  await submit('web@1')
+  await failUpdate('web@1')
+  // A client gives the restored file to the instance before the leader does.
+  t.notOk((await submit('web@1')).value.watchedRevision)
+  await failUpdate('web@1')
+  t.equal(await fileOf('web@'), monitored(version(1)))
+})
