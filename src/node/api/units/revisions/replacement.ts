@@ -7,7 +7,7 @@ import type {
   UnitUpdateRecord,
 } from '../../../../core/records/schemas/unit.ts'
 import type { ParsedUnitName } from '../../../../core/units/types.ts'
-import { type Decision, readLocalRecord } from '../../../cluster-state/record-access.ts'
+import { type Decision, readLocalRecord, unchanged } from '../../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../../cluster-state/unit-files.ts'
 import type { StoreContext } from '../../context.ts'
 import { type Permissions, storablePermissions } from '../../permissions.ts'
@@ -28,13 +28,16 @@ export async function decideReplacement(
   const decision = await decideNextRevision(context, permissions, name, found, source, desired)
   const next = { ...found.value, file: source.text, hash: decision.value.hash, desired }
   await requireStartFirstHolds(context, permissions, name.name, [{ current: found.value, next }])
-  const update = await findUpdateToMonitor(context, permissions, name, {
-    current: found.value,
-    next,
-  })
+  const change = { current: found.value, next }
+  const template =
+    name.kind === 'instance' && name.templateName !== undefined
+      ? await readLocalRecord(context.store, units, name.templateName)
+      : undefined
+  const update = await findUpdateToMonitor(context, permissions, name, change, template?.value)
   if (update === undefined) return decision
   return {
-    compare: decision.compare,
+    // A concurrent rollback of the template would miss this instance.
+    compare: [...decision.compare, ...(template ? [unchanged(template.key, template)] : [])],
     then: [...decision.then, unitUpdates.put(update, update.service, update.unit)],
     value: { ...decision.value, watchedRevision: update.revision },
   }
@@ -46,6 +49,7 @@ async function findUpdateToMonitor(
   permissions: Permissions,
   { name, kind, templateName }: ParsedUnitName,
   { current, next }: FileChange,
+  template: UnitRecord | undefined,
 ): Promise<UnitUpdateRecord | undefined> {
   if (current.desired !== 'launched' || next.desired !== 'launched') return undefined
   const { update, isGlobal } = unitFileOf(next)
@@ -57,7 +61,7 @@ async function findUpdateToMonitor(
       ? await findTemplateRevisions(
           context,
           permissions,
-          service,
+          template,
           fileHashOf(current.file),
           fileHash,
         )
@@ -76,11 +80,10 @@ async function findUpdateToMonitor(
 async function findTemplateRevisions(
   context: StoreContext,
   permissions: Permissions,
-  templateName: string,
+  template: UnitRecord | undefined,
   oldFileHash: string,
   newFileHash: string,
 ): Promise<Pick<UnitUpdateRecord, 'revision' | 'earlierRevision'> | undefined> {
-  const template = (await readLocalRecord(context.store, units, templateName))?.value
   if (template === undefined || !hasContent(template, newFileHash)) return undefined
   // A failure would restore the revision that the leader has just rolled back.
   if (template.rollbackCause !== undefined) return undefined

@@ -251,3 +251,20 @@ t.test('an automatic rollback never restores the revision that has just failed',
   await failUpdate('web@1')
   t.equal(await fileOf('web@'), monitored(version(1)))
 })
+
+t.test('an instance does not get a file that is rolled back during the request', async (t) => {
+  const { node, launch, submit, fileOf, failUpdate, finishRollback } = await start()
+  await submit('web@', version(1))
+  for (const name of ['web@1', 'web@2']) await launch(name)
+  await submit('web@', monitored(version(2)))
+  await submit('web@1')
+  const transact = node.store.transact.bind(node.store)
+  node.store.transact = async (transaction) => {
+    node.store.transact = transact
+    await failUpdate('web@1')
+    await finishRollback('web@')
+    return transact(transaction)
+  }
+  await submit('web@2')
+  t.same([await fileOf('web@1'), await fileOf('web@2')], [1, 1].map(version))
+})
