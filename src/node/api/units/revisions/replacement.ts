@@ -1,12 +1,21 @@
 /** Decides how a client's request replaces the file of one unit, for both Jangada's API and fleet's API. */
-import { units, unitUpdates } from '../../../../core/records/keyspace.ts'
+import {
+  machines,
+  placements,
+  states,
+  units,
+  unitUpdates,
+} from '../../../../core/records/keyspace.ts'
 import type { Stored } from '../../../../core/records/record.ts'
 import type {
   DesiredState,
   UnitRecord,
   UnitUpdateRecord,
 } from '../../../../core/records/schemas/unit.ts'
+import { parseContainerUnit } from '../../../../core/units/container-unit.ts'
 import type { ParsedUnitName } from '../../../../core/units/types.ts'
+import { timeSlicedReader } from '../../../cluster-state/cluster-records.ts'
+import { listAll } from '../../../cluster-state/follow.ts'
 import { type Decision, readLocalRecord, unchanged } from '../../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../../cluster-state/unit-files.ts'
 import type { StoreContext } from '../../context.ts'
@@ -69,11 +78,34 @@ async function findUpdateToMonitor(
   if (numbers === undefined) return undefined
   return {
     ...{ v: 1, service, unit: name, fileHash, ...numbers },
-    // The record of a global unit does not show whether the unit has ended.
-    wasRunning: current.ended === undefined && !isGlobal,
+    // A global unit may have ended on some of its machines.
+    wasRunning:
+      !isGlobal &&
+      current.ended === undefined &&
+      (alwaysRestarts(next) || (await isRunning(context, name))),
     monitorMs: update.delayMs,
     permissions: storablePermissions(permissions),
   }
+}
+
+/** Every exit of such a unit fails its update. So most services do not need `isRunning`, which looks at each machine. */
+function alwaysRestarts({ name, file }: UnitRecord): boolean {
+  const parsed = parseContainerUnit(name, file)
+  return parsed.ok && parsed.spec.restart === 'always'
+}
+
+/** Also true while an old container runs, and an earlier update waits. */
+async function isRunning(context: StoreContext, unit: string): Promise<boolean> {
+  const reader = timeSlicedReader(context)
+  const { items } = await listAll(reader, machines.range, 'local', { keysOnly: true })
+  for (const { key } of items) {
+    const [machine] = machines.partsOf(key)
+    if ((await readLocalRecord(reader, placements, machine, unit)) === undefined) continue
+    const state = (await readLocalRecord(reader, states, machine, unit))?.value
+    if (state === undefined || state.containerId === '') continue
+    if (state.active === 'active' || state.sub === 'waiting' || state.sub === 'pulling') return true
+  }
+  return false
 }
 
 /** Undefined unless the instance goes from a kept revision of its template to the current one. */

@@ -14,7 +14,16 @@ import { readEvents } from '../../../../../src/node/cluster-state/events.ts'
 import { listRecords } from '../../../../../src/node/cluster-state/follow.ts'
 import { readRecord } from '../../../../../src/node/cluster-state/record-access.ts'
 import type { ControllerContext } from '../../../../../src/node/leader/context.ts'
-import { type AskOptions, makeNode, type TestResponse, unitFile } from '../../fixture.ts'
+import {
+  type AskOptions,
+  ids,
+  machine,
+  makeNode,
+  placement,
+  putUnitState,
+  type TestResponse,
+  unitFile,
+} from '../../fixture.ts'
 import { newTokenOptions } from '../../jobs/fixture.ts'
 
 const version = (number: number): string => unitFile(`busybox sleep ${number}`)
@@ -267,4 +276,23 @@ t.test('an instance does not get a file that is rolled back during the request',
   }
   await submit('web@2')
   t.same([await fileOf('web@1'), await fileOf('web@2')], [1, 1].map(version))
+})
+
+t.test('an exit with 0 fails an update only if the old container was running', async (t) => {
+  const { node, launch, submit } = await start()
+  node.store.put(machine(ids.n2, 'n2'))
+  for (const name of ['failing', 'running', 'unplaced']) await launch(name, version(1))
+  for (const [name, active, sub] of [
+    ['failing', 'activating', 'auto-restart'],
+    ['running', 'active', 'running'],
+  ] as const) {
+    node.store.put(placement(`${name}.service`, ids.n2))
+    node.store.put(putUnitState(node, `${name}.service`, ids.n2, { active, sub }))
+  }
+  for (const name of ['failing', 'running', 'unplaced']) await submit(name, monitored(version(2)))
+  const records = await listRecords(node.store, unitUpdates, 'local')
+  t.same(
+    records.map(({ value }) => value.wasRunning),
+    [false, true, false],
+  )
 })
