@@ -66,21 +66,27 @@ export async function submitUnits(
   }: { desired?: UnitChangeResponse['desired']; replace?: boolean | undefined },
 ): Promise<ChangedUnits> {
   const isOnlyUnit = units.length === 1
+  const refusedTemplates = new Set<string | undefined>()
   const changed = await changeEach(units, async (unit) => {
     const { name, file } = unit
     const parsed = parseUnitName(name)
     const isTemplate = parsed.ok && parsed.name.kind === 'template'
+    // The cluster's template has another file than the user wants, such as that of the canaries.
+    const hasRefusedFile =
+      file === undefined && parsed.ok && refusedTemplates.has(parsed.name.templateName)
+    const replaces = replace && !hasRefusedFile
     // `start --replace` needs no check: the user wants the unit to run with the new file.
-    if (replace && desired !== 'launched') {
+    if (replaces && desired !== 'launched') {
       await requireReplaceable(node, name, file, desired === 'loaded' ? 'load' : 'submit')
     }
     try {
       return await node.submitUnit(name, {
         ...(file === undefined ? {} : { file }),
         ...(desired === undefined || (isTemplate && !isOnlyUnit) ? {} : { desired }),
-        ...(replace ? { replace } : {}),
+        ...(replaces ? { replace } : {}),
       })
     } catch (error) {
+      if (isTemplate) refusedTemplates.add(name)
       throw isJangadaError(error, 'JGD_UNIT_UNKNOWN') ? withFileHint(error, unit) : error
     }
   })
