@@ -12,11 +12,14 @@ t.setTimeout(300_000)
 
 const instances = './web@{1..3}.service'
 
-/** The version `unhealthy` fails its health check. All others become healthy after a second. */
+/** The version `unhealthy` fails its health check. All others become healthy after 0.2 s. */
 const fileOf = (version: string, rules: string): string =>
-  unitFile(`OrderScope=cluster\nUpdateDelay=2s\n${rules}`, {
-    flags: `--label version=${version} --health-cmd "sleep 1; ${version !== 'unhealthy'}"`,
+  unitFile(`OrderScope=cluster\nUpdateDelay=500ms\n${rules}`, {
+    flags: `--label version=${version} --health-cmd "sleep 0.2; ${version !== 'unhealthy'}"`,
   })
+
+/** Long enough for a health check, `UpdateDelay=` and the start of the next container. */
+const nextTurnMs = 1500
 
 /** `units` run `v1`. */
 async function startWeb(units: string, rules = '') {
@@ -62,7 +65,8 @@ t.test('"rollback" undoes a paused update, and restarts only the updated instanc
   const others = () => runningContainers(cluster.machines).slice(1)
   const before = others()
   await update('unhealthy', '--no-block')
-  await cluster.runFor(4000)
+  t.equal(await waitForVersions('v1 v1'), 'v1 v1')
+  await cluster.runFor(nextTurnMs)
   t.match(await update('v2', '--canary 1'), { code: 2, text: /has not finished/ })
   t.match(await jangada('rollback web@'), {
     code: 0,
@@ -89,7 +93,7 @@ t.test('a failed start-first update is rolled back, and no container stops', asy
     code: 1,
     text: /web@3.service is rolled back, because web@1.service has failed/,
   })
-  await cluster.runFor(4000)
+  await cluster.runFor(nextTurnMs)
   t.same(runningContainers(cluster.machines), before)
   t.match((await jangada('history web@')).text, /\n3 .* 3 +current.*automatic rollback, because/)
   t.match(await jangada('rollback web@'), { code: 1, text: /has already rolled it back/ })
@@ -100,15 +104,16 @@ t.test('a failed start-first update is rolled back, and no container stops', asy
 })
 
 t.test('a new leader rolls back the failed update of a single unit', async (t) => {
-  const { cluster, jangada, update, waitForVersions } = await startWeb('./web.service', rollsBack)
+  const { cluster, jangada, update, healthyVersions, waitForVersions } = await startWeb(
+    './web.service',
+    rollsBack,
+  )
   await update('unhealthy', '--no-block')
   const leader = cluster.leader!.machine
   leader.crash()
-  await waitForVersions('')
-  await cluster.runFor(1000)
+  await cluster.runUntil(() => cluster.leader !== undefined && healthyVersions() === '', 30_000)
   leader.start()
   t.equal(await waitForVersions('v1'), 'v1')
-  await cluster.runFor(2000)
   t.match((await jangada('events')).text, 'revision 2 of web.service was rolled back to revision 1')
 })
 
