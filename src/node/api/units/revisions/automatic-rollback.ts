@@ -102,8 +102,8 @@ function deleteRecords(records: Records, events: readonly Operation[] = []): Wri
 }
 
 /**
- * The revision that most of the units had before the update; of two such revisions, the older. So the file of an
- * earlier canary does not spread to the other instances.
+ * The revision that most of the unfinished units had before the update; of two such revisions, the older. So the file
+ * of an earlier canary is restored only if most of these units were canaries.
  */
 function mostCommonEarlierRevision(records: Records): number | undefined {
   const groups = [...Map.groupBy(records, ({ value }) => value.earlierRevision)]
