@@ -79,6 +79,9 @@ export interface UpdateRule {
   readonly rollsBack?: true
 }
 
+/** The defaults of `UpdateParallelism=`, `UpdateDelay=` and `UpdateOrder=`, if a file has one of these keys. */
+export const defaultUpdateRule: UpdateRule = { parallelism: 1, delayMs: 5000, startsFirst: false }
+
 /** `OrderScope=`: whether `DependsOn=` and `UpdateParallelism=` apply per machine or across the cluster. */
 export type OrderScope = 'machine' | 'cluster'
 

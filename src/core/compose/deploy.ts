@@ -29,6 +29,7 @@ export function readDeploy(context: ServiceContext): void {
   readRestart(context, deploy.get('restart_policy'))
   if (mode === 'replicated-job') plan.isReplicatedJob = true
   const isJob = mode?.endsWith('-job') === true
+  if (isJob) plan.hasJobMode = true
   // Swarm never restarts a task of a job that has succeeded.
   if (isJob && plan.restart.policy === 'always')
     plan.restart = { ...plan.restart, policy: 'on-failure' }

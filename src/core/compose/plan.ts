@@ -51,6 +51,8 @@ export interface ServicePlan {
   readonly waitsForAttach?: true
   /** The file has `mode: replicated-job`. */
   isReplicatedJob?: true
+  /** The file has `mode: replicated-job` or `global-job`. */
+  hasJobMode?: true
   /**
    * Set only in a plan for `jangada compose job`: the name of that job. It is unrelated to `mode: replicated-job`, and
    * is not part of a project revision.

@@ -48,7 +48,11 @@ export function unitFileOf(project: ProjectPlan, service: ServicePlan, resolved:
     Unit: unitSection(project, service),
     Service: serviceSection(service, resolved),
     'X-Fleet': placementSection(project, service, resolved),
-    'X-Compose': [`Project=${project.name}`, `Service=${service.name}`],
+    'X-Compose': [
+      `Project=${project.name}`,
+      `Service=${service.name}`,
+      ...(service.hasJobMode ? ['Mode=job'] : []),
+    ],
   }
   return Object.entries(sections)
     .map(([name, lines]) => `[${name}]\n${lines.map((line) => `${line}\n`).join('')}`)

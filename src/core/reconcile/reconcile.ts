@@ -342,9 +342,9 @@ function waitForMove(view: UnitView, running: readonly OwnedContainer[]): Decisi
 
 /** Keeps the container of a changed unit running until it is the unit's turn in a rolling update. */
 function updateInTurn(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision | undefined {
-  const { update, orderScope } = localUnits.rules.get(view.name) ?? {}
+  const { update, orderScope, restartsInTurn } = localUnits.rules.get(view.name) ?? {}
   if (!awaitsTurn(view)) return undefined
-  if (orderScope === 'cluster') {
+  if (orderScope === 'cluster' || restartsInTurn === true) {
     const reason = permitWaitReason(view)
     return reason === undefined ? undefined : { unitState: unitStates.waitingForTurn(view, reason) }
   }

@@ -46,6 +46,8 @@ export interface UnitRules {
    * leader's permission (`DesiredUnit.permit`).
    */
   readonly orderScope?: OrderScope
+  /** An old container is replaced only with the leader's permission, in either scope. See `UnitRecord.restartsInTurn`. */
+  readonly restartsInTurn?: boolean
   /** The settings that the unit requires of the networks that it creates, by name; see `network-change.ts`. */
   readonly networks?: ReadonlyMap<string, string>
   /** The container name in the unit file. The `links` of other units refer to it. */

@@ -6,6 +6,10 @@ import { serviceOf } from './permits.ts'
 export interface SecretConsumer {
   readonly name: string
   readonly update: UpdateRule | undefined
+  /** The last change of a secret has restarted the unit in turn. */
+  readonly restartsInTurn: boolean
+  /** The unit is a replica of a Compose service with `mode: replicated-job` or `global-job`. */
+  readonly hasJobMode: boolean
   /**
    * The update queue of each copy of the unit. Only a global unit has several copies. Within a service, only the copies
    * in the same queue wait for each other.
@@ -19,28 +23,44 @@ export interface SecretConsumer {
   readonly isUpdating: boolean
 }
 
+export interface SecretRestart {
+  readonly name: string
+  /** The leader must restart the copies of the service one at a time, because their files do not protect them. */
+  readonly isInTurn: boolean
+}
+
 /**
  * Units that do not serve come first. If the caller needs several transactions, those units pause the update before a
  * healthy replica gets its turn.
  */
-export const chooseUnitsToRestart = (consumers: readonly SecretConsumer[]): readonly string[] =>
+export const chooseUnitsToRestart = (
+  consumers: readonly SecretConsumer[],
+): readonly SecretRestart[] =>
   [...Map.groupBy(consumers, ({ name }) => serviceOf(name)).values()]
     .flatMap(chooseInService)
     .toSorted((a, b) => Number(a.isServing) - Number(b.isServing))
-    .map(({ name }) => name)
+    .map(({ name, isInTurn }) => ({ name, isInTurn }))
 
-function chooseInService(service: readonly SecretConsumer[]): readonly SecretConsumer[] {
+function chooseInService(
+  service: readonly SecretConsumer[],
+): readonly (SecretConsumer & SecretRestart)[] {
   const hasOneCopy = service.flatMap(({ queues }) => queues).length === 1
   const isServing = service.some((each) => each.isServing)
   const isUpdating = service.some((each) => each.isUpdating)
-  if (!hasOneCopy && isServing && !survivesWrongValue(service)) return []
-  return service.filter(({ update, ended }) => {
-    // Without a rolling update, all copies would stop at once, and a wrong value would keep them all down.
-    if (update === undefined) return hasOneCopy && ended === undefined
-    // An earlier wrong value may have ended this replica. It must try the new value first, or each wrong value would
-    // cost another replica. A finished job is different: nothing serves beside it, or waits for its turn.
-    return ended === undefined || (ended === 'failed' ? isServing : isUpdating)
-  })
+  const isInTurn =
+    !hasOneCopy &&
+    (service.some(({ update }) => update === undefined) || !survivesWrongValue(service))
+  return service
+    .filter(({ update, restartsInTurn, hasJobMode, ended }) => {
+      // A replica that finished its work while it waited for its turn would do the work again.
+      if (hasJobMode && !hasOneCopy) return false
+      if (ended === undefined) return true
+      if (update === undefined && !restartsInTurn) return false
+      // An earlier wrong value may have ended this replica. It must try the new value first, or each wrong value would
+      // cost another replica. A finished job is different: nothing serves beside it, or waits for its turn.
+      return ended === 'failed' ? isServing : isUpdating
+    })
+    .map((each) => ({ ...each, isInTurn }))
 }
 
 /** Whether the update would pause while a serving copy still runs. */

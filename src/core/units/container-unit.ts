@@ -242,6 +242,7 @@ function readSettings(
     keepsAnonymousVolumes: readSwitch(options, 'KeepAnonymousVolumes', report),
     restartsUnhealthy: readSwitch(options, 'RestartUnhealthy', report),
     waitsForAttach: readSwitch(options, 'WaitForAttach', report),
+    ...(options.some(isJobMode) && { hasJobMode: true as const }),
     clusterSocket: readClusterSocket(options, report),
     overlay: readOverlay(options, name, report),
     environment,
@@ -389,3 +390,6 @@ function readAllSteps(
   }
   return steps
 }
+
+const isJobMode = ({ section, name, value }: UnitOption): boolean =>
+  section === 'X-Compose' && name === 'Mode' && value === 'job'

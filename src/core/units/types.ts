@@ -240,6 +240,8 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly restartsUnhealthy: boolean
   /** `WaitForAttach=`: the container starts only when a client is attached to its standard streams. */
   readonly waitsForAttach: boolean
+  /** `Mode=job`: the unit is a replica of a Compose service with `mode: replicated-job` or `global-job`. */
+  readonly hasJobMode?: true
   /** Undefined for a unit without `OverlayNetwork=`. */
   readonly overlay: OverlaySettings | undefined
   /** `ClusterSocket=`: the path at which the container gets the read-only Docker API of the cluster. */

@@ -1,6 +1,6 @@
 /**
- * Watches the permits for the units on this machine that have `OrderScope=cluster`. A permit is a record with which the
- * leader controls when a unit may start.
+ * Watches the permits for the units on this machine that have `OrderScope=cluster` or `restartsInTurn`. A permit is a
+ * record with which the leader controls when a unit may start.
  */
 import type { MachineId } from '../../base/ids.ts'
 import { permits } from '../../core/records/keyspace.ts'
@@ -27,7 +27,9 @@ export class Permits {
   addToDesiredUnits(desired: readonly DesiredUnit[]): readonly DesiredUnit[] {
     return desired.map((unit) => {
       const { name, fileState, hash } = unit
-      if (fileState.kind !== 'ready' || fileState.rules.orderScope !== 'cluster') return unit
+      if (fileState.kind !== 'ready') return unit
+      const { orderScope, restartsInTurn } = fileState.rules
+      if (orderScope !== 'cluster' && restartsInTurn !== true) return unit
       const permit = this.#follow().get(this.#options.machineId, name)?.value
       return permit?.hash === hash ? { ...unit, permit } : unit
     })

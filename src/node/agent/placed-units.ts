@@ -254,6 +254,7 @@ export class PlacedUnits implements RangeCopy {
         const rules = hostDependencyRules(parsed.spec)
         return { hash, fileState: { kind: 'ready', rules }, spec: parsed.spec, unitRevision }
       }
+      const { restartsInTurn } = record
       const isFromOlderRelease = record.acceptedLevel === undefined
       const spec: ContainerUnitSpec = {
         ...parsed.spec,
@@ -265,7 +266,10 @@ export class PlacedUnits implements RangeCopy {
         record.mayRunOnHost === true && spec.secrets.length + spec.blobs.length === 0
       return {
         hash,
-        fileState: { kind: 'ready', rules: rulesOf(spec) },
+        fileState: {
+          kind: 'ready',
+          rules: { ...rulesOf(spec), ...(restartsInTurn && { restartsInTurn }) },
+        },
         spec,
         unitRevision,
         ...(mayRunOnHost && { asHostUnit: hostUnitParser(name, record.file) }),

@@ -46,7 +46,7 @@ function consumerOf(
   placements: readonly PlacementRecord[],
 ): SecretConsumer {
   const { name, hash } = unit
-  const { update, isGlobal, order } = unitFileOf(unit)
+  const { update, isGlobal, order, hasJobMode = false } = unitFileOf(unit)
   // Copies take turns with those on their machine, or with `OrderScope=cluster` with those that have the same file.
   const queues = placements
     .slice(0, isGlobal ? undefined : 1)
@@ -66,6 +66,8 @@ function consumerOf(
   return {
     name,
     update,
+    restartsInTurn: unit.restartsInTurn === true,
+    hasJobMode,
     queues: queues.length > 0 ? queues : [order?.fileHash ?? name],
     ended: results.includes('inactive') ? 'completed' : results.length > 0 ? 'failed' : undefined,
     isServing: serving.length > 0,

@@ -7,7 +7,7 @@ import { revision, unitName } from '../../base/ids.ts'
 import type { OverlaySettings } from '../../base/network/overlay.ts'
 import { forEachYielding } from '../../base/concurrency/parts.ts'
 import { type Needs, noNeeds } from '../../base/units/resources.ts'
-import type { PlacementRules } from '../../base/units/placement-rules.ts'
+import { defaultUpdateRule, type PlacementRules } from '../../base/units/placement-rules.ts'
 import type { SchedulerUnit } from '../../core/placement/types.ts'
 import { units } from '../../core/records/keyspace.ts'
 import type { UnitRecord } from '../../core/records/schemas/unit.ts'
@@ -40,6 +40,8 @@ export interface UnitFile {
   readonly job?: string
   /** The unit has `WaitForAttach=true`, as the containers of `compose run` do. */
   readonly isOneOff?: true
+  /** See `ContainerUnitSpec.hasJobMode`. */
+  readonly hasJobMode?: true
   readonly overlay?: OverlaySettings
   readonly hasClusterSocket?: true
   /** The names of the engine's networks that the unit creates. Absent instead of empty. */
@@ -135,6 +137,7 @@ function toUnitFile(parsed: ParseResult): UnitFile {
     ...(hasPerMachineVolume && { hasPerMachineVolume }),
     ...(parsed.spec.job && { job: parsed.spec.job.job }),
     ...(parsed.spec.waitsForAttach && { isOneOff: true }),
+    ...(parsed.spec.hasJobMode && { hasJobMode: true }),
     ...(overlay && { overlay }),
     ...(parsed.spec.clusterSocket !== undefined && { hasClusterSocket: true }),
     ...(networks.length > 0 && { networks }),
@@ -143,6 +146,18 @@ function toUnitFile(parsed: ParseResult): UnitFile {
     ...(orderScope === 'cluster' && {
       order: { startConditions, update, fileHash: unitHash(parsed.options) },
     }),
+  }
+}
+
+/** The rules by which the leader gives permits to the unit. Undefined if the unit needs none. */
+export function permitRulesOf(unit: UnitRecord): UnitFile['order'] {
+  const { order, update = defaultUpdateRule } = unitFileOf(unit)
+  if (unit.restartsInTurn !== true) return order
+  return {
+    startConditions: order?.startConditions ?? [],
+    update: { ...update, parallelism: 1 },
+    // All copies of the service wait for each other, even if their files differ.
+    fileHash: '',
   }
 }
 

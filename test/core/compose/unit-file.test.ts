@@ -112,3 +112,11 @@ t.test(
     t.end()
   },
 )
+
+t.test(
+  'the unit file names a job mode, so that a changed secret restarts no replica',
+  async (t) => {
+    for (const mode of ['replicated-job', 'global-job'])
+      t.match(composeWeb(`deploy: {mode: ${mode}}`).unitFile(), /\nMode=job\n$/)
+  },
+)

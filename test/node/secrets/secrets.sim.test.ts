@@ -3,6 +3,8 @@ import t from 'tap'
 import { fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { isJangadaError } from '../../../src/base/errors.ts'
 import { secrets } from '../../../src/core/records/keyspace.ts'
+import { readLabels } from '../../../src/core/reconcile/labels.ts'
+import { serviceOf } from '../../../src/core/rollout/permits.ts'
 import type { StoredSecret } from '../../../src/node/api/response-schemas.ts'
 import { saveSecret } from '../../../src/node/secrets/secrets.ts'
 import { startCluster, timeoutMs, votersOf } from '../../sim/helpers/cluster-helpers.ts'
@@ -147,8 +149,9 @@ t.test(
     await request(cluster, 'PUT', '/v1/secrets/password', { value: 'hunter2' })
     const flags = '--secret password'
     const copies = ['web@1.service', 'web@2.service']
-    for (const name of [...copies, 'stopped.service'])
-      await startUnit(cluster, name, unitFile('', { flags }))
+    for (const name of copies)
+      await startUnit(cluster, name, `${unitFile('', { flags })}\n[X-Compose]\nMode=job\n`)
+    await startUnit(cluster, 'stopped.service', unitFile('', { flags }))
     await setDesiredState(cluster, 'stopped.service', 'loaded')
     for (const [name, service, command] of [
       ['done', 'Restart=no', 'true'],
@@ -220,23 +223,58 @@ t.test(
 const setPassword = (cluster: SimulatedCluster, value: string): Promise<StoredSecret> =>
   request(cluster, 'PUT', '/v1/secrets/password', { value })
 
-t.test('a changed secret does not restart copies that would all stop at once', async (t) => {
+/** The containers that run now, by service. */
+const containersByService = ({ machines }: SimulatedCluster) =>
+  Map.groupBy(
+    machines.flatMap(({ engine }) => engine.running.map((each) => ({ ...each, engine }))),
+    ({ labels }) => serviceOf(readLabels(labels)!.unit),
+  )
+
+t.test('copies that would all stop at once restart in turn, and pause at a failure', async (t) => {
   const cluster = await startCluster(3)
   await setPassword(cluster, 'hunter2')
-  const start = (name: string, rules: string, command = '') =>
-    startUnit(cluster, name, unitFile(rules, { flags: '--secret password', command }))
-  await start('global.service', 'Global=true\nUpdateParallelism=1')
+  const start = (name: string, rules: string, more = {}) =>
+    startUnit(cluster, name, unitFile(rules, { flags: '--secret password', ...more }))
+  await start('global.service', 'Global=true')
   for (const n of [1, 2]) {
+    await start(`plain@${n}.service`, '')
+    await start(`once@${n}.service`, '', { service: 'Restart=no' })
     await start(`apart@${n}.service`, 'UpdateParallelism=1\nConflicts=apart@*')
     await start(`wide@${n}.service`, 'UpdateParallelism=2\nOrderScope=cluster')
-    await start(`canary@${n}.service`, 'UpdateParallelism=1\nOrderScope=cluster', `sleep 999${n}`)
-    await start(`first@${n}.service`, 'UpdateOrder=start-first\nConflicts=first@*')
-    await start(`turns@${n}.service`, 'UpdateParallelism=1\nOrderScope=cluster')
+    const command = `sleep 999${n}`
+    await start(`canary@${n}.service`, 'UpdateParallelism=1\nOrderScope=cluster', { command })
   }
   await cluster.runFor(3000)
-  const { restarting, notRestarting } = await setPassword(cluster, 'new')
-  t.same(restarting, ['first@1.service', 'first@2.service', 'turns@1.service', 'turns@2.service'])
-  t.equal(notRestarting.length, 7)
+  const before = containersByService(cluster)
+  const isOld = ({ id }: { id: string }) =>
+    before.values().some((all) => all.some((each) => each.id === id))
+  const all = () => [...containersByService(cluster).values()].flat()
+  let mostMissing = 0
+  const run = async (ms: number, isWrong: boolean, isDone = () => false) => {
+    for (let at = 0; at < ms && !isDone(); at += 100) {
+      await cluster.runFor(100)
+      if (isWrong) for (const each of all()) if (!isOld(each)) each.engine.killContainer(each.id)
+      const now = containersByService(cluster)
+      for (const [service, { length }] of before)
+        mostMissing = Math.max(mostMissing, length - (now.get(service)?.length ?? 0))
+    }
+  }
+
+  t.match(await setPassword(cluster, 'wrong'), {
+    restarting: { length: 11 },
+    notRestarting: { length: 0 },
+  })
+  await run(4000, true)
+  const { machine: leader } = cluster.leader!
+  leader.crash()
+  leader.startIfStopped()
+  await run(6000, true)
+  t.same([all().length, mostMissing], [7, 1], 'each service has lost one copy')
+
+  await setPassword(cluster, 'right')
+  const isDone = () => all().length === 13 && !all().some(isOld)
+  await run(40_000, false, isDone)
+  t.same([isDone(), mostMissing], [true, 1])
 })
 
 t.test('a new secret keeps the hash of an update that waits for it', async (t) => {

@@ -107,7 +107,7 @@ export type DescriptionRecord = Type.Static<typeof descriptionSchema>
 
 /**
  * `/jangada/permits/MACHINE/UNIT`: whether a unit with `OrderScope=cluster` may start with a given unit file on this
- * machine.
+ * machine. A unit with `restartsInTurn` has permits too.
  */
 export const permitSchema = Type.Object({
   v: version,

@@ -13,7 +13,7 @@ const finalStateSchema = Type.Object({
 })
 export type FinalStateRecord = Type.Static<typeof finalStateSchema>
 
-/** `/jangada/units/NAME`. Only `desired`, `ended`, `pendingRollback` and, for a changed secret, `hash` ever change. */
+/** `/jangada/units/NAME`. Only `desired`, `ended` and, for a changed secret, `hash` and `restartsInTurn` ever change. */
 export const unitSchema = Type.Object({
   v: version,
   name: text,
@@ -21,6 +21,11 @@ export const unitSchema = Type.Object({
   file: Type.String({ maxLength: 262_144 }),
   /** SHA-1 of the options in fleet's serialization, in hex. `hashWithSecrets` adds changed secrets to it. */
   hash: text,
+  /**
+   * A changed secret has set `hash`, and the file alone would let all copies of the service stop at once. A running
+   * container is therefore replaced only with a permit. The field changes only together with `hash`.
+   */
+  restartsInTurn: Type.Optional(Type.Literal(true)),
   desired: Type.Union([Type.Literal('inactive'), Type.Literal('loaded'), Type.Literal('launched')]),
   submittedMs: timeMs,
   /**

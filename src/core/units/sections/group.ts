@@ -1,5 +1,6 @@
 /** The keys of `[X-Fleet]` for units that run together: their group, and the order of starts and updates. */
 import {
+  defaultUpdateRule,
   type OrderScope,
   type StartCondition,
   startConditionKinds,
@@ -91,16 +92,13 @@ export function readUpdateRule(
       `UpdateParallelism=${count.value}: expected a number of instances, at least 1`,
     )
   }
-  const delayMs = parseTimeSpan(delay?.value ?? '5s') ?? Infinity
+  const delayMs =
+    delay === undefined ? defaultUpdateRule.delayMs : (parseTimeSpan(delay.value) ?? Infinity)
   if (delay !== undefined && delayMs > updateDelayMsMax) {
     report(delay.line, `UpdateDelay=${delay.value}: expected a time of at most 1 h`)
   }
-  return {
-    parallelism: Number(count?.value ?? 1),
-    delayMs,
-    startsFirst: order === 'start-first',
-    ...(action === 'rollback' && { rollsBack: true }),
-  }
+  const parallelism = Number(count?.value ?? defaultUpdateRule.parallelism)
+  return { parallelism, delayMs, startsFirst: order === 'start-first' }
 }
 
 export const readOrderScope = (options: readonly LocatedOption[], report: Report): OrderScope =>

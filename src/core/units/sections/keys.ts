@@ -55,7 +55,7 @@ export const acceptedKeys: Readonly<Record<string, readonly string[]>> = {
     ...overlayKeys,
     'RunAs',
   ],
-  'X-Compose': ['Project', 'Service', 'SecretVersion', 'RecreatedInRevision'],
+  'X-Compose': ['Project', 'Service', 'Mode', 'SecretVersion', 'RecreatedInRevision'],
 }
 
 /** Keys that control what happens when a unit fails repeatedly, or when its machine is partitioned. */

@@ -130,7 +130,11 @@ async function storeSecret(
     // Units that wait for a new secret start by themselves. Others may still run with a value that was removed.
     restartsUnits: (isNewSecret) => body.restart !== false && (!isNewSecret || wasUsed),
   })
-  const restarting = isRestarting ? chooseUnitsToRestart(consumers).toSorted() : []
+  const restarting = isRestarting
+    ? chooseUnitsToRestart(consumers)
+        .map((each) => each.name)
+        .toSorted()
+    : []
   const hasEarlierValue = isRestarting || (isValueChanged && body.restart === false)
   return {
     ...rowOf(record, await readSecretConsumers(context, records)),

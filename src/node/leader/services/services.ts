@@ -29,7 +29,7 @@ import {
 } from '../../../core/rollout/permits.ts'
 import { sleep, type Timer } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
-import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { permitRulesOf, unitFileOf } from '../../cluster-state/unit-files.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
 import { describeContainer } from './descriptions.ts'
 import { OwnedRecords } from './owned-records.ts'
@@ -54,7 +54,7 @@ function claimsOf(unit: UnitRecord) {
 }
 
 const isCoordinated = (unit: UnitRecord): boolean =>
-  needsOverlay(unit) || unitFileOf(unit).order !== undefined
+  needsOverlay(unit) || permitRulesOf(unit) !== undefined
 
 export class OverlayAndPermitController {
   readonly #context: ControllerContext
@@ -64,7 +64,7 @@ export class OverlayAndPermitController {
   readonly #endpoints
   readonly #descriptions
   readonly #permits
-  /** Only the units that are in the overlay or have `OrderScope=cluster`. */
+  /** Only the units that are in the overlay or need permits. */
   readonly #coordinated
   /** Undefined until the cluster has a coordinated unit, or a record that this controller owns. */
   #views: ReturnType<typeof clusterViews> | undefined
@@ -271,7 +271,7 @@ export class OverlayAndPermitController {
     const permits: PermitRecord[] = []
     for (const units of services.values()) {
       const ordered = units.flatMap((unit) => {
-        const { order } = unitFileOf(unit)
+        const order = permitRulesOf(unit)
         if (order === undefined) return []
         const [isPlaced, own] = [byUnit.has(unit.name), earlier.get(unit.name) ?? []]
         const mayBePlacedSoon =

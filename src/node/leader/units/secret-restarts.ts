@@ -1,5 +1,5 @@
 /**
- * Restarts the units of a secret that has a new value. The leader changes only the hash in each unit's record, and the
+ * Restarts the units of a secret that has a new value. The leader changes the hash in each unit's record, and the
  * machines then replace the containers as in any update. The secret's record has `isRestartPending` until all hashes
  * are written, so the next leader resumes the work.
  */
@@ -92,15 +92,16 @@ async function decideChanges(
   const records = await readClusterWithFiles(context)
   const slices = new TimeSlices(clock)
   const changes: Change[] = []
-  for (const name of chooseUnitsToRestart(secretConsumersOf(records, secret))) {
+  for (const { name, isInTurn } of chooseUnitsToRestart(secretConsumersOf(records, secret))) {
     if (slices.isSliceOver) await slices.yieldToEventLoop()
     const found = await readLocalRecord(store, units, name)
     if (found === undefined) continue
     if (found.modRevision > records.revision) return undefined
-    const { ended: _ended, ...unit } = found.value
+    const { ended: _ended, restartsInTurn: _restartsInTurn, ...unit } = found.value
     const fileHash = unitHash(parseOptions(unit.file).options)
     const hash = await hashWithSecrets(store, fileHash, unitFileOf(unit).secrets)
-    if (hash !== unit.hash) changes.push({ found, next: { ...unit, hash } })
+    const next: UnitRecord = { ...unit, hash, ...(isInTurn && { restartsInTurn: true }) }
+    if (hash !== unit.hash) changes.push({ found, next })
   }
   return changes
 }
