@@ -1,4 +1,4 @@
-/** Decides which units restart when a secret gets a new value. */
+/** Decides which units restart when a secret gets a new value, and whether their restart has paused. */
 import type { UpdateRule } from '../../base/units/placement-rules.ts'
 import { serviceOf } from './permits.ts'
 
@@ -21,6 +21,10 @@ export interface SecretConsumer {
   readonly isServing: boolean
   /** The old container of an unfinished update runs. */
   readonly isUpdating: boolean
+  /** Like `isUpdating`, but also before the agent has seen the unit's hash. Lost machines do not count. */
+  readonly runsOldContainer: boolean
+  /** A container with the unit's current hash has exited, is unhealthy or cannot start. */
+  readonly hasFailed: boolean
 }
 
 export interface SecretRestart {
@@ -75,4 +79,21 @@ function survivesWrongValue(service: readonly SecretConsumer[]): boolean {
       (copiesByQueue.get(queue)?.length ?? 0) > update.parallelism
     return update.startsFirst || queues.some(isLong)
   })
+}
+
+export type RestartProgress =
+  | { readonly kind: 'running' | 'over' }
+  /** Old containers wait for the replacement of `unit`. */
+  | { readonly kind: 'paused'; readonly unit: string }
+
+export function restartProgress(consumers: readonly SecretConsumer[]): RestartProgress {
+  const unfinished = new Set(
+    consumers.flatMap(({ name, runsOldContainer }) => (runsOldContainer ? serviceOf(name) : [])),
+  )
+  const failed = consumers.find(
+    ({ name, hasFailed, update, restartsInTurn }) =>
+      hasFailed && (update !== undefined || restartsInTurn) && unfinished.has(serviceOf(name)),
+  )
+  if (failed !== undefined) return { kind: 'paused', unit: failed.name }
+  return { kind: unfinished.size > 0 ? 'running' : 'over' }
 }

@@ -3,7 +3,11 @@ import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { sha1 } from '../../base/encoding/sha1.ts'
 import { hasHealthyContainer } from '../../core/network/serving.ts'
 import { secrets } from '../../core/records/keyspace.ts'
-import type { PlacementRecord, UnitRecord } from '../../core/records/schemas/unit.ts'
+import type {
+  PlacementRecord,
+  UnitRecord,
+  UnitStateRecord,
+} from '../../core/records/schemas/unit.ts'
 import type { SecretConsumer } from '../../core/rollout/secret-restarts.ts'
 import type { ClusterRecords } from './cluster-records.ts'
 import { readLocalRecord, type RecordReader } from './record-access.ts'
@@ -71,6 +75,22 @@ function consumerOf(
     queues: queues.length > 0 ? queues : [order?.fileHash ?? name],
     ended: results.includes('inactive') ? 'completed' : results.length > 0 ? 'failed' : undefined,
     isServing: serving.length > 0,
-    isUpdating: serving.some(({ active }) => active !== 'active' && active !== 'unknown'),
+    isUpdating: serving.some(isOfUnfinishedUpdate),
+    runsOldContainer: serving
+      .filter(({ machine }) => records.machines.get(machine)?.status !== 'lost')
+      .some((state) => state.hash !== hash || isOfUnfinishedUpdate(state)),
+    hasFailed:
+      crash?.hash === hash || states.some((state) => state.hash === hash && isFailure(state)),
   }
 }
+
+/** Call only for a state with a healthy container. */
+const isOfUnfinishedUpdate = ({ active }: UnitStateRecord): boolean =>
+  active !== 'active' && active !== 'unknown'
+
+/** An exit with 0 pauses an update too. */
+const isFailure = ({ active, sub, health, containerId }: UnitStateRecord): boolean =>
+  active === 'failed' ||
+  sub === 'auto-restart' ||
+  health === 'unhealthy' ||
+  (active === 'inactive' && containerId !== '')

@@ -73,7 +73,7 @@ export async function saveSecret(
     const isValueChanged =
       value !== undefined && (found === undefined || (await isStoredValue?.(value)) !== true)
     const isRestarting = isValueChanged && restartsUnits?.(found === undefined) === true
-    const { restartVersion, isRestartPending } = found?.value ?? {}
+    const { restartVersion, isRestartPending, isRestartWatched } = found?.value ?? {}
     const record: SecretRecord = {
       v: 1,
       name,
@@ -81,6 +81,7 @@ export async function saveSecret(
       changedMs: isValueChanged ? clock.wallMs() : (found?.value.changedMs ?? 0),
       ...(restartVersion !== undefined && { restartVersion }),
       ...(isRestartPending && { isRestartPending }),
+      ...(isRestartWatched && { isRestartWatched }),
       // A counter would repeat its numbers after the secret was removed and stored again.
       ...(isRestarting && {
         restartVersion: Math.max(clock.wallMs(), (restartVersion ?? 0) + 1),

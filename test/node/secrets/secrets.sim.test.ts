@@ -4,6 +4,7 @@ import { fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { isJangadaError } from '../../../src/base/errors.ts'
 import { secrets } from '../../../src/core/records/keyspace.ts'
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
+import type { EventRecord } from '../../../src/core/records/schemas/event.ts'
 import { serviceOf } from '../../../src/core/rollout/permits.ts'
 import type { StoredSecret } from '../../../src/node/api/response-schemas.ts'
 import { saveSecret } from '../../../src/node/secrets/secrets.ts'
@@ -275,6 +276,37 @@ t.test('copies that would all stop at once restart in turn, and pause at a failu
   const isDone = () => all().length === 13 && !all().some(isOld)
   await run(40_000, false, isDone)
   t.same([isDone(), mostMissing], [true, 1])
+})
+
+t.test('a paused restart writes one event, even if the leader changes', async (t) => {
+  const cluster = await startCluster(3)
+  await setPassword(cluster, 'hunter2')
+  const file = unitFile('Group=web\nUpdateDelay=1s', { flags: '--secret password' })
+  const names = ['web@1.service', 'web@2.service']
+  for (const name of names) await startUnit(cluster, name, file)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
+  const pauses = async () =>
+    (await request<{ events: EventRecord[] }>(cluster, 'GET', '/v1/events')).events.filter(
+      ({ kind }) => kind === 'secret.restart-paused',
+    )
+  await setPassword(cluster, 'right')
+  await cluster.runFor(5000)
+  t.same(await pauses(), [])
+
+  const containers = () => containersByService(cluster).get('web@.service') ?? []
+  const old = new Set(containers().map(({ id }) => id))
+  await setPassword(cluster, 'wrong')
+  const { machine: leader } = cluster.leader!
+  await cluster.runFor(50)
+  leader.crash()
+  leader.startIfStopped()
+  for (let at = 0; at < 80; at += 1) {
+    await cluster.runFor(100)
+    for (const { id, engine } of containers()) if (!old.has(id)) engine.killContainer(id)
+  }
+  const events = await pauses()
+  t.match(events, [{ unit: names[0], severity: 'warning', message: /secret set password/ }])
+  t.equal(events.length, 1)
 })
 
 t.test('a new secret keeps the hash of an update that waits for it', async (t) => {

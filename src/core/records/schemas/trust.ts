@@ -202,6 +202,8 @@ export const secretSchema = Type.Object({
   restartVersion: Type.Optional(timeMs),
   /** The leader has not yet given the units their hashes for `restartVersion`. */
   isRestartPending: Type.Optional(Type.Literal(true)),
+  /** The units have their hashes, and the leader watches their restart in order to report a pause. */
+  isRestartWatched: Type.Optional(Type.Literal(true)),
   /** Patterns of the units that may use the secret, as in `tokenSchema`. If absent, every unit may use it. */
   units: Type.Optional(Type.Array(text, { minItems: 1, maxItems: 64 })),
   /** The project that has stored the secret. The secret is deleted when no revision of the project uses it. */

@@ -1,7 +1,8 @@
 /**
  * Restarts the units of a secret that has a new value. The leader changes the hash in each unit's record, and the
  * machines then replace the containers as in any update. The secret's record has `isRestartPending` until all hashes
- * are written, so the next leader resumes the work.
+ * are written, and then `isRestartWatched` until the restart is over or has paused. So the next leader resumes
+ * the work.
  */
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { describeError } from '../../../base/errors.ts'
@@ -9,12 +10,12 @@ import { crashes, secrets, units } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { SecretRecord } from '../../../core/records/schemas/trust.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
-import { chooseUnitsToRestart } from '../../../core/rollout/secret-restarts.ts'
+import { chooseUnitsToRestart, restartProgress } from '../../../core/rollout/secret-restarts.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { parseOptions, unitHash } from '../../../core/units/syntax/options.ts'
-import { sleep } from '../../../ports/clock.ts'
+import type { Timer } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
-import { readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
+import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
 import { hashWithSecrets, secretConsumersOf } from '../../cluster-state/secret-consumers.ts'
@@ -22,6 +23,8 @@ import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
 
 const retryMs = 1000
+/** A restart can wait without a failure, for example for a stopped dependency. It is watched for at most this long. */
+const watchMsMax = 6 * 3_600_000
 /** A transaction ends at either bound, and so stays within the limits of the store. */
 const batchUnitsMax = 100
 const batchCharactersMax = 65_536
@@ -29,25 +32,59 @@ const batchCharactersMax = 65_536
 export function startSecretRestarts(context: ControllerContext, leaderTerm: LeaderTerm): void {
   const { clock, log } = context
   const { signal } = leaderTerm
+  let timer: Timer | undefined
   const task = new CoalescedTask(async () => {
     let isDone = true
-    for (const secret of [...pending.items.values()]) {
+    let records: ClusterRecords | undefined
+    for (const secret of [...unfinished.items.values()]) {
       if (signal.aborted) return
       try {
-        if (!(await restartUnits(context, leaderTerm, secret))) isDone = false
+        if (secret.value.isRestartPending === true) {
+          if (!(await restartUnits(context, leaderTerm, secret))) isDone = false
+        } else {
+          records ??= await readClusterWithFiles(context)
+          if (!(await watchRestart(context, leaderTerm, secret, records))) isDone = false
+        }
       } catch (error) {
         isDone = false
         const cause = describeError(error)
         log.info('cannot restart the units of a secret yet', { secret: secret.value.name, cause })
       }
     }
-    if (!isDone) void sleep(clock, retryMs, signal).then(() => task.request())
+    timer?.cancel()
+    if (!isDone && !signal.aborted) timer = clock.after(retryMs, () => task.request())
   })
+  signal.addEventListener('abort', () => timer?.cancel(), { once: true })
   const read: typeof secrets.read = (item) => {
     const stored = secrets.read(item)
-    return stored?.value.isRestartPending === true ? stored : undefined
+    return (stored?.value.isRestartPending ?? stored?.value.isRestartWatched) ? stored : undefined
   }
-  const pending = watchRecords(context, { ...secrets, read }, leaderTerm, () => task.request())
+  const unfinished = watchRecords(context, { ...secrets, read }, leaderTerm, () => task.request())
+}
+
+/** Ends the watch when the restart is over or has paused, and writes an event about a pause. Otherwise resolves with false. */
+async function watchRestart(
+  context: ControllerContext,
+  { term }: LeaderTerm,
+  secret: Stored<SecretRecord>,
+  records: ClusterRecords,
+): Promise<boolean> {
+  const { isRestartWatched: _isRestartWatched, ...record } = secret.value
+  const { name, changedMs } = record
+  const progress = restartProgress(secretConsumersOf(records, name))
+  if (progress.kind === 'running' && context.clock.wallMs() - changedMs < watchMsMax) return false
+  const then = [secrets.put(record, name)]
+  if (progress.kind === 'paused') {
+    const { unit } = progress
+    const message =
+      `the restart for the secret ${name} has paused: the new container of ${unit} has exited or is unhealthy. ` +
+      `The remaining containers keep the earlier value. Next: run "jangada status ${unit}", and correct the value with "jangada secret set ${name}"`
+    then.push(
+      putEvent(context, { kind: 'secret.restart-paused', severity: 'warning', message, unit }),
+    )
+  }
+  const compare = [unchanged(secret.key, secret)]
+  return (await context.store.transact({ compare, then, otherwise: [], term })).succeeded
 }
 
 /** Resolves with false if a record has changed meanwhile. A repetition skips the units that have their new hash. */
@@ -74,7 +111,7 @@ async function restartUnits(
     if (!(await store.transact({ compare, then, otherwise: [], term })).succeeded) return false
   }
   const compare = [unchanged(secret.key, secret)]
-  const then = [secrets.put(record, record.name)]
+  const then = [secrets.put({ ...record, isRestartWatched: true }, record.name)]
   return (await store.transact({ compare, then, otherwise: [], term })).succeeded
 }
 
