@@ -62,8 +62,8 @@ export const features = {
   /** `ExcludeMachineID=` and `ExcludeMetadata=` in unit files. */
   exclusions: 5,
   /**
-   * The environment variables, user and working directory of `agent.exec`. An agent of an earlier release would ignore
-   * them.
+   * The environment variables, user, working directory and `isDetached` of `agent.exec`. An agent of an earlier release
+   * would ignore them.
    */
   execSettings: 5,
   /** The setting `etcd`, and `lease.timeToLive` between machines. */

@@ -24,7 +24,7 @@ import { configuresLogging, outputLimit } from '../engine/container-output.ts'
 import { restartDocker } from '../engine/restart.ts'
 import { type EngineSettings, readEngineSettings, setsNameServers } from '../engine/settings.ts'
 import type { TerminalSize } from '../../ports/terminal.ts'
-import { dockerAttach, dockerExec } from './exec.ts'
+import { dockerAttach, dockerExec, dockerExecDetached } from './exec.ts'
 import { AnnouncedExits, type EngineEvent } from './exits.ts'
 import { DockerImages } from './images.ts'
 import { DockerLogs } from './logs.ts'
@@ -437,6 +437,10 @@ class DockerEngine implements Containers {
 
   exec(id: string, options: ExecOptions, signal: AbortSignal): Promise<ExecProcess> {
     return dockerExec(this.#connection, id, options, signal)
+  }
+
+  execDetached(id: string, options: Omit<ExecOptions, 'terminal'>): Promise<void> {
+    return dockerExecDetached(this.#connection, id, options)
   }
 
   attach(

@@ -20,18 +20,42 @@ const startChecksMax = 100
 const startCheckMs = 50
 const attachTimeoutMs = 30_000
 
+const execSettingsOf = ({
+  command,
+  variables = [],
+  user,
+  directory,
+}: Omit<ExecOptions, 'terminal'>) => ({
+  Cmd: [...command],
+  Env: [...variables],
+  ...(user !== undefined && { User: user }),
+  ...(directory !== undefined && { WorkingDir: directory }),
+})
+
+export async function dockerExecDetached(
+  connection: DockerConnection,
+  id: string,
+  options: Omit<ExecOptions, 'terminal'>,
+): Promise<void> {
+  const exec = await connection.read((docker) =>
+    docker.getContainer(id).exec(execSettingsOf(options)),
+  )
+  const response = await connection.change((_docker, abortSignal) =>
+    exec.start({ Detach: true, abortSignal }),
+  )
+  // The response is empty, but keeps its connection until it is read.
+  response.on('error', () => undefined).resume()
+}
+
 export async function dockerExec(
   connection: DockerConnection,
   id: string,
-  { command, terminal, variables = [], user, directory }: ExecOptions,
+  { terminal, ...command }: ExecOptions,
   signal: AbortSignal,
 ): Promise<ExecProcess> {
   const exec = await connection.read((docker) =>
     docker.getContainer(id).exec({
-      Cmd: [...command],
-      Env: [...variables],
-      ...(user !== undefined && { User: user }),
-      ...(directory !== undefined && { WorkingDir: directory }),
+      ...execSettingsOf(command),
       AttachStdin: true,
       AttachStdout: true,
       AttachStderr: true,

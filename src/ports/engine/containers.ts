@@ -90,6 +90,8 @@ export interface Containers extends Images {
    * gets SIGHUP, as when a terminal is closed.
    */
   exec(id: string, options: ExecOptions, signal: AbortSignal): Promise<ExecProcess>
+  /** Like `exec`, but the command has no input, and its output is discarded. Resolves when the engine has started it. */
+  execDetached(id: string, options: Omit<ExecOptions, 'terminal'>): Promise<void>
   /**
    * Connects to the standard streams of a container that has not started yet. `terminal` is defined if the container
    * has a TTY. When `signal` aborts, the connection ends, and the container keeps running.

@@ -440,6 +440,18 @@ t.test('command lines mean the same as in Docker Compose', async (t) => {
   }
 })
 
+t.test('"exec -d" starts the command, and reads no input', async (t) => {
+  const { node, write, compose, commands } = await setUpShop(t)
+  write(db)
+  await compose('up')
+  t.match(await compose('exec -d db sleep 9'), { code: 1, err: /release on n1 cannot/ })
+  node.store.put(machine(ids.n1, 'n1', { featureLevel: binaryFeatureLevel }))
+  const read = () => t.fail('the input is read') as never
+  const terminal = { ...pipedTerminal(''), isInputTty: true, read }
+  t.has(await compose('exec -d db sleep 9', { terminal, isOutputTty: true }), { code: 0, out: '' })
+  t.same(commands, [{ command: ['sleep', '9'], isDetached: true }])
+})
+
 t.test('"run -e NAME" copies the variable from the shell', async (t) => {
   let file = ''
   const { write, compose, jangada } = await setUpShop(t, () => 'waits', {
@@ -730,7 +742,6 @@ t.test('commands and options that only Docker Compose has say what to do instead
     ['run -Td web true', /does not support -d[^]*compose job/],
     ['run --name=x web true', /does not support --name/],
     ['run --label a=b web true', /does not support --label/],
-    ['exec -d web true', /does not support -d[^]*nohup/],
     ['exec --interactive=false web true', /dev.null/],
     ['up --no-start', /does not support --no-start/],
     ['--parallel 2 up', /"compose" does not support --parallel/],

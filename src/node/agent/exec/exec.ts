@@ -46,6 +46,8 @@ export const execCommandSchema = Type.Object(
     ),
     user: Type.Optional(Type.String({ maxLength: 128, pattern: execUserPattern.source })),
     directory: Type.Optional(Type.String({ maxLength: 4096, pattern: '^/' })),
+    /** The session ends with exit code 0 as soon as the process has started. The process keeps running, without input. */
+    isDetached: Type.Optional(Type.Literal(true)),
   },
   { additionalProperties: false },
 )
@@ -78,6 +80,11 @@ export type ExecItem =
   /** The command has read `count` more bytes of its input. */
   | { readonly kind: 'input-read'; readonly count: number }
   | { readonly kind: 'exit'; readonly code: number }
+
+interface ExecTarget {
+  readonly unit: string
+  readonly hash: string | undefined
+}
 
 interface Session {
   readonly process: ExecProcess
@@ -112,11 +119,14 @@ export class ExecSessions {
     this.#count += 1
     const sessionEnded = new AbortController()
     try {
-      const process = await this.#start(
-        { unit, hash },
-        command,
-        AbortSignal.any([signal, sessionEnded.signal]),
-      )
+      const ended = AbortSignal.any([signal, sessionEnded.signal])
+      if (command.isDetached === true) {
+        await this.#startDetached({ unit, hash }, command, ended)
+        yield { kind: 'input-read', count: 0 }
+        yield { kind: 'exit', code: 0 }
+        return
+      }
+      const process = await this.#start({ unit, hash }, command, ended)
       const session: Session = { process, unreadBytes: 0, readBytes: 0, wake: () => undefined }
       this.#sessions.set(id, session)
       // The first item tells the caller that it can send input now.
@@ -131,12 +141,29 @@ export class ExecSessions {
   }
 
   #start(
-    { unit, hash }: { readonly unit: string; readonly hash: string | undefined },
+    target: ExecTarget,
     { command, terminal, variables, user, directory }: ExecCommand,
     signal: AbortSignal,
   ): Promise<ExecProcess> {
-    if (command === undefined) return this.#attachments.attach({ unit, hash }, terminal, signal)
-    const { lastContainerList, clusterId, containers } = this.#context
+    if (command === undefined) return this.#attachments.attach(target, terminal, signal)
+    const options = { command, terminal, variables, user, directory }
+    return this.#context.containers.exec(this.#runningContainerId(target), options, signal)
+  }
+
+  /** A container's main process keeps running when `signal` ends the attachment. */
+  async #startDetached(
+    target: ExecTarget,
+    { command, terminal, variables, user, directory }: ExecCommand,
+    signal: AbortSignal,
+  ): Promise<void> {
+    if (command === undefined)
+      return void (await this.#attachments.attach(target, terminal, signal))
+    const options = { command, variables, user, directory }
+    await this.#context.containers.execDetached(this.#runningContainerId(target), options)
+  }
+
+  #runningContainerId({ unit, hash }: ExecTarget): string {
+    const { lastContainerList, clusterId } = this.#context
     const listed = lastContainerList()
     if (listed === undefined) throw engineDownError()
     const container = newestContainer(listed, clusterId, unit)
@@ -152,7 +179,7 @@ export class ExecSessions {
         hint: `wait until the new file runs: jangada status ${unit}`,
       })
     }
-    return containers.exec(container.id, { command, terminal, variables, user, directory }, signal)
+    return container.id
   }
 
   /** The call `agent.exec-input`. */

@@ -109,14 +109,14 @@ async function runInContainer(
 }
 
 function requireSettingsSupport(
-  { variables, user, directory }: ExecCommand,
+  { variables, user, directory, isDetached }: ExecCommand,
   machine: MachineRecord | undefined,
 ): void {
-  if (machine === undefined || (variables ?? user ?? directory) === undefined) return
+  if (machine === undefined || (variables ?? user ?? directory ?? isDetached) === undefined) return
   if ((machine.featureLevel ?? firstFeatureLevel) >= features.execSettings) return
   throw new JangadaError(
     'JGD_FEATURE_LEVEL',
-    `the release on ${machine.name} cannot set the variables, user or directory of a command`,
+    `the release on ${machine.name} cannot set the variables, user or directory of a command, or detach it`,
     { hint: `upgrade ${machine.name}: jangada upgrade status` },
   )
 }

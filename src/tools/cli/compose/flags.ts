@@ -26,7 +26,6 @@ const unsupportedFlags: readonly (readonly [string, string, string])[] = [
   ['config', '--resolve-image-digests --lock-image-digests', 'write the digests into the file'],
   ['config', '--environment --variables --models --no-interpolate --no-normalize', useConfig],
   ['config', '--no-consistency --no-env-resolution --no-path-resolution', useConfig],
-  ['exec', '-d --detach', `use: exec SERVICE sh -c 'nohup COMMAND >/dev/null 2>&1 &'`],
   ['exec', '--privileged', 'use --user root, or set "privileged: true" in the file'],
   ['exec run', '--interactive=false -i=false', 'redirect the input: < /dev/null'],
   ['run', '-d --detach --name', 'use: jangada compose job SERVICE --detach --name NAME -- COMMAND'],

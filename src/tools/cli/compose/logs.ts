@@ -133,6 +133,11 @@ export const exec = defineCommand({
         },
         user: { alias: 'u', ...text('USER[:GROUP] that runs the command') },
         workdir: { alias: 'w', ...text('Working directory of the command') },
+        detach: {
+          alias: 'd',
+          type: 'boolean',
+          describe: 'Start the command in the background, and discard its output',
+        },
         ...terminalOptions,
       })
       .example([
@@ -156,6 +161,7 @@ export const exec = defineCommand({
       environment.terminal.isInputTty &&
       environment.isOutputTty &&
       !json &&
+      !args.detach &&
       !args.T &&
       args.tty !== false
     args.setExitCode(await runInContainer(args, { unit, machine, command, hasTerminal, settings }))
@@ -166,6 +172,7 @@ interface ExecArguments extends Pick<GlobalArguments, 'environment'> {
   readonly env: readonly string[] | undefined
   readonly user: string | undefined
   readonly workdir: string | undefined
+  readonly detach: boolean | undefined
 }
 
 async function execSettingsOf({
@@ -173,6 +180,7 @@ async function execSettingsOf({
   env = [],
   user,
   workdir,
+  detach,
 }: ExecArguments): Promise<ExecSettings> {
   if (user !== undefined && !execUserPattern.test(user))
     throw usageError(`--user ${user}: expected USER[:GROUP], as names or numbers`)
@@ -191,6 +199,7 @@ async function execSettingsOf({
     ...(variables.length > 0 && { variables }),
     ...(user !== undefined && { user }),
     ...(workdir !== undefined && { directory: workdir }),
+    ...(detach && { isDetached: true }),
   }
 }
 

@@ -67,6 +67,8 @@ export interface ExecSettings {
   readonly variables?: readonly string[]
   readonly user?: string
   readonly directory?: string
+  /** Only start the command. The exit code 0 then means that it has started. */
+  readonly isDetached?: true
 }
 
 interface ExecRequest {
@@ -150,7 +152,7 @@ async function* inputFrames(
     ...(hasTerminal && { terminal: terminal.size() }),
   })
   await accepted
-  if (commandEnded.aborted) return
+  if (commandEnded.aborted || settings?.isDetached === true) return
   let hasResized = false
   let wake = (): void => undefined
   const stopListening = terminal.onResize(() => {

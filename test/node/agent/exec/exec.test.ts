@@ -63,3 +63,31 @@ t.test('a command does not run in the container of an earlier unit file', async 
   const first = fixture.agent.exec.run(body, new AbortController().signal).next()
   await t.rejects(fixture.time.runUntilSettled(first, 60_000), { code: 'JGD_CONFLICT' })
 })
+
+t.test('the session of a detached command ends when the command has started', async (t) => {
+  const fixture = new AgentFixture()
+  fixture.place('work.service', sleepUnitLines)
+  fixture.agent.start()
+  await fixture.untilState('work.service', 'active/running')
+  const started: unknown[] = []
+  Object.assign(fixture.engine, { execDetached: async () => void started.push('detached') })
+  const body = {
+    unit: 'work.service',
+    session: '0'.repeat(32),
+    command: ['true'],
+    isDetached: true,
+  }
+  const itemsOf = async (more: object) => {
+    const items = []
+    for await (const item of fixture.agent.exec.run(
+      { ...body, ...more },
+      new AbortController().signal,
+    ))
+      items.push(item)
+    return items
+  }
+  const run = (more = {}) => fixture.time.runUntilSettled(itemsOf(more), 60_000)
+  t.same((await run()).at(-1), { kind: 'exit', code: 0 })
+  await t.rejects(run({ hash: 'other' }), /still runs with an earlier file/)
+  t.same(started, ['detached'])
+})

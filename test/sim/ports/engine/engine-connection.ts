@@ -71,6 +71,7 @@ export function connectEngine({ engine, untilRunning, onStop }: ConnectionOption
     diskSpace: () => call(engine.diskSpace()),
     attach: () => call(engine.attach()),
     exec: () => call(engine.exec()),
+    execDetached: () => call(engine.execDetached()),
     logs: (id, options, signal) => stream(engine.logs(id, options, signal)),
     watchLogs: (id, listener, signal) =>
       call(engine.watchLogs(id, () => void untilRunning().then(listener), signal)),

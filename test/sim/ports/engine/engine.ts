@@ -577,6 +577,10 @@ export class SimulatedEngine implements Containers {
     return Promise.reject(new JangadaError('JGD_BAD_REQUEST', 'no command runs in a simulation'))
   }
 
+  execDetached(): Promise<never> {
+    return this.exec()
+  }
+
   attach(): Promise<never> {
     return this.exec()
   }
