@@ -33,6 +33,8 @@ import { type ConflictAdvice, decideSpread, groupsOf, spreadAdvice } from './spr
 import { placeholders, unitFileOf } from './unit-file.ts'
 import { Field, Report } from './values.ts'
 
+export const serviceNamePattern = /^[a-zA-Z0-9][\w.-]{0,127}$/
+
 /** The default of `stop_grace_period`. */
 const stopTimeoutSeconds = 10
 
@@ -157,7 +159,7 @@ function readService(shared: ProjectContext, name: string): ServicePlan {
     reservedCpus: undefined,
   }
   const context = { ...shared, service, plan }
-  if (!/^[a-zA-Z0-9][\w.-]{0,127}$/.test(name))
+  if (!serviceNamePattern.test(name))
     service.error('the name of a service has only letters, digits, "_", "." and "-"')
   addFlag(context, service, 'name', containerNameOf(project.name, name, taskSlotPlaceholder))
   // Proxies and dashboards read these two labels.

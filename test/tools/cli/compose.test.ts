@@ -465,6 +465,97 @@ t.test('"run -e NAME" copies the variable from the shell', async (t) => {
   t.same(file.match(/(?<=--env )\S+/g), ['FROM_SHELL=yes', 'A=1'])
 })
 
+t.test('"run -d" leaves its container running, unless the start fails', async (t) => {
+  const { node, write, compose, jangada, commands } = await setUpShop(t, (name) =>
+    name.includes('-db-') ? 'fails' : 'waits',
+  )
+  node.store.put(machine(ids.n1, 'n1', { featureLevel: binaryFeatureLevel }))
+  write(web, db)
+  const { code, out } = await compose('run -d web sleep 9')
+  t.match({ code, out }, { code: 0, out: /^shop-web-run-\w+@1\.service\n$/ })
+  t.same(commands, [{ isDetached: true }])
+  t.match((await jangada(`cat ${out.trim()}`)).out, 'WaitForAttach=true', 'it cannot run twice')
+  t.match(await compose('run -d db'), { code: 1, out: /^$/ })
+  t.notMatch((await jangada('unit-files')).out, 'db-run')
+  t.match((await compose('run -d --rm web')).err, /warning: --rm has no effect/)
+})
+
+t.test('"run --name" never takes or removes the unit of someone else', async (t) => {
+  const { node, write, compose, jangada } = await setUpShop(t, () => 'waits')
+  node.store.put(machine(ids.n1, 'n1', { featureLevel: binaryFeatureLevel }))
+  write(web, 'db: {image: "db:1", profiles: [other]}')
+  t.match(await compose('run --name db web'), { code: 2, err: /db is the name of a service/ })
+  t.match(await compose('run --name a@b web'), { code: 2, err: /only letters/ })
+  t.has(await compose('run --name debug web'), { code: 0 })
+  t.has(await compose('run -d --name debug web'), { code: 0, out: 'shop-debug@1.service\n' })
+  t.match(await compose('run --name debug web'), { code: 1, err: /exists[^]*jangada destroy/ })
+
+  let other: Promise<unknown> | undefined
+  const racing = await compose('run --name race web', {
+    wallMs: () => 1,
+    openNode: (target) => ({
+      request: async (request) => {
+        if (request.method === 'PUT') await (other ??= compose('run -d --name race web'))
+        return openHttpClient(target).request(request)
+      },
+    }),
+  })
+  t.has(racing, { code: 1 })
+  t.match((await jangada('unit-files')).out, /shop-debug@1[^]*shop-race@1/)
+})
+
+t.test('"run -v" mounts more paths and volumes, only into its own container', async (t) => {
+  let file = ''
+  const { node, write, compose, jangada, directory } = await setUpShop(
+    t,
+    (name) => (name.includes('-run-') ? 'waits' : 'runs'),
+    {
+      blobs: { ...memoryBlobs(), exists: async () => true },
+      async *unitExec({ unit }) {
+        file = (await jangada(`cat ${unit}`)).out
+        yield { kind: 'exit', code: 0 }
+      },
+    },
+  )
+  writeFileSync(path.join(directory, 'seed.sql'), 'select 1')
+  write(
+    'web: {image: "web:1", scale: 2, depends_on: [db], volumes: ["old:/a"]}',
+    'db: {image: "db:1", volumes: ["data:/d"]}\nvolumes: {data: {}, old: {}}',
+  )
+  const flags = '-v data:/a --volume other:/b:ro -v /c -v /srv:/d -v ./seed.sql:/e:ro'
+  t.match(await compose(`run ${flags} web ls -v`), {
+    code: 0,
+    err: /\/srv is a path of the machine/,
+  })
+  t.same(file.match(/(?<=--volume )\S+/g), ['shop_data:/a', '/c', '/srv:/d', 'other:/b:ro'])
+  t.match(file, /type=blob,source=\w+,target=\/e,readonly[^]*web:1 ls -v/)
+  t.notMatch((await compose('up db')).err, 'replaced', 'the dependency has its usual file')
+
+  for (const source of ['./out', directory])
+    t.match(await compose(`run -v ${source}:/out web`), { code: 1, err: /add :ro/ })
+  t.match(await compose('run -v a::b web'), { code: 1, err: /--volume: .*expected SOURCE:TARGET/ })
+
+  const { text: bearer } = await createToken(node.context, node.init.files.caCertificatePem, {
+    scope: 'deploy',
+    roleCeiling: 'worker',
+    uses: 1,
+    lifetimeMs: 60_000,
+  })
+  for (const [source, status] of [
+    ['/etc', 403],
+    ['data', 201],
+  ] as const) {
+    await compose(`run --no-deps -v ${source}:/a web`)
+    const response = await node.ask(
+      'PUT',
+      '/v1/units/a@1.service',
+      { file },
+      { listener: 'tls', bearer },
+    )
+    t.equal(response.status, status, `a token without privileges mounts ${source}`)
+  }
+})
+
 t.test('"run" attaches again if its node restarts during the start', async (t) => {
   let attempts = 0
   const { write, compose, jangada } = await setUpShop(t, () => 'waits', {
@@ -737,11 +828,9 @@ t.test('commands and options that only Docker Compose has say what to do instead
   const { write, compose } = await setUpShop(t)
   write(web)
   for (const [line, message] of [
-    ['run -v ./a:/a web true', /does not support -v[^]*next: set this in the file/],
-    ['run --volume ./a:/a web true', /does not support -v/],
-    ['run -Td web true', /does not support -d[^]*compose job/],
-    ['run --name=x web true', /does not support --name/],
-    ['run --label a=b web true', /does not support --label/],
+    ['run -Tq web true', /does not support -q[^]*redirect the output/],
+    ['run --cap-add=x web true', /does not support --cap-add/],
+    ['run --label a=b web true', /does not support --label[^]*next: set this in the file/],
     ['exec --interactive=false web true', /dev.null/],
     ['up --no-start', /does not support --no-start/],
     ['--parallel 2 up', /"compose" does not support --parallel/],

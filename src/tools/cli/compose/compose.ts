@@ -41,7 +41,7 @@ export const compose: CommandModule = {
 
 /** The options of `compose`, `compose exec` and `compose run` that are followed by a value. */
 const takesValue =
-  /^(?:-[fpeuwv]|--(?:file|project-name|project-directory|env-file|profile|context|endpoint|token-file|cert-file|index|machine|env|user|workdir|entrypoint|publish|pull|upload|volume|ansi|progress))$/
+  /^(?:-[fpeuwv]|--(?:file|project-name|project-directory|env-file|profile|context|endpoint|token-file|cert-file|index|machine|name|env|user|workdir|entrypoint|publish|pull|upload|volume|ansi|progress))$/
 
 /** The index of the first word from `from` on that is neither an option nor its value. */
 function nextWord(argv: readonly string[], from: number): number {

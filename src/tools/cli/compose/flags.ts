@@ -28,8 +28,6 @@ const unsupportedFlags: readonly (readonly [string, string, string])[] = [
   ['config', '--no-consistency --no-env-resolution --no-path-resolution', useConfig],
   ['exec', '--privileged', 'use --user root, or set "privileged: true" in the file'],
   ['exec run', '--interactive=false -i=false', 'redirect the input: < /dev/null'],
-  ['run', '-d --detach --name', 'use: jangada compose job SERVICE --detach --name NAME -- COMMAND'],
-  ['run', '-v', `${useService}. To get files out, write them to standard output`],
   ['run', '--cap-add --cap-drop -l --label --env-from-file --use-aliases', useService],
   ['run', '--remove-orphans', 'use: jangada compose up --remove-orphans'],
   ['run', '-q --quiet', 'redirect the output: > /dev/null'],

@@ -2,10 +2,15 @@
  * `compose run`. Its one-off container runs as a unit of the project, but is not part of any revision (deployed
  * version) of the project.
  */
-import { oneOffName, oneOffOf } from '../../../core/compose/one-off.ts'
+import type { InferredOptionTypes } from 'yargs'
+import { assertPresent } from '../../../base/assert.ts'
+import { withExtraMounts } from '../../../core/compose/extra-mounts.ts'
+import { oneOffName, oneOffOf, type OneOffOptions } from '../../../core/compose/one-off.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { splitWords } from '../../../core/compose/process.ts'
 import type { Flag, ProjectPlan, ServicePlan } from '../../../core/compose/plan.ts'
+import { serviceNamePattern } from '../../../core/compose/project.ts'
+import { Report } from '../../../core/compose/values.ts'
 import type { Lookup } from '../../../core/compose/variables.ts'
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand, type GlobalArguments, usageError, wordsAfterDashes } from '../command.ts'
@@ -16,10 +21,10 @@ import { pollMs } from '../unit-changes/options.ts'
 import { runInContainer } from '../units/exec.ts'
 import { hasEnded } from '../units/unit-row.ts'
 import { dependencyChecker } from './dependency-check.ts'
-import { refuseUnsupportedFlag, terminalOptions } from './flags.ts'
+import { terminalOptions } from './flags.ts'
 import { pullOptions } from './image-options.ts'
 import { type PrepareOptions, prepareServices } from './prepare.ts'
-import { deploy, withProjectOptions } from './project.ts'
+import { deploy, type ProjectArguments, requireValid, withProjectOptions } from './project.ts'
 import { statusText } from './ps.ts'
 import { planForCluster, uploadOptions } from './up.ts'
 import { unplacedMsMax } from './wait.ts'
@@ -55,6 +60,43 @@ export const depsOption = {
   },
 } as const
 
+const runOptions = {
+  detach: {
+    alias: 'd',
+    type: 'boolean',
+    describe: 'Start the command in the background, and print the name of its unit',
+  },
+  name: text('Name the unit PROJECT-NAME@1.service'),
+  env: {
+    alias: 'e',
+    ...repeatableText('NAME=VALUE: set a variable; NAME alone: copy it from this shell'),
+  },
+  user: { alias: 'u', ...text('User of the container') },
+  workdir: { alias: 'w', ...text('Working directory in the container') },
+  v: repeatableText(
+    '[SOURCE:]TARGET[:ro]: mount a volume or a path too; also --volume SOURCE:TARGET',
+  ),
+  rm: {
+    type: 'boolean',
+    describe: 'Has no effect: the container is removed, unless --detach is given',
+  },
+  entrypoint: text("Run this in place of the service's entrypoint and command"),
+  ...depsOption,
+  publish: repeatableText("[HOST:]CONTAINER: publish a port on the container's machine; also -p"),
+  'service-ports': {
+    alias: 'P',
+    type: 'boolean',
+    describe: "Publish the service's ports there",
+  },
+  ...terminalOptions,
+  ...pullOptions,
+  ...uploadOptions,
+} as const
+
+type RunArguments = ProjectArguments &
+  InferredOptionTypes<typeof runOptions> & { readonly service: string }
+type Planned = Awaited<ReturnType<typeof planForCluster>>
+
 export const run = defineCommand({
   command: 'run <service>',
   describe: 'Run a command once, in a new container of a service',
@@ -67,79 +109,139 @@ export const run = defineCommand({
         demandOption: true,
         describe: 'Name of the service',
       })
-      .options({
-        env: {
-          alias: 'e',
-          ...repeatableText('NAME=VALUE: set a variable; NAME alone: copy it from this shell'),
-        },
-        user: { alias: 'u', ...text('User of the container') },
-        workdir: { alias: 'w', ...text('Working directory in the container') },
-        rm: { type: 'boolean', describe: 'Has no effect: the container is always removed' },
-        entrypoint: text("Run this in place of the service's entrypoint and command"),
-        ...depsOption,
-        publish: repeatableText(
-          "[HOST:]CONTAINER: publish a port on the container's machine; also -p",
-        ),
-        'service-ports': {
-          alias: 'P',
-          type: 'boolean',
-          describe: "Publish the service's ports there",
-        },
-        ...terminalOptions,
-        ...pullOptions,
-        ...uploadOptions,
-      })
+      .options(runOptions)
       .example([
         ['$0 compose run web ./manage.py migrate', ''],
         ['$0 compose run --no-deps web sh', 'A shell'],
         ['$0 compose run -T db psql -h db < dump.sql', ''],
       ]),
   handler: async (args) => {
+    const { environment, deps, detach = false } = args
     // Jangada's own `--volume` takes only a path. A value with a colon is meant as Docker's `-v SOURCE:TARGET`.
-    if (args.volume?.some((each) => each.includes(':'))) refuseUnsupportedFlag('run', '-v')
-    const { plan, loaded, current, prepare } = await planForCluster(args, [args.service])
-    const { node } = prepare
-    const { environment, deps } = args
-    const entrypoint = args.entrypoint === undefined ? undefined : entrypointWords(args.entrypoint)
-    if (deps) await startDependencies(plan, args.service, current.number, prepare)
-    const settings = { ...args, env: args.env?.flatMap((each) => withValue(each, loaded.lookup)) }
-    const flags = (['env', 'user', 'workdir', 'publish'] as const).flatMap((name) =>
-      [settings[name] ?? []].flat().map((value) => ({ name, value })),
+    const { mounts = [], paths } = Object.groupBy(args.volume ?? [], (each) =>
+      each.includes(':') ? 'mounts' : 'paths',
     )
-    const name = oneOffName(args.service, environment.wallMs())
+    const planned = await planForCluster({ ...args, volume: paths }, [args.service])
+    const { plan, current, prepare } = planned
     const hasTerminal =
       environment.terminal.isInputTty &&
       environment.isOutputTty &&
       !args.json &&
+      !detach &&
       !args.T &&
       args.tty !== false
-    const command = wordsAfterDashes(args)
-    const options = { name, command, hasTerminal, entrypoint, skipsDependencies: !deps }
-    const services = plan.services.flatMap((each) => {
-      if (each.name !== args.service) return []
-      const ports = args['service-ports'] ? portFlagsOf(each) : []
-      return oneOffOf(plan.name, each, { ...options, flags: [...ports, ...flags] })
+    const service = serviceWithMounts(args, planned, [...(args.v ?? []), ...mounts])
+    const oneOff = planOneOff(args, planned, service, {
+      command: wordsAfterDashes(args),
+      hasTerminal,
     })
-    const [prepared] = await prepareServices(plan, prepare, services)
-    const unit = `${plan.name}-${name}@1.service`
+    const unit = `${plan.name}-${oneOff.name}@1.service`
+    if (args.name !== undefined) await requireFreeName(args.name, unit, planned)
+    if (detach && args.rm)
+      environment.stderr(
+        'warning: --rm has no effect with --detach. The container stays when it has exited\n',
+      )
+    if (deps) await startDependencies(plan, args.service, current.number, prepare)
+    const [{ file } = { file: '' }] = await prepareServices(plan, prepare, [oneOff])
     environment.whenOutputCloses('interrupt')
+    let code: number | undefined
     try {
-      await node.submitUnit(unit, { file: prepared?.file, desired: 'launched' })
-      args.setExitCode(await runAttached(args, node, { project: plan.name, unit, hasTerminal }))
+      await prepare.node.submitUnit(unit, { file, desired: 'launched' })
+      code = await runAttached(args, prepare.node, {
+        project: plan.name,
+        unit,
+        hasTerminal,
+        isDetached: detach,
+      })
+      args.setExitCode(code)
     } finally {
-      // Ctrl-C aborts the command's signal, but must not leave the container running. So this request gets its own
-      // signal.
-      const { signal } = new AbortController()
-      await openNode({ ...args, environment: { ...environment, signal } })
-        .destroyUnit(unit)
-        .catch((error: unknown) => {
-          // If the cluster refused the unit, there is nothing to destroy. Ignore JGD_UNIT_UNKNOWN, so that it does not
-          // hide the refusal.
-          if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN')) throw error
-        })
+      if (!detach || code !== 0) await destroyOwnUnit(args, unit, file)
     }
+    if (!detach || code !== 0 || args.json) return
+    environment.printLines([unit])
+    environment.stderr(`next: jangada logs ${unit}; to remove it: jangada destroy ${unit}\n`)
   },
 })
+
+/** Throws JGD_COMPOSE_INVALID. */
+function serviceWithMounts(
+  args: RunArguments,
+  { plan, planOptions, loaded }: Planned,
+  mounts: readonly string[],
+): ServicePlan {
+  const service = assertPresent(
+    plan.services.find(({ name }) => name === args.service),
+    'the chosen service',
+  )
+  if (mounts.length === 0) return service
+  const report = new Report()
+  const options = { ...planOptions, spread: plan.isSpread }
+  const mounted = withExtraMounts(loaded, service, mounts, options, report)
+  requireValid(args.environment, report)
+  return mounted
+}
+
+function planOneOff(
+  args: RunArguments,
+  { plan, loaded }: Planned,
+  service: ServicePlan,
+  options: Pick<OneOffOptions, 'command' | 'hasTerminal'>,
+): ServicePlan {
+  const uniqueName = oneOffName(service.name, args.environment.wallMs())
+  const settings = {
+    ...args,
+    env: args.env?.flatMap((each) => withValue(each, loaded.lookup)),
+    // The label makes the file unique, so that the node refuses a second command with the same `--name`.
+    label: `com.docker.compose.slug=${uniqueName}`,
+  }
+  const flags = (['env', 'user', 'workdir', 'publish', 'label'] as const).flatMap((name) =>
+    [settings[name] ?? []].flat().map((value) => ({ name, value })),
+  )
+  return oneOffOf(plan.name, service, {
+    ...options,
+    name: args.name ?? uniqueName,
+    entrypoint: args.entrypoint === undefined ? undefined : entrypointWords(args.entrypoint),
+    skipsDependencies: !args.deps,
+    flags: [...(args['service-ports'] ? portFlagsOf(service) : []), ...flags],
+  })
+}
+
+function ignoreUnknownUnit(error: unknown): undefined {
+  if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN')) throw error
+}
+
+/** Rejects with JGD_USAGE and JGD_UNIT_EXISTS. */
+async function requireFreeName(
+  name: string,
+  unit: string,
+  { loaded, current, prepare }: Planned,
+): Promise<void> {
+  if (!serviceNamePattern.test(name))
+    throw usageError(`--name ${name}: a name has only letters, digits, "_", "." and "-"`)
+  const written = loaded.root.entries.get('services')
+  const isInFile = written?.kind === 'mapping' && written.entries.has(name)
+  if (isInFile || current.services.some((each) => each.name === name))
+    throw usageError(`--name: ${name} is the name of a service`, 'choose another name')
+  if ((await prepare.node.getUnit(unit).catch(ignoreUnknownUnit)) === undefined) return
+  throw new JangadaError('JGD_UNIT_EXISTS', `${unit} exists already`, {
+    hint: `choose another --name, or remove the unit: jangada destroy ${unit}`,
+  })
+}
+
+async function destroyOwnUnit(args: RunArguments, unit: string, file: string): Promise<void> {
+  // Ctrl-C aborts the command's signal, but must not leave the container running. So these requests get their own
+  // signal.
+  const { signal } = new AbortController()
+  const node = openNode({ ...args, environment: { ...args.environment, signal } })
+  try {
+    // Another command may have taken the same `--name`.
+    if (args.name === undefined || (await node.getUnit(unit)).file === file)
+      await node.destroyUnit(unit)
+  } catch (error) {
+    // If the cluster refused the unit, there is nothing to destroy. This error must not hide the refusal.
+    ignoreUnknownUnit(error)
+  }
+}
 
 /**
  * Creates the dependencies that the project lacks, and starts those that are stopped. Existing services are not
@@ -160,15 +262,19 @@ export async function startDependencies(
   await deploy(node, plan.name, { services, start: needed.map(({ name }) => name), basedOn })
 }
 
+interface OneOffRun {
+  readonly project: string
+  readonly unit: string
+  readonly hasTerminal: boolean
+  /** The attachment only starts the container. The result is then 0 once the container has started. */
+  readonly isDetached: boolean
+}
+
 /** Attaches to the unit's container when it is ready to start, and resolves with its exit code. */
 async function runAttached(
   args: GlobalArguments,
   node: Pick<NodeClient, 'getUnit' | 'listProjects'>,
-  {
-    project,
-    unit,
-    hasTerminal,
-  }: { readonly project: string; readonly unit: string; readonly hasTerminal: boolean },
+  { project, unit, hasTerminal, isDetached }: OneOffRun,
 ): Promise<number> {
   const until = stateWaiter(args, node, unit, dependencyChecker(args.environment, node, project))
   const attempt = { hasStarted: false }
@@ -177,8 +283,19 @@ async function runAttached(
    * The unit's state before the last attempt to attach that got no response. That attempt may have started the command.
    */
   let stateBeforeUnansweredAttach: UnitRow | undefined
+  const runsDetached = ({ active }: UnitRow): boolean => isDetached && active === 'active'
+  const request = {
+    unit,
+    command: undefined,
+    hasTerminal,
+    onStart,
+    ...(isDetached && { settings: { isDetached } }),
+  }
   for (;;) {
-    const row = await until((each) => each.sub === 'waiting-for-client' || hasFinished(each))
+    const row = await until(
+      (each) => each.sub === 'waiting-for-client' || hasFinished(each) || runsDetached(each),
+    )
+    if (runsDetached(row)) return 0
     if (hasFinished(row)) return reportDetachedExit(args, row)
     if (
       stateBeforeUnansweredAttach &&
@@ -187,8 +304,7 @@ async function runAttached(
     )
       throw interruptedError(stateBeforeUnansweredAttach)
     try {
-      const machine = row.machine ?? undefined
-      return await runInContainer(args, { unit, machine, command: undefined, hasTerminal, onStart })
+      return await runInContainer(args, { ...request, machine: row.machine ?? undefined })
     } catch (error) {
       if (!isJangadaError(error, 'JGD_CONFLICT') && !isJangadaError(error, 'JGD_UNREACHABLE'))
         throw error
@@ -196,6 +312,7 @@ async function runAttached(
       // An interactive session cannot be reattached, so fail and let the caller remove the container.
       if (attempt.hasStarted && hasTerminal) throw error
     }
+    if (attempt.hasStarted && isDetached) return 0
     if (attempt.hasStarted) {
       // The command may be a long migration, which must not be stopped only because its output is lost.
       args.environment.stderr('warning: the connection broke. Waiting for the end of the command\n')

@@ -290,7 +290,11 @@ function servicesToDeploy(
 /** The services of the current revision that this deployment leaves as they are. Throws JGD_USAGE. */
 function keptServices(
   args: ProjectArguments & { readonly 'remove-orphans': boolean | undefined },
-  { plan, loaded, current }: Omit<Awaited<ReturnType<typeof planForCluster>>, 'prepare'>,
+  {
+    plan,
+    loaded,
+    current,
+  }: Omit<Awaited<ReturnType<typeof planForCluster>>, 'prepare' | 'planOptions'>,
   drafts: RevisionResponse['services'],
 ): RevisionResponse['services'] {
   const declared = loaded.root.entries.get('services')
@@ -342,11 +346,8 @@ export async function planForCluster(
     name === loaded.name ? [] : networks,
   )
   const wasSpread = current.services[0] && isSpreadFile(current.services[0].file)
-  const plan = planProject(
-    loaded,
-    { ...options, otherNetworks, services, spread: args.spread ?? wasSpread },
-    report,
-  )
+  const planOptions = { ...options, otherNetworks, services, spread: args.spread ?? wasSpread }
+  const plan = planProject(loaded, planOptions, report)
   requireValid(environment, report)
   const prepare: PrepareOptions = {
     node,
@@ -357,7 +358,7 @@ export async function planForCluster(
     mayBuild: args.build !== false,
     progress: (line) => (json ? undefined : environment.stderr(`${line}\n`)),
   }
-  return { plan, loaded, current, prepare }
+  return { plan, planOptions, loaded, current, prepare }
 }
 
 /** The part of a deployment that requests an automatic rollback, for the services with `failure_action: rollback`. */
