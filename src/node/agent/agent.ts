@@ -706,7 +706,8 @@ export class Agent {
       )
       hasChanged = this.#reports.set(state, nowMs, stateHoldMs(spec, state)) || hasChanged
       if (state.health === 'unhealthy' && !isJobInstance) unhealthyCount += 1
-      const events = this.#unitEvents.stateChanged(reportedStates.get(unit), state, history, nowMs)
+      const [before, isOneOff] = [reportedStates.get(unit), spec?.waitsForAttach]
+      const events = this.#unitEvents.stateChanged(before, state, history, nowMs, isOneOff)
       if (events.length > 0 && !this.isJobInstance(state))
         for (const event of events) void this.#writeEvent(event)
       if (state.containerId !== reportedStates.get(unit)?.containerId)

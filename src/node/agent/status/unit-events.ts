@@ -4,7 +4,11 @@
  */
 import type { UnitName } from '../../../base/ids.ts'
 import { listNames } from '../../../base/text/text.ts'
-import { outOfMemoryText, isFailedPull } from '../../../core/reconcile/restart.ts'
+import {
+  describeRunResult,
+  outOfMemoryText,
+  isFailedPull,
+} from '../../../core/reconcile/restart.ts'
 import type { UnitHistory } from '../../../core/reconcile/types.ts'
 import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
@@ -43,13 +47,18 @@ export class UnitEvents {
     state: UnitStateRecord,
     history: UnitHistory | undefined,
     nowMs: number,
+    isOneOff = false,
   ): readonly UnitEvent[] {
     const lastResult = history?.lastRun?.result
     const ranOutOfMemory = lastResult?.kind === 'exited' && lastResult.outOfMemory !== undefined
     return [
-      ...this.#healthChanged(before, state, nowMs),
-      ...this.#imageFailed(state, history, nowMs),
-      ...this.#failed(before, state, nowMs),
+      ...(isOneOff
+        ? this.#oneOffFailed(before, state, history, nowMs)
+        : [
+            ...this.#healthChanged(before, state, nowMs),
+            ...this.#imageFailed(state, history, nowMs),
+            ...this.#failed(before, state, nowMs),
+          ]),
       ...(ranOutOfMemory
         ? this.outOfMemory(state, lastResult.containerId, lastResult.outOfMemory?.limitBytes, nowMs)
         : []),
@@ -169,6 +178,19 @@ export class UnitEvents {
     const message = `${unit} failed on ${this.#machineName} and does not start again. For the reason, run "jangada status ${unit}"`
     const event = { kind: 'unit.failed', severity: 'warning', message, unit, machine } as const
     return this.#unlessRecent(event, nowMs)
+  }
+
+  /** `compose run` usually destroys its unit at once, so the event cannot refer to the unit's status. */
+  #oneOffFailed(
+    before: UnitStateRecord | undefined,
+    state: UnitStateRecord,
+    history: UnitHistory | undefined,
+    nowMs: number,
+  ): readonly UnitEvent[] {
+    const result = history?.lastRun?.result
+    const cause = result?.kind === 'exited' ? `: ${describeRunResult(result)}` : ''
+    const message = `the command of ${state.unit} failed on ${this.#machineName}${cause}`
+    return this.#failed(before, state, nowMs).map((event) => ({ ...event, message }))
   }
 
   #healthChanged(

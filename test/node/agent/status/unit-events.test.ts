@@ -118,6 +118,27 @@ t.test('the anonymous volume of a "compose run" container is not reported', asyn
   t.same(await kindsOf(fixture), [])
 })
 
+t.test('the event of a failed "compose run" has the exit code, as its unit is gone', async (t) => {
+  const fixture = new AgentFixture()
+  const unit = 'db-run.service'
+  fixture.place(unit, [run, 'Restart=no', '[X-Fleet]', 'WaitForAttach=true'])
+  fixture.engine.attach = () => Promise.resolve({} as never)
+  fixture.agent.start()
+  await fixture.time.runFor(5000)
+  const body = { unit, session: '0'.repeat(32), isDetached: true }
+  const client = fixture.agent.exec.run(body, new AbortController().signal)
+  await fixture.time.runUntilSettled(client.next(), 60_000)
+  await client.return(undefined)
+  await fixture.untilState(unit, 'active/running')
+  fixture.engine.killContainer(fixture.state(unit)?.containerId ?? '')
+  await fixture.untilState(unit, 'failed/failed')
+  await fixture.time.runFor(1000)
+  const events = (await fixture.events()).filter(({ kind }) => kind.startsWith('unit.'))
+  t.match(events, [
+    { kind: 'unit.failed', message: /^the command of db-run.*: ended by signal 9$/ },
+  ])
+})
+
 t.test('a unit that failed permanently is reported once', async (t) => {
   const { fixture, id } = await startUnit(['Restart=no'])
   fixture.engine.killContainer(id)
