@@ -5,6 +5,7 @@ import t, { type Test } from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { machineId } from '../../../src/base/ids.ts'
+import { blobImageName } from '../../../src/base/units/blobs.ts'
 import { oneOffDescription } from '../../../src/core/compose/unit-file.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import { jobs, members } from '../../../src/core/records/keyspace.ts'
@@ -975,6 +976,55 @@ t.test('"ps" filters by status, and prints services or the JSON of Docker Compos
     ],
   )
 })
+
+t.test('"ps" shows a built image by its name, and says "waiting" once', async (t) => {
+  const built = 'a'.repeat(64)
+  const { node, write, compose } = await setUpShop(t, undefined, {
+    blobs: { ...memoryBlobs(), exists: async () => true, replicate: async () => 2 },
+    builds: { run: async () => built },
+  })
+  const build = 'build: {dockerfile_inline: "FROM x"}'
+  write(`api: {image: "api:7", ${build}}`, `app: {${build}}`, db)
+  await compose('up')
+  for (const name of ['api', 'app']) {
+    const image = blobImageName(`shop-${name}`, built)
+    node.store.put(putUnitState(node, `shop-${name}@1.service`, ids.n1, { image }))
+  }
+  const { out } = await compose('ps --format json api app')
+  t.same(out.match(/(?<="Image":")[^"]*/g), ['api:7', 'shop-app'])
+  t.notMatch((await compose('ps --full')).out, 'jangada.invalid')
+
+  const waiting = {
+    active: 'activating',
+    sub: 'waiting',
+    message: 'waits until a is healthy',
+  } as const
+  node.store.put(putUnitState(node, 'shop-db@1.service', ids.n1, waiting))
+  t.match((await compose('ps db')).out, / waiting until a is healthy\n/)
+})
+
+t.test(
+  '"up" reports a crash loop even if it sees the container only while it starts',
+  async (t) => {
+    const { node, write, compose } = await setUpShop(t, () => 'waits')
+    write(db)
+    const unit = 'shop-db@1.service'
+    let restarts = 0
+    const { code, err } = await compose('up', {
+      sleep: async () => {
+        const { hash } = (await node.ask('GET', `/v1/units/${unit}`)).value
+        const state = { active: 'activating', sub: 'start', hash, restarts: restarts++ } as const
+        node.store.put(putUnitState(node, unit, ids.n1, state))
+      },
+      monotonicMs: () => restarts * 250,
+    })
+    t.equal(code, 1)
+    t.match(
+      err,
+      /db-1: starting\ndb-1: restarting: .*\ndb-1 has failed: restarting: .*logs --previous/,
+    )
+  },
+)
 
 t.test('"config" lists images, volumes, networks and profiles', async (t) => {
   const { directory, compose } = await setUpShop(t)

@@ -1,3 +1,4 @@
+import { blobOfImage, readableImageName } from '../../../base/units/blobs.ts'
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type { ProjectRow, ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
@@ -50,7 +51,7 @@ export const statusText = (row: UnitRow): string => {
     row.message !== '' &&
     !['completed', 'waiting for a machine'].includes(state) &&
     !/not reported|not confirmed/.test(row.message)
-  return showsMessage ? `${state}: ${row.message}` : state
+  return showsMessage ? `${state}: ${row.message}`.replace(/^waiting: waits /, 'waiting ') : state
 }
 
 /** The exit code of a container that has ended, or 1 if it has failed without one. Otherwise undefined. */
@@ -80,19 +81,32 @@ function wantedStates(status: readonly string[] = [], filters: readonly string[]
   throw usageError(`unknown status "${unknown}"`, `use --status with ${dockerStates.join(', ')}`)
 }
 
+/** As in Docker Compose, a built image has the name under `image`, or else `PROJECT-SERVICE`. */
+function imageText(
+  services: readonly ServiceRecord[],
+  { service, image = '' }: ProjectRow['units'][number],
+): string {
+  if (blobOfImage(image) === undefined) return image
+  return services.find(({ name }) => name === service)?.builtImageName ?? readableImageName(image)
+}
+
 /** A line of `ps --format json`, with Docker Compose's field names. */
-const dockerJsonOf = (project: string, row: ProjectRow['units'][number], ports: string): string =>
+const dockerJsonOf = (
+  project: string,
+  row: ProjectRow['units'][number],
+  services: readonly ServiceRecord[],
+): string =>
   JSON.stringify({
     ID: row.containerId ?? '',
     Name: `${project}-${containerName(project, row.name)}`,
-    Image: row.image ?? '',
+    Image: imageText(services, row),
     Project: project,
     Service: row.service,
     State: dockerStateOf(row),
     Status: statusText(row),
     Health: row.health ?? '',
     ExitCode: exitCodeOf(row) ?? 0,
-    Ports: ports,
+    Ports: portsText(services, row),
     Machine: row.machineName ?? '',
   })
 
@@ -118,7 +132,7 @@ export function printContainers(
   const columns: readonly Column<ProjectRow['units'][number]>[] = [
     { name: 'name', cell: ({ name }) => containerName(project.name, name) },
     { name: 'unit', isExtra: true, cell: ({ name }) => name },
-    { name: 'image', isExtra: true, cell: ({ image }) => image ?? '' },
+    { name: 'image', isExtra: true, cell: (row) => imageText(services, row) },
     { name: 'service', cell: ({ service }) => service },
     { name: 'machine', cell: ({ machineName }) => machineName ?? '' },
     { name: 'ports', cell: portsOf },
@@ -186,7 +200,7 @@ export const ps = defineCommand({
       environment.printLines([...new Set(listed.map(({ service }) => service))])
     else if (format === 'json')
       environment.printText(
-        listed.map((row) => `${dockerJsonOf(project, row, portsText(services, row))}\n`).join(''),
+        listed.map((row) => `${dockerJsonOf(project, row, services)}\n`).join(''),
       )
     else
       printContainers(

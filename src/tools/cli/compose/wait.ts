@@ -241,7 +241,11 @@ class RolloutWait {
       if (restarting !== undefined) this.#problems.set(unit.name, statusOf(restarting))
       if (seen !== undefined || unit.change !== 'none') this.#print(unit, statuses)
     }
-    if (restarts - (seen?.restarts ?? restarts) >= restartsMax) return 'failed'
+    const restartsInWait = restarts - (seen?.restarts ?? restarts)
+    const restarted = current.find((row) => row.restarts === restarts)
+    if (restartsInWait > 0 && restarted !== undefined)
+      this.#reportMissedExit(unit, statusOf(restarted))
+    if (restartsInWait >= restartsMax) return 'failed'
     const mayEnd = unit.change !== 'replaced' || !this.#mustKeepRunning.has(unit.name)
     const ended = current.find((row) => row.active === 'inactive' && hasEnded(row))
     if (!mayEnd && ended !== undefined) {
@@ -254,6 +258,14 @@ class RolloutWait {
     return current.length > 0 && current.length === rows.length && !outcomes.includes('waiting')
       ? 'ready'
       : 'waiting'
+  }
+
+  /** The first pauses of a crash loop are so short that the polls can miss them all. */
+  #reportMissedExit(unit: DeployedUnit, container: ContainerStatus): void {
+    if (this.#problems.has(unit.name)) return
+    const text = `restarting: its container has exited (jangada logs --previous ${unit.name})`
+    this.#problems.set(unit.name, { ...container, text })
+    this.#print(unit, [{ ...container, text }])
   }
 
   #statusOf(row: UnitRow, namesMachine: boolean): ContainerStatus {
@@ -275,7 +287,8 @@ class RolloutWait {
   #giveUp({ name, service }: DeployedUnit, what: string): WaitResult {
     const unknown = { name: containerName(this.#project, name), text: 'unknown' }
     const last = this.#seen.get(name)?.worst ?? unknown
-    const status = last.text.includes(': ') ? last : (this.#problems.get(name) ?? last)
+    // The colon in `running (health: starting)` introduces no reason.
+    const status = /(?<!health): /.test(last.text) ? last : (this.#problems.get(name) ?? last)
     const reason = status.text.replace(/^failed: /, '')
     this.#args.environment.stderr(`${status.name} ${what}: ${reason}\n`)
     return { code: 1, failed: service }
