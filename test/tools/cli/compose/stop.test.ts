@@ -1,0 +1,202 @@
+/** `compose stop`, `restart` and `down`. */
+import { writeFileSync } from 'node:fs'
+import path from 'node:path'
+import t from 'tap'
+import { JangadaError } from '../../../../src/base/errors.ts'
+import { oneOffDescription } from '../../../../src/core/compose/unit-file.ts'
+import { openHttpClient } from '../../../../src/platform/http/client.ts'
+import type { CliEnvironment } from '../../../../src/tools/cli/environment.ts'
+import { startWithRetries } from '../../../../src/tools/cli/unit-changes/restart-units.ts'
+import { memoryBlobs } from '../../../node/jobs/memory-blobs.ts'
+import { db, setUpShop, web } from './shop.ts'
+
+t.test('"stop" stops the other containers if one was destroyed by hand', async (t) => {
+  const { write, compose, jangada } = await setUpShop(t)
+  write(web, db)
+  await compose('up')
+  await jangada('destroy shop-db@1')
+  t.match(await compose('stop'), { code: 0, err: 'web-1: stopped' })
+})
+
+t.test('"down" does not stop a dependent unit that was replaced by hand', async (t) => {
+  const { node, write, compose, jangada } = await setUpShop(t)
+  write('web: {image: "web:1", depends_on: [db]}', db)
+  await compose('up')
+  const file = (await jangada('cat shop-web@1')).out.replace('web:1', 'web:patched')
+  await node.ask('PUT', '/v1/units/shop-web@1.service', { file, replace: true })
+  t.match(await compose('down'), { code: 0 })
+  t.match((await jangada('unit-files --fields unit,dstate')).out, /shop-web@1\S* +launched/)
+})
+
+t.test(
+  '"stop" leaves the dependencies of a service that another command has started',
+  async (t) => {
+    const { write, compose } = await setUpShop(t)
+    write('web: {image: "web:1", depends_on: [db]}', db)
+    await compose('up')
+    const start = beforeRequest('GET', '/v1/units', () => compose('start'))
+    t.match(await compose('stop', start), { code: 1, err: 'were not stopped: db' })
+    t.match((await compose('ps')).out, /db-1 .*running/)
+  },
+)
+
+t.test('"down" never deletes data', async (t) => {
+  const { write, compose } = await setUpShop(t)
+  write(db)
+  await compose('up')
+  t.match(await compose('down -v'), { code: 2, err: /never deletes data/ })
+  t.match((await compose('ps')).out, /db-1 .*running/)
+})
+
+t.test('"down" removes the container of a killed "run" only with --remove-orphans', async (t) => {
+  const { node, write, compose, jangada } = await setUpShop(t)
+  write(web)
+  await compose('up')
+  const { out: file } = await jangada('cat shop-web@1')
+  const orphan = file.replace(/(?<=Description=).*/, oneOffDescription('shop'))
+  await node.ask('PUT', '/v1/units/shop-orphan.service', { file: orphan })
+  t.match((await compose('down')).err, 'orphan: this container of "compose run" stays')
+  t.match(await compose('down --remove-orphans'), { code: 0, err: 'orphan: removed' })
+  t.notMatch((await jangada('unit-files')).out, 'orphan')
+})
+
+t.test('"down" removes nothing if an error makes the name of the project uncertain', async (t) => {
+  const { write, compose, directory } = await setUpShop(t)
+  write(web)
+  await compose('up')
+  writeFileSync(path.join(directory, 'broken.yaml'), 'name: test\nservices: {')
+  writeFileSync(path.join(directory, 'unset.yaml'), 'name: ${STAGE:?}\nservices: {}')
+  writeFileSync(path.join(directory, 'suffix.yaml'), 'name: shop${SUFFIX}\nservices: {}')
+  for (const [options, err] of [
+    ['-f suffix.yaml', /SUFFIX is not set/],
+    ['-f compose.yaml -f typo.yaml', /typo.yaml: the file does not exist/],
+    ['-f compose.yaml -f .', /this is not a regular file/],
+    ['-f compose.yaml -f broken.yaml', /broken.yaml:2/],
+    ['-f compose.yaml -f unset.yaml', /unset.yaml:1/],
+    ['--env-file typo.env', /typo.env: the file does not exist/],
+  ] as const) {
+    t.match(await compose(`${options} down`), { code: 1, err }, options)
+  }
+  write('web: {image: "${IMAGE:?}"}')
+  writeFileSync(path.join(directory, '.env'), 'PASSWORD=${SECRET:?}')
+  const down = await compose('-f unset.yaml -f compose.yaml down')
+  t.match(
+    down,
+    { code: 0, err: /shop is removed/ },
+    'errors that do not affect the name are ignored',
+  )
+})
+
+t.test('an interrupted restart still pauses between its attempts to start', async (t) => {
+  const pauses: unknown[] = []
+  const sleep: CliEnvironment['sleep'] = async (_, options) => void pauses.push(options)
+  const failing = () => Promise.reject(new JangadaError('JGD_UNREACHABLE', 'the node restarts'))
+  await t.rejects(startWithRetries({ sleep }, { what: 'shop', command: 'start' }, failing), {
+    message: /shop may be stopped/,
+  })
+  t.match(pauses, [{ ignoresInterrupt: true }])
+})
+
+t.test('"restart" starts the services again even if the node is briefly down', async (t) => {
+  const { node, write, compose, jangada } = await setUpShop(t)
+  write(web)
+  await compose('up')
+  const transact = node.store.transact.bind(node.store)
+  let writes = 0
+  node.store.transact = (transaction) =>
+    ++writes === 2
+      ? Promise.reject(new JangadaError('JGD_NO_QUORUM', 'no leader'))
+      : transact(transaction)
+  t.match(await compose('restart'), { code: 0 })
+  t.ok(writes > 2, 'the start was repeated')
+  t.match((await jangada('unit-files --fields dstate')).out, 'launched')
+})
+
+t.test('"restart" stops nothing if the cluster would refuse the start', async (t) => {
+  let hasBlobs = true
+  const replicate = async (): Promise<number> => {
+    if (hasBlobs) return 2
+    throw new JangadaError('JGD_NOT_FOUND', 'no member has the blob')
+  }
+  const { node, write, compose, jangada } = await setUpShop(t, undefined, {
+    blobs: { ...memoryBlobs(), exists: async () => true, replicate },
+  })
+  const desiredStates = async () => (await jangada('unit-files --fields dstate')).out
+  write(web, 'db: {image: "db:1", configs: [a]}', '\nconfigs: {a: {content: text}}')
+  await compose('up')
+  hasBlobs = false
+  t.match(await compose('restart'), { code: 1, err: /no member has the blob/ })
+  t.notMatch(await desiredStates(), 'loaded')
+
+  hasBlobs = true
+  const file = (await jangada('cat shop-db@1')).out.replace('db:1', 'db:patched')
+  await node.ask('PUT', '/v1/units/shop-db@1.service', { file, replace: true })
+  t.match(await compose('restart web'), { code: 1, err: /shop has not deployed its file/ })
+  t.notMatch(await desiredStates(), 'loaded')
+})
+
+/** Runs `other` once, just before the command's first request to `method` and `url` after its stop. */
+function beforeRequest(
+  method: string,
+  url: string,
+  other: () => Promise<unknown>,
+): Partial<CliEnvironment> {
+  let running: Promise<unknown> | undefined
+  let hasStopped = false
+  return {
+    openNode: (target) => ({
+      request: async (request) => {
+        if (hasStopped && request.method === method && request.path === url)
+          await (running ??= other())
+        hasStopped ||= request.path.endsWith('/state')
+        return openHttpClient(target).request(request)
+      },
+    }),
+  }
+}
+
+t.test('"restart" does not undo an "up" that comes between its stop and its start', async (t) => {
+  const { write, compose, jangada } = await setUpShop(t)
+  write(db)
+  await compose('up')
+  write(db.replace('db:1', 'db:2'))
+  const up = beforeRequest('PUT', '/v1/projects/shop', () => compose('up'))
+  t.match(await compose('restart', up), { code: 0, out: /db-1 .*running/ })
+  t.match((await jangada('cat shop-db@1')).out, 'db:2')
+})
+
+t.test(
+  '"restart" does not wait for the stop of a service that another command has started',
+  async (t) => {
+    const { write, compose } = await setUpShop(t)
+    write(db)
+    await compose('up')
+    const start = beforeRequest('GET', '/v1/units', () => compose('start'))
+    const { code, out, err } = await compose('restart', start)
+    t.match({ code, out }, { code: 1, out: /db-1 .*running/ })
+    t.match(err, 'db-1: another command has started it again')
+    t.notMatch(err, 'have not stopped yet')
+  },
+)
+
+t.test('"restart" does not bring back a project that "down" has removed meanwhile', async (t) => {
+  const { write, compose, jangada } = await setUpShop(t)
+  write(db)
+  await compose('up')
+  const down = beforeRequest('PUT', '/v1/projects/shop', () => compose('down'))
+  const { code, err } = await compose('restart', down)
+  t.match({ code, err }, { code: 1, err: /the project shop does not exist/ })
+  t.notMatch(err, 'when the cluster answers again')
+  t.notMatch((await jangada('unit-files')).out, 'shop-db')
+})
+
+t.test('no container gets less time to stop than --timeout asks for', async (t) => {
+  const { write, compose } = await setUpShop(t)
+  write(db)
+  await compose('up')
+  for (const command of ['down', 'stop', 'restart', 'up'])
+    t.match(await compose(`${command} -t 60`), { code: 2, err: 'stop_grace_period: 60s' })
+  t.equal((await compose('ps --services')).out, 'db\n')
+  t.notMatch((await compose('restart -t 10')).err, 'warning')
+  t.match(await compose('down -t 0'), { code: 0, err: /warning: .* db, which is 10 s/ })
+})
