@@ -88,9 +88,10 @@ function consumerOf(
 const isOfUnfinishedUpdate = ({ active }: UnitStateRecord): boolean =>
   active !== 'active' && active !== 'unknown'
 
-/** An exit with 0 pauses an update too. */
-const isFailure = ({ active, sub, health, containerId }: UnitStateRecord): boolean =>
+/** An exit with 0 pauses an update too. A crash loop spends little time in `auto-restart` at first, so restarts count too. */
+const isFailure = ({ active, sub, health, containerId, restarts }: UnitStateRecord): boolean =>
   active === 'failed' ||
   sub === 'auto-restart' ||
+  (sub.startsWith('start') && restarts > 0) ||
   health === 'unhealthy' ||
   (active === 'inactive' && containerId !== '')

@@ -25,6 +25,9 @@ export const containerName = (project: string, unit: string): string =>
     .replace(/\.service$/, '')
     .replace('@', '-')
 
+const isRestarting = ({ sub, restarts }: UnitRow): boolean =>
+  sub === 'auto-restart' || (restarts > 0 && (sub === 'start-pre' || sub === 'start'))
+
 /** The state in Docker Compose's terms, if Compose has a term for it. */
 function stateText(row: UnitRow): string {
   const { active, sub, health, desired, machine } = row
@@ -36,10 +39,10 @@ function stateText(row: UnitRow): string {
   if (desired !== 'launched' && active === 'inactive') return 'stopped'
   if (hasEnded(row)) return 'completed'
   if (machine === null) return 'waiting for a machine'
+  if (isRestarting(row)) return 'restarting'
   const words: Readonly<Record<string, string>> = {
     'start-pre': 'starting',
     start: 'starting',
-    'auto-restart': 'restarting',
     dead: 'starting',
   }
   return words[sub] ?? sub
@@ -69,7 +72,7 @@ function dockerStateOf(row: UnitRow): string {
   const { active, sub, desired } = row
   if (sub === 'lost') return 'dead'
   if (active === 'active' || active === 'deactivating' || runsEarlierVersion(row)) return 'running'
-  if (sub === 'auto-restart') return 'restarting'
+  if (isRestarting(row)) return 'restarting'
   return desired !== 'launched' || exitCodeOf(row) !== undefined ? 'exited' : 'created'
 }
 

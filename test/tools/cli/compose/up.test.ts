@@ -428,10 +428,8 @@ t.test(
       monotonicMs: () => restarts * 250,
     })
     t.equal(code, 1)
-    t.match(
-      err,
-      /db-1: starting\ndb-1: restarting: .*\ndb-1 has failed: restarting: .*logs --previous/,
-    )
+    t.match(err, /db-1: restarting: .*\ndb-1 has failed: restarting: .*logs --previous/)
+    t.match((await compose('ps --status restarting')).out, /db-1 .* restarting\n/)
   },
 )
 
