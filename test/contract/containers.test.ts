@@ -54,6 +54,33 @@ async function linksSocket(t: Test, socketPath: string): Promise<void> {
   await engine.remove(id)
 }
 
+/** The simulated engine runs no commands in containers, so only the real engine gets this test. */
+async function execsDetached(t: Test, socketPath: string): Promise<void> {
+  const engine = dockerContainers({ socketPath, readTimeoutMs })
+  const script = 'until [ -e /dev/shm/result ]; do sleep 0.1; done; cat /dev/shm/result'
+  const id = await engine.create('detached', {
+    Image: 'busybox:jangada',
+    Cmd: ['sh', '-c', script],
+  })
+  await t.rejects(engine.execDetached(id, { command: ['true'] }), 'the container does not run')
+  await engine.start(id)
+  await t.rejects(engine.execDetached(id, { command: ['missing'] }), 'the program is missing')
+  await engine.execDetached(id, { command: ['sleep', '1000'] })
+  const report = 'cat; echo discarded; sleep 1; echo "$A $(id -u) $PWD" > a && mv a result'
+  await engine.execDetached(id, {
+    command: ['sh', '-c', report],
+    variables: ['A=b'],
+    user: '1234',
+    directory: '/dev/shm',
+  })
+  const output = engine.logs(id, { tail: 10, follow: true }, new AbortController().signal)
+  t.same(
+    (await allLines(output)).map(({ text }) => text),
+    ['b 1234 /dev/shm'],
+  )
+  await engine.remove(id)
+}
+
 async function limitsOutput(t: Test, socketPath: string, root: string): Promise<void> {
   const engine = dockerContainers({ socketPath, root, readTimeoutMs })
   const docker = new Docker({ socketPath })
@@ -118,6 +145,9 @@ await t.test('a real Docker engine', async (t) => {
   })
   await t.test('creates a symlink in a container, and reports its ports', (t) =>
     linksSocket(t, socketPath),
+  )
+  await t.test('starts a detached command, without input or output', (t) =>
+    execsDetached(t, socketPath),
   )
   await t.test('limits the output of a container unless logging is configured', (t) =>
     limitsOutput(t, socketPath, root),
