@@ -157,7 +157,8 @@ export const run = defineCommand({
     } finally {
       if (!detach || code !== 0) await destroyOwnUnit(args, unit, file)
     }
-    if (!detach || code !== 0 || args.json) return
+    if (!detach || code !== 0) return
+    if (args.json) return printJson(environment, { unit, code })
     environment.printLines([unit])
     environment.stderr(`next: jangada logs ${unit}; to remove it: jangada destroy ${unit}\n`)
   },
@@ -284,6 +285,8 @@ async function runAttached(
    */
   let stateBeforeUnansweredAttach: UnitRow | undefined
   const runsDetached = ({ active }: UnitRow): boolean => isDetached && active === 'active'
+  // The caller prints the result of a detached start.
+  const json = args.json && !isDetached
   const request = {
     unit,
     command: undefined,
@@ -304,7 +307,10 @@ async function runAttached(
     )
       throw interruptedError(stateBeforeUnansweredAttach)
     try {
-      return await runInContainer(args, { ...request, machine: row.machine ?? undefined })
+      return await runInContainer(
+        { ...args, json },
+        { ...request, machine: row.machine ?? undefined },
+      )
     } catch (error) {
       if (!isJangadaError(error, 'JGD_CONFLICT') && !isJangadaError(error, 'JGD_UNREACHABLE'))
         throw error

@@ -76,6 +76,19 @@ t.test('"run -d" leaves its container running, unless the start fails', async (t
   t.match((await compose('run -d --rm web')).err, /warning: --rm has no effect/)
 })
 
+t.test('"run -d --json" names its unit, even if the response to the start is lost', async (t) => {
+  const { node, write, compose } = await setUpShop(t, () => 'waits', {
+    async *unitExec({ unit }) {
+      const { hash } = (await node.ask('GET', `/v1/units/${unit}`)).value.states[0]
+      node.store.put(putUnitState(node, unit, ids.n1, { active: 'active', sub: 'running', hash }))
+      yield await Promise.reject(new JangadaError('JGD_UNREACHABLE', 'the node restarts'))
+    },
+  })
+  node.store.put(machine(ids.n1, 'n1', { featureLevel: binaryFeatureLevel }))
+  write(db)
+  t.match(await compose('run --json -d --name debug db'), { code: 0, out: 'shop-debug@1.service' })
+})
+
 t.test('"run --name" never takes or removes the unit of someone else', async (t) => {
   const { node, write, compose, jangada } = await setUpShop(t, () => 'waits')
   node.store.put(machine(ids.n1, 'n1', { featureLevel: binaryFeatureLevel }))
