@@ -67,6 +67,22 @@ function chooseInService(
     .map((each) => ({ ...each, isInTurn }))
 }
 
+/**
+ * The instances that have completed since an earlier restart in turn. They must lose `restartsInTurn`. Otherwise the
+ * `restarts` of their service would wait for them forever.
+ */
+export function findCompletedInstances(
+  consumers: readonly SecretConsumer[],
+  restarts: readonly SecretRestart[],
+): readonly string[] {
+  const names = new Set(restarts.map(({ name }) => name))
+  const services = new Set(restarts.map(({ name }) => serviceOf(name)))
+  return consumers
+    .filter(({ restartsInTurn, ended }) => restartsInTurn && ended === 'completed')
+    .map(({ name }) => name)
+    .filter((name) => !names.has(name) && services.has(serviceOf(name)))
+}
+
 /** Whether the update would pause while a serving copy still runs. */
 function survivesWrongValue(service: readonly SecretConsumer[]): boolean {
   const copiesByQueue = Map.groupBy(
@@ -90,9 +106,13 @@ export function restartProgress(consumers: readonly SecretConsumer[]): RestartPr
   const unfinished = new Set(
     consumers.flatMap(({ name, runsOldContainer }) => (runsOldContainer ? serviceOf(name) : [])),
   )
+  const inTurn = new Set(
+    consumers.flatMap(({ name, restartsInTurn }) => (restartsInTurn ? serviceOf(name) : [])),
+  )
+  const takesTurns = ({ name, update, restartsInTurn }: SecretConsumer): boolean =>
+    inTurn.has(serviceOf(name)) ? restartsInTurn : update !== undefined
   const failed = consumers.find(
-    ({ name, hasFailed, update, restartsInTurn }) =>
-      hasFailed && (update !== undefined || restartsInTurn) && unfinished.has(serviceOf(name)),
+    (each) => each.hasFailed && takesTurns(each) && unfinished.has(serviceOf(each.name)),
   )
   if (failed !== undefined) return { kind: 'paused', unit: failed.name }
   return { kind: unfinished.size > 0 ? 'running' : 'over' }

@@ -309,6 +309,28 @@ t.test('a paused restart writes one event, even if the leader changes', async (t
   t.equal(events.length, 1)
 })
 
+t.test('an instance that has finished since the last restart takes no turn', async (t) => {
+  const cluster = await startCluster(3)
+  await setPassword(cluster, 'one')
+  const names = [1, 2, 3].map((n) => `task@${n}.service`)
+  const options = { flags: '--secret password', service: 'Restart=no' }
+  const file = unitFile('UpdateDelay=100ms\nConflicts=task@*', options)
+  for (const name of names) await startUnit(cluster, name, file)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
+  const values = () => cluster.machines.flatMap((each) => mountedSecret(each) ?? []).join()
+  await cluster.runFor(500)
+  await setPassword(cluster, 'two')
+  t.ok(await cluster.runUntil(() => values() === 'two,two,two', 10_000))
+
+  const [first] = containersByService(cluster).get('task@.service') ?? []
+  first?.engine.killContainer(first.id, 0)
+  await cluster.runFor(4000)
+  t.equal((await setPassword(cluster, 'three')).restarting.length, 2)
+  t.ok(await cluster.runUntil(() => values() === 'three,three', 10_000))
+  const { events } = await request<{ events: EventRecord[] }>(cluster, 'GET', '/v1/events')
+  t.notOk(events.some(({ kind }) => kind === 'secret.restart-paused'))
+})
+
 t.test('a new secret keeps the hash of an update that waits for it', async (t) => {
   const cluster = await startCluster(3)
   await startUnit(cluster, unit, unitFile(''))

@@ -23,7 +23,8 @@ export const unitSchema = Type.Object({
   hash: text,
   /**
    * A changed secret has set `hash`, and the file alone would let all copies of the service stop at once. A running
-   * container is therefore replaced only with a permit. The field changes only together with `hash`.
+   * container is therefore replaced only with a permit. The field changes only together with `hash`, unless the unit has
+   * completed.
    */
   restartsInTurn: Type.Optional(Type.Literal(true)),
   desired: Type.Union([Type.Literal('inactive'), Type.Literal('loaded'), Type.Literal('launched')]),

@@ -10,7 +10,11 @@ import { crashes, secrets, units } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { SecretRecord } from '../../../core/records/schemas/trust.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
-import { chooseUnitsToRestart, restartProgress } from '../../../core/rollout/secret-restarts.ts'
+import {
+  chooseUnitsToRestart,
+  findCompletedInstances,
+  restartProgress,
+} from '../../../core/rollout/secret-restarts.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import { parseOptions, unitHash } from '../../../core/units/syntax/options.ts'
 import type { Timer } from '../../../ports/clock.ts'
@@ -98,15 +102,16 @@ async function restartUnits(
   const changes = await decideChanges(context, record.name)
   if (changes === undefined) return false
   for (const batch of batchesOf(changes)) {
-    const names = batch.map(({ next }) => next.name)
+    const names = batch.flatMap(({ found, next }) =>
+      next.hash === found.value.hash ? [] : next.name,
+    )
     const message = `the secret ${record.name} has changed; units to restart: ${names.length}`
     const then = batch.flatMap(({ next }): Operation[] => [
       units.put(next, next.name),
       { kind: 'delete', key: crashes.key(next.name) },
     ])
-    then.push(
-      putEvent(context, { kind: 'secret.restart', severity: 'info', message, units: names }),
-    )
+    const event = { kind: 'secret.restart', severity: 'info', message, units: names } as const
+    if (names.length > 0) then.push(putEvent(context, event))
     const compare = batch.map(({ found }) => unchanged(found.key, found))
     if (!(await store.transact({ compare, then, otherwise: [], term })).succeeded) return false
   }
@@ -129,7 +134,17 @@ async function decideChanges(
   const records = await readClusterWithFiles(context)
   const slices = new TimeSlices(clock)
   const changes: Change[] = []
-  for (const { name, isInTurn } of chooseUnitsToRestart(secretConsumersOf(records, secret))) {
+  const consumers = secretConsumersOf(records, secret)
+  const restarts = chooseUnitsToRestart(consumers)
+  // Write these first. Once other instances wait for a turn, a repetition would restart a completed instance too.
+  for (const name of findCompletedInstances(consumers, restarts)) {
+    const found = await readLocalRecord(store, units, name)
+    if (found === undefined) continue
+    if (found.modRevision > records.revision) return undefined
+    const { restartsInTurn: _restartsInTurn, ...next } = found.value
+    changes.push({ found, next })
+  }
+  for (const { name, isInTurn } of restarts) {
     if (slices.isSliceOver) await slices.yieldToEventLoop()
     const found = await readLocalRecord(store, units, name)
     if (found === undefined) continue
