@@ -5,7 +5,7 @@
 import { isStoppedRequirementMessage } from '../../base/units/waiting-messages.ts'
 import type { UnitName } from '../../base/ids.ts'
 import type { Ownership } from './labels.ts'
-import { isFailedRun, restartDelayMs, steadyRunMs } from './restart.ts'
+import { isFailedRun, restartDelayMs, shouldRestart, steadyRunMs } from './restart.ts'
 import type {
   DesiredUnit,
   ObservedContainer,
@@ -80,7 +80,10 @@ export function updateHistory(
   }
   const restored = view.history ?? restoreHistory(view, desired, bootId, nowMs)
   const carriedOver = withLostExits(
-    resetIfStartedAfterEnd(carryOver(restored, desired), desired),
+    resetIfStartedAfterEnd(
+      withOldContainer(carryOver(restored, desired), restored, desired),
+      desired,
+    ),
     view,
   )
   const known: UnitHistory = {
@@ -151,6 +154,36 @@ function carryOver(history: UnitHistory | undefined, desired: DesiredUnit): Unit
   const { running, restarts, isOutOfMemory } = history
   return { ...emptyHistory, running, restarts, isOutOfMemory }
 }
+
+/**
+ * Keeps `oldContainerId` up to date. A restarted agent does not restore it: the previous process may have sent the stop
+ * signal, and a service that then exits with 0 must still be replaced.
+ */
+function withOldContainer(
+  { oldContainerId: _oldContainerId, ...history }: UnitHistory,
+  previous: UnitHistory | undefined,
+  { hash, fileState }: DesiredUnit,
+): UnitHistory {
+  if (previous === undefined) return history
+  if (fileState.kind === 'ready' && fileState.rules.restartsInTurn !== true) return history
+  const hasNewHash = previous.hash !== hash
+  // The leader gives a new hash to a unit that has ended only in order to start it again.
+  if (hasNewHash && previous.lastRun !== undefined) return history
+  const oldContainerId =
+    (hasNewHash ? previous.running?.containerId : undefined) ?? previous.oldContainerId
+  return oldContainerId === undefined ? history : { ...history, oldContainerId }
+}
+
+/** Whether this exited container is a task that has finished while it waited for its turn. It must not run again. */
+const isFinishedOldContainer = (
+  { id, exitCode }: OwnedContainer,
+  { oldContainerId }: UnitHistory,
+  { fileState }: DesiredUnit,
+): boolean =>
+  id === oldContainerId &&
+  exitCode === 0 &&
+  fileState.kind === 'ready' &&
+  !shouldRestart({ kind: 'exited', containerId: id, exitCode }, fileState.rules)
 
 /**
  * A unit that has ended permanently (`DesiredUnit.ended`) runs again only when a user starts it. Its history
@@ -322,7 +355,8 @@ function withFinishedRun(
       const { id, owner } = each
       const isOfThisPlacement = owner.generation === desired.generation || id === lastContainerId
       const isOfThisBoot = owner.bootId === bootId && exitedByItself(each, history, reported)
-      return isOfThisBoot && owner.hash === desired.hash && isOfThisPlacement
+      const isCurrent = owner.hash === desired.hash && isOfThisPlacement
+      return isOfThisBoot && (isCurrent || isFinishedOldContainer(each, history, desired))
     })
     .toSorted((a, b) => (b.finishedAtMs ?? 0) - (a.finishedAtMs ?? 0))[0]
   const lastResult = history.lastRun?.result

@@ -219,6 +219,8 @@ export interface UnitHistory {
     | undefined
   /** The store records the unit as ended. When that record disappears, a user has started the unit again. */
   readonly isRecordedAsEnded?: true
+  /** With `restartsInTurn`: the container that ran when `hash` changed. It has the same file, and the earlier secret. */
+  readonly oldContainerId?: string
   /** Whether the image of the new unit file is on the machine. Used while the old container still runs. */
   readonly newImagePull:
     'unknown' | 'done' | { readonly message: string; readonly tries: number; readonly atMs: number }

@@ -146,3 +146,23 @@ t.test(
     t.equal(service.files, 'caaa')
   },
 )
+
+t.test('a task that finishes while it waits to restart for a secret stays finished', async (t) => {
+  for (const [rules, exitCode, active] of [
+    [{ restart: 'no', restartsInTurn: true }, 0, 'inactive'],
+    [{ restart: 'on-failure', restartsInTurn: true }, 0, 'inactive'],
+    [{ restart: 'no', restartsInTurn: true }, 1, 'active'],
+    [{ restart: 'always', restartsInTurn: true }, 0, 'active'],
+    [{ restart: 'no', orderScope: 'cluster' }, 0, 'active'],
+  ] as const) {
+    const [machine, name] = [new TestMachine(), 'task@1.service']
+    for (const hash of ['a', 'b', 'c']) {
+      machine.place(name, { hash, rules })
+      machine.settle()
+    }
+    machine.exit(machine.idOf(name), exitCode)
+    machine.settle()
+    const states = machine.lastResult?.unitStates.values().toArray()
+    t.match(states, [{ active: new RegExp(`^${active}$`) }], JSON.stringify([rules, exitCode]))
+  }
+})
