@@ -4,7 +4,7 @@
  * dependency does not run waits instead of failing.
  */
 import type { UnitName } from '../../base/ids.ts'
-import type { UnitView } from './history.ts'
+import { awaitsTurn, type UnitView } from './history.ts'
 import type { UnitRules } from './types.ts'
 
 /** The state of a unit on this machine before this reconciliation decides anything. */
@@ -65,10 +65,19 @@ export function findInactiveBoundUnit(
     // ran `other` and it has ended, `unit` stops.
     const hasNotStarted = state === 'absent' || state === 'starting'
     if (hasNotStarted && rules.mayBeAbsent?.includes(other) === true) return false
-    if (state === 'starting') return !dependsOn(other, unit, localUnits)
+    if (state === 'starting')
+      return !keepsOldContainer(other, localUnits) && !dependsOn(other, unit, localUnits)
     return state !== 'active' && state !== 'unknown'
   })
 }
+
+/**
+ * Whether the unit waits for its update, and still runs. A start-first update does not count: it has no moment without
+ * a container, so a bound unit could miss it and keep using the old container's namespaces.
+ */
+const keepsOldContainer = (unit: string, { rules, views }: LocalUnits): boolean =>
+  rules.get(unit)?.update?.startsFirst !== true &&
+  views.some((each) => each.name === unit && awaitsTurn(each))
 
 /**
  * The launched units on this machine that match a name in `DependsOn=`. A template name matches all of its instances.

@@ -40,6 +40,22 @@ export const isRunning = ({ state }: ObservedContainer): boolean =>
   state === 'running' || state === 'paused' || state === 'restarting'
 
 /**
+ * Whether the unit still runs an old version of its file, and its update has not begun. An unhealthy container serves
+ * no traffic, so its replacement need not wait.
+ */
+export const awaitsTurn = ({ current, containers, history, work }: UnitView): boolean =>
+  current === undefined &&
+  history?.lastRun === undefined &&
+  (history?.restarts ?? 0) === 0 &&
+  !(work?.kind === 'start' && work.phase !== 'pulling') &&
+  containers.some(
+    (each) =>
+      isRunning(each) &&
+      each.health?.status !== 'unhealthy' &&
+      history?.stoppedOnPurpose.includes(each.id) !== true,
+  )
+
+/**
  * Chooses the container to keep: a running container that was created from the desired unit file (same hash). Its
  * generation may be older or newer than the placement's, because a healthy container is never stopped only for its
  * generation. If there are several, the newest is kept, so that the next agent process chooses the same one.

@@ -26,6 +26,7 @@ import {
 } from './dependencies.ts'
 import { hostUnitOf, ownerOf } from './labels.ts'
 import {
+  awaitsTurn,
   chooseCurrentContainer,
   newHistory,
   type OwnedContainer,
@@ -39,7 +40,7 @@ import { mustLeaveNetwork } from './network-change.ts'
 import { permitWaitReason, unmetCondition } from './start-conditions.ts'
 import { addressesOf, servingOldContainer } from './start-first.ts'
 import { finalStateDelayMs, remainsActive, restartDelayMs, shouldRestart } from './restart.ts'
-import { awaitsTurn, pausesUpdate, healthyContainerStartMs, waitForTurn } from './rolling-update.ts'
+import { pausesUpdate, healthyContainerStartMs, waitForTurn } from './rolling-update.ts'
 import type {
   Action,
   ContainerToRemove,

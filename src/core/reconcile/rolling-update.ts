@@ -5,7 +5,7 @@
  */
 import type { UpdateRule } from '../../base/units/placement-rules.ts'
 import { type LocalUnits, launchedUnitsMatching } from './dependencies.ts'
-import { isRunning, type UnitView } from './history.ts'
+import { awaitsTurn, type UnitView } from './history.ts'
 
 export interface UpdateWait {
   /** The instance that has to become available first. */
@@ -49,22 +49,6 @@ export function waitForTurn(
   const atMs = Math.min(...unavailable.map((each) => each.atMs))
   return { unit: ahead[0].name, reconcileAtMs: atMs === Infinity ? undefined : atMs }
 }
-
-/**
- * Whether the unit still runs an old version of its file, and its update has not begun. An unhealthy container serves
- * no traffic, so its replacement need not wait.
- */
-export const awaitsTurn = ({ current, containers, history, work }: UnitView): boolean =>
-  current === undefined &&
-  history?.lastRun === undefined &&
-  (history?.restarts ?? 0) === 0 &&
-  !(work?.kind === 'start' && work.phase !== 'pulling') &&
-  containers.some(
-    (each) =>
-      isRunning(each) &&
-      each.health?.status !== 'unhealthy' &&
-      history?.stoppedOnPurpose.includes(each.id) !== true,
-  )
 
 /** The start time of the instance's healthy container. Infinity if there is none, even if the unit has completed. */
 export function healthyContainerStartMs({ current, history }: UnitView): number {

@@ -147,6 +147,23 @@ t.test(
   },
 )
 
+t.test('a bound unit keeps running until its instance gets its turn', async (t) => {
+  const service = new Service(1)
+  for (const name of names) {
+    const rules = { bindsTo: [name], requires: [name], after: [name] }
+    service.place(name.replace('web', 'announce'), { rules })
+  }
+  service.settle()
+  const sidekicks = () => names.map((name) => service.idOf(name.replace('web', 'announce')))
+  const before = sidekicks()
+  service.deploy('b')
+  t.equal(service.files, 'baaa')
+  t.same(
+    sidekicks().map((id, at) => id === before[at]),
+    [false, true, true, true],
+  )
+})
+
 t.test('a task that finishes while it waits to restart for a secret stays finished', async (t) => {
   for (const [rules, exitCode, active] of [
     [{ restart: 'no', restartsInTurn: true }, 0, 'inactive'],
@@ -165,4 +182,16 @@ t.test('a task that finishes while it waits to restart for a secret stays finish
     const states = machine.lastResult?.unitStates.values().toArray()
     t.match(states, [{ active: new RegExp(`^${active}$`) }], JSON.stringify([rules, exitCode]))
   }
+})
+
+t.test('a bound unit does not outlive the old container of a start-first update', async (t) => {
+  const machine = new TestMachine()
+  const rules = { update: { startsFirst: true, parallelism: 1, delayMs } }
+  machine.place('sidecar.service', { rules: { bindsTo: ['web.service'] } })
+  machine.place('web.service', { hash: 'a', rules })
+  machine.settle()
+  const before = machine.idOf('sidecar.service')
+  machine.place('web.service', { hash: 'b', rules })
+  machine.settle()
+  t.not(machine.idOf('sidecar.service'), before)
 })
