@@ -13,7 +13,10 @@ const finalStateSchema = Type.Object({
 })
 export type FinalStateRecord = Type.Static<typeof finalStateSchema>
 
-/** `/jangada/units/NAME`. Only `desired`, `ended` and, for a changed secret, `hash` and `restartsInTurn` ever change. */
+/**
+ * `/jangada/units/NAME`. Only `desired`, `ended`, `pendingRollback` and, for a changed secret, `hash` and
+ * `restartsInTurn` ever change.
+ */
 export const unitSchema = Type.Object({
   v: version,
   name: text,

@@ -98,7 +98,8 @@ export function readUpdateRule(
     report(delay.line, `UpdateDelay=${delay.value}: expected a time of at most 1 h`)
   }
   const parallelism = Number(count?.value ?? defaultUpdateRule.parallelism)
-  return { parallelism, delayMs, startsFirst: order === 'start-first' }
+  const startsFirst = order === 'start-first'
+  return { parallelism, delayMs, startsFirst, ...(action === 'rollback' && { rollsBack: true }) }
 }
 
 export const readOrderScope = (options: readonly LocatedOption[], report: Report): OrderScope =>
