@@ -27,6 +27,8 @@ import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
 
 const retryMs = 1000
+/** Each check reads the whole cluster. In a large one, the checks pause for this many times the duration of that read. */
+const pausePerReadTime = 20
 /** A restart can wait without a failure, for example for a stopped dependency. It is watched for at most this long. */
 const watchMsMax = 6 * 3_600_000
 /** A transaction ends at either bound, and so stays within the limits of the store. */
@@ -40,13 +42,16 @@ export function startSecretRestarts(context: ControllerContext, leaderTerm: Lead
   const task = new CoalescedTask(async () => {
     let isDone = true
     let records: ClusterRecords | undefined
+    let readMs = 0
     for (const secret of [...unfinished.items.values()]) {
       if (signal.aborted) return
       try {
         if (secret.value.isRestartPending === true) {
           if (!(await restartUnits(context, leaderTerm, secret))) isDone = false
         } else {
+          const startMs = clock.monotonicMs()
           records ??= await readClusterWithFiles(context)
+          readMs += clock.monotonicMs() - startMs
           if (!(await watchRestart(context, leaderTerm, secret, records))) isDone = false
         }
       } catch (error) {
@@ -56,7 +61,8 @@ export function startSecretRestarts(context: ControllerContext, leaderTerm: Lead
       }
     }
     timer?.cancel()
-    if (!isDone && !signal.aborted) timer = clock.after(retryMs, () => task.request())
+    const pauseMs = Math.max(retryMs, readMs * pausePerReadTime)
+    if (!isDone && !signal.aborted) timer = clock.after(pauseMs, () => task.request())
   })
   signal.addEventListener('abort', () => timer?.cancel(), { once: true })
   const read: typeof secrets.read = (item) => {
