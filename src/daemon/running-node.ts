@@ -224,6 +224,7 @@ export class RunningNode {
       ...{ bootId, key, disk, streams, blobs },
       listen: { host: '0.0.0.0', port: this.#config.ports.peer },
       address: this.#addressSource(await readSavedAddress(disk)),
+      agent: () => this.#agent,
       onAddressChange: () => this.#agent?.factsChanged(),
       peers: await readPeers(disk),
       metrics: metricsRegistry.metrics,

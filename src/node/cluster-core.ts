@@ -42,7 +42,7 @@ import { decideAndCommit } from './cluster-state/record-access.ts'
 import { RecordView } from './cluster-state/record-view.ts'
 import { parseUnitFilesAhead } from './cluster-state/unit-files.ts'
 import type { JobBlobs } from './jobs/context.ts'
-import { Jobs } from './jobs/jobs.ts'
+import { Jobs, type JobsOptions } from './jobs/jobs.ts'
 import { ScheduleController } from './schedules/controller.ts'
 import type { ControllerContext, LeaderTerm } from './leader/context.ts'
 import { type QuorumReport, quorumReportSchema } from './leader/voters/quorum-report.ts'
@@ -160,6 +160,7 @@ export interface ClusterCoreOptions extends Pick<
   readonly notifier: Notifier
   /** The blobs that hold the tables and results of jobs. */
   readonly blobs: JobBlobs
+  readonly agent: JobsOptions['agent']
   /** The port of this node's web pages, to which notifications link. */
   readonly webPort: number
   /** Upgrades this machine while it leads the cluster. Only some tests leave this out. */
@@ -239,7 +240,7 @@ export class ClusterCore {
     const clusterKeys = new ClusterKeys({ machineId: ownMachineId, key, store: this.store, crypto })
     this.alerting = this.#createAlerting(clusterKeys)
     const leaderMachine = (): Promise<string> => this.leaderMachine()
-    this.jobs = new Jobs({ machineId: ownMachineId, leaderMachine, connections })
+    this.jobs = new Jobs({ ...options, leaderMachine, connections })
     this.autoscaling = new Autoscaling({ ...options, clusterKeys, connections, leaderMachine })
     this.connections = this.#createConnections()
     const refusals = new RefusalLog({ store: this.store, clock, entropy, log })

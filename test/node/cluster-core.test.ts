@@ -49,6 +49,7 @@ async function oneMachine(onFatal: (reason: string) => void) {
     const core: ClusterCore = new ClusterCore({
       notifier: networkNotifier(),
       blobs: memoryBlobs(),
+      agent: () => undefined,
       urlReader: networkUrlReader(),
       metricsHistory: { latestUsage: async () => [], recordUrlValue: () => undefined },
       webPort: 7380,

@@ -395,6 +395,7 @@ export class SimulatedProcess {
         configured: this.#options.configuredAddress,
         local: () => [{ address: this.#options.address(), isReachableFromOutside: true }],
       },
+      agent: () => this.#agent,
       onAddressChange: () => this.#agent?.factsChanged(),
       peers,
       disk,

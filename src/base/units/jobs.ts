@@ -108,6 +108,12 @@ export const startFailurePrefix = 'cannot start the container: '
 /** The longest time for which an agent delays writing the first state of an instance to the store. */
 export const instanceStateDelayMs = 5000
 
+/**
+ * How long a move or a stop of an instance waits for its agent to say whether the instance has ended. No node may
+ * announce a longer restart (`silentForMsMax`).
+ */
+export const agentAnswerMsMax = 60_000
+
 /** The sub state of an instance that has ended, if its machine can no longer deliver the result. */
 export const resultLostSubState = 'result-lost'
 

@@ -40,6 +40,20 @@ export const instanceReportSchema = Type.Object({
 })
 export type InstanceReport = Type.Static<typeof instanceReportSchema>
 
+const hashes = Type.Array(text, { maxItems: jobLimits.parallel })
+
+/** An agent's answer to the question which of its instances have ended. It names each by the hash of its unit file. */
+export const endedInstancesSchema = Type.Object({
+  /** The agent keeps sending the reports of these instances. */
+  ended: hashes,
+  /**
+   * The containers of these instances have exited, but the agent does not know yet whether that was their end. Absent
+   * while the engine does not answer: all instances that are not in `ended` are undecided then.
+   */
+  undecided: Type.Optional(hashes),
+})
+export type EndedInstances = Type.Static<typeof endedInstancesSchema>
+
 /** Where an instance has run. The machine's fields are empty for an instance that never got one. */
 export interface Origin {
   readonly machine: string

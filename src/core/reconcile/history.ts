@@ -34,7 +34,8 @@ export interface UnitView {
   readonly current: OwnedContainer | undefined
 }
 
-const hasExited = ({ state }: ObservedContainer): boolean => state === 'exited' || state === 'dead'
+export const hasExited = ({ state }: ObservedContainer): boolean =>
+  state === 'exited' || state === 'dead'
 
 export const isRunning = ({ state }: ObservedContainer): boolean =>
   state === 'running' || state === 'paused' || state === 'restarting'

@@ -11,6 +11,7 @@ import { toHex } from '../../base/encoding/bytes.ts'
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import type { UnitName } from '../../base/ids.ts'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
+import type { EndedInstances } from '../../core/jobs/results.ts'
 import { hostUnitOf, jobOf, ownerOf } from '../../core/reconcile/labels.ts'
 import { recordImagePull } from '../../core/reconcile/history.ts'
 import { hostDependencies } from '../../core/reconcile/host-units.ts'
@@ -285,6 +286,12 @@ export class Agent {
     if (spec !== undefined) return spec.job !== undefined
     const container = this.#engineWatch.containers?.find(({ id }) => id === containerId)
     return container !== undefined && jobOf(container) !== undefined
+  }
+
+  /** Lists the containers first, because the event of an exit may not have arrived yet. */
+  async listEndedInstances(): Promise<EndedInstances> {
+    if (this.isEngineReachable) await this.#engineWatch.refresh()
+    return this.#resources.jobInstances.listEnded(this.#engineWatch.containers, this.#history)
   }
 
   /** Whether the container engine has answered the latest request for its containers. */

@@ -15,9 +15,9 @@ import {
 } from '../../base/units/jobs.ts'
 import { LastLines } from '../../base/logs/output-lines.ts'
 import { cutText } from '../../base/text/text.ts'
-import type { InstanceReport } from '../../core/jobs/results.ts'
+import type { EndedInstances, InstanceReport } from '../../core/jobs/results.ts'
 import type { UnitStateRecord } from '../../core/records/schemas/unit.ts'
-import { isRunning } from '../../core/reconcile/history.ts'
+import { hasExited, isRunning } from '../../core/reconcile/history.ts'
 import { ownerOf } from '../../core/reconcile/labels.ts'
 import {
   describeRunResult,
@@ -94,6 +94,8 @@ export interface JobInstancesOptions {
  */
 interface Activity {
   readonly key: string
+  /** True for a report, unless it is about a failed start that another machine should try. */
+  readonly hasEnded: boolean
   readonly abort: AbortController
 }
 
@@ -178,6 +180,21 @@ export class JobInstances {
     this.#removeUnusedDirectories(desired, containers)
   }
 
+  /** `containers` is undefined while the engine does not answer. */
+  listEnded(
+    containers: readonly ContainerFacts[] | undefined,
+    histories: ReadonlyMap<UnitName, UnitHistory>,
+  ): EndedInstances {
+    const ended = [...this.#activities].flatMap(([hash, { hasEnded }]) => (hasEnded ? hash : []))
+    if (containers === undefined) return { ended }
+    const undecided = containers.filter(hasExited).flatMap((container) => {
+      const owner = ownerOf(container)
+      if (owner === undefined || this.#activities.get(owner.hash)?.hasEnded === true) return []
+      return histories.get(owner.unit)?.stoppedOnPurpose.includes(container.id) ? [] : owner.hash
+    })
+    return { ended, undecided }
+  }
+
   /** Starts the instance's current activity. Returns false if the instance is neither running nor finished. */
   #ensureActivity(
     instance: Instance,
@@ -187,23 +204,29 @@ export class JobInstances {
     const find = (id: string) => containers.find((each) => each.id === id)
     const current = running && find(running.containerId)
     if (current !== undefined && isRunning(current)) {
-      this.#begin(instance, current.id, (signal) => this.#enforceLimits(instance, current, signal))
+      const activity = { key: current.id, hasEnded: false }
+      this.#begin(instance, activity, (signal) => this.#enforceLimits(instance, current, signal))
       return true
     }
     const result = lastRun?.result
     if (result === undefined || (isFailedPull(result) && shortRuns < failedPullsMax)) return false
     const exited = result.kind === 'exited' ? find(result.containerId) : undefined
     const key = `report ${result.kind === 'exited' ? result.containerId : ''}`
-    this.#begin(instance, key, (signal) => this.#report(instance, result, exited, signal))
+    const activity = { key, hasEnded: !mayStartElsewhere(instance.spec, result) }
+    this.#begin(instance, activity, (signal) => this.#report(instance, result, exited, signal))
     return true
   }
 
-  #begin({ hash }: Instance, key: string, run: (signal: AbortSignal) => Promise<void>): void {
+  #begin(
+    { hash }: Instance,
+    activity: Omit<Activity, 'abort'>,
+    run: (signal: AbortSignal) => Promise<void>,
+  ): void {
     const before = this.#activities.get(hash)
-    if (before?.key === key) return
+    if (before?.key === activity.key) return
     before?.abort.abort()
     const abort = new AbortController()
-    this.#activities.set(hash, { key, abort })
+    this.#activities.set(hash, { ...activity, abort })
     void run(abort.signal)
   }
 

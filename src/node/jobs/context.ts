@@ -1,4 +1,5 @@
 /** The dependencies of the leader's job controller. */
+import type { EndedInstances } from '../../core/jobs/results.ts'
 import type { JobPermissions } from '../../core/records/schemas/job.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { ParsedFile } from '../../core/units/privileged-settings.ts'
@@ -21,6 +22,8 @@ export interface JobsContext extends Omit<ControllerContext, 'store'> {
   readonly machineId: string
   readonly machine: (id: string) => MachineRecord | undefined
   readonly machines: () => readonly MachineRecord[]
+  /** Asks the machine's agent which instances have ended. Rejects if it does not answer. */
+  readonly askAgent: (machine: string) => Promise<EndedInstances>
   /** The total number of CPUs of the machines that are ready and not drained. */
   readonly schedulableCpuCount: () => number
   /** The number of members whose machines are ready. */

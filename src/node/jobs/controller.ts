@@ -17,6 +17,7 @@ import { putEvent } from '../cluster-state/events.ts'
 import { follow, startFollowing } from '../cluster-state/follow.ts'
 import { readRecord, unchanged } from '../cluster-state/record-access.ts'
 import { ChangeTrackingView } from '../cluster-state/record-view.ts'
+import { AgentAnswers } from './agent-answers.ts'
 import type { JobsContext } from './context.ts'
 import { jobEvent } from './events.ts'
 import { InstancePlacements } from './instances.ts'
@@ -40,6 +41,7 @@ const clockCheckMs = 30_000
 export class JobController {
   readonly #context: JobsContext
   readonly #copies: PackCopies
+  readonly #answers: AgentAnswers
   readonly #jobs = new ChangeTrackingView(keyspace.jobs, () => this.#jobsChanged())
   readonly #runners = new Map<string, JobRunner>()
   /** The runners of the jobs that are running. */
@@ -57,6 +59,7 @@ export class JobController {
   constructor(context: JobsContext) {
     this.#context = context
     this.#copies = new PackCopies(context)
+    this.#answers = new AgentAnswers(context)
   }
 
   /** Runs until the leader's term ends. */
@@ -82,12 +85,12 @@ export class JobController {
     round.receive(machine, report)
   }
 
-  /**
-   * See `MayMoveInstance`. If the job is not loaded yet, the leader has received no reports. The instance may then move
-   * only if `awaitsReport` is false, because a ready machine may still have a report to send.
-   */
-  mayMove(unit: string, options: { readonly awaitsReport: boolean }): boolean {
-    return this.#roundOf(unit)?.mayMove(unit, options) ?? !options.awaitsReport
+  /** See `MayMoveInstance`. The instances of a running job wait until the job is loaded. */
+  mayMove(unit: string, readyMachines: readonly string[]): boolean {
+    const runner = this.#runners.get(jobNameOf(unit) ?? '')
+    if (runner === undefined) return this.#jobs.revision !== undefined
+    if (runner.round !== undefined) return runner.round.mayMove(unit, readyMachines)
+    return runner.status !== undefined && runner.status.state !== 'running'
   }
 
   /** See `JobRound.heldBack`. */
@@ -138,6 +141,7 @@ export class JobController {
     return {
       placements: this.#placements,
       copies: this.#copies,
+      answers: this.#answers,
       followPlacements: () =>
         (this.#placementsListed ??= startFollowing({ ...this.#context, ...following }).listed),
       storedBytes: () => sumOf(this.#runners.values(), ({ status }) => status?.resultBytes ?? 0),

@@ -61,6 +61,13 @@ export class FailedStarts {
     return waitedMs < placementMsMax || (waitedMs < capacityWaitMsMax && this.#runsBesides(machine))
   }
 
+  /** Whether the machine has reported that the instance cannot start at its current placement there. */
+  hasFailedOn(instance: Instance, machine: string): boolean {
+    const first = this.#failures.get(instance)
+    if (first?.machine !== machine) return false
+    return this.#placements.of(instance).some(({ generation }) => generation === first.generation)
+  }
+
   /** Whether the job occupies another machine with an instance that has not failed to start there. */
   #runsBesides(machine: string): boolean {
     return this.#instances

@@ -3,8 +3,14 @@ import * as Type from 'typebox'
 import { JangadaError } from '../../base/errors.ts'
 import { jobLimits } from '../../base/units/jobs.ts'
 import { sumOf } from '../../base/collections/sum.ts'
-import { type InstanceReport, instanceReportSchema } from '../../core/jobs/results.ts'
+import {
+  type EndedInstances,
+  endedInstancesSchema,
+  type InstanceReport,
+  instanceReportSchema,
+} from '../../core/jobs/results.ts'
 import type { HeldBackUnits } from '../../core/placement/wake-plan.ts'
+import type { Agent } from '../agent/agent.ts'
 import type { JobReports } from '../agent/job-instances.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallMethods } from '../wire/calls.ts'
@@ -14,10 +20,13 @@ import { JobController } from './controller.ts'
 
 const askTimeoutMs = 2000
 const sendTimeoutMs = 30_000
+/** The agent lists its containers before it answers. */
+const listEndedTimeoutMs = 10_000
 /** A larger report gets a connection of its own, so that it does not delay heartbeats. */
 const sharedStreamBytesMax = 64 * 1024
 
 const checkReport = checker(instanceReportSchema)
+const checkEnded = checker(endedInstancesSchema)
 const checkKey = checker(Type.Pick(instanceReportSchema, ['unit', 'hash']))
 
 const fileBytesOf = ({ files }: InstanceReport): number => sumOf(files, ({ bytes }) => bytes.length)
@@ -26,7 +35,12 @@ export interface JobsOptions {
   readonly machineId: string
   /** Rejects with JGD_NO_QUORUM. */
   readonly leaderMachine: () => Promise<string>
-  readonly connections: () => Pick<PeerConnections, 'callStreamTo' | 'openTransferTo'>
+  readonly connections: () => Pick<
+    PeerConnections,
+    'callStreamTo' | 'hasCallStreamTo' | 'openTransferTo'
+  >
+  /** Undefined until this machine's agent has started. */
+  readonly agent: () => Pick<Agent, 'listEndedInstances'> | undefined
 }
 
 export class Jobs implements JobReports {
@@ -40,16 +54,16 @@ export class Jobs implements JobReports {
   }
 
   /** Runs the controller until the leader's term ends. */
-  lead(context: JobsContext): void {
-    const controller = new JobController(context)
+  lead(context: Omit<JobsContext, 'askAgent'>): void {
+    const controller = new JobController({ ...context, askAgent: (id) => this.#askAgent(id) })
     this.#controller = controller
     context.leaderTerm.signal.addEventListener('abort', () => (this.#controller = undefined))
     controller.start()
   }
 
   /** See `MayMoveInstance`. */
-  mayMove(unit: string, options: { readonly awaitsReport: boolean }): boolean {
-    return this.#controller?.mayMove(unit, options) ?? true
+  mayMove(unit: string, readyMachines: readonly string[]): boolean {
+    return this.#controller?.mayMove(unit, readyMachines) ?? true
   }
 
   /** See `JobRound.heldBack`. */
@@ -91,6 +105,28 @@ export class Jobs implements JobReports {
     return (await calls.call('job.needsReport', key, askTimeoutMs)) === true
   }
 
+  /** A new connection is closed again, because the leader cannot keep one to every machine. */
+  async #askAgent(machine: string): Promise<EndedInstances> {
+    const { machineId, connections } = this.#options
+    if (machine === machineId) return this.#listEnded()
+    const isConnected = connections().hasCallStreamTo(machine)
+    const calls = await (isConnected
+      ? connections().callStreamTo(machine)
+      : connections().openTransferTo(machine))
+    try {
+      return checkEnded(await calls.call('job.listEnded', {}, listEndedTimeoutMs))
+    } finally {
+      if (!isConnected) calls.close()
+    }
+  }
+
+  /** A node that is stopping does not answer, for the reason given at `stopReports`. */
+  async #listEnded(): Promise<EndedInstances> {
+    const answer = await this.#options.agent()?.listEndedInstances()
+    if (answer !== undefined && !this.#isStopping) return answer
+    throw new JangadaError('JGD_SHUTTING_DOWN', 'this node is starting or stopping')
+  }
+
   methods(): CallMethods {
     return {
       calls: new Map<string, CallMethod>([
@@ -106,6 +142,7 @@ export class Jobs implements JobReports {
           async (body, { peer }) =>
             this.#requireController().needsReport(peer.machineId, checkKey(body)),
         ],
+        ['job.listEnded', () => this.#listEnded()],
       ]),
       streamingCalls: new Map(),
     }

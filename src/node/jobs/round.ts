@@ -9,8 +9,8 @@
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import { type Revision, unitName } from '../../base/ids.ts'
 import {
+  agentAnswerMsMax,
   instanceName,
-  instanceStateDelayMs,
   type JobInstance,
   jobLimits,
   type JobRow,
@@ -54,6 +54,7 @@ import { TimeSlices } from '../../ports/time-slices.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { listAll, listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
+import type { AgentAnswers } from './agent-answers.ts'
 import type { JobsContext } from './context.ts'
 import { eventsBetween } from './events.ts'
 import { FailedAttempts } from './failed-attempts.ts'
@@ -80,10 +81,12 @@ const verifyEveryMs = 10_000
 const tableRetryMs = 5000
 /** The pause between steps while a new leader waits for the other members to report their time (`MemberClocks`). */
 const clocksRetryMs = 50
-/** Within this time, the agents repeat the reports that a previous leader had only in its memory. */
-const repeatedReportsMs = 3000
-/** Within this time after an instance has ended, its state is in the store. */
-const endedStateWrittenWithinMs = instanceStateDelayMs + 1000
+/** A new leader reruns no lost result for this long, because machines that count as lost may be about to return. */
+const firstCheckUnreportedMs = 3000
+/** An agent's answer that an instance has not ended allows a move for this long. */
+const answerValidMs = 500
+/** The pause between steps while a stop waits for the answers of agents. */
+const answersRetryMs = 50
 /** The timeout for a missing report from a ready machine. It restarts whenever the leader has to refuse a report. */
 const missingReportMs = 300_000
 /**
@@ -110,6 +113,7 @@ const queuedBytesMax = 16 * 2 ** 20
 export interface JobRoundOptions {
   readonly placements: Pick<InstancePlacements, 'of'>
   readonly copies: PackCopies
+  readonly answers: AgentAnswers
   /** The total size of the stored results of all jobs. */
   readonly storedBytes: () => number
   /** The total size of the unit records of all jobs. */
@@ -173,10 +177,11 @@ export class JobRound {
   #committedMs = -Infinity
   #sampledMs = -Infinity
   #verifiedMs: number
-  #checkUnreportedAtMs = -Infinity
-  #reportsRepeatedMs = -Infinity
-  #reportRefusedMs = -Infinity
+  #checkUnreportedAtMs: number
+  /** When the leader last refused a report, or learned that a report is still to come. */
+  #reportAwaitedMs: number
   #windDownSinceMs = Infinity
+  #stopSinceMs = Infinity
   #lastBlockedMs = -Infinity
   #resumeAtMs = Infinity
   #nextStepMs = Infinity
@@ -203,8 +208,6 @@ export class JobRound {
       round.#adopt(keyspace.units.partsOf(item.key)[0], keyspace.units.read(item)?.value)
       if (slices.isSliceOver) await slices.yieldToEventLoop()
     }
-    if (round.#instances.size > 0)
-      round.#reportsRepeatedMs = clock.monotonicMs() + repeatedReportsMs
     await round.#restoreEarlierPlacements(status.modRevision)
     return round
   }
@@ -251,6 +254,8 @@ export class JobRound {
     // The previous leader may have started an instance a moment ago.
     if (nextRow > 1) this.#rate.take(nowMs)
     this.#verifiedMs = nowMs
+    this.#reportAwaitedMs = nowMs
+    this.#checkUnreportedAtMs = nowMs + firstCheckUnreportedMs
   }
 
   #adopt(unit: string, record: UnitRecord | undefined): void {
@@ -304,7 +309,7 @@ export class JobRound {
 
   /** Call this when a report must wait on its machine, because the leader has no capacity for it. */
   reportWasRefused(machine: string, key: Pick<InstanceReport, 'unit' | 'hash'>): void {
-    this.#reportRefusedMs = this.#context.clock.monotonicMs()
+    this.#reportAwaitedMs = this.#context.clock.monotonicMs()
     const instance = this.#instances.get(key.unit)
     if (instance === undefined || !this.needsReport(key)) return
     if (!this.#isPlacedOn(instance, machine)) return
@@ -313,12 +318,32 @@ export class JobRound {
   }
 
   /** Whether the scheduler is allowed to move the instance now; see `MayMoveInstance`. */
-  mayMove(unit: string, { awaitsReport }: { readonly awaitsReport: boolean }): boolean {
+  mayMove(unit: string, readyMachines: readonly string[]): boolean {
     if (this.#ends.isCommitting(unit)) return false
     const instance = this.#instances.get(unit)
     if (instance === undefined) return true
-    if (this.#ends.machineOf(instance) !== undefined) return !this.#markEndedSoon(instance)
-    return !awaitsReport || this.#context.clock.monotonicMs() >= this.#reportsRepeatedMs
+    const sinceMs = this.#context.clock.monotonicMs() - answerValidMs
+    return this.#askAgents(instance, readyMachines, sinceMs) && !this.#markEndedSoon(instance)
+  }
+
+  /**
+   * Finds out whether the instance has ended on one of these machines, and if so adds it to `#ends`. Returns false until
+   * that is known. Answers from before `sinceMs` do not count.
+   */
+  #askAgents(instance: Instance, machines: readonly string[], sinceMs: number): boolean {
+    if (this.#ends.machineOf(instance) !== undefined) return true
+    let isKnown = true
+    for (const machine of machines) {
+      if (!this.#isPlacedOn(instance, machine)) continue
+      if (this.#failedStarts.hasFailedOn(instance, machine)) continue
+      const hasEnded = this.#options.answers.hasEnded(machine, instance.hash, sinceMs)
+      if (hasEnded === undefined) isKnown = false
+      if (hasEnded !== true) continue
+      this.#ends.add(instance, machine, { isReported: false })
+      this.#reportAwaitedMs = this.#context.clock.monotonicMs()
+      return true
+    }
+    return isKnown
   }
 
   /**
@@ -333,6 +358,12 @@ export class JobRound {
 
   #isPlacedOn(instance: Instance, machine: string): boolean {
     return this.#options.placements.of(instance).some((each) => each.machine === machine)
+  }
+
+  /** A machine without a record counts as ready, because a node that has just started may not have read the record. */
+  #readyMachinesOf(instance: Instance): readonly string[] {
+    const machines = this.#options.placements.of(instance).map(({ machine }) => machine)
+    return machines.filter((id) => (this.#context.machine(id)?.status ?? 'ready') === 'ready')
   }
 
   placementsChanged(unit: string): void {
@@ -583,7 +614,7 @@ export class JobRound {
   async #restartLostResults(transaction: Transaction): Promise<void> {
     const nowMs = this.#context.clock.monotonicMs()
     if (this.#ends.unreported.size === 0) return
-    if (nowMs >= Math.max(this.#checkUnreportedAtMs, this.#reportsRepeatedMs)) {
+    if (nowMs >= this.#checkUnreportedAtMs) {
       for (const instance of await this.#findLostResults(nowMs)) {
         if (transaction.isFull) return
         // Its report may have arrived during the reads.
@@ -593,13 +624,12 @@ export class JobRound {
       }
       this.#checkUnreportedAtMs = nowMs + checkUnreportedEveryMs
     }
-    this.#stepAt(Math.max(this.#checkUnreportedAtMs, this.#reportsRepeatedMs))
+    this.#stepAt(this.#checkUnreportedAtMs)
   }
 
   async #findLostResults(nowMs: number): Promise<readonly Instance[]> {
     const unreported = [...this.#ends.unreported]
-    const waitsSinceMs = Math.max(this.#reportsRepeatedMs, this.#reportRefusedMs)
-    if (nowMs >= waitsSinceMs + missingReportMs) return unreported
+    if (nowMs >= this.#reportAwaitedMs + missingReportMs) return unreported
     const slices = new TimeSlices(this.#context.clock)
     const lost: Instance[] = []
     for (const instance of unreported) {
@@ -777,15 +807,17 @@ export class JobRound {
     const phases: Phase[] = ['paused', 'unplaced']
     this.#windDownSinceMs = Math.min(this.#windDownSinceMs, clock.monotonicMs())
     if (this.#writer.problem !== undefined) this.#lastBlockedMs = clock.monotonicMs()
-    const awaitsEnded = keepsResults && clock.monotonicMs() < this.#reportsOverdueMs
-    const awaitsReports = keepsResults && clock.monotonicMs() < this.#reportsCompleteMs
-    if (awaitsReports) this.#stepAt(this.#reportsCompleteMs)
-    else if (ending.stopsInstances) phases.push('placed')
+    if (ending.stopsInstances) {
+      this.#stopSinceMs = Math.min(this.#stopSinceMs, clock.monotonicMs())
+      phases.push('placed')
+    }
     if (!keepsResults) phases.push('ended')
     for (const phase of phases) {
       for (const instance of this.#instances.inPhase(phase)) {
         if (transaction.isFull) return
         if (slices.isSliceOver) await slices.yieldToEventLoop()
+        if (keepsResults && this.#stopAwaitsAnswer(instance)) continue
+        const awaitsEnded = keepsResults && clock.monotonicMs() < this.#reportsOverdueMs
         if (awaitsEnded && (await this.#hasEndedOnMachine(instance))) continue
         // Its report may have arrived during the read.
         if (instance.phase === phase) this.#deleteInstance(instance, transaction)
@@ -796,14 +828,13 @@ export class JobRound {
     this.#status = { ...this.#status, state, message, endedMs: wallMs }
   }
 
-  /**
-   * The wind-down does not stop placed instances before this time, because an instance that seems to run may already
-   * have ended, with its report still to come. Reports that are refused after the wind-down began do not extend the
-   * wait, because a blocked job must stop its instances too.
-   */
-  get #reportsCompleteMs(): number {
-    const refusedMs = Math.min(this.#reportRefusedMs, this.#windDownSinceMs)
-    return Math.max(this.#reportsRepeatedMs, refusedMs + endedStateWrittenWithinMs)
+  /** An instance that seems to run may already have ended, with its report still to come. So a stop asks its agent. */
+  #stopAwaitsAnswer(instance: Instance): boolean {
+    const nowMs = this.#context.clock.monotonicMs()
+    if (nowMs < this.#stopSinceMs || nowMs >= this.#stopSinceMs + agentAnswerMsMax) return false
+    if (this.#askAgents(instance, this.#readyMachinesOf(instance), this.#stopSinceMs)) return false
+    this.#stepAt(nowMs + answersRetryMs)
+    return true
   }
 
   /**
@@ -812,7 +843,7 @@ export class JobRound {
    */
   get #reportsOverdueMs(): number {
     return (
-      Math.max(this.#windDownSinceMs, this.#lastBlockedMs, this.#reportRefusedMs) + missingReportMs
+      Math.max(this.#windDownSinceMs, this.#lastBlockedMs, this.#reportAwaitedMs) + missingReportMs
     )
   }
 

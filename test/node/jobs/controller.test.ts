@@ -234,6 +234,57 @@ t.test(
   },
 )
 
+const stop = ({ store }: Farm) =>
+  decideAndCommit(store, async () => decideStop(await findJob(store, 'farm')))
+
+async function endlessRow(): Promise<Farm> {
+  const farm = new Farm(1)
+  farm.runMs = () => 3_600_000
+  await farm.start(1)
+  await farm.time.runFor(100)
+  return farm
+}
+
+t.test('a job that runs to its end asks no agent', async (t) => {
+  const farm = new Farm(3)
+  farm.askAgent = () => Promise.reject(t.fail('an agent is asked'))
+  await farm.start(20)
+  t.has(await farm.finish(), { state: 'succeeded' })
+})
+
+t.test('a stop waits one minute for an agent that does not answer', async (t) => {
+  const farm = await endlessRow()
+  farm.askAgent = () => Promise.reject(new Error('unreachable'))
+  await stop(farm)
+  t.has(await farm.finish(55_000), { state: 'running' })
+  t.has(await farm.finish(10_000), { state: 'stopped' })
+})
+
+t.test('a stop waits for an engine only until its machine has the condition', async (t) => {
+  const farm = await endlessRow()
+  farm.askAgent = async () => ({ ended: [] })
+  await stop(farm)
+  t.has(await farm.finish(10_000), { state: 'running' })
+  farm.conditions = [{ type: 'EngineReady', status: false, reason: '', message: '', sinceMs: 0 }]
+  t.has(await farm.finish(500), { state: 'stopped' })
+})
+
+t.test('a move needs a recent answer, and an old job waits for the report too', async (t) => {
+  const farm = await endlessRow()
+  const { unit, machine } = farm.runs[0]!
+  const mayMove = () => farm.controller.mayMove(unit.name, [machine])
+  t.notOk(mayMove())
+  await farm.time.runFor(100)
+  t.ok(mayMove())
+  await farm.time.runFor(600_000)
+  farm.askAgent = async () => ({ ended: [unit.hash], undecided: [] })
+  t.notOk(mayMove())
+  await farm.time.runFor(100)
+  t.notOk(mayMove())
+  await farm.time.runFor(10_000)
+  t.equal(endedOnMachine(farm, unit.name), machine)
+})
+
 t.test('a blocked job can be removed', async (t) => {
   const farm = await blockedFarm()
   const { store } = farm

@@ -6,6 +6,7 @@ import t from 'tap'
 import { features } from '../../../src/core/records/features.ts'
 import { clusterSettings, machines, placements } from '../../../src/core/records/keyspace.ts'
 import type { MachinesResponse } from '../../../src/node/api/response-schemas.ts'
+import { decideStop } from '../../../src/node/jobs/decisions.ts'
 import {
   putVotingRecord,
   settingsOf,
@@ -15,6 +16,7 @@ import {
 } from '../../sim/helpers/cluster-helpers.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'
 import {
+  changeJob,
   jobFile,
   onLeader,
   range,
@@ -187,25 +189,69 @@ for (const leader of ['the leader', 'the previous leader']) {
   })
 }
 
-t.test(
-  'a new leader places other units while it waits for reports before moving a row',
-  async (t) => {
+const interventions = {
+  'a drain': (cluster: SimulatedCluster, machine: SimulatedMachine) =>
+    drainAtOnce(cluster, machine),
+  'the deadline of a drain for jobs': (cluster: SimulatedCluster, machine: SimulatedMachine) =>
+    drainAtOnce(cluster, machine, 'jobsDeadlineMs'),
+  'a stop of the job': (cluster: SimulatedCluster) =>
+    changeJob(cluster, 'load', (_, found) => decideStop(found)),
+}
+
+for (const [name, intervene] of Object.entries(interventions)) {
+  t.test(`${name} keeps the result of a row that ends while its node restarts`, async (t) => {
     const cluster = await startCluster(4)
-    const machine = cluster.machines[3]!
-    await startJob(cluster, 'load', { file: jobFile('sleep 1000'), table: range(4) })
-    await cluster.runUntil(() => unitsOn(machine).length === 1, timeoutMs)
-    const [instance] = unitsOn(machine)
-    await transferLeadership(cluster)
-    await drainAtOnce(cluster, machine)
-    await startUnit(cluster, 'web.service', unitFile(''))
-    await cluster.runUntil(() => machinesRunning(cluster, 'web.service').length === 1, timeoutMs)
-    t.ok(
-      cluster.records.placements.items.has(placements.key(machine.id, instance!)),
-      'the row waits',
-    )
-    t.ok(await cluster.runUntil(() => unitsOn(machine).length === 0, timeoutMs), 'it moves later')
-  },
-)
+    const { machine, outcome } = await startRow(cluster)
+    await onLeader(cluster, () => machine.stop())
+    await cluster.runFor(2500)
+    await intervene(cluster, machine)
+    await cluster.runFor(6000)
+    machine.startIfStopped()
+    t.same(await outcome(), { state: 'succeeded', machines: 1, starts: 1 })
+  })
+}
+
+t.test('a failover does not displace a row whose result the lost leader had', async (t) => {
+  const cluster = await startCluster(4)
+  const leader = cluster.leader!.machine
+  await setMetadata(cluster, leader, { web: 'yes' })
+  await startUnit(cluster, 'web.service', unitFile(`Replaces=${unit}\nMachineMetadata=web=yes`))
+  const { machine, outcome } = await startRow(cluster, ['4'])
+  await setMetadata(cluster, machine, { web: 'yes' })
+  await cluster.runUntil(() => !unitsOn(machine).includes(unit), timeoutMs)
+  await cluster.runFor(100)
+  leader.losePower()
+  t.ok(await cluster.runUntil(() => unitsOn(machine).includes('web.service'), 2500))
+  t.has(await outcome(), { state: 'succeeded', machines: 1 })
+})
+
+/** Starts an endless row on each machine. `isPlaced` checks the row of the fourth machine. */
+async function startEndlessRows() {
+  const cluster = await startCluster(4)
+  const machine = cluster.machines[3]!
+  await startJob(cluster, 'load', { file: jobFile('sleep 1000'), table: range(4) })
+  await cluster.runUntil(() => unitsOn(machine).length === 1, timeoutMs)
+  const key = placements.key(machine.id, unitsOn(machine)[0]!)
+  return { cluster, machine, isPlaced: () => cluster.records.placements.items.has(key) }
+}
+
+t.test('a new leader moves a running row as soon as its agent answers', async (t) => {
+  const { cluster, machine, isPlaced } = await startEndlessRows()
+  await transferLeadership(cluster)
+  await drainAtOnce(cluster, machine)
+  t.ok(await cluster.runUntil(() => !isPlaced(), 1000))
+})
+
+t.test('the leader places other units while a move waits for an agent', async (t) => {
+  const { cluster, machine, isPlaced } = await startEndlessRows()
+  await onLeader(cluster, () => machine.stop())
+  await drainAtOnce(cluster, machine)
+  await startUnit(cluster, 'web.service', unitFile(''))
+  await cluster.runUntil(() => machinesRunning(cluster, 'web.service').length === 1, timeoutMs)
+  t.ok(isPlaced(), 'the row waits')
+  machine.startIfStopped()
+  t.ok(await cluster.runUntil(() => unitsOn(machine).length === 0, timeoutMs), 'it moves later')
+})
 
 t.test('"leave" and a power-off wait until the result on the machine is stored', async (t) => {
   const { cluster, machine, finish } = await startBlockedJob()

@@ -5,7 +5,7 @@
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { revision, term } from '../../../src/base/ids.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
-import type { InstanceReport, RowResult } from '../../../src/core/jobs/results.ts'
+import type { EndedInstances, InstanceReport, RowResult } from '../../../src/core/jobs/results.ts'
 import type { JobSpec, JobStatusRecord } from '../../../src/core/records/schemas/job.ts'
 import { jobStatuses, placements, units } from '../../../src/core/records/keyspace.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
@@ -31,6 +31,7 @@ const crypto = simulatedCrypto(new SeededRandom(1))
 interface Run {
   readonly unit: UnitRecord
   readonly machine: string
+  hasEnded?: true
 }
 
 export class Farm {
@@ -50,6 +51,12 @@ export class Farm {
   peakUnitCount = 0
   runMs = (): number => this.random.integer(1000, 20_000)
   exitCodeOf = (_row: number): number => 0
+  askAgent = async (machine: string): Promise<EndedInstances> => ({
+    ended: this.runs.flatMap((run) =>
+      run.machine === machine && run.hasEnded ? run.unit.hash : [],
+    ),
+    undecided: [],
+  })
   readonly #lost = new Set<string>()
   /** The units that are recorded as ended. */
   readonly #ended = new Set<string>()
@@ -152,6 +159,7 @@ export class Farm {
         return { name: `m${Number(id)}`, status, conditions: this.conditions } as MachineRecord
       },
       machines: () => this.workers ?? [],
+      askAgent: (machine) => this.askAgent(machine),
       schedulableCpuCount: () => 2 * this.machines.length,
       readyMembers: () => (this.workers === undefined ? 3 : 1),
       authorizeSubmit: requireInstanceAllowed,
@@ -202,6 +210,7 @@ export class Farm {
 
   #report(run: Run): void {
     if (this.#runs.get(run.unit.name) !== run) return
+    run.hasEnded = true
     const report = this.reportOf(run.unit)
     if (!this.#lost.has(run.machine) && this.controller.needsReport(run.machine, report))
       this.controller.receive(run.machine, report)

@@ -3,19 +3,17 @@
  * the old machine delete the instance's results. The rest of the scheduler's plan is committed at once.
  */
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
+import { agentAnswerMsMax } from '../../../base/units/jobs.ts'
 import { type Decision, isRemoval } from '../../../core/placement/decisions.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { SchedulerRecords, SchedulerUpdater } from './scheduler-updater.ts'
 
-/** A move is postponed at most this long, so that a job that cannot be loaded does not keep its instances in place. */
-const postponedMsMax = 5000
-
 /**
- * Returns false while a job instance may have ended but its unit lacks the field `ended`. The job soon sets that field
- * if the instance has ended. With `awaitsReport`, also returns false while a new leader awaits the machine's report.
+ * Returns false while a job instance may have ended but its unit lacks the field `ended`. The job asks the agents of
+ * `readyMachines`, and soon sets that field if the instance has ended.
  */
-export type MayMoveInstance = (unit: string, options: { readonly awaitsReport: boolean }) => boolean
+export type MayMoveInstance = (unit: string, readyMachines: readonly string[]) => boolean
 
 interface InstanceMovesOptions {
   readonly clock: Clock
@@ -26,8 +24,6 @@ interface InstanceMovesOptions {
 
 export class InstanceMoves {
   readonly #options: InstanceMovesOptions
-  /** The machines to which the current plan moves units from lost machines. Moves of job instances are ignored here. */
-  readonly #failoverTargets = new Set<string>()
   /** For each instance in the current plan, the time when its job first refused the move. */
   #refusedSinceMs = new Map<string, number>()
   #refusedInLastPlan: ReadonlyMap<string, number> = new Map()
@@ -40,10 +36,6 @@ export class InstanceMoves {
   *withoutPostponed(decisions: readonly Decision[]): Generator<undefined, readonly Decision[]> {
     this.#refusedInLastPlan = this.#refusedSinceMs
     this.#refusedSinceMs = new Map()
-    this.#failoverTargets.clear()
-    yield* forEachYielding(decisions, ({ kind, unit, machine }) => {
-      if (kind === 'move' && !this.#isLaunchedInstance(unit)) this.#failoverTargets.add(machine)
-    })
     const kept: Decision[] = []
     const [units, groups] = [new Set<string>(), new Set<string>()]
     /** The machines with a postponed removal. The plan counts on capacity there that is not free yet. */
@@ -72,30 +64,34 @@ export class InstanceMoves {
     return kept
   }
 
-  /** Whether the decision is about an instance whose job refuses the move now. */
+  /**
+   * Whether the decision is about an instance whose job refuses the move now. The wait is limited, because the agent may
+   * never answer, or the job may fail to load.
+   */
   mustWait(decision: Decision): boolean {
     const { clock, mayMove } = this.#options
     const { unit } = decision
     if (!this.#isLaunchedInstance(unit)) return false
-    if (mayMove(unit, { awaitsReport: this.#awaitsReport(decision) })) return false
+    if (mayMove(unit, this.#machinesToAsk(decision))) return false
     const nowMs = clock.monotonicMs()
     const sinceMs = this.#refusedInLastPlan.get(unit) ?? nowMs
     this.#refusedSinceMs.set(unit, sinceMs)
-    return nowMs < sinceMs + postponedMsMax
+    return nowMs < sinceMs + agentAnswerMsMax
   }
 
   /**
-   * Whether the decision should wait for a possible report that the instance has ended. Only a ready machine can
-   * report. A failover does not wait for a report that might not exist.
+   * The ready machines on which the instance may have ended, and which the decision takes it from. An agent that was
+   * told to stop the instance (`fence.leaving`) has been asked before.
    */
-  #awaitsReport(decision: Decision): boolean {
+  #machinesToAsk(decision: Decision): readonly string[] {
     const { records, updater } = this.#options
     const { unit, machine } = decision
-    const isReady = (id: string): boolean => records.machines.get(id)?.value.status === 'ready'
-    if (isRemoval(decision) && this.#failoverTargets.has(machine)) return false
-    if (isRemoval(decision) && isReady(machine)) return true
-    const others = updater().placementsOnOtherMachines(unit, machine)
-    return others.some(({ value }) => isReady(value.machine))
+    const taken = isRemoval(decision)
+      ? [records.placements.get(machine, unit)]
+      : updater().placementsOnOtherMachines(unit, machine)
+    return taken
+      .flatMap((each) => (each && each.value.fence?.leaving !== true ? each.value.machine : []))
+      .filter((id) => records.machines.get(id)?.value.status === 'ready')
   }
 
   #isLaunchedInstance(unit: string): boolean {

@@ -268,10 +268,17 @@ t.test('only the units that depend on a postponed move wait for it', async (t) =
   await until(async () => (await keysOf(store)).includes(placements.key(ids.n2, 'sidecar.service')))
 })
 
-t.test('a failover does not wait for the report of an instance that it displaces', async (t) => {
+t.test('a failover waits only for the machine of the instance that it displaces', async (t) => {
   const store = storeWithInstance()
   store.put(placement('web.service', ids.n1, { hash: 'web.service' }))
-  startController(t, store, { tinySlices: false, mayMove: (_, { awaitsReport }) => !awaitsReport })
+  const asked = new Set<string>()
+  const mayMove: MayMoveInstance = (_, machines) => {
+    const hasAnswered = machines.every((id) => asked.has(id))
+    for (const id of machines) asked.add(id)
+    return hasAnswered
+  }
+  startController(t, store, { tinySlices: false, mayMove })
   await until(async () => (await keysOf(store)).includes(placements.key(ids.n2, 'web.service')))
   t.notOk((await keysOf(store)).includes(placements.key(ids.n2, 'load@1.service')))
+  t.same([...asked], [ids.n2])
 })
