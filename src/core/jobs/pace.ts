@@ -7,7 +7,7 @@ export interface InstanceCounts {
   readonly placed: number
   /** Created, but still waiting for a machine. */
   readonly unplaced: number
-  /** In the pause before another attempt. */
+  /** In the pause before another attempt, or waiting for a slot after its result was lost. */
   readonly paused: number
   /** Ended, with a result that is not stored yet. */
   readonly ended: number

@@ -157,6 +157,8 @@ export class JobRound {
    * machine.
    */
   readonly #finishedElsewhere = new Map<Instance, string>()
+  /** Instances that must run again, and that the next step pauses if `--parallel` still has no slot for them. */
+  readonly #withoutSlot = new Set<Instance>()
   readonly #failedAttempts: FailedAttempts
   readonly #failedStarts: FailedStarts
   readonly #finished: FinishedRows
@@ -322,6 +324,12 @@ export class JobRound {
     if (this.#ends.isCommitting(unit)) return false
     const instance = this.#instances.get(unit)
     if (instance === undefined) return true
+    if (instance.phase === 'paused') return false
+    if (this.#isOnlyOnLostMachines(instance) && this.#lacksSlot(instance)) {
+      this.#withoutSlot.add(instance)
+      this.#options.onChange()
+      return false
+    }
     const sinceMs = this.#context.clock.monotonicMs() - answerValidMs
     return this.#askAgents(instance, readyMachines, sinceMs) && !this.#markEndedSoon(instance)
   }
@@ -364,6 +372,21 @@ export class JobRound {
   #readyMachinesOf(instance: Instance): readonly string[] {
     const machines = this.#options.placements.of(instance).map(({ machine }) => machine)
     return machines.filter((id) => (this.#context.machine(id)?.status ?? 'ready') === 'ready')
+  }
+
+  #isOnlyOnLostMachines(instance: Instance): boolean {
+    const isPlaced = this.#options.placements.of(instance).length > 0
+    return isPlaced && this.#readyMachinesOf(instance).length === 0
+  }
+
+  /**
+   * Whether the instance would exceed `--parallel` if it ran again. It may have ended under the previous leader, which
+   * then gave its slot to another row.
+   */
+  #lacksSlot(instance: Instance): boolean {
+    const { placed, unplaced } = this.#instances.counts
+    const { parallel = Infinity } = this.#job.spec
+    return placed + unplaced > parallel && this.#ends.machineOf(instance) === undefined
   }
 
   placementsChanged(unit: string): void {
@@ -440,6 +463,7 @@ export class JobRound {
     } else if (batch === undefined) await this.#windDown(ending, job, transaction, wallMs)
     else this.#stepAt(0)
     if (ending?.stopsInstances !== true) await this.#restartLostResults(transaction)
+    this.#pauseWithoutSlot(transaction)
     this.#markEndedUnits(transaction)
     if (transaction.isFull) this.#stepAt(0)
     await this.#commit(transaction, wallMs)
@@ -620,7 +644,8 @@ export class JobRound {
         // Its report may have arrived during the reads.
         if (!this.#ends.unreported.has(instance)) continue
         this.#ends.delete(instance)
-        transaction.add(keyspace.units.put(this.#launchedUnit(instance), instance.unit))
+        if (this.#lacksSlot(instance)) this.#pause(instance, transaction)
+        else transaction.add(keyspace.units.put(this.#launchedUnit(instance), instance.unit))
       }
       this.#checkUnreportedAtMs = nowMs + checkUnreportedEveryMs
     }
@@ -643,6 +668,29 @@ export class JobRound {
     const machine = this.#ends.machineOf(instance)
     const placement = this.#options.placements.of(instance).find((each) => each.machine === machine)
     return placement !== undefined && keepsResultAt(this.#context, instance, placement)
+  }
+
+  #pauseWithoutSlot(transaction: Transaction): void {
+    for (const instance of this.#withoutSlot) {
+      if (transaction.isFull) return
+      this.#withoutSlot.delete(instance)
+      const isCurrent =
+        this.#instances.get(instance.unit) === instance && instance.phase === 'placed'
+      if (isCurrent && this.#lacksSlot(instance)) this.#pause(instance, transaction)
+    }
+  }
+
+  /** Takes the instance off its machine. It starts again with the same attempt when `--parallel` allows it. */
+  #pause(instance: Instance, transaction: Transaction): void {
+    const { unit, placement } = instance
+    if (placement !== undefined) this.#recordInterruption(instance, placement.machine, transaction)
+    instance.placement = undefined
+    this.#instances.setPhase(instance, 'paused', this.#context.clock.monotonicMs())
+    this.#resumeAtMs = Math.min(this.#resumeAtMs, resumeMsOf(instance))
+    this.#stepAt(this.#resumeAtMs)
+    transaction.add(
+      keyspace.units.put({ ...this.#launchedUnit(instance), desired: 'inactive' }, unit),
+    )
   }
 
   #launchedUnit(instance: Instance): UnitRecord {

@@ -29,6 +29,7 @@ import type { SimulatedMachine } from '../../sim/machine.ts'
 import {
   explainPlacement,
   machinesRunning,
+  nonLeaders,
   request,
   requestFrom,
   setMetadata,
@@ -224,6 +225,32 @@ t.test('a failover does not displace a row whose result the lost leader had', as
   t.ok(await cluster.runUntil(() => unitsOn(machine).includes('web.service'), 2500))
   t.has(await outcome(), { state: 'succeeded', machines: 1 })
 })
+
+for (const [result, isBlocked] of [
+  ['was about to be stored', false],
+  ['could not be stored', true],
+] as const) {
+  t.test(`a row whose result ${result} and is lost waits for --parallel`, async (t) => {
+    const cluster = await startCluster(4)
+    const leader = cluster.leader!.machine
+    const [other] = nonLeaders(cluster)
+    if (isBlocked) await setQuota(cluster, 0)
+    await setMetadata(cluster, leader, { pool: 'a' })
+    const file = jobFile('sleep ${S}', '', 'MachineMetadata=pool=a')
+    const table = await uploadTable(cluster, [['S'], ['1'], ['6']])
+    await startJob(cluster, 'load', { file, table, parallel: 1 })
+    await cluster.runUntil(() => startCount(cluster) === 1, timeoutMs)
+    await setMetadata(cluster, other!, { pool: 'a' })
+    await cluster.runUntil(() => startCount(cluster) === 2, timeoutMs)
+    if (isBlocked) await cluster.runFor(1200)
+    await setQuota(cluster, 1)
+    leader.losePower()
+    const isOverLimit = () => cluster.machines.flatMap(unitsOn).length > 1
+    t.notOk(await cluster.runUntil(isOverLimit, 5000))
+    t.has(await waitForJob(cluster, 'load'), { state: 'succeeded', retries: 0, interruptions: 1 })
+    t.equal(startCount(cluster), 3)
+  })
+}
 
 /** Starts an endless row on each machine. `isPlaced` checks the row of the fourth machine. */
 async function startEndlessRows() {
