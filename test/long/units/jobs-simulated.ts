@@ -4,22 +4,24 @@
  *
  *     npm run test:long -- jobs-simulated nodes [--machines 50] [--rows 10000] [--seed N]
  *     npm run test:long -- jobs-simulated controller [--machines 2000] [--rows 1000000] [--seed N]
+ *     npm run test:long -- jobs-simulated seeds [--seeds 36] [--rows 100] [--seed FIRST]
  *
- * `nodes` runs whole nodes, with all invariants. `controller` runs only the leader's job controller and the store.
+ * `nodes` runs whole nodes, with all invariants. `seeds` does that for many small clusters. `controller` runs only the
+ * leader's job controller and the store.
  */
 import { parseArgs } from 'node:util'
 import { assert } from '../../../src/base/assert.ts'
 import { usedBytes } from '../../../src/core/store/quota.ts'
 import { verifyAndCountResults, Farm } from '../../node/jobs/farm.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
-import { clusterInvariants } from '../../sim/invariants/all.ts'
-import { runJobWithFaults } from '../../sim/helpers/job-story.ts'
+import { runJobWithFaults, storyInvariants } from '../../sim/helpers/job-story.ts'
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
     machines: { type: 'string' },
     rows: { type: 'string' },
+    seeds: { type: 'string', default: '36' },
     seed: { type: 'string', default: '1' },
   },
 })
@@ -29,7 +31,7 @@ const say = (line: string): void => void process.stdout.write(`${line}\n`)
 async function withWholeNodes(machines: number, rows: number): Promise<void> {
   const memberSizes = { entriesBetweenSnapshots: 10_000, segmentBytes: 2 ** 22 }
   const shape = { machines, voters: 5, workers: Math.floor(machines / 2), memberSizes } as const
-  const cluster = new SimulatedCluster({ seed, shape, invariants: clusterInvariants })
+  const cluster = new SimulatedCluster({ seed, shape, invariants: storyInvariants })
   assert(await cluster.start(), 'the cluster starts')
   for (const machine of cluster.machines) void machine.process?.blobs.run()
   const options = { rows, parallel: 4 * machines, seed, say }
@@ -39,6 +41,20 @@ async function withWholeNodes(machines: number, rows: number): Promise<void> {
     `${rows} rows have one result each after ${Math.round(tookMs / 1000)} simulated seconds: ${faults} faults, ` +
       `${starts} containers, ${status.retries} retries, ${status.interruptions} interruptions`,
   )
+}
+
+async function withManySeeds(count: number, rows: number): Promise<void> {
+  const shape = { machines: 5, voters: 3 } as const
+  for (let each = seed; each < seed + count; each += 1) {
+    const cluster = new SimulatedCluster({ seed: each, shape, invariants: storyInvariants })
+    assert(await cluster.start(), 'the cluster starts')
+    const options = { rows, parallel: 15, seed: each }
+    const { status, starts, faults } = await runJobWithFaults(cluster, options)
+    assert(status.state === 'succeeded', 'the job has succeeded')
+    say(
+      `seed ${each}: ${faults} faults, ${starts} containers, ${status.interruptions} interruptions`,
+    )
+  }
 }
 
 async function withControllerAlone(machines: number, rows: number): Promise<void> {
@@ -72,7 +88,8 @@ async function withControllerAlone(machines: number, rows: number): Promise<void
 
 const { machines, rows } = values
 if (positionals[0] === 'nodes') await withWholeNodes(Number(machines ?? 50), Number(rows ?? 10_000))
+else if (positionals[0] === 'seeds') await withManySeeds(Number(values.seeds), Number(rows ?? 100))
 else if (positionals[0] === 'controller') {
   await withControllerAlone(Number(machines ?? 2000), Number(rows ?? 1_000_000))
-} else throw new Error('usage: npm run test:long -- jobs-simulated nodes|controller')
+} else throw new Error('usage: npm run test:long -- jobs-simulated nodes|seeds|controller')
 say(`seed ${seed}; ${Math.round(process.cpuUsage().user / 1e6)} s of processor time`)

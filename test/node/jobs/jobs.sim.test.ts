@@ -12,7 +12,7 @@ import {
   timeoutMs,
   write,
 } from '../../sim/helpers/cluster-helpers.ts'
-import type { SimulatedCluster } from '../../sim/cluster.ts'
+import { SimulatedCluster } from '../../sim/cluster.ts'
 import {
   changeJob,
   filesOf,
@@ -27,7 +27,7 @@ import {
   uploadTable,
   waitForJob,
 } from '../../sim/helpers/job-helpers.ts'
-import { runJobWithFaults } from '../../sim/helpers/job-story.ts'
+import { runJobWithFaults, storyInvariants } from '../../sim/helpers/job-story.ts'
 import { nonLeaders, requestFrom, unitsOn } from '../../sim/helpers/unit-helpers.ts'
 
 t.setTimeout(300_000)
@@ -340,7 +340,9 @@ t.test('each row of a batch has its own result, and only failed rows run again',
 })
 
 t.test('every row has one result while machines come and go', async (t) => {
-  const cluster = await startCluster(5)
+  const shape = { machines: 5, voters: 3 } as const
+  const cluster = new SimulatedCluster({ seed: 1, shape, invariants: storyInvariants })
+  t.ok(await cluster.start())
   const { status } = await runJobWithFaults(cluster, { rows: 150, parallel: 15, seed: 1 })
   t.has(status, { state: 'succeeded', done: 150, retries: 2 })
   t.ok(status.interruptions > 0)

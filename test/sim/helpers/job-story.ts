@@ -1,10 +1,15 @@
 /**
  * A test scenario ("story"): a job runs once for each row of a table, in a simulated cluster whose machines lose power,
- * crash, are cut off, and come back.
+ * crash, are cut off, are drained, and come back.
  */
 import { assert } from '../../../src/base/assert.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
+import { machines as machineRecords } from '../../../src/core/records/keyspace.ts'
+import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
+import { unchanged } from '../../../src/node/cluster-state/record-access.ts'
 import type { SimulatedCluster } from '../cluster.ts'
+import { clusterInvariants } from '../invariants/all.ts'
+import { endedRows } from '../invariants/ended-rows.ts'
 import { votersOf } from './cluster-helpers.ts'
 import {
   filesOf,
@@ -23,6 +28,8 @@ export interface StoryOptions {
   readonly seed: number
   readonly say?: (line: string) => void
 }
+
+export const storyInvariants = [...clusterInvariants, endedRows]
 
 const faultEveryMs = 2000
 const outageMsMax = 8000
@@ -86,27 +93,52 @@ class Faults {
 
   /**
    * Injects a fault on the leader 25 % of the time, otherwise on a random machine. A voter gets a fault only while all
-   * voters are up.
+   * voters are up. Half of the machines are also drained during their fault.
    */
   hitOneMachine(): void {
     const { machines, leader, time } = this.#cluster
     const voters = votersOf(this.#cluster)
     const random = this.#random
+    this.#endCompleteDrains()
     const machine = leader && random.chance(0.25) ? leader.machine : random.pick(machines)
     const isVoterDown = voters.length === 0 || voters.some((each) => this.#down.has(each))
     if (this.#down.has(machine) || (voters.includes(machine) && isVoterDown)) return
     const undo = this.#begin(machine)
     this.count += 1
     this.#down.add(machine)
-    time.after(random.integer(100, outageMsMax), () => {
+    const outageMs = random.integer(100, outageMsMax)
+    time.after(outageMs, () => {
       this.#down.delete(machine)
       undo()
     })
+    if (random.chance(0.5)) return
+    const drain = { sinceMs: 0, [random.pick(['deadlineMs', 'jobsDeadlineMs'])]: 0 }
+    time.after(random.integer(0, outageMs), () => this.#setDrain(machine, drain))
   }
 
-  /** Returns the function that ends the fault. */
+  #endCompleteDrains(): void {
+    const { machines, records } = this.#cluster
+    for (const each of machines) {
+      const isEmpty = records.placements.values.every(({ machine }) => machine !== each.id)
+      if (isEmpty && !this.#down.has(each)) this.#setDrain(each, undefined)
+    }
+  }
+
+  /** The write may fail. */
+  #setDrain({ id }: SimulatedMachine, drain: MachineRecord['drain']): void {
+    const { records, leader } = this.#cluster
+    const stored = records.machines.items.get(machineRecords.key(id))
+    if (stored === undefined || stored.value.drain === drain) return
+    const { drain: _, ...rest } = stored.value
+    const then = [machineRecords.put({ ...rest, ...(drain && { drain }) }, id)]
+    const compare = [unchanged(stored.key, stored)]
+    leader?.store.transact({ compare, then, otherwise: [] }).catch(() => undefined)
+  }
+
+  /** Returns the function that ends the fault. `none` leaves the machine healthy for its drain. */
   #begin(machine: SimulatedMachine): () => void {
-    const kind = this.#random.pick(['power', 'power', 'crash', 'pause', 'cable'] as const)
+    const kind = this.#random.pick(['power', 'power', 'crash', 'pause', 'cable', 'none'] as const)
+    if (kind === 'none') return () => undefined
     if (kind === 'power') {
       machine.losePower()
       return () => machine.restorePower()
