@@ -9,6 +9,9 @@ import type { Clock } from '../../../ports/clock.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { SchedulerRecords, SchedulerUpdater } from './scheduler-updater.ts'
 
+/** How long a unit of a lost machine waits for the capacity of an instance. A healthy agent answers much sooner. */
+const failoverWaitMsMax = 2000
+
 /**
  * Returns false while a job instance may have ended but its unit lacks the field `ended`. The job asks the agents of
  * `readyMachines`, and soon sets that field if the instance has ended.
@@ -24,6 +27,8 @@ interface InstanceMovesOptions {
 
 export class InstanceMoves {
   readonly #options: InstanceMovesOptions
+  /** The machines to which the current plan moves units from lost machines. Moves of job instances are ignored here. */
+  readonly #failoverTargets = new Set<string>()
   /** For each instance in the current plan, the time when its job first refused the move. */
   #refusedSinceMs = new Map<string, number>()
   #refusedInLastPlan: ReadonlyMap<string, number> = new Map()
@@ -36,6 +41,10 @@ export class InstanceMoves {
   *withoutPostponed(decisions: readonly Decision[]): Generator<undefined, readonly Decision[]> {
     this.#refusedInLastPlan = this.#refusedSinceMs
     this.#refusedSinceMs = new Map()
+    this.#failoverTargets.clear()
+    yield* forEachYielding(decisions, ({ kind, unit, machine }) => {
+      if (kind === 'move' && !this.#isLaunchedInstance(unit)) this.#failoverTargets.add(machine)
+    })
     const kept: Decision[] = []
     const [units, groups] = [new Set<string>(), new Set<string>()]
     /** The machines with a postponed removal. The plan counts on capacity there that is not free yet. */
@@ -76,7 +85,8 @@ export class InstanceMoves {
     const nowMs = clock.monotonicMs()
     const sinceMs = this.#refusedInLastPlan.get(unit) ?? nowMs
     this.#refusedSinceMs.set(unit, sinceMs)
-    return nowMs < sinceMs + agentAnswerMsMax
+    const delaysFailover = isRemoval(decision) && this.#failoverTargets.has(decision.machine)
+    return nowMs < sinceMs + (delaysFailover ? failoverWaitMsMax : agentAnswerMsMax)
   }
 
   /**

@@ -26,6 +26,8 @@ const newUnits = (count: number, changes: Partial<UnitRecord> = {}): Operation[]
 
 interface Leader {
   readonly leaderTerm: AbortController
+  /** The monotonic time of a controller that was started with `mayMove`. */
+  nowMs: number
   /** Called between two slices of work. */
   onTurn: () => void
   /** Called after the scheduler has made a plan. */
@@ -36,7 +38,7 @@ interface Leader {
 
 /**
  * Starts the controller. With `tinySlices`, each time slice ends after a few steps. With `mayMove`, the monotonic clock
- * stands still, so no timeout expires.
+ * stands still until the test sets `Leader.nowMs`, so no timeout expires.
  */
 function startController(
   t: Test,
@@ -45,6 +47,7 @@ function startController(
 ): Leader {
   const leader: Leader = {
     leaderTerm: new AbortController(),
+    nowMs: 0,
     onTurn: () => undefined,
     onPlan: () => undefined,
     onCommit: () => undefined,
@@ -55,7 +58,7 @@ function startController(
     // Shorten the timers, so that the test does not wait seconds for the summary event of a large plan.
     after: (delayMs: number, fire: () => void) => clock.after(Math.min(delayMs, 250), fire),
     ...(tinySlices && { monotonicMs: () => (nowMs += 1) }),
-    ...(mayMove && { monotonicMs: () => 0 }),
+    ...(mayMove && { monotonicMs: () => leader.nowMs }),
     atEndOfLoopTurn: (fire: () => void) => {
       leader.onTurn()
       clock.atEndOfLoopTurn(fire)
@@ -281,4 +284,22 @@ t.test('a failover waits only for the machine of the instance that it displaces'
   await until(async () => (await keysOf(store)).includes(placements.key(ids.n2, 'web.service')))
   t.notOk((await keysOf(store)).includes(placements.key(ids.n2, 'load@1.service')))
   t.same([...asked], [ids.n2])
+})
+
+/** Resolves after the controller has made and committed another plan. */
+async function nextPlan(leader: Leader): Promise<void> {
+  let plans = 0
+  leader.onPlan = () => (plans += 1)
+  await until(() => plans >= 2)
+}
+
+t.test('a failover waits only two seconds for an agent that does not answer', async (t) => {
+  const store = storeWithInstance()
+  store.put(placement('web.service', ids.n1, { hash: 'web.service' }))
+  const leader = startController(t, store, { tinySlices: false, mayMove: () => false })
+  const hasMoved = async () => (await keysOf(store)).includes(placements.key(ids.n2, 'web.service'))
+  await nextPlan(leader)
+  t.notOk(await hasMoved())
+  leader.nowMs = 2000
+  await until(hasMoved)
 })
