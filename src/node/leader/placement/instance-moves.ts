@@ -57,7 +57,7 @@ export class InstanceMoves {
         return
       }
       const record = this.#options.records.units.get(unit)?.value
-      const { group, machineOf = [] } = (record && unitFileOf(record).rules) ?? {}
+      const { global, group, machineOf = [] } = (record && unitFileOf(record).rules) ?? {}
       const isPostponed =
         mustWait ||
         units.has(unit) ||
@@ -65,7 +65,8 @@ export class InstanceMoves {
         (group !== undefined && groups.has(group)) ||
         (!isRemoval(decision) && occupied.has(machine))
       if (isPostponed) {
-        units.add(unit)
+        // The placements of a global unit do not depend on each other.
+        if (global !== true) units.add(unit)
         if (group !== undefined) groups.add(group)
         if (isRemoval(decision)) occupied.add(machine)
       } else kept.push(decision)

@@ -303,3 +303,15 @@ t.test('a failover waits only two seconds for an agent that does not answer', as
   leader.nowMs = 2000
   await until(hasMoved)
 })
+
+t.test('a global unit waits only on the machine with the postponed move', async (t) => {
+  const store = storeWithInstance()
+  store.put(placement('web.service', ids.n2, { hash: 'web.service' }))
+  store.put(withRules('agent.service', 'Global=true'))
+  await nextPlan(startController(t, store, { tinySlices: false, mayMove: () => false }))
+  t.same(await keysOf(store), [
+    placements.key(ids.n2, 'load@1.service'),
+    placements.key(ids.n2, 'web.service'),
+    placements.key(ids.n3, 'agent.service'),
+  ])
+})
