@@ -8,6 +8,8 @@ import type { JobsContext } from './context.ts'
 
 /** Each question may need a TLS handshake, and a stop of a large job asks every machine. */
 const openQuestionsMax = 64
+/** The limit for repeating a question that has failed. It is lower, so that silent machines cannot block the others. */
+const openQuestionsMaxAfterFailure = 32
 /** The shortest time from the end of a question to the next question to the same machine. */
 const pauseMs = 200
 
@@ -25,6 +27,8 @@ export class AgentAnswers {
   readonly #answers = new Map<string, Answer>()
   /** For each machine, the earliest monotonic time of the next question. Infinity while a question is open. */
   readonly #nextQuestionMs = new Map<string, number>()
+  /** The machines whose latest question has failed. */
+  readonly #silent = new Set<string>()
   #openQuestions = 0
 
   constructor(context: Pick<JobsContext, 'askAgent' | 'machine' | 'clock' | 'log'>) {
@@ -56,7 +60,8 @@ export class AgentAnswers {
   /** Never rejects. */
   async #ask(machine: string): Promise<void> {
     const { askAgent, clock, log } = this.#context
-    if (this.#openQuestions >= openQuestionsMax) return
+    const limit = this.#silent.has(machine) ? openQuestionsMaxAfterFailure : openQuestionsMax
+    if (this.#openQuestions >= limit) return
     if (clock.monotonicMs() < (this.#nextQuestionMs.get(machine) ?? -Infinity)) return
     this.#nextQuestionMs.set(machine, Infinity)
     this.#openQuestions += 1
@@ -67,7 +72,9 @@ export class AgentAnswers {
         undecided: undecided && new Set(undecided),
         atMs: clock.monotonicMs(),
       })
+      this.#silent.delete(machine)
     } catch (error) {
+      this.#silent.add(machine)
       log.debug('cannot ask an agent about its instances', { machine, cause: describeError(error) })
     }
     this.#openQuestions -= 1
