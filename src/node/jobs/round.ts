@@ -159,6 +159,8 @@ export class JobRound {
   readonly #finishedElsewhere = new Map<Instance, string>()
   /** Instances that must run again, and that the next step pauses if `--parallel` still has no slot for them. */
   readonly #withoutSlot = new Set<Instance>()
+  /** The machine that has not sent an instance's result in time. Its agent is not asked about the instance again. */
+  readonly #overdueOn = new WeakMap<Instance, string | undefined>()
   readonly #failedAttempts: FailedAttempts
   readonly #failedStarts: FailedStarts
   readonly #finished: FinishedRows
@@ -344,6 +346,7 @@ export class JobRound {
     for (const machine of machines) {
       if (!this.#isPlacedOn(instance, machine)) continue
       if (this.#failedStarts.hasFailedOn(instance, machine)) continue
+      if (this.#overdueOn.get(instance) === machine) continue
       const hasEnded = this.#options.answers.hasEnded(machine, instance.hash, sinceMs)
       if (hasEnded === undefined) isKnown = false
       if (hasEnded !== true) continue
@@ -654,7 +657,10 @@ export class JobRound {
 
   async #findLostResults(nowMs: number): Promise<readonly Instance[]> {
     const unreported = [...this.#ends.unreported]
-    if (nowMs >= this.#reportAwaitedMs + missingReportMs) return unreported
+    if (nowMs >= this.#reportAwaitedMs + missingReportMs) {
+      for (const each of unreported) this.#overdueOn.set(each, this.#ends.machineOf(each))
+      return unreported
+    }
     const slices = new TimeSlices(this.#context.clock)
     const lost: Instance[] = []
     for (const instance of unreported) {

@@ -285,6 +285,17 @@ t.test('a move needs a recent answer, and an old job waits for the report too', 
   t.equal(endedOnMachine(farm, unit.name), machine)
 })
 
+t.test('an agent that claims an end but sends no report delays a move only once', async (t) => {
+  const farm = await endlessRow()
+  const { unit, machine } = farm.runs[0]!
+  farm.askAgent = async () => ({ ended: [unit.hash], undecided: [] })
+  const isFreeToMove = () =>
+    endedOnMachine(farm, unit.name) === undefined && farm.controller.mayMove(unit.name, [machine])
+  while (!isFreeToMove() && farm.time.nowMs < 330_000) await farm.time.runFor(400)
+  t.ok(farm.time.nowMs > 300_000, 'the leader waits for the report')
+  t.ok(isFreeToMove())
+})
+
 t.test('a blocked job can be removed', async (t) => {
   const farm = await blockedFarm()
   const { store } = farm
