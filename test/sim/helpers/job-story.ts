@@ -33,6 +33,8 @@ export const storyInvariants = [...clusterInvariants, endedRows]
 
 const faultEveryMs = 2000
 const outageMsMax = 8000
+/** A short drain usually ends in the middle of its moves. */
+const drainMsMax = [500, outageMsMax]
 /** The story fails when no row has finished for this long. */
 const stallMsMax = 120_000
 
@@ -99,7 +101,6 @@ class Faults {
     const { machines, leader, time } = this.#cluster
     const voters = votersOf(this.#cluster)
     const random = this.#random
-    this.#endCompleteDrains()
     const machine = leader && random.chance(0.25) ? leader.machine : random.pick(machines)
     const isVoterDown = voters.length === 0 || voters.some((each) => this.#down.has(each))
     if (this.#down.has(machine) || (voters.includes(machine) && isVoterDown)) return
@@ -113,15 +114,20 @@ class Faults {
     })
     if (random.chance(0.5)) return
     const drain = { sinceMs: 0, [random.pick(['deadlineMs', 'jobsDeadlineMs'])]: 0 }
-    time.after(random.integer(0, outageMs), () => this.#setDrain(machine, drain))
+    time.after(random.integer(0, outageMs), () => {
+      this.#setDrain(machine, drain)
+      time.after(random.integer(0, random.pick(drainMsMax)), () => this.#undrain(machine))
+    })
   }
 
-  #endCompleteDrains(): void {
-    const { machines, records } = this.#cluster
-    for (const each of machines) {
-      const isEmpty = records.placements.values.every(({ machine }) => machine !== each.id)
-      if (isEmpty && !this.#down.has(each)) this.#setDrain(each, undefined)
-    }
+  /** Repeats the write until it has succeeded. */
+  #undrain(machine: SimulatedMachine): void {
+    const { records, time } = this.#cluster
+    this.#setDrain(machine, undefined)
+    time.after(faultEveryMs, () => {
+      const { drain } = records.machines.items.get(machineRecords.key(machine.id))?.value ?? {}
+      if (drain !== undefined) this.#undrain(machine)
+    })
   }
 
   /** The write may fail. */

@@ -2,15 +2,31 @@
  * A unit that is not global has at most one placement at every revision. Placements that the unit is leaving are
  * ignored, because they are removed when the replacement runs. These are placements on a draining or lost machine, and
  * those marked as moving or displaced (the unit's new file rules out the machine).
+ *
+ * An undrain, or the return of a lost machine, leaves two placements that both count. The next plan removes one. For a
+ * job instance, that removal waits for the agent's answer, and the instance must get no further placement meanwhile.
  */
+import { agentAnswerMsMax } from '../../../src/base/units/jobs.ts'
 import { placements } from '../../../src/core/records/keyspace.ts'
 import { keyOf } from '../committed-records.ts'
 import type { SimulatedCluster } from '../cluster.ts'
 import { assertHolds, type Invariant } from './invariant.ts'
 import { snapshotOf } from './placement-rules.ts'
 
-export function onePlacement({ records }: SimulatedCluster): Invariant {
+/** The wait for the agent, and some time for the commit. */
+const duplicateMsMax = agentAnswerMsMax + 5000
+
+export function onePlacement({ records, time }: SimulatedCluster): Invariant {
   const name = 'one placement'
+  /** For each job instance, when it was first seen with two placements that count. */
+  const duplicateSinceMs = new Map<string, number>()
+  const awaitsRemoval = (unit: string, machines: readonly string[], revision: number): boolean => {
+    const isNew = (machine: string): boolean =>
+      records.placements.items.get(placements.key(machine, unit))?.createRevision === revision
+    const sinceMs = duplicateSinceMs.get(unit) ?? time.nowMs
+    duplicateSinceMs.set(unit, sinceMs)
+    return !machines.some(isNew) && time.nowMs < sinceMs + duplicateMsMax
+  }
   return {
     name,
     revision: (batch) => {
@@ -40,6 +56,11 @@ export function onePlacement({ records }: SimulatedCluster): Invariant {
             !wasMoving(machine) &&
             !isDisplaced(machine),
         )
+        if (places.length <= 1) duplicateSinceMs.delete(unit.name)
+        else if (unit.isJobInstance === true) {
+          const ids = all.map(({ machine }) => machine)
+          if (awaitsRemoval(unit.name, ids, batch.revision)) continue
+        }
         const machineIds = places.map(({ machine }) => machine.slice(-2)).join(' and ')
         assertHolds(
           places.length <= 1,
