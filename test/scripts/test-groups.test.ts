@@ -36,12 +36,8 @@ t.test('test:unit starts no rack and no real engine', async (t) => {
 })
 
 t.test('each file runs in exactly one group', async (t) => {
-  t.strictSame(
-    groupFiles(all)
-      .flatMap(({ files }) => files)
-      .sort(),
-    all,
-  )
+  const grouped: string[] = groupFiles(all).flatMap(({ files }) => files)
+  t.strictSame(grouped.toSorted(), all)
 })
 
 t.test('no group lists a path that has been renamed or removed', async (t) => {
