@@ -2,9 +2,11 @@
 import path from 'node:path'
 import { assertPresent } from '../base/assert.ts'
 import { describeError, type ErrorCode, isJangadaError, JangadaError } from '../base/errors.ts'
+import type { ImageIdentity } from '../base/machines/image-manifest.ts'
 import { binaryFeatureLevel } from '../core/records/features.ts'
 import { parseMac } from '../core/netboot/hardware.ts'
 import { Agent } from '../node/agent/agent.ts'
+import type { OwnFacts } from '../node/agent/agent-options.ts'
 import { type Api, createApi } from '../node/api/api.ts'
 import type { ApiContext } from '../node/api/context.ts'
 import { ApiForwarder } from '../node/api/forward.ts'
@@ -79,7 +81,7 @@ import {
   findLink,
   isShuttingDown,
   isStateDurable,
-  kernelArgument,
+  readRunningImage,
   rebootMachine,
 } from './machine/machine.ts'
 import { dhcpSubnetsOf, pollGatewaysAndNameServers } from './machine/node-network.ts'
@@ -162,8 +164,8 @@ export class RunningNode {
   #shutdownStep: string | undefined
   readonly #program: InstalledProgram | undefined
   #upgrade: MachineUpgrade | undefined
-  /** The digest of the root image; undefined on a machine that does not run the system image. */
-  #rootImage: string | undefined
+  /** Undefined on a machine that does not run the system image. */
+  #image: ImageIdentity | undefined
   #reboot: MachineReboot | undefined
   /**
    * Undefined while the node starts. Resolves to undefined on a machine without boot slots (copies of the system image
@@ -317,10 +319,10 @@ export class RunningNode {
   }
 
   #createReboot(bootId: string): MachineReboot | undefined {
-    if (this.#rootImage === undefined) return undefined
-    const storeBootSlot = async (rootImage: string): Promise<boolean> => {
+    if (this.#image === undefined) return undefined
+    const storeBootSlot = async (image: ImageIdentity): Promise<boolean> => {
       if (this.#bootSlots === undefined) return false
-      return (await this.#bootSlots)?.prepare(rootImage) ?? true
+      return (await this.#bootSlots)?.prepare(image) ?? true
     }
     return new MachineReboot({
       system: { storeBootSlot, reboot: rebootMachine },
@@ -346,8 +348,8 @@ export class RunningNode {
 
   async #readMachineFacts(disk: Disk): Promise<void> {
     this.#durable = await isStateDurable(this.#config.stateDirectory)
-    this.#rootImage = await kernelArgument('sha256')
-    this.#isNetbootedWithDisk = this.#durable && this.#rootImage !== undefined
+    this.#image = await readRunningImage()
+    this.#isNetbootedWithDisk = this.#durable && this.#image !== undefined
     this.#disks = await readDisks()
     this.#name = this.#config.name ?? (await readSavedName(disk)) ?? this.#host.hostname()
   }
@@ -555,17 +557,7 @@ export class RunningNode {
       host: this.#host,
       log: this.#log,
       metrics: metricsRegistry.metrics,
-      facts: {
-        name: this.#name,
-        keyHash,
-        metadata: { ...this.#config.metadata },
-        durable: this.#durable,
-        ...(this.#rootImage !== undefined && { rootImage: this.#rootImage }),
-        ...this.#disks,
-        version: version(),
-        featureLevel: binaryFeatureLevel,
-        ...(hasSystemd() && { hasSystemd: true }),
-      },
+      facts: this.#ownFacts(keyHash),
       address: () => core.address,
       hasBootSlot: () => this.#hasBootSlot,
       caKeyHash: () => this.#crypto.issuerKeyHashes(this.#identityFiles.certificatePem)[0],
@@ -589,6 +581,21 @@ export class RunningNode {
     agent.start()
     const [{ metrics }, { signal }] = [metricsRegistry, this.#stopController]
     this.#logs.start({ runs: agent.runs, machineName: this.#name, disk, metrics, signal })
+  }
+
+  #ownFacts(keyHash: string): OwnFacts {
+    return {
+      name: this.#name,
+      keyHash,
+      metadata: { ...this.#config.metadata },
+      durable: this.#durable,
+      ...this.#image,
+      supportsImageIds: true,
+      ...this.#disks,
+      version: version(),
+      featureLevel: binaryFeatureLevel,
+      ...(hasSystemd() && { hasSystemd: true }),
+    }
   }
 
   #dhcpSubnets(): ReturnType<typeof dhcpSubnetsOf> {

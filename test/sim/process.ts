@@ -488,7 +488,8 @@ export class SimulatedProcess {
         metadata: machine.metadata,
         durable: system?.hasDisk ?? true,
         hasSystemd: true,
-        ...(system && { rootImage: system.rootImage }),
+        ...(system && { rootImage: system.rootImage, supportsImageIds: true }),
+        ...(system?.imageId !== undefined && { imageId: system.imageId }),
         ...(system?.hasDisk === true && { hasBootSlot: true }),
         version,
         // The first release did not report its feature level.

@@ -2,6 +2,8 @@
  * The manifest of a system image: `manifest.json`, the first file of the archive. `tools/image` writes it and
  * `node/assets` reads it.
  */
+import { toHex, utf8 } from '../encoding/bytes.ts'
+import { sha1 } from '../encoding/sha1.ts'
 import { JangadaError } from '../errors.ts'
 import { isKernelArgument } from './kernel-argument.ts'
 
@@ -91,16 +93,40 @@ export function parseImageManifest(text: string): ImageManifest {
   }
 }
 
-/**
- * The digest of the root image, which identifies the image that a machine runs. Undefined for another operating
- * system.
- */
+/** The digest of the root image. Undefined for another operating system. */
 export const rootImageOf = ({ files, joins }: ImageManifest): string | undefined =>
   joins === false ? undefined : files.find(({ name }) => name === 'root.squashfs')?.sha256
 
 /** The kernel arguments and the digests of the files, as one text. Images with the same text boot the same system. */
 export const imageContentOf = ({ bootArguments, files }: ImageManifest): string =>
   [bootArguments, ...files.map(({ name, sha256 }) => `${name} ${sha256}`).toSorted()].join('\n')
+
+/**
+ * The id of an image: 32 hex digits. `content` is the result of `imageContentOf`. The id only tells images apart, so
+ * SHA-1 is enough: each file is checked against its own SHA-256.
+ */
+export const toImageId = (content: string): string => toHex(sha1(utf8(content))).slice(0, 32)
+
+export const imageIdOf = (manifest: ImageManifest): string => toImageId(imageContentOf(manifest))
+
+/** Identifies a Jangada system image. */
+export interface ImageIdentity {
+  /** The digest of the root image. */
+  readonly rootImage: string
+  /** See `toImageId`. Unknown if the identity comes from an earlier release, which knows only the root image. */
+  readonly imageId?: string
+}
+
+/** Undefined for another operating system. */
+export function imageIdentityOf(manifest: ImageManifest): ImageIdentity | undefined {
+  const rootImage = rootImageOf(manifest)
+  return rootImage === undefined ? undefined : { rootImage, imageId: imageIdOf(manifest) }
+}
+
+/** Compares the root images, and the ids if both are known. */
+export const matchesImage = (a: Partial<ImageIdentity> | undefined, b: ImageIdentity): boolean =>
+  a?.rootImage === b.rootImage &&
+  (a.imageId === undefined || b.imageId === undefined || a.imageId === b.imageId)
 
 /** The arguments of an image with the URL of each file in place of `{{NAME}}`. */
 export const withFileUrls = (

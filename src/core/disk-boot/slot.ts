@@ -5,6 +5,7 @@
  */
 import { assert } from '../../base/assert.ts'
 import { concat, utf8 } from '../../base/encoding/bytes.ts'
+import { imageIdOf, type ImageManifest } from '../../base/machines/image-manifest.ts'
 import { isPlainArgument } from './boot-state.ts'
 
 /** The digests of a slot's files: 64 lower-case hex digits each. */
@@ -13,7 +14,7 @@ export interface SlotVersion {
   readonly initramfs: string
   readonly root: string
   readonly binary: string
-  /** Kernel arguments for every machine with this image. */
+  /** The result of `slotKernelArguments`. */
   readonly kernelArguments: readonly string[]
 }
 
@@ -47,20 +48,45 @@ fi
 `
 }
 
-/** Whether the slot whose `slot.cfg` has the text `config` differs from `version` at most in its binary. */
+const imageIdArgument = /(?:^| )jangada\.image=\w+/
+
+/**
+ * Whether the slot whose `slot.cfg` has the text `config` differs from `version` at most in its binary. Ignores the
+ * image's id, which is missing in the slots of earlier releases.
+ */
 export function hasSameImage(config: string, version: SlotVersion): boolean {
   const binary = /jangada\.binary_sha256=(\w+)/.exec(config)?.[1]
-  return binary !== undefined && config === slotConfig({ ...version, binary })
+  const withoutId = (text: string): string => text.replace(imageIdArgument, '')
+  return binary !== undefined && withoutId(config) === withoutId(slotConfig({ ...version, binary }))
 }
+
+/** The arguments of all images that earlier releases have built. These releases do not write `jangada.image=`. */
+const earlierImageArguments = 'apparmor=0 selinux=0 panic=10 quiet systemd.show_status=error'
+
+const plainArguments = (text: string): string[] =>
+  text
+    .split(/\s+/)
+    .filter((word) => isPlainArgument(word) && !/^(jangada\.|initrd=|BOOT_IMAGE=)/.test(word))
 
 /**
  * The arguments of the running kernel that are reused when booting from the disk, such as the console. The `jangada.`
- * arguments are dropped, because they apply to one boot only.
+ * arguments are dropped, because they apply to one boot only. The arguments before `jangada.image=` are dropped too,
+ * because they belong to the running image.
  */
-export const reusedKernelArguments = (commandLine: string): string[] =>
-  commandLine
-    .split(/\s+/)
-    .filter((word) => isPlainArgument(word) && !/^(jangada\.|initrd=|BOOT_IMAGE=)/.test(word))
+export function reusedKernelArguments(commandLine: string): string[] {
+  const [, afterImage] = commandLine.split(imageIdArgument)
+  return plainArguments(afterImage ?? commandLine.replace(earlierImageArguments, ''))
+}
+
+/** The kernel arguments of a slot with this image, in the same order as in a boot script. */
+export const slotKernelArguments = (
+  manifest: ImageManifest,
+  reused: readonly string[],
+): string[] => [
+  ...plainArguments(manifest.bootArguments),
+  `jangada.image=${imageIdOf(manifest)}`,
+  ...reused,
+]
 
 /**
  * The archive's bytes before, between and after its two files, in the format that the kernel unpacks

@@ -9,6 +9,7 @@
 import { assertNever } from '../../base/assert.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { ImageTurn } from '../records/schemas/upgrade.ts'
+import { type ImageChange, runsTargetImage } from './image-versions.ts'
 
 /** The upgrade fails if a machine is unresponsive for this long before it is asked to reboot. */
 export const silentMsMax = 120_000
@@ -31,9 +32,11 @@ export interface MachineReport {
 
 export interface TurnFacts {
   readonly turn: ImageTurn
-  /** The digest of the new root image. */
-  readonly targetDigest: string
-  readonly machine: Pick<MachineRecord, 'name' | 'status' | 'bootId' | 'rootImage' | 'drain'>
+  readonly change: ImageChange
+  readonly machine: Pick<
+    MachineRecord,
+    'name' | 'status' | 'bootId' | 'rootImage' | 'imageId' | 'drain'
+  >
   /** Undefined when the machine does not answer. */
   readonly report: MachineReport | undefined
   /** Why the state of other machines does not allow this machine to reboot now. Undefined if it may reboot. */
@@ -64,10 +67,10 @@ export type TurnStep =
  */
 export const hasBootedTarget = ({
   turn,
-  targetDigest,
+  change,
   machine,
-}: Pick<TurnFacts, 'turn' | 'targetDigest' | 'machine'>): boolean =>
-  machine.rootImage === targetDigest && !(turn.stage === 'reboot' && turn.bootId === machine.bootId)
+}: Pick<TurnFacts, 'turn' | 'change' | 'machine'>): boolean =>
+  runsTargetImage(change, machine) && !(turn.stage === 'reboot' && turn.bootId === machine.bootId)
 
 export function nextTurnStep(facts: TurnFacts): TurnStep {
   const { turn, machine } = facts

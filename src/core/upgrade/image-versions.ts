@@ -12,9 +12,12 @@
  */
 import { JangadaError } from '../../base/errors.ts'
 import {
-  imageContentOf,
+  type ImageIdentity,
+  imageIdentityOf,
+  imageIdOf,
   type ImageManifest,
   isImageName,
+  matchesImage,
   rootImageOf,
 } from '../../base/machines/image-manifest.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
@@ -53,29 +56,63 @@ export function toRelease(manifest: ImageManifest): Release {
     )
   }
   const size = manifest.files.reduce((sum, file) => sum + file.size, 0)
-  return { sha256, size, version: manifest.version, featureLevel: 0 }
+  return { sha256, imageId: imageIdOf(manifest), size, version: manifest.version, featureLevel: 0 }
+}
+
+/** The fields that identify a release. */
+export type ReleaseIdentity = Pick<Release, 'sha256' | 'imageId'>
+
+export const isSameRelease = (a: ReleaseIdentity, b: ReleaseIdentity | undefined): boolean =>
+  a.sha256 === b?.sha256 && a.imageId === b.imageId
+
+export const toImageIdentity = ({ sha256, imageId }: ReleaseIdentity): ImageIdentity => ({
+  rootImage: sha256,
+  ...(imageId !== undefined && { imageId }),
+})
+
+/** The two images of an upgrade. */
+export interface ImageChange extends Pick<UpgradeRecord, 'isBack'> {
+  readonly to: ReleaseIdentity
+  readonly from: ReleaseIdentity
+}
+
+/** Whether the two images differ, although they have the same root image. */
+const differsOnlyInId = ({ to, from }: ImageChange): boolean =>
+  to.sha256 === from.sha256 && to.imageId !== undefined && to.imageId !== from.imageId
+
+/**
+ * Whether the machine runs the image `to`. A machine that an earlier release has booted reports only its root image. If
+ * both images have this root image, the machine runs the one from before the upgrade: after a reboot it would report an
+ * id (`requireImageIds`).
+ */
+export function runsTargetImage(
+  change: ImageChange,
+  machine: Pick<MachineRecord, 'rootImage' | 'imageId'>,
+): boolean {
+  if (!matchesImage(machine, toImageIdentity(change.to))) return false
+  return machine.imageId !== undefined || !differsOnlyInId(change) || change.isBack === true
 }
 
 /**
- * Throws JGD_IMAGE_FORMAT if `manifest` differs from `current` but has the same root image. Machines report only
- * their root image, so the upgrade would count as complete although no machine had booted the changed files.
+ * Throws JGD_FEATURE_LEVEL if the images have the same root image, and a machine runs a release that cannot tell them
+ * apart. As the leader, it would complete the upgrade without any reboot.
  */
-export function requireUpgradeTarget(manifest: ImageManifest, current: ImageManifest): void {
-  requireUpgradeContent(toRelease(manifest).sha256, imageContentOf(manifest), current)
-}
-
-/** As `requireUpgradeTarget`, for a file of which only the root image's digest and `imageContentOf` are known. */
-export function requireUpgradeContent(root: string, content: string, current: ImageManifest): void {
-  if (rootImageOf(current) !== root || content === imageContentOf(current)) return
+export function requireImageIds(
+  change: ImageChange,
+  machines: readonly Pick<MachineRecord, 'name' | 'status' | 'supportsImageIds'>[],
+): void {
+  if (!differsOnlyInId(change)) return
+  const earlier = machines.find((each) => each.status === 'ready' && each.supportsImageIds !== true)
+  if (earlier === undefined) return
   throw new JangadaError(
-    'JGD_IMAGE_FORMAT',
-    `the file has the same root image as the image ${current.name}, and an upgrade cannot change only the kernel, the initramfs or the kernel arguments`,
-    { hint: 'replace the image with "jangada image import", and reboot its machines' },
+    'JGD_FEATURE_LEVEL',
+    `the file changes only the kernel, the initramfs or the kernel arguments, and the release of ${earlier.name} does not support such an upgrade`,
+    { hint: 'upgrade the jangada binary first' },
   )
 }
 
-const isRelease = (manifest: ImageManifest | undefined, { sha256 }: Release): boolean =>
-  manifest !== undefined && rootImageOf(manifest) === sha256
+const isRelease = (manifest: ImageManifest | undefined, release: Release): boolean =>
+  matchesImage(manifest && imageIdentityOf(manifest), toImageIdentity(release))
 
 /** The image that the upgrade installs. Undefined when an operator has deleted or replaced it. */
 export const findTargetImage = (
@@ -87,10 +124,11 @@ export const findTargetImage = (
 export function bootsNextImage(
   upgrade: UpgradeRecord,
   next: ImageManifest | undefined,
-  { id, rootImage }: Pick<MachineRecord, 'id' | 'rootImage'>,
+  machine: Pick<MachineRecord, 'id' | 'rootImage' | 'imageId'>,
 ): boolean {
   if (upgrade.state === 'done' || !isRelease(next, upgrade.to)) return false
-  return rootImage === upgrade.to.sha256 || (upgrade.machine === id && upgrade.turn !== undefined)
+  const hasTurn = upgrade.machine === machine.id && upgrade.turn !== undefined
+  return hasTurn || runsTargetImage(upgrade, machine)
 }
 
 /**

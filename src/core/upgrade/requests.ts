@@ -1,6 +1,7 @@
 /** Applies an operator's request to the upgrade record, or refuses it with a hint about what to do next. */
 import { JangadaError } from '../../base/errors.ts'
 import type { Release, UpgradeRecord } from '../records/schemas/upgrade.ts'
+import { isSameRelease } from './image-versions.ts'
 import { inheritMissedBinary } from './missed-binary.ts'
 
 export interface UpgradeConditions {
@@ -173,7 +174,7 @@ export function revertUpgrade(
     ...upgrade
   } = requireUpgrade(current)
   const { image, to, from } = upgrade
-  if (to.sha256 === from.sha256) {
+  if (isSameRelease(to, from)) {
     throw new JangadaError('JGD_CONFLICT', 'the last upgrade did not change the release')
   }
   if (image === undefined) requireFeatureLevel(from, featureLevel)

@@ -24,7 +24,7 @@ import { fileExists, readTextIfExists } from '../../platform/files/file-tree.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import { ownBinary } from './binary.ts'
-import { bootCardMac, kernelArgument } from '../machine/machine.ts'
+import { bootCardMac, kernelArgument, readRunningImage } from '../machine/machine.ts'
 
 /** Where `jangada-disk.service` mounts the disk with the state of this machine. */
 const diskDirectory = '/var/lib/jangada-disk'
@@ -55,8 +55,8 @@ export interface DiskBootOptions {
 
 /** Undefined on a machine without boot slots. */
 export async function openBootSlots(options: DiskBootOptions): Promise<SlotUpdates | undefined> {
-  const rootImage = await kernelArgument('sha256')
-  if (rootImage === undefined || !(await fileExists(`${diskDirectory}/state`))) return undefined
+  const runningImage = await readRunningImage()
+  if (runningImage === undefined || !(await fileExists(`${diskDirectory}/state`))) return undefined
   const directory = `${diskDirectory}/boot`
   await makeDurablePath(directory, 0o700)
   const runningSlot = toSlotName((await kernelArgument('slot')) ?? '')
@@ -74,7 +74,7 @@ export async function openBootSlots(options: DiskBootOptions): Promise<SlotUpdat
   return createSlotUpdates({
     ...options,
     slots,
-    rootImage,
+    runningImage,
     isFromDisk: runningSlot !== undefined,
     kernelArguments: reusedKernelArguments((await readTextIfExists('/proc/cmdline')) ?? ''),
     machineArguments: () => ownArguments(mac, options),

@@ -1,5 +1,6 @@
 /** Facts about this machine from its kernel and its network interfaces. */
 import { JangadaError } from '../../base/errors.ts'
+import type { ImageIdentity } from '../../base/machines/image-manifest.ts'
 import { mountPointOf } from '../../core/conditions/mount-missing.ts'
 import type { MachineFacts } from '../../node/enrol/messages.ts'
 import { runCommand } from '../../platform/commands.ts'
@@ -64,6 +65,13 @@ export async function kernelArgument(name: string): Promise<string | undefined> 
   const words = ((await readTextIfExists('/proc/cmdline')) ?? '').split(/\s+/)
   const start = `jangada.${name}=`
   return words.find((word) => word.startsWith(start))?.slice(start.length) || undefined
+}
+
+/** The system image that this machine has booted. Undefined on a machine with an installed system. */
+export async function readRunningImage(): Promise<ImageIdentity | undefined> {
+  const rootImage = await kernelArgument('sha256')
+  const imageId = await kernelArgument('image')
+  return rootImage === undefined ? undefined : { rootImage, ...(imageId && { imageId }) }
 }
 
 /**

@@ -36,6 +36,8 @@ export type OwnFacts = Pick<
   | 'metadata'
   | 'durable'
   | 'rootImage'
+  | 'imageId'
+  | 'supportsImageIds'
   | 'version'
   | 'featureLevel'
   | 'hasSystemd'

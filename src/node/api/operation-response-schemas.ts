@@ -259,6 +259,7 @@ const releaseSchema = namedSchema(
   'A `jangada` binary, or a system image.',
   fieldsOf(upgradeSchema.properties.to, {
     sha256: 'The digest of the binary, or of the root image in a system image.',
+    imageId: 'The id of a system image. It covers all files and the kernel arguments.',
     size: 'In bytes.',
     version: 'The version of the binary or image.',
     featureLevel: 'The highest feature level that the binary knows. 0 for a system image.',

@@ -1,10 +1,11 @@
 /** Decides what a machine does when it asks a boot node for its script. `http.ts` renders the decision for the loader. */
 import { assertPresent } from '../../base/assert.ts'
 import { describeError } from '../../base/errors.ts'
-import type {
-  ImageFile,
-  imageFileNames,
-  ImageManifest,
+import {
+  type ImageFile,
+  type imageFileNames,
+  imageIdOf,
+  type ImageManifest,
 } from '../../base/machines/image-manifest.ts'
 import { formatIpv4 } from '../../base/network/ipv4.ts'
 import type { Ipv4, Subnet } from '../../base/network/ipv4.ts'
@@ -184,6 +185,7 @@ const kernelFiles = (
 
 const bootFiles = ({ binary }: BootDecisionOptions, manifest: ImageManifest): BootFiles => ({
   ...kernelFiles(manifest),
+  id: imageIdOf(manifest),
   root: fileNamed(manifest, 'root.squashfs'),
   binary: { name: 'jangada', sha256: binary.sha256 },
 })

@@ -4,8 +4,10 @@
 import { JangadaError } from '../../base/errors.ts'
 import {
   type ImageFile,
+  type ImageIdentity,
+  imageIdentityOf,
   type ImageManifest,
-  rootImageOf,
+  matchesImage,
 } from '../../base/machines/image-manifest.ts'
 import { admissions, machines, profiles, systemImages } from '../../core/records/keyspace.ts'
 import { versionKinds, versionName } from '../../core/upgrade/image-versions.ts'
@@ -24,12 +26,12 @@ export interface SlotImage {
 /** All functions, including those of a `SlotImage`, fail with JGD_ASSET_MISSING when a later attempt may succeed. */
 export interface SlotImages {
   /**
-   * The root image that the machine would get from a boot node now. Undefined if its boot profile does not specify a
+   * The image that the machine would get from a boot node now. Undefined if its boot profile does not specify a
    * Jangada system image.
    */
-  readonly nextRootImage: () => Promise<string | undefined>
+  readonly nextImage: () => Promise<ImageIdentity | undefined>
   /** Undefined while the machine cannot read the image, or if the image does not belong to its profile. */
-  readonly find: (rootImage: string) => Promise<SlotImage | undefined>
+  readonly find: (image: ImageIdentity) => Promise<SlotImage | undefined>
 }
 
 /**
@@ -64,11 +66,11 @@ export const storedImages = (
   store: RecordReader,
   assets: Pick<Assets, 'images' | 'open'>,
 ): SlotImages => ({
-  nextRootImage: async () => {
+  nextImage: async () => {
     const manifest = await readNextImage(store, machineId)
-    return manifest && rootImageOf(manifest)
+    return manifest && imageIdentityOf(manifest)
   },
-  find: async (rootImage) => {
+  find: async (image) => {
     // Search only the images of this machine's profile. The image of another profile may have the same root image, but
     // another kernel or initramfs.
     const names = await readImageNames(store, machineId).catch((cause: unknown) => {
@@ -77,7 +79,7 @@ export const storedImages = (
     const manifests = (await assets.images()).map(({ manifest }) => manifest)
     const manifest = names
       .flatMap((name) => manifests.filter((each) => each.name === name))
-      .find((each) => rootImageOf(each) === rootImage)
+      .find((each) => matchesImage(imageIdentityOf(each), image))
     return manifest && { manifest, open: ({ sha256 }) => assets.open(sha256) }
   },
 })

@@ -8,8 +8,12 @@
  */
 import { assertPresent } from '../../base/assert.ts'
 import { isJangadaError } from '../../base/errors.ts'
-import type { ImageFile } from '../../base/machines/image-manifest.ts'
-import type { SlotVersion } from '../../core/disk-boot/slot.ts'
+import {
+  type ImageFile,
+  type ImageIdentity,
+  matchesImage,
+} from '../../base/machines/image-manifest.ts'
+import { slotKernelArguments, type SlotVersion } from '../../core/disk-boot/slot.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { NodeBinary } from '../assets/image-copies.ts'
@@ -21,8 +25,7 @@ import type { SlotImages } from './slot-images.ts'
 export interface SlotUpdatesOptions {
   readonly slots: Pick<BootSlots, 'store' | 'markBootSuccessful'>
   readonly images: () => SlotImages
-  /** The digest of the running root image. */
-  readonly rootImage: string
+  readonly runningImage: ImageIdentity
   readonly isFromDisk: boolean
   /** The result of `reusedKernelArguments`. */
   readonly kernelArguments: readonly string[]
@@ -40,10 +43,10 @@ export interface SlotUpdatesOptions {
 
 export class SlotUpdates {
   readonly #options: SlotUpdatesOptions
-  /** The root image that this process has last given to `BootSlots.store`. */
-  #stored: string | undefined
-  /** The root image that `prepare` has stored for an upgrade. */
-  #prepared: string | undefined
+  /** The image that this process has last given to `BootSlots.store`. */
+  #stored: ImageIdentity | undefined
+  /** The image that `prepare` has stored for an upgrade. */
+  #prepared: ImageIdentity | undefined
   /** Resolves when the most recently queued change of the slots has ended. Never rejects. */
   #lastChange: Promise<unknown> = Promise.resolve()
 
@@ -62,13 +65,13 @@ export class SlotUpdates {
   }
 
   /** See `RunningSystem.storeBootSlot`. */
-  prepare(rootImage: string): Promise<boolean> {
+  prepare(image: ImageIdentity): Promise<boolean> {
     return this.#change(async () => {
       try {
         // Fill a slot first, so that GRUB can fall back to it if the new image does not boot.
         if (this.#stored === undefined) await this.#update()
-        const isStored = await this.#store(rootImage, { mayRetrySlot: true })
-        if (isStored) this.#prepared = rootImage
+        const isStored = await this.#store(image, { mayRetrySlot: true })
+        if (isStored) this.#prepared = image
         return isStored
       } catch (error) {
         if (isJangadaError(error, 'JGD_ASSET_MISSING')) return false
@@ -78,23 +81,22 @@ export class SlotUpdates {
   }
 
   async #update(): Promise<void> {
-    const { images, rootImage, isFromDisk } = this.#options
-    const next =
-      isFromDisk || this.#prepared !== undefined ? await images().nextRootImage() : undefined
+    const { images, runningImage, isFromDisk } = this.#options
+    const next = isFromDisk || this.#prepared !== undefined ? await images().nextImage() : undefined
     // Drop the prepared image if the upgrade was rolled back, or has continued without this machine.
-    if (next !== this.#prepared) this.#prepared = undefined
-    const wanted = isFromDisk ? next : (this.#prepared ?? rootImage)
-    if (wanted === undefined || wanted === this.#stored) return
+    if (next === undefined || !matchesImage(this.#prepared, next)) this.#prepared = undefined
+    const wanted = isFromDisk ? next : (this.#prepared ?? runningImage)
+    if (wanted === undefined || isSameIdentity(wanted, this.#stored)) return
     await this.#store(wanted, { mayRetrySlot: !isFromDisk })
   }
 
   /** Resolves to false while this machine does not have the image, or while its binary is on trial. */
   async #store(
-    rootImage: string,
+    wanted: ImageIdentity,
     { mayRetrySlot }: { readonly mayRetrySlot: boolean },
   ): Promise<boolean> {
     const { slots, images, kernelArguments, clock, log, signal } = this.#options
-    const image = await images().find(rootImage)
+    const image = await images().find(wanted)
     if (image === undefined) return false
     const { files, version: imageVersion } = image.manifest
     const findFile = (matches: (file: ImageFile) => boolean): ImageFile =>
@@ -104,9 +106,9 @@ export class SlotUpdates {
     const version: SlotVersion = {
       kernel: findFile(({ name }) => name === 'vmlinuz').sha256,
       initramfs: findFile(({ name }) => name === 'initrd.img').sha256,
-      root: rootImage,
+      root: wanted.rootImage,
       binary: binary.sha256,
-      kernelArguments,
+      kernelArguments: slotKernelArguments(image.manifest, kernelArguments),
     }
     const open = async (digest: string): Promise<FileStream> => {
       const stream =
@@ -116,10 +118,14 @@ export class SlotUpdates {
       // Throttle the copy, because the member's log is on the same disk.
       return { ...stream, chunks: readSlowly(stream.chunks, clock, signal) }
     }
-    const isRunning = rootImage === this.#options.rootImage
+    const { runningImage, isFromDisk } = this.#options
+    // The id of the running image may be unknown. After a start from the disk, `slots` compares the rest of the image.
+    const isRunning = isFromDisk
+      ? matchesImage(wanted, runningImage)
+      : isSameIdentity(wanted, runningImage)
     const outcome = await slots.store(version, open, { mayRetrySlot, isRunning })
     await this.#markBootSuccessful()
-    this.#stored = rootImage
+    this.#stored = wanted
     this.#options.onStored()
     const fields = { image: imageVersion }
     if (outcome === 'written') log.info('this machine can start from its disk', fields)
@@ -144,6 +150,10 @@ export class SlotUpdates {
     return result
   }
 }
+
+/** Unlike in `matchesImage`, an unknown id differs from every known id. */
+const isSameIdentity = (a: ImageIdentity, b: ImageIdentity | undefined): boolean =>
+  a.rootImage === b?.rootImage && a.imageId === b.imageId
 
 const streamOf = ({ size, open }: NodeBinary): FileStream => ({
   size,

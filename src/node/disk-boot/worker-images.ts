@@ -7,10 +7,11 @@ import * as Type from 'typebox'
 import { describeError, JangadaError } from '../../base/errors.ts'
 import {
   type ImageFile,
+  imageIdentityOf,
   type ImageManifest,
   manifestBytesMax,
+  matchesImage,
   parseImageManifest,
-  rootImageOf,
 } from '../../base/machines/image-manifest.ts'
 import { hasFile } from '../../core/netboot/boot-files.ts'
 import { admissions, bootFiles, machines } from '../../core/records/keyspace.ts'
@@ -132,13 +133,17 @@ export function workerImages(options: WorkerImagesOptions): SlotImages {
     }
   }
   return {
-    nextRootImage: async () => {
+    nextImage: async () => {
       const { manifest } = await ask()
-      return manifest && rootImageOf(manifest)
+      return manifest && imageIdentityOf(manifest)
     },
-    find: async (rootImage) => {
+    find: async (image) => {
       const { manifest, sources } = await ask()
-      if (manifest === undefined || rootImageOf(manifest) !== rootImage || sources.length === 0)
+      if (
+        manifest === undefined ||
+        !matchesImage(imageIdentityOf(manifest), image) ||
+        sources.length === 0
+      )
         return undefined
       return {
         manifest,

@@ -3,6 +3,7 @@
  * units, and reboots. Each request carries the boot id that it applies to, so a late or repeated request cannot cause a
  * second reboot.
  */
+import { type ImageIdentity, matchesImage } from '../../base/machines/image-manifest.ts'
 import type { MachineReport } from '../../core/upgrade/image-turn.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
@@ -34,7 +35,8 @@ export interface MachineRebootOptions {
 }
 
 /** The work for one attempt of an upgrade. */
-interface Work extends Pick<ImageRequest, 'rootImage' | 'attempt'> {
+interface Work extends Pick<ImageRequest, 'attempt'> {
+  readonly image: ImageIdentity
   state: MachineReport['state']
   reason: string
 }
@@ -75,9 +77,10 @@ export class MachineReboot {
     }
   }
 
-  #workFor({ rootImage, attempt }: ImageRequest): Work {
-    if (this.#work?.rootImage === rootImage && this.#work.attempt === attempt) return this.#work
-    this.#work = { rootImage, attempt, state: 'working', reason: '' }
+  #workFor({ rootImage, imageId, attempt }: ImageRequest): Work {
+    const image = { rootImage, ...(imageId && { imageId }) }
+    if (this.#work?.attempt === attempt && matchesImage(this.#work.image, image)) return this.#work
+    this.#work = { image, attempt, state: 'working', reason: '' }
     void this.#prepare(this.#work)
     return this.#work
   }
@@ -85,7 +88,7 @@ export class MachineReboot {
   async #prepare(work: Work): Promise<void> {
     const { system, clock, signal } = this.#options
     try {
-      while (!(await system.storeBootSlot(work.rootImage))) {
+      while (!(await system.storeBootSlot(work.image))) {
         await sleep(clock, imageRetryMs, signal)
         if (signal.aborted || this.#work !== work) return
       }
@@ -102,7 +105,7 @@ export class MachineReboot {
     if (agent === undefined) return
     this.#isRebooting = true
     log.info('this machine reboots for an upgrade of its system image', {
-      rootImage: work.rootImage,
+      rootImage: work.image.rootImage,
     })
     try {
       await stopUnitsAndShutDown(this.#options, agent, () => system.reboot())

@@ -12,6 +12,7 @@ import {
 import { machineArguments } from '../../../src/core/disk-boot/machine-arguments.ts'
 import {
   archiveFraming,
+  hasSameImage,
   reusedKernelArguments,
   slotConfig,
   type SlotVersion,
@@ -140,5 +141,24 @@ t.test('a boot from disk keeps the console argument, but no secret from the netw
     'jangada.nonce=N1.secret jangada.join=10.0.0.1:7381 jangada.pin=55 jangada.time=1 jangada.slot=a ' +
     'jangada.hostname=old BOOTIF=01-52-54-00-00-00-01 "two words"\n'
   t.same(reusedKernelArguments(line), ['quiet', 'console=ttyS0', 'BOOTIF=01-52-54-00-00-00-01'])
+  t.end()
+})
+
+t.test('a boot from disk does not reuse the kernel arguments of the running image', (t) => {
+  const own = ['panic=5', 'console=ttyS0']
+  t.same(reusedKernelArguments(`quiet panic=10 jangada.image=a1 ${own.join(' ')}\n`), own)
+  const earlier = 'apparmor=0 selinux=0 panic=10 quiet systemd.show_status=error'
+  t.same(
+    reusedKernelArguments(`${earlier} ${own.join(' ')}\n`),
+    own,
+    'an earlier release booted it',
+  )
+  t.end()
+})
+
+t.test('a slot of an earlier release has the same image, although it lacks the id', (t) => {
+  const withId = { ...version, kernelArguments: [...version.kernelArguments, 'jangada.image=a1'] }
+  t.ok(hasSameImage(slotConfig(version), withId))
+  t.notOk(hasSameImage(slotConfig(version), { ...withId, kernel: version.root }))
   t.end()
 })

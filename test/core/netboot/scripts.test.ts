@@ -20,6 +20,7 @@ const bootScript: BootScript = {
   mac,
   profile: { ...defaultProfile, kernelArguments: ['intel_iommu=on'] },
   image: {
+    id: 'a1'.repeat(16),
     kernel: { name: 'vmlinuz', sha256: digestOf('1') },
     initramfs: { name: 'initrd.img', sha256: digestOf('2') },
     root: { name: 'root.squashfs', sha256: digestOf('3') },
@@ -38,6 +39,7 @@ const base = 'http://10.77.0.10:7380/boot'
 const commonArguments = [
   'quiet',
   'panic=10',
+  `jangada.image=${'a1'.repeat(16)}`,
   'intel_iommu=on',
   'console=ttyS0',
   'BOOTIF=01-52-54-00-12-34-56',

@@ -18,7 +18,7 @@ const machine = { name: 'n2', status: 'ready', bootId: 'first', rootImage: 'old'
 const drained = { ...machine, drain: { sinceMs: 1 } }
 const beginning: TurnFacts = {
   turn: { stage: 'drain' },
-  targetDigest: 'new',
+  change: { to: { sha256: 'new' }, from: { sha256: 'old' } },
   machine,
   report,
   obstacle: undefined,

@@ -1,9 +1,11 @@
 import t from 'tap'
+import { imageIdOf } from '../../../src/base/machines/image-manifest.ts'
 import {
   bootsNextImage,
   renamesAtCompletion,
   renamesForRollback,
-  requireUpgradeTarget,
+  requireImageIds,
+  runsTargetImage,
   toRelease,
 } from '../../../src/core/upgrade/image-versions.ts'
 import { startUpgrade } from '../../../src/core/upgrade/requests.ts'
@@ -59,13 +61,38 @@ t.test('an image that does not join the cluster cannot be the target of an upgra
   t.throws(() => toRelease({ ...next, joins: false }), { code: 'JGD_IMAGE_FORMAT' })
 })
 
-t.test('an upgrade cannot change only the kernel arguments', async (t) => {
-  t.throws(() => requireUpgradeTarget({ ...old, bootArguments: 'quiet' }, old), {
-    code: 'JGD_IMAGE_FORMAT',
+const quiet = { ...old, bootArguments: 'quiet' }
+const toQuiet = { to: toRelease(quiet), from: toRelease(old) }
+const rootImage = toQuiet.to.sha256
+
+t.test('a machine runs the new image only if all its parts are the same', async (t) => {
+  t.ok(runsTargetImage(toQuiet, { rootImage, imageId: imageIdOf(quiet) }))
+  t.notOk(runsTargetImage(toQuiet, { rootImage, imageId: imageIdOf(old) }))
+  t.same(renamesAtCompletion(toQuiet, { ...none, current: old, next: quiet })[0], {
+    to: 'previous',
+    from: 'current',
   })
-  t.doesNotThrow(() => requireUpgradeTarget({ ...next, bootArguments: 'quiet' }, old))
+})
+
+t.test('a machine that reports no id runs the earlier of two images with its root', async (t) => {
+  t.notOk(runsTargetImage(toQuiet, { rootImage }))
+  t.ok(runsTargetImage({ to: toQuiet.from, from: toQuiet.to, isBack: true }, { rootImage }))
+  t.ok(runsTargetImage(upgrade, { rootImage: upgrade.to.sha256 }), 'the root image is enough')
+})
+
+t.test('an upgrade that an earlier release has recorded compares only root images', async (t) => {
+  const change = { to: { sha256: rootImage }, from: { sha256: upgrade.to.sha256 } }
+  t.ok(runsTargetImage(change, { rootImage, imageId: imageIdOf(old) }))
+})
+
+t.test('an upgrade that keeps the root image needs this release on all machines', async (t) => {
+  const earlier = { name: 'n1', status: 'ready' } as const
+  t.throws(() => requireImageIds(toQuiet, [earlier]), { code: 'JGD_FEATURE_LEVEL' })
+  t.doesNotThrow(() => requireImageIds(toQuiet, [{ ...earlier, supportsImageIds: true }]))
+  t.doesNotThrow(() => requireImageIds(toQuiet, [{ ...earlier, status: 'lost' }]))
+  t.doesNotThrow(() => requireImageIds(upgrade, [earlier]))
   t.doesNotThrow(
-    () => requireUpgradeTarget(old, old),
+    () => requireImageIds({ ...toQuiet, to: toQuiet.from }, [earlier]),
     'the current image is a valid target, as some machines might lack it',
   )
 })

@@ -1,6 +1,6 @@
 import t, { type Test } from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
-import { rootImageOf } from '../../../src/base/machines/image-manifest.ts'
+import { imageIdentityOf } from '../../../src/base/machines/image-manifest.ts'
 import { createSlotUpdates } from '../../../src/daemon/boot/disk-boot.ts'
 import { type Trial, writeTrial } from '../../../src/node/upgrade/trial.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
@@ -33,10 +33,10 @@ function makeMachine(t: Test) {
       markBootSuccessful: async () => undefined,
     },
     images: () => ({
-      nextRootImage: async () => undefined,
+      nextImage: async () => undefined,
       find: async () => ({ manifest, open: () => Promise.reject(new Error('no file is read')) }),
     }),
-    rootImage: rootImageOf(manifest)!,
+    runningImage: imageIdentityOf(manifest)!,
     isFromDisk: false,
     kernelArguments: [],
     machineArguments: () => [],

@@ -188,6 +188,7 @@ t.test(
       mac: assertPresent(parseMac('02:77:00:00:01:01'), 'a valid address'),
       profile: defaultProfile,
       image: {
+        id: 'a1'.repeat(16),
         kernel: bootFile,
         initramfs: bootFile,
         root: bootFile,

@@ -1,7 +1,7 @@
 /** Boot nodes copy system images from each other, while machines lose power and run different versions. */
 import t from 'tap'
 import { concat } from '../../../src/base/encoding/bytes.ts'
-import { type ImageFile, rootImageOf } from '../../../src/base/machines/image-manifest.ts'
+import { type ImageFile, imageIdentityOf } from '../../../src/base/machines/image-manifest.ts'
 import { admissions } from '../../../src/core/records/keyspace.ts'
 import type { ImageRow } from '../../../src/node/api/response-schemas.ts'
 import { workerImages } from '../../../src/node/disk-boot/worker-images.ts'
@@ -180,7 +180,7 @@ t.test('a netbooted worker may download only the image that its boot profile set
   })
   const run = <T>(work: Promise<T>): Promise<T> => cluster.time.runUntilSettled(work, timeoutMs)
   t.equal(
-    await run(images.nextRootImage()),
+    await run(images.nextImage()),
     undefined,
     'a worker that has joined with a token gets no image',
   )
@@ -188,9 +188,9 @@ t.test('a netbooted worker may download only the image that its boot profile set
   const admission = admissions.read(cluster.records.get(admissions.key(worker.id))!)!.value
   await write(cluster, admissions.put({ ...admission, by: 'nonce' }, worker.id))
   await cluster.runFor(500)
-  t.equal(await run(images.nextRootImage()), rootImageOf(own.manifest))
-  t.equal(await run(images.find(rootImageOf(other.manifest)!)), undefined)
-  const found = await run(images.find(rootImageOf(own.manifest)!))
+  t.same(await run(images.nextImage()), imageIdentityOf(own.manifest))
+  t.equal(await run(images.find(imageIdentityOf(other.manifest)!)), undefined)
+  const found = await run(images.find(imageIdentityOf(own.manifest)!))
   const read = async (file: ImageFile): Promise<string> => {
     const parts: Uint8Array[] = []
     for await (const part of (await found!.open(file)).chunks) {

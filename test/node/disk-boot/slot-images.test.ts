@@ -1,6 +1,6 @@
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
-import { rootImageOf } from '../../../src/base/machines/image-manifest.ts'
+import { imageIdOf, rootImageOf } from '../../../src/base/machines/image-manifest.ts'
 import { admissions, profiles } from '../../../src/core/records/keyspace.ts'
 import type { AdmissionRecord } from '../../../src/core/records/schemas/trust.ts'
 import { storedImages } from '../../../src/node/disk-boot/slot-images.ts'
@@ -39,13 +39,17 @@ t.test('a machine stores only a version of the image that its boot profile selec
   store.put(machine(ids.n1, 'n1'), admissions.put(admission, ids.n1))
   const findAmong = async (...others: readonly ReturnType<typeof imageOf>[]) => {
     const assets = { images: async () => [canary, ...others], open: () => Promise.reject() }
-    return (await storedImages(ids.n1, store, assets).find(rootImage))?.manifest.name
+    return (await storedImages(ids.n1, store, assets).find({ rootImage }))?.manifest.name
   }
   const [current, previous] = [imageOf('jangada', 'root'), imageOf('jangada.previous', 'root')]
   const replaced = imageOf('jangada', 'another root')
   t.equal(await findAmong(previous, current), 'jangada')
   t.equal(await findAmong(previous, replaced), 'jangada.previous')
   t.equal(await findAmong(replaced), undefined)
+
+  const assets = { images: async () => [current, previous], open: () => Promise.reject() }
+  const image = { rootImage, imageId: imageIdOf(previous.manifest) }
+  t.equal((await storedImages(ids.n1, store, assets).find(image))?.manifest, previous.manifest)
 
   store.put(profiles.put({ v: 1, name: 'default', image: 'jangada-next' }, 'default'))
   t.equal(await findAmong(current), 'jangada-next')

@@ -1,7 +1,11 @@
 import t from 'tap'
 import { assertPresent } from '../../../src/base/assert.ts'
 import { fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
-import { rootImageOf } from '../../../src/base/machines/image-manifest.ts'
+import {
+  type ImageIdentity,
+  imageIdentityOf,
+  matchesImage,
+} from '../../../src/base/machines/image-manifest.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import {
   type BootState,
@@ -31,27 +35,32 @@ function imageWith(text: string, kernelText = text): SlotImage {
   }
 }
 const images = [imageWith('old'), imageWith('new'), imageWith('third')]
-const [old, next, third] = images.map(({ manifest }) => rootImageOf(manifest)) as [
-  string,
-  string,
-  string,
-]
+const identityOf = ({ manifest }: SlotImage): ImageIdentity => imageIdentityOf(manifest)!
+const [old, next, third] = images.map(identityOf) as [ImageIdentity, ImageIdentity, ImageIdentity]
 const binaries = ['binary', 'v2', 'v3']
+
+function slotReaders(disk: SimulatedDisk) {
+  const readState = (): BootState =>
+    assertPresent(parseBootState(disk.contentOf('grubenv')), 'the state of the slots')
+  const configOf = (slot: SlotName): string => fromUtf8(disk.contentOf(`${slot}/slot.cfg`))
+  const imageIn = (slot: SlotName | undefined): ImageIdentity | undefined =>
+    slot && {
+      rootImage: /jangada\.sha256=(\w+)/.exec(configOf(slot))![1]!,
+      imageId: /jangada\.image=(\w+)/.exec(configOf(slot))![1]!,
+    }
+  const binaryIn = (slot: SlotName | undefined): string | undefined =>
+    slot && binaries.find((binary) => configOf(slot).includes(nodeBinary(utf8(binary)).sha256))
+  return { readState, configOf, imageIn, binaryIn }
+}
 
 /** A machine with an empty disk. The cluster gives it the old image. */
 function makeMachine() {
   const disk = new SimulatedDisk(new SeededRandom(1))
-  const cluster = { nextRootImage: old, hasBootSlot: false, images, binaryOnTrial: '' }
+  const cluster = { nextImage: old, hasBootSlot: false, images, binaryOnTrial: '' }
   const warnings: string[] = []
-  const readState = (): BootState =>
-    assertPresent(parseBootState(disk.contentOf('grubenv')), 'the state of the slots')
-  const configOf = (slot: SlotName): string => fromUtf8(disk.contentOf(`${slot}/slot.cfg`))
-  const imageIn = (slot: SlotName | undefined): string | undefined =>
-    slot && /jangada\.sha256=(\w+)/.exec(configOf(slot))?.[1]
-  const binaryIn = (slot: SlotName | undefined): string | undefined =>
-    slot && binaries.find((binary) => configOf(slot).includes(nodeBinary(utf8(binary)).sha256))
+  const { readState, configOf, imageIn, binaryIn } = slotReaders(disk)
   /** Without `runningSlot`, the machine has booted over the network. */
-  const startNode = (rootImage: string, runningSlot?: SlotName, binary = 'binary'): SlotUpdates =>
+  const startNode = (runningImage: ImageIdentity, runningSlot?: SlotName, binary = 'binary') =>
     new SlotUpdates({
       slots: new BootSlots({
         disk: disk.mount(),
@@ -61,12 +70,12 @@ function makeMachine() {
         runningSlot,
       }),
       images: () => ({
-        nextRootImage: async () => cluster.nextRootImage,
-        find: async (root) => cluster.images.find(({ manifest }) => rootImageOf(manifest) === root),
+        nextImage: async () => cluster.nextImage,
+        find: async (image) => cluster.images.find((each) => matchesImage(identityOf(each), image)),
       }),
-      rootImage,
+      runningImage,
       isFromDisk: runningSlot !== undefined,
-      kernelArguments: [],
+      kernelArguments: ['console=ttyS0'],
       machineArguments: () => [],
       binary: async () => nodeBinary(utf8(binary)),
       isOnTrial: async () => binary === cluster.binaryOnTrial,
@@ -81,6 +90,13 @@ function makeMachine() {
     cluster,
     warnings,
     startNode,
+    /** Makes `image` the image that a boot node would give the machine. */
+    offer: (image: SlotImage): ImageIdentity => {
+      cluster.images = [image, ...cluster.images]
+      cluster.nextImage = identityOf(image)
+      return cluster.nextImage
+    },
+    readActiveConfig: () => configOf(readState().slot),
     /** Does what `grub/disk.cfg` does after three failed boots. */
     fallBack: (): void => {
       const state = readState()
@@ -90,11 +106,11 @@ function makeMachine() {
     startFromDisk: (): SlotUpdates => {
       const state = readState()
       disk.overwrite('grubenv', 0, encodeBootState({ ...state, tries: state.tries + 1 }))
-      return startNode(imageIn(state.slot) ?? '', state.slot, binaryIn(state.slot))
+      return startNode(imageIn(state.slot)!, state.slot, binaryIn(state.slot))
     },
     /** The binaries of the active slot and of the fallback slot. */
     readBinaries: () => [binaryIn(readState().slot), binaryIn(readState().other)],
-    /** The root images of the active slot and of the fallback slot. */
+    /** The images of the active slot and of the fallback slot. */
     readSlots: () => [imageIn(readState().slot), imageIn(readState().other)],
   }
 }
@@ -115,19 +131,19 @@ for (const isFromDisk of [false, true]) {
     await updates.markBootSuccessful()
     t.notOk(cluster.hasBootSlot)
     t.equal(
-      await updates.prepare('0'.repeat(64)),
+      await updates.prepare({ rootImage: '0'.repeat(64) }),
       false,
       'the machine does not have this image yet',
     )
-    cluster.nextRootImage = next
+    cluster.nextImage = next
     t.equal(await updates.prepare(next), true)
     t.ok(cluster.hasBootSlot)
     await updates.update()
     t.same(readSlots(), [next, old])
-    cluster.nextRootImage = old
+    cluster.nextImage = old
     await updates.update()
     t.same(readSlots(), [old, next])
-    cluster.nextRootImage = next
+    cluster.nextImage = next
     await updates.update()
     t.same(readSlots(), isFromDisk ? [next, old] : [old, next])
   })
@@ -135,7 +151,7 @@ for (const isFromDisk of [false, true]) {
   t.test(`after ${start}, a second new image replaces the first, which never ran`, async (t) => {
     const { cluster, updates, readSlots } = await startMachine({ isFromDisk })
     for (const image of [next, third]) {
-      cluster.nextRootImage = image
+      cluster.nextImage = image
       await updates.prepare(image)
       t.same(readSlots(), [image, old])
     }
@@ -146,7 +162,7 @@ t.test(
   'a new binary does not replace the running system with an image that never ran',
   async (t) => {
     const { cluster, updates, startNode, readSlots } = await startMachine({ isFromDisk: true })
-    cluster.nextRootImage = next
+    cluster.nextImage = next
     await updates.update()
     await startNode(old, 'a', 'new binary').update()
     t.same(readSlots(), [next, old])
@@ -157,9 +173,9 @@ t.test('an image that has run becomes the fallback, however the machine booted i
   for (const isFromDisk of [true, false]) {
     const machine = await startMachine({ isFromDisk: false })
     const { cluster, updates, startNode, startFromDisk, readSlots } = machine
-    cluster.nextRootImage = next
+    cluster.nextImage = next
     await updates.prepare(next)
-    cluster.nextRootImage = third
+    cluster.nextImage = third
     await (isFromDisk ? startFromDisk() : startNode(next)).prepare(third)
     t.same(readSlots(), [third, next])
   }
@@ -167,9 +183,9 @@ t.test('an image that has run becomes the fallback, however the machine booted i
 
 t.test('a machine that starts from its disk returns to its earlier image', async (t) => {
   const { cluster, updates, startFromDisk, readSlots } = await startMachine({ isFromDisk: true })
-  cluster.nextRootImage = next
+  cluster.nextImage = next
   await updates.update()
-  cluster.nextRootImage = old
+  cluster.nextImage = old
   await startFromDisk().update()
   t.same(readSlots(), [old, next])
 })
@@ -177,7 +193,7 @@ t.test('a machine that starts from its disk returns to its earlier image', async
 t.test('an image that GRUB has abandoned is retried only by an upgrade', async (t) => {
   const machine = await startMachine({ isFromDisk: true })
   const { cluster, readSlots, warnings } = machine
-  cluster.nextRootImage = next
+  cluster.nextImage = next
   await machine.updates.update()
   machine.fallBack()
   for (let boots = 1; boots <= 2; boots += 1) {
@@ -194,7 +210,7 @@ t.test('an image that GRUB has abandoned is retried only by an upgrade', async (
 
 t.test('an abandoned slot stays unused even if it has the running root image', async (t) => {
   const machine = await startMachine({ isFromDisk: true })
-  machine.cluster.images = [imageWith('old', 'broken kernel')]
+  machine.offer(imageWith('old', 'broken kernel'))
   await machine.updates.update()
   machine.fallBack()
   await machine.startFromDisk().update()
@@ -202,20 +218,58 @@ t.test('an abandoned slot stays unused even if it has the running root image', a
 })
 
 t.test('a new kernel for the running root image does not become the fallback', async (t) => {
-  const { cluster, updates, startNode, readBinaries } = await startMachine({ isFromDisk: true })
-  cluster.images = [imageWith('old', 'broken kernel')]
+  const { offer, updates, startNode, readBinaries } = await startMachine({ isFromDisk: true })
+  offer(imageWith('old', 'broken kernel'))
   await updates.update()
   await startNode(old, 'a', 'v2').update()
   await startNode(old, 'a', 'v3').update()
   t.same(readBinaries(), ['v3', 'binary'])
 })
 
+t.test(
+  'a machine that starts from its disk stores a new kernel before its next start',
+  async (t) => {
+    const { offer, updates, readSlots } = await startMachine({ isFromDisk: true })
+    await updates.update()
+    const newKernel = offer(imageWith('old', 'new kernel'))
+    await updates.update()
+    t.same(readSlots(), [newKernel, old])
+  },
+)
+
+t.test('a slot has the kernel arguments of its own image', async (t) => {
+  const { offer, updates, readActiveConfig } = await startMachine({ isFromDisk: true })
+  const image = imageWith('old')
+  const { imageId } = offer({
+    ...image,
+    manifest: { ...image.manifest, bootArguments: 'panic=30' },
+  })
+  await updates.update()
+  t.match(readActiveConfig(), `vmlinuz panic=30 jangada.image=${imageId} console=ttyS0 `)
+})
+
+t.test(
+  'a machine that does not know the id of its image keeps that image as the fallback',
+  async (t) => {
+    for (const runningSlot of ['a', undefined] as const) {
+      const { offer, startNode, readSlots } = await startMachine({ isFromDisk: true })
+      const updates = startNode({ rootImage: old.rootImage }, runningSlot)
+      await updates.update()
+      for (const kernel of ['broken kernel', 'another kernel']) {
+        const image = offer(imageWith('old', kernel))
+        await updates.prepare(image)
+        t.same(readSlots(), [image, old])
+      }
+    }
+  },
+)
+
 t.test('a binary that was upgraded without a reboot becomes the fallback', async (t) => {
   for (const upgrades of [['v2'], ['v2', 'v3']]) {
     const machine = await startMachine({ isFromDisk: true })
     for (const binary of upgrades) await machine.startNode(old, 'a', binary).update()
     const running = upgrades.at(-1)
-    machine.cluster.nextRootImage = next
+    machine.cluster.nextImage = next
     await machine.startNode(old, 'a', running).prepare(next)
     t.same(machine.readSlots(), [next, old])
     t.same(machine.readBinaries(), [running, running])

@@ -1,7 +1,7 @@
 /** Netbooted machines get a new system image one after the other: the leader drains and reboots each of them. */
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
-import { rootImageOf } from '../../../src/base/machines/image-manifest.ts'
+import { imageIdOf, rootImageOf } from '../../../src/base/machines/image-manifest.ts'
 import { clusterSettings, machines, upgrades } from '../../../src/core/records/keyspace.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import type { ImageRow } from '../../../src/node/api/response-schemas.ts'
@@ -206,7 +206,7 @@ t.test('a machine waits for its running job instance before it reboots', async (
 t.test('a machine that comes back with the old image stops the upgrade', async (t) => {
   const cluster = await startCluster({ seed: 32, size: 4, netbooted: [1, 2, 3] })
   const netbooted = cluster.machines.slice(1)
-  for (const machine of netbooted) systemOf(machine).chooseImage = () => oldRoot
+  for (const machine of netbooted) systemOf(machine).chooseImage = () => ({ rootImage: oldRoot })
   await startUpgrade(cluster)
   const { upgrade, machines: rows } = await waitFor(cluster, 'failed')
   // `isCurrent` marks the machine whose turn it is.
@@ -484,14 +484,35 @@ t.test('a missed binary that fails raises one alarm, and is not tried again', as
   t.ok(await cluster.runUntil(() => hasNextBinary(worker), upgradeTimeoutMs))
 })
 
-t.test('a file that changes only the initramfs is refused, and is not stored', async (t) => {
+const newInitramfs = fakeSystemImage({
+  vmlinuz: filled(7),
+  'initrd.img': filled(6),
+  'root.squashfs': filled(1),
+})
+
+t.test(
+  'a file that changes only the initramfs reboots each machine, and can roll back',
+  async (t) => {
+    const cluster = await startCluster({ seed: 40, size: 4, netbooted: [0, 1, 2, 3] })
+    const readSystems = () =>
+      cluster.machines.map(systemOf).map(({ imageId, reboots }) => [imageId, reboots])
+    await upload(cluster, '/v1/upgrade/image?name=jangada&interval=0&', newInitramfs)
+    t.equal(await imageToBoot(cluster, cluster.machines[3]!), 'jangada', 'its turn has not come')
+    await waitFor(cluster, 'done')
+    t.same(readSystems(), Array(4).fill([imageIdOf(newInitramfs.manifest), 1]))
+    t.same(await listImages(cluster), ['jangada version-1', 'jangada.previous version-1'])
+
+    await request(cluster, 'POST', '/v1/upgrade/back')
+    await waitFor(cluster, 'done')
+    t.same(readSystems(), Array(4).fill([imageIdOf(old.manifest), 2]))
+    t.same(await listImages(cluster), ['jangada version-1', 'jangada.next version-1'])
+  },
+)
+
+t.test('an earlier release in the cluster prevents an upgrade of only the initramfs', async (t) => {
+  // In the simulation, only netbooted machines report `supportsImageIds`.
   const cluster = await startCluster({ seed: 40, size: 4, netbooted: [3] })
-  const file = fakeSystemImage({
-    vmlinuz: filled(7),
-    'initrd.img': filled(6),
-    'root.squashfs': filled(1),
-  })
-  await t.rejects(upload(cluster, '/v1/upgrade/image?name=jangada&', file), /jangada image import/)
+  await t.rejects(upload(cluster, '/v1/upgrade/image?name=jangada&', newInitramfs), /binary first/)
   t.same(await listImages(cluster), ['jangada version-1'])
 })
 

@@ -1,5 +1,6 @@
 /** The operating system of a simulated netbooted machine. Each boot may start a different image. */
 import type { JangadaError } from '../../../src/base/errors.ts'
+import type { ImageIdentity } from '../../../src/base/machines/image-manifest.ts'
 import type { RunningSystem } from '../../../src/ports/host/running-system.ts'
 import type { SimulatedTime } from './clock.ts'
 import type { SimulatedMachine } from '../machine.ts'
@@ -12,8 +13,10 @@ const bootMs = 3000
 export class SimulatedSystem implements RunningSystem {
   /** The digest of the running root image. */
   rootImage: string
-  /** The digest of the root image that is stored on the machine's disk, in its boot slot. */
-  bootSlot: string
+  /** The id of the running image. Unknown at first, as after a boot by an earlier release. */
+  imageId: string | undefined
+  /** The image that is stored on the machine's disk, in its boot slot. */
+  bootSlot: ImageIdentity
   /** If false, the machine reports that it has no disk, although the simulation still keeps its state. */
   hasDisk = true
   /** The number of requests to reboot. */
@@ -26,8 +29,8 @@ export class SimulatedSystem implements RunningSystem {
   rebootError: Error | undefined
   /** The number of running containers at the last reboot request. */
   containersAtReboot = 0
-  /** Returns the root image for the next boot. By default, the machine boots the image on its disk. */
-  chooseImage = (): string => this.bootSlot
+  /** Returns the image for the next boot. By default, the machine boots the image on its disk. */
+  chooseImage = (): ImageIdentity => this.bootSlot
   readonly #machine: SimulatedMachine
   readonly #time: SimulatedTime
 
@@ -35,12 +38,12 @@ export class SimulatedSystem implements RunningSystem {
     this.#machine = machine
     this.#time = time
     this.rootImage = rootImage
-    this.bootSlot = rootImage
+    this.bootSlot = { rootImage }
   }
 
-  async storeBootSlot(rootImage: string): Promise<boolean> {
+  async storeBootSlot(image: ImageIdentity): Promise<boolean> {
     if (this.bootSlotWriteError !== undefined) throw this.bootSlotWriteError
-    this.bootSlot = rootImage
+    this.bootSlot = image
     return true
   }
 
@@ -53,7 +56,9 @@ export class SimulatedSystem implements RunningSystem {
 
   /** Called when the machine gets power. */
   boot(): void {
-    this.rootImage = this.chooseImage()
+    const { rootImage, imageId } = this.chooseImage()
+    this.rootImage = rootImage
+    this.imageId = imageId
   }
 
   async #shutDown(): Promise<void> {

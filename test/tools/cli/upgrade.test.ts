@@ -181,7 +181,7 @@ t.test('the plan for a system image names the machines that an operator must reb
   })
   const withArguments = { ...current, bootArguments: 'quiet a=b&c+d' }
   for (const manifest of [withNew('vmlinuz'), withNew('initrd.img'), withArguments]) {
-    const err = /cannot change only the kernel[^]*jangada image import/
+    const err = /changes only the kernel[^]*upgrade the jangada binary first/
     t.match(await planFor(manifest), { code: 1, out: /^$/, err }, 'the plan shows the refusal')
   }
   t.match(await planFor(current), { code: 0, out: /n2 .* runs this image already/ })

@@ -78,6 +78,8 @@ export interface BootFile {
 }
 
 export interface BootFiles {
+  /** See `toImageId`. */
+  readonly id: string
   readonly kernel: BootFile
   readonly initramfs: BootFile
   readonly root: BootFile
@@ -154,6 +156,8 @@ function commonArguments(boot: BootScript | OtherSystemScript): readonly string[
   })
   return [
     ...bootArguments.split(' ').filter((word) => word !== '' && !word.startsWith('initrd=')),
+    // This argument also marks the end of the image's arguments: see `reusedKernelArguments`.
+    ...('id' in image ? [`jangada.image=${image.id}`] : []),
     ...profile.kernelArguments,
     ...profile.consoles.map((name) => `console=${name}`),
     // The network card that booted, in the format of PXELINUX: type 01 is Ethernet.

@@ -187,6 +187,10 @@ export const machineSchema = Type.Object({
   disks: Type.Optional(disksSchema),
   /** The digest of the root image that the machine runs. Absent on a machine with an installed system. */
   rootImage: Type.Optional(digest),
+  /** The id of the system image that the machine runs (`toImageId`). Absent if an earlier release booted the machine. */
+  imageId: Type.Optional(hexId),
+  /** The machine's release tells system images apart by their ids. Earlier releases compare only the root images. */
+  supportsImageIds: Type.Optional(Type.Literal(true)),
   /** The machine has stored GRUB and a bootable copy of its operating system (a boot slot) on its disk. */
   hasBootSlot: Type.Optional(Type.Literal(true)),
   version: text,

@@ -4,7 +4,13 @@
  */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
-import { type ImageManifest, isSha256, rootImageOf } from '../../../base/machines/image-manifest.ts'
+import {
+  type ImageManifest,
+  imageIdentityOf,
+  isSha256,
+  matchesImage,
+  toImageId,
+} from '../../../base/machines/image-manifest.ts'
 import { binaryFeatureLevel, firstFeatureLevel } from '../../../core/records/features.ts'
 import {
   clusterSettings,
@@ -18,10 +24,12 @@ import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { UpgradeRecord } from '../../../core/records/schemas/upgrade.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import {
+  type ImageChange,
+  isSameRelease,
   isUpgradableName,
   renamesForRollback,
-  requireUpgradeContent,
-  requireUpgradeTarget,
+  requireImageIds,
+  toImageIdentity,
   toRelease,
   versionName,
 } from '../../../core/upgrade/image-versions.ts'
@@ -115,7 +123,7 @@ const planQuery = Type.Object({
       maxLength: 4096,
       description:
         'The kernel arguments of the new image, then a line `NAME SHA256` for each of its files, sorted. With this ' +
-        'parameter, the plan fails if the upgrade would refuse the image.',
+        'parameter, the plan also detects a change of the kernel, the initramfs or the kernel arguments.',
     }),
   ),
 })
@@ -268,8 +276,8 @@ async function importAndStart(
   const { clock, machineId: source, importImage } = context
   if (importImage === undefined)
     throw new JangadaError('JGD_NOT_FOUND', 'this node stores no images')
-  const booted = await requireUpgradableImage(context, image)
-  let running = toRelease(booted)
+  let running = toRelease(await requireUpgradableImage(context, image))
+  const records = await readMachineRecords(context)
   // Another upgrade may begin during the upload, so check again at the end of the stream. Throwing there aborts the
   // import before it replaces the image of that upgrade.
   async function* checked(): AsyncGenerator<Uint8Array> {
@@ -277,7 +285,7 @@ async function importAndStart(
     running = toRelease(await requireUpgradableImage(context, image))
   }
   const { manifest } = await importImage(checked(), sha256, versionName(image, 'next'), (each) =>
-    requireUpgradeTarget(each, booted),
+    requireImageIds({ to: toRelease(each), from: running }, records),
   )
   const start = { image, to: toRelease(manifest), running, source, intervalMs }
   await changeUpgrade(context, (current, conditions) =>
@@ -291,17 +299,17 @@ async function planImageUpgrade(
   root: string,
   content: string | undefined,
 ): Promise<ImagePlanResponse> {
-  const current = await requireUpgradableImage(context, image)
-  // Called only as a check: `toRelease` throws for a third-party operating system, whose machines do not join the
-  // cluster.
-  toRelease(current)
-  if (content !== undefined) requireUpgradeContent(root, content, current)
-  const to = { sha256: root }
-  const rows = await readMachineRows(context, { image, to, state: 'running', absent: [] })
+  const from = toRelease(await requireUpgradableImage(context, image))
+  const to = { sha256: root, ...(content !== undefined && { imageId: toImageId(content) }) }
+  requireImageIds({ to, from }, await readMachineRecords(context))
+  const rows = await readMachineRows(context, { image, to, from, state: 'running', absent: [] })
   const ids = new Set(rows.map(({ id }) => id))
   const units = await findUnmovableUnits(await readClusterWithFiles(context), ids, context.clock)
   return { machines: rows.map((row) => ({ ...row, unmovableUnits: units.get(row.id) ?? [] })) }
 }
+
+const readMachineRecords = async (context: ApiContext): Promise<readonly MachineRecord[]> =>
+  (await listRecords(timeSlicedReader(context), machines, 'local')).map(({ value }) => value)
 
 function requireProgram({ program }: ApiContext): ProgramManager {
   if (program !== undefined) return program
@@ -350,7 +358,7 @@ async function changeUpgrade(
     const value = decide(stored?.value, await readConditions(context))
     const message = `upgrade to ${describeTarget(value)}: ${value.state}`
     const isNew = value.startedMs !== stored?.value.startedMs
-    const hasNewTarget = value.to.sha256 !== stored?.value.to.sha256
+    const hasNewTarget = !isSameRelease(value.to, stored?.value.to)
     // A new image is imported under the right name, so only a rollback (`back`) renames images.
     const versions =
       hasNewTarget && value.image !== undefined
@@ -411,7 +419,7 @@ async function readUpgrade(context: ApiContext, { isPlan = false } = {}): Promis
   }
 }
 
-type Progress = UpgradeTarget & Pick<UpgradeRecord, 'image' | 'isBack' | 'machine' | 'turn'>
+type Progress = UpgradeTarget & ImageChange & Pick<UpgradeRecord, 'image' | 'machine' | 'turn'>
 
 /** The machines that the upgrade is for. */
 async function readMachineRows(
@@ -448,7 +456,7 @@ async function readMachineRows(
     ? await readImageMachines(store, all, records.machines, upgrade)
     : all
   const versions = isImage
-    ? await readImageVersionsByMachine(store, records.machines)
+    ? await readImageVersionsByMachine(store, records.machines, upgrade)
     : new Map(records.machines.map(({ id, version }) => [id, version]))
   // After an upgrade, the machines are listed in the order for the next upgrade.
   const direction = upgrade === undefined || upgrade.state === 'done' ? {} : upgrade
@@ -470,17 +478,22 @@ async function readMachineRows(
 async function readImageVersionsByMachine(
   store: RecordReader,
   records: readonly MachineRecord[],
+  { to, from, isBack }: ImageChange,
 ): Promise<ReadonlyMap<string, string>> {
   const manifests = (await listRecords(store, systemImages, 'local')).flatMap(
     ({ value }) => manifestOf(value) ?? [],
   )
-  const versions = new Map(manifests.map((manifest) => [rootImageOf(manifest), manifest.version]))
-  return new Map(
-    records.map(({ id, rootImage = '' }) => [
-      id,
-      versions.get(rootImage) ?? rootImage.slice(0, 12),
-    ]),
-  )
+  const images = manifests.map((each) => ({ ...imageIdentityOf(each), version: each.version }))
+  const earlier = toImageIdentity(isBack === true ? to : from)
+  const versionOf = ({ rootImage = '', imageId }: MachineRecord): string => {
+    // Several images may have the root image of a machine that reports no id: see `runsTargetImage`.
+    const running =
+      imageId === undefined && rootImage === earlier.rootImage
+        ? earlier
+        : { rootImage, ...(imageId && { imageId }) }
+    return images.find((each) => matchesImage(each, running))?.version ?? rootImage.slice(0, 12)
+  }
+  return new Map(records.map((record) => [record.id, versionOf(record)]))
 }
 
 const toRow = ({

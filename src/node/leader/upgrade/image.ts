@@ -25,6 +25,7 @@ import {
   nextTurnStep,
   type TurnStep,
 } from '../../../core/upgrade/image-turn.ts'
+import { toImageIdentity } from '../../../core/upgrade/image-versions.ts'
 import { findRebootObstacle, type UpgradeMachine } from '../../../core/upgrade/next-step.ts'
 import { readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { findDrainObstacle } from '../../cluster-state/drain-progress.ts'
@@ -86,10 +87,8 @@ export class ImageSteps {
     const { sinceMs } = this.#timeoutStart
     const before = await this.#readMachine(id)
     const bootId = turn.stage === 'reboot' ? turn.bootId : before.value.bootId
-    const targetDigest = upgrade.value.to.sha256
-    const action = hasBootedTarget({ turn, targetDigest, machine: before.value })
-      ? 'report'
-      : 'prepare'
+    const change = upgrade.value
+    const action = hasBootedTarget({ turn, change, machine: before.value }) ? 'report' : 'prepare'
     const report = await this.#ask(current, { action, bootId })
     // Read the record again, because the request may have taken seconds.
     const stored = await this.#readMachine(id)
@@ -105,7 +104,7 @@ export class ImageSteps {
     const placed = await listRecords(store, placements, 'local', { under: [id] })
     const step = nextTurnStep({
       turn,
-      targetDigest,
+      change,
       machine,
       report,
       drainObstacle,
@@ -198,7 +197,7 @@ export class ImageSteps {
     try {
       return await this.#options.sendImageRequest(machineId(id), {
         ...request,
-        rootImage: to.sha256,
+        ...toImageIdentity(to),
         attempt,
       })
     } catch (error) {

@@ -10,13 +10,10 @@ import {
 } from '../../../core/records/keyspace.ts'
 import type { MemberRecord } from '../../../core/records/schemas/cluster.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
-import type {
-  Release,
-  UpgradedRecord,
-  UpgradeRecord,
-} from '../../../core/records/schemas/upgrade.ts'
+import type { UpgradedRecord, UpgradeRecord } from '../../../core/records/schemas/upgrade.ts'
 import { needsApprovalAfterReboot } from '../../../core/trust/admission.ts'
 import { whyNotRebooted } from '../../../core/upgrade/image-machines.ts'
+import { type ImageChange, runsTargetImage } from '../../../core/upgrade/image-versions.ts'
 import {
   hasTargetBinary,
   type UpgradeMachine,
@@ -85,9 +82,7 @@ export async function readImageMachines(
   store: RecordReader,
   all: readonly UpgradeMachine[],
   records: readonly MachineRecord[],
-  upgrade: Pick<UpgradeRecord, 'image' | 'machine' | 'turn'> & {
-    readonly to: Pick<Release, 'sha256'>
-  },
+  upgrade: Pick<UpgradeRecord, 'image' | 'machine' | 'turn'> & ImageChange,
 ): Promise<readonly ImageMachine[]> {
   const recordOf = new Map(records.map((record) => [record.id, record]))
   const admitted = await listRecords(store, admissions, 'local')
@@ -106,8 +101,7 @@ export async function readImageMachines(
     const skipped = { ...machine, isUpgraded: false, isSkipped: true }
     if (record?.rootImage === undefined || admission === undefined) return skipped
     if (profileOfAdmitted(profileRecords, admission, record).image !== upgrade.image) return skipped
-    if (record.rootImage === upgrade.to.sha256)
-      return { ...machine, isUpgraded: turn === undefined }
+    if (runsTargetImage(upgrade, record)) return { ...machine, isUpgraded: turn === undefined }
     const needsApproval = needsApprovalAfterReboot(admission, record, policy)
     const volume = record.durable
       ? undefined

@@ -2586,6 +2586,11 @@ export interface Release {
    */
   sha256: string
   /**
+   * The id of a system image. It covers all files and the kernel arguments.
+   * @pattern ^[0-9a-f]{32}$
+   */
+  imageId?: string
+  /**
    * In bytes.
    * @min 0
    */
@@ -4700,7 +4705,7 @@ export abstract class Operations {
        */
       root: string
       /**
-       * The kernel arguments of the new image, then a line `NAME SHA256` for each of its files, sorted. With this parameter, the plan fails if the upgrade would refuse the image.
+       * The kernel arguments of the new image, then a line `NAME SHA256` for each of its files, sorted. With this parameter, the plan also detects a change of the kernel, the initramfs or the kernel arguments.
        * @maxLength 4096
        */
       content?: string
