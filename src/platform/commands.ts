@@ -17,8 +17,8 @@ const killAfterMsDefault = 5000
 type TimeLimit =
   /** A limit on the total time. */
   | { readonly timeoutMs: number }
-  /** A limit on the time without progress; see `watchForStall`. */
-  | { readonly stallMs: number }
+  /** A limit on the time without progress (see `watchForStall`), and optionally on the total time. */
+  | { readonly stallMs: number; readonly timeoutMs?: number }
 
 export type CommandOptions = ProgramOptions & TimeLimit
 
@@ -120,10 +120,22 @@ function watchTimeLimit(
   onExceeded: (problem: string) => void,
 ): () => void {
   if (pid === undefined) return () => undefined
-  if ('stallMs' in limit) return watchForStall(pid, limit.stallMs, onExceeded)
   const { timeoutMs } = limit
-  const timer = setTimeout(() => onExceeded(`timed out after ${timeoutMs} ms`), timeoutMs)
-  return () => clearTimeout(timer)
+  const onFirstExceeded = (problem: string): void => {
+    endWatch()
+    onExceeded(problem)
+  }
+  const endStallWatch =
+    'stallMs' in limit ? watchForStall(pid, limit.stallMs, onFirstExceeded) : undefined
+  const timer =
+    timeoutMs === undefined
+      ? undefined
+      : setTimeout(() => onFirstExceeded(`timed out after ${timeoutMs} ms`), timeoutMs)
+  const endWatch = (): void => {
+    endStallWatch?.()
+    clearTimeout(timer)
+  }
+  return endWatch
 }
 
 /**

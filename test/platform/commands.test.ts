@@ -62,3 +62,8 @@ t.test('with `stallMs`, a program fails only when it makes no progress', async (
     t.rejects(runCommand('sleep', ['600'], { stallMs }), failed(/^sleep made no progress for/)),
   ])
 })
+
+t.test('with `stallMs`, `timeoutMs` still limits the total time', async (t) => {
+  const run = runCommand('sleep', ['5'], { stallMs: 60_000, timeoutMs: 100 })
+  await t.rejects(run, failed(/^sleep timed out after 100 ms/))
+})

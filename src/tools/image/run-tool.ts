@@ -1,11 +1,15 @@
 import { type ProgramOptions, runCommand } from '../../platform/commands.ts'
 
-/** A build has no limit on its total time, because that depends on the computer and on the network. */
 const stallMs = 60_000
+/** Stops a program that loops forever. It is generous, because the time depends on the computer and on the network. */
+const timeoutMs = 6 * 3_600_000
 
-/** Runs a program of the image build, like `runCommand`. The program fails after a minute without progress. */
+/**
+ * Runs a program of the image build, like `runCommand`. The program fails after a minute without progress, or after six
+ * hours in total.
+ */
 export const runTool = (
   program: string,
   args: readonly string[],
   options: ProgramOptions = {},
-): Promise<string> => runCommand(program, args, { ...options, stallMs })
+): Promise<string> => runCommand(program, args, { ...options, stallMs, timeoutMs })
