@@ -11,6 +11,18 @@ const commandMsMax = 120_000
 const translationCacheMb = 512
 const consoleLinesShown = 40
 
+const unusedUnits = [
+  ...['docker', 'containerd', 'ssh', 'e2scrub_reap', 'ldconfig'].map((name) => `${name}.service`),
+  ...['logind', 'timesyncd', 'binfmt', 'networkd'].map((name) => `systemd-${name}.service`),
+]
+/** Kernel arguments for a machine that needs no Docker, and whose network the test configures. */
+export const fastBoot = [
+  'mitigations=off cloud-init=disabled',
+  // On a busy computer, udev may need more than systemd's 90 seconds to report the second disk.
+  'systemd.default_device_timeout_sec=600',
+  ...unusedUnits.map((unit) => `systemd.mask=${unit}`),
+]
+
 export interface DebianMachineOptions {
   readonly lan: Lan
   readonly tap: string

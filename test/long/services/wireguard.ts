@@ -28,7 +28,7 @@ import { macOf } from '../../../src/platform/overlay/rules.ts'
 import { findProgram } from '../../../src/tools/rack/lifecycle/requirements.ts'
 import { until } from '../../../src/tools/rack/until.ts'
 import { debianDisk, mediaDirectory, mediaDisk } from '../machines/debian-disk.ts'
-import { bootDebian, type DebianMachine } from '../machines/debian-machine.ts'
+import { bootDebian, type DebianMachine, fastBoot } from '../machines/debian-machine.ts'
 import { makeLan, start } from '../machines/lan.ts'
 import type { ProgramRecords, ProgramResult } from '../machines/overlay-test-program.ts'
 
@@ -37,15 +37,6 @@ const stepMsMax = 300_000
 const clientAddress = '10.77.0.100'
 const marker = 'a-secret-of-the-shop'
 const bigBytes = 200_000
-
-const unusedUnits = [
-  ...['docker', 'containerd', 'ssh', 'e2scrub_reap', 'ldconfig'].map((name) => `${name}.service`),
-  ...['logind', 'timesyncd', 'binfmt', 'networkd'].map((name) => `systemd-${name}.service`),
-]
-const fastBoot = [
-  'mitigations=off cloud-init=disabled',
-  ...unusedUnits.map((unit) => `systemd.mask=${unit}`),
-]
 
 const addressesOf = (number: number) => ({
   name: `n${number}`,
