@@ -182,15 +182,37 @@ t.test('retrying the request for the boot script does not count as a new boot', 
   t.end()
 })
 
-// This is what the iPXE of QEMU's network cards does: it checks the kernel before it loads the initramfs.
+/** The iPXE of QEMU's network cards checks the kernel before it loads the initramfs. Newer ones check it afterwards. */
+const untilRefusal = (at: number, files = ['vmlinuz']): Observed => [
+  ...exchange(at, 'ipxe'),
+  [at + 2, { kind: 'script' }],
+  ...files.flatMap((file, index) => download(at + 2 + 2 * index, file)),
+]
+
 t.test('an iPXE that refuses the kernel under Secure Boot is not blamed on a driver', (t) => {
-  const attempt = (at: number): Observed => [
-    ...exchange(at, 'ipxe'),
-    [at + 2, { kind: 'script' }],
-    ...download(at + 2, 'vmlinuz'),
-  ]
-  const boot = bootOf([0, 15, 30, 45, 60, 75].flatMap(attempt))
+  const boot = bootOf([0, 15, 30, 45, 60, 75].flatMap((at) => untilRefusal(at)))
   t.match(findProblem(boot, 80 * second), { cause: /Secure Boot is on, .* iPXE/ })
+  t.match(findProblem(bootOf(untilRefusal(0)), 80 * second), { remedy: /enable PXE or HTTP boot/ })
+  t.end()
+})
+
+t.test('a boot has not failed when the firmware takes over from the iPXE of the card', (t) => {
+  for (const files of [['vmlinuz'], ['vmlinuz', 'initrd.img']]) {
+    const untilShim = (at: number): Observed => [
+      ...untilRefusal(at, files),
+      ...exchange(at + 10, 'pxe'),
+      ...download(at + 12, 'shimx64.efi'),
+    ]
+    t.same(bootOf(untilShim(0)).earlierEnds, [])
+    const withoutMemory = (at: number): Observed => [
+      ...untilShim(at),
+      [at + 20, { kind: 'script' }],
+      [at + 30, { kind: 'report', word: 'no-memory' }],
+    ]
+    const loop = bootOf([...withoutMemory(0), ...withoutMemory(60), ...untilShim(120)])
+    t.equal(loop.earlierEnds.length, 2)
+    t.match(findProblem(loop, 135 * second), { remedy: /more memory/ })
+  }
   t.end()
 })
 

@@ -64,13 +64,24 @@ const wordsOf = (script: string, command: string): string[] | undefined =>
 t.test("iPXE loads the kernel with the image and the machine's nonce", (t) => {
   const script = ipxe.boot(bootScript)
   t.ok(script.startsWith('#!ipxe\n'))
-  t.same(wordsOf(script, 'kernel'), [
-    ...['kernel', '--timeout', '15000', `${base}/${digestOf('1')}/vmlinuz?nonce=N1.x`],
+  t.same(wordsOf(script, 'imgfetch'), [
+    ...['imgfetch', '--timeout', '15000', '--name', 'vmlinuz'],
+    `${base}/${digestOf('1')}/vmlinuz?nonce=N1.x`,
     ...['initrd=initrd.img', ...commonArguments, '||', 'goto', 'failed'],
   ])
   const initramfs = `--name initrd.img ${base}/${digestOf('2')}/initrd.img?nonce=N1.x`
   t.match(script, `initrd --timeout 15000 ${initramfs} || goto failed`)
   t.notMatch(script, '{{')
+  t.end()
+})
+
+t.test('iPXE returns to UEFI only if the firmware refuses the kernel', (t) => {
+  const script = ipxe.boot(bootScript)
+  t.same(script.match(/^.*goto refused$/gm), [
+    'imgselect vmlinuz || goto refused',
+    'boot || goto refused',
+  ])
+  t.match(script, /^:refused\niseq \$\{platform\} efi \|\| goto failed\n(.+\n)+exit 1\n/m)
   t.end()
 })
 

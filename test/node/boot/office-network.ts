@@ -50,20 +50,24 @@ interface VirtualMachine {
   readonly mac: string
   /** The directory for the variables of UEFI. */
   readonly directory: string
+  /** The file with the boot ROM of the network card. By default, a machine with UEFI has none. */
+  readonly cardRom?: string
 }
 
 /** Switches a machine on, until the test ends. Returns a function that reads its console. */
 export async function startMachine(
   t: Test,
   network: string,
-  { firmware, mac, directory }: VirtualMachine,
+  { firmware, mac, directory, cardRom = '' }: VirtualMachine,
 ): Promise<() => string> {
   const serialFile = path.join(directory, 'serial')
   await prepareFirmware(firmware, serialFile)
   const qemu = [
     ...['qemu-system-x86_64', '-m', '256', '-nodefaults', '-display', 'none', '-serial', 'stdio'],
     ...['-netdev', 'tap,id=lan,ifname=tap0,script=no,downscript=no'],
-    ...firmwareArguments(firmware, { mac, serialFile }).flat(),
+    ...firmwareArguments(firmware, { mac, serialFile })
+      .flat()
+      .map((word) => word.replace(',romfile=', `,romfile=${cardRom}`)),
   ]
   const child = spawn('ip', ['netns', 'exec', network, ...qemu])
   t.teardown(() => child.kill())
@@ -75,8 +79,12 @@ export async function startMachine(
 const screenMsMax = 120_000
 
 /** Rejects with the end of the console's output if `text` does not appear. */
-export async function untilOnScreen(screen: () => string, text: string): Promise<void> {
-  const deadlineMs = Date.now() + screenMsMax
+export async function untilOnScreen(
+  screen: () => string,
+  text: string,
+  timeoutMs = screenMsMax,
+): Promise<void> {
+  const deadlineMs = Date.now() + timeoutMs
   while (!screen().includes(text)) {
     if (Date.now() > deadlineMs) throw new Error(`no "${text}" in: ${screen().slice(-2000)}`)
     await pause(100)

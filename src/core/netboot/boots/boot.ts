@@ -87,14 +87,26 @@ export function applyBootStep(
   if (!belongsToBoot(known, change, atMs)) return known
   if (known === undefined) return { mac, stages: [newStage(change, atMs)], earlierEnds: [] }
   if (beginsBoot(known, change, atMs)) {
-    const end = currentStage(known)
-    const earlierEnds = isPlannedEnd(end, atMs)
-      ? []
-      : [...known.earlierEnds, end].slice(-earlierBootsMax)
-    return { mac, stages: [newStage(change, atMs)], earlierEnds }
+    return { mac, stages: [newStage(change, atMs)], earlierEnds: failedEnds(known, change, atMs) }
   }
   return { ...known, stages: withOtherSystem(withChange(known.stages, change, atMs), atMs) }
 }
+
+/** The `earlierEnds` of the boot that follows `boot` and begins with `next`. */
+function failedEnds(boot: Boot, next: StageChange, atMs: number): readonly BootStage[] {
+  const end = currentStage(boot)
+  if (isPlannedEnd(end, atMs)) return []
+  // With Secure Boot, the iPXE of a network card cannot start the kernel, and the firmware takes over: `ipxe/boot.ipxe`.
+  const isHandover =
+    boot.stages[0]?.subject === 'iPXE' &&
+    next.subject === 'firmware' &&
+    end.state === 'done' &&
+    kernelFiles.includes(end.subject)
+  return isHandover ? boot.earlierEnds : [...boot.earlierEnds, end].slice(-earlierBootsMax)
+}
+
+/** The files that the boot script loads. */
+export const kernelFiles = ['vmlinuz', 'initrd.img']
 
 /**
  * Adds the stage `other-system` when a machine has loaded the image of another operating system, and moves it to the

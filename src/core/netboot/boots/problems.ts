@@ -2,7 +2,7 @@
  * Decides whether a boot is stuck, what that usually means, and what to do. `docs/boot.md` shows the same
  * table, and a test compares the two.
  */
-import { type Boot, type BootStage, currentStage, sinceMsOf } from './boot.ts'
+import { type Boot, type BootStage, currentStage, kernelFiles, sinceMsOf } from './boot.ts'
 
 export interface BootProblem {
   /** The phrase that completes "the machine …" in the table of docs/boot.md. */
@@ -28,7 +28,6 @@ const hasFailed = (stage: BootStage, kind: BootStage['kind'], ...details: string
 
 const isFile = (stage: BootStage, names: readonly string[]): boolean =>
   stage.kind === 'file' && names.includes(stage.subject.replace(/\.zst$/, ''))
-const kernelFiles = ['vmlinuz', 'initrd.img']
 /** GRUB loads this file when it has started. */
 const grubConfig = 'grub/grub.cfg'
 const isLoader = (stage: BootStage): boolean =>
@@ -130,8 +129,8 @@ export const problemRules: readonly ProblemRule[] = [
   {
     symptom: 'has loaded the kernel, but not the initramfs',
     cause:
-      'Secure Boot is on, and the kernel is not signed, or the network card boots with its own iPXE',
-    remedy: 'switch off Secure Boot, or the boot ROM of the card',
+      'Secure Boot is on, and the kernel is not signed, or the firmware does not boot over the network after the iPXE of the card',
+    remedy: 'enable PXE or HTTP boot in the firmware, or switch off Secure Boot',
     matches: (stage) => isFile(stage, ['vmlinuz']),
     afterSeconds: 60,
   },
