@@ -143,13 +143,11 @@ function bootScript(
   machine: Pick<BootScript, 'mac' | 'profile' | 'server' | 'image' | 'nonce'>,
 ): BootScript {
   const toServer = (address: Ipv4): string => `${formatIpv4(address)}:${httpPort}`
+  const { kernel, initramfs, root, binary } = machine.image
+  const digests = [kernel, initramfs, root, binary].map(({ sha256 }) => sha256)
   return {
     ...machine,
-    // The other nodes need only the root image and the binary, because the machine falls back to another node only
-    // after it has loaded the kernel and the initramfs.
-    otherServers: cluster
-      .otherBootNodes(subnet, [machine.image.root.sha256, machine.image.binary.sha256])
-      .map(toServer),
+    otherServers: cluster.otherBootNodes(subnet, digests).map(toServer),
     joinAddresses: cluster.joinAddresses(),
     caPin: cluster.caPin(),
     clusterId: cluster.clusterId,

@@ -88,7 +88,7 @@ t.test('iPXE returns to UEFI only if the firmware refuses the kernel', (t) => {
 t.test('GRUB gives the kernel the same arguments, in quotes', (t) => {
   const script = grub.boot(bootScript)
   const file = (digit: string, name: string): string =>
-    `'(http,10.77.0.10:7380)/boot/${digestOf(digit)}/${name}?nonce=N1.x'`
+    `"(http,$node)"'/boot/${digestOf(digit)}/${name}?nonce=N1.x'`
   t.same(wordsOf(script, 'if linux'), [
     ...['if', 'linux', file('1', 'vmlinuz')],
     ...commonArguments.map(
@@ -101,14 +101,24 @@ t.test('GRUB gives the kernel the same arguments, in quotes', (t) => {
   t.end()
 })
 
+t.test('GRUB tries the boot node first, and then at most four others', (t) => {
+  const nodesIn = (otherServers: readonly string[]): string | undefined =>
+    /^for node in (.*); do$/m.exec(grub.boot({ ...bootScript, otherServers }))?.[1]
+  t.equal(nodesIn([]), "'10.77.0.10:7380'")
+  t.equal(nodesIn(['a', 'b', 'c', 'd', 'e']), "'10.77.0.10:7380' 'a' 'b' 'c' 'd'")
+  t.end()
+})
+
 t.test('the kernel command line lists as many other boot nodes as fit', (t) => {
   const nonce = `N1.525400123456.${uuid}.0a4d0096.1700000600.${digestOf('6')}`
   const otherServers = [1, 2, 3, 4, 5].map((at) => `255.255.255.${at}:65535`)
   const commandLines: Readonly<Record<string, (script: string) => string>> = {
     ipxe: (script) => /vmlinuz\S+ (.*) \|\| goto/.exec(script)?.[1] ?? '',
-    // GRUB puts the name of the kernel before the arguments.
+    // GRUB puts the name of the kernel before the arguments. The name contains the node that has sent the kernel.
     grub: (script) =>
-      `BOOT_IMAGE=${/if linux (.*); then/.exec(script)?.[1]?.replaceAll("'", '') ?? ''}`,
+      `BOOT_IMAGE=${/if linux (.*); then/.exec(script)?.[1] ?? ''}`
+        .replaceAll(/['"]/g, '')
+        .replace('$node', '255.255.255.1:65535'),
   }
   const writers: Readonly<Record<string, ScriptWriter>> = { ipxe, grub }
   for (const [name, writer] of Object.entries(writers)) {

@@ -3,7 +3,8 @@
  * LINK,LINK… [full|proxy|auto [DIRECTORY ['SUBNET NAME=VALUE…'…]]]`. DIRECTORY holds the files of an image and the
  * `jangada` binary. It may be an empty string. The settings of subnets are written as for `jangada subnets set`. The
  * process writes JSON lines: log messages, the boot steps of clients, and `{ ready: PID }` once it is serving. For
- * each line on its standard input it writes all counters. It exits when its standard input ends.
+ * each line on its standard input it writes all counters. It exits when its standard input ends. Each
+ * `--other-node=ADDRESS` names another boot node with the same files.
  */
 import { createHash, createHmac, timingSafeEqual } from 'node:crypto'
 import { createReadStream, mkdtempSync, readFileSync, rmSync } from 'node:fs'
@@ -12,6 +13,7 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { Readable } from 'node:stream'
+import { parseArgs } from 'node:util'
 import { assertPresent } from '../../../src/base/assert.ts'
 import { formatIpv4, formatSubnet, parseIpv4, parseSubnet } from '../../../src/base/network/ipv4.ts'
 import { makeNonce, verifyNonce } from '../../../src/core/netboot/nonce.ts'
@@ -32,7 +34,12 @@ import type { Log } from '../../../src/ports/log.ts'
 import { localStore } from './local-store.ts'
 
 const httpPort = 7380
-const [linkNames = '', dhcp = 'full', directory = '', ...subnetTexts] = process.argv.slice(2) as [
+const { values, positionals } = parseArgs({
+  options: { 'other-node': { type: 'string', multiple: true, default: [] } },
+  allowPositionals: true,
+})
+const otherNodes = values['other-node'].map((text) => assertPresent(parseIpv4(text), 'an address'))
+const [linkNames = '', dhcp = 'full', directory = '', ...subnetTexts] = positionals as [
   string?,
   DhcpSetting?,
   string?,
@@ -146,7 +153,7 @@ const bootd = createBootd({
     clusterId: 'c1'.repeat(16),
     bootNodeAddresses: () => [],
     isBootNodeBinary: () => false,
-    otherBootNodes: () => [],
+    otherBootNodes: () => otherNodes,
     machineAddresses: () => [],
     dhcpSubnets: () => [],
     bootDriveCount: () => 0,

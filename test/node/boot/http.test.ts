@@ -48,12 +48,26 @@ t.test('only the machine that has the requesting address gets the boot script', 
   }
 })
 
+t.test('a script names only other nodes that have all its files', async (t) => {
+  let required: readonly string[] = []
+  const otherBootNodes = (_: unknown, files: readonly string[]) => {
+    required = files
+    return []
+  }
+  const { ask } = makeBootNode({ cluster: { ...cluster, otherBootNodes } })
+  const script = await text(await ask({ path: '/boot/script.grub' }))
+  const named = Array.from(script.matchAll(/\/boot\/([0-9a-f]{64})\//g), ([, sha256]) => sha256)
+  t.equal(named.length, 4)
+  t.same(required.toSorted(), named.toSorted())
+})
+
 t.test('GRUB gets the same responses as iPXE, as a GRUB script', async (t) => {
   t.teardown(() => (machineWithDisk.mac = undefined))
   const grub = { path: '/boot/script.grub' }
   const { ask, stages } = makeBootNode()
   const script = await text(await ask(grub))
-  t.match(script, /^if linux '\(http,10\.77\.0\.10:7380\)\/boot\/1+\/vmlinuz\?nonce=N1[^']+' /m)
+  t.match(script, "for node in '10.77.0.10:7380' '10.77.0.11:7380'; do\n")
+  t.match(script, /^ +if linux "\(http,\$node\)"'\/boot\/1+\/vmlinuz\?nonce=N1[^']+' /m)
   t.match(script, `'jangada.nonce=N1.525400123456.`)
   t.same(stages(), ['has its boot script'])
   // iPXE would repeat its DHCP request here. GRUB cannot, so its script reports a failure.

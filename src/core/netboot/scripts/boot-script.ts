@@ -37,8 +37,8 @@ export interface BootScript {
   /** The boot node that the machine asked, as `ADDRESS:PORT`. It also serves the boot files. */
   readonly server: string
   /**
-   * Other boot nodes with the same files, as `ADDRESS:PORT`. If the first boot node fails, the initramfs
-   * continues its downloads there. The script contains at most `otherServersMax` of them.
+   * Other boot nodes with the same files, as `ADDRESS:PORT`. If the first boot node fails, GRUB and the initramfs
+   * continue their downloads there. The script contains at most `otherServersMax` of them.
    */
   readonly otherServers: readonly string[]
   /**

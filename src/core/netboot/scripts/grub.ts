@@ -2,10 +2,8 @@
 import { assert } from '../../../base/assert.ts'
 import {
   type AfterWait,
-  type BootFile,
-  type BootScript,
-  type OtherSystemScript,
   fillInScript,
+  otherServersMax,
   pathOf,
   kernelArguments,
   type ScriptWriter,
@@ -44,14 +42,19 @@ export function createGrubWriter(
 ): ScriptWriter {
   return {
     boot: (boot) => {
-      const kernel = fileOf(boot, boot.image.kernel)
+      const others = 'nonce' in boot ? boot.otherServers.slice(0, otherServersMax) : []
+      const nodes = [boot.server, ...others]
+      const kernel = pathOf(boot, boot.image.kernel)
       // GRUB begins the kernel's command line with the name of the file.
-      const loaderBytes = `BOOT_IMAGE=${kernel} `.length
+      const loaderBytes = Math.max(
+        ...nodes.map((node) => `BOOT_IMAGE=(http,${node})${kernel} `.length),
+      )
       return render(templates.boot, {
-        title: [`Jangada: booting ${boot.mac} from ${boot.server}`],
+        title: [`Jangada: booting ${boot.mac} from`],
+        nodes,
         fallback: [drives === 0 ? 'restart' : 'disk'],
         kernel: [kernel],
-        initramfs: [fileOf(boot, boot.image.initramfs)],
+        initramfs: [pathOf(boot, boot.image.initramfs)],
         arguments: kernelArguments(boot, { initrd: [], loaderBytes }),
       })
     },
@@ -61,9 +64,6 @@ export function createGrubWriter(
     askWithSerial: () => '',
   }
 }
-
-const fileOf = (boot: BootScript | OtherSystemScript, file: BootFile): string =>
-  `(http,${boot.server})${pathOf(boot, file)}`
 
 /** Each value is a list of words. Each word is put in single quotes, so that GRUB expands nothing in it. */
 const render = (template: string, values: Readonly<Record<string, readonly string[]>>): string =>
