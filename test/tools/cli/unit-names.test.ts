@@ -16,10 +16,12 @@ t.test('the list has every command that takes unit names', async (t) => {
     'cat',
     'destroy',
     'exec',
+    'history',
     'load',
     'logs',
     'plan',
     'restart',
+    'rollback',
     'start',
     'status',
   ]
@@ -28,7 +30,8 @@ t.test('the list has every command that takes unit names', async (t) => {
 
 const all = ['web-1.service', 'web-2.service', 'web-3.service', 'other.service']
 /** These commands leave the units as they are, so one cluster is enough for all their test cases. */
-const readOnlyCommands = new Set(['cat', 'exec', 'logs', 'plan', 'status', 'why'])
+const readOnlyCommands = new Set(['cat', 'exec', 'history', 'logs', 'plan', 'status', 'why'])
+const singleUnitCommands = new Set(['exec', 'history', 'rollback'])
 
 async function clusterWithUnits(t: Test): Promise<TestCluster> {
   const cluster = await makeTestCluster(t, {
@@ -41,6 +44,9 @@ async function clusterWithUnits(t: Test): Promise<TestCluster> {
   simulateAgents(t, node)
   for (const unit of all) files.set(unit, unitFile())
   await jangada(['start', ...all])
+  // `rollback` needs an earlier revision.
+  files.set('web-1.service', `[Unit]\nDescription=second revision\n${unitFile()}`)
+  await jangada(['start', '--replace', 'web-1.service'])
   files.clear()
   return cluster
 }
@@ -66,7 +72,7 @@ for (const name of namesOfCommands) {
       const cluster = readOnlyCommands.has(name) ? first : await clusterWithUnits(t)
       const { code, named, text } = await runCommandOn(cluster, name, word)
       const isSingleUnit = word === 'web-1' || word === 'web-{1..1}*'
-      if (name === 'exec') {
+      if (singleUnitCommands.has(name)) {
         t.equal(code, isSingleUnit ? 0 : 2, `${word}: ${text}`)
         if (!isSingleUnit) t.same(named, several, 'the error lists the matching units')
       } else {
