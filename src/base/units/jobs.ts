@@ -109,8 +109,8 @@ export const startFailurePrefix = 'cannot start the container: '
 export const instanceStateDelayMs = 5000
 
 /**
- * How long a move or a stop of an instance waits for its agent to say whether the instance has ended. No node may
- * announce a longer restart (`silentForMsMax`).
+ * How long a move or a stop of an instance waits for its agent to say whether the instance has ended. This covers the
+ * longest planned silence that a restarting node may announce (`silentForMsMax`).
  */
 export const agentAnswerMsMax = 60_000
 

@@ -1,6 +1,6 @@
 /**
  * Decides which `docker.sock` a service gets if its project is spread over several machines. The engine's socket shows
- * one machine. The cluster's socket shows all of them, but is read-only. A `:ro` mount does not show that the service
+ * one machine. The cluster's socket shows all of them, but is read-only. A `:ro` mount does not prove that the service
  * only reads, because `:ro` does not restrict requests on a socket.
  */
 import { builtInNetworks, declaredName } from './declarations.ts'

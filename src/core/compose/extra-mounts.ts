@@ -35,7 +35,10 @@ export function withExtraMounts(
   return { ...planned, group: service.group }
 }
 
-/** Such a mount usually collects a result, such as a backup. The container would write it to a copy on its machine. */
+/**
+ * A writable mount of a local path usually collects a result, such as a backup. The user would never get that result,
+ * because the container writes to a copy on its own machine.
+ */
 function refuseWritableLocalPath(
   project: LoadedProject,
   mount: string,
@@ -47,7 +50,7 @@ function refuseWritableLocalPath(
   if (localPath(project, at.directory, source) === undefined) return
   report.error(
     at,
-    `the container gets a copy of ${source}, and what it writes there does not come back. If it only reads, add :ro. To get files out, write them to standard output`,
+    `the container gets a copy of ${source}, and its changes are not copied back. If it only reads, add :ro. To get files out, write them to standard output`,
   )
 }
 

@@ -51,7 +51,7 @@ fi
 const imageIdArgument = /(?:^| )jangada\.image=\w+/
 
 /**
- * Whether the slot whose `slot.cfg` has the text `config` differs from `version` at most in its binary. Ignores the
+ * Whether a slot matches `version`, apart from the binary. `config` is the text of the slot's `slot.cfg`. Ignores the
  * image's id, which is missing in the slots of earlier releases.
  */
 export function hasSameImage(config: string, version: SlotVersion): boolean {

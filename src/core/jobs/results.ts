@@ -42,13 +42,13 @@ export type InstanceReport = Type.Static<typeof instanceReportSchema>
 
 const hashes = Type.Array(text, { maxItems: jobLimits.parallel })
 
-/** An agent's answer to the question which of its instances have ended. It names each by the hash of its unit file. */
+/** An agent's list of its ended instances. Each instance is identified by the hash of its unit file. */
 export const endedInstancesSchema = Type.Object({
   /** The agent keeps sending the reports of these instances. */
   ended: hashes,
   /**
-   * The containers of these instances have exited, but the agent does not know yet whether that was their end. Absent
-   * while the engine does not answer: all instances that are not in `ended` are undecided then.
+   * The containers of these instances have exited, but the agent does not know yet whether the instances have ended.
+   * Absent while the engine does not answer: all instances that are not in `ended` are undecided then.
    */
   undecided: Type.Optional(hashes),
 })

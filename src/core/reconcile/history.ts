@@ -184,7 +184,7 @@ function withOldContainer(
   if (previous === undefined) return history
   if (fileState.kind === 'ready' && fileState.rules.restartsInTurn !== true) return history
   const hasNewHash = previous.hash !== hash
-  // The leader gives a new hash to a unit that has ended only in order to start it again.
+  // If an ended unit gets a new hash, the leader wants it to start again.
   if (hasNewHash && previous.lastRun !== undefined) return history
   const oldContainerId =
     (hasNewHash ? previous.running?.containerId : undefined) ?? previous.oldContainerId

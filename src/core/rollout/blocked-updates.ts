@@ -3,8 +3,8 @@ import type { StartCondition } from '../../base/units/placement-rules.ts'
 import { serviceOf } from './permits.ts'
 
 /**
- * Returns whether the update of a unit may wait for one of the `unplaced` units: for a turn in their service, or
- * through `DependsOn=`, directly or not. `conditions` has the start conditions of the updated units.
+ * Returns a test of whether an `unplaced` unit may block a unit's update. That can happen if both belong to the same
+ * service, or through a chain of `DependsOn=`. `conditions` has the start conditions of the updated units.
  */
 export function findBlockedUpdates(
   conditions: ReadonlyMap<string, readonly StartCondition[]>,

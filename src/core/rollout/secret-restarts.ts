@@ -6,7 +6,7 @@ import { serviceOf } from './permits.ts'
 export interface SecretConsumer {
   readonly name: string
   readonly update: UpdateRule | undefined
-  /** The last change of a secret has restarted the unit in turn. */
+  /** At the last change of a secret, the leader restarted the copies of the unit's service one at a time. */
   readonly restartsInTurn: boolean
   /** The unit is a replica of a Compose service with `mode: replicated-job` or `global-job`. */
   readonly hasJobMode: boolean
@@ -29,7 +29,10 @@ export interface SecretConsumer {
 
 export interface SecretRestart {
   readonly name: string
-  /** The leader must restart the copies of the service one at a time, because their files do not protect them. */
+  /**
+   * The leader must restart the copies of the service one at a time, because their update settings would stop all of
+   * them at once.
+   */
   readonly isInTurn: boolean
 }
 
@@ -61,15 +64,15 @@ function chooseInService(
       if (ended === undefined) return true
       if (update === undefined && !restartsInTurn) return false
       // An earlier wrong value may have ended this replica. It must try the new value first, or each wrong value would
-      // cost another replica. A finished job is different: nothing serves beside it, or waits for its turn.
+      // cost another replica. A finished job is not restarted: no other replica is serving or waiting for its update.
       return ended === 'failed' ? isServing : isUpdating
     })
     .map((each) => ({ ...each, isInTurn }))
 }
 
 /**
- * The instances that have completed since an earlier restart in turn. They must lose `restartsInTurn`. Otherwise the
- * `restarts` of their service would wait for them forever.
+ * The completed instances that still have `restartsInTurn` from an earlier restart. The caller must clear that field,
+ * or the units in `restarts` would wait for these instances forever.
  */
 export function findCompletedInstances(
   consumers: readonly SecretConsumer[],

@@ -82,8 +82,8 @@ const differsOnlyInId = ({ to, from }: ImageChange): boolean =>
 
 /**
  * Whether the machine runs the image `to`. A machine that an earlier release has booted reports only its root image. If
- * both images have this root image, the machine runs the one from before the upgrade: after a reboot it would report an
- * id (`requireImageIds`).
+ * both images have this root image, the machine must still run the old image, because it would report an id after a
+ * reboot (`requireImageIds`).
  */
 export function runsTargetImage(
   change: ImageChange,
@@ -95,7 +95,7 @@ export function runsTargetImage(
 
 /**
  * Throws JGD_FEATURE_LEVEL if the images have the same root image, and a machine runs a release that cannot tell them
- * apart. As the leader, it would complete the upgrade without any reboot.
+ * apart. If that machine became the leader, it would complete the upgrade without any reboot.
  */
 export function requireImageIds(
   change: ImageChange,

@@ -177,7 +177,7 @@ const machineCard = ({
   jobInstances,
 }: MachineTile): Markup =>
   a(
-    { key: id, class: `slab ${health}`, href: urlOf('machine', { name: id }) },
+    { key: id, class: `machine-card ${health}`, href: urlOf('machine', { name: id }) },
     span(
       { class: 'name' },
       mark(health),

@@ -94,7 +94,7 @@ export interface JobInstancesOptions {
  */
 interface Activity {
   readonly key: string
-  /** True for a report, unless it is about a failed start that another machine should try. */
+  /** True if this reports the end of the instance. A failed start that another machine should retry is not an end. */
   readonly hasEnded: boolean
   readonly abort: AbortController
 }

@@ -42,7 +42,7 @@ export interface TftpServer {
 
 /**
  * The maximum number of concurrent transfers. Further clients get no response, and firmware gives up after a few
- * requests. So the limit covers as many machines as DHCP binds at the same time.
+ * requests. So the limit equals `bindingsInFlightMax`, the number of machines that DHCP can bind at once.
  */
 export const transfersMax = 1024
 /**

@@ -1,7 +1,7 @@
 /**
  * Asks agents which of their job instances have ended. The leader does that before it moves or stops an instance on a
  * ready machine, because the instance's report may still be on its way: the machine's node may be restarting, or the
- * previous leader may have had the report. A row that simply runs to its end causes no question.
+ * previous leader may have had the report. The leader does not ask about a row that finishes without a move or a stop.
  */
 import { describeError } from '../../base/errors.ts'
 import type { JobsContext } from './context.ts'
@@ -37,8 +37,8 @@ export class AgentAnswers {
 
   /**
    * Whether the instance with this hash has ended on the machine, according to an answer that has arrived since
-   * `sinceMs` (monotonic). If no such answer tells, this asks the agent and returns undefined, and the caller must call
-   * again later.
+   * `sinceMs` (monotonic). If there is no conclusive answer, this asks the agent and returns undefined, and the caller
+   * must call again later.
    */
   hasEnded(machine: string, hash: string, sinceMs: number): boolean | undefined {
     const answer = this.#answers.get(machine)
@@ -51,7 +51,7 @@ export class AgentAnswers {
     return undefined
   }
 
-  /** The leader waits for an engine that restarts, but not for one whose machine has the condition. */
+  /** The leader waits for a restarting engine, unless the machine has the condition `EngineReady=false`. */
   #isEngineDown(machine: string): boolean {
     const { conditions = [] } = this.#context.machine(machine) ?? {}
     return conditions.some(({ type }) => type === 'EngineReady')

@@ -81,7 +81,9 @@ const verifyEveryMs = 10_000
 const tableRetryMs = 5000
 /** The pause between steps while a new leader waits for the other members to report their time (`MemberClocks`). */
 const clocksRetryMs = 50
-/** A new leader reruns no lost result for this long, because machines that count as lost may be about to return. */
+/**
+ * A new leader waits this long before it reruns rows with lost results, because lost machines may be about to return.
+ */
 const firstCheckUnreportedMs = 3000
 /** An agent's answer that an instance has not ended allows a move for this long. */
 const answerValidMs = 500
@@ -157,7 +159,7 @@ export class JobRound {
    * machine.
    */
   readonly #finishedElsewhere = new Map<Instance, string>()
-  /** Instances that must run again, and that the next step pauses if `--parallel` still has no slot for them. */
+  /** Instances that must run again. The next step pauses them if `--parallel` still has no free slot. */
   readonly #withoutSlot = new Set<Instance>()
   /** The machine that has not sent an instance's result in time. Its agent is not asked about the instance again. */
   readonly #overdueOn = new WeakMap<Instance, string | undefined>()

@@ -12,17 +12,17 @@ import { compact, deletion, get, TestStore, put, transaction } from './fixture.t
 import { countScannedKeys } from './scanned-keys.ts'
 
 /** Writes `count` keys `k00000`, `k00001` and so on, in transactions of the maximum length. */
-function fill(log: TestStore, count: number, value = ''): void {
+function fill(testStore: TestStore, count: number, value = ''): void {
   for (let from = 0; from < count; from += maxOperationsPerTransaction) {
     const length = Math.min(maxOperationsPerTransaction, count - from)
-    log.write(...Array.from({ length }, (_, i) => put(keyAt(from + i), value)))
+    testStore.write(...Array.from({ length }, (_, i) => put(keyAt(from + i), value)))
   }
 }
 
 const keyAt = (n: number): string => `k${String(n).padStart(5, '0')}`
 
-function readRanges(log: TestStore, ...operations: Operation[]): RangeResult[] {
-  const { result } = log.apply(transaction(operations))
+function readRanges(testStore: TestStore, ...operations: Operation[]): RangeResult[] {
+  const { result } = testStore.apply(transaction(operations))
   if (result.kind !== 'transaction') throw new Error(`the result is ${result.kind}`)
   return result.results.flatMap((operationResult) =>
     operationResult.kind === 'range' ? operationResult.result : [],
@@ -32,17 +32,17 @@ function readRanges(log: TestStore, ...operations: Operation[]): RangeResult[] {
 t.test(
   'a range in a transaction has a bounded number of rows, and says when there are more',
   async (t) => {
-    const log = new TestStore()
-    fill(log, maxRowsPerRange + 1)
+    const testStore = new TestStore()
+    fill(testStore, maxRowsPerRange + 1)
     const rangeWithLargeLimit = { key: 'k', rangeEnd: 'l', limit: 5000 }
     for (const operation of [
       get('k', 'l'),
       { kind: 'range', range: rangeWithLargeLimit } as const,
     ]) {
-      const [result] = readRanges(log, operation)
+      const [result] = readRanges(testStore, operation)
       t.match(result, { more: true, items: { length: maxRowsPerRange } })
     }
-    t.match(readRanges(log, get('k', keyAt(maxRowsPerRange)))[0], {
+    t.match(readRanges(testStore, get('k', keyAt(maxRowsPerRange)))[0], {
       more: false,
       items: { length: maxRowsPerRange },
     })
@@ -50,19 +50,19 @@ t.test(
 )
 
 t.test('each row has an overhead, and all ranges of a transaction share one bound', async (t) => {
-  const log = new TestStore()
-  fill(log, 2000, 'x'.repeat(200))
+  const testStore = new TestStore()
+  fill(testStore, 2000, 'x'.repeat(200))
   const gets = Array.from({ length: maxOperationsPerTransaction }, () => get('k', 'l'))
-  const results = readRanges(log, ...gets)
+  const results = readRanges(testStore, ...gets)
   const rows = results.reduce((sum, { items }) => sum + items.length, 0)
   t.equal(rows, Math.floor(maxRangeBytes / (6 + 200 + rowOverheadBytes)))
   t.ok(results.every(({ more }) => more))
 })
 
 t.test('a range without a limit is bounded by the cost of its rows', async (t) => {
-  const log = new TestStore()
-  fill(log, 40_000)
-  t.match(log.store.range({ key: 'k', rangeEnd: 'l' }), {
+  const testStore = new TestStore()
+  fill(testStore, 40_000)
+  t.match(testStore.store.range({ key: 'k', rangeEnd: 'l' }), {
     result: { more: true, items: { length: Math.floor(maxRangeBytes / (6 + rowOverheadBytes)) } },
   })
 })
@@ -79,12 +79,12 @@ const repeated = (n: number, operation: Operation): Operation[] =>
   Array.from({ length: n }, () => operation)
 
 t.test('keys skipped by a read at an old revision count toward the shared bound', async (t) => {
-  const log = new TestStore()
-  log.write(put('a'), put('z'))
-  fill(log, maxKeysExamined + 1000)
+  const testStore = new TestStore()
+  testStore.write(put('a'), put('z'))
+  fill(testStore, maxKeysExamined + 1000)
   let results: RangeResult[] = []
   const gets = [...repeated(500, get('b', 'zz', 1)), get('a'), get('k', 'l')]
-  const scanned = keysScannedBy(() => (results = readRanges(log, ...gets)))
+  const scanned = keysScannedBy(() => (results = readRanges(testStore, ...gets)))
   t.ok(scanned <= maxKeysExamined + gets.length, `${scanned} keys`)
   t.match(results[0], { items: [], more: true }, 'the range ends before it reaches z')
   t.match(results[499], { items: [], more: true })
@@ -94,14 +94,21 @@ t.test('keys skipped by a read at an old revision count toward the shared bound'
     'a single current key is always returned',
   )
   t.match(results[501], { items: [], more: true })
-  t.match(readRanges(log, get(keyAt(1500), 'zz', 1)), [{ items: [{ key: 'z' }], more: false }])
+  t.match(readRanges(testStore, get(keyAt(1500), 'zz', 1)), [
+    { items: [{ key: 'z' }], more: false },
+  ])
 })
 
 t.test('versions skipped by a read at an old revision count toward the bound too', async (t) => {
-  const log = new TestStore()
-  log.write(put('a', 'first'), put('b', 'first'))
-  for (let n = 0; n <= maxKeysExamined; n += 1) log.write(put('a', String(n)))
-  const [first, second, third] = readRanges(log, get('a', undefined, 1), get('b', 'c', 1), get('b'))
+  const testStore = new TestStore()
+  testStore.write(put('a', 'first'), put('b', 'first'))
+  for (let n = 0; n <= maxKeysExamined; n += 1) testStore.write(put('a', String(n)))
+  const [first, second, third] = readRanges(
+    testStore,
+    get('a', undefined, 1),
+    get('b', 'c', 1),
+    get('b'),
+  )
   t.match(
     first,
     { items: [{ modRevision: 1 }], more: false },
@@ -114,20 +121,21 @@ t.test('versions skipped by a read at an old revision count toward the bound too
 t.test('a sweep of compacted revisions changes no response', async (t) => {
   // A *sweep* frees the memory of compacted revisions. In the first store, transactions sweep some of them. In the
   // second, an open snapshot prevents all sweeping. The third is swept completely.
-  const logs = [new TestStore(), new TestStore(), new TestStore()] as const
-  const responses = logs.map((log, n) => {
-    fill(log, 25_000)
-    const pinned = log.store.snapshotChunks()
+  const testStores = [new TestStore(), new TestStore(), new TestStore()] as const
+  const responses = testStores.map((testStore, n) => {
+    fill(testStore, 25_000)
+    const pinned = testStore.store.snapshotChunks()
     if (n !== 1) pinned.return()
-    for (let at = 0; at < 5; at += 1) log.write(deletion(keyAt(at * 5000), keyAt(at * 5000 + 5000)))
-    const compactRevision = log.store.revision - 2
-    log.apply(compact(compactRevision))
-    if (n === 2) while (log.store.sweep(1000));
+    for (let at = 0; at < 5; at += 1)
+      testStore.write(deletion(keyAt(at * 5000), keyAt(at * 5000 + 5000)))
+    const compactRevision = testStore.store.revision - 2
+    testStore.apply(compact(compactRevision))
+    if (n === 2) while (testStore.store.sweep(1000));
     const gets = [get('a', 'z'), get('a', 'z', compactRevision), get(keyAt(5), keyAt(24_999))]
     return [
-      readRanges(log, ...gets),
-      readRanges(log, get('k', 'l')),
-      readRanges(log, get('k', 'l', compactRevision)),
+      readRanges(testStore, ...gets),
+      readRanges(testStore, get('k', 'l')),
+      readRanges(testStore, get('k', 'l', compactRevision)),
     ]
   })
   t.same(responses[1], responses[0], 'an unswept store gives the same responses')
@@ -135,20 +143,21 @@ t.test('a sweep of compacted revisions changes no response', async (t) => {
 })
 
 t.test('compacted keys that are not yet swept are examined a few times at most', async (t) => {
-  const log = new TestStore()
-  fill(log, 25_000)
-  for (let at = 0; at < 5; at += 1) log.write(deletion(keyAt(at * 5000), keyAt(at * 5000 + 5000)))
-  log.write(put('other'))
-  log.apply(compact(log.store.revision))
-  const scanned = keysScannedBy(() => readRanges(log, ...repeated(512, get('k', 'l'))))
+  const testStore = new TestStore()
+  fill(testStore, 25_000)
+  for (let at = 0; at < 5; at += 1)
+    testStore.write(deletion(keyAt(at * 5000), keyAt(at * 5000 + 5000)))
+  testStore.write(put('other'))
+  testStore.apply(compact(testStore.store.revision))
+  const scanned = keysScannedBy(() => readRanges(testStore, ...repeated(512, get('k', 'l'))))
   t.ok(scanned < 100_000, `${scanned} keys`)
 })
 
 t.test('overlapping deletes examine each key once', async (t) => {
-  const log = new TestStore()
-  fill(log, 10_000)
-  for (const from of [0, 5000]) log.write(deletion(keyAt(from), keyAt(from + 5000)))
-  log.write(put(keyAt(3)), put(keyAt(4)), put(keyAt(7000)), put('z'))
+  const testStore = new TestStore()
+  fill(testStore, 10_000)
+  for (const from of [0, 5000]) testStore.write(deletion(keyAt(from), keyAt(from + 5000)))
+  testStore.write(put(keyAt(3)), put(keyAt(4)), put(keyAt(7000)), put('z'))
   const dels = [
     deletion(keyAt(4), keyAt(6)),
     deletion(keyAt(4)),
@@ -158,7 +167,7 @@ t.test('overlapping deletes examine each key once', async (t) => {
   ]
   let counts: number[] = []
   const scanned = keysScannedBy(() => {
-    const { result } = log.apply(transaction(dels))
+    const { result } = testStore.apply(transaction(dels))
     if (result.kind !== 'transaction') throw new Error(result.kind)
     counts = result.results.map((operationResult) =>
       operationResult.kind === 'delete' ? operationResult.deleted : -1,
@@ -167,13 +176,17 @@ t.test('overlapping deletes examine each key once', async (t) => {
   t.same(counts, [1, 0, 2, 1, ...Array.from({ length: 500 }, () => 0)])
   t.ok(scanned < 20_000, `${scanned} keys`)
   // One transaction may delete at most 5000 keys (`maxKeysDeletedTogether`).
-  fill(log, 5001)
-  t.match(log.apply(transaction([deletion('a'), ...repeated(9, deletion('j', 'm'))])).result, {
-    kind: 'refused',
-    reason: 'tooManyKeys',
-  })
+  fill(testStore, 5001)
   t.match(
-    log.apply(transaction([deletion('k', keyAt(2500)), deletion(keyAt(2500), keyAt(5000))])).result,
+    testStore.apply(transaction([deletion('a'), ...repeated(9, deletion('j', 'm'))])).result,
+    {
+      kind: 'refused',
+      reason: 'tooManyKeys',
+    },
+  )
+  t.match(
+    testStore.apply(transaction([deletion('k', keyAt(2500)), deletion(keyAt(2500), keyAt(5000))]))
+      .result,
     {
       results: [{ deleted: 2500 }, { deleted: 2500 }],
     },

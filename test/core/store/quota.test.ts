@@ -17,74 +17,77 @@ import { compact, deletion, grant, TestStore, put, revoke, transaction } from '.
 const quotaBytes = 80_000
 const isUserData = (key: string): boolean => !key.startsWith('/sys/')
 
-function admits(log: TestStore, command: Command | readonly Operation[]): boolean {
+function admits(testStore: TestStore, command: Command | readonly Operation[]): boolean {
   const submitted = 'kind' in command ? command : transaction(command)
-  return quotaAllows({ store: log.store, command: submitted, quotaBytes, isUserData })
+  return quotaAllows({ store: testStore.store, command: submitted, quotaBytes, isUserData })
 }
 const value = (bytes: number): string => 'x'.repeat(bytes)
 
 t.test('used bytes follow the live keys, and history is not counted', async (t) => {
-  const log = new TestStore()
-  t.equal(usedBytes(log.store), 0)
-  log.write(put('ab', value(10)))
-  t.equal(usedBytes(log.store), 12 + keyOverheadBytes)
-  for (let n = 0; n < 100; n += 1) log.write(put('ab', value(10)))
-  t.equal(usedBytes(log.store), 12 + keyOverheadBytes)
-  log.apply(grant('l'))
-  t.ok(usedBytes(log.store) > 12 + keyOverheadBytes, 'a lease uses bytes')
-  log.apply(revoke('l'))
-  log.write(deletion('ab'))
-  t.equal(usedBytes(log.store), 0)
+  const testStore = new TestStore()
+  t.equal(usedBytes(testStore.store), 0)
+  testStore.write(put('ab', value(10)))
+  t.equal(usedBytes(testStore.store), 12 + keyOverheadBytes)
+  for (let n = 0; n < 100; n += 1) testStore.write(put('ab', value(10)))
+  t.equal(usedBytes(testStore.store), 12 + keyOverheadBytes)
+  testStore.apply(grant('l'))
+  t.ok(usedBytes(testStore.store) > 12 + keyOverheadBytes, 'a lease uses bytes')
+  testStore.apply(revoke('l'))
+  testStore.write(deletion('ab'))
+  t.equal(usedBytes(testStore.store), 0)
 })
 
 t.test('users can fill all but the reserve, and the system can still write', async (t) => {
-  const log = new TestStore()
+  const testStore = new TestStore()
   t.equal(systemReserveBytes(quotaBytes), 10_000)
-  log.write(put('a', value(69_000)))
-  t.ok(admits(log, [put('b', value(400))]))
-  t.notOk(admits(log, [put('b', value(600))]), 'a write beyond the user quota is refused')
-  t.notOk(admits(log, [put('b', value(400)), put('c', value(400))]), 'the sizes are added up')
-  t.notOk(admits(log, [put('/sys/x', ''), put('b', value(600))]), 'a system key unlocks nothing')
-  t.ok(admits(log, [put('/sys/x', value(9000))]), 'the reserve is for the system')
-  t.notOk(admits(log, [put('/sys/x', value(10_500))]), 'the reserve is bounded too')
+  testStore.write(put('a', value(69_000)))
+  t.ok(admits(testStore, [put('b', value(400))]))
+  t.notOk(admits(testStore, [put('b', value(600))]), 'a write beyond the user quota is refused')
+  t.notOk(admits(testStore, [put('b', value(400)), put('c', value(400))]), 'the sizes are added up')
+  t.notOk(
+    admits(testStore, [put('/sys/x', ''), put('b', value(600))]),
+    'a system key unlocks nothing',
+  )
+  t.ok(admits(testStore, [put('/sys/x', value(9000))]), 'the reserve is for the system')
+  t.notOk(admits(testStore, [put('/sys/x', value(10_500))]), 'the reserve is bounded too')
   const large = transaction([put('/sys/x', value(70_000))])
   if (large.kind !== 'transaction') throw new Error('expected a transaction')
   const leaderCommand = { ...large, transaction: { ...large.transaction, term: term(3) } }
-  t.ok(admits(log, leaderCommand), 'the leader’s own decisions are admitted')
+  t.ok(admits(testStore, leaderCommand), 'the leader’s own decisions are admitted')
 })
 
 t.test('a full store still admits commands that free space or need none', async (t) => {
-  const log = new TestStore()
-  log.write(put('a', value(75_000)), put('k', 'old'))
-  t.ok(admits(log, [deletion('a')]))
-  t.ok(admits(log, [deletion('a', 'z')]))
-  t.ok(admits(log, [put('k', 'new')]), 'the new value has the same length')
-  t.notOk(admits(log, [put('k', 'longer')]))
-  t.ok(admits(log, [put('a', value(70_000)), put('new', value(100))]), 'the total shrinks')
-  t.ok(admits(log, compact(0)))
-  t.ok(admits(log, revoke('l')))
-  t.notOk(admits(log, grant('l')))
-  log.write(put('/sys/y', value(10_000)))
+  const testStore = new TestStore()
+  testStore.write(put('a', value(75_000)), put('k', 'old'))
+  t.ok(admits(testStore, [deletion('a')]))
+  t.ok(admits(testStore, [deletion('a', 'z')]))
+  t.ok(admits(testStore, [put('k', 'new')]), 'the new value has the same length')
+  t.notOk(admits(testStore, [put('k', 'longer')]))
+  t.ok(admits(testStore, [put('a', value(70_000)), put('new', value(100))]), 'the total shrinks')
+  t.ok(admits(testStore, compact(0)))
+  t.ok(admits(testStore, revoke('l')))
+  t.notOk(admits(testStore, grant('l')))
+  testStore.write(put('/sys/y', value(10_000)))
   t.ok(
-    admits(log, [put('/sys/event', value(2000))]),
+    admits(testStore, [put('/sys/event', value(2000))]),
     'small system writes are admitted even beyond the quota',
   )
-  t.notOk(admits(log, [put('/sys/unit', value(20_000))]))
+  t.notOk(admits(testStore, [put('/sys/unit', value(20_000))]))
 })
 
 t.test('a transaction is judged by the branch that needs more space', async (t) => {
-  const log = new TestStore()
-  log.write(put('a', value(69_500)))
-  t.notOk(admits(log, transaction([], [], [put('b', value(1000))])))
-  t.notOk(admits(log, transaction([put('b', value(1000))], [], [deletion('a')])))
-  t.ok(admits(log, transaction([deletion('a')], [], [deletion('b')])))
+  const testStore = new TestStore()
+  testStore.write(put('a', value(69_500)))
+  t.notOk(admits(testStore, transaction([], [], [put('b', value(1000))])))
+  t.notOk(admits(testStore, transaction([put('b', value(1000))], [], [deletion('a')])))
+  t.ok(admits(testStore, transaction([deletion('a')], [], [deletion('b')])))
 })
 
 t.test('a key that is deleted several times frees its space once', async (t) => {
-  const log = new TestStore()
-  log.write(put('full', value(60_000)))
-  log.write(put('small', value(9000)))
+  const testStore = new TestStore()
+  testStore.write(put('full', value(60_000)))
+  testStore.write(put('small', value(9000)))
   const many = Array.from({ length: 5 }, () => deletion('small'))
-  t.notOk(admits(log, [put('new', value(40_000)), ...many]))
-  t.ok(admits(log, [put('new', value(5000)), ...many]))
+  t.notOk(admits(testStore, [put('new', value(40_000)), ...many]))
+  t.ok(admits(testStore, [put('new', value(5000)), ...many]))
 })

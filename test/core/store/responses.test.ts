@@ -139,34 +139,34 @@ t.test('the store gives the same responses as the plain model', async (t) => {
   const count = (what: string): void => void outcomes.set(what, (outcomes.get(what) ?? 0) + 1)
   fc.assert(
     fc.property(fc.array(anyStep, { maxLength: 90, size: 'max' }), (steps) => {
-      const log = new TestStore({ maxRevisions, maxBytes: 100_000_000 })
+      const testStore = new TestStore({ maxRevisions, maxBytes: 100_000_000 })
       const model = new PlainModel(maxRevisions)
       let inTerm = 1
       for (const step of steps) {
         if (step.kind === 'command') {
           inTerm += step.termIncrease
           const expected = model.apply(step.command, inTerm)
-          const { result, batch } = log.apply(encodeAndDecode(step.command), inTerm)
+          const { result, batch } = testStore.apply(encodeAndDecode(step.command), inTerm)
           deepStrictEqual(result, expected)
           count(result.kind === 'refused' ? result.reason : result.kind)
           const everything = { key: '\0', rangeEnd: '\uffff\uffff' }
           const events = batch === undefined ? [] : model.events(model.revision, everything)
           deepStrictEqual(batch === undefined ? [] : [batch], events)
         } else if (step.kind === 'range') {
-          deepStrictEqual(log.store.range(step.range), model.range(step.range))
+          deepStrictEqual(testStore.store.range(step.range), model.range(step.range))
         } else {
-          const events = readAll(log, step.from, step.range)
+          const events = readAll(testStore, step.from, step.range)
           if (events === 'compacted') ok(step.from < model.compactRevision)
           else deepStrictEqual(events, model.events(step.from, step.range))
           count(events === 'compacted' ? 'watch too late' : 'watch')
         }
         deepStrictEqual(
-          [log.store.revision, log.store.compactRevision],
+          [testStore.store.revision, testStore.store.compactRevision],
           [model.revision, model.compactRevision],
         )
       }
       deepStrictEqual(
-        log.store.leaseRows('').leases,
+        testStore.store.leaseRows('').leases,
         [...model.leases]
           .toSorted(([a], [b]) => (a < b ? -1 : 1))
           .map(([id, ttlMs]) => {
@@ -184,13 +184,17 @@ t.test('the store gives the same responses as the plain model', async (t) => {
   }
 })
 
-function readAll(log: TestStore, from: number, range: RangeRequest): EventBatch[] | 'compacted' {
+function readAll(
+  testStore: TestStore,
+  from: number,
+  range: RangeRequest,
+): EventBatch[] | 'compacted' {
   const batches: EventBatch[] = []
   for (let at = from; ;) {
-    const response = log.store.history(revision(at), range.key, range.rangeEnd)
+    const response = testStore.store.history(revision(at), range.key, range.rangeEnd)
     if (response.kind === 'compacted') return 'compacted'
     batches.push(...response.batches)
-    if (response.next > log.store.revision) return batches
+    if (response.next > testStore.store.revision) return batches
     at = response.next
   }
 }

@@ -286,7 +286,7 @@ t.test('a unit waits for a mount only if that is a unit of the cluster', async (
   for (const line of ['Requires=srv.mount', 'BindsTo=srv.automount']) {
     const text = `[Unit]\n${line}\n${withService()}`
     t.same(refusals(text), [], line)
-    t.match(warnings(text), [/^2: \w+=srv\.\w+: .*only for a unit of the cluster/], line)
+    t.match(warnings(text), [/^2: \w+=srv\.\w+: .*only for a cluster unit/], line)
   }
   const { dependencies } = specOf('[Unit]\nRequires=srv.mount db.service\n' + withService())
   t.same(dependencies.requires, ['srv.mount', 'db.service'])

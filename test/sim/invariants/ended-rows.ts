@@ -1,6 +1,6 @@
 /**
- * A job instance whose container has exited by itself does not start again, unless its machine was lost or has lost power.
- * Each attempt is another instance, with another hash. The one exception is a row that ends while it is being moved.
+ * A job instance whose container has exited by itself does not start again, unless its machine was lost or has lost
+ * power, or the container exited during a move. Another attempt of the same row is a new instance, with a new hash.
  *
  * This does not hold in tests that remove containers or let an engine hang, so `clusterInvariants` does not include it.
  */

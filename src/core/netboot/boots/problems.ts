@@ -129,7 +129,7 @@ export const problemRules: readonly ProblemRule[] = [
   {
     symptom: 'has loaded the kernel, but not the initramfs',
     cause:
-      'Secure Boot is on, and the kernel is not signed, or the firmware does not boot over the network after the iPXE of the card',
+      'Secure Boot is on, and either the kernel is not signed, or the firmware does not try its own network boot after iPXE exits',
     remedy: 'enable PXE or HTTP boot in the firmware, or switch off Secure Boot',
     matches: (stage) => isFile(stage, ['vmlinuz']),
     afterSeconds: 60,

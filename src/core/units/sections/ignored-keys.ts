@@ -6,7 +6,7 @@ import type { LocatedOption } from '../types.ts'
 
 const clientReason = 'it applies to the docker client, not to the container'
 const outputReason = 'the output of a unit is that of its container: read it with "jangada logs"'
-const readinessReason = 'a unit is started as soon as its container runs'
+const readinessReason = 'a unit counts as started as soon as its container runs'
 
 /** The reason for ignoring each key, by section. */
 const reasonsByKey: Readonly<Record<string, Readonly<Record<string, string>>>> = {

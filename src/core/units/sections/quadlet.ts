@@ -104,7 +104,7 @@ export const containerKeyAdvice: Readonly<Record<string, string>> = {
   'Container.AutoUpdate':
     'specify the image with a tag or digest, and submit a new version with --replace',
   'Container.EnvironmentHost': 'write each variable: Environment=NAME=value',
-  'Container.Notify': 'a unit is started as soon as its container runs',
+  'Container.Notify': 'a unit counts as started as soon as its container runs',
   'Container.Pod': 'use MachineOf= in [X-Fleet] to share a machine',
   'Container.ReadOnlyTmpfs':
     'with ReadOnly=true, /run, /tmp and /var/tmp are writable; to make them read-only, use PodmanArgs=--read-only',

@@ -214,7 +214,7 @@ export function checkType(
     warn(line, 'Type=oneshot: units that start after this one wait for its start, not for its end')
   }
   if (type === 'notify' || type === 'forking') {
-    warn(line, `Type=${type}: the unit is started as soon as its container runs`)
+    warn(line, `Type=${type}: the unit counts as started as soon as its container runs`)
   }
 }
 
@@ -326,11 +326,11 @@ export function readDependencies(
 }
 
 const machineUnitWarning =
-  'the unit does not wait for a unit of the machine, only for a unit of the cluster with this name'
+  'the unit waits only for a cluster unit with this name, not for the systemd unit on the machine'
 
 const hostServiceWarning = (name: string): string =>
   name.startsWith('etcd')
-    ? 'the unit waits only for a unit of the cluster with this name. For the API of etcd: jangada settings etcd=local'
+    ? 'the unit waits only for a cluster unit with this name. For the API of etcd: jangada settings etcd=local'
     : machineUnitWarning
 
 /**

@@ -106,7 +106,7 @@ export function logRoutes(context: ApiContext): Route[] {
       .filter((each) => each.id === id)
       .toArray().length
     if (open.size < requestsMax && own < requestsPerClientMax) return
-    throw new JangadaError('JGD_OVERLOADED', 'this node already answers many requests for output', {
+    throw new JangadaError('JGD_OVERLOADED', 'this node has too many open log requests', {
       hint: 'end some of them, or ask another node',
     })
   }

@@ -9,7 +9,7 @@ import type { Clock } from '../../../ports/clock.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { SchedulerRecords, SchedulerUpdater } from './scheduler-updater.ts'
 
-/** How long a unit of a lost machine waits for the capacity of an instance. A healthy agent answers much sooner. */
+/** How long a failover waits for a job instance to free its capacity. A healthy agent answers much sooner. */
 const failoverWaitMsMax = 2000
 
 /**
@@ -91,8 +91,8 @@ export class InstanceMoves {
   }
 
   /**
-   * The ready machines on which the instance may have ended, and which the decision takes it from. An agent that was
-   * told to stop the instance (`fence.leaving`) has been asked before.
+   * The ready machines from which the decision removes the instance. Skips agents that were told to stop the instance
+   * (`fence.leaving`), because the leader has already asked them.
    */
   #machinesToAsk(decision: Decision): readonly string[] {
     const { records, updater } = this.#options

@@ -27,11 +27,14 @@ import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
 
 const retryMs = 1000
-/** Each check reads the whole cluster. In a large one, the checks pause for this many times the duration of that read. */
+/**
+ * Each check reads the whole cluster. In a large cluster, the pause between checks is the read time multiplied by this
+ * factor.
+ */
 const pausePerReadTime = 20
 /** A restart can wait without a failure, for example for a stopped dependency. It is watched for at most this long. */
 const watchMsMax = 6 * 3_600_000
-/** A transaction ends at either bound, and so stays within the limits of the store. */
+/** A batch ends when it reaches either limit, so that its transaction stays within the limits of the store. */
 const batchUnitsMax = 100
 const batchCharactersMax = 65_536
 
@@ -142,7 +145,8 @@ async function decideChanges(
   const changes: Change[] = []
   const consumers = secretConsumersOf(records, secret)
   const restarts = chooseUnitsToRestart(consumers)
-  // Write these first. Once other instances wait for a turn, a repetition would restart a completed instance too.
+  // Write these first. Otherwise a retry would find other instances waiting for their update, and would restart the
+  // completed instances too.
   for (const name of findCompletedInstances(consumers, restarts)) {
     const found = await readLocalRecord(store, units, name)
     if (found === undefined) continue

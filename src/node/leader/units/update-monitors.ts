@@ -37,8 +37,8 @@ export interface MonitoredUpdate {
   /** A unit is ignored if this returns false. */
   readonly hasNewFile?: (unit: UnitRecord) => boolean
   /**
-   * Called after each check, until the writes have removed the update. They must fail if the update's records have
-   * changed.
+   * Decides what to write after each check, until the update's records are deleted. The transaction must fail if the
+   * update's records have changed.
    */
   readonly decide: (
     outcome: UpdateOutcome,

@@ -86,7 +86,7 @@ const runOptions = {
   'service-ports': {
     alias: 'P',
     type: 'boolean',
-    describe: "Publish the service's ports there",
+    describe: "Publish the service's ports on the container's machine",
   },
   ...terminalOptions,
   ...pullOptions,
@@ -267,7 +267,7 @@ interface OneOffRun {
   readonly project: string
   readonly unit: string
   readonly hasTerminal: boolean
-  /** The attachment only starts the container. The result is then 0 once the container has started. */
+  /** Only start the container, and resolve with 0 as soon as it has started. */
   readonly isDetached: boolean
 }
 

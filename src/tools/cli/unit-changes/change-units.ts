@@ -71,7 +71,8 @@ export async function submitUnits(
     const { name, file } = unit
     const parsed = parseUnitName(name)
     const isTemplate = parsed.ok && parsed.name.kind === 'template'
-    // The cluster's template has another file than the user wants, such as that of the canaries.
+    // If the new template was refused, do not replace its instances: they would get the stored template's file, which
+    // may be a canary's.
     const hasRefusedFile =
       file === undefined && parsed.ok && refusedTemplates.has(parsed.name.templateName)
     const replaces = replace && !hasRefusedFile

@@ -10,7 +10,7 @@ import { launchOutcome } from './outcomes.ts'
 
 export const rollback = defineCommand({
   command: 'rollback <unit>',
-  describe: 'Give a unit, or a template and its instances, an earlier file again',
+  describe: 'Restore an earlier file of a unit, or of a template and its instances',
   builder: (yargs) =>
     yargs
       .positional('unit', unitOrTemplate)

@@ -93,7 +93,7 @@ t.test('the warnings name Restart=, and variables that are not columns', async (
   ])
 })
 
-t.test('shell syntax is text in a row, and a mistake in the file', async (t) => {
+t.test('shell syntax is plain text in a table row, but is refused in the unit file', async (t) => {
   const node = await makeJobsNode()
   const token = await newTokenOptions(node, { scope: 'deploy' })
   const table = (await upload(node, '["TEXT"]\n["$(id) `id` `"]', token)).value
@@ -164,7 +164,7 @@ t.test('a job or schedule cannot keep tables that exceed the quota', async (t) =
   }
   await setQuota('1')
   const first = { file, table: await uploadMib('a') }
-  // The node no longer counts the first upload, like an upload through another node.
+  // After an hour, the node no longer counts the first upload. This simulates an upload through another node.
   nowMs += 3_600_000
   const second = { file, table: await uploadMib('b') }
   t.equal((await node.ask('PUT', '/v1/jobs/first', first)).status, 201)

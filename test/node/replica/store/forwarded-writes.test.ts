@@ -30,9 +30,9 @@ function fixture() {
 
 t.test('the largest transaction response fits into a frame', async (t) => {
   const packr = new Packr({ useRecords: false })
-  const bytesOf = (log: TestStore): number => {
+  const bytesOf = (testStore: TestStore): number => {
     const gets = Array.from({ length: maxOperationsPerTransaction }, () => get('\0', '\uffff'))
-    return packr.pack([1, log.apply(transaction(gets)).result]).length
+    return packr.pack([1, testStore.apply(transaction(gets)).result]).length
   }
   const small = new TestStore()
   for (let from = 0; from < 100; from += 1) {

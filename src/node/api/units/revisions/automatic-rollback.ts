@@ -27,7 +27,7 @@ import { decideRollback, isRollbackRefusal } from './rollback.ts'
 /** Keeps a transaction within the limits of the store. The next check deletes more records. */
 const deletionsMax = 200
 
-/** The records of the units that have got one revision of a template, or the record of a single unit. */
+/** The update records of all instances that were updated to the same revision, or the record of a single unit. */
 type Records = readonly Stored<UnitUpdateRecord>[]
 type Failure = Extract<UpdateOutcome, { kind: 'failed' }>
 

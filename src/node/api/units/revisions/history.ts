@@ -80,8 +80,8 @@ export async function readRevisions(
   unit: UnitRecord,
 ): Promise<readonly Revision[]> {
   const stored = await listRecords(store, unitRevisions, 'local', { under: [unit.name] })
-  // A node of an earlier release resets the number, and leaves the records. They may belong to a destroyed unit. Each
-  // is overwritten before the number passes it again.
+  // A node of an earlier release resets the unit's revision number, but does not delete the revision records. Ignore
+  // these stale records, which may belong to a destroyed unit. Each is overwritten before it would be listed again.
   const earlier = stored.flatMap(({ value }) => (value.number < revisionOf(unit) ? value : []))
   return [...earlier.toSorted((a, b) => a.number - b.number), toRevisionRecord(unit)]
     .map((each) => ({ ...each, fileHash: fileHashOf(each.file) }))

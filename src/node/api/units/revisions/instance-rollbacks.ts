@@ -22,7 +22,7 @@ import { readInstances } from './history.ts'
 import { decideInstanceRollback, isRollbackRefusal } from './rollback.ts'
 
 const retryMs = 500
-/** A transaction ends at either bound, and so stays within the limits of the store. */
+/** A batch ends when it reaches either limit, so that its transaction stays within the limits of the store. */
 const batchUnitsMax = 100
 const batchCharactersMax = 65_536
 

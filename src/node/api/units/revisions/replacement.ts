@@ -88,7 +88,10 @@ async function findUpdateToMonitor(
   }
 }
 
-/** Every exit of such a unit fails its update. So most services do not need `isRunning`, which looks at each machine. */
+/**
+ * With `Restart=always`, every exit fails the update. So most services can skip `isRunning`, which checks every
+ * machine.
+ */
 function alwaysRestarts({ name, file }: UnitRecord): boolean {
   const parsed = parseContainerUnit(name, file)
   return parsed.ok && parsed.spec.restart === 'always'

@@ -96,7 +96,8 @@ async function listRevisions(
   name: ParsedUnitName,
 ): Promise<UnitRevisionsResponse> {
   requireAccess(permissions, name.name)
-  // A rollback deletes these records after it has written its revision. With this order, a client sees one of the two.
+  // Read the update records first. A rollback writes its revision before it deletes them, so the client always sees the
+  // pending update or the rollback.
   const updates = await listRecords(timeSlicedReader(context), unitUpdates, 'linearizable', {
     under: [name.name],
   })
