@@ -59,8 +59,8 @@ export interface Resolution {
 
 /**
  * Every table is kept at these resolutions, finest first. Invariants: each step is a multiple of the one before, and
- * `bytesMax` holds enough of the largest frames to make one frame of the next step. The last resolution holds the whole day
- * at any size.
+ * even with frames of the maximum size, `bytesMax` is enough to cover one step of the next resolution. The last
+ * resolution has no size limit, so it always covers the whole day.
  */
 export const resolutions: readonly Resolution[] = [
   { stepMs: finestStepMs, framesMax: 360, bytesMax: 32 * 2 ** 20 },

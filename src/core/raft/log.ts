@@ -5,8 +5,8 @@
  *   durable <= handedOut <= last
  *
  * This class does no I/O. A driver (`node/replica/member/member.ts`) takes entries from it, applies them or writes
- * them to disk, and reports back when that is done. The driver has taken the entries up to `applying` for applying,
- * and up to `handedOut` for writing. `boundary` is the last index that is no longer in memory.
+ * them to disk, and reports back when that is done. `applying` is the last index that the driver has taken to apply,
+ * and `handedOut` is the last one that it has taken to write. `boundary` is the last index that is no longer in memory.
  *
  * This class remembers each batch that it hands out until the driver reports the batch durable. If entries
  * are truncated in the meantime, the batch's last index (`upto`) is lowered. A late report therefore never

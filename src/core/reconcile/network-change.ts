@@ -1,8 +1,8 @@
 /**
  * The engine can recreate a network with new settings only when no container uses it. A rolling update would never get
- * that far, so the old containers on such a network stop together, out of turn. They do so only if that frees the
- * network: every container on it is about to stop, and has the image of its replacement. The same must be true of every
- * other network that these replacements have to recreate.
+ * that far, so the old containers on such a network stop together, without waiting for their turns. They do so only if
+ * that frees the network: every container on it is about to stop, and has the image of its replacement. The same must
+ * be true of every other network that these replacements have to recreate.
  */
 import type { LocalUnits } from './dependencies.ts'
 import { isRunning, type OwnedContainer, type UnitView } from './history.ts'
@@ -27,7 +27,7 @@ function canReplaceContainersOn(network: string, localUnits: LocalUnits): boolea
   const toRecreate = new Set([network])
   for (const name of toRecreate) {
     for (const view of views) {
-      // A container of an earlier release never stops out of turn, so it would keep the network in use.
+      // A container of an earlier release always waits for its turn, so it would keep the network in use.
       const isUnlabelled = view.containers.some(
         (each) => isRunning(each) && !hasNetworkLabels(each.labels),
       )

@@ -7,7 +7,7 @@ import type { UpdateRule } from '../../base/units/placement-rules.ts'
 
 /** The effect of an update on a unit's healthy container. */
 export type Effect =
-  /** The container keeps running, or is replaced at its turn. */
+  /** The container keeps running, or is replaced when its turn comes. */
   | { readonly kind: 'none' }
   /** The container stops at once. With `noMachine`, the unit cannot start again. */
   | { readonly kind: 'move' | 'noMachine'; readonly reason: string }
@@ -43,7 +43,9 @@ export function interruptionOf(
       return refuse(`${early}, because it cannot stay on its machine until then: ${moves[0]}`)
     return moves.length > 1 && moves.length === effects.length
       ? refuse(`all containers of ${service} must move, and would stop at once: ${moves[0]}`)
-      : warn(`${service} must move to another machine, and stops out of turn: ${moves[0]}`)
+      : warn(
+          `${service} must move to another machine, and stops without waiting for its turn in the update: ${moves[0]}`,
+        )
   }
   const networks = effects.flatMap((each) => (each.kind === 'network' ? each.network : []))
   if (networks[0] === undefined) return undefined

@@ -56,9 +56,9 @@ const tooLargeText =
 
 /**
  * How long the agent delays the first state report of a new unit. Only job instances have a delay. Without it, a short
- * instance would cause more writes for its states than for its result. There is no delay if the cluster acts on the
- * instance's state. The delay is longer once the instance has ended, because its unit is deleted as soon as its result
- * is stored.
+ * instance would cause more writes for its states than for its result. There is no delay if something depends on the
+ * state: an attaching client, the overlay, cluster-wide ordering or fencing. The delay is longer once the instance has
+ * ended, because its unit is deleted as soon as its result is stored.
  */
 export function stateHoldMs(
   spec: ContainerUnitSpec | undefined,
@@ -94,7 +94,7 @@ export interface JobInstancesOptions {
  */
 interface Activity {
   readonly key: string
-  /** True if this reports the end of the instance. A failed start that another machine should retry is not an end. */
+  /** True if this task reports that the instance has ended. False for a failed start that another machine may retry. */
   readonly hasEnded: boolean
   readonly abort: AbortController
 }
@@ -419,8 +419,8 @@ function hasLostContainer(
 }
 
 /**
- * Whether another machine should try a failed start. A wrong command or image fails everywhere. An instance with a
- * client, a group or fencing cannot simply get a second placement.
+ * Whether another machine should try a failed start. A wrong command or image fails everywhere. An instance that
+ * waits for a client to attach, belongs to a group or uses fencing cannot simply be placed on a second machine.
  */
 function mayStartElsewhere({ waitsForAttach, placement }: ContainerUnitSpec, result: RunResult) {
   if (result.kind !== 'start-failed' || waitsForAttach) return false

@@ -35,16 +35,19 @@ t.test('a unit that another unit follows leaves at once', async (t) => {
   t.equal(decisionsOf({ units: [web, follower], placements })[0], 'unplace web@1.service 1')
 })
 
-t.test('a displaced unit is placed at its turn, and leaves once it is replaced', async (t) => {
-  const at = (displaced: Displacement, ...others: Snapshot['placements']) =>
-    decisionsOf({ placements: [{ ...on(1, web), displaced }, ...others] })
-  t.same(at('waitsForTurn'), [])
-  t.same(at('hasTurn'), ['place web@1.service 2'])
-  t.same(at('hasTurn', on(2, web)), [])
-  t.same(at('replaced', on(2, web)), ['unplace web@1.service 1'])
-  t.same(at('replaced'), ['place web@1.service 2'], 'the replacement has failed since')
-  t.same(at('stopped'), ['unplace web@1.service 1', 'place web@1.service 2'])
-})
+t.test(
+  'a displaced unit is placed when its turn comes, and leaves once it is replaced',
+  async (t) => {
+    const at = (displaced: Displacement, ...others: Snapshot['placements']) =>
+      decisionsOf({ placements: [{ ...on(1, web), displaced }, ...others] })
+    t.same(at('waitsForTurn'), [])
+    t.same(at('hasTurn'), ['place web@1.service 2'])
+    t.same(at('hasTurn', on(2, web)), [])
+    t.same(at('replaced', on(2, web)), ['unplace web@1.service 1'])
+    t.same(at('replaced'), ['place web@1.service 2'], 'the replacement has failed since')
+    t.same(at('stopped'), ['unplace web@1.service 1', 'place web@1.service 2'])
+  },
+)
 
 /** The old container of `web` reserves 3 of the 4 GiB of machine 1. */
 const holdingMemory = (displaced: Displacement) => ({

@@ -180,7 +180,7 @@ t.test('with stop-first, the old container stops once its replacement is placed'
   t.same(replacedIn(displaced('web@1', instanceOn('b'))), ['web@1'])
 })
 
-t.test('with stop-first, a replacement placed out of turn must be ready first', async (t) => {
+t.test('with stop-first, a replacement placed before its turn must be ready first', async (t) => {
   const failing = updated('web@1', 0)
   t.same(replacedIn(failing, displaced('web@2', instanceOn('b'))), [])
   t.same(replacedIn(failing, displaced('web@2', readyOn('b', 5000))), ['web@2'])

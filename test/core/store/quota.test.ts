@@ -23,7 +23,7 @@ function admits(testStore: TestStore, command: Command | readonly Operation[]): 
 }
 const value = (bytes: number): string => 'x'.repeat(bytes)
 
-t.test('used bytes follow the live keys, and history is not counted', async (t) => {
+t.test('the used bytes count the live keys, but not their history', async (t) => {
   const testStore = new TestStore()
   t.equal(usedBytes(testStore.store), 0)
   testStore.write(put('ab', value(10)))
@@ -46,7 +46,7 @@ t.test('users can fill all but the reserve, and the system can still write', asy
   t.notOk(admits(testStore, [put('b', value(400)), put('c', value(400))]), 'the sizes are added up')
   t.notOk(
     admits(testStore, [put('/sys/x', ''), put('b', value(600))]),
-    'a system key unlocks nothing',
+    'adding a system key does not let a user write use the reserve',
   )
   t.ok(admits(testStore, [put('/sys/x', value(9000))]), 'the reserve is for the system')
   t.notOk(admits(testStore, [put('/sys/x', value(10_500))]), 'the reserve is bounded too')

@@ -47,7 +47,7 @@ t.test(
   },
   async (t) => {
     const directory = t.testdir({
-      // Long enough to stop the boot node in the middle of the download.
+      // The file is large, so that the test can stop the boot node in the middle of the download.
       vmlinuz: new Uint8Array(8_000_000),
       'initrd.img': 'the initramfs',
       'root.squashfs': 'the root image',

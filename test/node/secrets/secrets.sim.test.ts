@@ -101,7 +101,7 @@ t.test('without a quorum, containers with secrets keep running, and can restart'
 })
 
 t.test(
-  'a machine that the new file forbids cannot read its secret during the update',
+  'during an update, a machine that the new unit file excludes cannot read the secret',
   async (t) => {
     const cluster = await startCluster(5)
     await request(cluster, 'PUT', '/v1/secrets/password', { value: 'hunter2' })
@@ -231,7 +231,7 @@ const containersByService = ({ machines }: SimulatedCluster) =>
     ({ labels }) => serviceOf(readLabels(labels)!.unit),
   )
 
-t.test('copies that would all stop at once restart in turn, and pause at a failure', async (t) => {
+t.test('a changed secret restarts replicas one at a time, and pauses at a failure', async (t) => {
   const cluster = await startCluster(3)
   await setPassword(cluster, 'hunter2')
   const start = (name: string, rules: string, more = {}) =>
@@ -251,10 +251,11 @@ t.test('copies that would all stop at once restart in turn, and pause at a failu
     before.values().some((all) => all.some((each) => each.id === id))
   const all = () => [...containersByService(cluster).values()].flat()
   let mostMissing = 0
-  const run = async (ms: number, isWrong: boolean, isDone = () => false) => {
+  const run = async (ms: number, killsNewContainers: boolean, isDone = () => false) => {
     for (let at = 0; at < ms && !isDone(); at += 100) {
       await cluster.runFor(100)
-      if (isWrong) for (const each of all()) if (!isOld(each)) each.engine.killContainer(each.id)
+      if (killsNewContainers)
+        for (const each of all()) if (!isOld(each)) each.engine.killContainer(each.id)
       const now = containersByService(cluster)
       for (const [service, { length }] of before)
         mostMissing = Math.max(mostMissing, length - (now.get(service)?.length ?? 0))
@@ -309,7 +310,7 @@ t.test('a paused restart writes one event, even if the leader changes', async (t
   t.equal(events.length, 1)
 })
 
-t.test('an instance that has finished since the last restart takes no turn', async (t) => {
+t.test('a changed secret skips an instance that has finished since the last restart', async (t) => {
   const cluster = await startCluster(3)
   await setPassword(cluster, 'one')
   const names = [1, 2, 3].map((n) => `task@${n}.service`)
@@ -331,20 +332,27 @@ t.test('an instance that has finished since the last restart takes no turn', asy
   t.notOk(events.some(({ kind }) => kind === 'secret.restart-paused'))
 })
 
-t.test('a new secret keeps the hash of an update that waits for it', async (t) => {
-  const cluster = await startCluster(3)
-  await startUnit(cluster, unit, unitFile(''))
-  const machine = await machineOfUnit(cluster)
-  const file = unitFile('', { flags: '--secret password' })
-  const path = `/v1/units/${unit}`
-  const body = { file, desired: 'launched', replace: true }
-  const { hash } = await request<{ hash: string }>(cluster, 'PUT', path, body)
-  await cluster.runFor(2000)
-  t.match(await setPassword(cluster, 'one'), { restarting: { length: 0 } })
-  t.ok(await cluster.runUntil(() => mountedSecret(machine) === 'one', timeoutMs))
-  t.has(await request(cluster, 'GET', path), { hash }, 'clients wait for this hash')
+t.test(
+  'creating a secret does not change the hash of a unit whose update waits for it',
+  async (t) => {
+    const cluster = await startCluster(3)
+    await startUnit(cluster, unit, unitFile(''))
+    const machine = await machineOfUnit(cluster)
+    const file = unitFile('', { flags: '--secret password' })
+    const path = `/v1/units/${unit}`
+    const body = { file, desired: 'launched', replace: true }
+    const { hash } = await request<{ hash: string }>(cluster, 'PUT', path, body)
+    await cluster.runFor(2000)
+    t.match(await setPassword(cluster, 'one'), { restarting: { length: 0 } })
+    t.ok(await cluster.runUntil(() => mountedSecret(machine) === 'one', timeoutMs))
+    t.has(await request(cluster, 'GET', path), { hash }, 'clients wait for this hash')
 
-  await cluster.runFor(1000)
-  await request(cluster, 'DELETE', '/v1/secrets/password?force=true')
-  t.same((await setPassword(cluster, 'two')).restarting, [unit], 'it runs with a removed value')
-})
+    await cluster.runFor(1000)
+    await request(cluster, 'DELETE', '/v1/secrets/password?force=true')
+    t.same(
+      (await setPassword(cluster, 'two')).restarting,
+      [unit],
+      'the unit restarts, because it still has the deleted value',
+    )
+  },
+)

@@ -153,8 +153,7 @@ export const profileSettings: readonly ProfileSetting[] = [
   }),
   define('image', {
     name: 'image',
-    values:
-      'a name from "jangada image ls", or none to start the system on the disk of the machine',
+    values: 'a name from "jangada image ls", or "none" to boot from the disk of the machine',
     defaultText: defaultProfile.image ?? 'none',
     parse: (text) => (text === 'none' || isImageName(text) ? text : undefined),
     format: (name) => name,
@@ -188,7 +187,7 @@ export const profileSettings: readonly ProfileSetting[] = [
   define('disk', {
     name: 'disk',
     values: 'yes or no',
-    defaultText: 'as "jangada settings netboot-disks"',
+    defaultText: 'the value of "jangada settings netboot-disks"',
     ...yesOrNo,
   }),
   define('voter', {

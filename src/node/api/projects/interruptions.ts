@@ -1,4 +1,4 @@
-/** Refuses a deployment that would stop healthy containers out of turn, or warns about it. */
+/** Refuses or warns about a deployment that would stop healthy containers before their turn in a rolling update. */
 import { filesOfService } from '../../../base/units/projects.ts'
 import { projectRevisions, units } from '../../../core/records/keyspace.ts'
 import type { ServiceRecord } from '../../../core/records/schemas/project.ts'

@@ -133,9 +133,13 @@ async function decideMove(
     })
   }
   if (placed.value.displaced === true) {
-    throw new JangadaError('JGD_CONFLICT', `${name} already moves at its turn in an update`, {
-      hint: `jangada status ${name}`,
-    })
+    throw new JangadaError(
+      'JGD_CONFLICT',
+      `${name} will already move when its turn comes in an update`,
+      {
+        hint: `jangada status ${name}`,
+      },
+    )
   }
   const nowMs = context.clock.wallMs()
   if (unitPlacements.length > 1 || (placed.value.moving?.untilMs ?? 0) > nowMs) {

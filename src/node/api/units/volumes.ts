@@ -131,7 +131,7 @@ async function decideForget(
     machine === undefined
       ? rows[0]
       : findByIdOrName(rows, machine, identify, {
-          noMatch: `volume ${name} is not on a machine ${machine}`,
+          noMatch: `volume ${name} is not on machine ${machine}`,
           hint: 'jangada volumes',
         })
   if (row === undefined) throw new JangadaError('JGD_NOT_FOUND', `volume ${name} does not exist`)

@@ -109,7 +109,7 @@ export class PlacementEvents {
     const { reason } = decision
     const leaves = { message: `${unit} leaves ${name}: ${causeOfRemoval(reason)}`, unit, machine }
     if (decision.kind === 'displace') {
-      const message = `${unit} will leave ${name} at its turn in the update: ${causeOfRemoval(reason)}`
+      const message = `${unit} will leave ${name} when its turn comes in the update: ${causeOfRemoval(reason)}`
       return { kind: 'unit.moving', severity: 'info', message, unit, machine }
     }
     if (reason.kind === 'preempted')
@@ -141,7 +141,7 @@ export class PlacementEvents {
     if (signal.aborted) return
     const counts = [...this.#unlisted].map(([outcome, count]) => `${count} ${outcome}`)
     this.#unlisted.clear()
-    const message = `the scheduler made too many decisions to list them all; further units: ${counts.join(', ')}`
+    const message = `the scheduler made too many decisions to list them all; units not listed: ${counts.join(', ')}`
     await reportAction(this.#context, { kind: 'placement.summary', severity: 'info', message })
   }
 }
@@ -151,7 +151,8 @@ function causeOfMove(
   from: MachineRecord | undefined,
 ): Pick<NewEvent, 'severity'> & { readonly cause: string } {
   if (from?.status === 'lost') return { severity: 'warning', cause: ', which is lost,' }
-  if (from?.status !== 'ready') return { severity: 'info', cause: ', which leaves the cluster,' }
+  if (from?.status !== 'ready')
+    return { severity: 'info', cause: ', which is leaving the cluster,' }
   if (from.power !== undefined) return { severity: 'info', cause: ', which is being switched off,' }
   if (from.drain !== undefined) return { severity: 'info', cause: ', which is being drained,' }
   // An earlier event, written when the placement was marked as moving, already gave the cause: a user's request, or a

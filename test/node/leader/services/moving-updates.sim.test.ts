@@ -140,7 +140,7 @@ t.test('a request to move a displaced instance is refused', async (t) => {
   await stack.deploy('v2-on-tape')
   await stack.cluster.runFor(2000)
   const move = request(stack.cluster, 'POST', '/v1/units/shop-web@3.service/move', {})
-  await t.rejects(move, /moves at its turn in an update/)
+  await t.rejects(move, /move when its turn comes in an update/)
 })
 
 t.test('a stop-first update first restores the instance that has no machine', async (t) => {
