@@ -118,12 +118,11 @@ export class SlotUpdates {
       // Throttle the copy, because the member's log is on the same disk.
       return { ...stream, chunks: readSlowly(stream.chunks, clock, signal) }
     }
-    const { runningImage, isFromDisk } = this.#options
-    // The id of the running image may be unknown. After a start from the disk, `slots` compares the rest of the image.
-    const isRunning = isFromDisk
-      ? matchesImage(wanted, runningImage)
-      : isSameIdentity(wanted, runningImage)
-    const outcome = await slots.store(version, open, { mayRetrySlot, isRunning })
+    const { runningImage } = this.#options
+    const isRunning = matchesImage(wanted, runningImage)
+    // Without an id, `find` may return another image with the same root image, such as the target of an upgrade.
+    const isImageIdKnown = wanted.imageId !== undefined && runningImage.imageId !== undefined
+    const outcome = await slots.store(version, open, { mayRetrySlot, isRunning, isImageIdKnown })
     await this.#markBootSuccessful()
     this.#stored = wanted
     this.#options.onStored()

@@ -264,6 +264,25 @@ t.test(
   },
 )
 
+t.test('a node that starts during its turn does not take the new kernel for its own', async (t) => {
+  const { offer, startNode, readSlots } = await startMachine({ isFromDisk: true })
+  // An earlier release has booted the machine over the network, so the node knows only the root image.
+  const updates = startNode({ rootImage: old.rootImage }, undefined, 'v2')
+  for (const kernel of ['broken kernel', 'another kernel']) {
+    const image = offer(imageWith('old', kernel))
+    await updates.prepare(image)
+    t.same(readSlots(), [image, old])
+  }
+})
+
+t.test('a new binary becomes the fallback although the id of the image is unknown', async (t) => {
+  const { offer, startNode, readBinaries } = await startMachine({ isFromDisk: true })
+  const updates = startNode({ rootImage: old.rootImage }, undefined, 'v2')
+  await updates.update()
+  await updates.prepare(offer(imageWith('new')))
+  t.same(readBinaries(), ['v2', 'v2'])
+})
+
 t.test('a binary that was upgraded without a reboot becomes the fallback', async (t) => {
   for (const upgrades of [['v2'], ['v2', 'v3']]) {
     const machine = await startMachine({ isFromDisk: true })
