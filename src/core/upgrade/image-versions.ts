@@ -95,7 +95,7 @@ export function runsTargetImage(
 
 /**
  * Throws JGD_FEATURE_LEVEL if the images have the same root image, and a machine runs a release that cannot tell them
- * apart. If that machine became the leader, it would complete the upgrade without any reboot.
+ * apart. A leader with that release would complete the upgrade without any reboot.
  */
 export function requireImageIds(
   change: ImageChange,

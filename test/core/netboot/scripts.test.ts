@@ -75,7 +75,7 @@ t.test("iPXE loads the kernel with the image and the machine's nonce", (t) => {
   t.end()
 })
 
-t.test('iPXE returns to UEFI only if the firmware refuses the kernel', (t) => {
+t.test('iPXE returns to UEFI only if a downloaded kernel does not start', (t) => {
   const script = ipxe.boot(bootScript)
   t.same(script.match(/^.*goto refused$/gm), [
     'imgselect vmlinuz || goto refused',
