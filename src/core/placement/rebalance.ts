@@ -52,7 +52,7 @@ export function* planRebalanceYielding(
 /** The units that may move: those on the fullest machines first, and within a machine by ascending priority. */
 function movableUnits(snapshot: Snapshot, cluster: SchedulerState): SchedulerUnit[] {
   const followedUnits = new Set(snapshot.units.flatMap(({ rules }) => rules.machineOf))
-  const unitsOnMachineOf = ({ name }: SchedulerUnit): number => {
+  const countUnitsOnSameMachine = ({ name }: SchedulerUnit): number => {
     const [machine] = cluster.machinesOf(name)
     return machine === undefined ? 0 : (cluster.machines.get(machine)?.units.size ?? 0)
   }
@@ -73,7 +73,7 @@ function movableUnits(snapshot: Snapshot, cluster: SchedulerState): SchedulerUni
     followedUnits.has(name)
   return snapshot.units
     .filter((unit) => !mustStay(unit) && cluster.machinesOf(unit.name).size === 1)
-    .map((unit) => ({ unit, unitCount: unitsOnMachineOf(unit) }))
+    .map((unit) => ({ unit, unitCount: countUnitsOnSameMachine(unit) }))
     .toSorted(
       (a, b) =>
         b.unitCount - a.unitCount ||

@@ -8,7 +8,7 @@ export type ApiScope = Exclude<TokenScope, 'machine'>
 export interface TokenFacts {
   /** Undefined when no token has the given id. */
   readonly record: TokenRecord | undefined
-  /** The given secret has the hash in the record. The caller must compare the hashes in constant time. */
+  /** Whether the hash of the given secret matches the record's hash. The caller must compare them in constant time. */
   readonly secretMatches: boolean
   readonly nowMs: number
 }

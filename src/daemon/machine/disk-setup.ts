@@ -165,7 +165,7 @@ async function prepareDisk(setup: DiskSetup, name: string): Promise<void> {
 
 const stateOn = (paths: DiskPaths): string => `${paths.disk}/state`
 
-/** Invariant: if this directory exists, it has a complete and durable copy of the state in memory. */
+/** Invariant: if this directory exists, it is a complete and durable copy of the in-memory state directory. */
 const nextStateOn = (paths: DiskPaths): string => `${paths.disk}/state.next`
 const scratchOn = (paths: DiskPaths): string => `${paths.disk}/state.tmp`
 
@@ -180,8 +180,9 @@ async function renameInOrder(paths: DiskPaths, from: string, to: string): Promis
 }
 
 /**
- * Copies the state in memory over the state on the disk. After a power cut, either the disk still has the old files, or
- * `finishStateCopy` completes the copy. A plain `cp` could leave an empty key, or one without its certificate.
+ * Copies the in-memory state directory to the disk, overwriting the files there. After a power cut, either the disk
+ * still has the old files, or `finishStateCopy` completes the copy. A plain `cp` could leave an empty key, or one
+ * without its certificate.
  */
 async function copyState(paths: DiskPaths): Promise<void> {
   await run('rm', '-rf', scratchOn(paths))
@@ -232,7 +233,7 @@ async function requireOwnDisk(setup: DiskSetup, name: string, input: DiskInput):
 
 async function requireIdentity(state: Disk): Promise<IdentityFiles> {
   const identity = await readIdentity(state)
-  if (identity === undefined) throw new Error('has no identity of a machine')
+  if (identity === undefined) throw new Error('it contains no machine identity')
   return identity
 }
 

@@ -25,8 +25,8 @@ const waitFor = (what: string, isTrue: () => Promise<boolean> | boolean): Promis
 
 /**
  * The clock of an agent. `hold()` freezes it: time stands still, and timers of more than 100 ms take a minute. So the
- * client does not time out if the fencer starts or responds slowly on a busy computer, and none of the time until a
- * deadline is used up before the request is sent. The clock starts out frozen.
+ * client does not time out if the fencer starts or responds slowly on a busy computer, and a deadline does not come
+ * closer while its request waits to be sent. The clock starts out frozen.
  */
 function holdableClock(): Clock & { hold(): void; release(): void } {
   let heldAtMs: number | undefined = clock.monotonicMs()

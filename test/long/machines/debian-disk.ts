@@ -194,8 +194,8 @@ export async function mediaDisk(
   }
   const disk = path.join(into, 'media.squashfs')
   // No compression: the files are already compressed, or are read just once.
-  const stored = ['-noI', '-noD', '-noF', '-noX', '-quiet', '-no-progress', '-noappend']
-  await runCommand('mksquashfs', [tree, disk, ...stored], { timeoutMs: copyMsMax })
+  const options = ['-noI', '-noD', '-noF', '-noX', '-quiet', '-no-progress', '-noappend']
+  await runCommand('mksquashfs', [tree, disk, ...options], { timeoutMs: copyMsMax })
   await removeTree(tree)
   return disk
 }

@@ -32,7 +32,10 @@ const retryMs = 1000
  * factor.
  */
 const pausePerReadTime = 20
-/** A restart can wait without a failure, for example for a stopped dependency. It is watched for at most this long. */
+/**
+ * The leader watches a restart for at most this long. The limit is needed because a restart can be blocked although no
+ * container has failed, for example by a stopped dependency.
+ */
 const watchMsMax = 6 * 3_600_000
 /** A batch ends when it reaches either limit, so that its transaction stays within the limits of the store. */
 const batchUnitsMax = 100
@@ -75,7 +78,10 @@ export function startSecretRestarts(context: ControllerContext, leaderTerm: Lead
   const unfinished = watchRecords(context, { ...secrets, read }, leaderTerm, () => task.request())
 }
 
-/** Ends the watch when the restart is over or has paused, and writes an event about a pause. Otherwise resolves with false. */
+/**
+ * Clears `isRestartWatched` once the restart is over, has paused or has exceeded `watchMsMax`. If it has paused, also
+ * writes a warning event. Resolves with whether the field was cleared.
+ */
 async function watchRestart(
   context: ControllerContext,
   { term }: LeaderTerm,
@@ -100,7 +106,7 @@ async function watchRestart(
   return (await context.store.transact({ compare, then, otherwise: [], term })).succeeded
 }
 
-/** Resolves with false if a record has changed meanwhile. A repetition skips the units that have their new hash. */
+/** Resolves with false if a record has changed meanwhile. A retry skips the units that already have their new hash. */
 async function restartUnits(
   context: ControllerContext,
   { term }: LeaderTerm,
@@ -145,8 +151,8 @@ async function decideChanges(
   const changes: Change[] = []
   const consumers = secretConsumersOf(records, secret)
   const restarts = chooseUnitsToRestart(consumers)
-  // Write these first. Otherwise a retry would find other instances waiting for their update, and would restart the
-  // completed instances too.
+  // Clear `restartsInTurn` on the completed instances before any hash changes. Otherwise a retry after a partial write
+  // would see that their service is updating, and would restart them too.
   for (const name of findCompletedInstances(consumers, restarts)) {
     const found = await readLocalRecord(store, units, name)
     if (found === undefined) continue

@@ -50,7 +50,7 @@ export function startInstanceRollbacks(context: ControllerContext, leaderTerm: L
   const pending = watchRecords(context, { ...units, read }, leaderTerm, () => task.request())
 }
 
-/** Resolves with false if a record has changed meanwhile. A repetition skips the instances that have the file. */
+/** Resolves with false if a record has changed meanwhile. A retry skips the instances that already have the file. */
 export async function rollBackInstances(
   context: ControllerContext,
   { term }: LeaderTerm,
