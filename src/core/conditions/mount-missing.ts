@@ -1,7 +1,7 @@
 /**
- * `MountMissing`: a file system with data of units is not mounted. Docker creates the source directory of a bind mount
- * if it is missing. So without this check a unit would start with empty data on the machine's own disk, and would not
- * see its real data after the file system is mounted.
+ * `MountMissing`: a file system that holds unit data is not mounted. Docker creates the source directory of a bind
+ * mount if it is missing. So without this check a unit would start with empty data on the machine's own disk, and would
+ * not see its real data after the file system is mounted.
  */
 import { listNames } from '../../base/text/text.ts'
 import type { ActiveCondition } from './active-condition.ts'

@@ -43,7 +43,7 @@ const imageRequestSchema = Type.Object({
 export type ImageRequest = Type.Static<typeof imageRequestSchema>
 export const checkImageRequest = checker(imageRequestSchema)
 
-/** Exceeds the number of units that any machine runs. */
+/** No machine is expected to run this many units. */
 export const reportedUnitsMax = 4096
 
 /** See `MachineReport`. */

@@ -89,7 +89,7 @@ function deliveryFiguresOf({
   stretchMs,
 }: DeliveryFigures): Figure[] {
   const newFigure = (name: string, unit: Figure['unit'], samples: readonly number[]): Figure => ({
-    name: `${units} units on ${machines} machines, until the agents know: ${name}`,
+    name: `${units} units on ${machines} machines, delivery to the agents: ${name}`,
     unit,
     value: median(samples),
     goal: Infinity,

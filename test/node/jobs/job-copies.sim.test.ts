@@ -39,7 +39,7 @@ async function startTwoMachines({ workers }: { workers: 0 | 1 }) {
 const blobsOn = ({ disk }: SimulatedMachine): string[] =>
   disk.names('').includes('blobs') ? disk.names('blobs').filter((name) => name !== 'incoming') : []
 
-t.test('a worker stores a copy that it cannot read, which can restore a corrupt one', async (t) => {
+t.test('a worker cannot read its copy, but the leader can repair its own from it', async (t) => {
   const { cluster, leader, other: worker } = await startTwoMachines({ workers: 1 })
   await startJob(cluster, 'once', { file })
   t.has(await waitForJob(cluster, 'once'), { state: 'succeeded' })

@@ -103,9 +103,9 @@ export const bindingSchema = Type.Object({
   /** When the client declined the address, because another host uses it. A declined binding has no `by-machine` key. */
   declinedMs: Type.Optional(timeMs),
   /**
-   * Only with `declinedMs`: the client did not decline the address, but an operator has reserved another one for it.
-   * The client cannot renew its lease on this address, and the address is not offered to anyone until that lease has
-   * expired.
+   * An operator has reserved another address for the client. `declinedMs` is then set too, although the client did not
+   * decline this address. The client cannot renew its lease on this address, and the address is not offered to anyone
+   * until that lease has expired.
    */
   moved: Type.Optional(Type.Literal(true)),
 })
@@ -122,7 +122,7 @@ export const systemImageSchema = Type.Object({
 })
 export type SystemImageRecord = Type.Static<typeof systemImageSchema>
 
-/** More than the most that a node stores: 16 images with 16 files each, plus some files that are no longer used. */
+/** A generous limit: a node stores at most 16 images with 16 files each, plus some files that are no longer used. */
 const bootFilesMax = 1024
 
 /** `/jangada/boot-files/MACHINE`: the boot files that the other nodes can copy from this machine. */

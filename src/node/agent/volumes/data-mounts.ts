@@ -26,11 +26,11 @@ import type { Log } from '../../../ports/log.ts'
 import { checker } from '../../replica/wire-schemas.ts'
 
 const file = 'data-mounts.json'
-/** Exceeds the number of units on any machine. Beyond this number, the units that started longest ago are forgotten. */
+/** No machine is expected to have this many units. Beyond this limit, the oldest entries are dropped. */
 const unitsMax = 1024
 /** Jobs have their own limit, because each scheduled run has a new name and would evict the entry of a stopped unit. */
 const jobsMax = 256
-/** Exceeds the number of file systems that any unit uses. */
+/** No unit is expected to use this many file systems. */
 const mountPointsMax = 64
 const checkEveryMs = 2_000
 
@@ -66,7 +66,7 @@ export interface RunningUnit extends LocalUnit {
   readonly hostPaths: readonly string[]
 }
 
-/** Mount points by unit. Units and jobs are each in the order of their latest starts. The list of a unit may be empty. */
+/** Mount points by unit; a list may be empty. Units come before jobs. In both parts, the latest change comes last. */
 type MountPointsByUnit = ReadonlyMap<string, readonly string[]>
 
 export interface DataMountsOptions {
@@ -135,9 +135,9 @@ export class DataMounts {
   }
 
   /**
-   * Waits until all file systems with data of the unit's container are mounted, then remembers them. The unit also
-   * waits for a mount point at one of its paths that was recorded for another unit, because this unit may have had
-   * another name before. Rejects when `signal` aborts.
+   * Waits until all file systems that hold the container's data are mounted, then remembers them. The unit's paths are
+   * checked against the recorded mount points of all units, because the unit may have been renamed. Rejects when
+   * `signal` aborts.
    */
   async waitUntilMounted(
     unit: UnitName,
@@ -216,7 +216,7 @@ export class DataMounts {
       await replaceFile(this.#options.disk, file, utf8(JSON.stringify({ v: 1, units })))
     } catch (error) {
       this.#options.log.warn(
-        'cannot write data-mounts.json, which lists the mounts with data of units',
+        'cannot write data-mounts.json, which lists the mounts that hold unit data',
         {
           units: changed.map(([unit]) => unit).join(' '),
           cause: describeError(error),
@@ -236,7 +236,7 @@ export class DataMounts {
         units.map(({ unit, mountPoints }) => [unit, mountPoints.filter((point) => point !== '/')]),
       )
     } catch (error) {
-      log.warn('cannot read data-mounts.json, which lists the mounts with data of units', {
+      log.warn('cannot read data-mounts.json, which lists the mounts that hold unit data', {
         cause: describeError(error),
       })
       return new Map()

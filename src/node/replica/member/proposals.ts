@@ -83,10 +83,10 @@ export class Proposals {
   }
 
   /**
-   * Schedules a check whether the queue can be submitted as a batch. It can once it has at least as many proposals as
-   * are in flight. An append costs each member a write, a sync and two messages, however few entries it has. With this
-   * rule, the batches grow with the load, the next batch overlaps the previous one, and no proposal has to wait if
-   * there are only one or two writers.
+   * Schedules a check that submits the queue as a batch if at least as many proposals are queued as are in flight.
+   * An append costs each member a write, a sync and two messages, however few entries it has. With this rule, the
+   * batches grow with the load, the next batch overlaps the previous one, and no proposal has to wait if there are only
+   * one or two writers.
    */
   #scheduleCheck(): void {
     if (this.#isCheckScheduled || this.#queued.length === 0) return
