@@ -165,7 +165,7 @@ export class RaftLog {
     entries: readonly Entry[],
     commit: Index,
   ): Index | undefined {
-    // Below the commit index the boundary may have moved past `prevIndex`. The caller answers such
+    // If `prevIndex` is below the commit index, its entry may no longer be in memory. The caller answers such
     // appends with the commit index, so that no entry is ever appended twice.
     assert(prevIndex >= this.#committed, 'the append is not below the commit index')
     if (!this.matches(prevIndex, prevTerm)) return undefined

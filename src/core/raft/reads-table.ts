@@ -25,7 +25,7 @@ interface ConfirmingRead extends Read {
 
 export class Reads {
   readonly #capacity: number
-  /** The nonce of this `Raft` object; see `ReadRequest.nonce`. */
+  /** This member's nonce, chosen at random each time it starts; see `ReadRequest.nonce`. */
   readonly nonce: number
   /** The newest round. Invariant: never decreases. */
   #round = 0
@@ -111,8 +111,8 @@ export class Reads {
   }
 
   /**
-   * Removes and returns all reads. The role of this member or its leader changed, so they can no
-   * longer be answered.
+   * Removes and returns all reads. They can no longer be answered, because this member has a new role or a different
+   * leader.
    */
   removeAll(): { readonly waiting: readonly Read[]; readonly forwarded: readonly ReadId[] } {
     const abandoned = {

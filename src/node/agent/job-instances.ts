@@ -51,8 +51,8 @@ const outputTimeoutMs = 5000
 const outputWaitMsMax = 30_000
 
 const tooLargeText =
-  `its results exceed ${jobLimits.resultBytes / 2 ** 20} MiB, ${jobLimits.resultEntries} files, ` +
-  'or 512 characters in a path, or have a name that is not UTF-8. Write large files to a volume or a server'
+  `its results exceed ${jobLimits.resultBytes / 2 ** 20} MiB or ${jobLimits.resultEntries} files, ` +
+  'or a path is longer than 512 characters or is not UTF-8. Write large files to a volume or a server'
 
 /**
  * How long the agent delays the first state report of a new unit. Only job instances have a delay. Without it, a short
@@ -164,8 +164,8 @@ export class JobInstances {
     for (const { name: unit, hash } of desired) {
       const [spec, history] = [this.#options.specOf(unit, hash), histories.get(unit)]
       if (history?.hash !== hash) continue
-      // A unit appears in `reported` in only one call, perhaps before its file is read. So treat a unit whose file is
-      // not read yet as an instance.
+      // The agent passes a unit's entry in `reported` only once, perhaps before it has read the unit's file. So a unit
+      // counts as a possible instance until its file has been read.
       const mayBeInstance = spec === undefined || spec.job !== undefined
       if (mayBeInstance && hasLostContainer(history, containers, reported.get(unit))) {
         this.#restarted.set(unit, hash)

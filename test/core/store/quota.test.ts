@@ -23,7 +23,7 @@ function admits(testStore: TestStore, command: Command | readonly Operation[]): 
 }
 const value = (bytes: number): string => 'x'.repeat(bytes)
 
-t.test('the used bytes count the live keys, but not their history', async (t) => {
+t.test('`usedBytes` counts the live keys, but not their history', async (t) => {
   const testStore = new TestStore()
   t.equal(usedBytes(testStore.store), 0)
   testStore.write(put('ab', value(10)))

@@ -28,7 +28,7 @@ function makeLink(t: Test): { readonly name: string; readonly otherName: string 
   }
   const inNamespace = (...args: string[]) => ip('netns', 'exec', name, 'ip', ...args)
   inNamespace('link', 'add', 'eth0', 'type', 'bridge')
-  // A bridge has a carrier while one of its ports has one.
+  // This veth pair connects the other namespace. It also gives the bridge a carrier, which requires a connected port.
   inNamespace('link', 'add', 'port0', 'type', 'veth', 'peer', 'name', 'eth0', 'netns', otherName)
   inNamespace('link', 'set', 'port0', 'master', 'eth0', 'up')
   inNamespace('tuntap', 'add', 'tap0', 'mode', 'tap')
@@ -86,9 +86,9 @@ t.test(
     await first.stop()
     const second = await startNode(t, name, [directory])
     await second.line((line) => line['kind'] === 'script')
-    const kernel = (line: Record<string, unknown>) =>
+    const kernelEnds = (line: Record<string, unknown>) =>
       line['kind'] === 'file-end' && line['file'] === 'vmlinuz'
-    t.match(await second.line(kernel), { mac, complete: true })
+    t.match(await second.line(kernelEnds), { mac, complete: true })
     const kernelBegins = (line: Record<string, unknown>) =>
       line['kind'] === 'file-begin' && line['file'] === 'vmlinuz'
     // The file is not a real kernel, so the machine tries again from the beginning.
@@ -97,6 +97,10 @@ t.test(
     process.kill(second.pid, 'SIGSTOP')
     t.teardown(() => process.kill(second.pid, 'SIGCONT'))
     const third = await startNode(t, otherName, [directory])
-    t.match(await third.line(kernel), { mac, complete: true }, 'the machine uses the other node')
+    t.match(
+      await third.line(kernelEnds),
+      { mac, complete: true },
+      'the machine uses the other node',
+    )
   },
 )

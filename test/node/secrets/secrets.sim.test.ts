@@ -333,7 +333,7 @@ t.test('a changed secret skips an instance that has finished since the last rest
 })
 
 t.test(
-  'creating a secret does not change the hash of a unit whose update waits for it',
+  'a unit whose update waits for a missing secret keeps its hash when the secret is created',
   async (t) => {
     const cluster = await startCluster(3)
     await startUnit(cluster, unit, unitFile(''))

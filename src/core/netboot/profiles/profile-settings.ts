@@ -204,7 +204,7 @@ export const profileSettings: readonly ProfileSetting[] = [
   }),
   define('cloudConfigMs', {
     name: 'cloud-config',
-    values: 'a file with --cloud-config',
+    values: 'a file, passed as --cloud-config FILE',
     // The record holds only the time of the last change. The API sets it, and stores the secret text separately.
     parse: () => undefined,
     format: (changedMs) => `stored ${new Date(changedMs).toISOString().slice(0, 16)}Z`,

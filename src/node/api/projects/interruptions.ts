@@ -46,7 +46,7 @@ export async function checkInterruptions(
     const isKept = found !== undefined && change !== 'replaced'
     const next = isKept ? { ...found, desired } : record
     unitsByService.get(service)?.push(next)
-    // A unit that joins a group can move it, for example to the machine that has the unit's volume.
+    // A unit that joins a group can move the group, for example to the machine that has the unit's volume.
     needsCheck ||= found?.desired !== desired || mayInterrupt(found, next, earlierFiles.get(name))
     if (slices.isSliceOver) await slices.yieldToEventLoop()
   }
