@@ -1,6 +1,6 @@
 /**
  * The entry point: reads the arguments and connects all parts of the program. Only this file imports all of
- * them. Everything except `--version` is loaded when it is needed, so that a command that prints a table
+ * them. Except for `--version`, code is loaded only when it is needed, so that a command that prints a table
  * starts fast.
  */
 import path from 'node:path'
@@ -33,8 +33,8 @@ async function main(argv: readonly string[]): Promise<number> {
     await runDockerProxy(argv[1] ?? '', argv[2] ?? '')
     return 0
   }
-  // Two hidden commands for upgrades: the first shows that a binary works, and the second watches the first start of a
-  // new one.
+  // Two hidden commands for upgrades: `release-info` shows that a binary works, and `upgrade-trial` watches the first
+  // start of a new binary.
   if (argv.length === 1 && argv[0] === 'release-info') {
     const { binaryFeatureLevel } = await import('./core/records/features.ts')
     process.stdout.write(

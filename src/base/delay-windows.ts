@@ -4,7 +4,7 @@ import { assert } from './assert.ts'
 /** With up to 6,000 samples, `p999` returns the sixth-longest, so that a few outliers do not count. */
 const rankMin = 6
 /**
- * The number of samples that a window keeps. That is enough for `p999` of 16,000 samples.
+ * The number of samples that a window keeps. That is enough to compute `p999` over 16,000 samples.
  */
 export const longestMax = 16
 
@@ -45,8 +45,8 @@ export class DelayWindows {
 }
 
 /**
- * Adds `ms` to `longest`, which has the `max` longest samples in descending order. Returns false if `ms` is not
- * one of them.
+ * Adds `ms` to `longest`, which keeps at most `max` samples in descending order. Returns false if `ms` is too short to
+ * be kept.
  */
 function keepLongest(longest: number[], ms: number, max: number): boolean {
   if (longest.length >= max && ms <= (longest.at(-1) ?? 0)) return false

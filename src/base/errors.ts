@@ -146,8 +146,8 @@ export class JangadaError extends Error {
 }
 
 /**
- * The container engine has refused a request, and `message` is its own text. The code only tells callers how to react.
- * It would mislead a user, who has sent no such request, so `describeError` omits it.
+ * The container engine has refused a request, and `message` is the engine's text. The error code only tells callers how
+ * to react. `describeError` omits the code, because it would mislead the user, who did not send that request.
  */
 export class EngineRefusal extends JangadaError {}
 
@@ -166,7 +166,7 @@ function ownTextOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error)
 }
 
-/** `described`: the texts that the line has so far. */
+/** `described` holds the error texts that are already in the output line. */
 function describeCauses(error: unknown, described: string): string {
   if (!(error instanceof Error) || error.cause === undefined) return ''
   const { cause } = error

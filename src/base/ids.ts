@@ -1,6 +1,6 @@
 /**
- * Branded identifiers. The compiler rejects a plain string or number in place of an identifier, and an
- * identifier of another kind.
+ * Branded identifiers. Where an identifier is expected, the compiler rejects plain strings, plain numbers and
+ * identifiers of another kind.
  */
 import { assert } from './assert.ts'
 

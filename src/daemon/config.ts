@@ -19,11 +19,11 @@ export const defaultDockerSocket = '/var/run/docker.sock'
 
 export interface MachineConfig {
   readonly stateDirectory: string
-  /** The name of the machine; undefined uses the host name. */
+  /** The name of the machine; if undefined, the host name is used. */
   readonly name: string | undefined
   /**
-   * The IPv4 address at which other machines reach this one; undefined uses the address that connects this
-   * machine with its cluster.
+   * The IPv4 address at which other machines reach this one; if undefined, the address that connects this
+   * machine with its cluster is used.
    */
   readonly address: string | undefined
   readonly ports: Ports
@@ -34,7 +34,7 @@ export interface InitConfig extends MachineConfig {
   readonly voters: 1 | 3 | 5 | 7
   /**
    * How machines that boot over the network are admitted. `sticky`: an operator admits each machine once. `approve`: an
-   * operator admits each boot. `auto`: immediately.
+   * operator admits each boot. `auto`: machines are admitted immediately.
    */
   readonly admission: 'sticky' | 'approve' | 'auto'
 }

@@ -39,7 +39,7 @@ import { resumeTrialWatch } from './upgrade/trial.ts'
 
 const identityCheckMs = 500
 const addressRetryMs = 500
-/** The delay before a reboot when the state on the disk is unusable. An operator has time to log in and read why. */
+/** The delay before a reboot when the state on the disk is unusable. It gives an operator time to read the log. */
 const diskRetryMs = 5 * 60_000
 /** How long a machine with its state on a disk waits for a new cloud-config before it applies the stored one. */
 const cloudConfigMsMax = 30_000
@@ -90,7 +90,7 @@ export async function runDaemon(config: UpConfig, stop: AbortSignal): Promise<vo
       log.info('the node has stopped')
     }
   } finally {
-    // A failed start must end the process too: a timer of its background work would keep it alive.
+    // The process must also end after a failed start. Otherwise a background timer would keep the process alive.
     end.abort()
     flush()
   }
@@ -119,8 +119,8 @@ async function requireSameHardware(config: UpConfig, { machineId }: IdentityFile
 }
 
 /**
- * Waits until this machine belongs to a cluster, and joins the cluster that the configuration or the kernel arguments
- * specify, if any. Undefined when `signal` aborted first.
+ * Waits until this machine belongs to a cluster. If the configuration or the kernel arguments specify a cluster, joins
+ * that cluster. Undefined when `signal` aborted first.
  */
 async function waitForIdentity(
   config: UpConfig,

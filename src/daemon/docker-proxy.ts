@@ -1,8 +1,8 @@
 /**
  * `jangada docker-proxy ENGINE_SOCKET RUN_DIRECTORY`: a proxy in front of the container engine for host units (units
- * that systemd runs instead of a container). It labels each container that a host unit creates (`labelHostUnitRequest`).
- * It also lets host units address a container that the agent runs by the `--name` in its unit file. Host units find the
- * proxy through `DOCKER_HOST`.
+ * that systemd runs instead of a container). It labels each container that a host unit creates
+ * (`labelHostUnitRequest`). It also translates names, so that host units can refer to one of the agent's containers by
+ * the `--name` in that container's unit file. Host units find the proxy through `DOCKER_HOST`.
  *
  * systemd starts this process at the first connection. It is separate from the node, because `docker run` ends when its
  * connection does, and a restart of the node must not stop units.
@@ -32,7 +32,7 @@ const connectionsMax = 16_384
 /** A seccomp profile, the largest part of a request, has about 20 kB. */
 const createBytesMax = 4 * 1024 * 1024
 
-/** The groups: the path before the container, the container, and the action with its slash. */
+/** Capture groups: the path before the container, the container, and the action with its slash. */
 const containerUrl = /^((?:\/v[\d.]+)?\/containers\/)([^/?]+)(\/\w+)?/
 
 /** The engine's response to an inspect request. Both fields are missing if the container does not exist. */
@@ -49,7 +49,7 @@ interface Listed {
 
 export interface DockerProxyOptions {
   readonly engineSocket: string
-  /** The host unit of the process at the other end. Undefined if it belongs to none. */
+  /** The host unit of the client process. Undefined if the process belongs to no host unit. */
   readonly unitOf: (
     client: net.Socket,
   ) => { readonly name: string; readonly owner: HostUnitOwner } | undefined
@@ -65,7 +65,7 @@ export function runDockerProxy(engineSocket: string, runDirectory: string): Prom
     for (const name of new Set(
       cgroups.split(/[/\n]/).filter((part) => part.endsWith('.service')),
     )) {
-      // systemd writes `_` before a name that could be mistaken for a file of the kernel, such as `memory.service`.
+      // systemd writes `_` before a name that could be mistaken for a kernel file, such as `memory.service`.
       const unit = name.replace(/^_/, '')
       const owner = records.read(unit)
       if (owner !== undefined) return { name: unit, owner }
@@ -183,7 +183,7 @@ async function forward(
  */
 async function requireInSlice(socketPath: string, container: string, slice: string): Promise<void> {
   const { HostConfig } = await getFromEngine<Inspected>(socketPath, `/containers/${container}/json`)
-  // The engine itself reports a container that does not exist.
+  // If the container does not exist, the engine itself reports the error.
   if (HostConfig === undefined || HostConfig.CgroupParent === slice) return
   throw new Error(
     `${container} was created without Fencing=stop, so this unit cannot start it: remove it, and let the unit create it`,
@@ -191,7 +191,7 @@ async function requireInSlice(socketPath: string, container: string, slice: stri
 }
 
 /**
- * Returns the real name, in the engine, of the container whose unit file has `--name NAME`. Returns `name` itself if
+ * Returns the engine's name for the container whose unit file has `--name NAME`. Returns `name` itself if
  * there is no such container, or if the engine has a container with exactly that name.
  */
 async function engineNameOf(socketPath: string, name: string): Promise<string> {
@@ -263,7 +263,7 @@ async function readJson(request: http.IncomingMessage): Promise<object> {
   ) as object
 }
 
-/** Answers in the form of the engine's errors, which its clients print. */
+/** Responds in the engine's error format, so that Docker clients print the message. */
 function fail(response: http.ServerResponse, error: unknown): void {
   if (response.headersSent) return void response.destroy()
   const message = `Jangada's Docker proxy: ${describeError(error)}`

@@ -69,7 +69,7 @@ interface EngineOptions extends Pick<
   /** The cluster's registry credentials. They take precedence over those of the machine's Docker client. */
   readonly registryCredentials: RegistryCredentials
   /**
-   * Pulls through the agent, so that the agent can remove the image later: it removes only images that it has pulled.
+   * Pulls an image through the agent. The agent can then remove the image later: it removes only images that it pulled.
    */
   readonly pullImage: Images['pull']
   readonly signal: AbortSignal

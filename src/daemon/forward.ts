@@ -89,8 +89,8 @@ export class NodeForwarder {
   readonly #options: NodeForwarderOptions
   readonly #snapshotSaver: SnapshotSaver
   /**
-   * Credentials by registry, with the revision of their record. The size is bounded by the number of registries with
-   * credentials.
+   * Credentials by registry, with the revision of their record. The map has at most one entry for each registry
+   * with credentials.
    */
   readonly #registries = new Map<string, { revision: number; login: RegistryLogin }>()
 
@@ -290,7 +290,8 @@ export class NodeForwarder {
   /**
    * Credentials for this machine's own pulls. The voter's response is cached until the record of the registry
    * changes, so the next pull needs no voter. While the cluster is unreachable, a pull uses the cached credentials,
-   * or none. It does not fail, because most images need no login, and exited containers must be able to restart.
+   * or none. The lookup does not fail, because most images need no login, and exited containers must be able to
+   * restart.
    */
   readonly registryCredentials: RegistryCredentials = async (registry) => {
     const { store } = this.#options.core()

@@ -153,7 +153,7 @@ export async function joinCluster(
 }
 
 /**
- * Joins a netbooted machine without an identity to the cluster that booted it. If the disk with the machine's state
+ * Joins the cluster that netbooted this machine. The machine has no identity yet. If the disk with the machine's state
  * appears meanwhile, resolves to the identity on that disk. Undefined when this machine was not booted by a cluster.
  */
 export async function joinWithBootArguments(
@@ -210,8 +210,8 @@ export async function joinWithBootArguments(
 }
 
 /**
- * Invalidates the unused boot nonce of a machine that already has an identity on its disk. Otherwise its containers
- * could read the nonce on the kernel's command line, and enrol with it. Never rejects.
+ * Invalidates the unused boot nonce of a machine that already has an identity on its disk. Otherwise the machine's
+ * containers could read the nonce on the kernel's command line, and enrol with it. Never rejects.
  *
  * Resolves to true if the cluster did not accept the machine's old key, and has admitted it again with a new key. The
  * node must then restart.
@@ -259,7 +259,7 @@ export const storedIdentity = async (config: MachineConfig): Promise<IdentityFil
   readIdentity(await openStateDirectory(config))
 
 /**
- * Accepts that the state directory was moved to this machine permanently: from now on it belongs to this
+ * Accepts that the state directory was moved to this machine permanently: from now on, the directory belongs to this
  * hardware. Rejects with JGD_NOT_INITIALIZED.
  */
 export async function acceptHardware(stateDirectory: string): Promise<MachineId> {
@@ -338,7 +338,7 @@ async function saveIdentity(disk: Disk, outcome: JoinOutcome): Promise<IdentityF
 }
 
 /**
- * Sets this machine's clock to the cluster's time if it is far off. Otherwise certificates and logs of this
+ * If this machine's clock is far off, sets it to the cluster's time. Otherwise certificates and logs of this
  * machine would have useless times.
  */
 async function setClock(clusterMs: number, log: Log): Promise<void> {

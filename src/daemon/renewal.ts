@@ -20,13 +20,13 @@ import type { Log } from '../ports/log.ts'
 
 const checkEveryMs = 1000
 /**
- * The exponential backoff between attempts for the same reason. Attempts repeat while there is no quorum, or while a
- * wrong clock makes even a new certificate look invalid.
+ * The exponential backoff between renewals that have the same reason. Attempts repeat while there is no quorum, or
+ * while a wrong clock makes even a new certificate look invalid.
  */
 const backoffMs = { first: 10_000, longest: 3_600_000 }
 const reasonAfterRotation = 'it is not from the current CA'
 /**
- * The longest backoff between two attempts after a rotation. It is short because clients with credentials of
+ * The longest backoff between two attempts after a rotation. It is short because clients with credentials from
  * the new CA refuse this machine until it has a new certificate.
  */
 const backoffAfterRotationMsMax = 60_000
@@ -129,7 +129,7 @@ class CertificateKeeper implements RangeCopy {
   /**
    * Switches to the CA in the store if it is new, and schedules the renewal. The CA certificate is written to disk
    * right away. So if the node restarts before the renewal, it finds that the stored CA has not signed its certificate,
-   * and renews it then.
+   * and renews the certificate then.
    */
   async #adoptCa(): Promise<void> {
     const { crypto, clock, entropy, disk, log, machineCount } = this.#options
@@ -137,8 +137,8 @@ class CertificateKeeper implements RangeCopy {
     if (caCertificatePem === undefined || caCertificatePem === this.#files.caCertificatePem) return
     const keyHash = crypto.keyHashOf(caCertificatePem)
     const issuers = crypto.issuerKeyHashes(this.#files.certificatePem)
-    // Ignore a CA that is older than the CA of this machine's certificate: the record comes from a member that is
-    // behind.
+    // Ignore a CA that is older than the CA that signed this machine's certificate: the record comes from a member
+    // that is behind.
     if (issuers.slice(1).includes(keyHash)) return
     if (issuers.length === 0) await this.#storeIssuer()
     await writeCaCertificate(disk, caCertificatePem)
@@ -150,7 +150,7 @@ class CertificateKeeper implements RangeCopy {
 
   /**
    * Appends the old CA's certificate to this machine's certificate file. Before the first rotation, that file may lack
-   * its issuer. Clients need both until this machine has a certificate from the new CA.
+   * the issuer's certificate. Clients need both certificates until this machine has a certificate from the new CA.
    */
   async #storeIssuer(): Promise<void> {
     const certificatePem = joinPem([this.#files.certificatePem, this.#files.caCertificatePem])

@@ -393,7 +393,7 @@ export class RunningNode {
   }
 
   /**
-   * Reserves this node's ports. Otherwise an outgoing connection of another program could take one while the
+   * Reserves this node's ports. Otherwise another program could take one for an outgoing connection while the
    * node restarts.
    */
   async #reservePorts(): Promise<void> {
@@ -415,7 +415,7 @@ export class RunningNode {
 
   /**
    * The current `--address` always wins. Otherwise the address that was saved when the machine joined is used, as long
-   * as an interface has it.
+   * as a network interface still has that address.
    */
   #addressSource(savedAddress: string | undefined): AddressSource {
     return {
@@ -632,7 +632,7 @@ export class RunningNode {
       ...shared,
     })
     // A node that started as a restricted worker never starts copying images, even after an operator allows it to vote.
-    // It reads them from other nodes instead.
+    // The node reads the images from other nodes instead.
     const hasCopies = !core.isThisMachineRestrictedWorker
     this.#bootSlots = openBootSlots({
       ...shared,
@@ -759,7 +759,7 @@ export class RunningNode {
       const config = { ...service.config, bootLinks: [link] }
       void this.#openBoot({ ...service, config, signal: whileAllowed }, assets, images)
     }
-    // Store the images even while this machine serves no network boot, because it needs one to boot from its disk.
+    // Store the images even while this machine serves no network boot, because it needs an image to boot from disk.
     if (!service.core.isThisMachineRestrictedWorker) images.storeAllImages()
     const { store } = service.core
     void bootOthersWhileAllowed({ store, clock, log, signal, findLink: ownBootLink, serve })
@@ -813,8 +813,8 @@ export class RunningNode {
   }
 
   /**
-   * Adds a refused join request to the boot timeline, but only if this node saw the machine boot, because anyone can
-   * send such a request.
+   * Adds a refused join request to the boot timeline. Anyone can send a join request, so it is recorded only if this
+   * node saw the machine boot.
    */
   #recordRefused(macs: readonly string[], code: ErrorCode): void {
     for (const text of macs) {
@@ -875,7 +875,7 @@ export class RunningNode {
 
   /**
    * Ends this process after a fatal error, such as a failed log or disk. If the Raft log failed, its directory has
-   * already been renamed, so the next process starts without it.
+   * already been renamed, so the next process starts without that log.
    */
   #exitAfterFailure(reason: string): void {
     this.#log.error('this process ends and must be started again', { reason })

@@ -10,7 +10,7 @@ import type { Clock } from '../ports/clock.ts'
 const plannedSilenceMs = 15_000
 /**
  * A stopping agent announces its stop to the members, and waits at most this long after SIGTERM for their
- * responses. This takes longest on a busy machine with a new address, which first has to connect again. The
+ * responses. The announcement is slowest on a busy machine with a new address, because it must reconnect first. The
  * rest of `exitMs` (`platform/runtime/exit-deadline.ts`) is reserved for closing the Raft log.
  */
 const announceStopMs = 750
@@ -35,8 +35,8 @@ export async function shutDown(shutdown: Shutdown): Promise<void> {
   const startedMs = clock.monotonicMs()
   core?.jobs.stopReports()
   const isMachineShuttingDown = shutdown.isMachineShuttingDown()
-  // Hand over leadership first, so that the agent announces its pause in heartbeats to the next leader, which must
-  // remember it.
+  // Hand over leadership first, so that the agent announces its planned silence to the next leader. That leader must
+  // remember the announcement.
   onStep?.('transferring leadership')
   await core?.transferLeadership()
   // The members wait for an agent that restarts, but not for a machine that shuts down.

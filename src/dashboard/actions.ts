@@ -41,8 +41,8 @@ const setDesired = (api: Api, name: string, desired: string): Promise<unknown> =
   api('POST', `${unitPath(name)}/state`, { desired })
 
 /**
- * The units that the "Start" button starts. It skips inactive instances, which scaling has removed, unless all
- * instances are inactive.
+ * The units that the "Start" button starts. Inactive instances are skipped, because scaling has removed them. If all
+ * instances are inactive, none is skipped.
  */
 export function startable(targets: Targets): Targets {
   const loaded = targets.filter(({ desired }) => desired !== 'inactive')
@@ -85,7 +85,7 @@ const instancesOf = (template: string, count: number): string[] =>
   Array.from({ length: count }, (_, at) => template.replace('@', `@${at + 1}`))
 
 /**
- * The number of instances that are not inactive. Undefined unless they are numbered from 1 without a gap: with other
+ * The number of instances that are not inactive. Defined only if they are numbered from 1 without a gap: with other
  * names, such as `web@8080`, scaling by number would affect the wrong instances.
  */
 export function instanceCount(template: string, targets: Targets): number | undefined {

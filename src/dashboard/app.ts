@@ -14,7 +14,7 @@ import { join, mark, status } from './parts.ts'
 
 const { a, b, div, footer, header, img, main, nav, p, span } = tags
 
-/** The title of each tab. A page about one item belongs to the tab of its list. */
+/** The title of each tab. The page of a single machine, unit or job belongs to the tab that lists it. */
 const tabs = {
   cluster: 'Cluster',
   machines: 'Machines',

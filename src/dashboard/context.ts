@@ -24,7 +24,7 @@ export interface Action {
   readonly label: string
   /** The confirmation dialog. Absent if the action needs no confirmation. */
   readonly question?: { readonly title: string; readonly text: string }
-  /** Resolves with a sentence about the result. Rejects with a message for people. */
+  /** Resolves with a sentence about the result. Rejects with a human-readable message. */
   run(api: Api): Promise<string>
 }
 
@@ -46,10 +46,10 @@ export interface Browser {
     graph: Graph,
     onCursor: (index: number | undefined) => void,
   ) => { update(graph: Graph): void; remove(): void }
-  /** Calls `onLines` with the latest lines after each change. Returns the function that stops it. */
+  /** Calls `onLines` with the latest lines after each change. Returns a function that stops these calls. */
   readonly followLogs: (pattern: string, onLines: (lines: readonly LogLine[]) => void) => () => void
   perform(action: Action): void
 }
 
-/** Undefined during server-side rendering, whose output is all that a browser without JavaScript gets. */
+/** Undefined during server-side rendering. A browser without JavaScript gets only the server-rendered page. */
 export const InBrowser = createContext<Browser | undefined>(undefined)

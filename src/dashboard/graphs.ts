@@ -1,4 +1,4 @@
-/** The graphs of a page. Without JavaScript, each shows its latest and its highest value. */
+/** The graphs of a page. Without JavaScript, each graph shows only its latest and its highest value. */
 import { h } from 'preact'
 import { useContext, useEffect, useRef, useState } from 'preact/hooks'
 import { type Graph, type GraphRange, graphRangeSeconds } from '../node/api/dashboard/views.ts'

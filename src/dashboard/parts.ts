@@ -213,7 +213,7 @@ export function instanceTable(
 const severityHealth: Readonly<Record<string, Health>> = { alarm: 'bad', warning: 'waiting' }
 
 /**
- * Turns the name of the event's unit, job or machine into a link wherever it appears as a whole word in the message.
+ * Returns the event's message, with a link on each whole word that is the name of the event's unit, job or machine.
  */
 function linkedMessage({ message, unit, job, machine }: EventItem): ComponentChild[] {
   return message.split(/([^\s,;()]+?)(?=[:.]?(?:[\s,;()]|$))/).map((word) => {

@@ -1,6 +1,6 @@
 /**
- * The part of the cluster that runs on every machine: the connections to its peers, the local replica (this machine's
- * Raft member) if it has one, access to the store, heartbeats and, while the machine leads, the leader's controllers.
+ * The part of the cluster that runs on every machine: peer connections, access to the store, and heartbeats. A member
+ * also runs the local replica (its Raft member), and the leader also runs the controllers.
  * The daemon and the simulation both use this class, so that the simulation runs the same code as production.
  */
 import { memoize } from '../base/collections/memoize.ts'
@@ -114,7 +114,7 @@ const upgradeTimeoutMs = 10_000
  */
 const recentHeartbeatMs = 1000
 /**
- * How long `start` waits for the local replica. If its log takes longer to read, everything else starts
+ * How long `start` waits for the local replica. If reading the Raft log takes longer, everything else starts
  * meanwhile.
  */
 const replicaWaitMs = 500
@@ -172,7 +172,7 @@ export interface ClusterCoreOptions extends Pick<
   /** Handlers for additional calls from other machines. */
   readonly methods: readonly CallMethods[]
   /**
-   * Called when the member's log has failed. A log that can no longer be trusted has already been set aside.
+   * Called when the member's log has failed. If the log can no longer be trusted, it has already been set aside.
    * The process should end.
    */
   readonly onFatal: (reason: string) => void
@@ -195,7 +195,7 @@ export class ClusterCore {
     this.#machineAddresses = undefined
     this.#savePeersTask.request()
   })
-  /** Created when it is first needed after a change of the machines. */
+  /** Cleared when the machine records change, and rebuilt on demand. */
   #machineAddresses: ReadonlySet<string> | undefined
   readonly #savePeersTask = new CoalescedTask(() => this.#savePeers())
   readonly #addressBook: AddressBook
@@ -398,7 +398,7 @@ export class ClusterCore {
     })
   }
 
-  /** Runs before this machine listens for peers, so that it is never reachable if its identity is refused. */
+  /** Runs before this machine listens for peers, so that a machine with a refused identity is never reachable. */
   async #checkIdentity(): Promise<void> {
     const { bootId, clock, disk, log, machineId: ownMachineId } = this.#options
     const isRestart = await hasRunSinceBoot(disk, bootId).catch(() => false)
@@ -418,8 +418,8 @@ export class ClusterCore {
         clock,
       })
     } catch (error) {
-      // Tell one member after the other that this machine is refused, until one of them writes the alarm.
-      // Only a member that has received heartbeats from the other machine with this identity writes it.
+      // Tell the members in turn that this machine is refused, until one of them writes the alarm. A member writes
+      // the alarm only if it has received heartbeats from the other machine that uses this identity.
       for (const machine of otherMembers) {
         const response = await ask(machine, true).catch(() => undefined)
         if (response?.lastHeartbeat !== undefined) break
@@ -453,9 +453,9 @@ export class ClusterCore {
   }
 
   /**
-   * The address from which the last heartbeat of `machine` came, if this node received it recently. Otherwise
-   * the address in its record, which is newer if the machine has changed its address and now sends its
-   * heartbeats to another voter.
+   * Returns the source address of the machine's last heartbeat, if that heartbeat is recent. Otherwise returns the
+   * address in the machine's record: the machine may have changed its address and may now send its heartbeats to
+   * another voter.
    */
   #lastKnownAddress(machine: string): string {
     const identity = isMachineId(machine) ? this.relay.bootIdentities.get(machine) : undefined
@@ -466,7 +466,7 @@ export class ClusterCore {
     return first ?? second ?? ''
   }
 
-  /** Writes an alarm about a second machine, at the address `from`, that has the identity of `machine`. */
+  /** Writes an alarm that a second machine, at the address `from`, has the identity of `machine`. */
   #reportDuplicateIdentity(machine: string, from = ''): void {
     const name = this.#machines.get(machine)?.value.name ?? machine
     const message =
@@ -482,7 +482,7 @@ export class ClusterCore {
   }
 
   /**
-   * True for a machine that was admitted as a worker, and for which no member is recorded: it may only run
+   * True for a machine that was admitted as a worker and has no member record. A restricted worker may only run
    * units (`core/records/worker-access.ts`). False for a worker that may become a voter.
    */
   readonly isRestrictedWorker = (
@@ -783,8 +783,8 @@ export class ClusterCore {
     const { clock, streams } = this.#options
     const isRefused = (peer: PeerIdentity): boolean => this.keyStatusOf(peer) === 'refused'
     const closeUnlisted = (): void => {
-      // Send pending responses before closing: a machine that removes itself still waits for the response to the write
-      // that has revoked its key.
+      // Send pending responses before closing: when a machine removes itself, its own request revokes its key, and it
+      // still waits for the response.
       streams.closeDisallowedPeers(this.connections.closeAfterResponses(isRefused, [forwardMethod]))
     }
     const remoteSource: RecordSource = {
@@ -813,8 +813,8 @@ export class ClusterCore {
   }
 
   /**
-   * The machines with a member, each once. They come from the records, or from `peers.json` until the records
-   * are read.
+   * The machines that have a member, without duplicates. They come from the records, or from `peers.json` until
+   * the records are read.
    */
   #memberMachines(): readonly string[] {
     const knownMembers = this.#knownMembers()
@@ -822,7 +822,7 @@ export class ClusterCore {
   }
 
   /**
-   * Writes `peers.json`. With it, the machine finds the members after a restart, even without DHCP or a
+   * Writes `peers.json`, which lets the machine find the members after a restart, even without DHCP or a
    * leader.
    */
   async #savePeers(): Promise<void> {

@@ -1,6 +1,10 @@
 /**
- * Files that are embedded in the binary: `cloud-config/…`, `docs/PAGE.md`, `grub/…`, `ipxe/…` and `systemd/…` of the repository,
- * `loaders/…` (Debian's iPXE, shim and GRUB), `static/…` (files for browsers) and `koffi.node` (the native part of koffi).
+ * Files that are embedded in the binary:
+ * - `cloud-config/…`, `docs/PAGE.md`, `grub/…`, `ipxe/…` and `systemd/…` from the repository
+ * - `loaders/…` (Debian's iPXE, shim and GRUB)
+ * - `static/…` (files for browsers)
+ * - `koffi.node` (the native part of koffi)
+ *
  * A process that runs from a checkout reads the original files.
  */
 import { readFileSync } from 'node:fs'

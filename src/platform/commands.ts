@@ -37,7 +37,7 @@ export interface ProgramOptions {
 }
 
 /**
- * Runs `program`, which is searched on PATH and in the system's own directories. Resolves to the last MiB of
+ * Runs `program`, which is looked up on PATH and in the standard system directories. Resolves to the last MiB of
  * its standard output. Rejects with `JGD_COMMAND_FAILED` and the last lines of the output when the program
  * cannot be started, ends with an exit code other than 0, or takes too long.
  */

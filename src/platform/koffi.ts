@@ -6,7 +6,7 @@ import { embeddedAsset } from './assets.ts'
 
 /**
  * Loads koffi's native part, which works without the package's JavaScript. The kernel loads code only from a
- * file, so this writes one to `codeDirectory`, and removes it once it is loaded.
+ * file, so this function writes a temporary file to `codeDirectory`, and removes the file after loading it.
  */
 export function loadKoffi(codeDirectory: string): typeof Koffi {
   const file = path.join(codeDirectory, 'koffi.node')

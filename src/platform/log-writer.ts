@@ -1,7 +1,7 @@
 /**
- * Writes log lines to a file descriptor. A log that cannot be written must neither stop the node nor fill its memory,
- * so in that case lines are dropped. pino's own writer (sonic-boom 4) is not used, because it repeats a failed write
- * forever when it is flushed, for example after the reader of a pipe has ended.
+ * Writes log lines to a file descriptor. If the log cannot be written, lines are dropped, so that the node neither
+ * blocks nor runs out of memory. pino's own writer (sonic-boom 4) is not used, because its flush retries a failed write
+ * forever, for example after the reader of a pipe has exited.
  */
 import { write, writeSync } from 'node:fs'
 

@@ -92,7 +92,7 @@ function failureOf(error: unknown): SendResult {
     const kind = responseCode >= 500 ? 'refused' : 'unavailable'
     return { kind, reason: `SMTP ${responseCode} (${name})` }
   }
-  // nodemailer replaces the codes of the system and of TLS with ESOCKET.
+  // nodemailer replaces system and TLS error codes with ESOCKET.
   if (name === 'ESOCKET' && /certificate/i.test(String(message))) {
     return { kind: 'unavailable', reason: "the server's certificate is not valid" }
   }

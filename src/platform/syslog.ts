@@ -46,7 +46,7 @@ async function openDatagrams(server: SyslogServer, signal: AbortSignal): Promise
   const { address, family } = await lookup(server.host)
   signal.throwIfAborted()
   const socket = createSocket({ type: family === 6 ? 'udp6' : 'udp4', signal })
-  // A connected socket reports that nothing listens on the port, but only after the datagram is lost. So the error is
+  // If nothing listens on the port, the socket reports an error only after a datagram was lost. So the error is
   // saved, and the next `send` throws it.
   let failure: Error | undefined
   socket.on('error', (error) => (failure = error))

@@ -7,8 +7,8 @@ const loadFactorMax = 10
 const samplesPerLimit = 10
 
 /**
- * Extends a time limit on an overloaded computer. `idleMs` assumes a computer with idle processors. With three runnable
- * processes for each processor, everything takes three times as long.
+ * Extends a time limit on an overloaded computer. `idleMs` is the limit for an idle computer. With three runnable
+ * processes for each processor, for example, the limit is tripled.
  */
 export const timeLimit = (idleMs: number): number => {
   const [load = 0] = loadavg()
@@ -28,7 +28,7 @@ export function watchForStall(
   const sampleMs = (): number => timeLimit(stallMs) / samplesPerLimit
   let previous: string | undefined
   let progressMs = performance.now()
-  // Samples decide, and not the clock, so that a build does not fail after it was suspended with Ctrl-Z.
+  // Count samples instead of elapsed time, so that a build does not fail after it was suspended with Ctrl-Z.
   let idleSamples = 0
   const sample = (): void => {
     const counters = idleCounters(pid)

@@ -56,7 +56,7 @@ export class Sleeper {
     signal.addEventListener('abort', () => this.wake(), { once: true })
   }
 
-  /** Resolves with false after `delayMs`, or with true at `wake` or when the signal is aborted. Never rejects. */
+  /** Resolves with false after `delayMs`, or with true when `wake` is called or the signal aborts. Never rejects. */
   sleep(delayMs: number): Promise<boolean> {
     if (this.#signal.aborted) return Promise.resolve(true)
     return new Promise((resolve) => {

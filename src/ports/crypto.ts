@@ -47,8 +47,8 @@ export interface Crypto {
    */
   readCertificate(pem: string, caCertificatePem: string): Promise<CertificateFacts | undefined>
   /**
-   * The hash of the certificate's key, as in `KeyPair.keyHash`. A join token contains the hash of the CA's
-   * key as its pin, by which the joining machine recognizes its cluster.
+   * The hash of the certificate's key, as in `KeyPair.keyHash`. The hash of the CA's key is the CA pin. A joining
+   * machine recognizes its cluster by the pin in its join token.
    */
   keyHashOf(certificatePem: string): string
   /**
@@ -56,7 +56,7 @@ export interface Crypto {
    * the earlier CA that signed the link to this CA, and so on.
    */
   issuerKeyHashes(pem: string): readonly string[]
-  /** The end of the validity of a certificate that `readCertificate` has accepted, in milliseconds since 1970. */
+  /** The expiry time of a certificate that `readCertificate` has accepted, in milliseconds since 1970. */
   expiryOf(certificatePem: string): number
   /** SubjectPublicKeyInfo of a certificate that `readCertificate` has accepted. */
   publicKeyOf(certificatePem: string): Uint8Array

@@ -5,10 +5,10 @@ export interface Terminal {
   read(signal: AbortSignal): AsyncIterable<Uint8Array>
   /**
    * Delivers each key immediately, without echo, and Ctrl-C as an ordinary key. The returned function
-   * restores the terminal. Call this only where `isInputTty` is true.
+   * restores the terminal. Call this only if `isInputTty` is true.
    */
   makeRaw(): () => void
-  /** Call this only where standard output is a terminal. */
+  /** Call this only if standard output is a terminal. */
   size(): TerminalSize
   /** The returned function removes the listener. */
   onResize(listener: () => void): () => void

@@ -47,8 +47,8 @@ export class TimeSlices {
   }
 
   /**
-   * Runs one of many short pieces of work that arrive at irregular intervals. When the pieces together have taken as
-   * long as one slice, the next pieces wait for a turn of the event loop. The time between pieces does not count.
+   * Runs one of many short pieces of work that arrive at irregular intervals. Once their total run time fills one
+   * slice, further pieces wait for the next turn of the event loop. The time between pieces does not count.
    */
   async runPiece<T>(work: () => T): Promise<T> {
     while (this.#pause !== undefined) await this.#pause
@@ -65,7 +65,7 @@ export class TimeSlices {
   }
 
   /**
-   * Runs `parts` to its end and resolves with its return value. `parts` yields where it may be interrupted.
+   * Runs the generator `parts` to completion and resolves with its return value. The work can pause at each `yield`.
    */
   async runToEnd<T>(parts: Generator<undefined, T>): Promise<T> {
     for (;;) {

@@ -4,7 +4,7 @@ export interface ResourceUsage {
   readonly cpuMs: number
   /** The memory in use now, without the cached files that the kernel would drop first. */
   readonly memoryBytes: number
-  /** Absent for a container that uses host networking, whose traffic cannot be told from that of the machine. */
+  /** Absent for a container with host networking, because its traffic cannot be separated from the machine's. */
   readonly network?: NetworkUsage | undefined
   /** Absent if the kernel does not count it. */
   readonly disk?: DiskUsage | undefined

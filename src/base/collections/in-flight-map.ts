@@ -1,10 +1,10 @@
 /**
  * A long-lived map for short-lived values, such as the requests in flight. Values are listed in the order of insertion.
  *
- * A plain `Map` or `Set` makes such values expensive. As entries come and go, V8 replaces its hash table, and does not clear the
- * old one. That table is in the old generation, so it keeps the deleted values, and all that they refer to, alive until the next
- * full garbage collection. This class wraps each value in a cell, which `delete` empties. So an old table does not keep
- * deleted values alive.
+ * Short-lived values are expensive in a plain `Map` or `Set`. As entries come and go, V8 replaces the hash table, and
+ * does not clear the discarded one. That table is in the heap's old generation. Until the next full garbage collection,
+ * it retains the deleted values and everything that they refer to. This class wraps each value in a cell, which
+ * `delete` empties. So a discarded table does not keep deleted values alive.
  */
 export class InFlightMap<K extends number | string, V extends object> {
   /** Invariant: every cell in this map has a value. */

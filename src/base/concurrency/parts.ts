@@ -63,7 +63,7 @@ export function* sortYielding<T>(
   return runs[0] ?? []
 }
 
-/** The first `count` items of `sortYielding`. Faster than sorting all items if `count` is small. */
+/** Returns the first `count` items in sorted order. If `count` is small, this is faster than sorting all items. */
 export function* firstYielding<T>(
   items: Iterable<T>,
   count: number,

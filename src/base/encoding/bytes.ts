@@ -24,9 +24,9 @@ export function fromLatin1(text: string): Uint8Array {
 const poolBytes = 32_768
 
 /**
- * Cuts short arrays from shared buffers, as `Buffer.allocUnsafe` does. An array with a buffer of its own costs a call of
- * `malloc`, and work in each garbage collection. Each array keeps its whole buffer in memory, so the arrays of one pool
- * should have similar lifetimes.
+ * Allocates small arrays from shared buffers, as `Buffer.allocUnsafe` does. An array with its own buffer costs a
+ * `malloc` call, and work in each garbage collection. A pooled array keeps the whole shared buffer in memory, so the
+ * arrays of one pool should have similar lifetimes.
  */
 export class BytePool {
   #buffer = new ArrayBuffer(0)
@@ -49,7 +49,7 @@ const shortLivedPool = new BytePool()
 /** Returns a zero-filled array from a `BytePool`. Use this only for short-lived bytes. */
 export const pooledBytes = (length: number): Uint8Array => shortLivedPool.allocate(length)
 
-/** Views a `Buffer` as a plain array, whose `slice` copies, and whose `subarray` is faster. */
+/** Returns a plain `Uint8Array` view of a `Buffer`. On this view, `slice` makes a copy and `subarray` is faster. */
 export const plainBytes = ({ buffer, byteOffset, length }: Uint8Array): Uint8Array =>
   new Uint8Array(buffer, byteOffset, length)
 
@@ -117,8 +117,8 @@ export function fromBase64(text: string): Uint8Array | undefined {
 }
 
 /**
- * Collects a message that arrives in chunks, using at most twice its size in memory. A list of the chunks would have no
- * such bound: a chunk of one byte costs an object, and may keep a whole buffer of its socket alive.
+ * Collects a message that arrives in chunks, using at most twice the message's size in memory. A list of the chunks
+ * would have no such bound: even a one-byte chunk costs an object, and may keep a whole socket buffer alive.
  */
 export class GrowingBytes {
   #buffer = new Uint8Array(0)

@@ -1,4 +1,4 @@
-/** Finds text that decoding would change, such as the `é` of a file in Latin-1. */
+/** Finds bytes that are not valid UTF-8, such as an `é` in a Latin-1 file. */
 import { fromUtf8 } from './bytes.ts'
 
 const strictDecoder = new TextDecoder('utf-8', { fatal: true })

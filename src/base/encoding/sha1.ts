@@ -6,8 +6,8 @@ import { assert } from '../assert.ts'
 
 const blockBytes = 64
 /**
- * SHA-1 stores the length in bits in a 64-bit field. Below this many bytes the arithmetic for that length is
- * exact.
+ * SHA-1 stores the length in bits in a 64-bit field. For inputs below this size, that length is computed
+ * exactly.
  */
 const inputBytesMax = 2 ** 50
 

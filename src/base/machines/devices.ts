@@ -1,9 +1,9 @@
-/** Which paths under `/dev` a machine reports, and the scheduler compares with the `--device` flags of units. */
+/** Selects the `/dev` paths that a machine reports. The scheduler compares them with the `--device` flags of units. */
 
 /**
  * Paths that are not hardware, that every machine has, or that change all the time. They would only make the records of
- * machines larger. A later release may add to this pattern, but not remove from it: the machines of this release would
- * seem to lack those devices.
+ * machines larger. A later release may add to this pattern, but must not remove from it. Otherwise machines that still
+ * run this release would seem to lack the removed devices.
  */
 const unreported = new RegExp(
   `^/dev/(?:${[

@@ -64,7 +64,7 @@ const digest = /^[0-9a-f]{64}$/
 export const isImageName = (text: string): boolean => plainName.test(text) && text !== 'none'
 export const isSha256 = (text: string): boolean => digest.test(text)
 
-/** Throws `JGD_IMAGE_FORMAT`, naming the wrong field, unless `text` is a complete manifest of format 1. */
+/** Throws `JGD_IMAGE_FORMAT` unless `text` is a complete manifest of format 1. The error names the invalid field. */
 export function parseImageManifest(text: string): ImageManifest {
   const value = parseObject(text)
   if (value['format'] !== imageFormat) {
@@ -128,7 +128,7 @@ export const matchesImage = (a: Partial<ImageIdentity> | undefined, b: ImageIden
   a?.rootImage === b.rootImage &&
   (a.imageId === undefined || b.imageId === undefined || a.imageId === b.imageId)
 
-/** The arguments of an image with the URL of each file in place of `{{NAME}}`. */
+/** Replaces each `{{NAME}}` in an image's kernel arguments with the URL of that file. */
 export const withFileUrls = (
   bootArguments: string,
   urlOf: (name: string) => string | undefined,

@@ -19,7 +19,7 @@ export const overlayLinkPrefix = 'jgd-o'
 /** The containers on bridges with this prefix reach only the overlay. */
 export const internalLinkPrefix = `${overlayLinkPrefix}i`
 export const vxlanDevice = `${overlayLinkPrefix}verlay`
-/** The name does not begin with `overlayLinkPrefix`, because the device carries no packets of containers directly. */
+/** The name does not begin with `overlayLinkPrefix`, because the device does not carry container packets directly. */
 export const wireguardDevice = 'jgd-wireguard'
 /** An Ethernet payload of 1500 bytes, less the headers of VXLAN (50) and WireGuard (60). */
 export const overlayMtu = 1390
@@ -95,7 +95,7 @@ export interface PortRoute extends Omit<ServicePort, 'target'> {
  */
 export interface OverlayTables {
   readonly own: OverlayMachine
-  /** The key of this machine's WireGuard device. Without one, the transport to all peers is `plain`. */
+  /** The key of this machine's WireGuard device. Without a key, the transport to all peers is `plain`. */
   readonly publicKey: string | undefined
   readonly peers: readonly OverlayPeer[]
   readonly ports: readonly PortRoute[]

@@ -46,7 +46,7 @@ export const readExecJson = ({ payload }: ExecFrame): unknown => {
 }
 
 /**
- * Stops without an error at an invalid frame. The caller notices this because no `end` or `exit` has arrived.
+ * Stops at the first invalid frame, and does not throw. The caller notices because no `end` or `exit` has arrived.
  */
 export async function* decodeExec(source: AsyncIterable<Uint8Array>): AsyncGenerator<ExecFrame> {
   let rest: Uint8Array = new Uint8Array(0)

@@ -45,7 +45,7 @@ export function grpcFrame(message: Uint8Array): Uint8Array {
 /** Splits a stream of bytes into messages. */
 export class GrpcFrameReader {
   readonly #messageBytesMax: number
-  /** The start of a frame; undefined between frames. Invariant: shorter than `#neededBytes`. */
+  /** The bytes of a partly received frame; undefined between frames. Invariant: shorter than `#neededBytes`. */
   #incomplete: GrowingBytes | undefined
   #neededBytes = prefixBytes
 

@@ -80,7 +80,7 @@ function matchesCharacter(part: Exclude<Part, typeof anyText>, code: number): bo
   if (typeof part === 'number') return part === code
   if (part === anyCharacter) return code !== slash
   const { isNegated, ranges } = part
-  // An empty class matches nothing. Negated, it matches the same characters as `?`.
+  // An empty class matches nothing. A negated empty class matches the same characters as `?`.
   if (ranges.length === 0) return isNegated && code !== slash
   return ranges.some(([low, high]) => low <= code && code <= high) !== isNegated
 }

@@ -1,8 +1,8 @@
 /** Splits a stream of UTF-8 into lines. */
 
 /**
- * Yields the lines that each chunk completes, without their newlines. The last line needs no newline. Throws the result
- * of `tooLong` when an unfinished line has more than `lengthMax` UTF-16 code units.
+ * For each chunk, yields the lines that are now complete, without their newlines. The last line needs no newline.
+ * Throws the result of `tooLong` when an unfinished line has more than `lengthMax` UTF-16 code units.
  */
 export async function* lineBatches(
   chunks: AsyncIterable<Uint8Array>,

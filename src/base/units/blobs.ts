@@ -25,7 +25,7 @@ export const copyName = (digest: string, isPrivileged: boolean): string =>
 export const digestOfCopy = (copy: string): string =>
   copy.endsWith(privilegedSuffix) ? copy.slice(0, -privilegedSuffix.length) : copy
 
-/** No registry has a name that ends in `.invalid` (RFC 6761), so no engine can pull another image in its place. */
+/** No registry's name ends in `.invalid` (RFC 6761), so an engine cannot pull a different image under this name. */
 const blobRegistry = 'blob.jangada.invalid'
 
 /** The name of the container image that is stored in the blob `digest`. `name` is only there for readability. */
@@ -75,7 +75,7 @@ export type BlobSource =
 /**
  * The top-level entries in the archive of a mount. `content` is the file or directory that is mounted. `origin` is a
  * text that names the project and the path. Containers that mount the same blob share its files, so the archive
- * includes `origin` to give identical files from different places different digests.
+ * includes `origin`. Identical files from different places then get different digests.
  */
 export const mountEntries = { origin: 'origin', content: 'content' } as const
 /** The name of the Dockerfile in the archive of a build. */

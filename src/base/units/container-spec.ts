@@ -21,7 +21,7 @@ export interface ContainerSpec {
   readonly MacAddress?: string
   readonly Tty?: boolean
   readonly OpenStdin?: boolean
-  /** Standard input is closed when the first attached client has closed it, or has left. */
+  /** Standard input is closed when the first attached client closes it or disconnects. */
   readonly StdinOnce?: boolean
   readonly StopSignal?: string
   /** In seconds. */

@@ -1,6 +1,6 @@
 /**
- * A host unit is a unit that the machine's systemd runs, instead of a container. These types describe what the agent
- * records about each one, and what systemd reports.
+ * A host unit runs under the machine's systemd, not in a container. These types describe what the agent
+ * records about each host unit, and what systemd reports.
  */
 import type { UnitName } from '../ids.ts'
 
@@ -23,7 +23,7 @@ export interface HostUnitOwner {
 export interface HostUnitStart {
   /** The generation of the placement. */
   readonly generation: number
-  /** The value of `lastRunUs` before the start. If `lastRunUs` differs from it, the unit has run. */
+  /** The value of `lastRunUs` before the start. If `lastRunUs` has changed since then, the unit has run. */
   readonly previousRunUs: number
 }
 

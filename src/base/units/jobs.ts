@@ -24,7 +24,7 @@ export const jobLimits = {
    */
   batchBytes: 96 * 1024,
   /**
-   * The size of a job's unit file. With the rows of an instance added, it must stay below the size limit for unit
+   * The size of a job's unit file. The file plus the rows of one instance must stay below the size limit for unit
    * files.
    */
   fileBytes: 128 * 1024,
@@ -34,7 +34,7 @@ export const jobLimits = {
   resultBytes: 4 * 2 ** 20,
   /** The number of files and directories in one results directory. */
   resultEntries: 4096,
-  /** The number of characters from the end of an instance's output that are kept in its result. */
+  /** An instance's result keeps this many characters from the end of its output. */
   outputLength: 16 * 1024,
   /**
    * The number of interruptions (rows that lost their machine) that a job lists. Further interruptions are only
@@ -93,7 +93,7 @@ export const instanceName = (job: string, firstRow: number): string => `${job}@$
 /** The name that stands for all instances of a job in events, alerts and metrics. */
 export const templateOfJob = (job: string): string => `${job}@.service`
 
-/** The job to which a unit of this name may belong. Only the unit's file tells whether it does. */
+/** The job name that a unit's name suggests. Only the unit's file tells whether the unit belongs to that job. */
 export const jobNameOf = (unit: string): string | undefined =>
   /^([^@]+)@\d+\.service$/.exec(unit)?.[1]
 
@@ -109,8 +109,8 @@ export const startFailurePrefix = 'cannot start the container: '
 export const instanceStateDelayMs = 5000
 
 /**
- * How long a move or a stop of an instance waits for its agent to say whether the instance has ended. This covers the
- * longest planned silence that a restarting node may announce (`silentForMsMax`).
+ * Before an instance is moved or stopped, its agent has this long to report whether the instance has ended. This covers
+ * the longest planned silence that a restarting node may announce (`silentForMsMax`).
  */
 export const agentAnswerMsMax = 60_000
 

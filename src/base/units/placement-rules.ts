@@ -53,15 +53,15 @@ export interface PlacementRules {
   /** The time between the stop signal and SIGKILL when a unit is stopped because its machine is cut off. */
   readonly fencingGraceMs: number
   /**
-   * While fewer than this many other instances of the template are available, this instance is not preempted,
-   * and when it moves, it is stopped only after its replacement has started.
+   * While fewer than this many other instances of the template are available, this instance is not preempted.
+   * If it moves meanwhile, it is stopped only after its replacement has started.
    */
   readonly minAvailable: number
   /** The maximum number of the template's instances on one machine. Undefined means no limit. */
   readonly maxPerMachine: number | undefined
   /** The units of one group are placed on one machine, and move together. */
   readonly group: string | undefined
-  /** Set for a host unit, which the machine's systemd runs instead of a container. */
+  /** Set for a host unit, which runs under the machine's systemd and not in a container. */
   readonly needsSystemd?: true
 }
 

@@ -1,6 +1,6 @@
 /**
  * The needs of units and the capacity of machines. Unit files state the needs, and the scheduler compares
- * both.
+ * them with the capacity.
  */
 
 /** How much of a machine may be reserved. */

@@ -13,8 +13,8 @@ export const scheduleLimits = {
   /** The number of ended jobs that one schedule keeps, besides its last successful job. */
   keep: 100,
   /**
-   * The number of jobs that all schedules together can keep (the sum of their `retainedJobsMax`). The rest of the cluster's
-   * job limit is for overlapping runs, and for jobs that users start.
+   * The total number of jobs that all schedules can keep (the sum of their `retainedJobsMax`). The rest of the
+   * cluster's job limit is for overlapping runs, and for jobs that users start.
    */
   keptByAll: jobLimits.jobs / 2,
   /** The jobs of one schedule that run at the same time. */

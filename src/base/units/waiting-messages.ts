@@ -6,13 +6,13 @@ export const missingServiceMessage = (service: string): string =>
 export const containerServiceMessage = (service: string): string =>
   `cannot activate the container unit ${service}: add RunAs=host to it`
 
-/** Unit states in the store contain this text, and an agent of a later release reads them. So it must not change. */
+/** This text must not change: stored unit states contain it, and agents of later releases read those states. */
 const stoppedRequirementMarker = ', which was stopped: '
 
 export const stoppedRequirementMessage = (unit: string): string =>
   `needs ${unit}${stoppedRequirementMarker}start that unit`
 
-/** Whether the message says that a user has stopped a unit that this unit requires. */
+/** Whether the message reports that a user has stopped a required unit. */
 export const isStoppedRequirementMessage = (message: string): boolean =>
   message.startsWith('needs ') && message.includes(stoppedRequirementMarker)
 

@@ -4,8 +4,8 @@ import type { LocalAddress } from '../../base/network/local-address.ts'
 
 export interface AddressInput {
   /**
-   * The address that the operator set, if any. It is used without any check here. The caller passes the value of
-   * `jangada up --address` always. Without that option, it passes the value of `jangada join --address`, but only while
+   * The address that the operator set, if any. It is used without any check here. If `jangada up --address` is set,
+   * the caller always passes that value. Otherwise it passes the value of `jangada join --address`, but only while
    * an interface has that address.
    */
   readonly configured: string | undefined
@@ -18,8 +18,8 @@ export interface AddressInput {
 }
 
 /**
- * Prefers the address that the operator set, then addresses on existing connections, because other machines
- * certainly reach them, and then any reachable address. Among addresses of the same rank, the machine keeps
+ * Prefers the address that the operator set, then the addresses of existing connections (which other machines can
+ * certainly reach), and then any reachable address. Among addresses of the same rank, the machine keeps
  * its current one. Undefined when the machine has no reachable address.
  */
 export function announcedAddress(input: AddressInput): string | undefined {

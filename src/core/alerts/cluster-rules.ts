@@ -63,7 +63,7 @@ const longLivedMs = 30 * dayMs
 export const certificateExpiring: AlertRule = {
   name: 'JangadaCertificateExpiring',
   severity: 'warning',
-  // Longer than the leader needs to notice that its own clock is wrong, so that a wrong clock causes no false alert.
+  // This gives the leader enough time to notice that its own clock is wrong, which prevents a false alert.
   forMs: 120_000,
   plural: 'certificates expire soon',
   command: 'jangada user ls',

@@ -1,9 +1,9 @@
 /**
- * Decides when the alerts of a rule fire and are resolved. The alerts that fire are in the store. The timers are in the
+ * Decides when a rule's alerts fire, and when they are resolved. Firing alerts are in the store. The timers are in the
  * leader's memory, and `timers.ts` passes them on to the next leader.
  *
- * The alerts of a rule change in groups, and each group is one notification. The terms are those of Prometheus and
- * Alertmanager.
+ * A rule's alerts fire and resolve in groups, with one notification per group. The terminology comes from Prometheus
+ * and Alertmanager.
  */
 import { forEachYielding } from '../../base/concurrency/parts.ts'
 import { cutText } from '../../base/text/text.ts'
@@ -42,7 +42,7 @@ export interface RuleTimers {
 export interface EvaluationInput {
   readonly rule: AlertRule
   readonly problems: Iterable<Problem | undefined>
-  /** The alerts of the rule that fire, by subject. */
+  /** The rule's firing alerts, by subject. */
   readonly firing: ReadonlyMap<string, AlertRecord>
   readonly timers: RuleTimers
   /** When the last group of the rule fired, and when the last one was resolved; -Infinity if never. Monotonic. */
@@ -114,8 +114,8 @@ export function* evaluate(input: EvaluationInput): Generator<undefined, Evaluati
 
 /**
  * Chooses the problems that get alerts of their own. While the overflow alert fires, no further problem gets its own
- * alert until all problems fit within `alertsMax`. Otherwise, while 50,000 problems end one by one, each freed slot
- * would go to the next problem and cause a notification. `waiting` is the number of problems without an alert,
+ * alert until all problems fit within `alertsMax`. Without this rule, 50,000 problems that end one by one would each
+ * free a slot for the next problem, and cause a notification. `waiting` is the number of problems without an alert,
  * including those that have not yet lasted for `forMs`.
  */
 function selectProblemsToAlert(
@@ -133,7 +133,7 @@ function selectProblemsToAlert(
   const count = candidates - admitted.length
   const overflow = {
     subject: overflowSubject,
-    // The resolved notification repeats this summary. With "more than", it does not claim that all problems are over.
+    // The resolved notification repeats this summary. "more than" avoids claiming that all problems are over.
     summary: `more than ${alertsMax - 1} ${rule.plural}`,
     description: `${count} more ${rule.plural}, too many for an alert each. Next: ${rule.command}`,
   }

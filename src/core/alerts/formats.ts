@@ -19,9 +19,9 @@ const explainedMax = 5
 const notEnded = '0001-01-01T00:00:00Z'
 
 /**
- * Version 4 of the payload of Alertmanager's webhooks
- * (https://prometheus.io/docs/alerting/latest/configuration/#webhook_config). Unlike Alertmanager, it lists only the
- * alerts that have changed, so a receiver should track alerts by their fingerprints.
+ * Alertmanager's webhook payload, version 4
+ * (https://prometheus.io/docs/alerting/latest/configuration/#webhook_config). Unlike Alertmanager, Jangada lists only
+ * the alerts that have changed, so a receiver should track alerts by their fingerprints.
  */
 export function alertmanagerPayload(notification: NotificationRecord, envelope: Envelope) {
   const { rule, status, title, atMs } = notification
@@ -80,7 +80,7 @@ export function slackPayload(notification: NotificationRecord, envelope: Envelop
   }
 }
 
-/** Slack reads `<…>` as a link or a mention, and the texts of conditions come from workers, which are not trusted. */
+/** Slack reads `<…>` as a link or a mention, and condition messages come from workers, which are not trusted. */
 const escapeForSlack = (text: string): string =>
   text.replaceAll('&', '&amp;').replaceAll('<', '&lt;').replaceAll('>', '&gt;')
 

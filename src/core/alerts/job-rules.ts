@@ -80,7 +80,7 @@ export const jobNotPlaced: AlertRule = {
   },
 }
 
-/** The alert tolerates fewer skipped runs than this, because a job may take a little longer than usual. */
+/** The alert fires after this many skipped runs. Fewer are tolerated, because a job may take longer than usual. */
 const skipsBeforeAlert = 3
 
 export const scheduleStalled: AlertRule = {
@@ -95,7 +95,7 @@ export const scheduleStalled: AlertRule = {
         continue
       yield {
         subject: name,
-        // `unit` is set so that a token that is limited to this schedule's jobs can see the alert.
+        // `unit` makes the alert visible to tokens that are limited to this schedule's jobs.
         unit: templateOfJob(jobs.at(-1) ?? scheduledJobName(name, lastRun.scheduledMs)),
         summary: `the schedule ${name} starts no jobs`,
         description: `The schedule ${name} starts no jobs, because ${lastRun.reason}. Next: jangada job ls`,

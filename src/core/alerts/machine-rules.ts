@@ -112,7 +112,7 @@ export const foreignDhcpServer: AlertRule = {
     conditionProblems(facts, ['ForeignDhcpServer'], (name) => `${name} sees a foreign DHCP server`),
 }
 
-/** A boot node applies only the settings of a subnet that has exactly the prefix length of its link. */
+/** A boot node applies a subnet's settings only if the subnet and the node's link have the same prefix length. */
 export const subnetSettingsIgnored: AlertRule = {
   name: 'JangadaSubnetSettingsIgnored',
   severity: 'warning',

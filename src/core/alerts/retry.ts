@@ -14,7 +14,7 @@ export const attemptsMax = 80
 export const refusedAttemptsMax = 9
 
 /**
- * The pause after `attempts` failed attempts, which doubles each time. Undefined if the notification is given up.
+ * The pause after `attempts` failures. It doubles with each failure. Undefined if the notification is given up.
  * `isRefused`: the last response says that the request itself is wrong, like HTTP 404 or SMTP 535.
  */
 export function retryPauseMs(attempts: number, isRefused: boolean): number | undefined {

@@ -58,7 +58,7 @@ export interface ClusterFacts {
 
 /**
  * A problem that exists at the moment. Its texts must stay the same while nothing changes, because every change is
- * written to the store. So they contain no ages.
+ * written to the store. So the texts do not say how long the problem has lasted.
  */
 export interface Problem extends Pick<AlertRecord, 'subject' | 'summary' | 'description'> {
   readonly machine?: Pick<MachineRecord, 'id' | 'name'>
@@ -86,8 +86,8 @@ export interface AlertRule {
   /** The command that lists all problems of the rule. */
   readonly command: string
   /**
-   * Yields the problems. Of several problems with the same subject, only the first is used. Yields undefined for each
-   * item of a long list that has no problem, so that the caller can let the event loop run.
+   * Yields the problems. If several have the same subject, only the first is used. In a long list, yields undefined for
+   * each item without a problem, so that the caller can let the event loop run.
    */
   problems(facts: ClusterFacts): Iterable<Problem | undefined>
 }

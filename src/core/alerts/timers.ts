@@ -8,10 +8,10 @@ import { overflowSubject, type RuleTimers } from './evaluate.ts'
 type SavedTimers = AlertTimersRecord['present']
 
 /**
- * Returns the record of the timers that can still cause a notification; undefined if there are none. So an alert that
- * keeps firing causes no writes. Each list keeps only the `timersMax` oldest timers. That is enough for the next leader
- * to fire the overflow alert, which covers all further problems. A timer that has only just started is left out.
- * `nowMs` is monotonic.
+ * Saves only the timers that can still cause a notification, so an alert that keeps firing causes no writes. Returns
+ * undefined if there are no such timers. Each list keeps only the `timersMax` oldest timers. That is enough for the
+ * next leader to fire the overflow alert, which covers all further problems. A timer that has only just started is left
+ * out. `nowMs` is monotonic.
  */
 export function saveTimers(
   { presentSinceMs, absentSinceMs }: RuleTimers,

@@ -1,10 +1,10 @@
-/** The alert rules about units. Their texts never quote the message of a state, which may contain a unit's output. */
+/** The alert rules about units. Their texts never quote a unit's state message, which may contain the unit's output. */
 import type { CrashRecord, UnitStateRecord } from '../records/schemas/unit.ts'
 import type { Problem, AlertRule } from './rule.ts'
 
 /**
- * A unit in a crash loop runs now and then. It counts as failing for this long after each restart. This time is shorter
- * than `forMs`, so a single restart causes no alert.
+ * A unit in a crash loop runs intermittently, so it counts as failing for this long after each restart. This time is
+ * shorter than `forMs`, so a single restart causes no alert.
  */
 const recentMs = 60_000
 /**

@@ -57,7 +57,7 @@ export function readingFromTotal(
 
 /**
  * Computes the reading from the usage of each instance. Instances without a measurement make a change smaller, never
- * larger: when scaling up, they count as idle. When scaling down, missing instances count as busy, and pending
+ * larger. When scaling up, they count as idle. When scaling down, missing instances count as busy, and pending
  * instances are left out.
  */
 export function readingFromUsage(goal: UsageGoal, samples: readonly Sample[]): Reading {

@@ -25,7 +25,7 @@ export interface RecordedUrl {
 export interface Replay {
   /** The time of the first measurement. */
   readonly startMs: number
-  /** The number of instances that the first measurement needs, within the minimum and the maximum. */
+  /** The number of instances needed at the first measurement, clamped to the minimum and the maximum. */
   readonly startCount: number
   readonly changes: readonly (Scaling & { readonly atMs: number })[]
 }
@@ -84,7 +84,7 @@ function urlReadingsAt({ target, totals }: RecordedUrl, step: number, count: num
 /** `firstRound` ignores measurements that are older than this. */
 const currentWithinMs = 60_000
 
-/** The first round of a new autoscaler, from the latest measurements. It assumes that all `count` instances are ready. */
+/** Computes a new autoscaler's first round from the latest measurements. Assumes all `count` instances are ready. */
 export function firstRound(
   rules: ScalingRules,
   { stepMs, metrics }: RecordedUsage,

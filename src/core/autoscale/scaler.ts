@@ -46,7 +46,7 @@ export class Scaler {
   readonly #rules: ScalingRules
   /** The instance counts that were needed within the window, oldest first. `endMs`: when the need ended. */
   #window: { readonly count: number; readonly endMs: number }[] = []
-  /** The last round. `count` is the larger of its `from` and `to`, because its change might not have been committed. */
+  /** The last round. `count` is the larger of its `from` and `to`, because the change may be uncommitted. */
   #last = { needed: 0, count: 0 }
 
   constructor(rules: ScalingRules) {
@@ -81,7 +81,7 @@ export class Scaler {
     return { from, to, reason: reason === undefined ? cause : `${cause}, but ${reason}` }
   }
 
-  /** Kubernetes' stabilization window: scaling down stops at the highest need within it. */
+  /** Kubernetes' stabilization window: scaling down stops at the highest count needed within the window. */
   #windowBound(current: number, nowMs: number): Bound {
     const { min, downWindowMs } = this.#rules
     const highest = Math.min(current, Math.max(0, ...this.#window.map(({ count }) => count)))
@@ -110,9 +110,9 @@ const applyBounds = (start: BoundedCount, bounds: readonly Bound[]): BoundedCoun
   }, start)
 
 /**
- * Keeps enough instances that `wanted` of them are ready. If fewer are ready, it keeps all ready instances. Kubernetes
- * removes unready pods first, but this scaler removes the instances with the highest numbers, which might be the only
- * ready ones.
+ * Limits scaling down so that `wanted` ready instances remain. If fewer are ready, all ready instances remain.
+ * Kubernetes removes unready pods first, but this scaler removes the instances with the highest numbers, which might be
+ * the only ready ones.
  */
 function readinessBound(readiness: readonly boolean[], wanted: number): Bound {
   const readyPositions = readiness.flatMap((isReady, at) => (isReady ? at + 1 : []))

@@ -5,14 +5,14 @@ export type UrlMetric =
   /** The reason never quotes the response. */
   | { readonly kind: 'failed'; readonly reason: string }
 
-/** `Number` would also accept an empty string as 0, which would remove instances. */
+/** `Number()` alone would read an empty string as 0, and the autoscaler would then remove instances. */
 const decimalPattern = /^\d{1,32}(?:\.\d{1,32})?(?:e[+-]?\d{1,3})?$/i
 
 const failed = (reason: string): UrlMetric => ({ kind: 'failed', reason })
 
 /**
- * Without `field`, the whole body is the number. With it, the body is JSON, and `field` has the keys and indexes that
- * lead to the number, such as `data.result.0.value.1`. The number may be in a string, as Prometheus sends it.
+ * Without `field`, the whole body is the number. With `field`, the body is JSON, and `field` is the path to the
+ * number, such as `data.result.0.value.1`. The number may be in a string, as Prometheus sends it.
  */
 export function parseUrlMetric(body: string, field: string | undefined): UrlMetric {
   if (field === undefined) return numberIn(body, 'the response')

@@ -107,7 +107,7 @@ function readBuild(
   }
 }
 
-/** Under Docker Compose, a build can use the image of another service. Here, a built image does not get that name. */
+/** Docker Compose lets a build use another service's built image. Jangada cannot, because it renames built images. */
 function warnAboutBuiltBaseImages(
   root: Field,
   service: string,

@@ -30,7 +30,7 @@ export function readDeploy(context: ServiceContext): void {
   if (mode === 'replicated-job') plan.isReplicatedJob = true
   const isJob = mode?.endsWith('-job') === true
   if (isJob) plan.hasJobMode = true
-  // Swarm never restarts a task of a job that has succeeded.
+  // Swarm never restarts a job's task after the task has succeeded.
   if (isJob && plan.restart.policy === 'always')
     plan.restart = { ...plan.restart, policy: 'on-failure' }
   const endpointMode = deploy.get('endpoint_mode')
@@ -215,7 +215,7 @@ function readRestart({ service, plan }: ServiceContext, policy: Field): void {
   }
 }
 
-/** Warns once if a file for Swarm relies on Swarm's default, which restarts every container that exits. */
+/** Warns once if a file written for Swarm relies on Swarm's default policy, which restarts every exited container. */
 export function checkDefaultRestart(root: Field, services: readonly ServicePlan[]): void {
   if (!isWrittenForSwarm(root)) return
   const fieldOf = (name: string): Field => root.get('services').get(name)

@@ -8,8 +8,8 @@ import { planProject } from './project.ts'
 import { type Mapping, mappingOf, Report, type Scalar, type SourceLocation } from './values.ts'
 
 /**
- * Plans `service` again with the `mounts`, each as `[SOURCE:]TARGET[:OPTIONS]`. `options.spread` must be the mode of
- * the service's plan. The result is usable only if `report` has no errors afterwards.
+ * Plans `service` again with the `mounts`, each as `[SOURCE:]TARGET[:OPTIONS]`. `options.spread` must be the same as
+ * when `service` was first planned. The result is usable only if `report` has no errors afterwards.
  */
 export function withExtraMounts(
   project: LoadedProject,
@@ -31,7 +31,7 @@ export function withExtraMounts(
     services.find(({ name }) => name === service.name),
     'the chosen service',
   )
-  // A shared volume changes the groups of the new plan, but the deployed services keep theirs.
+  // A shared volume can change the groups in the new plan, but the deployed services stay in their original groups.
   return { ...planned, group: service.group }
 }
 
@@ -54,7 +54,7 @@ function refuseWritableLocalPath(
   )
 }
 
-/** A Compose file that adds the mounts. As in Docker Compose, a volume that the project lacks has no prefix. */
+/** A Compose file that adds the mounts. As in Docker Compose, an undeclared volume gets no project prefix. */
 function overrideOf(
   { root }: LoadedProject,
   service: string,

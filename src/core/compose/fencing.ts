@@ -1,12 +1,12 @@
-/** `x-fencing: stop` gives services `Fencing=stop`. At the top level, the key is the default of all services. */
+/** `x-fencing: stop` gives services `Fencing=stop`. At the top level, the key sets the default for all services. */
 import type { ServicePlan } from './plan.ts'
 import type { Field } from './values.ts'
 
 const policyOf = (owner: Field) => owner.get('x-fencing').choice(['keep', 'stop'])
 
 /**
- * A group is fenced as one. `groups` has the group of every service in the file, so that the result does not depend on
- * which `services` were chosen.
+ * If one service of a group is fenced, the whole group is fenced. `groups` has the group of every service in the file,
+ * so that the result does not depend on which `services` were chosen.
  */
 export function assignFencing(
   root: Field,

@@ -55,7 +55,7 @@ const overrideNames = ['compose', 'docker-compose'].flatMap((name) => [
 ])
 /** A deeper chain of `include` or `extends` is treated as a cycle. */
 const depthMax = 32
-/** Without this limit, a short chain of files that each include the next one twice would cause millions of reads. */
+/** Without this limit, a short chain of files could cause millions of reads if each includes the next one twice. */
 const readsMax = 2000
 
 interface Context {
@@ -64,7 +64,7 @@ interface Context {
   readonly lookup: Lookup
   /** Relative paths in the current file are resolved against this directory. */
   readonly directory: string
-  /** Set only while `extends` is resolved: the directory of the project, or included project, that uses `extends`. */
+  /** The directory of the main or included project that uses `extends`. Set only while `extends` is being resolved. */
   readonly projectDirectory?: string
   readonly depth: number
   /** All contexts of a project share this counter. */
@@ -182,7 +182,7 @@ export const locationOfFile = (
   directory,
 })
 
-/** The variables that the Compose file of `at` sees. */
+/** The variables that are visible in the Compose file that contains `at`. */
 export const lookupAt = (project: LoadedProject, at: SourceLocation): Lookup =>
   at.lookup ?? project.lookup
 
@@ -263,8 +263,8 @@ function withIncludes(root: Mapping, context: Context): Mapping {
     const envFiles = item.isMapping ? item.get('env_file').texts().map(resolve) : []
     if (item.isMapping) item.rejectOtherKeys()
     const included = loadFiles(paths, { ...own, lookup: withVariableFiles(own, envFiles) })
-    // A top-level `x-fencing` is the default for its file's services. Merging would spread it to other files or
-    // overwrite it, so an included file may not set it.
+    // A top-level `x-fencing` is the default for its file's services. Merging would apply that default to other
+    // files or overwrite it, so an included file may not set the key.
     new Field(included, included.at, '', report)
       .get('x-fencing')
       .rejectIfSet('in an included file, write the key in each service')

@@ -8,7 +8,7 @@ import { type Mapping, mappingOf, toPlainData, type Value } from './values.ts'
 
 export type Normalizer = (value: Value) => Value
 
-/** Applies each normalizer to the entry with its key, and `*` to all other entries. */
+/** Normalizes each entry with the normalizer of the same key, or else with the normalizer `*`. */
 export const forKeys =
   (normalizers: Readonly<Record<string, Normalizer>>): Normalizer =>
   (value) => {
@@ -84,9 +84,9 @@ export const normalize = forKeys({
 
 /** An override replaces these lists as a whole. Other lists are concatenated. */
 const replacedPath = /^\/services\/[^/]*\/(?:command|entrypoint|healthcheck\/test)$/
-/** An override replaces this list too, but a subnet that it repeats keeps its earlier settings. */
+/** An override replaces this list too, but a subnet that is in both lists is merged with its earlier settings. */
 const subnetsPath = /^\/networks\/[^/]*\/ipam\/config$/
-/** In these mappings, a key without a value has a meaning. Elsewhere, a key without a value keeps the earlier value. */
+/** In these mappings, a key without a value overrides the earlier value. Elsewhere, the earlier value is kept. */
 const variablePath =
   /^\/services\/[^/]*\/(?:(?:environment|(?:deploy\/)?labels|build\/args)\/|depends_on\/[^/]*$)/
 /** These lists keep repeated items, because the last item for each target in the container wins. */
@@ -94,7 +94,7 @@ const targetListPath = /^\/services\/[^/]*\/(?:volumes|devices|configs|secrets)$
 
 /**
  * `path` is the position of the two mappings in a Compose file, such as `/services/web`. A value with `!reset` stays in
- * the result, because a later merge may put the result on top of another file, whose value must be reset too. Call
+ * the result. A later merge may put the result on top of another file, and must reset that file's value too. Call
  * `withoutResets` after the last merge to drop such values.
  */
 export function mergeMappings(base: Mapping, override: Mapping, path = ''): Mapping {
@@ -137,7 +137,7 @@ function mergeSubnets(base: readonly Value[], override: readonly Value[], path: 
 const textOf = (value: Value | undefined): string | null | undefined =>
   value?.kind === 'scalar' ? value.text : undefined
 
-/** Keeps the last item for each key, at the position of the first. Items without a key are all kept. */
+/** For each key, keeps the last item, at the position of that key's first item. Items without a key are all kept. */
 const uniqueBy =
   (keyOf: (item: Value) => string | undefined): Normalizer =>
   (value) => {

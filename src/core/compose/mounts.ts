@@ -34,8 +34,8 @@ const placeholderFile =
 const systemPath =
   /^\/(?:$|(?:dev|proc|run|sys|tmp|lib|etc\/(?:localtime|timezone)|var\/(?:run|log|lib\/docker))(?:\/|$))/
 /**
- * Every machine has these too, but they count as system paths only when mounted read-only: a service may write its data
- * there, as in `/etc/letsencrypt`.
+ * Every machine has these paths too, but they count as system paths only when mounted read-only. A service might store
+ * data below them, for example in `/etc/letsencrypt`.
  */
 const readableSystemPath = /^\/(?:etc|usr)(?:\/|$)/
 /** A directory tree deeper than this counts as not empty. The limit also breaks symlink cycles. */
@@ -314,7 +314,7 @@ function containsFiles(computer: LocalComputer, path: string, depth: number): bo
           !placeholderFile.test(name) && containsFiles(computer, `${path}/${name}`, depth + 1),
       )
   } catch {
-    // A database often leaves a directory that only its own user can read. The upload then fails, and its error
+    // A database's directory is often readable only by the database user. The upload then fails, and its error
     // suggests --volume.
     return true
   }

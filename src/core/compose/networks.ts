@@ -151,7 +151,7 @@ function joinOverlay(
   declared.rejectOtherKeys()
 }
 
-/** Warns once if the file keeps two services apart with networks, because the overlay does not separate their traffic. */
+/** Warns once if two services share no network, because they can still reach each other through the overlay. */
 export function checkIsolation(
   services: readonly ServicePlan[],
   fieldOf: (service: ServicePlan) => Field,
@@ -159,7 +159,7 @@ export function checkIsolation(
   const joined = services.filter(
     ({ overlayNetworks, replicas }) => overlayNetworks.length > 0 && replicas !== 0,
   )
-  // `joinOverlay` has warned already.
+  // `joinOverlay` has already warned about an internal network.
   if (joined.some(({ overlayNetworks }) => overlayNetworks.some((each) => each.isInternal))) return
   for (const service of joined) {
     const names = new Set(service.overlayNetworks.map(({ name }) => name))
@@ -261,7 +261,7 @@ function readPorts(context: ServiceContext): void {
   }
 }
 
-/** A later port replaces an equal earlier one. A port within the range of another item is left out. */
+/** Removes duplicates from `ports`: the last item wins. Also removes items that another item's range covers. */
 function distinctPorts(ports: Field) {
   const distinct = new Map<
     string,
@@ -273,7 +273,7 @@ function distinctPorts(ports: Field) {
     const key =
       published === undefined ? text : `${routeOf(published)} ${published.container.range.join()}`
     const earlier = distinct.get(key)
-    // Another spelling of the same port must not change the unit file, which would restart the service.
+    // Keep the earlier spelling of the same port, because a changed unit file would restart the service.
     const isSame = earlier !== undefined && earlier.published?.hostIp === published?.hostIp
     distinct.set(key, { item, text: isSame ? earlier.text : text, published })
   }
@@ -292,7 +292,7 @@ function distinctPorts(ports: Field) {
   )
 }
 
-/** Equal for items that lead from the same host address and port to each container port that they both have. */
+/** Two items with the same route publish any container port that they share on the same host address and port. */
 const routeOf = ({ hostIp, host, container }: PublishedPorts): string =>
   `${hostIp || '0.0.0.0'} ${typeof host === 'number' ? host - container.range[0] : `any ${host}`} ${container.protocol}`
 

@@ -39,7 +39,7 @@ export const oneOffOf = (
 
 export interface JobOptions extends Pick<OneOffOptions, 'command' | 'flags' | 'skipsDependencies'> {
   readonly job: string
-  /** True if the project runs no other service. The job's instances then need not run on the project's machine. */
+  /** True if the project runs no other service. The job's instances may then run outside the project's group. */
   readonly isAlone: boolean
 }
 
@@ -61,8 +61,8 @@ function copyOf(
   containerName: string,
   { command, flags, hasTerminal, skipsDependencies, entrypoint }: Omit<OneOffOptions, 'name'>,
 ): ServicePlan {
-  // The anonymous volumes of a service have names, so that they survive updates. The copy drops these names, so that it
-  // gets empty volumes, which the engine removes with the container.
+  // The plan gives names to a service's anonymous volumes, so that they survive updates. The copy drops these names
+  // and gets empty volumes, which the engine removes with the container.
   const anonymous = `${project}_${service.name}-${taskSlotPlaceholder}_`
   const kept = service.flags
     .filter((flag) => !replacedFlags.includes(flag.name))

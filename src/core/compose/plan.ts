@@ -19,8 +19,8 @@ export interface ProjectPlan {
 }
 
 /**
- * A service, with everything that its unit file needs except the results of uploads and builds. `at` is its position in
- * the Compose file.
+ * A service, with everything that its unit file needs except the results of uploads and builds. `at` is the service's
+ * position in the Compose file.
  */
 export interface ServicePlan {
   readonly name: string
@@ -43,7 +43,7 @@ export interface ServicePlan {
   readonly overlayNetworks: (OverlayNetwork & { readonly isInternal: boolean })[]
   /** The values of `ServicePort=`. */
   readonly servicePorts: string[]
-  /** The other machines forward the service's published ports to the machine that runs it. */
+  /** If true, the other machines forward the published ports to the machine that runs the service. */
   forwardsPorts: boolean
   /** The path at which the container gets the cluster's read-only docker.sock. */
   clusterSocket?: string
@@ -86,7 +86,7 @@ export interface ServicePlan {
   /** The constraints with `!=`: labels, and names or ids of machines. */
   readonly excluded: { readonly labels: [string, string][]; readonly machines: string[] }
   reservedCpus: string | undefined
-  /** The labels over whose values the replicas are spread. */
+  /** The replicas are spread over the values of these labels. */
   readonly spreadLabels: string[]
   replicasPerMachineMax?: number
   /** The unit file gets `Fencing=stop`. */
@@ -166,7 +166,7 @@ export interface PlanOptions {
   readonly spread?: boolean | undefined
 }
 
-/** The arguments of every function that reads keys of a service. */
+/** The context passed to every function that reads a service's keys. */
 export interface ServiceContext {
   readonly project: LoadedProject
   readonly options: PlanOptions
@@ -179,7 +179,7 @@ export interface ServiceContext {
   readonly plan: ServicePlan
 }
 
-/** Swarm's templates, with the specifiers of unit files that replace them. */
+/** Maps each Swarm template to the unit file specifier that replaces it. */
 export const swarmTemplateSpecifiers: Readonly<Record<string, string>> = {
   'Node.Hostname': '%H',
   'Node.ID': '%m',
@@ -199,7 +199,7 @@ export const flagsWithSwarmTemplates: ReadonlySet<string> = new Set([
 ])
 export const taskSlotPlaceholder = '{{.Task.Slot}}'
 
-/** Adds a flag, or reports at `field` why `docker run` would refuse it. */
+/** Adds a flag. If `docker run` would refuse the flag, reports the reason at `field` instead. */
 export function addFlag(
   { plan }: ServiceContext,
   field: Field,

@@ -61,7 +61,7 @@ const booleanFlags: Readonly<Record<string, string>> = {
   tty: 'tty',
 }
 
-/** Maps a Compose key to the flag that takes each of its entries as `key=value`. */
+/** Maps a Compose key to its flag. The flag is repeated for each entry of the mapping, as `key=value`. */
 const mappingFlags: Readonly<Record<string, string>> = {
   labels: 'label',
   storage_opt: 'storage-opt',
@@ -93,7 +93,7 @@ const unsupportedKeys: Readonly<Record<string, string>> = {
 export function readProcess(context: ServiceContext): void {
   const { service } = context
   for (const [key, flag] of Object.entries(valueFlags)) {
-    // The flags keep this order, because a changed unit file replaces the containers.
+    // Do not reorder the flags: a changed unit file causes the containers to be replaced.
     if (key === 'security_opt') readSecurityOptions(context)
     else addValues(context, service.get(key), flag)
   }
@@ -243,7 +243,7 @@ function secretsOfVariables(name: string, variables: readonly Variable[]): Secre
   return lines.length === 0 ? [] : [{ name, value: utf8(lines.join('')), options: envFileOptions }]
 }
 
-/** Removes the variables that `flags` set from the secret of `env_file`, because a secret overrides `--env`. */
+/** Removes a variable from the `env_file` secret if `flags` also sets it, because a secret would override `--env`. */
 export const withoutOverriddenVariables = (
   secrets: readonly SecretPlan[],
   flags: readonly Flag[],
@@ -342,7 +342,7 @@ function readDevices(context: ServiceContext): void {
   for (const item of service.get('gpus').items()) addGpus(context, item)
 }
 
-/** `request` is `all`, or has the keys of a device in `deploy.resources.reservations`. */
+/** `request` is either `all` or a mapping with the same keys as a device in `deploy.resources.reservations`. */
 export function addGpus(context: ServiceContext, request: Field): void {
   if (!request.isMapping) return addFlag(context, request, 'gpus', request.text())
   const [driver, count] = [request.get('driver').text(), request.get('count').text()]

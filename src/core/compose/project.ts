@@ -196,8 +196,8 @@ function keepUsableDependencies(
 }
 
 /**
- * The group of each service in the file that must run on the same machine as others. The groups are the same whichever
- * services are chosen, so that "up SERVICE" does not move a service away from the others.
+ * Returns the group of each service that must share a machine with others. The groups cover the whole file, not only
+ * the chosen services, so that "up SERVICE" does not move a service away from the others.
  */
 function groupsOfFile(
   shared: ProjectContext,
@@ -213,7 +213,7 @@ function groupsOfFile(
       .map(([name]) => name)
     return new Map(names.filter((name) => !globals.includes(name)).map((name) => [name, group]))
   }
-  // The problems of the services that were not chosen are not reported.
+  // A separate report discards the problems of services that were not chosen.
   const report = new Report()
   const quiet = { ...shared, report, root: new Field(project.root, project.root.at, '', report) }
   const all = root
@@ -314,8 +314,8 @@ function checkNestedPaths(
 }
 
 /**
- * The `Group=` of a project that is not spread. Such projects can reach each other over a shared network only on the
- * same machine. So the group is named after the first shared network, or after the project if there is none.
+ * The `Group=` of a single-machine project. Two such projects must run on the same machine to use a shared network. So
+ * the group is named after the first shared network, or after the project if it has no shared network.
  */
 function singleMachineGroupOf(
   project: string,

@@ -11,7 +11,7 @@ export function readSecurityOptions(context: ServiceContext): void {
   }
 }
 
-/** Replaces the path of a profile on the user's computer with its content. Undefined after an error. */
+/** If `option` names a seccomp profile on the user's computer, inlines the file. Returns undefined after an error. */
 function withProfile({ project }: ServiceContext, item: Field, option: string): string | undefined {
   const written = /^seccomp[=:](?!(?:unconfined|builtin)$)(.+)$/.exec(option)?.[1]
   const path = written && localPath(project, project.directory, written)
@@ -33,8 +33,8 @@ function isJsonObject(text: string): boolean {
 }
 
 /**
- * Works on the text, because `JSON.parse` rounds the 64-bit arguments of system calls. Escapes the characters that a
- * unit file would refuse as a command substitution.
+ * Removes whitespace without parsing, because `JSON.parse` would round the 64-bit arguments of system calls. Also
+ * escapes `$` and backquotes, which the unit file parser would refuse as a command substitution.
  */
 const compactJson = (text: string): string =>
   text

@@ -16,7 +16,10 @@ const forItems =
   (value) =>
     value.kind === 'list' ? { ...value, items: value.items.map(normalize) } : value
 
-/** A list under `depends_on` was normalized to keys without values, which Docker Compose refuses. */
+/**
+ * Adds the default condition. Normalization turns a `depends_on` list into keys without values, and Docker Compose
+ * refuses those.
+ */
 const withCondition: Normalizer = (value) =>
   value.kind === 'scalar' && value.text === null
     ? mappingOf(value.at, [['condition', scalar(value.at, 'service_started')]])
@@ -36,7 +39,7 @@ const withValues =
   }
 
 /**
- * Paths stay relative, unlike in Docker Compose, because an absolute path outside the project means a path of the
+ * Paths stay relative, unlike in Docker Compose, because an absolute path outside the project refers to the
  * machine that runs the container. The values of `env_file` stay in their files, because they are secrets.
  */
 export function asSingleFile(project: LoadedProject): Value {

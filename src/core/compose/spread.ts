@@ -9,7 +9,7 @@ import type { Field } from './values.ts'
 
 interface Obstacle {
   readonly field: Field
-  /** Continues a sentence that begins with "because". */
+  /** The text that follows "because" in a message. */
   readonly reason: string
   /** The warning to print if `--spread` overrides the obstacle. Undefined if the obstacle cannot be overridden. */
   readonly effect?: string
@@ -18,9 +18,9 @@ interface Obstacle {
 }
 
 /**
- * `options.spread` is the user's choice, or else the mode of the running project. If it is undefined, a stack file (one
- * that uses Swarm features) is spread, and so is a file that shares a network with a spread project. Either kind of
- * file stays on one machine if it uses a feature that cannot work across machines.
+ * `options.spread` is the user's choice, or else the mode of the running project. If it is undefined, the file decides:
+ * the project is spread if it uses Swarm features or shares a network with a spread project. Even then, the project
+ * stays on one machine if it uses a feature that cannot work across machines.
  */
 export function decideSpread(project: string, root: Field, options: PlanOptions): boolean {
   const sharedWithSpreadProjects = sharedNetworks(project, root, options, true)
@@ -93,8 +93,8 @@ function isStack(root: Field): boolean {
 }
 
 /**
- * Whether the file uses a feature that only Swarm has, and no `depends_on` condition, which Swarm refuses. Replicas and
- * restart policies do not count, because Docker Compose supports them too.
+ * Whether the file uses a Swarm-only feature and has no `depends_on` condition (Swarm refuses conditions). Replicas and
+ * restart policies are not Swarm-only, because Docker Compose supports them too.
  */
 export function isWrittenForSwarm(root: Field): boolean {
   const services = root
@@ -221,10 +221,10 @@ export function groupsOf(
   )
 }
 
-/** Returns a sentence to append to an error about two services whose constraints conflict, or an empty text. */
+/** Returns advice to append to the error when two services have conflicting constraints. The advice may be empty. */
 export type ConflictAdvice = (first: string, second: string) => string
 
-/** Advises `--spread` only if the project can be spread, and the two services then need not share a machine. */
+/** Advises `--spread` only if the project can be spread and the two services could then run on different machines. */
 export const spreadAdvice =
   (project: string, root: Field, services: readonly ServicePlan[]): ConflictAdvice =>
   (first, second) => {

@@ -22,7 +22,7 @@ export function stopOrder<Service extends DeployedService>(
   for (let remaining = services; remaining.length > 0;) {
     const needed = new Set(remaining.flatMap(({ name }) => dependencies.get(name) ?? []))
     const stage = remaining.filter(({ name }) => !needed.has(name))
-    // Updates of single services can create a cycle, although no Compose file has one.
+    // A valid Compose file has no dependency cycle, but updating services one at a time can create one.
     if (stage.length === 0) return [...stages, remaining]
     stages.push(stage)
     remaining = remaining.filter(({ name }) => needed.has(name))

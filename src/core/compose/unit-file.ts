@@ -40,8 +40,8 @@ export const placeholders: Resolved = {
 }
 
 /**
- * The file does not depend on the number of replicas, so that scaling restarts no container. It changes whenever a
- * container has to be replaced.
+ * The file does not depend on the number of replicas, so that scaling restarts no container. The file changes whenever
+ * a container has to be replaced.
  */
 export function unitFileOf(project: ProjectPlan, service: ServicePlan, resolved: Resolved): string {
   const sections = {
@@ -70,7 +70,7 @@ export function changesNetwork(before: string, after: string): boolean {
   return networksOf(after).some(([line, name]) => (earlier.get(name) ?? line) !== line)
 }
 
-/** The services that the unit file of a service names in `DependsOn=`. */
+/** The services listed in the `DependsOn=` lines of `file`. */
 export const dependenciesOfFile = (project: string, file: string): readonly string[] =>
   [...file.matchAll(/^DependsOn=([\w.-]+)@?\.service:/gm)].map(([, prefix = '']) =>
     prefix.slice(`${project}-`.length),

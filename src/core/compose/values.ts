@@ -8,9 +8,9 @@ export interface SourceLocation {
   readonly line: number
   /** The absolute directory against which a relative path in the value is resolved. */
   readonly directory: string
-  /** Set in a file that `extends` names: the directory of the project, or included project, that extends the file. */
+  /** Set only if the file was loaded through `extends`: the directory of the extending project or included project. */
   readonly projectDirectory?: string | undefined
-  /** The variables of a Compose file. An included file has more of them than the project. */
+  /** Looks up a variable for this file. An included file has its own variables in addition to the project's. */
   readonly lookup?: (name: string) => string | undefined
 }
 

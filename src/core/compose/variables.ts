@@ -89,7 +89,7 @@ const escapes: Readonly<Record<string, string>> = {
 }
 
 /**
- * Parses a file of variables. A value may refer to the variables of `lookup`, or else to variables defined earlier. A
+ * Parses a file of variables. A reference in a value is resolved by `lookup` first, then from earlier definitions. A
  * name without a value gets its value from `lookup`. Adds the results to `variables`, which contains the variables of
  * earlier files, and returns that map.
  */

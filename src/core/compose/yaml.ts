@@ -15,7 +15,7 @@ const valuesMax = 200_000
 const depthMax = 100
 /** Long strings count towards `valuesMax`: this many characters count as one value. */
 const charactersPerValue = 100
-/** Each line that `parseLeniently` indents costs another parse of the file. This limits their total size. */
+/** `parseLeniently` parses the file again for each line that it indents. This limits the total characters parsed. */
 const reparsedCharactersMax = 500_000
 /** Limits the total number of errors in those parses, because creating an error is slow. */
 const reparsedErrorsMax = 20_000
@@ -73,7 +73,10 @@ function parseStrictly(text: string) {
   return { documents, error: errors[0], errorCount: errors.length, lineAt }
 }
 
-/** If a file ends within a `|` or `>` block, without a newline, the library adds one to the value. Docker Compose does not. */
+/**
+ * If a file ends in a `|` or `>` block and has no final newline, the library adds a newline to the value. Docker
+ * Compose does not.
+ */
 function dropAddedNewline(document: yaml.Document | undefined, fileLength: number): void {
   yaml.visit(document ?? null, {
     Scalar: (_key, node) => {
@@ -84,8 +87,9 @@ function dropAddedNewline(document: yaml.Document | undefined, fileLength: numbe
 }
 
 /**
- * YAML requires the later lines of `[…]`, `{…}` and quoted strings to be indented more than their key. Docker Compose
- * does not. Their indentation has no meaning, so this indents them. If errors remain, it returns the original error.
+ * YAML requires the continuation lines of `[…]`, `{…}` and quoted strings to be indented more than their key. Docker
+ * Compose does not. Indenting these lines does not change the values, so this function indents them and parses again.
+ * If errors remain, it returns the original error.
  */
 function parseLeniently(written: string): ReturnType<typeof parseStrictly> {
   const original = parseStrictly(written)

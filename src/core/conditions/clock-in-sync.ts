@@ -1,6 +1,6 @@
 /**
  * `ClockInSync`: whether a machine's wall clock agrees with the clocks of most machines. The leader measures
- * this from heartbeats. The leader's clock may be wrong too, so it has the same weight as any other clock.
+ * this from heartbeats. The leader's clock may be wrong too, so it counts no more than any other clock.
  */
 import type { MachineId } from '../../base/ids.ts'
 import type { ActiveCondition } from './active-condition.ts'
@@ -17,9 +17,9 @@ export const clockErrorMsMax = 10_000
 export const clockErrorDelayMs = 30_000
 
 /**
- * The clock offset that most machines have, to within `clockErrorMsMax`. Undefined without such a majority:
- * then it is not known which clocks are right. `offsetsMs`: the offset of each machine's clock from the
- * leader's clock.
+ * The clock offset that a majority of machines share, to within `clockErrorMsMax`. Undefined if no majority agrees,
+ * because the leader then cannot tell which clocks are right. `offsetsMs` holds the offset of each machine's clock
+ * from the leader's clock.
  */
 export function commonOffsetMs(offsetsMs: readonly number[]): number | undefined {
   const sorted = offsetsMs.toSorted((a, b) => a - b)
@@ -88,7 +88,7 @@ const units = [
   ['seconds', 1000],
 ] as const
 
-/** Writes a time span in the largest unit that gives at least 2. */
+/** Formats a time span in the largest unit for which the number is at least 2. */
 function spanText(ms: number): string {
   const [name, size] = units.find(([, each]) => ms >= 2 * each) ?? units[3]
   return `${Math.round(ms / size)} ${name}`

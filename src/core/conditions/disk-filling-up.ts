@@ -12,7 +12,7 @@ import {
   updateLevel,
 } from './active-condition.ts'
 
-/** In percent of bytes or inodes. It is above the level at which the agent removes unused images by default. */
+/** In percent of bytes or inodes. By default, the agent starts to remove unused images at a lower level. */
 export const fillingThreshold: Threshold = {
   beginsAt: 90,
   endsBelow: 87,

@@ -1,7 +1,7 @@
 /**
  * `DiskPressure` and `InodePressure`: the file system with the engine's images has almost no free bytes, or
  * almost no free inodes. The removal of unused images (`core/image-gc`) starts at a much lower level, so these
- * conditions mean that it could not free enough.
+ * conditions mean that removing images did not free enough.
  */
 import {
   type ActiveCondition,

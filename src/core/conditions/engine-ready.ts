@@ -17,8 +17,8 @@ export const engineRetryProbeMs = 2_000
  */
 export const engineResponseTimeoutMs = 10_000
 /**
- * If the probe succeeds, failed listings of the containers count only after this time. A listing waits for containers that
- * are starting, so it often fails on a machine that is merely busy.
+ * While the probe succeeds, container listings must fail for this long before they count as an engine failure. A
+ * listing waits for containers that are starting, so it often fails on a machine that is merely busy.
  */
 export const failedListingsMs = 60_000
 /**
@@ -27,16 +27,16 @@ export const failedListingsMs = 60_000
  */
 export const engineRecoveryMs = 10_000
 export const engineRecoveryMsMax = 300_000
-/** After this long without a failure, earlier ones are forgotten. */
+/** The failure count is reset after this long without a failure. */
 export const engineFailureResetMs = 1_800_000
-/** The condition's reason while the engine has answered for `engineRecoveryMs`, but must answer for longer. */
+/** The reason given when the engine has answered for `engineRecoveryMs`, but repeated failures extend the wait. */
 export const engineRecovering = 'EngineRecovering'
 
 export interface EngineProbe {
   /** When the probe was sent. This time and `nowMs` are monotonic. */
   readonly sentMs: number
   readonly nowMs: number
-  /** The command of the probe that the engine did not answer; undefined when it answered all. */
+  /** The probe command that the engine did not answer. Undefined if the engine answered every command. */
   readonly failedProbe: string | undefined
 }
 
@@ -81,7 +81,7 @@ export function updateEngineState(
   // An engine that did not answer a probe has been silent since the probe was sent.
   const sinceMs = previous.changingSinceMs ?? (hasAnswered ? nowMs : sentMs)
   const neededMs = hasAnswered ? requiredSteadyMs(previous.failures) : engineResponseTimeoutMs
-  // The condition changes at the second probe at the earliest, because a frozen machine can make a single probe time out.
+  // A single probe never changes the condition, because a frozen machine can make one probe time out.
   const isFirstProbe = previous.changingSinceMs === undefined
   if (isFirstProbe || nowMs - sinceMs < neededMs) {
     const isRecovering = hasAnswered && nowMs - sinceMs >= engineRecoveryMs

@@ -1,6 +1,6 @@
 /**
- * `ForeignDhcpServer`: a DHCP server outside the cluster answers on a subnet on which this node is meant to be the only
- * DHCP server.
+ * `ForeignDhcpServer`: this node should be the only DHCP server on a subnet, but a server outside the cluster answers
+ * there too.
  */
 import type { ActiveCondition } from './active-condition.ts'
 

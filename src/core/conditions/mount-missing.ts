@@ -34,8 +34,8 @@ export function mountPointsBelow(path: string, points: Iterable<string>): string
 }
 
 /**
- * A mount point that held data at or below `path` and where nothing is mounted now; undefined when there is
- * none. `previouslyMounted` has only the mount points that held data.
+ * Returns a mount point that is no longer mounted, but held data at or below `path`. Undefined if there is none.
+ * `previouslyMounted` lists only the mount points that held data.
  */
 export function findMissingMount(
   path: string,

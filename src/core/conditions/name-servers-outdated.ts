@@ -23,8 +23,8 @@ export const nameServersOf = (text: string): readonly string[] =>
   )
 
 /**
- * Whether the machine no longer uses any of the container's name servers. False when one of the two lists is
- * empty, because then nothing can be concluded.
+ * True if the machine uses none of the container's name servers. False if either list is empty, because then nothing
+ * can be concluded.
  */
 export const isOutdated = (container: readonly string[], machine: readonly string[]): boolean =>
   container.length > 0 && machine.length > 0 && !container.some((each) => machine.includes(each))

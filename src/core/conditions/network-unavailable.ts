@@ -1,6 +1,6 @@
 /**
  * `NetworkUnavailable`: the firewall rules of the container engine are missing. The engine creates them when
- * it starts. Loading a new set of rules removes them (`nft flush ruleset`, `iptables-restore`). Then
+ * it starts. They are lost when a program loads a new rule set (`nft flush ruleset`, `iptables-restore`). Then
  * containers cannot connect to other hosts, and no container with a published port can start. Ports that are
  * already published still answer, through the engine's own proxy.
  */

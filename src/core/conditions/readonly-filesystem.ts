@@ -16,7 +16,7 @@ export const diskTimeoutMs = 10_000
 export interface WriteFault {
   /** The path on the machine. */
   readonly path: string
-  /** The error code of the system, `EROFS` or `EIO`, or a text that says that the disk did not answer. */
+  /** Either a system error code (`EROFS` or `EIO`) or a message that the disk did not answer. */
   readonly reason: string
 }
 

@@ -22,8 +22,8 @@ export interface BootState {
    */
   readonly confirmed?: SlotName
   /**
-   * The value that the node last wrote to `slot`. GRUB ignores it, so it differs from `slot` after GRUB has switched
-   * slots.
+   * The value that the node last wrote to `slot`. GRUB does not update `chosen`, so the two differ after GRUB has
+   * switched slots.
    */
   readonly chosen?: SlotName
   /** The number of boot attempts from the disk since the node last ran: 0 to 3. */

@@ -1,7 +1,7 @@
 /**
- * The contents of a boot slot, the directory `/boot/a` or `/boot/b` of a machine's own disk: the kernel, the
- * initramfs, an archive with the root image and the `jangada` binary, and `slot.cfg`, with which GRUB starts
- * them.
+ * A boot slot is the directory `/boot/a` or `/boot/b` on a machine's own disk. It contains the kernel, the initramfs,
+ * an archive and `slot.cfg`. The archive holds the root image and the `jangada` binary. `slot.cfg` tells GRUB how to
+ * boot the slot.
  */
 import { assert } from '../../base/assert.ts'
 import { concat, utf8 } from '../../base/encoding/bytes.ts'
@@ -22,8 +22,8 @@ export const slotFiles = {
   kernel: 'vmlinuz',
   initramfs: 'initrd.img',
   /**
-   * The archive. GRUB loads it as a second initramfs. So the init process finds both files in memory, and
-   * the initramfs needs no drivers for disks.
+   * GRUB loads the archive as a second initramfs. So the init process finds the root image and the binary in memory,
+   * and the initramfs needs no disk drivers.
    */
   archive: 'local.img',
   config: 'slot.cfg',
@@ -60,7 +60,7 @@ export function hasSameImage(config: string, version: SlotVersion): boolean {
   return binary !== undefined && withoutId(config) === withoutId(slotConfig({ ...version, binary }))
 }
 
-/** The arguments of all images that earlier releases have built. These releases do not write `jangada.image=`. */
+/** The kernel arguments of every image built by an earlier release. Those releases do not write `jangada.image=`. */
 const earlierImageArguments = 'apparmor=0 selinux=0 panic=10 quiet systemd.show_status=error'
 
 const plainArguments = (text: string): string[] =>
@@ -69,7 +69,7 @@ const plainArguments = (text: string): string[] =>
     .filter((word) => isPlainArgument(word) && !/^(jangada\.|initrd=|BOOT_IMAGE=)/.test(word))
 
 /**
- * The arguments of the running kernel that are reused when booting from the disk, such as the console. The `jangada.`
+ * Returns the running kernel's arguments to reuse when booting from the disk, such as the console. The `jangada.`
  * arguments are dropped, because they apply to one boot only. The arguments before `jangada.image=` are dropped too,
  * because they belong to the running image.
  */

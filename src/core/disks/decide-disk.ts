@@ -56,9 +56,9 @@ export function decideDisk(input: DiskInput): DiskDecision {
 }
 
 /**
- * Returns the name of the disk with this machine's state, if that disk became ready after the machine's last report.
- * `known` is that report. If the report already lists the disk with its label, the disk was not late, and is unused
- * for another reason.
+ * Returns the name of the disk with this machine's state, if that disk became ready after the machine's last report
+ * (`known`). If the report already lists the disk with its label, the disk was not late: the machine does not use it
+ * for some other reason.
  */
 export function findLateDisk(input: DiskInput, known: readonly DiskRecord[]): string | undefined {
   const ownDisk = findOwnDisk(input)
@@ -73,28 +73,28 @@ const labelOf = ({ label }: BlockDevice): CompleteLabel | undefined =>
 const isLabelled = (disk: BlockDevice): boolean => labelOf(disk) !== undefined
 
 /**
- * The disk with this machine's state. Of several disks, only the one that was prepared last is used: it replaced
- * the others. Undefined when two have the same preparation time: one of them is then a clone, and a member that
- * continues with an old copy of its log could lose data that the cluster has acknowledged.
+ * Finds the disk with this machine's state. If several disks match, the most recently prepared one wins, because it
+ * replaced the others. If the two newest have the same preparation time, one is a clone, and the result is undefined.
+ * A member that continued with an old copy of its log could lose data that the cluster has acknowledged.
  *
  * The id of a machine can change when its mainboard is replaced. So a starting machine also accepts a disk with another
  * machine id, if no other disk belongs to this cluster. The caller then compares the network cards
- * (`core/trust/hardware.ts`). This does not apply to a machine that has just joined: its new identity must not
- * overwrite another machine's identity.
+ * (`core/trust/hardware.ts`). A machine that has just joined accepts no disk with another id, because its new identity
+ * must not overwrite another machine's identity.
  */
 function findOwnDisk(input: DiskInput): BlockDevice | undefined {
   const { disks, machineIds, clusterId, permission } = input
-  const ofCluster = disks.filter((disk) => {
+  const clusterDisks = disks.filter((disk) => {
     const label = labelOf(disk)
     const isOfCluster = clusterId === undefined || label?.clusterId === clusterId
     return label !== undefined && isOfCluster && !disk.isInStorageNetwork
   })
   const preparedMs = (disk: BlockDevice): number => labelOf(disk)?.preparedMs ?? 0
-  const [found, next] = ofCluster
+  const [found, next] = clusterDisks
     .filter((disk) => machineIds.includes(labelOf(disk)?.machineId ?? ''))
     .toSorted((a, b) => preparedMs(b) - preparedMs(a))
   if (found === undefined) {
-    const [onlyDisk, ...others] = permission === undefined ? ofCluster : []
+    const [onlyDisk, ...others] = permission === undefined ? clusterDisks : []
     return others.length > 0 ? undefined : usableDisk(onlyDisk, input)
   }
   const isCopied = next !== undefined && preparedMs(next) === preparedMs(found)
@@ -153,7 +153,7 @@ export function describeDisks(input: DiskInput, used: string | undefined): DiskR
   return limitRecords(records)
 }
 
-/** Keeps `disksMax` records in their order, with at least one of each kind, because admission decides by the kinds. */
+/** Keeps at most `disksMax` records, in order. One of each kind always stays, because admission checks the kinds. */
 function limitRecords(records: readonly DiskRecord[]): DiskRecord[] {
   const byKind = Map.groupBy(records, ({ status, isOwn }) => (isOwn === true ? 'own' : status))
   const firstOfEach = [...byKind.values()].map(([first]) => first)
@@ -186,7 +186,7 @@ function whyLabelledDiskIsUnused(
 
 /**
  * What an operator can do when a machine uses none of its disks. After a power cut, the disk with the state of the
- * machine may only need a repair, so the advice is never to erase it. Undefined when no disk has data of Jangada.
+ * machine may only need a repair, so this function never advises erasing it. Undefined if no disk has Jangada data.
  */
 export function adviseOnDisks(disks: readonly DiskRecord[], machineId: string): string | undefined {
   const ownNames = disks.filter(({ isOwn }) => isOwn === true).map(({ name }) => name)
@@ -201,8 +201,8 @@ export const eraseCommand = (machineId: string, diskId: string): string =>
   `jangada admit ${machineId.slice(0, 8)} --erase-disk ${diskId.slice(0, 8)}`
 
 /**
- * The permission that an operator gives with `jangada admit --disk`, or with `--erase-disk` and a prefix of a disk's
- * id. If the machine has no suitable disk, returns the reason as a string.
+ * The permission that an operator gives with `jangada admit --disk` or `--erase-disk`. `eraseDiskId` may be a prefix
+ * of the id. If the machine has no suitable disk, returns the reason as a string.
  */
 export function permissionFor(
   disks: readonly DiskRecord[],

@@ -1,6 +1,6 @@
 /**
- * Converts containers, services and machines to objects of the Docker Engine API 1.44. Only the fields that reverse proxies
- * such as Traefik read are filled in. Each container also appears as a Swarm task, and both carry the
+ * Converts containers, services and machines to objects of the Docker Engine API 1.44. The objects have only the fields
+ * needed by reverse proxies such as Traefik. Each container also appears as a Swarm task, and both carry the
  * labels from `labels:` and `deploy.labels:`.
  */
 import { toHex, utf8 } from '../../base/encoding/bytes.ts'

@@ -148,7 +148,7 @@ function parseFilters(text = ''): Filters | undefined {
   }
 }
 
-/** The lines of `GET /events` for a change of the containers. */
+/** The `GET /events` lines that describe the change from `before` to `after`. */
 export function eventsBetween(
   before: readonly ClusterContainer[],
   after: readonly ClusterContainer[],

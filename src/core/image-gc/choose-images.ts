@@ -41,7 +41,7 @@ export interface ImageGcInput {
   readonly isRunning: boolean
   readonly engineImages: readonly EngineImage[]
   readonly pulledImages: readonly PulledImage[]
-  /** The ids of the images of all units that are placed on this machine, with or without a container. */
+  /** The image ids of all units placed on this machine, including units that have no container. */
   readonly neededIds: ReadonlySet<string>
   /** The ids of the images that the engine recently refused to remove. */
   readonly refusedIds: ReadonlySet<string>
@@ -53,7 +53,7 @@ export type ImageGcDecision =
    * The images to remove, in this order, until the disk is at the floor. Not empty, at most `removalsMax`.
    */
   | { readonly kind: 'remove'; readonly images: readonly EngineImage[] }
-  /** All images that could be removed were used within `unusedMsMin`. They may be removed later. */
+  /** Every removable image was used within the last `unusedMsMin`. These images may be removed later. */
   | { readonly kind: 'nothing-yet' }
   /** The disk is above the floor, and no image may be removed. */
   | { readonly kind: 'nothing-to-remove' }
@@ -92,8 +92,8 @@ export function chooseImagesToRemove(input: ImageGcInput): ImageGcDecision {
     ? Infinity
     : totalBytes * (1 - input.bounds.floorPercent / 100)
   const images: EngineImage[] = []
-  // Layers that other images share do not become free. The list may therefore be too short, and the next call
-  // adds the rest.
+  // Removing an image does not free the layers that it shares with other images. The list may therefore be too short,
+  // and the next call adds the rest.
   let expectedFreeBytes = freeBytes
   for (const { image } of candidates) {
     if (expectedFreeBytes >= wantedFreeBytes || images.length >= removalsMax) break

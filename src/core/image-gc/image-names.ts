@@ -3,7 +3,7 @@
  * names that the engine reports.
  */
 
-/** Docker's own registry. The engine leaves it out of names, and also `library/`. */
+/** Docker's own registry. The engine omits this prefix and `library/` from image names. */
 const dockerHubPrefix = /^(?:index\.)?docker\.io\//
 
 /**

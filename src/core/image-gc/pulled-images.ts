@@ -8,7 +8,7 @@ export interface PulledImage {
   readonly id: string
   /** The names under which the agent pulled the image, in the engine's form; newest last. */
   readonly names: readonly string[]
-  /** When the image was pulled, or a container of a unit last used it; by the machine's wall clock. */
+  /** When the image was last pulled or used by a unit's container, on the machine's wall clock. */
   readonly lastUsedMs: number
 }
 
@@ -40,8 +40,8 @@ export const imagesMax = 4096
 /** Leaves capacity for all concurrent pulls, plus abandoned pulls that no agent saw finish. */
 export const pullsMax = 64
 /**
- * The maximum number of names per image. Beyond this the oldest are forgotten, and the image is not removed while it
- * still has a forgotten name, because that name looks like a user's tag.
+ * The maximum number of names per image. Beyond this limit, the oldest names are forgotten. A forgotten name looks like
+ * a user's tag, so the image is not removed while the engine still lists that name.
  */
 export const namesMax = 16
 
@@ -52,8 +52,8 @@ export const namesMax = 16
 const abandonedPullMsMax = 600_000
 
 /**
- * Records the start of a pull. If the agent did not see the end of an earlier pull of this name, an image
- * from that pull counts as the result of this one.
+ * Records the start of a pull. If the agent never saw an earlier pull of the same name finish, any image from the
+ * earlier pull counts as the result of the new pull.
  */
 export function recordPullStart(
   known: PulledImages,

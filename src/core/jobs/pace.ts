@@ -14,8 +14,8 @@ export interface InstanceCounts {
 }
 
 /**
- * A job may always have this many unplaced instances, which can use new capacity immediately. The other rows wait in
- * the table, at no cost.
+ * The limit on a job's unplaced instances is never lower than this. Unplaced instances can use new capacity
+ * immediately. The other rows wait in the table, at no cost.
  */
 const unplacedMin = 100
 /**
@@ -47,13 +47,13 @@ export function newInstancesAllowed(parallel: number, counts: InstanceCounts): n
 export const mayResume = (parallel: number, { placed, unplaced }: InstanceCounts): boolean =>
   placed + unplaced < parallel
 
-/** A start that is late by at most this time does not delay the following ones. */
+/** A start may be this late without delaying the following starts. */
 const catchUpMs = 100
 /** The scheduler places an instance within this time, unless the instance has to wait for a machine. */
 const placementMsMax = 1000
 /**
- * `countHeldBack` covers at most this time, which is longer than a boot. Machines that are woken for even more starts
- * would sit idle, because the start rate still applies.
+ * `countHeldBack` counts starts over at most this time, which is longer than a boot. A higher count would wake machines
+ * that then sit idle, because the start rate still applies.
  */
 const heldBackMsMax = 300_000
 
@@ -82,8 +82,8 @@ export class StartRate {
   }
 
   /**
-   * The number of starts that the rate would have allowed in the `waitedMs` since the last start, but that `allowsMore`
-   * refuses.
+   * The number of starts that `allowsMore` holds back although the rate would have allowed them. `waitedMs` is the time
+   * since the last start.
    */
   countHeldBack(counts: Pick<InstanceCounts, 'unplaced'>, waitedMs: number): number {
     if (this.allowsMore(counts)) return 0

@@ -66,7 +66,7 @@ export const emptyHistory = (round: number): JobHistoryRecord => ({
   samples: [],
 })
 
-/** Appends a sample. A history with `samplesMax` samples first drops every second one. */
+/** Appends a sample. If the history already has `samplesMax` samples, every other sample is dropped first. */
 export function withSample(
   history: JobHistoryRecord,
   { running, done, failed }: JobStatusRecord,

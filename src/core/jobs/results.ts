@@ -48,13 +48,13 @@ export const endedInstancesSchema = Type.Object({
   ended: hashes,
   /**
    * The containers of these instances have exited, but the agent does not know yet whether the instances have ended.
-   * Absent while the engine does not answer: all instances that are not in `ended` are undecided then.
+   * Absent while the engine does not answer. In that case, every instance that is not in `ended` is undecided.
    */
   undecided: Type.Optional(hashes),
 })
 export type EndedInstances = Type.Static<typeof endedInstancesSchema>
 
-/** Where an instance has run. The machine's fields are empty for an instance that never got one. */
+/** Where an instance has run. Both fields are empty if the instance never got a machine. */
 export interface Origin {
   readonly machine: string
   readonly machineName: string
@@ -71,7 +71,7 @@ export interface RowResult extends JobRow, Origin {
   readonly attempt: number
   readonly startedMs: number
   readonly finishedMs: number
-  /** In a batch, only one row has the output: the first that has failed, or else the first. */
+  /** In a batch, only one row has the output: the first failed row, or the first row if none failed. */
   readonly output: string
   readonly files: readonly ResultFile[]
 }
@@ -146,7 +146,7 @@ function splitByRow(rows: readonly JobRow[], files: readonly ResultFile[]) {
     const [, directory, name] = /^([1-9]\d*)\/(.+)$/s.exec(file.name) ?? []
     const ofRow = byRow.get(Number(directory))
     if (ofRow !== undefined && name !== undefined) ofRow.push({ name, bytes: file.bytes })
-    // The prefix keeps these names apart from the row's own.
+    // The prefix prevents collisions with the names of a row's own files.
     else others.push({ ...file, name: `batch/${file.name}` })
   }
   return { byRow, others }
@@ -159,5 +159,5 @@ function readExitCode(files: readonly ResultFile[]): number | undefined {
   return /^\d{1,3}$/.test(code) ? Number(code) : undefined
 }
 
-/** The pause before `attempt`, which is at least 2: one second, doubled for each further attempt, at most a minute. */
+/** The pause before a retry: one second before attempt 2, doubled for each further attempt, up to a minute. */
 export const retryDelayMs = (attempt: number): number => Math.min(60_000, 1000 * 2 ** (attempt - 2))

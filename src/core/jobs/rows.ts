@@ -1,4 +1,4 @@
-/** Sets of row numbers of a job's table, and packs. A pack is a stored file (blob) with the results of several rows. */
+/** Helpers for sets of row numbers and for packs. A pack is a stored file (blob) with the results of several rows. */
 import type { JobPackRecord, RowRanges } from '../records/schemas/job.ts'
 
 /** `rows` may be in any order. */
@@ -48,8 +48,8 @@ export class FinishedRows {
 }
 
 /**
- * For each row number, the index in `packs` of the pack with the row's result, or -1. The result of a later round
- * replaces a failure.
+ * Maps each row number to the pack that holds the row's result: an index into `packs`, or -1. A result from a later
+ * round replaces an earlier failure.
  */
 export function packOfEachRow(total: number, packs: readonly JobPackRecord[]): Int32Array {
   const packOf = new Int32Array(total + 1).fill(-1)

@@ -13,7 +13,7 @@ export type SecondCopy =
   | { readonly kind: 'copy'; readonly candidates: readonly string[] }
   /** No machine can take the copy now. `reason` names an unavailable machine and the operator's next step. */
   | { readonly kind: 'wait'; readonly reason: string }
-  /** The leader's machine is a cluster of one. */
+  /** The cluster has no machine other than the leader's. */
   | { readonly kind: 'none' }
 
 type Machine = Pick<MachineRecord, 'id' | 'name' | 'status' | 'durable' | 'power'> & {

@@ -1,11 +1,11 @@
 /**
  * The deadlines of heartbeats, fencing and replacement (ARCHITECTURE 7). All times are in milliseconds.
  *
- * A `Fencing=stop` unit never runs twice. The fencer (a watchdog process on its machine) stops it at most F + K after
- * the agent
- * *sent* its last acknowledged heartbeat, by the agent's clock. Its replacement starts R after a voter
- * received that heartbeat, by the leader's clock. R exceeds F + K by enough to cover the maximum drift of both clocks.
- * F, K and R are defined below.
+ * A `Fencing=stop` unit never runs twice. This guarantee rests on three durations, F, K and R, which are defined below:
+ * - The fencer (a watchdog process on the unit's machine) stops the unit at most F + K after the agent *sent* its last
+ *   acknowledged heartbeat, by the agent's clock.
+ * - The unit's replacement starts R after a voter received that heartbeat, by the leader's clock.
+ * - R exceeds F + K by enough to cover the maximum drift of both clocks.
  */
 import { assert } from '../../base/assert.ts'
 

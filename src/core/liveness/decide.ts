@@ -25,8 +25,8 @@ export interface MachineLiveness {
 }
 
 /**
- * A machine with a history of pauses or silences is lost only after it has been silent for this many times as long as
- * the longest of them.
+ * If a machine has had pauses or silences, the longest one is multiplied by this factor. The machine is lost only after
+ * it has been silent for that long.
  */
 const silenceFactor = 3
 /** The longest time until a machine is lost, in multiples of `hungMs`. */
@@ -60,10 +60,10 @@ export const massLossThreshold = (machines: number): number => Math.max(2, Math.
  * A machine that answers no probe is lost `lostMs` after a voter last heard from it, or later if it had pauses
  * (`silenceFactor`). A machine that answers, or that has not been probed yet, is lost after `hungMs`, which is four
  * times as long. If its agent has recovered from an earlier silence, the machine is merely slow, and gets a longer
- * limit. Otherwise the reconnections and the moved units would slow it down even more, and it would be lost again and
- * again.
+ * limit. Without the longer limit, reconnections and moved units would slow the machine down even more, and it would be
+ * lost again and again.
  *
- * The silence is measured from the leader's election instead in two cases:
+ * In two cases, the silence is measured from the leader's election, not from the last heartbeat:
  * - No voter has heard from the machine.
  * - According to the collected heartbeat tables, the machine had been silent for more than twice `lostMs` at the
  *   election. The previous leader would have declared it lost, so a voter whose table is missing must have

@@ -39,7 +39,7 @@ export interface FencerRequest {
 export interface FencedContainer {
   readonly id: string
   readonly unit: string
-  /** How long after the deadline the fencer noticed that it had passed; 0 when there was no deadline. */
+  /** How late the fencer noticed that the deadline had passed; 0 when there was no deadline. */
   readonly lateMs: number
 }
 

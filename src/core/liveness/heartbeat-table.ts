@@ -7,7 +7,7 @@ import { assert } from '../../base/assert.ts'
 import type { MachineId } from '../../base/ids.ts'
 
 /**
- * Exceeds the largest supported cluster. Beyond this limit, the least recently updated entry is deleted.
+ * This limit exceeds the largest supported cluster. Beyond it, the least recently updated entry is deleted.
  */
 export const trackedMachinesMax = 20_000
 

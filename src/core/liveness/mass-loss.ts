@@ -19,7 +19,7 @@ export const countsForMassLoss = (
 /**
  * Whether a mass loss is in progress. `lostAtMs`: when each lost machine was lost, on the wall clock.
  * `machines`: the number of lost and ready machines. The wall clocks of leaders differ, so a time may lie in
- * the future. Such a time is ignored, because it would count as recent until the clock has reached it.
+ * the future. Future times are ignored, because they would otherwise count as recent until the clock catches up.
  */
 export function isMassLoss(lostAtMs: readonly number[], machines: number, nowMs: number): boolean {
   const recent = lostAtMs.filter((atMs) => atMs <= nowMs && nowMs - atMs < massLossWindowMs)

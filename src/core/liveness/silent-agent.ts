@@ -1,5 +1,5 @@
 /**
- * After a machine has left the cluster, decides whether its agent is still sending heartbeats. If so, the agent might
+ * Decides whether an agent is still sending heartbeats after its machine has left the cluster. If so, the agent might
  * still be stopping its units.
  */
 

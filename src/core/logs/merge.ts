@@ -13,8 +13,8 @@ const isBefore = <T>(a: Cursor<T>, b: Cursor<T>): boolean =>
   a.time < b.time || (a.time === b.time && a.sequence < b.sequence)
 
 /**
- * A k-way merge: repeatedly yields the earliest of the next items of all sequences. Each sequence keeps its own order,
- * even if its clock was set back, which a sort would not guarantee. `timeOf` must return less than `Infinity`.
+ * A k-way merge: compares the next item of each sequence, and yields the earliest. Unlike a sort, the merge keeps each
+ * sequence in its own order, even if its clock was set back. `timeOf` must return less than `Infinity`.
  */
 export function* mergeByTime<T>(
   sequences: Iterable<readonly T[]>,

@@ -5,7 +5,7 @@
 import type { Frame } from './frame.ts'
 import type { Resolution, TableName } from './series.ts'
 
-/** Describes an archive to another member, which then sends the frames that the archive lacks. */
+/** A summary of an archive's frames. Another member uses it to send the frames that the archive lacks. */
 export interface ArchiveContents {
   readonly table: TableName
   readonly stepMs: number
@@ -84,7 +84,7 @@ export class Archive {
     return this.#frames.has(frame.atMs)
   }
 
-  /** The frames of this archive that an archive with `contents` lacks and has space for. */
+  /** The frames that another archive lacks and has space for. The argument is that archive's `contents`. */
   missingFrom({ wantedFromMs, runs }: ArchiveContents): readonly Frame[] {
     return this.frames.filter(
       ({ atMs }) =>

@@ -2,9 +2,9 @@
  * A frame holds the values of one metrics table (cluster, machines or units) for one time step. It never changes, and
  * has the same bytes in memory, on disk and on the network.
  *
- * The rows are sorted by key. A row is its key (float64) and a value for each series, all big-endian. A key is a
- * fingerprint of the name of the row's subject (a machine or a unit), as in Prometheus, so that a frame needs no
- * dictionary and has no long names.
+ * The rows are sorted by key. A row is its key (float64) and a value for each series, all big-endian. As in
+ * Prometheus, a key is a fingerprint of a name (here a machine's or a unit's), so that a frame needs no dictionary and
+ * has no long names.
  */
 import { forEachYielding, sortYielding } from '../../base/concurrency/parts.ts'
 import { type TableName, tables, type Values } from './series.ts'
@@ -29,7 +29,7 @@ export const rowBytesOf = (table: TableName): number =>
   keyBytes + tables[table].series.length * tables[table].valueBytes
 
 /**
- * Whether `rows` consists of whole rows, and at most `rowsMax` of them. If so, it can be read safely, whatever its
+ * Whether `rows` holds a whole number of rows, at most `rowsMax`. If so, the frame can be read safely, whatever its
  * bytes are.
  */
 export const hasValidLength = ({ table, rows }: Frame): boolean =>
@@ -52,7 +52,7 @@ export function findRow(table: TableName, rows: Uint8Array, key: RowKey): Values
 
 /**
  * Collects rows, and combines the rows that have the same key. Null values are ignored. In a table with `absentIsZero`,
- * the mean includes a 0 for each frame passed to `addAll` that lacks the key.
+ * a frame passed to `addAll` contributes a 0 to the mean of each key that it lacks.
  */
 export class RowsBuilder {
   readonly #table: TableName
@@ -145,7 +145,7 @@ interface ValueCodec {
 }
 
 /**
- * A value of two bytes is a float32 without its sign, with 6 bits of the exponent and 10 bits of the fraction. It
+ * A two-byte value is a shortened float32: no sign, 6 exponent bits and 10 fraction bits. This format
  * covers 2^-15 to 2^48, whereas IEEE's float16 ends at 65,504. Smaller values become 0.
  */
 const droppedBits = 13

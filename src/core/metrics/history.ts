@@ -61,14 +61,14 @@ export class History {
     return undefined
   }
 
-  /** The frames that a history with `contents` lacks, the nearest to `nowMs` first. */
+  /** The frames that another history lacks, given its `contents`. The frames nearest to `nowMs` come first. */
   missingFrom(contents: readonly ArchiveContents[], nowMs: number): readonly Frame[] {
     return contents
       .flatMap((each) => this.#archive(each)?.missingFrom(each) ?? [])
       .toSorted((a, b) => Math.abs(nowMs - a.atMs) - Math.abs(nowMs - b.atMs))
   }
 
-  /** Adds the coarse frames of the steps that have ended, as the means of the finer frames. Returns them. */
+  /** Adds a coarse frame for each step that has ended, by averaging its finer frames. Returns the added frames. */
   *downsample(nowMs: number): Generator<undefined, readonly Frame[]> {
     const added: Frame[] = []
     for (const [at, coarse] of this.#archives.entries()) {
@@ -130,8 +130,8 @@ export class History {
 
 /**
  * Reads one row from the last (coarsest) of `archives`. For a step without a frame, such as the current step, returns
- * the mean of the finer frames. Undefined when the step has no frames at all, and empty when they have no row with this
- * key.
+ * the mean of the finer frames. Returns undefined if the step has no frames at all, and an empty array if its frames
+ * have no row with this key.
  */
 function valuesAt(archives: readonly Archive[], key: RowKey, atMs: number): Values | undefined {
   const [archive, finer] = [archives.at(-1), archives.at(-2)]

@@ -60,8 +60,8 @@ export interface BindingContext {
 }
 
 /**
- * Whether the address of a record that has not changed for `unchangedMs` is free, regardless of the record's
- * timestamps. A client that uses its address would have caused a write by then.
+ * Whether a record's address is free, given that the record has not changed for `unchangedMs`. The record's timestamps
+ * are ignored. A client that still used the address would have caused a write by then.
  */
 export const isUnusedAfter = (
   unchangedMs: number,

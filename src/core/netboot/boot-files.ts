@@ -17,8 +17,8 @@ export const keepUnusedMs = (nonceLifetimeSeconds + 60) * 1000
 
 /**
  * The files that this node should store: all files of the images, and then the binaries that are most common among the
- * other boot nodes. Each file occurs once. The list does not contain the binary that this node runs, which has the
- * digest `runningBinary`.
+ * other boot nodes. Each file occurs once. The list omits this node's own binary, whose digest is
+ * `runningBinary`.
  */
 export function wantedFiles(
   images: readonly ImageManifest[],

@@ -12,12 +12,12 @@ interface LinkWithAddress {
 export interface BootOrigin {
   /** The boot node that gave this machine its boot files; undefined if the machine started from its disk. */
   readonly server: Ipv4 | undefined
-  /** The MAC address of the network card that booted, in lower case with colons. */
+  /** The MAC address of the network card from which the machine booted, in lower case with colons. */
   readonly mac: string | undefined
 }
 
 /**
- * Returns the link whose subnet contains the boot node. If there is none, returns the network card that booted. The
+ * Returns the link whose subnet contains the boot node. Otherwise returns the card from which the machine booted. The
  * subnet is tried first because the right link may be a VLAN or a bond on top of that card. If neither is found, there
  * is no boot link: this machine must not serve DHCP on an arbitrary network.
  */

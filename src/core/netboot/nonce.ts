@@ -1,8 +1,8 @@
 /**
  * The one-time proof that a boot node gave a machine its boot script: an HMAC over the machine's identifiers,
- * under a key that only voters have. It is the only secret in the unencrypted boot path, so it is valid for
- * ten minutes and only for one MAC, UUID and address. Creating a nonce writes nothing to the store. Redeeming
- * it records the machine's key, and no other key can redeem it later.
+ * under a key that only voters have. The nonce is the only secret in the unencrypted boot path, so it is valid for ten
+ * minutes and only for one MAC, UUID and address. Creating a nonce writes nothing to the store. Redeeming it records
+ * the machine's key, and no other key can redeem it later.
  *
  * Text: `N1.<mac>.<uuid or 0>.<address>.<expiry, epoch seconds>.<hmac>`. All fields are in hex
  * except the expiry. The text contains only letters, digits and dots, so that it fits a kernel's
@@ -76,9 +76,9 @@ export function makeNonce(
 
 /**
  * Checks whether a boot node of this cluster created the nonce. It does not check whether the nonce
- * may still be redeemed: a machine that redeemed its nonce in time keeps sending it, even after it has expired, while
- * the machine waits for admission (`core/trust/redemption`). `keys` are all keys that are still valid. The caller
- * compares the claims with what it knows about the peer.
+ * may still be redeemed: a machine that redeemed its nonce in time keeps sending it, even past the expiry, while
+ * waiting for admission (`core/trust/redemption`). `keys` are all keys that are still valid. The caller compares the
+ * claims with what it knows about the peer.
  */
 export function verifyNonce(
   crypto: NonceCrypto,

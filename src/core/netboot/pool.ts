@@ -43,17 +43,17 @@ export interface UnadmittedClients {
 }
 
 /**
- * The limits for unadmitted clients are fractions of the pool size, but of at most this many addresses. The cap is
- * needed because each assigned address takes memory in the store of every member, and anybody on the link can send
- * requests with made-up MAC addresses.
+ * The limits for unadmitted clients are fractions of the pool size. For these limits, the pool size is capped at this
+ * number. The cap is needed because each assigned address takes memory in the store of every member, and anybody on the
+ * link can send requests with made-up MAC addresses.
  */
 const countedPoolSizeMax = 4096
 
 /**
- * Whether another client without admission may get an address of the pool. Clients that do not boot from the
- * network use at most half of the pool, so that they leave addresses for new machines. DHCP packets are not
- * authenticated, so a flood of invented MAC addresses must leave addresses for admitted machines too: clients
- * without admission use at most seven eighths of the pool.
+ * Whether one more unadmitted client may get an address from the pool. Clients that do not boot from the network use at
+ * most half of the pool, so that they leave addresses for new machines. DHCP packets are not authenticated, so anybody
+ * can send a flood of invented MAC addresses. To leave addresses for admitted machines, all unadmitted clients together
+ * use at most seven eighths of the pool.
  */
 export function mayAddUnadmitted(
   pool: Pool,

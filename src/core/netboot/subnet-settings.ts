@@ -22,7 +22,7 @@ export interface SubnetSettings extends NetworkSettings {
   readonly relays: readonly Ipv4[]
   /**
    * `auto`: `proxy` while another DHCP server answers on the link, otherwise `full`. Only nodes on the link can
-   * detect another server, so a subnet with a relay never has this mode.
+   * detect another server, so a subnet with a relay never uses `auto`.
    */
   readonly dhcp: DhcpSetting
 }
@@ -38,7 +38,9 @@ export interface NodeNetwork {
 }
 
 export const defaultLeaseSeconds = 3600
-/** A shorter lease would add renewal traffic (clients renew after half of it), and would free few addresses. */
+/**
+ * A shorter lease would add renewal traffic (clients renew halfway through the lease), and would free few addresses.
+ */
 const leaseSecondsMin = 60
 const leaseSecondsMax = 30 * 86_400
 const serversMax = 8

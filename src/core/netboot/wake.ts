@@ -1,4 +1,4 @@
-/** The packet of Wake-on-LAN. */
+/** The Wake-on-LAN packet. */
 import { concat, fromHex } from '../../base/encoding/bytes.ts'
 import type { Mac } from './hardware.ts'
 

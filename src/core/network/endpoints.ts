@@ -30,10 +30,10 @@ export interface PlacedOverlayUnit {
 export type PortOwners = ReadonlyMap<string, string | undefined>
 
 /**
- * Assigns ports from the files of all units, whether they run or not. So a port never moves to another service because
- * its owner is down. A service port (`settings.ports`) takes precedence over a forwarded port (`ForwardPorts=true`). If
+ * Assigns ports from the files of all units, whether they run or not. So a service keeps its port even while the
+ * service is down. A service port (`settings.ports`) takes precedence over a forwarded port (`ForwardPorts=true`). If
  * several services have the same service port, the first in alphabetical order wins. If several services forward the
- * same port, the port answers only on the machines that run them.
+ * same port, the port answers only on the machines that run those services.
  */
 export function portOwners(
   units: readonly Pick<PlacedOverlayUnit, 'service' | 'settings' | 'forwardedPorts'>[],

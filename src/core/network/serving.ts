@@ -4,7 +4,7 @@
  * | check                 | a container that runs                                       | good health         |
  * |-----------------------|-------------------------------------------------------------|---------------------|
  * | `healthAllowsTraffic` | not checked                                                 | required            |
- * | `hasHealthyContainer` | required; assumed while the engine is silent, or in a pull  | required            |
+ * | `hasHealthyContainer` | required; assumed if the engine is silent or during a pull  | required            |
  * | `hasActiveContainer`  | `active`, even `active (exited)`, or waiting for its update | only in the overlay |
  */
 import type { UnitStateRecord } from '../records/schemas/unit.ts'
@@ -16,7 +16,10 @@ export const healthAllowsTraffic = ({
 }: Pick<UnitStateRecord, 'health' | 'isNotReady'>): boolean =>
   health === 'healthy' && isNotReady !== true
 
-/** Whether a container of the unit runs, and has passed its health check or has none. It may be of an earlier file. */
+/**
+ * Whether a container of the unit runs, and has passed its health check or has none. The container may have been
+ * created from an earlier unit file.
+ */
 export function hasHealthyContainer(state: UnitStateRecord): boolean {
   const { addresses, oldContainerServes, active, sub, containerId } = state
   if (addresses !== undefined) return addresses.some(({ isReady }) => isReady)

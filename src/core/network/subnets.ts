@@ -10,8 +10,8 @@
  *
  * A container that sets its host name gets a private bridge, because Docker answers queries for that name on the whole
  * bridge. On the shared bridge, `hostname: db` in one project would hide the service `db` of every other project.
- * A container with `OverlayInternal=true` also gets a private bridge, because the firewall recognizes it by the name
- * of its bridge.
+ * A container with `OverlayInternal=true` also gets a private bridge, because the firewall recognizes internal
+ * containers by their bridge name.
  */
 import { assert } from '../../base/assert.ts'
 import type { NetworkSpec } from '../../base/units/container-spec.ts'
@@ -171,7 +171,7 @@ function bridgeAt(address: string, size: number, isInternal: boolean): NetworkSp
       'com.docker.network.driver.mtu': String(overlayMtu),
       // Otherwise Docker would also masquerade packets to other machines of the overlay.
       'com.docker.network.bridge.enable_ip_masquerade': 'false',
-      // Without this, Docker 28 drops packets that other machines send to a container. Earlier engines ignore it.
+      // Without this option, Docker 28 drops packets from other machines to a container. Earlier engines ignore it.
       'com.docker.network.bridge.trusted_host_interfaces': vxlanDevice,
     },
     Labels: {},

@@ -85,7 +85,7 @@ function portRoutes({ ownSubnet, endpoints, listeningPorts }: TablesInput): read
   return [...Map.groupBy(uses, ({ port }) => portKey(port))]
     .toSorted(byText(([key]) => key))
     .flatMap(([, all]) => {
-      // If a container on this machine has the port as a forwarded port, Docker publishes it, and no route is needed.
+      // Docker itself publishes the forwarded ports of this machine's containers, so those ports need no route.
       if (
         all.some(
           ({ endpoint: { networks, machine } }) =>

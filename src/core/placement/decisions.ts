@@ -72,8 +72,8 @@ export interface Plan {
   /** The units that should be placed, but that no machine accepts now. */
   readonly unplaced: ReadonlyMap<UnitName, ObstacleCounts>
   /**
-   * Whether a unit in `unplaced` waits until it can preempt other units. Those units cannot be evicted now, because
-   * too few instances of their templates run (`MinAvailable=`).
+   * Whether a unit in `unplaced` is waiting to preempt other units. Those units cannot be evicted yet, because too few
+   * instances of their templates run (`MinAvailable=`).
    */
   readonly waitsForCapacity: boolean
   /** False if the plan ended because of `Snapshot.decisionsMax`. Other units may then need a decision too. */

@@ -1,8 +1,8 @@
 /**
- * A placement is *displaced* when a rolling update gives its unit a new file whose rules its machine does not meet. The
- * old container keeps running there, and keeps the reservation of the old file. For all other rules the unit has left
- * the machine. At its turn in the update, the unit is placed like a new one. The displaced placement is removed last.
- * See docs/decisions/updates-move-replicas-in-turn.md.
+ * A placement is *displaced* when a rolling update gives the unit a new file, and the machine does not meet the new
+ * rules. The old container keeps running there, and keeps the reservation of the old file. All rules other than
+ * capacity treat the unit as gone from the machine. When the update reaches the unit, the unit is placed like a new
+ * one. The displaced placement is removed last. See docs/decisions/updates-move-replicas-in-turn.md.
  */
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import type { Displacement, SchedulerPlacement, SchedulerUnit } from './types.ts'

@@ -32,7 +32,7 @@ export interface MachineReason {
   readonly obstacle: Obstacle | undefined
   /** The reason, in one line. */
   readonly text: string
-  /** The action by which an operator can let the machine run the unit. */
+  /** What an operator can do so that the machine may run the unit. */
   readonly remedy?: string
   /** The machine refuses the unit only for a while. */
   readonly isTemporary?: true
@@ -183,8 +183,8 @@ function explainedObstacle(
 }
 
 /**
- * Returns a function that says whether an obstacle clears without operator action. A unit with `MachineOf=`
- * also waits for a peer that will be placed soon.
+ * Returns a function that says whether an obstacle clears without operator action. A `MachineOf=` obstacle also counts
+ * as temporary if the peer will be placed soon.
  */
 function temporaryObstacles(cluster: SchedulerState): (obstacle: Obstacle) => boolean {
   /**

@@ -22,7 +22,7 @@ export interface QueuedUnit {
   readonly template: Template | undefined
 }
 
-/** A unit that needs a machine. The entry repeats what the order depends on, so that sorting does not read the unit. */
+/** A unit that needs a machine. The entry copies the sort keys, so that sorting does not read the unit. */
 export interface QueueEntry<T> {
   readonly item: T
   /** Entries of a lower rank come first. Among entries of equal rank, the name decides. */
@@ -105,8 +105,9 @@ export class WaitingUnits<T extends QueuedUnit> {
 }
 
 /**
- * Sorts the waiting entries like `byQueueOrder`, but faster, because it sorts the templates first. No other name sorts between
- * two instances of a template: only its instances have names that begin with `TEMPLATE@`.
+ * Sorts the waiting entries like `byQueueOrder`, but faster, because it sorts the templates first. The order is the
+ * same, because no other name sorts between two instances of a template: only the instances have names that begin with
+ * `TEMPLATE@`.
  */
 function* sortWaiting<T>(entries: readonly QueueEntry<T>[]): Generator<undefined, QueueEntry<T>[]> {
   /** Keyed by rank, then by template. */
@@ -135,8 +136,8 @@ function* sortWaiting<T>(entries: readonly QueueEntry<T>[]): Generator<undefined
 }
 
 /**
- * The waiting units in their order. A unit that is added later is inserted at its position, unless the queue
- * has already passed it.
+ * The waiting units in their order. A unit that is added later is inserted at its position, unless the queue has
+ * already passed that position.
  */
 export class PlacementQueue<T> {
   readonly #entries: readonly QueueEntry<T>[]

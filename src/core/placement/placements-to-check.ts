@@ -15,9 +15,8 @@ export interface PlacedUnit {
 }
 
 /**
- * The first `count` placements that a plan can remove because their unit is unknown, not wanted or stopped for
- * good, or their machine is unknown. Sorted by machine, so that a plan that removes some of them changes few
- * machines.
+ * The first `count` placements that a plan can remove: either the unit is unknown, not wanted or stopped for good, or
+ * the machine is unknown. They are sorted by machine, so that removing only some of them changes few machines.
  */
 export const unwantedPlacements = (
   cluster: SchedulerState,
@@ -77,16 +76,15 @@ export function* placementsUnderOlderFile(
 }
 
 /**
- * A displaced placement keeps an old container running during a rolling update (`displaced.ts`). Returns those that are
- * no longer needed: the container has ended, or its replacement has taken over.
+ * A displaced placement keeps an old container running during a rolling update (`displaced.ts`). Returns the displaced
+ * placements that are no longer needed: the container has ended, or its replacement has taken over.
  */
 export function finishedDisplacements(
   cluster: SchedulerState,
 ): Generator<undefined, SchedulerPlacement[]> {
   const finished = [...cluster.displacedPlacements].filter(({ unit: name, displaced }) => {
     const unit = cluster.unit(name)
-    // The replacement may have failed, or its machine may have been lost, since it took over. The old container is then
-    // kept.
+    // After taking over, the replacement may have failed or lost its machine. The old container is then kept.
     const hasReplacement = unit !== undefined && !cluster.needsMachine(unit)
     return displaced === 'stopped' || (displaced === 'replaced' && hasReplacement)
   })

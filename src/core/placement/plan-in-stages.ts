@@ -1,6 +1,6 @@
 /**
- * Previews where units end up when some of them need the capacity that others free by moving. A single plan never uses
- * capacity that it frees, so the leader carries out such a change with several plans.
+ * Previews where units end up when some of them need capacity that becomes free only after other units move. A single
+ * plan never uses capacity that it frees, so the leader carries out such a change with several plans.
  */
 import type { UnitName } from '../../base/ids.ts'
 import { isRemoval, type Plan } from './decisions.ts'
@@ -11,7 +11,7 @@ import { afterPlanYielding } from './verify.ts'
 /** Each stage plans the whole cluster. Units at the end of a longer chain of moves are shown as waiting. */
 const stagesMax = 8
 
-/** Given the units without a machine, returns whether a unit's move must wait for one of them. */
+/** Takes the unplaced units. Returns a function that says whether a unit's move must wait for one of them. */
 export type FindBlockedMoves = (unplaced: Iterable<UnitName>) => (unit: UnitName) => boolean
 
 /**

@@ -125,7 +125,7 @@ class PlanBuilder {
   #movesLeft: number
   readonly #decisionsMax: number
   #waitsForCapacity = false
-  /** Whether the next plan must remove more placements that are not wanted. */
+  /** Whether unwanted placements remain for the next plan to remove. */
   #hasUnwantedLeft = false
 
   constructor(
@@ -184,7 +184,7 @@ class PlanBuilder {
     })
   }
 
-  /** Takes the units of a group off all machines but `home`, except machines that they are leaving anyway. */
+  /** Takes the units of a group off every machine other than `home`. Skips machines that they are leaving anyway. */
   #consolidateGroup(group: string, home: MachineId): void {
     const { groups } = this.#cluster
     const obstacle = { kind: 'groupElsewhere', group, home } as const
@@ -196,8 +196,8 @@ class PlanBuilder {
   }
 
   /**
-   * Keeps one placement of a unit that has several. Until the unit is running on that machine, it also keeps
-   * the placement that is being replaced, and any placements on lost machines.
+   * Keeps one placement of a unit that has several. Until the unit runs on the chosen machine, the placement that is
+   * being replaced also stays, and so do any placements on lost machines.
    */
   #removeDuplicates(unit: SchedulerUnit): void {
     this.#displaceWhereRefused(unit)
@@ -225,7 +225,7 @@ class PlanBuilder {
 
   /**
    * Evicts the unit from the machines that its new file does not allow. This runs before duplicates are removed, so
-   * that after a rollback in the middle of a move, the placement that is kept is a valid one.
+   * that a valid placement is kept even after a rollback in the middle of a move.
    */
   #displaceWhereRefused(unit: SchedulerUnit): void {
     for (const id of [...this.#cluster.machinesOf(unit.name)].toSorted()) {
@@ -292,8 +292,7 @@ class PlanBuilder {
     }
     this.#cluster.machinesToCheck.clear()
     const placedUnits = yield* placedUnitsLowestFirst(brokenMachines)
-    // Units whose obstacle is not caused by another unit are removed first, which may clear the obstacles of the
-    // remaining units.
+    // Obstacles that neighbouring units cause are handled last, because the earlier removals may clear them.
     for (const isCausedByOthers of [false, true]) {
       yield* forEachYielding(placedUnits, ({ unit, state }) => {
         const obstacle = state.units.has(unit.name) ? this.#findObstacle(unit, state) : undefined
@@ -408,10 +407,10 @@ class PlanBuilder {
   }
 
   /**
-   * Whether a unit whose group has no home must wait for another member with `Fencing=stop`. Such members stop before
-   * the group moves, and only when all of them are allowed to stop. A single plan then places the whole group.
-   * Exception: a unit that has already left its machine does not wait for members that are still there, because
-   * `MinAvailable=` might keep them there until this unit runs again.
+   * Whether a unit whose group has no home must wait for another member with `Fencing=stop`. Fenced members stop before
+   * the group moves, and none stops until all of them may stop. A single plan then places the whole group. Exception: a
+   * unit that has already left its machine does not wait for members that are still there, because `MinAvailable=`
+   * might keep those members there until this unit runs again.
    */
   #waitsForFencedMember(unit: SchedulerUnit, group: string): boolean {
     const { groups, oldCopies } = this.#cluster

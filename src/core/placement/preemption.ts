@@ -1,6 +1,6 @@
 /**
- * Preemption: finds the units that a unit with a high `Priority=` may remove from a machine that lacks
- * capacity for it. Preemption only frees capacity. It never overrides a placement rule, and it requires a difference in
+ * Preemption: when a machine lacks capacity for a unit with a high `Priority=`, finds the units that may be removed to
+ * make room. Preemption only frees capacity. It never overrides a placement rule, and it requires a difference in
  * priority of at least `preemptionGap`.
  */
 import type { UnitName } from '../../base/ids.ts'
@@ -27,10 +27,10 @@ export interface Preemption {
 }
 
 /**
- * Finds the preemption among `candidates` that removes the lowest priorities, and then the fewest units.
- * Returns undefined if no preemption would help. Returns `waits` if capacity will become free without a preemption, or
- * if units that cannot leave now may leave later. Global units are never preempted, because no other machine could run
- * them. The units of a group are never preempted either, because they cannot move one by one.
+ * Finds the preemption among `candidates` whose victims have the lowest priority. On a tie, fewer victims win. Returns
+ * undefined if no preemption would help. Returns `waits` if capacity will become free without a preemption, or if units
+ * that cannot leave now may leave later. Global units are never preempted, because no other machine could run them. The
+ * units of a group are never preempted either, because they cannot move one by one.
  */
 export function* preemptionFor(
   unit: SchedulerUnit,
@@ -90,7 +90,7 @@ function victimsOn(
     leaving.push(other)
   }
   if (!fits(leaving)) return removable.length < lowerPriority.length ? 'waits' : undefined
-  // Spare each victim if the remaining victims free enough capacity.
+  // Spare a victim if the other victims free enough capacity without it.
   for (const other of leaving.toReversed()) {
     const withoutOther = leaving.filter((unitToLeave) => unitToLeave !== other)
     if (fits(withoutOther)) leaving.splice(leaving.indexOf(other), 1)

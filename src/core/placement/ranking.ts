@@ -17,8 +17,8 @@ import {
 
 /**
  * Whether the first machine that fits can be taken: neither the unit's rules nor its failures affect the ranking. If
- * machine conditions do not affect it either, machines are ranked only by their number of units. `LoadOrder` has the
- * machines in that order, so the first machine that may run the unit is the best.
+ * machine conditions do not affect the ranking either, machines are ranked only by their number of units. `LoadOrder`
+ * has the machines in that order, so the first machine that may run the unit is the best.
  */
 export const acceptsFirstFit = ({ rules, crashes }: SchedulerUnit): boolean =>
   rules.spread.length === 0 &&

@@ -23,8 +23,8 @@ export class Retention {
   }
 
   /**
-   * The placement to keep when the unit has to leave all its machines. Machines where the unit may wait for
-   * its replacement come first, and among those the machines where it runs.
+   * The placement to keep when the unit has to leave all its machines. Prefers a machine where the unit may wait for
+   * its replacement. Among those machines, prefers one where the unit is running.
    */
   bestLeavingPlacement(
     unit: SchedulerUnit,
@@ -35,7 +35,10 @@ export class Retention {
     return this.bestRunningPlacement(unit, waiting) ?? waiting[0] ?? ready[0] ?? machineIds[0]
   }
 
-  /** Prefers a machine that also runs the unit's group or peers. They stay there, and the unit must stay with them. */
+  /**
+   * Prefers a machine that also runs the unit's group or peers. Those units stay there, and this unit must stay with
+   * them.
+   */
   bestRunningPlacement(
     unit: SchedulerUnit,
     machineIds: readonly MachineId[],
@@ -53,8 +56,8 @@ export class Retention {
   /**
    * The machine that the unit leaves once it runs on `destination`. Undefined if the unit runs on `destination`
    * already, or no longer runs on the machine that it leaves. The units of a group leave their old machine only when
-   * all of them run on `destination`. A unit with `MachineOf=` also waits for its peers, because it could not return if
-   * their replacements failed.
+   * all of them run on `destination`. A unit with `MachineOf=` also waits for its peers, because the unit could not
+   * return to its old machine if the peers' replacements failed.
    */
   placementToReplace(
     unit: SchedulerUnit,
@@ -129,7 +132,7 @@ export class Retention {
 
   /**
    * Whether the unit has to leave a ready machine, because the machine is being drained or the unit is being
-   * moved: `replacing` once its replacement is running, `now` immediately.
+   * moved. With `replacing`, the unit leaves once its replacement is running. With `now`, it leaves immediately.
    */
   leaveMode(unit: SchedulerUnit, id: MachineId): 'none' | 'replacing' | 'now' {
     const machine = this.#cluster.machines.get(id)?.machine

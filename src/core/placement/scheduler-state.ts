@@ -1,8 +1,8 @@
 /**
  * Tracks the cluster for the scheduler: where each unit is, which units need a machine, and what must be
- * checked again. It contains the records of the store and the decisions of the current plan.
+ * checked again. This state reflects both the store's records and the current plan's decisions.
  *
- * Invariants: a unit is listed on a machine exactly when the machine is listed for the unit; each set of
+ * Invariants: a machine's `units` has a unit exactly when that unit's `machineIds` has the machine; each set of
  * `unitSets` holds exactly the units that its comment describes; a placement whose unit or machine is unknown
  * is in `unresolvedPlacements`.
  */
@@ -41,14 +41,17 @@ export class SchedulerState implements SchedulerView {
   readonly drains = new Drains()
   /** Keyed by `machine/unit`: placements whose unit or machine is unknown. */
   readonly unresolvedPlacements = new Map<string, SchedulerPlacement>()
-  /** Keyed by `machine/unit`: placements with `Fencing=stop` that wait for the agent to confirm the stop. Their units count as unplaced. */
+  /**
+   * Keyed by `machine/unit`: placements with `Fencing=stop` that wait for the agent to confirm the stop. Their units
+   * count as unplaced.
+   */
   readonly stoppingPlacements = new Map<string, SchedulerPlacement>()
   readonly displacedPlacements = new DisplacedPlacements()
   /** Units that were taken off a machine while their container still exists there. */
   readonly leavingUnits = new LeavingUnits()
   /** The copies of units with `Fencing=stop` that may still run on their previous machines. */
   readonly oldCopies = new OldCopies((id) => this.machines.get(id)?.machine.status === 'ready')
-  /** The `conflictPatterns` of all units: the names that each unit cannot share a machine with. */
+  /** The `conflictPatterns` of all units: patterns for the units that they must not share a machine with. */
   readonly patterns = new PatternIndex()
   /** Machines on which a rule may be broken. */
   readonly machinesToCheck = new Set<MachineState>()
@@ -128,9 +131,9 @@ export class SchedulerState implements SchedulerView {
   }
 
   /**
-   * Whether the unit has ended permanently and no other unit needs it on its machine: its whole group has ended, and it
-   * is not in the `MachineOf=` of any unit that should be placed. An ended job instance is always finished: it must
-   * stay on the machine that holds its result.
+   * Whether the unit has ended permanently and is no longer needed. It is still needed while its group is active, or
+   * while a wanted unit names it in `MachineOf=`. An ended job instance is always finished, because it must stay on the
+   * machine that holds its result.
    */
   isFinished({ name, endedOnMachine, rules, isJobInstance }: SchedulerUnit): boolean {
     if (endedOnMachine === undefined) return false
@@ -289,7 +292,7 @@ export class SchedulerState implements SchedulerView {
     }
   }
 
-  /** Adds or updates a placement from the store. A placement that is already known changes nothing. */
+  /** Adds or updates a placement from the store. Setting the same placement again has no effect. */
   setPlacement(placement: SchedulerPlacement): void {
     const { unit: name, machine, fence, isMoving, previousNeeds, displaced } = placement
     const key = `${machine}/${name}`
@@ -332,7 +335,7 @@ export class SchedulerState implements SchedulerView {
   }
 
   /**
-   * Removes the placement, but keeps the capacity that the unit still reserves there according to the store.
+   * Removes the placement. If the store lists the unit as leaving that machine, its capacity stays reserved.
    */
   #dropPlacementKeepReservation({ unit, machine }: SchedulerPlacement): void {
     this.forget(unit, machine, { freesCapacity: true })
@@ -459,7 +462,7 @@ export class SchedulerState implements SchedulerView {
     else this.volumes.leave(unit, machine.id)
   }
 
-  /** Puts a unit into the sets that match its current state. `hint` is one of its machines, which saves a lookup. */
+  /** Puts a unit into the sets that match its current state. Passing one of its machines as `hint` saves a lookup. */
   #updateSets(unitState: UnitState, hint?: MachineState): void {
     const { unit, machineIds } = unitState
     if (unit.rules.group !== undefined) {
@@ -519,8 +522,7 @@ export class SchedulerState implements SchedulerView {
 
   /**
    * Discards the cached `Replaces=` relations if the change may create or remove a cycle among them.
-   * Such a cycle can involve units on any machine, so all machines are checked
-   * again.
+   * The cycle can involve units on any machine, so all machines are checked again.
    */
   #invalidateReplacesRelation(
     before: SchedulerUnit | undefined,
@@ -544,9 +546,8 @@ export class SchedulerState implements SchedulerView {
 }
 
 /**
- * Whether the change can alter which units may be preempted. For preemption, the priority of a unit is the
- * highest one among itself, its dependents and the units that it has replaced. The changed unit may be one of
- * them.
+ * Whether the change can alter which units may be preempted. Preemption uses the highest priority among a unit, its
+ * dependents and the units that it has replaced. So changing a dependent or a replaced unit can affect another unit.
  */
 function affectsPreemption(
   before: SchedulerUnit | undefined,
@@ -560,7 +561,7 @@ function affectsPreemption(
 }
 
 /**
- * The state of the cluster in `snapshot`, which must not change meanwhile. Units and machines are added
+ * Builds the state from `snapshot`. The snapshot must not change until the generator ends. Units and machines are added
  * before placements, so that no placement has to wait for its unit or machine.
  */
 export function* schedulerStateYielding(snapshot: Snapshot): Generator<undefined, SchedulerState> {

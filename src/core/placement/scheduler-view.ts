@@ -32,11 +32,11 @@ export interface SchedulerView {
   unit(name: UnitName): SchedulerUnit | undefined
   machinesOf(unit: string): ReadonlySet<MachineId>
   /**
-   * The number of other instances of the unit's template on ready machines that have the same value for the label
-   * `key` as `state.machine`; 0 for a unit that is not an instance.
+   * Counts the other instances of the unit's template. An instance counts if its machine is ready and has the same
+   * value for the label `key` as `state.machine`. Returns 0 for a unit that is not an instance.
    */
   countSameTemplate(unit: UnitName, key: string, state: MachineState): number
-  /** Like `countSameTemplate`, for each value of the label; values without such units are left out. */
+  /** Like `countSameTemplate`, for each value of the label; values with a count of 0 are left out. */
   instanceCounts(unit: UnitName, key: string): ReadonlyMap<string | undefined, number>
 }
 
@@ -110,7 +110,7 @@ export class Reservations {
     return [...(this.#leaving ?? [])].map(([name, needs]) => ({ name, needs }))
   }
 
-  /** The unit that occupies the port; undefined if there is none, apart from the units in `ignored`. */
+  /** The unit that occupies the port, or undefined. The units in `ignored` do not count. */
   holderOf({ port, ip }: HostPort, ignored: readonly ReservingUnit[]): UnitName | undefined {
     const holders = this.#ports.get(port)
     return holders?.find(

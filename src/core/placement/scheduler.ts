@@ -1,6 +1,6 @@
 /**
  * A scheduler that keeps its state between plans. The caller reports what has changed, and the cost of a plan
- * grows with the changes. The plans are the same as those of `plan` for the same cluster.
+ * grows with the changes. For the same cluster, it makes the same plans as the stateless `plan` function.
  */
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import { runWithoutYielding } from '../../base/concurrency/parts.ts'
@@ -54,8 +54,8 @@ export class Scheduler {
   }
 
   /**
-   * Assumes that the whole plan is carried out. Before the next plan the caller must report the state of all
-   * placements that this plan decides on, and which of those units are leaving. The next plan mutates the `unplaced`
+   * Assumes that the whole plan is carried out. Before the next plan, the caller must report the actual state of every
+   * placement that this plan changes, including whether its unit is leaving. The next plan mutates the `unplaced`
    * map of the returned plan.
    */
   plan(input: PlanInput): Plan {

@@ -1,7 +1,7 @@
 /**
- * Finds the best machine for a unit without checking every machine. Machines that are equal in the unit's
- * first criterion form a group. (These groups of machines are unrelated to `Group=`.) They are searched from best to
- * worst, until a machine accepts the unit. The result is the same as with the order of `rankingFor`.
+ * Finds the best machine for a unit without checking every machine. Machines that tie on the unit's first ranking
+ * criterion form a group (unrelated to `Group=`). The groups are searched from best to worst, until a machine accepts
+ * the unit. The result is the same as if all machines were tried in the order of `rankingFor`.
  */
 import { matchesMachineId, isMachineId, type MachineId } from '../../base/ids.ts'
 import type { Capacity } from '../../base/units/resources.ts'
@@ -46,7 +46,7 @@ export function bestMachineFor(
 
 /**
  * For a unit with `MachineID=`, `MachineOf=` or `Group=`: the ready machines that this key allows. All other
- * machines refuse the unit, for that reason or because of their metadata. Undefined if any machine may be suitable.
+ * machines refuse the unit, because of that key or their metadata. Undefined if all machines must be searched.
  */
 export function requestedMachines(
   unit: SchedulerUnit,
@@ -85,8 +85,8 @@ function homesOfGroup(
 }
 
 /**
- * The machine to which a group moves because a waiting member's volume is there rather than at the group's home.
- * Undefined if no such machine may run the whole group.
+ * A group must move if one of its waiting units has a volume on another machine. Returns that machine, or undefined
+ * if no machine with the volume may run the whole group.
  */
 export function newHomeAtVolume(group: string, cluster: SchedulerState): MachineId | undefined {
   const homes = cluster.groups.homesOf(group)
@@ -209,8 +209,8 @@ function* byInstanceCount(
 }
 
 /**
- * The machine with the highest reserved share, then with the most units. Machines without enough capacity are
- * skipped before `accept` is called.
+ * The machine with the highest share of its capacity reserved. In a tie, the machine with the most units wins.
+ * Machines without enough capacity are skipped before `accept` is called.
  */
 function fullestMachine(
   unit: SchedulerUnit,

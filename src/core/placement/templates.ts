@@ -23,7 +23,7 @@ export interface Instance {
 }
 
 /**
- * The instances of one template, and their counts by label. Counting for a label starts when it is first requested.
+ * The instances of one template, and their counts by label. The counts for a label are computed on first use.
  *
  * Invariants: only ready machines are counted; a count is never zero.
  */

@@ -47,7 +47,7 @@ export function asWoken(machine: SchedulerMachine): SchedulerMachine {
 
 /** The part of a crash record that affects placement. */
 export interface Crashes {
-  /** Whether the unit must wait: `pause` for a while, `startLimitHit` until an operator starts it. */
+  /** With `pause`, the unit waits for a while. With `startLimitHit`, it waits until an operator starts it. */
   readonly hold: 'none' | 'pause' | 'startLimitHit'
   /** Keyed by machine: the number of recent placements that failed there. */
   readonly failedOn: ReadonlyMap<MachineId, number>
@@ -110,7 +110,7 @@ export interface SchedulerPlacement {
    * checked as for a new unit. Undefined if the file is the same.
    */
   readonly previousNeeds?: Needs
-  /** The new file is part of a rolling update. Only together with `previousNeeds`. */
+  /** The new file is part of a rolling update. Set only if `previousNeeds` is set. */
   readonly isRollingUpdate?: true
   readonly displaced?: Displacement
   /** Only for a unit that must never run twice; see `constraints/fencing.ts`. */

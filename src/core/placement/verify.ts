@@ -34,7 +34,7 @@ export interface Violation {
   readonly detail: string
 }
 
-/** The rules that `decisions`, or the cluster after them, would break. */
+/** Checks each decision, and then the resulting placements. Returns the broken rules. */
 export const violationsOf = (snapshot: Snapshot, decisions: readonly Decision[]): Violation[] =>
   runWithoutYielding(
     violationsYielding(snapshot, decisions, ReplacesRelation.fromUnits(snapshot.units)),
@@ -48,7 +48,7 @@ export function checkPlacements(snapshot: Snapshot): Violation[] {
   )
 }
 
-/** The rules that any prefix of `decisions` would break. Also checks that each decision itself is allowed. */
+/** Replays `decisions` in order, and returns the rules that are broken at any step. */
 export function checkPlan(snapshot: Snapshot, decisions: readonly Decision[]): Violation[] {
   const cluster = runWithoutYielding(clusterIn(snapshot))
   const replacesRelation = ReplacesRelation.fromUnits(snapshot.units)
@@ -342,8 +342,8 @@ function put<T extends ReservingUnit>(
 }
 
 /**
- * Where volumes are: on the machines given in volume records, and on ready machines with units that use
- * them.
+ * Tracks where volumes are. A volume is on the machine that its record names, and on every ready machine where a unit
+ * uses it.
  */
 class VolumeLocations {
   readonly #existing = new Map<string, Set<MachineId>>()
@@ -385,8 +385,8 @@ class GroupLocations {
    */
   readonly #staysOn = new Map<UnitName, Set<MachineId>>()
   /**
-   * The volumes that have a record in the snapshot. Only these are checked for a group, because for other volumes a
-   * partial snapshot might lack some of the machines that have them.
+   * The volumes that have a record in the snapshot. Only these are checked for a group. For a volume without a record,
+   * a partial snapshot might omit some of the machines that have the volume.
    */
   readonly recordedVolumes = new Set<string>()
 

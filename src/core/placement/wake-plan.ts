@@ -22,13 +22,13 @@ export const wakesMax = 32
 /** The maximum number of machines that one plan tries. Each try examines all waiting units. */
 const triesMax = 4 * wakesMax
 /**
- * The maximum number of kinds of waiting units that are compared with the machines. Units of one kind have equal rules
- * and needs.
+ * Waiting units with equal rules and needs are of one *kind*. At most this many kinds are checked against the
+ * machines.
  */
 const kindsMax = 1024
 
 /**
- * Instances of a rate-limited job that do not exist yet. The job creates them only after its waiting instances are
+ * Instances that a rate-limited job has not created yet. The job creates them only after its waiting instances are
  * placed.
  */
 export interface HeldBackUnits {
@@ -54,7 +54,7 @@ export interface WakePlan {
   readonly reserved: ReadonlySet<MachineId>
 }
 
-/** Global units wake no machine. Yields where the caller can do other work; `snapshot` must not change meanwhile. */
+/** No machine is woken for a global unit. `snapshot` must not change until the generator ends. */
 export function* wakePlanYielding(
   snapshot: Snapshot,
   { starting, unreachable, heldBack }: WakeInput,
@@ -140,8 +140,8 @@ function reservationsOfDisplaced({ placements, leaving = [] }: Snapshot): Schedu
 }
 
 /**
- * Machines that can run more of the waiting units come first, because a machine that one unit requires can often take
- * the other units too. In a tie, larger machines come first, so that fewer are woken.
+ * Machines that can run more of the waiting units come first. If one unit requires a particular machine, that machine
+ * can often take the other units too. In a tie, larger machines come first, so that fewer are woken.
  */
 function* mostUsefulFirst(
   offMachines: readonly MachineState[],

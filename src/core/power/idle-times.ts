@@ -24,8 +24,8 @@ export class IdleTimes {
   }
 
   /**
-   * Returns the machines in `running` that have been unused for `idleMs`, the longest idle first. The idle time of a
-   * machine that was not running at the last call starts now, so a woken machine stays on for at least `idleMs`.
+   * Returns the machines in `running` that have been unused for `idleMs`, the longest idle first. If a machine was
+   * not running at the last call, its idle time starts now. So a woken machine stays on for at least `idleMs`.
    */
   idleMachines(running: readonly string[], idleMs: number, nowMs: number): string[] {
     const ids = new Set(running)

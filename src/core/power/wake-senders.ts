@@ -30,7 +30,7 @@ export class WakeSenders<T extends NodeAddresses> {
 
   /**
    * Returns at most `sendersMax` nodes, the nearest first. A node is nearer if one of its addresses shares a longer
-   * prefix with an address in `targets`. An address on the same link shares more bits than any address on another link.
+   * prefix with an address in `targets`. So nodes on the target's link come before nodes on other links.
    */
   nearestTo(targets: readonly string[]): readonly T[] {
     const targetAddresses = parseAll(targets)

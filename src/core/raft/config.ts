@@ -1,8 +1,8 @@
 /**
  * Cluster configurations, and the changes of membership that lead from one to the next. These are
- * pure functions: they know neither replication progress nor time.
+ * pure functions: they depend on neither replication progress nor time.
  *
- * Source: Ongaro's thesis, 4; tested against etcd-io/raft's confchange scripts.
+ * Source: Ongaro's thesis, chapter 4; tested against etcd-io/raft's confchange scripts.
  */
 import { memoize } from '../../base/collections/memoize.ts'
 import { assert, assertNever } from '../../base/assert.ts'

@@ -16,8 +16,8 @@ import type { ProgressState, ProgressStatus, RaftConfig, Session } from './types
 export class Progress {
   readonly id: MemberId
   /**
-   * Tells responses apart from those sent before the member was removed and added again (see `Session`). Invariant: no
-   * two `Progress` objects of one leader's term have the same session.
+   * Lets the leader recognise stale responses, sent before the member was removed and added again (see `Session`).
+   * Invariant: within one leader term, no two `Progress` objects have the same session.
    */
   readonly session: Session
   readonly inflights: Inflights
@@ -42,9 +42,9 @@ export class Progress {
    * The last index of the snapshot that is being sent. Invariant: 0 unless the state is `snapshot`.
    */
   #pendingSnapshot = 0 as Index
-  /** Whether appends wait until the member responds to an append or a heartbeat. */
+  /** While true, the leader sends no appends. A response to an append or a heartbeat ends the pause. */
   #paused = false
-  /** The highest commit index sent in an append that is not known to be lost. */
+  /** The highest commit index sent to the member. Appends that are known to be lost do not count. */
   #sentCommit = 0 as Index
 
   constructor(
@@ -111,8 +111,8 @@ export class Progress {
     assert(this.#state === 'snapshot', 'a snapshot was being sent')
     if (!ok) this.#pendingSnapshot = 0 as Index
     this.becomeProbe()
-    // After a successful transfer, the member's response will report where its log ends. Until that response or the
-    // response to a heartbeat arrives, the leader could only guess what to send. After a failure the
+    // After a successful transfer, the member's response will report where its log ends. The leader waits for that
+    // response or a heartbeat response, because until then it could only guess what to send. After a failure the
     // leader waits too, because the connection may be broken.
     this.#paused = true
   }
@@ -128,7 +128,7 @@ export class Progress {
           this.#next = (this.#next + entries) as Index
           this.inflights.add((this.#next - 1) as Index, bytes)
         }
-        // An empty append beyond the inflight bound is a probe. After one probe the leader waits
+        // When `inflights` is full, an empty append serves as a probe. After one probe the leader waits
         // for a response.
         this.#paused = this.inflights.full
         break
@@ -167,8 +167,8 @@ export class Progress {
   }
 
   /**
-   * Handles the rejection of an append whose `prevIndex` was `rejected`. The last common entry of
-   * the logs is at `hint` or before it. Returns false for a stale rejection of an older append.
+   * Handles the rejection of an append whose `prevIndex` was `rejected`. The last entry that both
+   * logs share is at or before `hint`. Returns false for a stale rejection of an older append.
    */
   maybeDecrease(rejected: Index, hint: Index): boolean {
     if (this.#state === 'replicate') {

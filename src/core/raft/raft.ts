@@ -60,8 +60,8 @@ export class Raft {
       () => `${state.id} switched to configuration ${describeConfig(state.config)}`,
     )
     becomeFollower(state, state.term, noMember)
-    // The snapshot may have raised the commit index above the one on disk. Pass the raised hard state as already
-    // written, so that this alone causes no write.
+    // The snapshot may have raised the commit index above the one on disk. Treat the resulting hard state as already
+    // written, so that the higher commit index alone causes no write.
     this.#effects = new EffectQueue(state, state.hardState)
     state.trace('info', () => describeStart(state))
   }
@@ -180,7 +180,7 @@ export class Raft {
   }
 
   /**
-   * The entries from `from` to the end of the log, as far as they are in memory (see
+   * The entries from `from` to the end of the log. Entries that are no longer in memory are left out (see
    * `RaftStatus.firstIndex`).
    */
   entriesFrom(from: Index): readonly Entry[] {
@@ -214,7 +214,7 @@ export class Raft {
 
 function handleApplied(state: RaftState, upto: Index): void {
   const { log } = state
-  // A newer snapshot arrived before this report. It contains everything that was applied, so the report is ignored.
+  // Ignore the driver's report if a newer snapshot arrived first. That snapshot covers the applied entries.
   if (log.restoring || upto <= log.applied) return
   applyChanges(state, log.applyingEntries(upto))
   log.appliedTo(upto)
@@ -225,7 +225,7 @@ function forgetLeader(state: RaftState): void {
   const { id, term, leader } = state
   if (state.role !== 'follower' || leader === noMember) return
   if (state.options.readOnly === 'leaseBased') {
-    // Lease-based reads are safe only while this member ignores candidates, which it does only while it knows a leader.
+    // Lease-based reads rely on this member ignoring candidates. Without a known leader, it would vote for them.
     state.trace('error', () => 'ignoring MsgForgetLeader due to ReadOnlyLeaseBased')
     return
   }

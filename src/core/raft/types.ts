@@ -19,9 +19,9 @@ export type ReadId = Branded<number, 'ReadId'>
 /** Identifies one `append` effect. Tokens grow by one; durability is reported in their order. */
 export type AppendToken = Branded<number, 'AppendToken'>
 /**
- * Identifies one period in which a leader replicates to one member, from the moment it began to track that
- * member until it stopped. Replication messages and their responses contain the session. The leader therefore
- * ignores responses from before a member was removed and added again.
+ * Identifies one period in which a leader replicates to one member. The period lasts as long as the leader tracks
+ * that member. Replication messages and their responses contain the session. So the leader can
+ * ignore responses from before a member was removed and added again.
  */
 export type Session = Branded<number, 'Session'>
 
@@ -41,7 +41,7 @@ export interface ConfState {
   readonly learners: readonly MemberId[]
   /** Voters of `outgoing` that become learners when the joint configuration is left. */
   readonly learnersNext: readonly MemberId[]
-  /** Whether the leader leaves the joint configuration by itself once it is applied. */
+  /** Whether the leader leaves the joint configuration automatically, as soon as it has applied that configuration. */
   readonly autoLeave: boolean
 }
 
@@ -158,7 +158,7 @@ export interface AppendRejected extends Envelope {
   /** `prevIndex` of the rejected append. */
   readonly rejected: Index
   /**
-   * The last common entry of the logs is at `hintIndex` or before it. The follower's entry at
+   * The last entry that both logs share is at or before `hintIndex`. The follower's entry at
    * `hintIndex` has the term `hintTerm`.
    */
   readonly hintIndex: Index
@@ -184,9 +184,8 @@ export interface HeartbeatResponse extends Envelope {
 }
 
 /**
- * The driver passes this message to the receiving core only after it has all bytes of the snapshot
- * and has checked them. If the core accepts the snapshot, it returns an `append` effect whose field `snapshot` refers
- * to it.
+ * The receiver's driver first receives and checks all bytes of the snapshot. Only then does it pass this message to
+ * the core. If the core accepts the snapshot, it returns an `append` effect with the field `snapshot` set.
  */
 export interface SnapshotMessage extends Envelope {
   readonly kind: 'snapshot'
@@ -196,8 +195,8 @@ export interface SnapshotMessage extends Envelope {
 
 /**
  * The sender's commit index and the term of that entry. Vote messages contain them, because without
- * a leader no other message spreads the commit index. Otherwise only some members might know that a membership change
- * is committed, and the election could deadlock, with all members waiting for each other's votes.
+ * a leader no other message spreads the commit index. Without these fields, some members might not learn that a
+ * membership change is committed. The election could then deadlock, with all members waiting for each other's votes.
  */
 interface Committed {
   readonly commit: Index
@@ -399,8 +398,8 @@ export interface AppendEffect {
    */
   readonly mustSync: boolean
   /**
-   * Messages that the driver may send only after this append is durable. The driver then reports
-   * `appended`. The list may be empty.
+   * Messages that the driver may send only after this append is durable. The list may be empty. Once the append is
+   * durable, the driver also reports `appended`.
    */
   readonly whenDurable: readonly Message[]
 }
@@ -455,7 +454,7 @@ export interface RandomIntegers {
 /** Receives log lines about the core's decisions, in etcd's wording. Absent in normal operation. */
 export type TraceSink = (level: 'debug' | 'info' | 'warn' | 'error', line: string) => void
 
-/** The time fields may have any unit, as long as `nowMs` has the same one. */
+/** Despite their names, the `…Ms` fields may use any unit of time, as long as `nowMs` uses the same one. */
 export interface RaftConfig {
   readonly id: MemberId
   /**
@@ -464,17 +463,17 @@ export interface RaftConfig {
    */
   readonly electionTimeoutMs: number
   /**
-   * With `checkQuorum`, a voter refuses candidates for this time after it heard from a leader. At most
-   * `electionTimeoutMs`; etcd's test scripts expect the two to be equal. A shorter time is enough, because the
-   * candidate has already gone a whole election timeout without hearing from the leader. If this voter has not heard
-   * from the leader recently either, the leader has probably failed.
+   * With `checkQuorum`, a voter refuses candidates for this long after it heard from a leader. At most
+   * `electionTimeoutMs`; etcd's test scripts expect the two to be equal. It can be shorter than the election timeout,
+   * because the candidate has already gone a whole timeout without hearing from the leader. If this voter has not
+   * heard from the leader recently either, the leader has probably failed.
    */
   readonly voteRefusalMs: number
   readonly heartbeatMs: number
   /** Whether a member first asks if it could win an election, and only then starts one. */
   readonly preVote: boolean
   /**
-   * A pre-candidate repeats its request in every heartbeat interval to the voters that have not responded.
+   * In every heartbeat interval, a pre-candidate repeats its request to the voters that have not responded.
    * Voters that have just heard from a leader ignore the request, but may be willing to respond well before
    * the pre-candidate's next election timeout. Disabled for external test scripts, which expect one request per
    * campaign.
@@ -571,7 +570,7 @@ export interface RaftStatus {
   /** The last index known to be durable here. */
   readonly durableIndex: Index
   /**
-   * Whether a received snapshot is not yet durable and restored. Nothing is applied until it is.
+   * True until a received snapshot is durable and the state machine is restored from it. Nothing is applied meanwhile.
    */
   readonly isRestoring: boolean
   readonly config: ConfState

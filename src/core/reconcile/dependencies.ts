@@ -1,7 +1,7 @@
 /**
  * Dependencies between the units of one machine. Source: `After=`, `Requires=`, `BindsTo=` in
- * systemd.unit(5). Two differences from systemd: `Requires=` and `BindsTo=` imply `After=`, and a unit whose
- * dependency does not run waits instead of failing.
+ * systemd.unit(5). There are two differences from systemd. `Requires=` and `BindsTo=` imply `After=`. And if a
+ * dependency is not running, the dependent unit waits instead of failing.
  */
 import type { UnitName } from '../../base/ids.ts'
 import { awaitsTurn, type UnitView } from './history.ts'
@@ -72,8 +72,8 @@ export function findInactiveBoundUnit(
 }
 
 /**
- * Whether the unit waits for its update, and still runs. A start-first update does not count: it has no moment without
- * a container, so a bound unit could miss it and keep using the old container's namespaces.
+ * Whether the unit waits for its update, and still runs. A start-first update does not count, because some container
+ * runs throughout. A bound unit could then miss the replacement and keep using the old container's namespaces.
  */
 const keepsOldContainer = (unit: string, { rules, views }: LocalUnits): boolean =>
   rules.get(unit)?.update?.startsFirst !== true &&

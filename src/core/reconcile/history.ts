@@ -58,8 +58,8 @@ export const awaitsTurn = ({ current, containers, history, work }: UnitView): bo
 
 /**
  * Chooses the container to keep: a running container that was created from the desired unit file (same hash). Its
- * generation may be older or newer than the placement's, because a healthy container is never stopped only for its
- * generation. If there are several, the newest is kept, so that the next agent process chooses the same one.
+ * generation may be older or newer than the placement's, because a different generation alone never stops a healthy
+ * container. If several containers match, the newest is kept, so that the next agent process chooses the same one.
  */
 export function chooseCurrentContainer(
   desired: DesiredUnit | undefined,
@@ -120,11 +120,11 @@ export function updateHistory(
 }
 
 /**
- * Rebuilds the history after an agent restart, from the last report of the previous agent process. It handles three
- * cases. (1) That process was stopping the container because a required unit was stopped. (2) It was stopping the old
- * container of a start-first update, in which the new container starts before the old one stops. (3) A unit with
- * `RemainAfterExit=` has exited: as in systemd, it stays active until the next boot, even if its container no longer
- * exists.
+ * Rebuilds the history after an agent restart, from the last report of the previous agent process. Handles three cases:
+ * 1. The previous agent was stopping the container because a required unit was stopped.
+ * 2. The previous agent was stopping the old container of a start-first update, and the new container already runs.
+ * 3. A unit with `RemainAfterExit=` has exited. As in systemd, it stays active until the next boot, even if its
+ *    container no longer exists.
  */
 function restoreHistory(
   { reported, containers }: Pick<UnitView, 'reported' | 'containers'>,
@@ -173,8 +173,8 @@ function carryOver(history: UnitHistory | undefined, desired: DesiredUnit): Unit
 }
 
 /**
- * Keeps `oldContainerId` up to date. A restarted agent does not restore it: the previous process may have sent the stop
- * signal, and a service that then exits with 0 must still be replaced.
+ * Keeps `oldContainerId` up to date. A restarted agent does not restore this field, because the previous agent process
+ * may have sent the stop signal. A service that exits with 0 on that signal must still be replaced.
  */
 function withOldContainer(
   { oldContainerId: _oldContainerId, ...history }: UnitHistory,
@@ -191,7 +191,7 @@ function withOldContainer(
   return oldContainerId === undefined ? history : { ...history, oldContainerId }
 }
 
-/** Whether this exited container is a task that has finished while it waited for its turn. It must not run again. */
+/** Whether this exited container finished its task while it waited to be replaced. The task must not run again. */
 const isFinishedOldContainer = (
   { id, exitCode }: OwnedContainer,
   { oldContainerId }: UnitHistory,
@@ -227,8 +227,8 @@ export function markEngineDown(history: UnitHistory): UnitHistory {
 const lostExitCode = 255
 
 /**
- * Treats a run whose exit code the engine has lost as interrupted, as after a reboot. A program may exit with the same
- * code, so this applies only to exits that are first seen after an outage of the engine.
+ * If the engine has lost a run's exit code, treats the run as interrupted, as after a reboot. A program may itself exit
+ * with `lostExitCode`, so this applies only to exits that are first seen after an engine outage.
  */
 function withLostExits(
   { awaitsEngine, ...history }: UnitHistory,
@@ -274,8 +274,8 @@ function withRunningContainer(
   const wasHealthy =
     current.health?.status === 'healthy' ||
     (isSameContainer && history.running?.wasHealthy === true) ||
-    // The previous agent process reported it as healthy, or was already stopping it, possibly because it had become
-    // unhealthy.
+    // The previous agent process reported the container as healthy, or was already stopping it. The reason for that
+    // stop may have been a change from healthy to unhealthy.
     (reported?.containerId === current.id &&
       (reported.health === 'healthy' || reported.active === 'deactivating'))
   return {
@@ -337,7 +337,7 @@ function withStopTime(
 /**
  * Whether a container exited by itself. If the engine has restarted since it created the container, the engine's
  * shutdown may have stopped the container, so the result is false. The exception is an exit that an agent had already
- * seen: an engine reports no exits while it shuts down, so its shutdown was not the cause.
+ * seen. An engine reports no exits while it shuts down, so the shutdown cannot have caused that exit.
  */
 function exitedByItself(
   { id, owner, reportedBy }: OwnedContainer,

@@ -1,5 +1,5 @@
 /**
- * Builds the reported state of a host unit (a unit that systemd runs, instead of a container) from its systemd status.
+ * Builds the reported state of a host unit from its systemd status. A host unit runs under systemd, not in a container.
  */
 import type { HostUnitStatus } from '../../base/units/host-units.ts'
 import type { FinalState, UnitState } from './types.ts'
@@ -105,7 +105,7 @@ export function duringWork(
   return status === undefined || work === 'start' ? preparing(failure) : fromSystemd(status)
 }
 
-/** The agent will start the unit again. `failure` says why systemd has refused the last start. */
+/** The state while the agent waits to start the unit again. `failure` says why systemd has refused the last start. */
 export function restarting(
   status: HostUnitStatus,
   {

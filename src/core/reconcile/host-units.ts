@@ -1,5 +1,5 @@
 /**
- * Reconciles host units: units that the machine's systemd runs, instead of a container. Compares the host units that
+ * Reconciles host units: units that run under the machine's systemd, not in a container. Compares the host units that
  * are placed on the machine with those installed in systemd. systemd runs and restarts a unit's commands. The agent
  * installs a unit, starts it once for each placement, and removes it.
  *
@@ -9,7 +9,7 @@
  * A running unit is stopped only for one of these reasons:
  * - It is not placed on this machine as a host unit any more, or its file has changed.
  * - The agent has started it, and its desired state is now `loaded`.
- * - A user has stopped a unit that it requires (`stop-propagation.ts`).
+ * - A user has stopped one of its required units (`stop-propagation.ts`).
  * - It is bound to a unit that has ended.
  * - It was fenced: it has `Fencing=stop`, and its machine was partitioned from the cluster.
  */
@@ -46,8 +46,8 @@ export interface HostUnitRules {
   /** `Restart=` restarts the unit after an exit code other than 0. */
   readonly restartsOnFailure: boolean
   /**
-   * In this file, a job is a oneshot service without `RemainAfterExit=`. It is never active, and has succeeded when it
-   * is inactive again.
+   * In this module, a *job* is a oneshot service without `RemainAfterExit=`. A job never reaches the state `active`.
+   * It has succeeded when it returns to `inactive`.
    */
   readonly isJob: boolean
   readonly remainsAfterExit: boolean
@@ -76,16 +76,16 @@ export interface HostUnitHistory {
   /** The number of consecutive starts in quick succession. The delay before the next start grows with this number. */
   readonly starts: number
   readonly lastStartMs: number
-  /** The time since which the unit has not been running. Undefined while it runs. */
+  /** When the agent first saw that the unit was not running. Undefined while it runs. */
   readonly downSinceMs: number | undefined
   /** The container engine did not answer at about the time when the unit ended. */
   readonly wasEngineDown: boolean
 }
 
-/** The facts from which `hostDependencies` decides. */
+/** The input of `hostDependencies`. */
 export interface HostFacts {
   readonly desired: ReadonlyMap<string, DesiredHostUnit>
-  /** Only the units of this cluster. */
+  /** Only the units that this cluster installed. */
   readonly installed: ReadonlyMap<string, InstalledHostUnit>
   /**
    * By unit name: true if the machine has a systemd unit of that name that this cluster did not install. A name is
@@ -103,8 +103,8 @@ export interface HostReconcileInput extends HostFacts {
   /** Those of `containerUnits` whose files are being read. They may turn out to be host units. */
   readonly unread: ReadonlySet<string>
   /**
-   * The units for which the container reconciliation still reports a state. A host unit with the same name is not
-   * installed until that state is gone.
+   * The units that still have a reported state as container units. A host unit with the same name is installed only
+   * after that state is gone.
    */
   readonly containerStates: Pick<ReadonlyMap<string, UnitState>, 'has'>
   /** All units, of both kinds. Undefined while the container engine does not answer. */
@@ -113,7 +113,7 @@ export interface HostReconcileInput extends HostFacts {
   readonly withContainers: ReadonlySet<string>
   /** The fence ids (`owner.fence.id`) of the units that the fencer has stopped or is about to stop. */
   readonly fenced: ReadonlySet<string>
-  /** Why the last action of a unit has failed. */
+  /** For each unit, why its last action failed. */
   readonly failures: ReadonlyMap<string, string>
   readonly history: ReadonlyMap<string, HostUnitHistory>
 }
@@ -142,14 +142,14 @@ interface View {
   readonly systemdRequires: readonly string[]
 }
 
-/** The delay before the agent starts a unit again doubles from the first value to the second. */
+/** The delay before the agent starts a unit again. It begins at `min`, and doubles up to `max`. */
 const retryMs = { min: 1000, max: 60_000 }
 const waitsForEngine = 'waits for the container engine'
 
 export const isRunningOrQueued = ({ active, hasJob }: HostUnitStatus): boolean =>
   hasJob || (active !== 'inactive' && active !== 'failed')
 
-/** The agent's record of having started the unit under the current placement; undefined if there is none. */
+/** The start that the agent recorded for the unit's current placement; undefined if there is none. */
 const startOf = (
   { owner }: InstalledHostUnit,
   { generation }: DesiredHostUnit,
@@ -158,7 +158,7 @@ const startOf = (
 const hasRun = (status: HostUnitStatus, start: HostUnitStart | undefined): boolean =>
   start !== undefined && status.lastRunUs !== start.previousRunUs
 
-/** The launched host units, as other units of the machine see them in their dependencies. */
+/** The states and rules of the launched host units, for checking dependencies on them. */
 export function hostDependencies(facts: HostFacts): Pick<LocalUnits, 'states' | 'rules'> {
   const dependencyStates = new Map<string, DependencyState>()
   const rules = new Map<string, UnitRules>()
@@ -198,7 +198,7 @@ function dependencyStateOf(desired: DesiredHostUnit, facts: HostFacts): Dependen
   if (status.loadError !== undefined) return 'ended'
   const start = startOf(installed, desired)
   if (start === undefined) return 'starting'
-  // As in systemd, a unit fulfils `Requires=` if a condition has skipped it, or if it is a job that has succeeded.
+  // As in systemd, a unit fulfils `Requires=` if an unmet condition skipped its start, or if it is a successful job.
   if (status.isConditionUnmet) return 'active'
   const isDone = isJob && status.active === 'inactive'
   return isDone && hasRun(status, start) ? 'active' : 'ended'
@@ -279,10 +279,10 @@ function decide(unit: UnitName, history: HostUnitHistory, input: HostReconcileIn
   if (isRunningOrQueued(status)) return decideWhileRunning(view, input)
   if (systemdRequires.join() !== owner.systemdRequires.join()) {
     // systemd stops a unit when a required unit is removed. Forget the start, so that the unit can start again.
-    const hasLostUnit = owner.systemdRequires.some(
+    const hasLostRequiredUnit = owner.systemdRequires.some(
       (other) => !input.desired.has(other) && !systemdRequires.includes(other),
     )
-    if (hasLostUnit && owner.start !== undefined && !rules.isJob) {
+    if (hasLostRequiredUnit && owner.start !== undefined && !rules.isJob) {
       return { unitState: states.fromSystemd(status), action: { kind: 'stop', unit } }
     }
     return {
@@ -325,7 +325,7 @@ function decideBeforeInstall(
   }
   if (desired?.rules === undefined || input.containerStates.has(unit))
     return { unitState: undefined }
-  // Without the engine, the agent cannot rule out that a container of the unit's previous file still runs.
+  // Without the engine, the agent cannot tell whether a container from the unit's previous file still runs.
   if (input.localUnits === undefined) return { unitState: states.waiting(waitsForEngine) }
   if (desired.isLeaving === true) return { unitState: states.released }
   const isTaken = input.machineUnits.get(unit)
@@ -410,13 +410,13 @@ const wasEndedByEngine = ({ rules, history, status }: View): boolean =>
   rules.usesEngine && history.wasEngineDown && !(rules.isJob && status.active === 'inactive')
 
 /**
- * Whether systemd stopped the unit because a unit that it requires was stopped. The stop is too brief to observe
- * reliably, so it is inferred: the required unit is down, or has started later than this unit. A job with an exit code
- * has finished by itself.
+ * Whether systemd stopped the unit because one of its required units was stopped. The stop is too brief to observe
+ * reliably, so it is inferred: the required unit is down, or has started later than this unit. The result is false for
+ * a job with an exit code, because that job finished by itself.
  *
- * Any service with a `stopReason` is treated as stopped, because the agent may have stopped it and then restarted
- * before recording the stop. As a side effect, a service that exited by itself just before it got a `stopReason` runs
- * again when the required unit starts.
+ * Any service with a `stopReason` is treated as stopped, because the agent process may have restarted between
+ * stopping the service and recording the stop. This has a side effect: if a service exited by itself just before it
+ * got a `stopReason`, it runs again when the required unit starts.
  */
 function wasStoppedWithDependency(
   { desired, rules, status, systemdRequires }: View,

@@ -1,6 +1,6 @@
 /**
- * The names and labels by which an agent recognises the containers that it, or an earlier agent process,
- * created. The engine keeps both, so this works after a restart of the agent and without its state directory.
+ * An agent recognises its own containers by their names and labels. The engine stores both, so the agent finds its
+ * containers again after a restart, even without its state directory.
  */
 import { memoize } from '../../base/collections/memoize.ts'
 import { fenceSliceOf, hostUnitLabel, type HostUnitOwner } from '../../base/units/host-units.ts'
@@ -46,11 +46,11 @@ const forEver = 'infinity'
 export const engineInstanceLabel = 'jangada.engine-instance'
 
 /**
- * The label with the `--name` of a container unit. Host units, which systemd runs, find the container by this label.
+ * This label holds the `--name` of a container unit. Host units use the label to find that unit's container.
  */
 export const givenNameLabel = 'jangada.name'
 
-/** On the container of a job instance, this label has the name of the job. */
+/** On the container of a job instance, this label holds the job's name. */
 export const jobLabel = 'jangada.job'
 
 /** Undefined for a container that is not a job instance. */
@@ -157,9 +157,9 @@ export function readLabels(labels: Readonly<Record<string, string>>): Ownership 
 }
 
 /**
- * Adds labels to a host unit's request to create a container. The labels let the agent stop the container with its
- * unit. With `Fencing=stop`, it also disables the engine's restart policy, and puts the container into a cgroup in
- * which the fencer process finds it.
+ * Adds labels to a host unit's request to create a container. The labels let the agent stop the container together
+ * with its unit. With `Fencing=stop`, this function also disables the engine's restart policy, and puts the container
+ * into a cgroup where the fencer can find it.
  */
 export function labelHostUnitRequest(
   request: { readonly Labels?: object | null; readonly HostConfig?: object | null },
@@ -182,7 +182,7 @@ export function hostUnitOf(
   container: LabelledContainer,
 ): Pick<Ownership, 'clusterId' | 'unit'> | undefined {
   const { [hostUnitLabel]: unit, 'jangada.cluster': clusterId } = container.labels
-  // Ignore the label on a container that an agent created: there it comes from the unit file or the image.
+  // Ignore the label if an agent created the container. In that case the label comes from the unit file or the image.
   if (unit === undefined || clusterId === undefined || ownerOf(container) !== undefined)
     return undefined
   return { clusterId, unit: unit as UnitName }
@@ -195,7 +195,7 @@ function readCount(text: string | undefined): number | undefined {
 }
 
 /**
- * A container that the engine cannot remove is renamed to this, because the unit's next container needs the old name.
+ * The new name for a container that the engine cannot remove. Renaming frees the old name for the next container.
  */
 export const leftoverName = (name: string, id: string): string => `${name}-left-${id.slice(0, 12)}`
 

@@ -1,8 +1,8 @@
 /**
- * The engine can recreate a network with new settings only when no container uses it. A rolling update would never get
- * that far, so the old containers on such a network stop together, without waiting for their turns. They do so only if
- * that frees the network: every container on it is about to stop, and has the image of its replacement. The same must
- * be true of every other network that these replacements have to recreate.
+ * The engine can recreate a network with new settings only when no container uses it. A rolling update never leaves
+ * the network empty. So when a network's settings change, its old containers stop together, without waiting for their
+ * turns. They stop only if that frees the network: every container on it must be about to stop, and the images of the
+ * replacements must already be pulled. The same conditions apply to any other network that the replacements recreate.
  */
 import type { LocalUnits } from './dependencies.ts'
 import { isRunning, type OwnedContainer, type UnitView } from './history.ts'
@@ -27,7 +27,7 @@ function canReplaceContainersOn(network: string, localUnits: LocalUnits): boolea
   const toRecreate = new Set([network])
   for (const name of toRecreate) {
     for (const view of views) {
-      // A container of an earlier release always waits for its turn, so it would keep the network in use.
+      // A container that an earlier release created always waits for its turn, so it would keep the network in use.
       const isUnlabelled = view.containers.some(
         (each) => isRunning(each) && !hasNetworkLabels(each.labels),
       )
@@ -44,7 +44,10 @@ function canReplaceContainersOn(network: string, localUnits: LocalUnits): boolea
 const isAttached = (container: OwnedContainer, network: string): boolean =>
   isRunning(container) && container.owner.networks?.has(network) === true
 
-/** A unit that waits for the leader's permit does not count. Otherwise all machines would stop their instances at once. */
+/**
+ * Whether the unit needs the network with different settings. False while the unit waits for the leader's permit:
+ * otherwise all machines would stop their instances at once.
+ */
 function needsOtherSettings(
   view: UnitView,
   network: string,

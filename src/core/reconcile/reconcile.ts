@@ -5,16 +5,16 @@
  * A healthy container is stopped only for one of these reasons:
  * - Its unit is not placed on this machine.
  * - The desired state of its unit is `loaded`. Before a reboot for an upgrade, the agent treats all units as `loaded`.
- * - A user has stopped a unit that it requires (`stop-propagation.ts`).
+ * - A user has stopped a unit that its unit requires (`stop-propagation.ts`).
  * - Its unit file has changed.
  * - Its unit is bound to a unit that has ended.
  * - It is a duplicate: another running container of the same unit is the current one.
  * - It is still running although the fencer (`Fencing=stop`) or the agent has already tried to stop it.
  *
- * With `RestartUnhealthy=true`, a container that has become unhealthy is stopped too (`history.ts`). The agent also stops the
- * instance of a job that exceeds the job's limits (`node/agent/job-instances.ts`).
+ * With `RestartUnhealthy=true`, a container that has become unhealthy is stopped too (`history.ts`). The agent also
+ * stops a job instance that exceeds its job's limits (`node/agent/job-instances.ts`).
  *
- * The caller must never pass placements that are older than those it has seen before.
+ * The caller must never pass placements that are older than those of an earlier call.
  */
 import type { UnitName } from '../../base/ids.ts'
 import * as unitStates from './unit-states.ts'
@@ -102,7 +102,7 @@ export function reconcile(
   }
 }
 
-/** Adds which of the unit's containers serve: their addresses in the overlay, or else `oldContainerServes`. */
+/** Adds the overlay addresses of the unit's containers. Without any, sets `oldContainerServes` if that applies. */
 function withServing(unitState: UnitState, view: UnitView, { rules }: LocalUnits): UnitState {
   if (view.desired?.desiredState !== 'launched') return unitState
   const addresses = [...addressesOf(view, rules.get(view.name))]
@@ -218,8 +218,10 @@ function readLocalUnits(
     if (desired.fileState.kind === 'ready') rules.set(name, desired.fileState.rules)
     states.set(name, stateOf(view, desired, nowMs))
   }
-  const ofHostUnits = new Set(containers.flatMap((each) => (hostUnitOf(each) ? each.name : [])))
-  return { states, rules: withLinks(withBefore(rules), ofHostUnits), views }
+  const hostUnitContainerNames = new Set(
+    containers.flatMap((each) => (hostUnitOf(each) ? each.name : [])),
+  )
+  return { states, rules: withLinks(withBefore(rules), hostUnitContainerNames), views }
 }
 
 /** Turns `Before=B` in unit A into `After=A` in unit B. */
@@ -236,8 +238,8 @@ function withBefore(rules: ReadonlyMap<string, UnitRules>): ReadonlyMap<string, 
 }
 
 /**
- * If a unit links to a container (`--link`), adds the unit of that container to `requires`. `hostUnitContainerNames` has the names
- * of existing containers that host units created. A link to one of them adds no requirement.
+ * If a unit links to a container (`--link`), adds the unit of that container to `requires`. A link to a container
+ * in `hostUnitContainerNames` (the existing containers of host units) adds no requirement.
  */
 function withLinks(
   rules: ReadonlyMap<string, UnitRules>,
@@ -331,7 +333,8 @@ const withoutCrashLoop = ({ crashLoop: _crashLoop, ...unitState }: UnitState): U
 
 /**
  * Handles a displaced unit: one whose new file is not allowed to run on this machine. Its old container keeps running
- * until the leader has moved the unit. An unhealthy one is stopped, and the leader then removes the placement.
+ * until the leader has moved the unit. If the container is unhealthy, it is stopped, and the leader then removes the
+ * placement.
  */
 function waitForMove(view: UnitView, running: readonly OwnedContainer[]): Decision | undefined {
   if (view.desired?.isDisplaced !== true || view.current !== undefined) return undefined
@@ -356,7 +359,7 @@ function updateInTurn(view: UnitView, localUnits: LocalUnits, nowMs: number): De
   return reconcileAtMs === undefined ? { unitState } : { unitState, reconcileAtMs }
 }
 
-/** In a start-first update, keeps the old container running and handles the new one as if it were the only one. */
+/** In a start-first update, keeps the old container running and handles the new one as if the old did not exist. */
 function startBesideOldContainer(
   view: UnitView,
   desired: DesiredUnit,
@@ -364,10 +367,10 @@ function startBesideOldContainer(
   nowMs: number,
 ): Decision | undefined {
   const rules = localUnits.rules.get(view.name)
-  const earlier = servingOldContainer(view, rules)
+  const oldContainer = servingOldContainer(view, rules)
   const takeOverAtMs = healthyContainerStartMs(view) + (rules?.update?.delayMs ?? Infinity)
-  if (earlier === undefined || takeOverAtMs <= nowMs) return undefined
-  const alone = { ...view, containers: view.containers.filter((each) => each !== earlier) }
+  if (oldContainer === undefined || takeOverAtMs <= nowMs) return undefined
+  const alone = { ...view, containers: view.containers.filter((each) => each !== oldContainer) }
   const surplus = alone.containers.filter((each) => isRunning(each) && each !== view.current)
   if (surplus.length > 0)
     return removeContainers(view, surplus, unitStates.startingBesideOldContainer(view))
@@ -432,8 +435,8 @@ function stateDuringWork(view: UnitView, rules: UnitRules | undefined): UnitStat
   if (work?.kind === 'start' && work.hash === desired?.hash) return unitStates.duringWork(view)
   if (desired?.desiredState === 'launched' && awaitsTurn({ ...view, work: undefined }))
     return unitStates.waitingForTurn(view, 'waits until the previous change is complete')
-  const isBesideEarlier = current !== undefined && servingOldContainer(view, rules) !== undefined
-  return isBesideEarlier ? unitStates.startingBesideOldContainer(view) : unitStates.duringWork(view)
+  const isBesideOld = current !== undefined && servingOldContainer(view, rules) !== undefined
+  return isBesideOld ? unitStates.startingBesideOldContainer(view) : unitStates.duringWork(view)
 }
 
 function decideWhileRunning(
@@ -534,9 +537,9 @@ function removeContainers(
 }
 
 /**
- * Adds the removed containers to `stoppedOnPurpose`, except those that never ran. A hung engine may start one of those
- * late, after the agent has given up removing it. Because it is not on the list, that container can then become the
- * unit's current container.
+ * Adds the removed containers to `stoppedOnPurpose`, except those that never ran. A hung engine may still start a
+ * container that never ran, after the agent has given up removing it. That container is not on the list, so it can
+ * then become the unit's current container.
  */
 function historyAfterAction(
   { containers }: UnitView,

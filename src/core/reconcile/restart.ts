@@ -2,9 +2,9 @@
  * Decides whether a unit starts again after its container has exited, and when. Source: the table of
  * `Restart=` in systemd.service(5).
  *
- * systemd gives up after five starts in ten seconds. The agent does not: the delay doubles with each run that
- * ends soon after its start. If the unit keeps failing, the leader moves it to other machines, and eventually stops
- * it (`core/placement/constraints/crash-loop.ts`).
+ * systemd gives up after five starts in ten seconds. The agent does not: instead, it doubles the restart delay
+ * after each short run. If the unit keeps failing, the leader moves it to other machines, and eventually stops it
+ * (`core/placement/constraints/crash-loop.ts`).
  */
 import { assertNever } from '../../base/assert.ts'
 import type { RestartPolicy, RunResult, UnitRules } from './types.ts'
@@ -115,8 +115,8 @@ export function restartDelayMs(
 
 /**
  * Docker reports `OOMKilled` when the kernel killed any process of the container during the run, even if the
- * main process continued and ended later by itself. So the exit itself is blamed on memory only if the signal was
- * SIGKILL.
+ * main process continued and ended later by itself. So the text gives memory as the cause of the exit only if the
+ * signal was SIGKILL.
  */
 function describeOutOfMemory(
   signal: number | undefined,

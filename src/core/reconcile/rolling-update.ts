@@ -11,8 +11,8 @@ export interface UpdateWait {
   /** The instance that has to become available first. */
   readonly unit: string
   /**
-   * The earliest time at which an updated instance will have run for `delayMs`. Undefined if no updated instance is
-   * healthy and still within that delay.
+   * The next time at which a healthy updated instance will have run for `delayMs`. Undefined if no instance is waiting
+   * for that delay to pass.
    */
   readonly reconcileAtMs: number | undefined
 }
@@ -39,12 +39,12 @@ export function waitForTurn(
   nowMs: number,
 ): UpdateWait | undefined {
   const instances = instancesOfSameTemplate(view, localUnits)
-  const earlier = instances.filter(awaitsTurn)
+  const outdated = instances.filter(awaitsTurn)
   const unavailable = instances
-    .filter((each) => !earlier.includes(each))
+    .filter((each) => !outdated.includes(each))
     .map((each) => ({ name: each.name, atMs: healthyContainerStartMs(each) + delayMs }))
     .filter(({ atMs }) => atMs > nowMs)
-  const ahead = [...unavailable, ...earlier.slice(0, Math.max(0, earlier.indexOf(view)))]
+  const ahead = [...unavailable, ...outdated.slice(0, Math.max(0, outdated.indexOf(view)))]
   if (ahead[0] === undefined || ahead.length < parallelism) return undefined
   const atMs = Math.min(...unavailable.map((each) => each.atMs))
   return { unit: ahead[0].name, reconcileAtMs: atMs === Infinity ? undefined : atMs }

@@ -3,8 +3,8 @@
  * completed. Source: `depends_on` in the Compose specification. As in Compose, a restart does not wait again, and a
  * unit keeps running when its dependency ends. Units that depend on each other start together.
  *
- * After a reboot the units start in dependency order again. But a unit that has run on this machine does not wait for a
- * dependency that is not launched or has ended, because only an operator can start that dependency.
+ * After a reboot the units start in dependency order again. But if a dependency has ended or is not launched, only an
+ * operator can start it. A unit that has already run on this machine does not wait for that dependency.
  */
 import { assertNever } from '../../base/assert.ts'
 import type { StartCondition } from '../../base/units/placement-rules.ts'

@@ -41,9 +41,9 @@ export function addressesOf(
   view: UnitView,
   rules: UnitRules | undefined,
 ): readonly ContainerAddress[] {
-  const earlier = servingOldContainer(view, rules)
+  const oldContainer = servingOldContainer(view, rules)
   return keptContainers(view).flatMap((container) => {
-    const isReady = earlier === undefined ? isServing(container) : container === earlier
+    const isReady = oldContainer === undefined ? isServing(container) : container === oldContainer
     const address = container.owner.overlay?.address
     const ports = container.exposedPorts?.slice(0, exposedPortsMax)
     return address === undefined ? [] : { address, isReady, ...(ports && { ports }) }

@@ -1,9 +1,9 @@
 /**
- * When a user stops a unit, the units that require it stop too. They start again when it does. A crash or a move of the
- * required unit does not propagate. Source: `Requires=` in systemd.unit(5).
+ * When a user stops a unit, the units that require it stop too. They start again when the required unit starts. A crash
+ * or a move of the required unit does not propagate. Source: `Requires=` in systemd.unit(5).
  *
- * A unit that was started after the stop is not affected by it. It waits for the stopped unit, or starts the stopped
- * unit if that is a host unit (run by systemd).
+ * A stop does not affect a dependent unit that was started later. That unit waits for the stopped unit. If the stopped
+ * unit is a host unit, the dependent unit starts it instead.
  */
 import { stoppedRequirementMessage } from '../../base/units/waiting-messages.ts'
 import type { DesiredUnit } from './types.ts'

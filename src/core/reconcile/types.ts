@@ -48,9 +48,9 @@ export interface UnitRules {
   readonly orderScope?: OrderScope
   /** An old container is replaced only with the leader's permission, in either scope. See `UnitRecord.restartsInTurn`. */
   readonly restartsInTurn?: boolean
-  /** The settings that the unit requires of the networks that it creates, by name; see `network-change.ts`. */
+  /** The required settings of each network that the unit creates, by network name; see `network-change.ts`. */
   readonly networks?: ReadonlyMap<string, string>
-  /** The container name in the unit file. The `links` of other units refer to it. */
+  /** The container name in the unit file. The `links` of other units refer to this name. */
   readonly containerName?: string | undefined
   /** Names of containers that must run on this machine first. */
   readonly links?: readonly string[]
@@ -60,7 +60,7 @@ export interface UnitRules {
   readonly restartsUnhealthy?: boolean
   /**
    * The agent never reports a job instance as `final`. The leader's job controller decides when an instance has ended
-   * permanently, because it tracks where the result is stored.
+   * permanently, because that controller tracks where the result is stored.
    */
   readonly isJobInstance?: boolean
 }
@@ -75,7 +75,7 @@ export interface FinalState {
 export interface DesiredUnit {
   readonly name: UnitName
   readonly generation: Generation
-  /** The hash of the unit file. Everywhere in this file, `hash` is such a hash. */
+  /** The hash of the unit file. Every `hash` field in this module has this meaning. */
   readonly hash: string
   readonly desiredState: 'loaded' | 'launched'
   /** The store's revision at which the unit was launched on this machine. Only with `launched`. */
@@ -196,8 +196,8 @@ export interface UnitHistory {
         /** The container has passed its health check at least once. */
         readonly wasHealthy?: true
         /**
-         * The engine was unresponsive at some point since the container was last seen running. It may have stopped
-         * the container during its own shutdown.
+         * The engine was unresponsive at some point since the container was last seen running. The engine may have
+         * stopped the container during its own shutdown.
          */
         readonly engineWasDown?: true
       }
@@ -219,7 +219,10 @@ export interface UnitHistory {
     | undefined
   /** The store records the unit as ended. When that record disappears, a user has started the unit again. */
   readonly isRecordedAsEnded?: true
-  /** With `restartsInTurn`: the container that ran when `hash` changed. It has the same file, and the earlier secret. */
+  /**
+   * With `restartsInTurn`: the container that was running when `hash` changed. Its unit file is the same, but it uses
+   * the earlier value of a secret.
+   */
   readonly oldContainerId?: string
   /** Whether the image of the new unit file is on the machine. Used while the old container still runs. */
   readonly newImagePull:
@@ -330,11 +333,11 @@ export interface ReconcileResult {
   readonly actions: readonly Action[]
   readonly history: ReadonlyMap<UnitName, UnitHistory>
   /**
-   * The state of every unit that is placed on this machine or has a container here, except units still being
-   * read.
+   * The state of every unit that is placed on this machine or has a container here. Units whose file has not been read
+   * yet are left out.
    */
   readonly unitStates: ReadonlyMap<UnitName, UnitState>
-  /** Ids of containers that no agent of this cluster has created. The agent does not touch them. */
+  /** Ids of containers that were not created by this cluster's agents. The agent does not touch them. */
   readonly foreignContainerIds: readonly string[]
   /** When to reconcile again even if nothing else changes; undefined when that is not necessary. */
   readonly nextReconcileMs: number | undefined

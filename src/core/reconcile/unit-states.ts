@@ -231,7 +231,7 @@ export const endedPermanently = (view: UnitView, { active, message }: FinalState
   message,
 })
 
-/** A job instance is recorded as ended, but the agent has no run of it to report, for example after a reboot. */
+/** A job instance is recorded as ended, but the agent has no result to report, for example after a reboot. */
 export const resultLost = (view: UnitView): UnitState => ({
   ...commonFields(view),
   active: 'inactive',
@@ -252,7 +252,7 @@ export function duringWork(view: UnitView): UnitState {
       message: work.message,
     }
   }
-  // The unit is not stopping if the agent is only removing old containers while the current one runs.
+  // If the current container runs, the agent is only removing old containers, so the unit is reported as running.
   const current = chooseCurrentContainer(view.desired, view.containers, view.history)
   if (current !== undefined) return ofCurrentContainer({ ...view, current }) as UnitState
   return stopping(view, view.desired?.stopReason ?? '')

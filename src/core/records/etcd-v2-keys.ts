@@ -4,10 +4,10 @@
  *     nodes/a//b     the file or directory /a/b
  *     nodes/a/       written whenever a child of /a is created
  *     sweep/a        /a has a TTL or was deleted, so its contents may outlive it
- *     deletion       written by every deletion, to tell it from an expiry
+ *     deletion       written by every deletion, to distinguish deletions from expiries
  *
- * A path never contains an empty name, so the double slash is unambiguous. It puts the direct children of a directory
- * into one key range, inside the range of all its descendants.
+ * A path never contains an empty name, so the double slash is unambiguous. The double slash puts a directory's direct
+ * children into one key range, inside the range of all its descendants.
  *
  * A node exists only while all its parents exist. Deleting one key therefore removes a directory of any size. The keys
  * of its contents are deleted later, and always before a new node is created at the same path.
@@ -21,7 +21,7 @@ export type Path = readonly string[]
 
 /** The maximum length of `pathText`, in UTF-16 units. */
 export const pathLengthMax = maxKeyLength - 64
-/** The depth is limited because each request reads all parents of its node and guards them in its transaction. */
+/** The depth is limited because each request reads all of a node's parents and guards them in one transaction. */
 export const pathDepthMax = 64
 
 export const pathText = (path: Path): string => `/${path.join('/')}`

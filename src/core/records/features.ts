@@ -5,7 +5,7 @@
  */
 import type { Command } from '../store/types.ts'
 
-/** The highest level that this binary supports. A release that adds to the lists below raises it. */
+/** The highest level that this binary supports. Raise it in each release that adds to the lists below. */
 export const binaryFeatureLevel = 5
 
 /** The level of a member or machine that reports none. The first release did not report its level. */
@@ -23,7 +23,7 @@ export const features = {
   labelsBeforeRegistration: 3,
   /** The field `drain` of a machine. */
   drain: 3,
-  /** Keys of unit files about failures and exits of a unit: `failureKeys` in `core/units/sections/keys.ts`. */
+  /** Unit file keys that handle failures and exits: `failureKeys` in `core/units/sections/keys.ts`. */
   failureKeys: 4,
   /** The status `left` of a machine. */
   leave: 4,
@@ -42,8 +42,8 @@ export const features = {
   /** `/jangada/trust/secrets/NAME`, `--secret` in unit files, and `secret.open` between machines. */
   secrets: 5,
   /**
-   * Rotation of the CA. Earlier releases accept only certificates of the first CA. So every machine must support this
-   * level, including workers.
+   * Rotation of the CA. Earlier releases accept only certificates of the first CA. So all machines, including workers,
+   * must support this level.
    */
   caRotation: 5,
   /** `/jangada/users/NAME`, and the certificates of users. */
@@ -71,9 +71,9 @@ export const features = {
   /** The field `disk` of a volume. */
   volumeDisks: 5,
   /**
-   * The field `ended` of units and placements: the unit has ended permanently. An older node would not delete it
-   * when an operator starts the unit again. So the field is written only while every ready machine supports this level,
-   * including workers.
+   * The field `ended` of units and placements: the unit has ended permanently. An older node would not delete the field
+   * when an operator starts the unit again. So the field is written only while all ready machines, including workers,
+   * support this level.
    */
   ended: 5,
   /** `/jangada/autoscalers/TEMPLATE`, and the field `submitter` of a template. */

@@ -16,7 +16,7 @@ interface KeyRange {
 }
 
 /**
- * Yields the latest `count` of `items` in pages of `pageSize` items, the newest page first. Each page is given as a
+ * Yields the `count` newest items in pages of `pageSize` items, the newest page first. Each page is given as a
  * minimal list of key ranges. `items` must be in the order of their keys.
  */
 export function* latestPages(
@@ -45,7 +45,7 @@ export interface EventQuotas {
   readonly routine: number
 }
 
-/** Returns up to `atMost` of the `items` that exceed the quotas, as key ranges: the oldest refusals first. */
+/** Returns the key ranges of up to `atMost` items that exceed the quotas. The oldest refusals are chosen first. */
 export function rangesToDelete(
   items: readonly Item[],
   quotas: EventQuotas,

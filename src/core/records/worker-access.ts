@@ -2,8 +2,8 @@
  * The permissions of a restricted worker in the store. A restricted worker is a machine that was admitted without the
  * right to vote: it only runs units. An attacker with root on a worker must control only that machine and its units. So
  * a worker writes only facts about itself, and reads only the records that it needs to run its units. The leader checks
- * this with its own copy of the records. A worker forwards the requests of users to a voter, together with the users'
- * own tokens.
+ * each request against its own copy of the records. A worker forwards the requests of users to a voter, together with
+ * the users' own tokens.
  */
 import type { MachineId, Revision } from '../../base/ids.ts'
 import { isRestrictedLabel } from '../../base/machines/restricted-label.ts'
@@ -98,9 +98,8 @@ const coversRange = (outer: KeyRange, inner: KeyRange): boolean =>
       (inner.rangeEnd === undefined ? inner.key < outer.rangeEnd : inner.rangeEnd <= outer.rangeEnd)
 
 /**
- * Whether a worker may propose this command. A write that depends on the current record must also compare the
- * record's revision with the one in `records`: then nobody can change the record between this check and the
- * write.
+ * Whether a worker may propose this command. If a write depends on the current record, its transaction must require the
+ * record to still have the revision in `records`. Then nobody can change the record between this check and the write.
  */
 export function mayWrite(machine: MachineId, command: Command, records: CurrentRecords): boolean {
   if (command.kind !== 'transaction') return false
@@ -194,8 +193,8 @@ interface Changed<T> {
 
 /**
  * Whether a worker may write this event. The field `machine` must be the worker itself, except in an event about a
- * refused request, where it is the machine that sent the request. A worker cannot write an event in the name of a user,
- * the leader or another machine, nor about alerts or access.
+ * refused request, where the field names the request's sender. A worker cannot write an event in the name of a user,
+ * the leader or another machine. It also cannot write events about alerts, receivers, quorum, users or tokens.
  */
 const mayWriteEvent = (machine: MachineId, event: EventRecord, records: CurrentRecords): boolean =>
   (event.machine === machine || event.kind === keyspace.refusalKind) &&
@@ -205,8 +204,8 @@ const mayWriteEvent = (machine: MachineId, event: EventRecord, records: CurrentR
   !/^(alert|receiver|quorum|user|token)\./.test(event.kind)
 
 /**
- * Whether the machine was admitted under this name, or is the only machine that has it now. A worker registers with a
- * name of its own choice, so the name in its own record cannot be trusted by itself.
+ * Whether the machine was admitted under this name, or is the only machine with this name now. A worker registers with
+ * a name of its own choice, so the name in its own record cannot be trusted by itself.
  */
 function isOwnName(machine: MachineId, name: string, records: CurrentRecords): boolean {
   const admission = records.get(keyspace.admissions.key(machine))

@@ -1,6 +1,6 @@
 /**
- * Decides whether an update is refused or warned about because it would stop healthy containers outside the order of a
- * rolling update. That happens when a unit must leave its machine and cannot be displaced (`core/placement/displaced.ts`),
+ * Decides whether to refuse an update, or warn about it, because it would stop healthy containers before their turn.
+ * Containers stop early when a unit must leave its machine and cannot be displaced (`core/placement/displaced.ts`),
  * and when a network must be recreated (`core/reconcile/network-change.ts`).
  */
 import type { UpdateRule } from '../../base/units/placement-rules.ts'
@@ -21,7 +21,7 @@ export interface Interruption {
 
 /**
  * `effects` has one entry for each healthy unit of the service. `update` is the rule in the service's new file.
- * Returns undefined if the update keeps that rule.
+ * Returns undefined if the update does not violate that rule.
  */
 export function interruptionOf(
   service: string,

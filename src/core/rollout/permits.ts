@@ -29,7 +29,7 @@ export interface Instance {
 }
 
 export interface OrderedUnit extends LaunchedUnit {
-  /** Instances of one file take turns, even if their own secrets give each of them another `hash`. */
+  /** Instances of one file take turns, even if per-instance secrets give each of them a different `hash`. */
   readonly fileHash: string
   readonly startConditions: readonly StartCondition[]
   readonly update: UpdateRule | undefined
@@ -67,7 +67,7 @@ const runsContainerToReplace = ({ state, isDisplaced }: Instance, hash: string):
 const isNotHealthy = ({ state }: Instance): boolean =>
   state?.isNotReady === true || state?.health === 'starting'
 
-/** An instance whose engine does not answer goes last, because it would keep its turn until the engine is back. */
+/** An instance whose engine does not answer is updated last, because it would hold a turn until the engine is back. */
 const turnRank = (instance: Instance): number =>
   isNotHealthy(instance) ? 0 : instance.state?.active === 'unknown' ? 2 : 1
 
@@ -127,7 +127,7 @@ export function decidePermits(
       ...replaced,
     }
   })
-  // A unit that is between two machines keeps its permit, so that it does not wait for its dependencies again.
+  // A unit that is moving to another machine keeps its permit, so that it does not wait for its dependencies again.
   const kept = unplaced.flatMap(({ hash, permits }) => permits.filter((each) => each.hash === hash))
   return [...decided, ...kept]
 }
@@ -136,7 +136,7 @@ export function decidePermits(
 function takeTurn(unit: OrderedUnit, unavailable: string[]): Wait {
   const { name, update } = unit
   const isCounted = hasDisplacedInstance(unit) && unavailable.includes(name)
-  // With stop-first, a serving container still needs a turn: a drain or a lost machine begins a move without one.
+  // With stop-first, a serving container still needs a turn: a drain or a lost machine can start a move out of turn.
   if (isCounted && update?.startsFirst === true) return undefined
   const ahead = isCounted ? unavailable.filter((each) => each !== name) : unavailable
   if (ahead.length >= (update?.parallelism ?? Infinity))
@@ -149,8 +149,8 @@ const hasDisplacedInstance = ({ instances }: OrderedUnit): boolean =>
   instances.some(({ isDisplaced }) => isDisplaced === true)
 
 /**
- * The replacement on another machine must have been ready for `delayMs`. With stop-first it only has to exist, once the
- * displaced instance has its turn.
+ * Whether a displaced instance may stop. Its replacement on another machine must have been ready for `delayMs`. With
+ * stop-first, the replacement only has to exist once the displaced instance has its turn.
  */
 function isReplaced({ instances, update }: OrderedUnit, wait: Wait): boolean {
   const stopsFirst = update?.startsFirst !== true && wait === undefined
@@ -166,7 +166,7 @@ function isReplaced({ instances, update }: OrderedUnit, wait: Wait): boolean {
 const wasRemovedAfterTurn = ({ isPlaced, permits, hash }: OrderedUnit): boolean =>
   !isPlaced && permits.some((permit) => permit.hash === hash && permit.wait === undefined)
 
-/** An instance that is down gets the first turn. It must not lose that turn because its placement is written a moment later. */
+/** An instance that is down gets the first turn, even if the scheduler writes its placement a moment later. */
 const isAboutToStart = (unit: OrderedUnit): boolean => unit.mayBePlacedSoon === true
 
 /** `other` is undefined for a global unit, whose instances have the same name. */
@@ -198,8 +198,8 @@ export class Dependencies {
   /**
    * Returns the reason to wait for the first unmet condition. `isServing`: the waiting unit still runs its old
    * container, so it can afford to wait for the new version of each dependency. A unit that is down accepts a
-   * dependency's old version for `started` and `healthy`. It can then start again even while the dependency's update is
-   * paused.
+   * dependency's old version for `started` and `healthy`. The unit can then start again even while the dependency's
+   * update is paused.
    */
   waitFor(conditions: readonly StartCondition[], isServing: boolean): Wait {
     for (const condition of conditions) {

@@ -15,13 +15,13 @@ export interface SecretConsumer {
    * in the same queue wait for each other.
    */
   readonly queues: readonly string[]
-  /** The unit has exited and does not restart. For a global unit, one machine is enough. */
+  /** The unit has exited and does not restart. A global unit counts as ended if it has ended on any one machine. */
   readonly ended: 'completed' | 'failed' | undefined
   /** A healthy container runs. It may be the old container of an update. */
   readonly isServing: boolean
   /** The old container of an unfinished update runs. */
   readonly isUpdating: boolean
-  /** Like `isUpdating`, but also before the agent has seen the unit's hash. Lost machines do not count. */
+  /** Like `isUpdating`, but also true before the agent has seen the unit's hash. Lost machines do not count. */
   readonly runsOldContainer: boolean
   /** A container with the unit's current hash has exited, is unhealthy or cannot start. */
   readonly hasFailed: boolean
@@ -37,8 +37,8 @@ export interface SecretRestart {
 }
 
 /**
- * Units that do not serve come first. If the caller needs several transactions, those units pause the update before a
- * healthy replica gets its turn.
+ * Units that are not serving are listed first. So if the caller needs several transactions, those units pause the
+ * update before a healthy replica gets its turn.
  */
 export const chooseUnitsToRestart = (
   consumers: readonly SecretConsumer[],
@@ -63,8 +63,8 @@ function chooseInService(
       if (hasJobMode && !hasOneCopy) return false
       if (ended === undefined) return true
       if (update === undefined && !restartsInTurn) return false
-      // An earlier wrong value may have ended this replica. It must try the new value first, or each wrong value would
-      // cost another replica. A finished job is not restarted: no other replica is serving or waiting for its update.
+      // A wrong secret value may have ended this replica. The replica must try the new value first, or each wrong value
+      // would stop one more replica. A finished job is not restarted, as none of its replicas is serving or updating.
       return ended === 'failed' ? isServing : isUpdating
     })
     .map((each) => ({ ...each, isInTurn }))
@@ -86,7 +86,7 @@ export function findCompletedInstances(
     .filter((name) => !names.has(name) && services.has(serviceOf(name)))
 }
 
-/** Whether the update would pause while a serving copy still runs. */
+/** Whether a wrong secret value would pause the update while at least one copy is still serving. */
 function survivesWrongValue(service: readonly SecretConsumer[]): boolean {
   const copiesByQueue = Map.groupBy(
     service.flatMap(({ queues }) => queues),

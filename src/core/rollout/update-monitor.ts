@@ -27,8 +27,8 @@ const stallMs = 3_600_000
 export class UpdateMonitor {
   readonly #monitorMs: number
   /**
-   * Keyed by machine and unit: the restart count when the new file was first reported, and when the container became
-   * ready.
+   * Keyed by machine and unit. Holds the restart count from the first report of the new file, and the time at which the
+   * container became ready.
    */
   readonly #seen = new Map<string, { readonly restarts: number; readonly readySinceMs?: number }>()
   /** The keys of `#seen` whose containers have passed. A later failure does not fail the update. */

@@ -17,8 +17,8 @@ export interface Calendar {
 }
 
 /**
- * Handled runs that are further in the future than this must have been recorded with a wrong clock, and are forgotten.
- * The bound covers a clock that was set to the local time of any zone, or to the wrong day.
+ * If a handled run is further in the future than this, it was recorded with a wrong clock and is forgotten. The bound
+ * is large enough for a clock that was set to the local time of any zone, or to the wrong day.
  */
 export const stepBackMsMax = 25 * 3_600_000
 const rangesMax = 16
@@ -59,7 +59,7 @@ export function findDue(
   const ranges = handledRanges.filter(([, lastMs]) => lastMs <= nowMs + stepBackMsMax)
   if (ranges.some(([firstMs, lastMs]) => firstMs <= dueMs && dueMs <= lastMs)) return undefined
 
-  // If the clock was set back earlier, `checkedMs` may be before runs that were already handled.
+  // If the clock was set back earlier, some handled runs may be later than `checkedMs`.
   const earlierEnds = ranges.map(([, lastMs]) => lastMs).filter((lastMs) => lastMs < dueMs)
   const firstMs = calendar.next(Math.max(checkedMs, ...earlierEnds)) ?? dueMs
   if (policy === 'skip' && nowMs - dueMs > graceMs) {

@@ -9,7 +9,7 @@ import * as bounds from './types.ts'
 /** Limited because each compare takes time on every member. */
 export const maxComparesPerTransaction = 2 * bounds.maxOperationsPerTransaction
 
-/** Returns what is wrong with `command`, as the end of a sentence, or undefined when nothing is. */
+/** Returns why `command` is invalid, worded as the end of a sentence. Returns undefined if it is valid. */
 export function faultOfCommand(command: Command): string | undefined {
   switch (command.kind) {
     case 'transaction':
@@ -134,8 +134,8 @@ function faultOfKey(key: string): string | undefined {
 }
 
 /**
- * The end of a range is not a key, and may be one character longer: a range that ends just after a key ends
- * at that key plus NUL.
+ * The end of a range is not a key, and may be one character longer: to make a key the last one in a range, the caller
+ * sets the end to that key plus NUL.
  */
 function faultOfRangeEnd(end: string | undefined): string | undefined {
   if (end === undefined) return undefined

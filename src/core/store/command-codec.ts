@@ -29,8 +29,8 @@ const rangeFlags = { end: 1, limit: 2, revision: 4, keysOnly: 8 } as const
 
 /**
  * Larger than `maxValueBytes` in `types.ts`, so that a command with an oversized value can still be decoded. Every
- * member then refuses the command (`faultOfCommand`). Otherwise the entry could not be decoded. That would stop every
- * member, and entries of a log cannot be corrected.
+ * member then refuses the command (`faultOfCommand`). An entry that cannot be decoded would stop every member, and log
+ * entries cannot be corrected.
  */
 const maxValueBytesRead = maxTransactionBytes
 
@@ -77,7 +77,7 @@ export function encodeCommand(command: Command): Uint8Array {
   return bytes
 }
 
-/** Values are views of `bytes`; the store copies those that it keeps. */
+/** The decoded values are views into `bytes`. The store copies the values that it keeps. */
 export function decodeCommand(bytes: Uint8Array): DecodedCommand {
   const format = bytes[0]
   if (format !== undefined && format > commandFormat) return { kind: 'newerFormat', format }

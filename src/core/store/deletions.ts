@@ -1,6 +1,6 @@
 /**
- * Finds the keys that the range deletions of one transaction cover, in one pass over all ranges. Without
- * this, up to 512 ranges could each scan the same hundred thousand keys. A scan also has to step over tombstones
+ * Finds the keys that a transaction's range deletions cover, in one pass over all ranges. With one pass per
+ * range, up to 512 ranges could each scan the same hundred thousand keys. A scan also has to step over tombstones
  * until compaction removes them.
  */
 import type { Operation } from './types.ts'
@@ -24,10 +24,7 @@ export class Deletions {
     this.isTooMany = this.#keys.length > maxKeysDeletedTogether
   }
 
-  /**
-   * Returns the keys that a deletion covers and that no earlier deletion of the transaction has
-   * deleted.
-   */
+  /** Returns the keys that a deletion covers, except keys that the transaction has already deleted. */
   keysOf({ key, rangeEnd }: Deletion): readonly string[] {
     const coveredKeys = rangeEnd === undefined ? [key] : this.#within(key, rangeEnd)
     return coveredKeys.filter((coveredKey) => this.#versions.get(coveredKey) !== undefined)

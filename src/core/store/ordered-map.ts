@@ -102,8 +102,8 @@ export class OrderedMap<V> {
   }
 
   /**
-   * Returns the index of the only chunk that may hold `key`: the last one whose first key is not
-   * above it.
+   * Returns the index of the only chunk that may hold `key`: the last chunk whose first key is less
+   * than or equal to `key`.
    */
   #chunkOf(key: string): number {
     let low = 0
@@ -151,7 +151,7 @@ function insert<V>(chunk: Chunk<V>, at: number, key: string, value: V): void {
   chunk.values.splice(at, 0, value)
 }
 
-/** Returns the index of the first of the ascending `keys` that is not below `key`. */
+/** Returns the index of the first key that is greater than or equal to `key`. `keys` must be in ascending order. */
 function lowerBound(keys: readonly string[], key: string): number {
   let low = 0
   let high = keys.length

@@ -3,8 +3,8 @@
  * admitted when the quota is nearly used up.
  *
  * The quota is not part of applying a command. The leader checks the quota before it proposes a command, so
- * members with different versions or settings still reach the same state. Commands that are in progress when
- * the quota is reached may exceed it by their size. Old revisions of keys are not counted: they have their own bounds
+ * members with different versions or settings still reach the same state. The store may exceed the quota by the
+ * size of the commands that are already in progress. Old revisions of keys are not counted: they have their own bounds
  * (`HistoryLimits`).
  */
 import type { Store } from './store.ts'
@@ -21,8 +21,8 @@ export const leaseOverheadBytes = 512
 export const maxLeases = 100_000
 const reserveBytesMax = 64 * 1_048_576
 /**
- * A write of Jangada's own records that grows the store by at most this many bytes is admitted even when the
- * store is full. Events and unit states are that small.
+ * Even a full store admits a write of Jangada's own records if the write adds at most this many
+ * bytes. Events and unit states are that small.
  */
 const smallGrowthBytes = 8192
 

@@ -151,8 +151,8 @@ export class SnapshotReader implements IterableIterator<Uint8Array> {
   }
 
   /**
-   * Whether the version belongs in the snapshot. A deletion below the compact revision does not, because it means the
-   * same as a missing key.
+   * Whether the version belongs in the snapshot. A deletion below the compact revision is left out, because it means
+   * the same as a missing key.
    */
   #isKept(version: Version): boolean {
     return version.revision >= this.#pin.compactRevision || version.item !== undefined

@@ -220,6 +220,6 @@ export class SnapshotRestore {
   }
 }
 
-function require(condition: boolean, otherwise: string): asserts condition {
-  if (!condition) throw new MalformedBytesError(otherwise)
+function require(condition: boolean, message: string): asserts condition {
+  if (!condition) throw new MalformedBytesError(message)
 }

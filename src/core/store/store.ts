@@ -2,8 +2,8 @@
  * The replicated state machine: a multi-version key-value store with leases.
  *
  * Pure and synchronous. The same commands at the same log positions give the same state and the same results
- * on every member. Nothing here depends on the time, on the member, or on the progress of a snapshot or of the removal
- * of compacted versions (`sweep`).
+ * on every member. Nothing here depends on the time or on the member. The progress of a snapshot, or of `sweep` (which
+ * removes compacted versions), does not matter either.
  */
 import { assert, assertNever } from '../../base/assert.ts'
 import type { Index, Revision, Term } from '../../base/ids.ts'
@@ -180,9 +180,9 @@ export class Store {
   }
 
   /**
-   * Returns the changes in the range from revision `from` on: whole revisions in order, a bounded part at a
-   * time. Returns `compacted` when `from` is below the compact revision. While nothing was compacted, 0 means the first
-   * revision.
+   * Returns the changes to the key range, starting at revision `from`. Each call returns a bounded number of whole
+   * revisions, in order. Returns `compacted` when `from` is below the compact revision. Before the first compaction, a
+   * `from` of 0 means the first revision.
    */
   history(from: Revision, key: string, rangeEnd: string | undefined): HistoryResponse {
     return this.#versions.read(from, key, rangeEnd)
@@ -241,7 +241,7 @@ export class Store {
 
   /**
    * Reads the current state in pieces of about `chunkBytes`, which the caller takes one by one while later
-   * commands are applied. Read it to the end or call `return()`: until then, `sweep` keeps the versions that the
+   * commands are applied. Read all pieces or call `return()`: until then, `sweep` keeps the versions that the
    * reader needs.
    */
   snapshotChunks(chunkBytes?: number): SnapshotReader {

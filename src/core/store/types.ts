@@ -15,9 +15,9 @@ export const maxLeaseIdLength = 64
 /** Ten years. A longer TTL means that the caller used the wrong time unit. */
 export const maxLeaseTtlMs = 10 * 366 * 86_400_000
 /**
- * The maximum bytes of keys, values and `rowOverheadBytes` in the results of one request. Keys beyond it are left out,
- * and the result has `more` set. Each UTF-16 unit of a key counts as one byte. It may take up to three bytes, but even
- * then the results fit into one frame of the protocol between machines.
+ * The maximum bytes of keys, values and `rowOverheadBytes` in the results of one request. Further keys are left out,
+ * and the result has `more` set. Each UTF-16 unit of a key counts as one byte. A unit may need three bytes in UTF-8,
+ * but even then the results fit into one frame of the protocol between machines.
  */
 export const maxRangeBytes = 4 * 1_048_576
 /**
@@ -79,7 +79,7 @@ export interface LeaseListing {
   readonly more: boolean
 }
 
-/** The position of a command in the log. `Transaction.term` is compared with its term. */
+/** The position of a command in the log. `Transaction.term` is compared with this position's `term`. */
 export interface LogPosition {
   readonly term: Term
   readonly index: Index
@@ -100,7 +100,7 @@ export interface LeaseGrantCommand {
 }
 
 /**
- * Deletes at most `maxOperationsPerTransaction` keys. The proposer repeats it until `left` in the result is 0.
+ * Deletes at most `maxOperationsPerTransaction` keys. The proposer repeats the command until the result's `left` is 0.
  */
 export interface LeaseRevokeCommand {
   readonly kind: 'leaseRevoke'
@@ -114,14 +114,13 @@ export interface LeaseRevokeCommand {
 
 export interface CompactCommand {
   readonly kind: 'compact'
-  /** History below this revision is deleted. Watches that ask for it are answered with `compacted`. */
+  /** History below this revision is deleted. Watches that ask for that history get `compacted`. */
   readonly revision: Revision
 }
 
 /**
  * The operations of a transaction take effect together, at one revision. A key is written at most
- * once: two puts of a key, or a put of a key that a delete of the same branch covers, are
- * malformed.
+ * once: a transaction is malformed if one branch puts a key twice, or both puts and deletes it.
  */
 export interface Transaction {
   /** All must hold for `then` to run; otherwise `otherwise` runs. */
@@ -229,7 +228,7 @@ export type HistoryResponse =
   | {
       readonly kind: 'history'
       readonly batches: readonly EventBatch[]
-      /** The revision to ask from next. It is beyond the store's revision when the watch has caught up. */
+      /** The first revision of the next request. It is beyond the store's revision when the watch has caught up. */
       readonly next: Revision
     }
   | { readonly kind: 'compacted'; readonly compactRevision: Revision }

@@ -6,8 +6,9 @@
  * steps, so that no single apply is slow. First the compact revision rises, and earlier revisions can no longer be
  * read. Later, `sweep` deletes the versions that no reader needs, a few at a time.
  *
- * A reader may need these versions of a key: those from the compact revision on, and the newest one below the compact
- * revision, unless it is a deletion. This set depends only on the log, so every member returns the same results.
+ * A reader may need every version at or above the compact revision. It may also need a key's newest version below the
+ * compact revision, unless that version is a deletion. This set depends only on the log, so every member returns the
+ * same results.
  */
 import { assert } from '../../base/assert.ts'
 import { type Revision, revision as toRevision } from '../../base/ids.ts'
@@ -19,13 +20,13 @@ export interface Version {
   readonly revision: Revision
   /** Undefined when this revision deleted the key. */
   readonly item: StoredItem | undefined
-  /** Invariant: `older.revision` < `revision`. Set to undefined once no reader can ask for it. */
+  /** Invariant: `older.revision` < `revision`. Set to undefined once no reader needs the older version. */
   older: Version | undefined
 }
 
 /**
  * The number of keys and versions that a scan may still examine. The last key may push the budget below 0: the
- * versions of one key are always examined together, and their number has a bound of its own.
+ * versions of one key are always examined together, and their number is limited separately.
  */
 export interface ScanBudget {
   left: number
@@ -40,8 +41,8 @@ export interface RevisionChanges {
   /** Ordered by key, each key once; never empty. */
   readonly changes: Change[]
   /**
-   * The bytes of this and all earlier revisions, counted from an arbitrary start. Only the difference of two
-   * such values has a meaning.
+   * The bytes of this and all earlier revisions, counted from an arbitrary start. Only the difference between two
+   * `bytesUpTo` values is meaningful.
    */
   bytesUpTo: number
 }
@@ -65,7 +66,7 @@ const changeOverheadBytes = 128
 /** Each commit sweeps more changes than it writes, so that the sweep catches up. */
 const sweptPerChange = 2
 const sweptPerCommit = 64
-/** The maximum number of deleted keys that one scan removes. This many take a few milliseconds. */
+/** The maximum number of deleted keys that one scan removes. Removing them takes a few milliseconds. */
 const sweptPerScan = 10_000
 /** One read of the history examines no more than about this many changes. */
 const maxChangesRead = 1024
@@ -240,12 +241,12 @@ export class Versions {
     }
   }
 
-  /** Visits each key from `from` on with its newest version, including deleted keys. */
+  /** Visits each key and its newest version, starting at the key `from`. Includes deleted keys. */
   scanHeads(from: string, visit: (key: string, head: Version) => boolean): void {
     this.#heads.scan(from, undefined, visit)
   }
 
-  /** The changes in the range from revision `from` on: whole revisions in order, a bounded part at a time. */
+  /** The changes to the key range, starting at revision `from`: a bounded number of whole revisions, in order. */
   read(from: Revision, key: string, end: string | undefined): HistoryResponse {
     if (from < this.#compactRevision)
       return { kind: 'compacted', compactRevision: this.#compactRevision }
@@ -275,7 +276,7 @@ export class Versions {
 
   /**
    * Makes `revision` the current revision, for a recovered cluster (see `Store.skipTo`). It must be higher
-   * than the current one. Deletes the whole history, because the skipped revisions would be a gap in it.
+   * than the current one. Deletes the whole history, because the skipped revisions would leave a gap.
    */
   skipTo(revision: Revision): void {
     assert(this.#pending.length === 0 && this.#pins.size === 0, 'no read or write is in progress')

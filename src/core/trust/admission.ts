@@ -88,7 +88,7 @@ function decideNewKeyByNonce(
   // Keep the role ceiling that an operator has set. The default is `worker`.
   const roleCeiling = admission?.roleCeiling ?? 'worker'
   if (roleCeiling === 'voter') return { kind: 'wait' }
-  // An already approved worker is not held up just because its profile now allows voting.
+  // If the profile allows voting, the machine waits for an operator, unless it is an already approved worker.
   if (mayVote && (admission === undefined || !isApproved(admission))) return { kind: 'wait' }
   switch (policy) {
     case 'auto':
@@ -149,7 +149,7 @@ const refusedByOperator = refuse(
 export const isApproved = (admission: AdmissionRecord): boolean =>
   admission.state === 'approved' || admission.state === 'joined'
 
-/** Whether a machine with another key is `ready`. Machines that are `lost` or `left` do not count as live. */
+/** Whether the machine is `ready` with a key other than `keyHash`. A `lost` or `left` machine is not live. */
 const isLive = (machine: MachineRecord, keyHash: string): boolean =>
   machine.status === 'ready' && machine.keyHash !== keyHash
 
@@ -236,9 +236,9 @@ export interface DiskSettings {
 }
 
 /**
- * Grants a netbooted machine the permission to use a disk if an operator has allowed it, or if it has an empty disk and
- * the settings allow that. Unlike an operator, the settings never also allow the machine to vote, because the machine
- * itself reports its disks.
+ * Grants a netbooted machine permission to use a disk. Either an operator has allowed the use, or the settings allow it
+ * and the machine has an empty disk. An operator's approval can also allow the machine to vote. The settings cannot,
+ * because the machine reports its own disks.
  */
 export function grantDisk(
   admission: AdmissionRecord | undefined,
@@ -257,9 +257,9 @@ export function grantDisk(
 
 /**
  * Narrows an earlier permission to use a disk, for a machine that joins again with a new key. If the machine had its
- * state on a disk, and now comes with a new key, that disk may merely be slow to appear, or need repair. Once the
- * machine has prepared another disk, it would never use the earlier one again. So only an operator can allow another
- * disk.
+ * state on a disk, the new key does not prove that the disk is gone: the disk may be slow to appear, or need repair.
+ * After preparing another disk, the machine would never use the earlier one again. So only an operator can allow
+ * another disk.
  *
  * `byProfile` is the setting `disk` of the machine's profile. `false` withdraws the permission to prepare a disk.
  */
@@ -357,6 +357,6 @@ export function admissionsByMac(
   )
 }
 
-/** Whether the key may connect to the peer port. Only the key of a `joined` machine may. */
+/** Whether the key may connect to the peer port. The key must belong to a `joined` machine. */
 export const isListedKey = (admission: AdmissionRecord | undefined, keyHash: string): boolean =>
   admission !== undefined && admission.state === 'joined' && admission.keyHash === keyHash

@@ -8,9 +8,9 @@ export const joinPem = (certificates: readonly string[]): string =>
   certificates.map((pem) => `${pem.trimEnd()}\n`).join('')
 
 /**
- * The certificates that a machine sends after its own. Each is signed by the next one, so a client that knows
- * any of these CAs accepts the machine. The last one is the oldest CA's own certificate, for clients that
- * know only the hash of that CA's key, from a token.
+ * The CA certificates that a machine sends after its own certificate. Each is signed by the next one, so a client
+ * that knows any of these CAs accepts the machine. The last one is the oldest CA's own certificate. It is needed by
+ * clients that know only that CA's pin, from a token.
  */
 export const issuerChain = ({
   certificatePem,

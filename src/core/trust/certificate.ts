@@ -1,7 +1,7 @@
 /**
  * The contents and the checks of certificates. A machine is identified by its key, and the admission records
- * list the valid keys. A certificate only says which machine a key belongs to. So its dates matter only to
- * clients such as browsers and curl, and for renewal. Between machines an expired certificate causes a
+ * list the valid keys. A certificate only says which machine a key belongs to. So the certificate's dates matter only
+ * to clients such as browsers and curl, and for renewal. Between machines, an expired certificate causes a
  * warning, but the key stays valid while an admission record lists it.
  */
 import { isMachineId, type ClusterId, type MachineId } from '../../base/ids.ts'
@@ -40,7 +40,7 @@ export const certificateLifetime = (nowMs: number): Lifetime => ({
 
 /**
  * The names in a machine's certificate. The machine chooses the IP addresses, but not the DNS names: browsers
- * may trust the CA, so it must not sign names of hosts outside the cluster.
+ * may trust the CA, so the CA must not sign names of hosts outside the cluster.
  */
 export function alternativeNames(id: MachineId, addresses: readonly string[]): readonly string[] {
   const names = [commonDnsName, `${id}.${commonDnsName}`, '127.0.0.1', '::1']

@@ -14,7 +14,7 @@ export const hardwareOf = (id: MachineId): HardwareFacts => ({
   macs: [],
 })
 
-/** A shared network card is the only proof that a machine whose id has changed is still the same machine. */
+/** If a machine's id has changed, only a common network card proves that it is still the same machine. */
 export const hasCommonNetworkCard = (a: HardwareFacts, b: HardwareFacts): boolean =>
   a.macs.some((mac) => b.macs.includes(mac))
 
@@ -23,8 +23,8 @@ export const hasCommonNetworkCard = (a: HardwareFacts, b: HardwareFacts): boolea
  * - If one network card is the same, the machine is the same. Its UUID may change with a new board or
  *   firmware.
  * - Otherwise the UUIDs decide, if both are usable.
- * - Otherwise it is another machine if the remembered and the current hardware both have network cards. If
- *   one of them has none, it is the same machine.
+ * - Otherwise the machine is different if the remembered and the current hardware both have network cards. If
+ *   either has no network card, the machine is the same.
  */
 export function isOtherHardware(remembered: HardwareFacts, current: HardwareFacts): boolean {
   if (hasCommonNetworkCard(remembered, current)) return false

@@ -12,7 +12,7 @@ export interface HardwareFacts {
   readonly macs: readonly string[]
 }
 
-/** `jangadamac` in hex. An id from a MAC address starts with it, so it never equals an id from a UUID. */
+/** `jangadamac` in hex. An id from a MAC address starts with this tag, and so never equals an id from a UUID. */
 const macTag = '6a616e676164616d6163'
 
 /** The SMBIOS UUID that an id was made from; undefined when it was made from a MAC address. */

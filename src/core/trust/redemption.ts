@@ -11,7 +11,7 @@ export interface RedemptionRequest {
   /** The record of an earlier redemption; undefined when there is none. */
   readonly redeemed: NonceRecord | undefined
   readonly keyHash: string
-  /** The key already waits for admission or was admitted with a nonce, and now asks again. */
+  /** The request is a retry: the key already waits for admission, or was admitted with a nonce. */
   readonly isKnownKey: boolean
   readonly expiresMs: number
   readonly nowMs: number

@@ -10,14 +10,14 @@ export const checkUnitMayUseSecret = (unit: string, secret: Secret): JangadaErro
   allowsUnit(secret, unit) ? undefined : notAllowedError(unit, secret.name)
 
 /**
- * Like `checkUnitMayUseSecret`, for a unit that is submitted with a token that is limited to some units or machines.
+ * Like `checkUnitMayUseSecret`, for a unit submitted with a limited token (limited to some units or machines).
  * A limited token must not give access to the secrets of other teams. So the secret must exist, and an administrator
  * must have put the unit on its `units` allowlist. Otherwise a team could name a secret that does not exist yet, and
  * read it once another team creates it. The allowlist of a Compose project's secret is ignored, because no
  * administrator wrote it.
  *
  * A token that is limited only to machines can give its unit any name, including one on the allowlist of another team.
- * So it may use only a secret that is allowed for all units.
+ * So that token may use only secrets that are allowed for all units.
  */
 export function checkLimitedTokenMayUseSecret(
   limits: TokenLimits,
@@ -65,8 +65,8 @@ export function checkMachineMayReadSecret({
 }: SecretRequestFacts): JangadaError | undefined {
   if (!isPlaced) return new JangadaError('JGD_FORBIDDEN', `${unit} is not placed on this machine`)
   // The voter that handles this request parses the unit file, but cannot expand variables from the machine's
-  // `EnvironmentFile=`. In `docker run $FLAGS --secret=key app` it stops at `$FLAGS`, which could contain the image
-  // name, and so misses the `--secret`. The hint below is for that case.
+  // `EnvironmentFile=`. In `docker run $FLAGS --secret=key app`, parsing stops at `$FLAGS`, which could contain the
+  // image name. The voter therefore misses the `--secret`. The hint below is for that case.
   if (!unitSecrets.includes(name)) {
     return new JangadaError(
       'JGD_FORBIDDEN',

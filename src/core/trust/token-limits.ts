@@ -1,9 +1,9 @@
 /**
  * Limits a token to some units and machines, as a namespace does in Kubernetes.
  *
- * A token with patterns of unit names has access to units whose names match. A token with labels has access
- * to machines with these labels, and to units that can run only on such machines, because their files require
- * the labels (`MachineMetadata=`).
+ * A token with unit name patterns has access to units whose names match. A token with labels has access to machines
+ * with these labels. It also has access to units whose files require the labels (`MachineMetadata=`), because those
+ * units can run only on those machines.
  */
 import { globMatches } from '../../base/text/glob.ts'
 import { defaultPlacementRules, type PlacementRules } from '../../base/units/placement-rules.ts'
@@ -128,7 +128,7 @@ function findSharingProblem(
   }
 }
 
-/** The problem of a request for a unit whose name the token does not cover. */
+/** The problem to report when the token does not cover the requested unit's name. */
 export const noAccessProblem = (limits: TokenLimits, name: string): LimitProblem => ({
   message: `you have no access to ${name}`,
   hint: `your access is limited to ${limitsText(limits)}`,
@@ -137,8 +137,8 @@ export const noAccessProblem = (limits: TokenLimits, name: string): LimitProblem
 /**
  * Whether the token covers every unit name that `pattern` matches. The text of `pattern` is checked as if it
  * were a name: the token's `web-*` matches the text `web-?`, and so it also matches every name that `web-?`
- * matches. This is true because `*` is the only wildcard in the token's patterns, and `pattern` has no
- * brackets or backslashes.
+ * matches. This check is correct because `*` is the only wildcard in the token's patterns, and a `pattern` with
+ * brackets or backslashes is rejected.
  */
 const coversUnitPattern = (limits: TokenLimits, pattern: string): boolean =>
   limits.units !== undefined && !/[[\]\\]/.test(pattern) && allowsUnit(limits, pattern)

@@ -1,8 +1,8 @@
 /**
  * Parses the `Exec…=` lines of a container unit. `ExecStart=` is one `docker run` command. The other lines are Docker
  * commands for the unit's own container or for an image. They are parsed here, so that the machines need no shell and
- * no Docker client. Any other command is left out with a warning if nothing depends on it. Otherwise it is refused
- * here, and the unit has to run as a host unit, under the machine's systemd.
+ * no Docker client. Any other command is left out with a warning, provided that nothing depends on it. A command that
+ * cannot be left out is refused here, and the unit has to run as a host unit, under the machine's systemd.
  */
 import { parseNetworkCreate } from './docker/network-create.ts'
 import { isImageReference } from './docker/run.ts'
@@ -216,7 +216,7 @@ type Outcome =
   | { readonly kind: 'refused'; readonly reason: string }
 
 const refuseCommand = (reason: string): Outcome => ({ kind: 'refused', reason })
-/** Leaves the command out. `warning` is empty when the author of the unit file does not need to know. */
+/** Leaves the command out. `warning` is empty when the unit file's author needs no warning. */
 const ignoreCommand = (warning: string): Outcome => ({ kind: 'none', warning })
 
 /** Reads a line whose commands run before or after the container. */
@@ -250,7 +250,7 @@ interface StepContext {
   readonly previousCommand: HostCommand | undefined
   readonly resolver: Resolver
   readonly ownContainer: OwnContainer
-  /** True if a failure of this command would not have failed the unit under fleet. */
+  /** True if fleet would have ignored a failure of this command. */
   readonly mayFail: boolean
 }
 
@@ -315,8 +315,8 @@ function readStep(phase: Step['phase'], command: HostCommand, context: StepConte
 }
 
 /**
- * Returns the warning for an `etcdctl` command that removes a key when the unit stops. Such a command is left
- * out, because no other line of a container unit can have written the key.
+ * Returns the warning for an `etcdctl` command that removes a key when the unit stops. The command is left
+ * out, because a container unit's other lines cannot write the key in the first place.
  */
 function etcdKeyRemoval(phase: Step['phase'], { program, words }: HostCommand): string | undefined {
   const [subcommand = []] = words

@@ -1,4 +1,4 @@
-/** Parses a unit file as a container unit, or returns all reasons why it is not a valid one, with file and line. */
+/** Parses a unit file as a container unit. If the file is invalid, returns every problem with its file and line. */
 import { blobOfImage } from '../../base/units/blobs.ts'
 import { noNeeds } from '../../base/units/resources.ts'
 import { readExtensionRules, readNeeds } from './sections/preferences.ts'
@@ -53,7 +53,7 @@ export interface ParseOptions {
   readonly file?: string
   /** The unit is being submitted. The checks are stricter than for a unit that is already stored. */
   readonly isNew?: boolean
-  /** `$(…)` and backquotes in the flags of `docker run` are accepted as text. Jangada never executes them. */
+  /** Accept `$(…)` and backquotes in `docker run` flags as plain text. Jangada never executes them. */
   readonly allowsShellSyntax?: boolean
 }
 
@@ -145,9 +145,9 @@ function parseWith(
 }
 
 /**
- * Finds the first option at which the file would exceed its size limit (`wordBudget`) with its specifiers expanded. The
- * two characters `%n` expand to the unit's name, which may have 256 characters. This check must run before any value is
- * read, because reading a value already expands such specifiers.
+ * Finds the first option at which the expanded file would exceed the size limit (`wordBudget`). Specifiers make a file
+ * grow: `%n` expands to the unit's name, which may have 256 characters. This check must run before any value is read,
+ * because reading a value already expands specifiers such as `%n`.
  */
 function firstTooLong(name: string, options: readonly LocatedOption[]): LocatedOption | undefined {
   const budget = wordBudget()
@@ -166,7 +166,7 @@ function readSpec(
 ): ContainerUnitSpec | undefined {
   const settings = readSettings(name, options, diagnostics)
   const container = readContainer(name, options, file, diagnostics)
-  // An empty command takes the place of a faulty one, so that the unit's other commands are checked too.
+  // If the container could not be read, use an empty command, so that the unit's other commands are still checked.
   const plan = container ?? { words: [], ignoreFailure: false, file, line: 0 }
   const check = checkAtSubmit({ ...settings, container: plan })
   if (container !== undefined) {
@@ -258,7 +258,7 @@ function readSettings(
   }
 }
 
-/** Reports the errors and warnings of a `docker run` line that could be read. */
+/** Reports the errors and warnings of a successfully parsed `docker run` line. */
 function reportRunLine(
   run: RunLine,
   { kind, container: plan, placement }: Pick<ContainerUnitSpec, 'kind' | 'container' | 'placement'>,

@@ -67,7 +67,7 @@ export function containerFor(unit: PlannedUnit, facts: MachineFacts): ExpansionR
   const fromFiles = new Set<string>()
   const variables = readVariables(unit, machine, read, { addresses, problems, fromFiles })
   if (problems.length > 0) return { kind: 'problem', problems }
-  // Flags may name files through variables, so the variables must be complete first.
+  // Flags may name files through variables, so all environment files must be read before the flags are parsed.
   if (missing.size > 0) return { kind: 'needs-files', paths: [...missing] }
   const resolver: Resolver = { ...machine, variable: (name) => variables.get(name) ?? '' }
   const result = parseDockerRun(expandRunWords(unit.container.words, resolver), {
@@ -122,7 +122,7 @@ const pullsBeforeStart = (
   )
 
 /**
- * The values that the `docker run` line takes from environment files, except those that cannot be passwords.
+ * The values that the `docker run` line takes from environment files and that might be passwords.
  */
 function possiblePasswords(
   unit: PlannedUnit,
@@ -152,8 +152,8 @@ function addAddresses(text: string, addresses: ReadonlyMap<string, string>): str
 }
 
 /**
- * Looks up variables for `-e NAME` without a value. Each such flag copies the value, so the value counts against the
- * size limit of the expanded line (`budget`).
+ * Looks up the variable for a flag of the form `-e NAME`. The flag copies the variable's value, so each lookup counts
+ * against the size limit of the expanded line (`budget`).
  */
 const variableLookup =
   (variables: ReadonlyMap<string, string>, budget: Budget) =>
@@ -211,7 +211,7 @@ const problemsOf = (unit: PlannedUnit, reasons: readonly string[]): UnitProblem[
 
 /**
  * Placeholders for a submitted unit, which has no machine yet. A machine id may be all digits or all letters.
- * A line that is valid with only one of the two ids would start on some machines only, so both are checked.
+ * A line is checked with both kinds of id: if it were valid with only one kind, it would fail on some machines.
  */
 const anyMachineIds = ['0'.repeat(32), 'f'.repeat(32)] as const
 const anyHostnames = ['machine', 'another'] as const
@@ -251,8 +251,8 @@ export function checkAtSubmit(unit: Omit<PlannedUnit, 'steps'>): SubmitCheck {
 }
 
 /**
- * Removes the volumes and devices whose names depend on the machine. Each machine has its own, so they do not restrict
- * the placement.
+ * Removes the volumes and devices whose names depend on the machine. They do not restrict placement, because each
+ * machine has its own volume or device.
  */
 function needsOnEveryMachine({ volumes, devices, ...needs }: Needs, onOtherMachine: Needs): Needs {
   const commonVolumes = volumes?.filter((name) => onOtherMachine.volumes?.includes(name)) ?? []

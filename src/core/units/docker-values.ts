@@ -1,6 +1,6 @@
 /**
  * Parsers for the values of `docker run` flags. Each parser returns undefined for values that Docker 20.10
- * refuses. `test/contract/docker-run.test.ts` compares them with the real command.
+ * refuses. `test/contract/docker-run.test.ts` compares the parsers with the real `docker run`.
  */
 
 const bytesOfSuffix: Readonly<Record<string, number>> = {
@@ -135,8 +135,9 @@ export interface PublishedPorts {
   readonly container: ContainerPorts
   readonly hostIp: string
   /**
-   * A number is the host port for the first container port; the other ports follow consecutively. If empty, the
-   * engine picks a port for each. `8000-8010`: the engine picks one of these for a single container port.
+   * - A number: the host port for the first container port. The other ports follow consecutively.
+   * - Empty: the engine picks a host port for each container port.
+   * - A range, such as `8000-8010`: the engine picks one port in the range for the single container port.
    */
   readonly host: number | '' | `${string}-${string}`
 }

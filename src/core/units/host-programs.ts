@@ -1,7 +1,7 @@
 /**
  * Handles the commands in `Exec…=` lines that are not `docker` commands, such as `sleep` or `etcdctl`.
- * systemd would run these programs on the machine. A container unit runs none of them: it ignores or refuses each,
- * except for a `sleep` before the start, which the agent emulates by waiting.
+ * systemd would run these programs on the machine. In a container unit, each of them is ignored or refused.
+ * The only exception is a `sleep` before the start, which the agent emulates by waiting.
  */
 import type { ShellCommand } from './syntax/shell.ts'
 import type { UnexpandedText } from './types.ts'
@@ -75,6 +75,6 @@ export function scriptRefusal(script: string, why: string): string {
   return `${why}, which needs a shell; ${advice}${address}`
 }
 
-/** Matches commands that print the machine's own address, not that of the engine's bridge. */
+/** Matches commands that print the machine's own address, but not commands that print the `docker0` address. */
 const addressCommandPattern =
   /\bhostname -[iI]\b|\b(?:ifconfig|ip\b[^|;)]{0,40}\baddr\w*)(?![^|;)]{0,80}\bdocker0\b)/

@@ -1,5 +1,5 @@
 /**
- * Unit names. The allowed characters and the length are those of fleet's `api/units.go` (after systemd's
+ * Unit names. The allowed characters and the length limit come from fleet's `api/units.go` (which follows systemd's
  * `unit_name_is_valid`).
  */
 import { utf8Length } from '../../base/encoding/bytes.ts'

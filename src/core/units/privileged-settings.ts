@@ -3,12 +3,13 @@
  * host namespaces and others. Only a token with the permission `privileged` may submit such a unit.
  *
  * The rules follow the `baseline` level of the Kubernetes Pod Security Standards, with two differences.
- * Host ports other than Jangada's own are allowed, because a unit is reached through them, and the scheduler assigns
- * them. The rules also cover Docker options that have no equivalent in Kubernetes.
+ * - Host ports are allowed, except Jangada's own ports. Clients reach a unit through its host ports, and the scheduler
+ *   assigns those ports.
+ * - The rules also cover Docker options that have no equivalent in Kubernetes.
  *
  * The rules apply to the request that the engine would get, so it does not matter how a file writes a
- * setting: as a flag, as a key of `[Container]`, or with variables. In the other `Exec…=` lines, only `docker network
- * create` needs a rule. All other commands in those lines only pull images or stop the unit's own container.
+ * setting: as a flag, as a key of `[Container]`, or with variables. Outside `ExecStart=`, only `docker network create`
+ * needs a rule. All other commands in `Exec…=` lines only pull images or stop the unit's own container.
  */
 import type { ContainerSpec, HostConfig } from '../../base/units/container-spec.ts'
 import { machineId } from '../../base/ids.ts'
@@ -29,7 +30,7 @@ import { formatUnexpanded, expandValue } from './syntax/words.ts'
 import type { Resolver } from './syntax/words.ts'
 
 interface Effect {
-  /** What the setting does. Messages write the setting first, such as `--pid=host`, and then this text. */
+  /** What the setting does. In messages, this text follows the setting, such as `--pid=host`. */
   readonly effect: string
   /** What the author can do instead. */
   readonly instead: string
@@ -69,8 +70,8 @@ const defaultCapabilities: ReadonlySet<string> = new Set([
 const harmlessSecurityOption = /^(?:no-new-privileges(?:[:=]true)?|apparmor[:=]docker-default)$/
 
 /**
- * Other log drivers connect to addresses and sockets, and read files, with the permissions of the engine. If no driver
- * is set, the engine uses its default driver, whose options are not known here.
+ * Log drivers that are not listed here use the engine's permissions to read files and to connect to addresses and
+ * sockets. If no driver is set, the engine uses its default driver, whose options are not known here.
  */
 const localLogDrivers: ReadonlySet<string> = new Set(['', 'json-file', 'local', 'journald', 'none'])
 const harmlessLogOption =
@@ -107,7 +108,7 @@ const otherMounts = effectOf(
   'use the same volume in both units: --volume NAME:/path',
 )
 const reservedPort = effectOf("takes one of Jangada's own ports, 7380 to 7389", 'use another port')
-/** For a line that is valid only on some machines, so that its effect cannot be determined here. */
+/** Used for a line that is valid only on some machines. The effect of that line cannot be determined here. */
 const unknownEffect = effectOf(
   'depends on the machine in a way that cannot be checked',
   'write the values in the file',
@@ -132,8 +133,8 @@ const dependsOnMachine = (value: string): boolean =>
   Object.values(anyMachine).some((fact) => value.includes(fact))
 
 /**
- * Whether `hostPorts` includes one of Jangada's own ports. It is empty, a number, or a range from which the engine
- * chooses.
+ * Whether `hostPorts` includes one of Jangada's own ports. `hostPorts` is empty, a number, or a range from which the
+ * engine chooses.
  */
 function hasReservedPort(hostPorts: string): boolean {
   const [first = 0, last = first] = hostPorts.split('-').map(Number)
@@ -152,7 +153,7 @@ const rules: { readonly [Field in keyof Fields]: (value: Fields[Field]) => reado
       if (Type === 'bind') return use('mount', `source=${Source}`, hostPath)
       const { Name, Options = {} } = VolumeOptions?.DriverConfig ?? {}
       const target = `target=${Target}`
-      // The engine passes the options of a local volume to mount(2): with `o=bind`, any path is a volume.
+      // The engine passes the options of a local volume to mount(2): `o=bind` can mount any host path.
       return [
         ...useIf(Object.keys(Options).length > 0, 'mount', target, mountOptions),
         ...useIf(!isLocalDriver(Name), 'mount', target, enginePlugin),
@@ -270,8 +271,8 @@ class FileReadRecorder extends Map<string, string> {
 }
 
 /**
- * The privileged settings of a unit, in the order of the file. `options` are those from which `spec` was
- * parsed. For a template, returns the settings that do not depend on the instance name. Each instance is checked
+ * The privileged settings of a unit, in the order of the file. `spec` must have been parsed from
+ * `options`. For a template, returns the settings that do not depend on the instance name. Each instance is checked
  * again when it is created.
  */
 export function privilegedSettings({ spec, options }: ParsedFile): readonly PrivilegedSetting[] {
@@ -300,7 +301,7 @@ export const isPrivilegedUnit = (spec: ContainerUnitSpec): boolean =>
 
 /**
  * The names of the volumes that a unit uses, including names that depend on the machine. Units that name the
- * same volume share its data. Empty for a unit that cannot be checked, which already counts as privileged.
+ * same volume share its data. Empty if the unit cannot be checked: it then counts as privileged anyway.
  */
 export function namedVolumes({ spec, options }: ParsedFile): readonly string[] {
   if (spec.kind === 'template') {
@@ -371,8 +372,8 @@ function anyInstance(
 }
 
 /**
- * Builds the engine request for the placeholder machine. Empty variables are tolerated here, so that the rest of a
- * value that contains one is still checked.
+ * Builds the engine request for the placeholder machine. Empty variables are allowed here, so that the text around an
+ * empty variable is still checked.
  */
 const engineRequest = (spec: ContainerUnitSpec, files: FileReadRecorder): ExpansionResult =>
   containerFor({ ...spec, allowsUnsafeEmptyVariables: true }, { ...anyMachine, files })
@@ -403,7 +404,7 @@ const environmentFiles = (options: readonly LocatedOption[]): readonly Privilege
 
 /** Finds the uses of `--env-file` and `--label-file`, which are privileged because they read files of the machine. */
 function fileFlags(
-  { container, environmentFiles: named }: ContainerUnitSpec,
+  { container, environmentFiles: serviceFiles }: ContainerUnitSpec,
   { paths }: FileReadRecorder,
   uses: readonly Use[],
 ) {
@@ -412,13 +413,13 @@ function fileFlags(
     specifier: (letter) => (letter === 'm' ? anyMachine.machineId : anyMachine.hostname),
     variable: () => '',
   }
-  const known = new Set(named.map(({ path }) => expandValue(path, resolver)))
+  const servicePaths = new Set(serviceFiles.map(({ path }) => expandValue(path, resolver)))
   const line = container.words.map(formatUnexpanded).join(' ')
   // Searching the line for `seccomp=` is not enough, because the value of any flag can contain that text.
   const hasProfile = uses.some(({ value }) => value === seccompProfile)
   return [...paths].flatMap((path) => {
     // `environmentFiles` reports the files of `EnvironmentFile=`, and `usesOf` reports seccomp profiles.
-    if (known.has(path) || (hasProfile && line.includes(`seccomp=${path}`))) return []
+    if (servicePaths.has(path) || (hasProfile && line.includes(`seccomp=${path}`))) return []
     const flag = [`--label-file=${path}`, `--label-file ${path}`].some((text) =>
       line.includes(text),
     )

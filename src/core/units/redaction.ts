@@ -4,8 +4,8 @@
  */
 
 /**
- * Splits text into runs of letters and digits. A message may quote only part of a flag's value, but it never splits
- * such a run, so searching for the runs also finds partial quotes.
+ * Splits text into pieces: sequences of letters and digits. A message might quote just a part of a flag's value, but it
+ * never cuts through a piece. A search for the pieces therefore also finds a partly quoted value.
  */
 const piecesOf = (text: string): readonly string[] =>
   text.toLowerCase().match(/[\p{L}\p{N}]+/gu) ?? []
@@ -30,11 +30,11 @@ export function redactSecrets(text: string, secrets: readonly string[]): string 
  * in `EnvironmentFile=`, produces that many.
  */
 const piecesMax = 1000
-/** Pieces up to this length must match a whole word, because they occur within many words of any message. */
+/** A piece up to this length is redacted only as a whole word, because short pieces occur inside many words. */
 const shortPieceMax = 2
 
 /**
- * Replaces each word of `text` that contains a part of `values` by `…`. The values come from environment
+ * If a word of `text` contains a piece of any value, replaces that word by `…`. The values come from environment
  * files of the machine, and may be passwords.
  */
 export function redactValues(text: string, values: readonly string[]): string {

@@ -1,6 +1,6 @@
 /**
- * The flag `--secret` of `podman run`, which Docker does not have: the container gets a secret of the cluster
- * as a file, or as a variable. Source: podman-run(1), Podman 5.
+ * Parses `--secret`, a flag that `podman run` has and `docker run` does not. The flag gives the container a cluster
+ * secret as a file or as a variable. Source: podman-run(1), Podman 5.
  */
 import { splitOnce, parseCsv, parseInteger } from './docker-values.ts'
 
@@ -31,7 +31,7 @@ export interface SecretVariable {
   readonly variable: string
 }
 
-/** Limited because each start of the unit asks a voter for every secret. */
+/** Limited because the agent requests every secret from a voter each time the unit starts. */
 export const secretsPerUnitMax = 64
 const secretDirectory = '/run/secrets'
 /** Podman's default. Only the processes of the container can reach the file. */

@@ -43,7 +43,7 @@ export interface UnitProblem {
   >
 }
 
-/** Something in an accepted unit that has no effect, or an unexpected one. */
+/** A warning about an accepted unit: a setting has no effect, or an unexpected effect. */
 export type UnitWarning = Omit<UnitProblem, 'code'>
 
 /**
@@ -117,7 +117,7 @@ export interface Step {
 }
 
 /**
- * How the agent stops a container: it sends the signals of `before`, then `signal`, and SIGKILL after the
+ * How the agent stops a container: it sends the signals in `before`, then `signal`, and SIGKILL after the
  * grace period.
  */
 export interface StopRule {
@@ -208,8 +208,8 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   /** Undefined means no limit. */
   readonly timeoutStartMs: number | undefined
   /**
-   * Whether the time of image pulls counts towards `timeoutStartMs`. True only if the file sets `TimeoutStartSec=`, so
-   * that by default a slow pull does not fail the unit.
+   * Whether the time spent pulling images counts towards `timeoutStartMs`. True only if the file sets
+   * `TimeoutStartSec=`, so that by default a slow pull does not fail the unit.
    */
   readonly timeoutCoversPulls: boolean
   /** Undefined means no limit. */
@@ -224,8 +224,8 @@ export interface ContainerUnitSpec extends ParsedUnitName {
    */
   readonly containerName: string | undefined
   /**
-   * The container names in `--link`, `--volumes-from` and `container:NAME`. These containers must run on the same
-   * machine first.
+   * The container names in `--link`, `--volumes-from` and `container:NAME`. These containers must already run on the
+   * same machine before the unit starts.
    */
   readonly links: readonly string[]
   readonly dependencies: Dependencies
@@ -236,7 +236,7 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly orderScope: OrderScope
   /** `KeepAnonymousVolumes=`: the unit's next container on the same machine inherits the anonymous volumes. */
   readonly keepsAnonymousVolumes: boolean
-  /** `RestartUnhealthy=`: a container that has been healthy is replaced when it becomes unhealthy. */
+  /** `RestartUnhealthy=`: a container is replaced when it changes from healthy to unhealthy. */
   readonly restartsUnhealthy: boolean
   /** `WaitForAttach=`: the container starts only when a client is attached to its standard streams. */
   readonly waitsForAttach: boolean
@@ -257,13 +257,14 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly hasPerMachineVolume?: true
   /** The names of the secrets that the unit uses. For a template, instance-specific names are omitted. */
   readonly secrets: readonly string[]
-  /** The digests of the blobs (archives that the cluster stores) that the unit mounts or that contain its image. */
+  /** The digests of the blobs that the unit uses as mounts or as its image. A blob is an archive in the cluster. */
   readonly blobs: readonly string[]
   /** Set if the unit is an instance of a job. */
   readonly job?: JobInstance
   /**
    * An empty variable can make a flag more permissive: with an empty `IP`, `-p ${IP}:80:80` publishes the port on every
-   * address. Such a unit is refused, unless this field is set. It is set when an earlier release accepted the file.
+   * address. The unit is then refused, unless this field is set. The field is set if an earlier release accepted
+   * the file.
    */
   readonly allowsUnsafeEmptyVariables?: true
   /**
@@ -331,8 +332,8 @@ export type ExpansionResult =
        */
       readonly sensitiveValues: readonly string[]
       /**
-       * Messages about empty variables that make a flag more permissive than intended. Empty unless the unit
-       * has `allowsUnsafeEmptyVariables`, because any other unit is refused in that case.
+       * Messages about empty variables that make a flag more permissive than intended. Only a unit with
+       * `allowsUnsafeEmptyVariables` can have these messages. Any other unit with an unsafe empty variable is refused.
        */
       readonly unsafeEmptyVariables: readonly string[]
     }

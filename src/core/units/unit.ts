@@ -1,6 +1,6 @@
 /**
- * Parses a unit file. A unit runs as a container if it can, and otherwise as a host unit: the systemd of its machine
- * runs it. `RunAs=` overrides this choice.
+ * Parses a unit file. A unit runs as a container if it can, and otherwise as a host unit under the machine's
+ * systemd. `RunAs=` overrides this choice.
  */
 import { parseContainerOptions, type ParseOptions, parseContainerUnit } from './container-unit.ts'
 import { Diagnostics } from './syntax/diagnostics.ts'

@@ -8,7 +8,7 @@ export interface RebootRisks {
   readonly needsApproval: boolean
   /**
    * A volume on the machine, as messages show it: its name, or `for UNIT` if the name depends on the machine. Undefined
-   * if the machine has none.
+   * if the machine has no volumes.
    */
   readonly volume: string | undefined
 }
@@ -30,8 +30,8 @@ type BootingMachine = Pick<
 
 /**
  * Why the machine might not get the image after a reboot. Any boot node (a node that serves network boot) could answer
- * the machine, so all of them need the image. `startsFromDisk`: the machine has the image on its own disk, so it can
- * boot even if there is no boot node.
+ * the machine, so every boot node needs the image. `startsFromDisk`: the machine has the image on its own disk, so it
+ * can boot even if there is no boot node.
  */
 export function findBootObstacle(
   { id, startsFromDisk }: { readonly id: string; readonly startsFromDisk: boolean },
@@ -67,14 +67,14 @@ interface OtherMachine {
 }
 
 /**
- * If one of these obstacles keeps a unit from moving, the upgrade waits instead of stopping the unit with the reboot.
+ * If one of these obstacles keeps a unit from moving, the upgrade waits instead of rebooting and stopping the unit.
  * These obstacles can clear, for example when an operator adds capacity.
  */
 const obstaclesToWaitFor = new Set(['memoryBytes', 'nanoCpus', 'oldCopy'])
 
 /**
- * Whether a reboot waits until the unit has moved. A unit that no other machine may run, for example because of its
- * volume, stays and starts again after the reboot.
+ * Whether a reboot waits until the unit has moved. If no other machine may run the unit, for example because of its
+ * volume, the unit stays on its machine and starts again after the reboot.
  */
 export const mustMoveBeforeReboot = (others: readonly OtherMachine[]): boolean =>
   others.some(

@@ -1,8 +1,9 @@
 /**
- * A system image upgrade handles one machine at a time, in that machine's "turn". Decides the next step of a turn:
+ * A system image upgrade handles one machine at a time, in that machine's "turn". This module decides the next step
+ * of a turn:
  *
  * 1. The boot nodes copy the image, and a machine that can boot from its own disk stores the image there.
- * 2. The leader drains the machine, and waits until the units that can move run elsewhere.
+ * 2. The leader drains the machine, and waits until all movable units are running elsewhere.
  * 3. The leader records the machine's boot id, and then sends a reboot request that is valid only for that boot id.
  * 4. The machine must come back with the image, its engine must answer, and its remaining units must be active.
  */
@@ -24,7 +25,7 @@ export interface MachineReport {
   readonly bootId: string
   /** `working`: the machine is storing the image on its disk. */
   readonly state: 'working' | 'ready' | 'failed'
-  /** Why it has failed; otherwise empty. */
+  /** The reason for the state `failed`. Empty in the other states. */
   readonly reason: string
   readonly isEngineReachable: boolean
   readonly activeUnits: readonly string[]
@@ -39,13 +40,13 @@ export interface TurnFacts {
   >
   /** Undefined when the machine does not answer. */
   readonly report: MachineReport | undefined
-  /** Why the state of other machines does not allow this machine to reboot now. Undefined if it may reboot. */
+  /** Why this machine may not reboot now, given the state of the other machines. Undefined if it may reboot. */
   readonly obstacle: string | undefined
   /** Why the drain is not complete. Undefined once it is complete. */
   readonly drainObstacle: string | undefined
   /** The units that should run on the machine. */
   readonly placedUnits: readonly string[]
-  /** How long the leader has been waiting, in milliseconds. Any step without a time limit resets it. */
+  /** How long the leader has been waiting, in milliseconds. Any step without a time limit resets this value. */
   readonly waitedMs: number
 }
 
@@ -53,7 +54,7 @@ export type TurnStep =
   /** `hasLimit`: the upgrade fails if this takes too long. */
   | { readonly kind: 'wait'; readonly why: string; readonly hasLimit: boolean }
   | { readonly kind: 'drain' }
-  /** The leader records the reboot before it asks for it, so that the next leader knows of it. */
+  /** The leader records the reboot before sending the request, so that the next leader knows about the reboot. */
   | { readonly kind: 'record-reboot'; readonly bootId: string; readonly units: readonly string[] }
   | { readonly kind: 'reboot'; readonly bootId: string }
   /** The machine needs a second reboot, so its turn begins again. */
@@ -62,8 +63,8 @@ export type TurnStep =
   | { readonly kind: 'fail'; readonly reason: string }
 
 /**
- * Whether the machine runs the target image and has no reboot pending. During a rollback, it may run the target image
- * and still be about to reboot.
+ * Whether the machine runs the target image and has no reboot pending. During a rollback, the machine may already run
+ * the target image and still be about to reboot.
  */
 export const hasBootedTarget = ({
   turn,

@@ -38,7 +38,7 @@ export interface ImageRename {
 export const versionName = (image: string, kind: VersionKind): string =>
   kind === 'current' ? image : `${image}.${kind}`
 
-/** Whether the name is reserved for upgrades, which replace and delete such images. A boot profile must not use it. */
+/** Whether the name is reserved for images that upgrades replace and delete. A boot profile must not use the name. */
 export const isVersionName = (name: string): boolean =>
   name.endsWith('.next') || name.endsWith('.previous')
 
@@ -81,9 +81,9 @@ const differsOnlyInId = ({ to, from }: ImageChange): boolean =>
   to.sha256 === from.sha256 && to.imageId !== undefined && to.imageId !== from.imageId
 
 /**
- * Whether the machine runs the image `to`. A machine that an earlier release has booted reports only its root image. If
- * both images have this root image, the machine must still run the old image, because it would report an id after a
- * reboot (`requireImageIds`).
+ * Whether the machine runs the image `to`. A machine booted by an earlier release reports its root image, but no image
+ * id. If `to` and `from` share that root image, the missing id means that the machine still runs the old image: after
+ * a reboot, it would report an id (`requireImageIds`).
  */
 export function runsTargetImage(
   change: ImageChange,
@@ -132,8 +132,8 @@ export function bootsNextImage(
 }
 
 /**
- * The renames after the last machine is upgraded. They make the new image the current one, and keep the earlier image
- * as `NAME.previous`.
+ * The renames to apply after the last machine is upgraded. They make the new image the current one, and keep the
+ * earlier image as `NAME.previous`.
  */
 export function renamesAtCompletion(
   { to }: Pick<UpgradeRecord, 'to'>,

@@ -29,9 +29,9 @@ export function filterAbsentMachines(
 }
 
 /**
- * Decides which machine gets the missed binary now. It takes precedence over the next machine of the image upgrade.
- * The step is `none` while a machine is in the middle of getting the image. `machines` is the list that
- * `nextUpgradeStep` gets for the image upgrade.
+ * Decides which machine gets the missed binary now. That machine goes before the next machine of the image upgrade.
+ * The step is `none` while a machine is in the middle of getting the image. `machines` is the same list that is passed
+ * to `nextUpgradeStep` for the image upgrade.
  */
 export function nextMissedBinaryStep(
   upgrade: UpgradeRecord,
@@ -43,7 +43,8 @@ export function nextMissedBinaryStep(
   const hasTurn = imageStep.kind === 'upgrade' && imageStep.machine.id === upgrade.machine
   if (hasTurn && upgrade.turn !== undefined) return { kind: 'none' }
   const needsBinary = new Set(missed.absent)
-  // If an engine could suspend a turn that has begun, the image upgrade would reboot a second machine meanwhile.
+  // Once a machine's turn has begun, an unreachable engine must not suspend that turn. Otherwise the image upgrade
+  // would reboot a second machine meanwhile.
   const ignoresEngines = machines.some(
     ({ id, status }) => id === missed.machine && status === 'ready',
   )

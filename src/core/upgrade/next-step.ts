@@ -101,8 +101,8 @@ export function nextUpgradeStep(
 }
 
 /**
- * Why `machine` must not restart or reboot now. A drain can take long, so the leader checks this again until the
- * reboot.
+ * Returns the reason why `machine` must not restart or reboot now, if any. A drain can take long, so the leader repeats
+ * this check until the reboot.
  */
 export function findRebootObstacle(
   upgrade: Progress,
@@ -129,7 +129,7 @@ function describeUnhealthyMachine(
   for (const { name, status, isBehind, isUpgraded, isEngineReachable } of present) {
     if (status !== 'ready') return `${name} is ${status}`
     if (isBehind) return `${name} does not have all writes yet`
-    // The engine is checked only on upgraded machines. On any other machine, the upgrade cannot have broken it.
+    // The engine is checked only on upgraded machines. The upgrade cannot have broken the engine of any other machine.
     if (isUpgraded && !isEngineReachable) return `the container engine of ${name} does not answer`
   }
   return undefined

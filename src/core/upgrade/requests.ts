@@ -15,7 +15,7 @@ interface Start {
   /** The name of the system image. Undefined for a binary. */
   readonly image?: string
   readonly to: Release
-  /** The release running on the node that received the binary, or the image that the cluster has under this name. */
+  /** The release running on the node that received the binary, or the image that the cluster stores as `image`. */
   readonly running: Release
   readonly source: string
   readonly intervalMs: number
@@ -83,8 +83,8 @@ export function requireMayStart(
 }
 
 /**
- * The commands to suggest for a stopped upgrade. A stopped rollback omits `back`, which would install the rejected
- * release again.
+ * The commands to suggest for a stopped upgrade. For a stopped rollback, `back` is omitted, because it would install
+ * the rejected release again.
  */
 export const describeNextCommands = ({ isBack }: UpgradeRecord): string =>
   isBack === true
@@ -193,8 +193,8 @@ export function revertUpgrade(
 }
 
 /**
- * The record after the last machine is upgraded. The rollback window gives time to notice problems before newer
- * features are used.
+ * Returns the record to store after the last machine is upgraded. The rollback window gives operators time to notice
+ * problems before the cluster uses newer features.
  */
 export function completeUpgrade(upgrade: UpgradeRecord, nowMs: number): UpgradeRecord {
   const { machine: _machine, turn: _turn, ...record } = upgrade

@@ -25,7 +25,7 @@ export class CommitTimes {
   }
 
   /**
-   * How long ago the oldest entry that the follower lacks was committed. `match`: the follower's last index.
+   * The time since the commit of the follower's oldest missing entry. `match`: the follower's last index.
    */
   behind(nowMs: number, match: number): Lag {
     const missing = this.#samples.findIndex(({ commit }) => commit > match)

@@ -125,13 +125,13 @@ function replaceVoter(
   const learner = bestLearner(states, kept)
   if (learner === undefined) return addLearner(states, kept, reason)
   if (!states.isAliveAndCaughtUp(learner)) {
-    // Keep the voters until the learner has caught up. That way the cluster loses no voter if the learner dies first.
+    // Keep the voters until the learner has caught up. If the learner dies before that, the cluster loses no voter.
     return waitFor(states, learner)
   }
   const extra = Math.max(0, voters.length - wantedCount)
   const why = `${reason}; ${states.nameOf(learner)} replaces it as voter`
   const add = [learner]
-  // Remove as many surplus voters in the same change as possible. Steps of two keep the number of voters odd.
+  // Remove as many surplus voters as possible in the same change. Steps of two keep the number of voters odd.
   // The leader comes last, because it can be removed only after another member has become leader.
   const others = leaving.filter((id) => id !== removed)
   others.sort((a, b) => Number(a === states.view.self) - Number(b === states.view.self))
@@ -146,7 +146,7 @@ function replaceVoter(
 }
 
 /**
- * Adds two voters to an odd number, and one to an even number. The result is always odd, because an even
+ * Adds two voters if the number of voters is odd, and one if it is even. The result is always odd, because an even
  * number does not help: four voters tolerate one failure, as three do.
  */
 function addVoters(states: MemberStates, wantedCount: number): VotersStep | undefined {

@@ -12,8 +12,7 @@ export interface VoterMachine {
   /** When the caller first saw the machine in this status, on the caller's monotonic clock. */
   readonly sinceMs: number
   /**
-   * The machine is allowed to vote: the role that it was admitted with, its disk and its version allow it, and it is
-   * not switched off.
+   * The machine may vote: its role ceiling, its disk and its version allow voting, and it is not switched off.
    */
   readonly eligible: boolean
   /**
@@ -37,7 +36,7 @@ export interface VoterMember {
   readonly id: MemberId
   readonly machine: MachineId
   /**
-   * The member's log is close enough to the leader's that the member can vote without delaying the others.
+   * The member's log is so close to the leader's log that the member can vote without delaying the others.
    */
   readonly caughtUp: boolean
   /** The member is behind and has accepted no entries for a while, although its machine is alive. */

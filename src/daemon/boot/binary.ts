@@ -80,8 +80,8 @@ export function createCompressedBinaryCache(
 }
 
 /**
- * Compresses `file` into `directory`, or reuses the result of an earlier start. Removes all other files there, except
- * those whose name starts with an entry of `keep`. Rejects when `signal` aborts.
+ * Compresses `file` into `directory`, or reuses the copy from an earlier run of the node. Removes all other files
+ * there, except those whose name starts with an entry of `keep`. Rejects when `signal` aborts.
  */
 export async function compressAndPrune(
   file: string,

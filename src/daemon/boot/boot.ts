@@ -70,7 +70,7 @@ export interface BootServiceOptions {
   readonly address: () => string
   /** This machine's default gateway on a link, and its name servers. */
   readonly networkOf: (link: string) => NodeNetwork
-  /** The hash of the key of the current CA. */
+  /** The hash of the current CA's public key. */
   readonly caPin: () => string
   readonly clusterId: string
   readonly machineId: string
@@ -185,7 +185,7 @@ const dhcpEvents = (
 
 /**
  * Anybody can send DHCP relay packets, so a relay is never trusted automatically. The event gives the operator the
- * command that adds it.
+ * command that adds the relay.
  */
 function unknownRelayEvent({
   address,

@@ -33,7 +33,7 @@ const flushUnit = 'jangada-boot-disk.service'
 const flushMsMax = 10 * 60_000
 /**
  * A boot counts as successful once the node has run for this long. At the same interval, the node checks whether it has
- * to store a system image, which it first has to copy from other nodes.
+ * to store a system image in a slot. The image must first be copied from other nodes.
  */
 const checkEveryMs = 30_000
 /** How often the machine's current address and the time are stored for the next boot. */

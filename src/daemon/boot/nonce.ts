@@ -9,7 +9,7 @@ import type { Log } from '../../ports/log.ts'
 import type { BootArguments } from '../machine/machine.ts'
 
 /**
- * Requests the boot script again, as iPXE does, from each boot node in turn. Undefined if none gives
+ * Requests the boot script again, as iPXE does, from each boot node in turn. Undefined if no boot node gives
  * this machine a nonce, for example because the machine began to boot more than ten minutes ago. Never
  * rejects.
  */

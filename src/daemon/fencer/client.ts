@@ -108,8 +108,8 @@ export class FencerClient implements Fencer {
   }
 
   /**
-   * Kills the unresponsive fencer. If it resumed later, it would stop the containers at their old deadline, because
-   * the agent now sends deadline extensions only to the new fencer.
+   * Kills the unresponsive fencer. Otherwise it might resume later and stop the containers at their old deadline,
+   * because the agent now sends deadline extensions only to the new fencer.
    */
   async #killUnresponsive(): Promise<void> {
     this.#isUnresponsive = false
@@ -121,7 +121,7 @@ export class FencerClient implements Fencer {
     } catch {
       // The fencer has already exited.
     }
-    // Remove its socket, so that no connection reaches it, even if it could not be killed.
+    // Remove the socket, so that no connection reaches the old fencer even if the kill failed.
     await rm(this.#socketPath, { force: true })
   }
 

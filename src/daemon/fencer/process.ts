@@ -21,7 +21,7 @@ const idleMs = 60_000
 /** The fencer wakes up at least this often, to notice that its machine was suspended. */
 const longestWaitMs = 250
 /**
- * A shorter suspension is ignored. It may be a measurement error, because two clocks are read one after
+ * A suspension shorter than this is ignored. It may be a measurement error, because two clocks are read one after
  * the other, each with its own resolution.
  */
 const suspendThresholdMs = 100
@@ -39,7 +39,7 @@ class FencerProcess {
   readonly #hostUnits: HostUnitRecords
   #timer: Timer | undefined
   #suspendedMs = suspendedMs()
-  /** When there was last a container to guard. */
+  /** The last time at which the fencer had a container to guard. */
   #lastGuardedMs = kernelMonotonicMs()
   #finish: () => void = () => undefined
 

@@ -1,5 +1,5 @@
 /**
- * On machines that run the system image, applies the cloud-config in the machine's boot profile (its boot settings).
+ * On machines that run the system image, applies the cloud-config from the machine's boot profile (its boot settings).
  * The node receives the cloud-config when the machine is admitted, and keeps it in the state directory in case the
  * cluster is unreachable at a later boot. cloud-init applies it at most once per boot.
  */
@@ -10,7 +10,7 @@ import { type Disk, replaceFile } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'
 import { kernelArgument } from './machine.ts'
 
-/** In the state directory. `systemd/image/apply-cloud-config` reads it. */
+/** A file in the state directory. `systemd/image/apply-cloud-config` reads it. */
 const storedFile = 'cloud-config'
 const unit = 'jangada-cloud-config.service'
 /** The node waits at most this long, and then starts even if a cloud-config command is still running. */

@@ -30,7 +30,7 @@ const retryMs = 5000
 
 /**
  * Moves the state of this node to a disk, if there is a suitable one. The node must not have opened its state
- * yet. Without a suitable disk, the machine works from memory. `readDiskReport` has the result.
+ * yet. Without a suitable disk, the machine works from memory. `readDiskReport` returns the result.
  */
 export async function requestDisk(
   stateDirectory: string,

@@ -1,6 +1,6 @@
 /**
- * A disk may take minutes after boot to become ready, for example behind a RAID controller. Without its state, the
- * machine has lost its key, and asks to be admitted to the cluster with a new one. This can deadlock: admission needs a
+ * A disk may take minutes after boot to become ready, for example behind a RAID controller. Until then, the machine
+ * lacks its state, including its key, so it requests admission with a new key. This can deadlock: admission needs a
  * quorum, and the quorum may need the voter whose state is on that disk. So the node keeps looking for its disk while
  * it waits for admission.
  */

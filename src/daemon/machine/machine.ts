@@ -50,7 +50,7 @@ export async function machineFacts(
  */
 export interface BootArguments {
   readonly joinAddresses: readonly string[]
-  /** The SHA-256 of the public key of the cluster's CA, in hex. */
+  /** The SHA-256 of the cluster CA's public key, in hex. */
   readonly pin: string
   /** Proves that this machine was booted by the cluster. */
   readonly nonce: string
@@ -76,7 +76,7 @@ export async function readRunningImage(): Promise<ImageIdentity | undefined> {
 
 /**
  * The MAC address of the network card with which this machine booted, in lower case with colons. Undefined when the
- * kernel's command line does not name it. The format is that of PXELINUX: type 01 is Ethernet.
+ * kernel's command line does not name the card. `BOOTIF` has the PXELINUX format, in which type 01 is Ethernet.
  */
 export async function bootCardMac(): Promise<string | undefined> {
   const commandLine = (await readTextIfExists('/proc/cmdline')) ?? ''

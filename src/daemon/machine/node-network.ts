@@ -40,7 +40,7 @@ export function pollGatewaysAndNameServers(
   const networks = new Map<string, NodeNetwork>()
   const readOnce = async (): Promise<void> => {
     const before = [[...gateways], nameServers]
-    // A file that cannot be read now may be readable later. Until then, what was read before stays in use.
+    // A file that cannot be read now may be readable later. Until then, the previous values stay in use.
     gateways = await readDefaultGateways().catch(() => gateways)
     nameServers = await readNameServers(host).catch(() => nameServers)
     if (sameJson(before, [[...gateways], nameServers])) return

@@ -1,5 +1,5 @@
 /**
- * Replaces the `jangada` binary of this machine. The directory of `jangada` may also contain `jangada.previous` (the
+ * Replaces the `jangada` binary of this machine. The binary's directory may also contain `jangada.previous` (the
  * previous binary) and `jangada.new` (the staged binary, which is not running yet). A file gets one of these names
  * only when it is complete, so the machine has a working binary at any time.
  */
@@ -33,8 +33,8 @@ export interface InstalledProgramOptions {
 }
 
 /**
- * The binary that this process runs; undefined in a checkout. Call it when the process starts: later, `execPath` may
- * be the name of another binary.
+ * The binary that this process runs; undefined in a checkout. Call this function when the process starts: later,
+ * `execPath` may point to another binary.
  */
 export const installedProgram = (
   options: Omit<InstalledProgramOptions, 'file'>,
@@ -144,7 +144,8 @@ export async function restorePrevious(file: string): Promise<void> {
 
 /**
  * Starts `jangada upgrade-trial`, the watchdog that rolls back a failing new binary. The watchdog runs from the earlier
- * binary, which is known to work. Rejects if it does not start, because nothing else would put the earlier binary back.
+ * binary, which is known to work. Rejects if the watchdog does not start, because nothing else would put the earlier
+ * binary back.
  */
 export async function startRollbackWatchdog(file: string, stateDirectory: string): Promise<void> {
   const args = ['upgrade-trial', stateDirectory, file]

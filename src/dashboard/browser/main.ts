@@ -29,7 +29,7 @@ function setOffline(offline: string | undefined): void {
 }
 
 function draw(view: View = screen.view): void {
-  // Reload after an upgrade of the node, because its views may need the new version of this script.
+  // Reload after the node is upgraded, because the node's views may need the new version of this script.
   if (view.frame.version !== screen.view.frame.version) return location.reload()
   screen = { ...screen, view, nowMs: Date.now() + clockOffsetMs }
   render(h(App, { screen, browser }), element('app'))
@@ -37,8 +37,8 @@ function draw(view: View = screen.view): void {
 }
 
 /**
- * Follows the event stream until it fails. `EventSource` gives no reason for a failure, so an ordinary request to the
- * same URL then gets the error message.
+ * Follows the event stream until it fails. `EventSource` gives no reason for a failure, so this function then sends an
+ * ordinary request to the same URL to get the error message.
  */
 async function followView(signal: AbortSignal): Promise<void> {
   await readEvents(signal)

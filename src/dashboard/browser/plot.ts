@@ -20,7 +20,8 @@ const timeSteps = [
   ...[1, 2, 3, 6, 12, 24, 48, 168, 672, 4032].map((hours) => hours * 3600),
 ]
 /**
- * The minimum top of the y axis, by unit of measurement. Otherwise the noise of an idle workload would fill the graph.
+ * The y axis reaches at least this value, for each unit of measurement. Otherwise the noise of an idle workload would
+ * fill the graph.
  */
 const axisTopMin = { cores: 0.01, bytes: 1_048_576, 'bytes/s': 1024, rows: 1, 'rows/s': 1e-4 }
 

@@ -1,4 +1,4 @@
-/** The first page. It answers "is everything all right?" in its first line, and then shows where to look. */
+/** The home page. It answers "is everything all right?" in its first line, and then shows where to look. */
 import { type ComponentChild, h } from 'preact'
 import { useMemo } from 'preact/hooks'
 import type { AlertItem, ClusterPage, Health, MachineTile } from '../../node/api/dashboard/views.ts'

@@ -157,7 +157,7 @@ export const bootsPage = (
 
 /**
  * The key includes the name, because the MAC address is not unique: a machine that waits for admission could report
- * that of another machine.
+ * another machine's address.
  */
 const rowKeyOf = ({ mac, name }: { mac: string; name: string }): string => `${mac} ${name}`
 

@@ -16,8 +16,8 @@ import { jobLink, status, unitLink } from '../parts.ts'
 const { a, button, code, div, form, input, li, p, pre, span, ul } = tags
 
 /**
- * The highest count in the "Scale" form of a template. Scaling needs the list of instances (`UnitPage.targets`), which
- * the node omits above this size.
+ * The highest count in the "Scale" form of a template. Scaling needs the list of instances (`UnitPage.targets`), and
+ * the node omits that list for a template with more instances than this.
  */
 const instancesMax = 500
 

@@ -21,7 +21,7 @@ import {
 
 /** Pause before the next request to an engine that has failed. */
 const engineDownPauseMs = 500
-/** Minimum time between two reports of the progress of a pull, which changes many times a second. */
+/** Minimum time between two progress reports for an image pull. The progress changes many times a second. */
 const progressEveryMs = 500
 
 export interface ActionRunnerOptions extends Omit<StartsOptions, 'isStoppingContainers'> {
@@ -47,8 +47,8 @@ export class ActionRunner {
   readonly #starts: Starts
   readonly #inFlight = new Map<UnitName, InFlight>()
   /**
-   * For each unit, the content hash whose images were pre-pulled while the old container was still running. The start
-   * skips that pull.
+   * For each unit, the content hash whose images were pre-pulled while the old container was still running. Starting
+   * the unit then does not pull those images again.
    */
   readonly #pulledHashes = new Map<UnitName, string>()
   /** The number of units whose running containers are being stopped. */

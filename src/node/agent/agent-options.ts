@@ -74,10 +74,10 @@ export interface AgentOptions extends Pick<
   readonly dhcpSubnets?: () => readonly DhcpSubnetRecord[]
   /**
    * Whether the machine can boot from its own disk: this process has stored a system image there, or found a complete
-   * one.
+   * image there.
    */
   readonly hasBootSlot?: () => boolean
-  /** The hash of the key of the CA that signed this machine's certificate. */
+  /** The public key hash of the CA that signed this machine's certificate. */
   readonly caKeyHash?: () => string | undefined
   readonly certificateExpiresMs?: () => number
   readonly heartbeats: HeartbeatTransport

@@ -70,7 +70,7 @@ import { UnitSecrets } from './resources/secrets.ts'
 const retryMs = 250
 /** How often a machine that has left the cluster checks whether it has been readmitted. */
 const readmissionCheckMs = 5000
-/** Length of the random id that distinguishes this process of the agent from the one before it. */
+/** Length of the random id that distinguishes this agent process from the previous one. */
 const runIdBytes = 8
 
 /**
@@ -200,8 +200,8 @@ export class Agent {
     void this.#placedUnits.run(signal)
     void this.#resources.addresses.run()
     void this.#retryUntilDone('cannot read the last unit states', async () => {
-      // The first report may quote the output of a container. Load the secrets before it, so that they can be
-      // redacted there.
+      // The first report may quote the output of a container. Load the secrets first, so that they can be
+      // redacted from that output.
       await this.#unitSecrets.load()
       this.#previousStates = await readReportedStates(this.#options.store, this.#options.machineId)
       this.#reconcile('placements')
@@ -228,8 +228,8 @@ export class Agent {
   /**
    * Ends every loop, and leaves the containers running. First, the agent announces an expected downtime of
    * `silentForMs`, so that the members do not declare the machine lost in that time. 0 means that the machine is
-   * shutting down, so the members do not wait for it. The time limit for their responses is `announceTimeoutMs`, or
-   * `stopNoticeTimeoutMsMin` if that is longer.
+   * shutting down, so the members do not wait for it. The agent waits for the members' responses for at most
+   * `announceTimeoutMs` or `stopNoticeTimeoutMsMin`, whichever is longer.
    */
   async stop({
     silentForMs = 0,
@@ -262,8 +262,8 @@ export class Agent {
   }
 
   /**
-   * The units that are running, starting or stopping. Containers are left out while the engine does not answer,
-   * because then none can be stopped.
+   * The units that are running, starting or stopping. While the engine does not answer, only host units are
+   * listed, because no container can be stopped.
    */
   busyUnits(): readonly string[] {
     const hostUnits = this.#hostUnits.busyUnits
@@ -288,13 +288,13 @@ export class Agent {
     return container !== undefined && jobOf(container) !== undefined
   }
 
-  /** Lists the containers first, because the event of an exit may not have arrived yet. */
+  /** Refreshes the container list first, because a container's exit event may not have arrived yet. */
   async listEndedInstances(): Promise<EndedInstances> {
     if (this.isEngineReachable) await this.#engineWatch.refresh()
     return this.#resources.jobInstances.listEnded(this.#engineWatch.containers, this.#history)
   }
 
-  /** Whether the container engine has answered the latest request for its containers. */
+  /** Whether the container engine has answered the latest request to list containers. */
   get isEngineReachable(): boolean {
     return this.#engineWatch.containers !== undefined
   }
@@ -497,8 +497,8 @@ export class Agent {
     const hostUnitContainer = this.#engineWatch.containers?.find(
       (each) => each.name === name && hostUnitOf(each),
     )
-    const isOfHostUnit = placedUnit === undefined || hostUnitContainer?.state === 'running'
-    return (isOfHostUnit ? hostUnitContainer : runningContainer)?.name
+    const belongsToHostUnit = placedUnit === undefined || hostUnitContainer?.state === 'running'
+    return (belongsToHostUnit ? hostUnitContainer : runningContainer)?.name
   }
 
   #createActionRunner(bootId: string): ActionRunner {
@@ -551,7 +551,7 @@ export class Agent {
 
   /**
    * Called before a container is created. Reserves its host ports, so that no outgoing connection takes one
-   * while the container starts or restarts. Then waits until its data is mounted.
+   * while the container starts or restarts. Then waits until the container's data is mounted.
    */
   async #prepare(
     ...[unit, container, report, signal]: Parameters<DataMounts['waitUntilMounted']>
@@ -579,7 +579,7 @@ export class Agent {
   #reconcile(cause: ReconcileCause): void {
     this.runs.update(this.#engineWatch.containers, this.#hostUnits.installedUnits)
     const actionRunner = this.#actionRunner
-    // Wait for the first response of the engine, or its failure to answer. Otherwise the agent would report its
+    // Wait until the first request to the engine has succeeded or failed. Otherwise the agent would report its
     // units as unknown after each restart.
     const canBegin = !this.#stop.signal.aborted && this.#engineWatch.isFirstRequestDone
     if (actionRunner === undefined || !canBegin) return
@@ -587,9 +587,9 @@ export class Agent {
     const { addresses } = this.#resources
     const { inFlight } = actionRunner
     if (containers !== undefined) addresses.update(containers, (unit) => inFlight.has(unit))
-    // The fencer process kills containers with `Fencing=stop` when the machine is partitioned. So it must learn about
-    // the containers even while the cluster is unreachable. Reconcile only after the fencer has answered for the first
-    // time.
+    // The fencer process kills containers with `Fencing=stop` when the machine is partitioned. So the fencer must
+    // learn about the containers even while the cluster is unreachable. Reconcile only after the fencer has answered
+    // for the first time.
     const { unitsWithFencing } = this.#hostUnits
     if (unitsWithFencing === undefined) return
     const isFencerReady = this.#fence.updateHostUnits(unitsWithFencing)
@@ -661,7 +661,7 @@ export class Agent {
       nextMs === Infinity ? undefined : clock.after(nextMs - nowMs, () => this.#reconcile('clock'))
   }
 
-  /** Redacts secrets in the output of health checks, which the state of a unit quotes. */
+  /** Redacts secrets in health check output, because unit states quote that output. */
   #withoutSecrets(containers: readonly ContainerFacts[]): readonly ContainerFacts[] {
     return containers.map((container) => {
       const { health } = container
@@ -691,8 +691,8 @@ export class Agent {
     let unhealthyCount = 0
     for (const [unit, unitState] of unitStates) {
       const history = this.#history.get(unit)
-      // Add the container's last output to the message, except in two cases. For a unit that the store has recorded as
-      // ended, the message already contains it. For a job instance, the job's result contains it.
+      // Add the container's last output to the message, except in two cases. If the store has recorded the unit as
+      // ended, the message already contains the output. For a job instance, the job's result contains the output.
       const spec = this.#placedUnits.specOf(unit, history?.hash ?? '')
       const isJobInstance = spec?.job !== undefined
       const message =
@@ -759,8 +759,8 @@ export class Agent {
   }
 
   /**
-   * Handles the engine's out-of-memory event. It is the only sign of a killed process when the container's
-   * main process survives.
+   * Handles the engine's out-of-memory event. If the container's main process survives, this event is the only sign
+   * that a process was killed.
    */
   #containerOutOfMemory(container: ContainerFacts): void {
     const { machineId: machine, clusterId, clock, metrics } = this.#options
@@ -852,8 +852,8 @@ export class Agent {
   }
 
   /**
-   * Delays the next registration attempt of a machine that has left the cluster, because the leader keeps asking it to
-   * register.
+   * Delays the next registration attempt after this machine has left the cluster. The delay is needed because the
+   * leader keeps asking the machine to register.
    */
   async #pauseAfterLeaving(): Promise<void> {
     const { log, clock } = this.#options
@@ -890,8 +890,8 @@ export class Agent {
   }
 
   /**
-   * Finds this machine's stale unit states in the store, and reports those units as removed. Such a unit lost its
-   * placement unnoticed: while no agent ran, or between two listings of the placements.
+   * Finds this machine's stale unit states in the store, and reports those units as removed. A state is stale if the
+   * unit's placement was deleted unnoticed: while no agent ran, or between two listings of the placements.
    */
   #reportGoneUnits(): Promise<void> {
     const { store, machineId, clock } = this.#options

@@ -1,9 +1,8 @@
 /**
  * The agent's side of fencing: tells the fencer, a separate process, which containers to guard. To guard a container
  * means to kill it when a deadline passes. Each acknowledged heartbeat postpones the deadline. A unit that must never
- * run twice starts only while heartbeats are acknowledged, and only under a placement that was read after the last gap
- * in the acknowledgements. This ensures that the leader has not removed the placement while the machine was out of
- * contact.
+ * run twice starts only while heartbeats are acknowledged. Its placement must also have been read after the last gap in
+ * the acknowledgements, because the leader may have removed the placement while the machine was out of contact.
  */
 import { describeError } from '../../base/errors.ts'
 import type { Generation, MachineId, UnitName } from '../../base/ids.ts'
@@ -99,7 +98,7 @@ export class Fence {
 
   /**
    * Updates the guarded containers from the engine's list. Returns false until the fencer has answered for
-   * the first time: it may have stopped some of these containers, so the agent must not reconcile yet.
+   * the first time. The fencer may have stopped some of these containers, so the agent must not reconcile before then.
    */
   updateContainers(containers: readonly ContainerFacts[]): boolean {
     this.#checkDeadline()
@@ -150,8 +149,8 @@ export class Fence {
 
   /**
    * Resolves with a permit to pass to `guard`. The permit is the current value of `#expiries`, so it becomes invalid
-   * when the deadline next passes. It is unrelated to the leader's permit records. Rejects with `StartNotAllowed` while
-   * the unit must not start here.
+   * when the deadline next passes. This permit is unrelated to the leader's permit records. Rejects with
+   * `StartNotAllowed` if the unit is not allowed to start here now.
    */
   async permit(unit: UnitName, generation: Generation): Promise<number> {
     this.#checkDeadline()
@@ -181,7 +180,7 @@ export class Fence {
    */
   async guard(permit: number, container: GuardedContainer): Promise<void> {
     const { id } = container
-    // A host unit has the same id at every start. The fencer must first have forgotten the previous run.
+    // A host unit has the same id at every start. It can start only after the fencer has forgotten its previous run.
     if (this.#fenced.has(id) || this.#dropped.has(id)) throw new StartNotAllowed()
     this.#starting.add(id)
     this.#guarded.set(id, container)

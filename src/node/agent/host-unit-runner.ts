@@ -38,7 +38,8 @@ import { hostDependencyRules, type PlacedUnits } from './placed-units.ts'
 const resyncEveryMs = 5000
 const pauseAfterFailureMs = 1000
 /**
- * The grace period for stopping a container that a stopped unit has left running. `docker stop` has the same default.
+ * The stop timeout for a container that is still running after its unit has stopped. `docker stop` has the same
+ * default.
  */
 const containerGraceMs = 10_000
 
@@ -111,8 +112,8 @@ export class HostUnitRunner {
 
   /**
    * Decides which units are host units. A unit that changes its kind stays with its old runtime (systemd or the engine)
-   * until it has been removed from there. `hasContainer` returns true if the unit might have a container that exists or
-   * is being created. A container whose run is recorded as ended is ignored.
+   * until that runtime has removed it. `hasContainer` returns true if a container of the unit might exist, or might be
+   * about to be created. It ignores a container whose run is recorded as ended.
    */
   split(placed: readonly DesiredUnit[], hasContainer: (unit: DesiredUnit) => boolean): UnitsByKind {
     const { placedUnits } = this.#options
@@ -135,8 +136,8 @@ export class HostUnitRunner {
       const isPresent = installed.has(name) || this.#actionsInProgress.has(name)
       if (spec !== undefined) specs.set(name, spec)
       if (spec !== undefined || (isPresent && fileState.kind !== 'ready')) {
-        // Keep a started unit running while unit files are still being read: a unit whose file is not read yet might
-        // require it.
+        // Keep a started unit running while unit files are still being read: one of the unread files might
+        // require this unit.
         const isRequired =
           required.has(name) || (isReading && installed.get(name)?.owner.start !== undefined)
         const desiredState = isRequired ? 'launched' : unit.desiredState
@@ -152,8 +153,8 @@ export class HostUnitRunner {
   }
 
   /**
-   * systemd starts the loaded units that a host unit requires. The agent does the same for the units that a container
-   * unit requires, unless a user has stopped the required unit since the container unit was launched.
+   * When a host unit requires a loaded unit, systemd starts the required unit. The agent does the same for the
+   * requirements of a container unit, unless a user stopped the required unit after the container unit was launched.
    */
   #requiredByContainers(placed: readonly DesiredUnit[]): ReadonlySet<string> {
     const stopRevisions = new Map<string, number | undefined>(
@@ -206,13 +207,13 @@ export class HostUnitRunner {
       : undefined
   }
 
-  /** Never rejects. The unit gets its next action only after a listing that shows the result of this one. */
+  /** Never rejects. The unit's next action begins only after a listing has shown the result of this action. */
   async #run(action: HostUnitAction, desired: DesiredHostUnit | undefined): Promise<void> {
     const { clock, log, signal, onChange, fence } = this.#options
     const { unit, kind } = action
     const spec = this.#specs.get(unit)
     this.#actionsInProgress.set(unit, kind)
-    // Return to the caller first: it is still reconciling, and must not be called back until it has finished.
+    // Return first: the caller is still reconciling, and must not be called back until it has finished.
     await Promise.resolve()
     try {
       await this.#carryOut(action, desired, spec)
@@ -296,7 +297,7 @@ export class HostUnitRunner {
     await hostUnits.install(name, text, owner)
   }
 
-  /** The id is the same for every placement, because a script may start a container that an earlier run has created. */
+  /** The id is the same for every placement, because a unit's script may start a container from an earlier run. */
   #fenceIdOf(unit: string): string {
     return toHex(sha1(utf8(`${this.#options.clusterId} ${unit}`))).padEnd(64, '0')
   }
@@ -355,7 +356,7 @@ export class HostUnitRunner {
       this.#installed = byName(all)
       this.#hasSystemdAnswered = true
       const ofMachine = names.length === 0 ? [] : await hostUnits.findMachineUnits(names)
-      // The agent leaves the units of another cluster alone, as it does the machine's own units.
+      // The agent treats another cluster's units like the machine's own units: it never changes them.
       const taken = new Set([
         ...ofMachine,
         ...all.filter((each) => !isOwn(each)).map(({ name }) => name),

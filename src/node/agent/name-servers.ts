@@ -1,6 +1,6 @@
 /**
- * Finds units that use name servers that this machine no longer has. It compares the machine's name servers with those
- * in the `resolv.conf` that the engine keeps for each container.
+ * Finds units that still use this machine's former name servers. The engine keeps a `resolv.conf` for each container,
+ * and this module compares that file with the machine's current name servers.
  */
 import { isOutdated, nameServersOf } from '../../core/conditions/name-servers-outdated.ts'
 import { ownerOf } from '../../core/reconcile/labels.ts'
@@ -34,7 +34,7 @@ export async function unitsWithOldNameServers(
   engine: Pick<EngineInfo, 'dataPath' | 'hasNameServers'>,
   containers: readonly ContainerFacts[],
 ): Promise<readonly string[]> {
-  // The engine has name servers of its own for all containers, so none uses the machine's.
+  // If the engine has its own name servers for all containers, no container uses the machine's name servers.
   if (engine.hasNameServers) return []
   const machineServers = await readNameServers(host)
   const units: string[] = []

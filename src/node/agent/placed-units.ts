@@ -1,7 +1,6 @@
 /**
- * The units that are placed on this machine, with their parsed files. The placements are unknown until they are
- * first listed, which is a linearizable read. A later listing is not used if its revision is older than one already
- * seen.
+ * The units that are placed on this machine, with their parsed files. The placements are unknown until the first
+ * listing, which is a linearizable read. A later listing is ignored if the agent has already seen a newer revision.
  */
 import { describeError } from '../../base/errors.ts'
 import {
@@ -50,8 +49,8 @@ interface PlacedFile {
   readonly fileState: DesiredUnit['fileState']
   readonly spec: UnitSpec | undefined
   /**
-   * Parses the file of a container unit as a host unit. Absent unless the unit is allowed to run as a host unit (under
-   * systemd).
+   * Parses the file of a container unit as a host unit. Present only if the unit is allowed to run as a host unit
+   * (under systemd).
    */
   readonly asHostUnit?: () => HostUnitSpec | undefined
   /** The revision at which the unit was created. Set together with `spec`. */
@@ -116,7 +115,7 @@ export class PlacedUnits implements RangeCopy {
     return this.#fileOf(unit, hash)?.asHostUnit?.()
   }
 
-  /** The units that a container unit requires. Empty unless its submitter had the permission `host-units`. */
+  /** The units that a container unit requires. Empty if its submitter lacked the permission `host-units`. */
   requiredUnitsToStart(unit: UnitName, hash: string): readonly string[] {
     const spec = this.specOf(unit, hash)
     return spec?.mayRunOnHost ? [...spec.dependencies.requires, ...spec.dependencies.bindsTo] : []
@@ -128,8 +127,8 @@ export class PlacedUnits implements RangeCopy {
   }
 
   /**
-   * The unit's creation revision, which changes when it is destroyed and submitted again. Undefined while the unit's
-   * file is not known.
+   * The unit's creation revision, which changes when the unit is destroyed and submitted again. Undefined while the
+   * unit's file is not known.
    */
   unitRevisionOf(unit: UnitName): Revision | undefined {
     return this.#files.get(unit)?.unitRevision
@@ -282,12 +281,12 @@ export class PlacedUnits implements RangeCopy {
 }
 
 /**
- * Global units and job instances have no start limit: no other machine can take over a global unit, and a job counts
- * the attempts of its instances itself.
+ * Global units and job instances have no start limit: no other machine can take over a global unit, and a job keeps
+ * its own count of each instance's attempts.
  */
 const noStartLimit = { burst: Infinity, resetAfterMs: 0 }
 
-/** Returns a function that parses the file at its first call. */
+/** Returns a function that parses the file on the first call, and caches the result. */
 function hostUnitParser(name: UnitName, file: string): () => HostUnitSpec | undefined {
   let parsed: ReturnType<typeof parseHostUnit> | undefined
   return () => {

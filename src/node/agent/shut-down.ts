@@ -4,11 +4,11 @@ import type { Agent } from './agent.ts'
 
 const stopCheckMs = 100
 /**
- * The time for stopping the units. It is shorter than the leader's timeouts, so that the machine does not shut down
- * after the leader has given up.
+ * The time limit for stopping the units. It is shorter than the leader's timeouts, so that the machine does not shut
+ * down after the leader has given up.
  */
 const stopMsMax = 10 * 60_000
-/** If this node still runs this long after the shutdown began, the units start again. */
+/** The time limit for the shutdown itself. If the node is still running after that, the units start again. */
 const shutdownMsMax = 5 * 60_000
 
 export type StoppableAgent = Pick<Agent, 'stopUnits' | 'startUnits' | 'busyUnits'>
@@ -30,7 +30,7 @@ export async function stopUnitsAndShutDown(
 ): Promise<void> {
   const { clock, signal } = context
   try {
-    // Stop the units first. With live-restore, the engine leaves its containers running when it stops, so the shutdown
+    // Stop the units first. With live-restore, the containers keep running when the engine stops, so the shutdown
     // would kill them.
     agent.stopUnits()
     await waitUntilStopped(context, agent)

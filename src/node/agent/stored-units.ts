@@ -1,6 +1,6 @@
 /**
- * Finds the units that may still be on a machine according to the store: units with a state there, and units
- * whose placement was removed and that are still being stopped there.
+ * Finds the units that may still be on a machine according to the store: units with a state record for that machine,
+ * and leaving units (their placement was removed, but the machine is still stopping them).
  */
 import { type MachineId, type UnitName, unitName } from '../../base/ids.ts'
 import { leavingUnits, states } from '../../core/records/keyspace.ts'
@@ -30,7 +30,7 @@ export async function readStoredUnitNames(
 }
 
 /**
- * Units whose placements were removed. The agent reports each of them as gone once nothing of it is left on
+ * Units whose placements were removed. The agent reports a unit as gone once nothing of the unit is left on
  * the machine. Otherwise a unit that was placed and removed between two reconciliations would never be
  * reported, and the leader would wait for that report.
  */

@@ -16,7 +16,7 @@ import type { ExpansionResult, ContainerUnitSpec } from '../../core/units/types.
 import type { Host } from '../../ports/host/host.ts'
 
 /**
- * Maximum length of a chain of environment files, in which a variable from one file is part of the next file's name.
+ * Maximum length of a chain of environment files. In a chain, a variable from one file is part of the next file's name.
  * No unit needs more.
  */
 const fileRoundsMax = 4
@@ -103,7 +103,7 @@ function withSharedNamespaces(
   return { ...container, HostConfig: { ...container.HostConfig, ...Object.fromEntries(modes) } }
 }
 
-/** Rejects with JGD_UNIT_UNSUPPORTED and the reasons when the unit cannot start on this machine. */
+/** Rejects with JGD_UNIT_UNSUPPORTED when the unit cannot start on this machine. The message lists the reasons. */
 export async function resolveContainer(
   { host, machineId, address }: Pick<ContainerContext, 'host' | 'machineId' | 'address'>,
   spec: ContainerUnitSpec,
@@ -128,8 +128,8 @@ export async function resolveContainer(
 }
 
 /**
- * Throws if the container uses a blob (an archive that the cluster stores) that is not in `spec.blobs`. The access
- * checks for tokens and workers rely on that list, and so does blob cleanup.
+ * Throws if the container uses a blob that is not in `spec.blobs`. (A blob is an archive that the cluster stores.) The
+ * access checks for tokens and workers rely on `spec.blobs`, and so does blob cleanup.
  */
 function requireListedBlobs(ready: ReadyContainer, { blobs }: ContainerUnitSpec): ReadyContainer {
   const used = [blobOfImage(ready.container.Image), ...ready.blobMounts.map(({ digest }) => digest)]

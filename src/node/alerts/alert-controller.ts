@@ -1,5 +1,5 @@
 /**
- * The leader's controller of alerts. It evaluates the rules of `core/alerts` every few seconds. One transaction changes
+ * The leader's alert controller. It evaluates the rules of `core/alerts` every few seconds. One transaction changes
  * a group of alerts and writes their notification and their event. So a new leader finds both the change and its
  * notification, or neither. `deliveries.ts` sends the notifications.
  */

@@ -98,7 +98,7 @@ export class Alerting {
       newNotification(this.#options, { ...content, status: 'firing' }),
     )
     if (result.kind !== 'accepted') return result
-    // Without the resolution, a receiver that tracks incidents would keep this one open.
+    // Without the resolution, a receiver that tracks incidents would keep the test incident open.
     return this.#send(receiver, newNotification(this.#options, { ...content, status: 'resolved' }))
   }
 }

@@ -1,8 +1,8 @@
 /**
  * The leader sends the stored notifications to the receivers. Each receiver gets them in order, and no receiver waits
  * for another. The leader records its position for each receiver after every attempt, so the next leader continues
- * there. Delivery is at least once: a notification is repeated if the receiver's response is lost, or if the term ends
- * before the leader has recorded the response.
+ * from that position. Delivery is at least once: a notification is repeated if the receiver's response is lost, or if
+ * the term ends before the leader has recorded the response.
  */
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { describeError } from '../../base/errors.ts'
@@ -23,7 +23,7 @@ import { readRecord, unchanged } from '../cluster-state/record-access.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../leader/context.ts'
 import type { Send } from './send.ts'
 
-/** The maximum number of notifications that wait. Beyond it, the oldest ones are dropped. */
+/** The maximum number of pending notifications. Beyond this limit, the oldest ones are dropped. */
 export const pendingNotificationsMax = 200
 /** The pause before a retry after a store error. */
 const storeRetryMs = 1000
@@ -49,9 +49,9 @@ export class Deliveries {
   readonly #send: Send
   readonly #receivers
   readonly #notifications
-  /** Keyed by the name of a receiver: the task that sends to it. A receiver has only one, so attempts never overlap. */
+  /** The sending task of each receiver, by receiver name. A receiver has only one task, so attempts never overlap. */
   readonly #senders = new Map<string, CoalescedTask>()
-  /** Keyed by the name of a receiver: the pause before its next attempt. Changing the receiver ends the pause. */
+  /** The pause before each receiver's next attempt, by receiver name. Editing the receiver ends the pause. */
   readonly #pauses = new Map<
     string,
     { readonly modRevision: number; readonly end: AbortController }
@@ -109,8 +109,8 @@ export class Deliveries {
   }
 
   /**
-   * The writes that record an attempt. `pauseMs` is the delay before the next attempt, and is absent if there will be
-   * none.
+   * The writes that record an attempt. `pauseMs` is the delay before the next attempt, and is absent if the
+   * notification will not be sent again.
    */
   #outcomeOf(
     { value: { name, changedMs } }: Receiver,
@@ -154,7 +154,7 @@ export class Deliveries {
     this.#pauses.delete(name)
   }
 
-  /** Deletes the notifications for which no receiver waits, and the oldest ones beyond `pendingNotificationsMax`. */
+  /** Deletes notifications that no receiver still needs, and the oldest ones beyond `pendingNotificationsMax`. */
   async #deleteNotifications(): Promise<void> {
     const { store } = this.#context
     // Read the notifications first. The list of receivers then includes every receiver that may wait for one of them.

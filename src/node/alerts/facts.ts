@@ -34,7 +34,7 @@ const suspectStates: typeof states = {
   },
 }
 
-/** The line that `jangada run` writes into the file of its job, unless it detaches. */
+/** `jangada run` writes this line into the job's unit file, unless the command runs detached. */
 const attachedLine = /^WaitForAttach=true$/m
 
 const ignoreChange = (): void => undefined
@@ -67,15 +67,16 @@ export class FactSource {
   read(): ClusterFacts | undefined {
     const { records } = this.#sources.placement
     const level = records.resources.settings.get('cluster')?.value.featureLevel ?? firstFeatureLevel
-    const isRead = Object.values(this.#views).every(({ revision }) => revision !== undefined)
-    if (!isRead || !this.#sources.placement.hasRecords || level < features.alerts) return undefined
+    const viewsReady = Object.values(this.#views).every(({ revision }) => revision !== undefined)
+    if (!viewsReady || !this.#sources.placement.hasRecords || level < features.alerts)
+      return undefined
     const quorum = this.#sources.quorum()
     const machineOf = (member: number) => {
       const id = this.#views.members.get(String(member))?.value.machineId
       return id === undefined ? undefined : records.machines.get(id)?.value
     }
-    const ownConditions = machineOf(quorum.leader)?.conditions ?? []
-    const { clockAheadMs = 0 } = ownConditions.find(({ type }) => type === 'ClockInSync') ?? {}
+    const leaderConditions = machineOf(quorum.leader)?.conditions ?? []
+    const { clockAheadMs = 0 } = leaderConditions.find(({ type }) => type === 'ClockInSync') ?? {}
     const wallMs = this.#context.clock.wallMs()
     return {
       wallMs,

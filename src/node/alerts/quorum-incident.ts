@@ -17,12 +17,12 @@ const writeWaitMs = 5000
 const incidentSchema = Type.Object({
   v: version,
   clusterId: text,
-  /** Random. The ids of both notifications derive from it, so they are the same after a restart. */
+  /** A random id. The ids of the firing and resolved notifications derive from it, so a restart keeps them. */
   id: text,
   alert: alertSchema,
   /** Absent while the alert fires. */
   resolvedMs: Type.Optional(timeMs),
-  /** The names of the receivers that still need the alert (`firing`), and those that still need its resolution. */
+  /** The names of the receivers that still need the alert (`firing`) or its resolution (`resolved`). */
   waiting: Type.Object({ firing: Type.Array(text), resolved: Type.Array(text) }),
 })
 export type Incident = Type.Static<typeof incidentSchema>
@@ -69,8 +69,8 @@ export class IncidentFile {
       await replaceFile(disk, path, utf8(JSON.stringify(incident)))
     } catch (error) {
       log.warn(`cannot write ${path}`, { cause: describeError(error) })
-      // The old file may say that the alert still fires. Remove it, because after a restart it would suppress the next
-      // alert.
+      // The old file may say that the alert still fires. After a restart, that would suppress the next alert, so
+      // remove the file.
       if (incident.resolvedMs !== undefined) await disk.remove(path).catch(() => undefined)
     }
   }

@@ -1,8 +1,8 @@
 /**
  * Sends an alert when the quorum is lost. The leader cannot do that, because there is no leader without a quorum. Each
  * voter watches its own contact with a quorum, and sends the notifications itself, to the receivers in its own copy of
- * the store. The store accepts no writes without a quorum. So every voter that survives sends an alert of its own, and
- * keeps it in its state directory.
+ * the store. The store accepts no writes without a quorum. So every voter that survives sends its own alert, and keeps
+ * the alert in its state directory.
  */
 import { toHex } from '../../base/encoding/bytes.ts'
 import { describeError } from '../../base/errors.ts'
@@ -48,7 +48,8 @@ export async function watchQuorum(options: QuorumWatchOptions): Promise<void> {
       if (incident !== undefined && incident.resolvedMs === undefined)
         await fireUntilResolved(watch, incident)
       const nextLoss = waitUntil(watch, isCutOffVoter, quorumLost.forMs)
-      // Retries stop at the next quorum loss. The new alert has the same fingerprint, so a late resolution would clear it.
+      // Stop retrying the resolution at the next quorum loss. The new alert has the same fingerprint, so a late
+      // resolution would clear the new alert.
       if (incident !== undefined) await deliverUntil(watch, incident, 'resolved', nextLoss)
       await nextLoss
       if (!signal.aborted) incident = await beginIncident(watch)
@@ -59,9 +60,8 @@ export async function watchQuorum(options: QuorumWatchOptions): Promise<void> {
 }
 
 /**
- * Creates an incident and stores it. The resolution is queued for every receiver, even if its alert is never
- * acknowledged: the receiver may have got the alert without answering, or may be unreachable until the incident is
- * over.
+ * Creates an incident and stores it. The resolution is queued for every receiver, even one that never acknowledges the
+ * alert. That receiver may have got the alert without answering, or may be unreachable until the incident is over.
  */
 async function beginIncident(watch: Watch): Promise<Incident> {
   const { store, clusterId, clock, entropy, log, file } = watch
@@ -91,7 +91,7 @@ async function waitUntil(
   forMs: number,
 ): Promise<void> {
   const { clock, signal } = options
-  // Count checks instead of elapsed time. Otherwise the time for which this process was paused would count too.
+  // Count checks instead of elapsed time. Otherwise a pause of this process would count towards `forMs`.
   for (let checks = 0; checks * checkEveryMs <= forMs && !signal.aborted;) {
     await sleep(clock, checkEveryMs, signal)
     checks = (await isTrue(options)) ? checks + 1 : 0
@@ -124,7 +124,7 @@ function writeEvent(
   })
 }
 
-/** Sends one notification to the receivers that wait for it. Resolves after `end`, when no attempt is under way. */
+/** Sends one notification to the receivers that still need it. Resolves once `end` and all attempts have finished. */
 async function deliverUntil(
   watch: Watch,
   incident: Incident,
@@ -144,7 +144,10 @@ async function deliverUntil(
   await Promise.all([end.then(() => ended.abort()), ...deliveries])
 }
 
-/** Sends the notification with retries. Resolves with false if `signal` aborts before it is accepted or given up. */
+/**
+ * Sends the notification with retries. Resolves with true once the receiver accepts it or the retries run out, and with
+ * false if `signal` aborts first.
+ */
 async function deliver(
   watch: Watch,
   name: string,
@@ -168,8 +171,9 @@ async function deliver(
 }
 
 /**
- * Sends the notification once. Undefined if it sends nothing: the voter has contact with a quorum for the moment, or
- * the receiver is not in its copy of the store, which can happen just after a restart.
+ * Sends the notification once. Sends nothing and resolves with undefined in two cases:
+ * - The notification is `firing`, but the voter is not cut off from the quorum at the moment.
+ * - The receiver is not in the voter's copy of the store. This can happen just after a restart.
  */
 async function attempt(
   watch: Watch,

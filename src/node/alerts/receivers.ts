@@ -1,6 +1,6 @@
 /**
  * The receivers of notifications. The URL of a webhook is a credential, like an SMTP password. So all settings are
- * sealed (encrypted with the CA's public key), like the credentials of registries: any node can store them, and only a
+ * sealed (encrypted with the CA's public key), as registry credentials are. Any node can store the settings, but only a
  * voter can decrypt them.
  */
 import * as Type from 'typebox'
@@ -60,7 +60,7 @@ type Context = EventWriter &
   }
 
 /**
- * Adds a receiver, or replaces its settings. Notifications that wait for it are then sent with the new settings.
+ * Adds a receiver, or replaces its settings. Its pending notifications are then sent with the new settings.
  * Rejects with JGD_BAD_REQUEST or JGD_TOO_MANY.
  */
 export async function saveReceiver(
@@ -70,7 +70,7 @@ export async function saveReceiver(
 ): Promise<ReceiverRecord> {
   const { store, crypto, clock } = context
   requireValid(name, settings)
-  // The sealed content includes the receiver's name, so that it cannot be reused for another receiver.
+  // The sealed content includes the receiver's name, so that the settings cannot be reused for another receiver.
   const plain = utf8(JSON.stringify({ name, settings: withoutUnknownFields(settings) }))
   return commitAndAwaitApplied(store, async () => {
     const ca = await readCa(store)
@@ -136,7 +136,7 @@ function requireValid(name: string, settings: ReceiverSettings): void {
   })
 }
 
-/** Notifications that still wait for the receiver are dropped. Rejects with JGD_NOT_FOUND. */
+/** The receiver's pending notifications are dropped. Rejects with JGD_NOT_FOUND. */
 export function deleteReceiver(context: Context, name: string): Promise<void> {
   return commitAndAwaitApplied(context.store, async () => {
     const found = await requireReceiver(context.store, name)
@@ -172,8 +172,8 @@ export async function requireReceiver(
 }
 
 /**
- * Decrypts the settings. It needs no quorum. Undefined if they were sealed for another key. Rejects with
- * JGD_NOT_LEADER when this machine does not hold the CA's key.
+ * Decrypts the settings, which works without a quorum. Undefined if the settings were sealed for another key. Rejects
+ * with JGD_NOT_LEADER when this machine does not hold the CA's key.
  */
 export async function openReceiver(
   { clusterKeys }: Pick<EnrolContext, 'clusterKeys'>,

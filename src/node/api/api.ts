@@ -148,7 +148,7 @@ export function createApi(nodeContext: ApiContext): Api {
   const access = checkedAccess(context)
   return {
     // A restricted worker (a machine admitted without the right to vote) forwards requests before they reach its audit
-    // log. The voter that answers records them.
+    // log. Instead, the answering voter records them in its own audit log.
     groups: groups
       .map((group) => access.openRequests.guardGroup(group))
       .map((group) => auditedGroup(context, group))
@@ -168,7 +168,7 @@ export function checkedAccess(
   return {
     authorize: async (client, permissions) => {
       const { bearer, user, machine } = client
-      // On a restricted worker, the voter that answers the request checks its caller.
+      // A restricted worker does not check the caller. It forwards the request to a voter, which does.
       const isCheckedHere = permissions.access !== 'open' && context.apiForwarder?.() === undefined
       if (isCheckedHere && (bearer ?? user ?? machine) !== undefined) await copy.refresh(upToDateMs)
       return authorize(context, client, permissions)
@@ -183,7 +183,7 @@ export function checkedAccess(
   }
 }
 
-/** On a restricted worker, a voter answers the requests. */
+/** Wraps the routes so that a restricted worker forwards their requests to a voter. */
 const forwardFromWorker = ({ apiForwarder }: ApiContext, group: RouteGroup): RouteGroup => ({
   ...group,
   routes: group.routes.map((route) =>

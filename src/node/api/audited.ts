@@ -1,6 +1,6 @@
 /**
- * Records requests in the audit log, in one place for all routes, so that no route can forget it. A wrapper
- * around each handler records the request when the handler ends. `toErrorBody` records all other refusals.
+ * Records requests in the audit log. This is done in one place, so that no route can omit it. A wrapper around each
+ * handler records the request when the handler ends. `toErrorBody` records the refusals that the wrapper does not.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import type { Author } from '../../base/author.ts'
@@ -46,7 +46,7 @@ export const recordingRevisions = (store: StoreAccess): StoreAccess => ({
   view: () => store.view(),
 })
 
-/** The caller of the audited request that is being handled, as the author of its events. */
+/** Returns the caller of the current audited request, to be named as the author of the request's events. */
 export function currentAuthor(machineName: string): Author | undefined {
   const caller = currentWrites.getStore()?.caller
   if (caller?.kind === 'root') return { kind: 'root', name: machineName }
@@ -108,7 +108,7 @@ export interface AuditedRequest extends FailedRequest {
   readonly unit?: string | undefined
 }
 
-/** Runs `work`, and records the request with its result and the revision that it wrote. Rejects like `work`. */
+/** Runs `work`, and records the request, its result and the revision that `work` wrote. Rejects like `work`. */
 export async function runAudited<T>(
   context: AuditContext,
   request: AuditedRequest,
@@ -189,8 +189,8 @@ function callerFieldsOf({ caller, url, body }: AuditedRequest): Pick<AuditEntry,
 }
 
 /**
- * Only a client with a correct token secret, or with a key that its user record lists, gets these error codes, so its
- * claimed id can be trusted. With any other code, the client may have invented the id.
+ * A client gets these error codes only if it has a correct token secret, or a key that is listed in its user record.
+ * So the id that the client claims can be trusted. With any other code, the client may have invented the id.
  */
 const codesThatProveIdentity: ReadonlySet<string> = new Set([
   'JGD_FORBIDDEN',

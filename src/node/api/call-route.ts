@@ -1,5 +1,5 @@
 /**
- * Calls a route without a web server: for a request that another machine has forwarded, and in the
+ * Calls a route without a web server. This is used for requests that another machine has forwarded, and in the
  * simulation, which has no real sockets.
  */
 import type { ApiClient, ApiReply, ApiRequest, Caller, Route, RouteGroup } from './route.ts'
@@ -44,7 +44,7 @@ export async function callRoute(
   }
 }
 
-/** The value with the schema's defaults. Throws JGD_BAD_REQUEST. */
+/** Validates the value, and returns it with the schema's defaults filled in. Throws JGD_BAD_REQUEST. */
 export function requireValid(
   httpPart: 'querystring' | 'body',
   schema: Route['schema']['body'],

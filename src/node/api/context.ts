@@ -1,6 +1,6 @@
 /**
- * The dependencies of the API's handlers. The daemon supplies them on a machine, and `test/sim` in a
- * simulation.
+ * The dependencies of the API's handlers. On a real machine, the daemon supplies them. In a simulation, `test/sim`
+ * does.
  */
 import type { Author } from '../../base/author.ts'
 import type { ClusterId, MachineId } from '../../base/ids.ts'
@@ -58,7 +58,7 @@ export interface ApiContext {
   readonly readAudit: (machine: MachineId, query: AuditQuery) => Promise<readonly AuditEntry[]>
   /** When each token and user was last seen on that machine, by id or name. Rejects as `readAudit` does. */
   readonly readLastCredentialUses: (machine: MachineId) => Promise<Readonly<Record<string, number>>>
-  /** Handles `POST /v1/ca/rotation`. A machine without the CA's key forwards the request, as for `enrol`. */
+  /** Handles `POST /v1/ca/rotation`. A machine without the CA's key forwards the request, as `enrol` does. */
   readonly rotateCa: (request: RotationRequest) => Promise<RotationOutcome>
   /**
    * On a restricted worker (a machine admitted without the right to vote), returns the object that forwards API
@@ -84,8 +84,8 @@ export interface ApiContext {
    */
   readonly issueUserCertificate: (request: UserCertificateRequest) => Promise<string>
   /**
-   * Connects to the machine of this cluster at this address, even if its record has a different address, and
-   * resolves with its id. Rejects with JGD_UNREACHABLE.
+   * Connects to the cluster machine at `address`, even if the machine's record has a different address. Resolves with
+   * the machine's id. Rejects with JGD_UNREACHABLE.
    */
   readonly connect: (address: string) => Promise<string>
   /**
@@ -122,8 +122,8 @@ export interface ApiContext {
   /** Asks the leader to send a test alert to a receiver. Rejects with JGD_NOT_FOUND or JGD_NO_QUORUM. */
   readonly sendTestAlert: (name: string) => Promise<SendResult>
   /**
-   * Whether a secret has this value, as in `compareSecret`. Only a voter can decrypt the secret, so this may reject with
-   * JGD_UNREACHABLE.
+   * Whether a secret has this value, as in `compareSecret`. Only a voter can decrypt the secret, so the call may
+   * reject with JGD_UNREACHABLE.
    */
   readonly secretMatches: (request: SecretComparison) => Promise<boolean>
   /** The files and images of projects, and the tables and results of jobs. Absent only in tests. */

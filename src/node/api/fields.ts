@@ -1,6 +1,5 @@
 /**
- * Short forms of the typebox schemas that the responses of the API consist of. Each takes a description for the OpenAPI
- * document.
+ * Shorthands for the typebox schemas of API responses. Each takes a description for the OpenAPI document.
  */
 import * as Type from 'typebox'
 
@@ -44,8 +43,8 @@ export const namedSchema = <Properties extends Type.TProperties>(
 ): Type.TObject<Properties> => Type.Object(properties, { title, description })
 
 /**
- * Picks the fields that are listed in `descriptions` from a record's schema, and adds the descriptions. For responses
- * that contain a record, or a part of one.
+ * Picks fields from a record's schema and adds their descriptions. The keys of `descriptions` select the fields. Use
+ * this for responses that contain a record, or a part of one.
  */
 export function fieldsOf<Properties extends Type.TProperties, Name extends keyof Properties>(
   { properties }: { readonly properties: Properties },

@@ -25,7 +25,7 @@ import {
 /** The streaming call that carries a forwarded request and its response. */
 export const forwardMethod = 'api.request'
 
-/** The response is sent in chunks of this size, so that other calls on the same connection do not wait. */
+/** The response is sent in chunks of this size, so that it does not block other calls on the connection. */
 const chunkBytes = 262_144
 /** Maximum number of concurrent uploads. Further uploads are refused. */
 const uploadsMax = 256
@@ -68,7 +68,7 @@ const responseSchema = Type.Object({
 })
 const checkResponse = checker(responseSchema)
 
-/** The response of a route with the access `open`, which needs no token. */
+/** The response of a route that needs no token (`access: 'open'`). */
 interface AnonymousResponse {
   readonly head: Type.Static<typeof responseSchema>
   readonly body: Uint8Array
@@ -80,7 +80,7 @@ export interface ApiForwarderOptions {
   readonly entropy: () => Entropy
   /** The API that answers requests of workers; undefined while this node starts. */
   readonly api: () => Api | undefined
-  /** A connection to a voter or a standby, which both answer requests. Rejects with JGD_UNREACHABLE. */
+  /** Connects to a voter or a standby; either can answer requests. Rejects with JGD_UNREACHABLE. */
   readonly connectToMember: () => Promise<Pick<CallStream, 'streamingCall'>>
 }
 
@@ -160,8 +160,8 @@ export class ApiForwarder implements Forwarder {
   }
 
   /**
-   * Concurrent requests without a token share a single forwarded request. Otherwise unauthenticated clients that request
-   * `/status` could fill the connection to the voter, which also carries the heartbeats of this machine.
+   * Concurrent requests without a token share a single forwarded request. Otherwise anonymous requests for `/status`
+   * could saturate the connection to the voter. That connection also carries this machine's heartbeats.
    */
   async #forwardAnonymous(
     prefix: string,
@@ -323,7 +323,7 @@ function textHeaders(headers: ApiRequest['headers']): Readonly<Record<string, st
 }
 
 /**
- * Rebuilds the URL for the audit log from the parts that the route receives, so that a worker cannot forge it.
+ * Builds the audit log's URL from the parameters that the route receives, so that a worker cannot forge the URL.
  */
 function urlOf({ prefix, route, params, query }: ForwardedRequest): string {
   const path = route.replaceAll(/:(\w+)/g, (_, name: string) =>

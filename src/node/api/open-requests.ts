@@ -18,7 +18,7 @@ import {
   asByteStream,
 } from './route.ts'
 
-/** A revocation must take effect within a second, which includes the time to read the records. */
+/** A revocation must take effect within a second. This interval leaves time to read the records. */
 const checkEveryMs = 400
 
 interface OpenRequest {
@@ -195,7 +195,7 @@ function clientWith(client: ApiClient, signal: AbortSignal): ApiClient {
 }
 
 /**
- * Passes `items` through until `signal` aborts. Then the reader gets the reason as an error, even during a read.
+ * Passes `items` through until `signal` aborts. Then reads reject with the abort reason, even a read in progress.
  * `begin` is called before the first read, and the function that it returns is called at the end.
  */
 function untilAborted<T>(
@@ -213,7 +213,7 @@ function untilAborted<T>(
   const onAbort = (): void => {
     stop()
     fail(signal.reason)
-    // A generator that waits for data handles `return` only when that wait has ended. The `disconnectSignal` of
+    // If a generator is waiting for data, it handles `return` only after the wait ends. The `disconnectSignal` from
     // `clientWith` ends the wait.
     iterator.return?.().catch(() => undefined)
   }

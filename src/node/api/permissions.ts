@@ -111,9 +111,9 @@ export const hasMachineAccess = ({ limits }: Permissions, { metadata }: MachineR
   limits === undefined || coversMachine(limits, metadata)
 
 /**
- * Whether the permissions cover every instance that the job can have. Without `job`, only the name is checked. Machine limits
- * are compared with those of the job's owner, not with the unit file, because an instance's placement rules may depend
- * on its row in the job's table of parameters.
+ * Whether the permissions cover every instance that the job can have. Without `job`, only the name is checked.
+ * The caller's machine limits are compared with the job owner's limits, not with the unit file. The file is not enough,
+ * because an instance's placement rules may depend on its row in the job's table.
  */
 export const hasJobAccess = (
   { limits }: Permissions,
@@ -126,8 +126,8 @@ export const hasJobAccess = (
       staysOnMachines(limits, { metadata: job.permissions.limits?.machines ?? {} })))
 
 /**
- * A unit whose file this node cannot read might run on any machine, so a token that is limited to some machines does
- * not cover it.
+ * If this node cannot read a unit's file, the unit might run on any machine. So a token with machine limits does not
+ * cover the unit.
  */
 function coversUnit(limits: TokenLimits, record: UnitRecord): boolean {
   if (!allowsUnit(limits, record.name)) return false
@@ -147,8 +147,8 @@ export function authorizeSubmit(
 }
 
 /**
- * Like `authorizeSubmit`, for a unit that is made from a stored file, with the permissions that the file's `submitter` had.
- * `%i` and variables can give the unit settings that the check of the stored file did not see.
+ * Runs `authorizeSubmit` on a unit made from a stored file, using the permissions that the file's `submitter` had.
+ * Expanding `%i` and variables can produce settings that were not visible when the stored file was checked.
  */
 export function requireFileSubmitterMaySubmit(
   submitter: CallerPermissions | undefined,
@@ -262,7 +262,7 @@ export interface VisibleRecords {
   /** For the scheduler, whose decisions depend on all units. Pass the scheduler's messages through `redactOthers`. */
   readonly all: ClusterRecords
   readonly isVisible: (unit: string) => boolean
-  /** Replaces, in a text, the names of units that the caller may not see. */
+  /** Replaces the names of units that the caller may not see. */
   readonly redactOthers: (text: string) => string
   /** Returns the events that the caller may see. */
   readonly visibleEvents: (events: readonly PublicEvent[]) => readonly PublicEvent[]
@@ -300,7 +300,7 @@ export function visibleTo({ limits }: Permissions, all: ClusterRecords): Visible
 
 const unitNamePattern = /[\w:.\\@-]+\.(?:service|timer|socket|path|mount|automount)\b/g
 
-/** `units` must contain the record of every existing unit whose name is passed to the returned functions. */
+/** The returned functions look up unit names in `units`. If a named unit exists, `units` must have its record. */
 function visibilityOf(limits: TokenLimits, units: ReadonlyMap<string, UnitRecord>): UnitVisibility {
   const isVisible = (name: string): boolean => {
     const record = units.get(name)

@@ -1,6 +1,6 @@
 /**
- * The API's responses about the cluster, its machines and its units. Each schema is the one source of a type for the
- * handlers, and of a component in the OpenAPI document.
+ * The API's responses about the cluster, its machines and its units. Each schema defines both a type for the
+ * handlers and a component in the OpenAPI document.
  */
 import * as Type from 'typebox'
 import { authorKinds } from '../../base/author.ts'
@@ -463,7 +463,7 @@ const needsSchema = namedSchema('Needs', 'The resources that a unit reserves on 
   ),
 })
 
-/** A field that is undefined in the handler's value, and so is absent from the JSON. */
+/** A field that the handler may set to undefined. The JSON then omits the field. */
 const omissible = <Schema extends Type.TSchema>(schema: Schema) =>
   Type.Optional(Type.Unsafe<Type.Static<Schema> | undefined>(schema))
 const label = { key: string(), value: string() }

@@ -21,7 +21,7 @@ type DeepReadonly<T> = T extends object ? { readonly [Key in keyof T]: DeepReado
 /** The type of the values of a schema, read-only at every depth. */
 export type Shape<Schema extends Type.TSchema> = DeepReadonly<Type.Static<Schema>>
 
-/** The value that a handler returns for a response. Bytes are JSON that the handler has rendered itself. */
+/** The value that a handler returns for a response. A `Uint8Array` holds JSON that is already serialized. */
 export type BodyOf<Response extends Type.TSchema | Content> = Response extends Content
   ? unknown
   : Shape<Response> | Uint8Array
@@ -52,15 +52,15 @@ export const bytes = (description: string): Content =>
   content('application/octet-stream', Type.String({ format: 'binary' }), description)
 
 /**
- * A stream with one JSON value in each line. OpenAPI 3.1 cannot describe streams, so the schema is that of the
+ * A stream with one JSON value in each line. OpenAPI 3.1 cannot describe streams, so the schema describes an
  * array of all items, as OpenAPI 3.2 defines it ("Sequential Media Types").
  */
 export const jsonLines = (line: Type.TSchema, description: string): Content =>
   content('application/x-ndjson', Type.Array(line), description)
 
 /**
- * A stream of server-sent events, with the schema of the JSON in `data` for each event name. The form is that
- * of OpenAPI 3.2 ("Special Considerations for Server-Sent Events").
+ * A stream of server-sent events. `dataByEvent` maps each event name to the schema of the JSON in the event's `data`.
+ * The format follows OpenAPI 3.2 ("Special Considerations for Server-Sent Events").
  */
 export function serverSentEvents(
   dataByEvent: Readonly<Record<string, Type.TSchema>>,

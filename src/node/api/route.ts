@@ -22,7 +22,7 @@ export type ApiListener =
 export interface ApiClient {
   readonly listener: ApiListener
   readonly address: string
-  /** The local address of the connection. It shows through which network interface the client has connected. */
+  /** The local address of the connection. It identifies the network interface that the client connected to. */
   readonly localAddress: string
   /** The token: the text after `Bearer` in the Authorization header, or a browser's password. */
   readonly bearer?: string
@@ -118,8 +118,8 @@ export interface ApiReply {
   type(contentType: string): this
   /**
    * Responds with a stream. The handler must return the result of this call. The chunks are read no faster
-   * than the client reads them, and end when the client disconnects. Pass `bufferedBytes` for a finite
-   * response: it is the memory that the response occupies until the client has read it.
+   * than the client reads them, and end when the client disconnects. For a finite response, pass
+   * `bufferedBytes`: the memory that the response occupies until the client has read it.
    */
   stream(chunks: AsyncIterable<Uint8Array | string>, bufferedBytes?: number): unknown
 }
@@ -181,7 +181,7 @@ export interface Route<
    */
   readonly allowsLimitedTokens?: true
   /**
-   * The node that receives the request handles it itself. Without this, a restricted worker forwards the
+   * The receiving node always handles the request locally. Without this flag, a restricted worker forwards the
    * request to a voter.
    */
   readonly isNeverForwarded?: true
@@ -202,8 +202,8 @@ export interface Route<
   /** Default: `tls` and `socket`, which identify the client. */
   readonly listeners?: readonly ApiListener[]
   /**
-   * How a body is read. `json` is the default. `bytes`: a body that is not JSON is passed on as a stream of
-   * bytes, before it has arrived completely. `text`: any body is passed on as text.
+   * How a body is read. `json` is the default. `bytes`: the handler gets a non-JSON body as a byte stream, while the
+   * body is still arriving. `text`: the handler gets any body as text.
    */
   readonly bodyFormat?: 'json' | 'bytes' | 'text'
   readonly schema: RouteSchema<Query, Body, RouteResponses> | HiddenSchema<Query, Body>
@@ -226,7 +226,7 @@ export interface RouteGroup {
   notFound(request: ApiRequest, allowed: readonly string[]): Error
   /** The schema of the bodies that `toErrorBody` returns. */
   readonly errorSchema: TSchema
-  /** Sets the status of a request that failed, and returns the body. */
+  /** Sets the HTTP status for a failed request, and returns the response body. */
   toErrorBody(error: unknown, request: FailedRequest, reply: ApiReply): unknown
 }
 

@@ -87,7 +87,7 @@ export function machineRows(records: ClusterRecords): MachineRow[] {
   })
 }
 
-/** The row is public, so a reason that this release does not know is shown as `unknown`. */
+/** The row is public, so it shows only reasons that this release knows. Any other reason becomes `unknown`. */
 const overlayRow = ({ publicKey, reason }: EncryptionRecord): OverlayRow =>
   publicKey === undefined
     ? { isEncrypted: false, reason: plainReasons.find((each) => each === reason) ?? 'unknown' }
@@ -263,8 +263,8 @@ export interface FleetCurrentState {
 
 /**
  * The machine and current state of each non-global unit, in fleet's terms. A unit is
- * `inactive` until the agent of its machine has reported it. It is `launched` from the moment when the agent
- * begins to run it until the agent has stopped it, whatever happens to the container: a unit whose container
+ * `inactive` until the agent of its machine has reported it. It is `launched` from when the agent
+ * starts it until the agent has stopped it, whatever happens to the container: a unit whose container
  * has failed or finished is still `launched`.
  */
 export function fleetCurrentStateOf(records: ClusterRecords): (unit: string) => FleetCurrentState {
@@ -310,8 +310,8 @@ function statesWithoutPlacement(records: ClusterRecords): UnitStateRecord[] {
 }
 
 /**
- * By unit: machines from which the unit was removed, and that have not reported (or cannot report) that it
- * has stopped.
+ * Maps each unit to the machines where it may still be stopping. The unit was removed from these machines, but they
+ * have not reported (or cannot report) that it has stopped.
  */
 function stoppingMachinesOf(records: ClusterRecords): ReadonlyMap<string, readonly string[]> {
   // `unitRowsYielding` already makes a row for each of these units on these machines.
@@ -507,7 +507,7 @@ export function publicUnitRow(row: UnitRow): PublicUnitRow {
   }
 }
 
-/** The row for callers with only the scope `monitor`. Its message is empty, because it can quote a command line. */
+/** The row for callers with only the scope `monitor`. `message` is cleared, because it can quote a command line. */
 export const monitorUnitRow = (row: UnitRow): UnitRow => ({ ...publicUnitRow(row), message: '' })
 
 export const eventRow = ({
@@ -531,8 +531,8 @@ export const eventRow = ({
 })
 
 /**
- * The public text for these kinds of events. The full message may quote a command line, or reveal the digest of a blob
- * (an uploaded archive) or the user that ran a command in a container.
+ * The public text that follows the unit's name, keyed by event kind. The full message may reveal a command line, the
+ * digest of a blob (an uploaded archive), or the user that ran a command in a container.
  */
 const publicTexts: ReadonlyMap<string, string> = new Map([
   ['unit.crash-loop', 'fails repeatedly'],
@@ -546,8 +546,8 @@ const publicTexts: ReadonlyMap<string, string> = new Map([
 ])
 
 /**
- * The public messages, keyed by the event's kind or by its first word. The full messages contain names that only an
- * admin may list, or quote a unit file or the output of a container.
+ * The public messages, keyed by the event kind or by the part before its dot. The full messages contain names that only
+ * an admin may list, or quote a unit file or the output of a container.
  */
 const publicMessages: ReadonlyMap<string, string> = new Map([
   ['project.rolled-back', 'the update of a project has failed'],

@@ -2,10 +2,10 @@
 import { isJangadaError } from '../../base/errors.ts'
 
 /**
- * Passes the chunks to `use`. If `use` rejects, reads and discards up to `restBytesMax` further bytes: if the
+ * Passes the chunks to `use`. If `use` rejects, reads and discards up to `restBytesMax` further bytes. If the
  * connection were closed while the client is still sending, the client would see a broken pipe instead of the error.
- * This matters for errors that a client cannot foresee, such as a full quota or disk. Nothing is discarded after
- * JGD_BAD_REQUEST.
+ * This matters for errors that a client cannot foresee, such as a full quota or disk. After JGD_BAD_REQUEST, the rest
+ * of the upload is not read.
  */
 export async function readUpload<T>(
   chunks: AsyncIterable<Uint8Array>,

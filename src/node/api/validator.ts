@@ -18,7 +18,7 @@ interface Property {
   readonly allOf?: readonly Property[]
 }
 
-/** Returns a function that checks a body that a handler has parsed itself. It throws JGD_BAD_REQUEST. */
+/** Returns a validator for handlers that parse the body themselves. The validator throws JGD_BAD_REQUEST. */
 export function bodyValidatorFor<Schema extends TSchema>(
   schema: Schema,
 ): (body: unknown) => Static<Schema> {
@@ -68,7 +68,7 @@ export function compileSchema({
 }
 
 /**
- * Returns typebox's message, except for a mismatch of `plainTextPattern`, where that message would contain the whole
+ * Returns typebox's message. A mismatch of `plainTextPattern` gets a shorter one, because typebox would quote the whole
  * pattern.
  */
 const messageOf = (
@@ -79,8 +79,8 @@ const messageOf = (
     : error?.message
 
 /**
- * Lists the schema's properties. Merges in `allOf`, which contains the type of a property that `withDescription` has
- * wrapped.
+ * Lists the schema's properties. `withDescription` moves a property's type into `allOf`, so `allOf` is merged back into
+ * the property.
  */
 const propertiesOf = (schema: TSchema): readonly (readonly [string, Property])[] =>
   Object.entries(

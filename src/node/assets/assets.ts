@@ -32,7 +32,7 @@ const imagesDirectory = `${root}/images`
  * starts.
  */
 const incomingDirectory = `${root}/incoming`
-/** Parts of files that this node copies from other nodes. An interrupted copy resumes from its partial file. */
+/** Unfinished copies of files from other nodes. An interrupted copy resumes from its partial file. */
 const partialDirectory = `${root}/partial`
 
 /**
@@ -55,7 +55,7 @@ export interface StoredImage {
   readonly manifest: ImageManifest
   /** The image was imported on this node, and the cluster has no record of it yet. */
   readonly isNew?: true
-  /** When a new image was imported, in wall time. */
+  /** The wall-clock time of the import. Only set together with `isNew`. */
   readonly importedMs?: number
 }
 
@@ -163,8 +163,8 @@ export class Assets {
 
   /**
    * Writes the local record of one of the cluster's images, replacing any image with the same name. All files of the
-   * image must already be on this node. Does nothing if another image with that name was imported here, and the cluster
-   * has no record of it yet.
+   * image must already be on this node. Does nothing if the name belongs to a different local image that is still
+   * `isNew`.
    */
   putImage(image: StoredImage): Promise<void> {
     return this.#changeRecords(async () => {
@@ -233,7 +233,7 @@ export class Assets {
         offset += bytes.length
       }
       const onWritten = async (end: number): Promise<void> => onProgress(end)
-      // The last copy may have been interrupted after the last byte.
+      // The previous attempt may have been interrupted after it wrote the last byte.
       const chunks = offset === size ? noChunks() : read(offset)
       const end = await writeChunks(file, offset, chunks, { size, digest, onWritten })
       if (end < size) {
@@ -279,7 +279,7 @@ export class Assets {
     return await streamFile(this.#environment.disk, filePath(sha256), range, this.#sharedChunks)
   }
 
-  /** Reads the whole archive into the incoming directory, and checks everything on the way. */
+  /** Reads the whole archive into the incoming directory, and verifies the manifest and all digests. */
   async #receive(
     archive: AsyncIterable<Uint8Array>,
     sha256: string,
@@ -424,8 +424,8 @@ const partialPath = (sha256: string): string => `${partialDirectory}/${sha256}`
 const recordPath = (name: string): string => `${imagesDirectory}/${name}.json`
 
 /**
- * `isPublished` is absent in records that earlier builds wrote. The cluster has no record of those images, so they are
- * treated as new.
+ * Earlier builds wrote image records without `isPublished`. The cluster does not know those images, so they are treated
+ * as new.
  */
 type ImageOnDisk = Omit<StoredImage, 'isNew'> & { readonly isPublished?: boolean }
 

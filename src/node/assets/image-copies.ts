@@ -1,8 +1,8 @@
 /**
  * Keeps the cluster's system images on the nodes that boot machines. The record of an image lists its files by digest.
- * Each boot node copies the missing ones from nodes that have them, one file at a time, and announces in its own record
- * what it has. It also copies the `jangada` binaries of the other boot nodes: a machine that got its boot script from
- * another node can then continue its downloads here, even while the nodes run different versions.
+ * Each boot node copies the files that it lacks from other nodes, one at a time, and lists the files that it has in its
+ * own record. A boot node also copies the `jangada` binaries of the other boot nodes. A machine that got its boot
+ * script from another node can then continue its downloads here, even while the nodes run different versions.
  */
 import * as Type from 'typebox'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
@@ -39,12 +39,12 @@ export interface FileContent {
   }) => AsyncIterable<Uint8Array>
 }
 
-/** The program that a boot node runs. Every machine that boots from this node runs it too. */
+/** The program that a boot node runs. Every machine that boots from that node runs the same program. */
 export interface NodeBinary extends FileContent {
   /** 64 lower-case hex digits. */
   readonly sha256: string
   /**
-   * Returns a zstd-compressed copy of the binary with this digest: either this binary, or another node's binary that is
+   * Returns a zstd-compressed copy of the binary with the digest `sha256`: this node's own, or another node's that is
    * stored here. The first call starts the compression. Returns undefined until the copy is complete.
    */
   readonly compressed?: (sha256: string) => FileContent | undefined
@@ -128,7 +128,7 @@ export class ImageCopies {
   }
 
   /**
-   * Announces the images that are on this node's disk. They may have been imported while no node ran. Never
+   * Announces the images that are on this node's disk. They may have been imported while the node was down. Never
    * rejects.
    */
   async start(): Promise<void> {
@@ -216,7 +216,7 @@ export class ImageCopies {
 
   async #sync(): Promise<void> {
     const { signal, clock } = this.#options
-    // Before the first list, no image is known. That must not look like the deletion of all images.
+    // The views are empty until their first listing. Do not mistake that for the deletion of all images.
     const isListed = this.#images.revision !== undefined && this.#nodes.revision !== undefined
     if (!isListed || signal.aborted) return
     this.#retryTimer?.cancel()
@@ -243,8 +243,8 @@ export class ImageCopies {
 
   /**
    * Writes the image's record to the store, replacing an older image with the same name. Set `replacesNewer` when an
-   * operator has just imported the image: it then replaces a newer image too. Leave it unset for an earlier import,
-   * which may be outdated because this node may have been off in the meantime.
+   * operator has just imported the image: it then replaces a newer image too. Pass false for an earlier import:
+   * this node may have been off since then, so the image may be outdated.
    */
   async #publish(
     { sha256, manifest, importedMs = 0 }: StoredImage,
@@ -325,7 +325,7 @@ export class ImageCopies {
   }
 
   /**
-   * Tries the nodes that have the file, in random order, until one has sent all of it. Resolves with false if none has.
+   * Tries the nodes that have the file, in random order, until one has sent all of it. Resolves with false if all fail.
    */
   async #copyFile(file: ImageFile): Promise<boolean> {
     const { machineId, entropy, signal } = this.#options
@@ -339,8 +339,8 @@ export class ImageCopies {
         await this.#copyFrom(machine, file)
         return true
       } catch (error) {
-        const source = `cannot copy ${file.name} from machine ${machine}`
-        this.#warnOnce(source, describeError(error))
+        const message = `cannot copy ${file.name} from machine ${machine}`
+        this.#warnOnce(message, describeError(error))
       } finally {
         this.#copying = undefined
       }

@@ -6,7 +6,7 @@ import type { SystemImageRecord } from '../../core/records/schemas/boot.ts'
 import { manifestOf } from '../cluster-state/image-versions.ts'
 import type { StoredImage } from './assets.ts'
 
-/** Undefined for an image of a later release, whose format this release does not know. */
+/** Returns undefined if the image has an unknown format from a later release. */
 export function readImageRecord(record: SystemImageRecord): StoredImage | undefined {
   const manifest = manifestOf(record)
   return manifest && { sha256: record.sha256, manifest }

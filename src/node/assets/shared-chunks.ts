@@ -22,7 +22,7 @@ export class SharedChunks {
   open(path: string, file: Reader): Reader {
     this.#openFiles += 1
     return {
-      // Bypass the cache for a single reader: it would only fill the memory.
+      // Bypass the cache for a single reader, because caching would only waste memory.
       read: (offset, length) =>
         this.#openFiles === 1
           ? file.read(offset, length)

@@ -5,9 +5,8 @@ import type { Disk, DiskFile } from '../../ports/files/disk.ts'
 import type { SharedChunks } from './shared-chunks.ts'
 
 /**
- * Maximum size of a chunk, and so the memory that a slow reader occupies. Hashing or copying one chunk blocks the event
- * loop for much less than
- * 5 ms.
+ * Maximum size of a chunk, which also limits the memory that a slow reader occupies. Hashing or copying one chunk
+ * blocks the event loop for much less than 5 ms.
  */
 export const chunkBytesMax = 256 * 1024
 
@@ -30,7 +29,7 @@ export interface FileStream {
 
 /**
  * Opens `path` for reading `range`. Throws `JGD_BAD_REQUEST` when the range does not lie within
- * the file, and `DiskError`. With `shared`, the file must never change, and the caller must not change its chunks.
+ * the file, and `DiskError`. With `shared`, the file must never change, and the caller must not modify the chunks.
  */
 export async function streamFile(
   disk: Disk,

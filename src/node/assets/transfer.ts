@@ -1,4 +1,4 @@
-/** Large transfers between machines: limits their speed, and checks what arrives. */
+/** Limits the speed of large transfers between machines, and checks the received data. */
 import { JangadaError } from '../../base/errors.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 

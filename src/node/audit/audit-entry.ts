@@ -21,7 +21,7 @@ export const auditEntrySchema = Type.Object({
   /** The client's address; empty for the Unix socket. */
   address: Type.String({ maxLength: 64 }),
   method: Type.String({ maxLength: 16 }),
-  /** The path and the query string, which contains the key of a `kv` request. Bodies are never recorded. */
+  /** The path and query string. The latter contains the key of a `kv` request. Bodies are never recorded. */
   url: Type.String({ maxLength: 512 }),
   unit: Type.Optional(Type.String({ maxLength: 512 })),
   /** The revision of the store that the request wrote; absent if the request changed nothing in the store. */
@@ -32,8 +32,8 @@ export const auditEntrySchema = Type.Object({
    */
   result: Type.String({ maxLength: 64 }),
   /**
-   * Only summary entries have this: the number of similar requests that were counted, not listed, after the
-   * first one was logged.
+   * The number of similar requests that followed the first one. They were counted instead of logged. Only summary
+   * entries have this field.
    */
   repeated: Type.Optional(Type.Integer({ minimum: 1 })),
 })

@@ -1,6 +1,6 @@
 /**
- * The audit log of one node: who changed what through it, and who was refused. Each node keeps its own log, and
- * `jangada audit` queries all nodes. docs/decisions/audit-log.md explains why it is not in the store.
+ * The audit log of one node: who changed what through this node, and who was refused. Each node keeps its own log, and
+ * `jangada audit` queries all nodes. docs/decisions/audit-log.md explains why the log is not in the store.
  *
  * Requests without a verified caller cannot displace other entries: they have a quota of their own, and
  * repeated requests are counted, not listed.
@@ -24,7 +24,7 @@ const mebibyte = 1_048_576
 const quotas = {
   changes: 12 * mebibyte,
   /**
-   * Writes to the key-value APIs. Programs make them all the time, and they must not displace the entries of operators.
+   * Writes to the key-value APIs. Programs write keys all the time, and must not displace the entries of operators.
    */
   keys: 8 * mebibyte,
   /** A caller can easily produce many failed requests, and these must not displace changes. */
@@ -44,7 +44,7 @@ const repeatCountersMax = 100
 const clockStepMs = 3_600_000
 
 const usesPath = 'audit/token-uses.json'
-/** The time when a token or user was last seen is accurate to half a minute, and reaches the disk within a minute. */
+/** The last-seen time of a token or user is accurate to half a minute, and reaches the disk within a minute. */
 const usePrecisionMs = 30_000
 const saveUsesAfterMs = 60_000
 /** Maximum number of tokens and users whose last use is remembered. */
@@ -60,8 +60,8 @@ export class AuditLog {
   readonly #options: AuditLogOptions
   readonly #files: Readonly<Record<keyof typeof quotas, RotatedLines>>
   /**
-   * Counts repeated requests, keyed by address, result and caller id. Once there are `repeatCountersMax` keys, all
-   * further requests are counted under the key ''. Invariant: at most `repeatCountersMax` + 1.
+   * Counts repeated requests, keyed by address, result and caller id. Once there are `repeatCountersMax` keys,
+   * requests with a new key are counted under the key ''. Invariant: at most `repeatCountersMax` + 1 entries.
    */
   #repeatCounters = new Map<string, { readonly entry: AuditEntry; repeated: number }>()
   /**

@@ -20,11 +20,11 @@ const filesMax = 4
 const syncAfterMs = 1000
 /** Requests wait no longer than this for a disk that hangs. */
 const appendTimeoutMs = 1000
-/** The largest number of lines that wait for the disk. Further lines are lost. */
+/** Maximum number of lines that may wait for the disk. Further lines are lost. */
 const waitingMax = 10_000
 /**
- * Files are read in pieces of this size. It is far more than the longest line: `auditEntrySchema` limits each
- * field, and so the line to a few KB.
+ * Files are read in pieces of this size. A piece is far larger than the longest line: `auditEntrySchema` limits each
+ * field, so a line has at most a few KB.
  */
 const pieceBytes = 262_144
 const newline = 10
@@ -140,7 +140,7 @@ export class RotatedLines {
   }
 
   /**
-   * Opens the newest file to continue it, on a new line, because a crash may have cut off the last line.
+   * Opens the newest file for appending. Starts a new line, because a crash may have cut off the last line.
    * Returns undefined when there is no file, or when a write to the newest one has failed.
    */
   async #openLast(): Promise<{ file: DiskFile; size: number } | undefined> {

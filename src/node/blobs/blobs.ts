@@ -3,13 +3,13 @@
  * for the store, which holds only their digests.
  *
  * Every member keeps every blob that a project or job refers to, so a machine finds a blob as long as the cluster has a
- * quorum. Before a project is deployed, two members get each of its blobs, or one if no second member can take it
- * (`replicate`). The remaining members, and any new member, copy the blobs soon after. Machines that are not Raft
- * members read a blob when a unit needs it, and keep no copy. A former member hands over to the members any blob that
- * they all lack. A machine can leave the cluster only after this handover (`findOnlyOn`).
+ * quorum. Before a project is deployed, each of its blobs is copied to two members, or to one if no second member can
+ * take it (`replicate`). The remaining members, and any new member, copy the blobs soon after. Machines that are not
+ * Raft members read a blob when a unit needs it, and keep no copy. If only a former member has a blob, it hands the
+ * blob over to the members. A machine can leave the cluster only after this handover (`findOnlyOn`).
  *
  * The exception is a pack (a blob of job results) that was written while no second member was ready. Another machine,
- * its holder, keeps a copy (`copyToOneOf`), and members that lack the pack get it from there.
+ * the pack's holder, keeps a copy (`copyToOneOf`). Members that lack the pack get it from the holder.
  */
 import * as Type from 'typebox'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
@@ -49,7 +49,7 @@ export const unusedMsMax = 3_600_000
 /** An unused pack of results is removed sooner, because it is never used again and the quota no longer counts it. */
 const unusedPackMsMax = 30_000
 /**
- * The interval at which a restricted worker asks a member which packs it must keep. The leader records a new pack well
+ * The interval at which a restricted worker asks a member which packs to keep. The leader records a new pack well
  * within this time, so the answer includes the pack.
  */
 const heldPackCheckMs = 300_000
@@ -91,13 +91,13 @@ export class Blobs {
   readonly #changes = new KeyedQueues()
   /** The blobs that this node could not copy or hand over at its last attempt. */
   readonly #failedCopies = new Map<string, { readonly pauseMs: number; readonly retryMs: number }>()
-  /** For each digest, the monotonic time since which the blob has been neither used nor requested on this node. */
+  /** For each digest, when the blob became idle (neither used nor requested) on this node, on the monotonic clock. */
   readonly #unusedSinceMs = new Map<string, number>()
   /** The stored blobs that are or were packs of results. */
   readonly #packs = new Set<string>()
   /**
-   * Maps a digest to the machine that `copyToOneOf` is asking now. That machine may read that blob even if it is a
-   * restricted worker.
+   * Maps a digest to the machine that `copyToOneOf` is asking now. Even a restricted worker may read the blob that it
+   * is offered.
    */
   readonly #offers = new Map<string, string>()
   /** The machines whose `blob.listHeld` is in progress. */
@@ -105,8 +105,8 @@ export class Blobs {
   /** The member that most recently failed to store a copy. It is asked last, because its disk may hang. */
   #lastFailedMember: string | undefined
   /**
-   * True once this node has confirmed that the members have all of its used blobs. Always false while this node is a
-   * member itself.
+   * True once this node has confirmed that the members have every used blob that is stored here. Always false while
+   * this node is a member itself.
    */
   #isHandedOver = false
 
@@ -128,7 +128,7 @@ export class Blobs {
   }
 
   /**
-   * Whether this node or a member that answers has the blob. The machine that has the blob then keeps it for another
+   * Whether the blob is on this node or on a reachable member. The machine that has the blob then keeps it for another
    * `unusedMsMax`.
    */
   async exists(digest: string): Promise<boolean> {
@@ -193,9 +193,9 @@ export class Blobs {
   }
 
   /**
-   * Passes the blob to `use`, from this node or from a member. The iterator throws JGD_DIGEST_MISMATCH if the bytes do
-   * not match the digest. When `use` rejects, it is called again with the next source. If all sources fail, rejects
-   * with the first error other than JGD_NOT_FOUND, or else with JGD_NOT_FOUND.
+   * Reads the blob from this node or a member and passes it to `use`. The iterator throws JGD_DIGEST_MISMATCH if the
+   * bytes do not match the digest. When `use` rejects, it is called again with the next source. If all sources fail,
+   * rejects with the first error other than JGD_NOT_FOUND, or else with JGD_NOT_FOUND.
    */
   async read<T>(
     digest: string,
@@ -347,8 +347,8 @@ export class Blobs {
   }
 
   /**
-   * The time since the blob was last used or requested. It is measured from the first call of this method after that
-   * use.
+   * The time since the blob was last used or requested. The count starts only when this method is first called after
+   * that use.
    */
   #unusedMs(digest: string): number {
     const nowMs = this.#options.clock.monotonicMs()
@@ -360,7 +360,7 @@ export class Blobs {
   async #remove(expired: readonly string[], needed: ReadonlySet<string>): Promise<void> {
     for (const digest of expired) {
       await this.#changes.run(digest, async () => {
-        // Keep the blob if its entry is gone: a client or a deployment has asked for it meanwhile.
+        // Keep the blob if its `#unusedSinceMs` entry is gone: a client or a deployment has asked for it meanwhile.
         if (!this.#unusedSinceMs.delete(digest) || needed.has(digest)) return
         this.#packs.delete(digest)
         await this.#files.remove(digest)
@@ -380,7 +380,7 @@ export class Blobs {
     })
   }
 
-  /** Skips the blobs whose last attempt has failed recently. `copy` resolves with false after a failure. */
+  /** Calls `copy` for each blob, unless that blob's copy failed recently. `copy` resolves with false on failure. */
   async #copyWithBackoff(
     digests: ReadonlySet<string>,
     copy: (digest: string) => Promise<boolean>,
@@ -485,8 +485,8 @@ export class Blobs {
   }
 
   /**
-   * Reads the blob from this node's disk, and removes the file if it is damaged. Otherwise it would count as a copy,
-   * and neither a member nor a client would replace it.
+   * Reads the blob from this node's disk, and removes the file if it is damaged. Otherwise the file would count as a
+   * copy, and neither a member nor a client would replace it.
    */
   async *#readOwn(digest: string): AsyncGenerator<Uint8Array> {
     try {
@@ -566,8 +566,8 @@ async function readUsedBlobs(
   consistency: 'local' | 'linearizable',
 ): Promise<ReadonlySet<string>> {
   const found = await listRecords(store, projects, consistency)
-  // Read the schedules before the jobs. In the other order, a schedule that creates a job and is removed between the
-  // two reads would be missed, and so would its job.
+  // Read the schedules before the jobs. A schedule may create a job and then be removed between the two reads. The
+  // other order would miss both the schedule and its job.
   const allSchedules = await listRecords(store, schedules, consistency)
   const allJobs = await listRecords(store, jobs, consistency)
   return new Set([
@@ -576,7 +576,7 @@ async function readUsedBlobs(
   ])
 }
 
-/** The names of the jobs, by the digests of their packs. */
+/** Maps each pack's digest to the name of its job. */
 async function readJobOfEachPack(
   store: Pick<StoreAccess, 'range'>,
 ): Promise<ReadonlyMap<string, string>> {
@@ -593,11 +593,11 @@ async function readHeldPacks(
   return packs.flatMap(({ value }) => (value.holder === machine ? value.digest : []))
 }
 
-/** The digests of the blocks of a job's table. */
+/** The digests of a job's table blocks. */
 export const blocksOf = ({ table }: JobSpec): readonly string[] =>
   table?.kind === 'blocks' ? table.blocks.map(({ digest }) => digest) : []
 
-/** The blocks of a job's table, and the blobs that its file mounts or runs. */
+/** The blocks of a job's table, and the blobs that the job's file mounts or runs. */
 const blobsOfJob = (spec: JobSpec): readonly string[] => [...blocksOf(spec), ...(spec.blobs ?? [])]
 
 async function isUsedOn(

@@ -39,7 +39,7 @@ export class Builds {
 
   /**
    * Builds the image, stores it as a blob, and resolves with the digest of that blob.
-   * `print` gets each line of output, and the build waits for it.
+   * `print` gets each line of output, and the build waits for each call to resolve.
    * Rejects with JGD_BUILD_FAILED, JGD_ENGINE_DOWN, JGD_OVERLOADED, or like `Blobs.receive`.
    */
   async run(
@@ -60,7 +60,7 @@ export class Builds {
       try {
         return await blobs.receive(archives.save(id, signal))
       } finally {
-        // The removal leaves BuildKit's cache, and does nothing if the image is tagged or in use.
+        // The removal keeps BuildKit's cache, and does nothing if the image is tagged or in use.
         await images.removeImage(id, []).catch(() => undefined)
       }
     } finally {

@@ -17,8 +17,8 @@ import type { RangeCopy } from '../cluster-state/follow.ts'
 export type StoredBinding = Pick<Stored<BindingRecord>, 'value' | 'modRevision'>
 
 /**
- * How many recent changes `changedSince` can always report. This is more than occur per second when a whole row of
- * server racks is switched on.
+ * How many recent changes `changedSince` can always report. Even switching on a whole row of server racks causes fewer
+ * changes per second than this.
  */
 const rememberedChangesMax = 4096
 
@@ -29,13 +29,13 @@ export class BindingCopy implements RangeCopy {
   readonly #addressesOf = new Map<Mac, Set<Ipv4>>()
   /**
    * Addresses that had no record after a transaction of this node, with the revision of the transaction. Until the
-   * watch reaches that revision, it may still deliver older records of the address, which are ignored.
+   * watch reaches that revision, it may still deliver older records for the address. Those records are ignored.
    */
   readonly #absentAt = new Map<Ipv4, Revision>()
   /** Addresses with a record that this build cannot read, because a newer release wrote it. */
   readonly #unreadable = new Set<Ipv4>()
   #changeCount = 0
-  /** The addresses of the last changes, the newest last. */
+  /** The recently changed addresses, oldest change first. */
   #changed: Ipv4[] = []
 
   /** Grows with each change. */
@@ -47,7 +47,7 @@ export class BindingCopy implements RangeCopy {
     return this.#byAddress.get(address)
   }
 
-  /** Whether the address has an unreadable record, which means that an unknown machine holds it. */
+  /** Whether the address has an unreadable record. If so, an unknown machine holds the address. */
   isUnreadable(address: Ipv4): boolean {
     return this.#unreadable.has(address)
   }

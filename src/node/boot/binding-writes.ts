@@ -1,7 +1,7 @@
 /**
  * Writes DHCP bindings (the IP address of each network card) to the store.
  * When a whole server rack is switched on, hundreds of machines need an address within a second. So all
- * pending writes are committed together, and one transaction is in progress at a time.
+ * pending writes are committed together, and only one transaction runs at a time.
  */
 import { assert } from '../../base/assert.ts'
 import { JangadaError } from '../../base/errors.ts'
@@ -90,9 +90,9 @@ const keysPerTransactionMax = Math.floor(maxOperationsPerTransaction / operation
 const waitingWritesMax = 4096
 
 /**
- * When writes arrive faster than they are committed, the next transaction collects them for this long. A transaction
- * costs the members much more than one further binding in it. A write that arrives while the writer is idle is not
- * delayed.
+ * When writes arrive faster than they are committed, the next transaction collects them for this long. An extra
+ * transaction costs the members much more than an extra binding in the same transaction. A write that arrives while the
+ * writer is idle is not delayed.
  */
 const batchDelayMs = 10
 

@@ -54,15 +54,14 @@ export interface Bindings {
   hasDeclined(mac: Mac, address: Ipv4): boolean
   /**
    * Resolves when the binding is committed. A machine that is already bound on the subnet keeps its binding. Rejects
-   * with JGD_POOL_FULL, JGD_NO_QUORUM, JGD_OVERLOADED or JGD_OUTCOME_UNKNOWN; the client then asks again by
-   * itself.
+   * with JGD_POOL_FULL, JGD_NO_QUORUM, JGD_OVERLOADED or JGD_OUTCOME_UNKNOWN; the client then retries.
    */
   bind(request: BindRequest): Promise<Binding>
   /** Records that the machine has received or renewed a lease. Most calls write nothing. */
   noteUse(mac: Mac, subnet: ServedSubnet): void
   /**
-   * Takes `address` from `mac` and puts it in quarantine, because another host on the link uses it. Ends the
-   * quarantine of the address that `mac` declined before: each machine has at most one address in quarantine.
+   * Takes `address` from `mac` and puts it in quarantine, because another host on the link uses it. Each machine has at
+   * most one address in quarantine, so an address that `mac` declined earlier is released.
    */
   quarantine(mac: Mac, address: Ipv4): Promise<void>
 }

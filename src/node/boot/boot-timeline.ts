@@ -9,7 +9,7 @@ import type { OnBootStep } from '../../core/netboot/boots/step.ts'
  */
 export const machinesMax = 256
 
-/** Invariants: at most `machinesMax` boots, sorted by the time of their last steps. */
+/** Invariants: at most `machinesMax` boots, sorted by the time of each boot's latest step. */
 export class BootTimeline {
   readonly #boots = new Map<Mac, Boot>()
 

@@ -41,7 +41,7 @@ export interface BootdOptions {
    * ones.
    */
   readonly recordsListed: Promise<unknown>
-  /** Asks a voter for a nonce, by which the machine proves later that a boot node has booted it. */
+  /** Asks a voter for a nonce. The machine later uses the nonce to prove that a boot node booted it. */
   readonly createNonce: (machine: NonceRequest) => Promise<string>
   /** Asks a voter whether a machine that presents this nonce is still booting. */
   readonly isUnusedNonce: (nonce: string) => Promise<boolean>
@@ -65,7 +65,7 @@ export interface Bootd {
   readonly routes: BootRoutes
   /**
    * Opens the ports for DHCP and TFTP on one link. If one port fails to open, the others are closed again. Rejects like
-   * `Datagrams.open`. Once they are open, no packet from the network can make bootd fail.
+   * `Datagrams.open`. Once the ports are open, no packet from the network can make bootd fail.
    */
   openLink(link: BootLink): Promise<OpenLink>
   /** A DHCP server that competes with this node on one of the open links. */

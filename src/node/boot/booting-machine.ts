@@ -5,8 +5,8 @@ import { admissionsByMac, isApproved } from '../../core/trust/admission.ts'
 import { machineIdCandidates } from '../../core/trust/machine-id.ts'
 
 /**
- * The ids that the machine may have, the most likely first. The request alone does not give the id: its UUID may be in
- * either byte order or missing, and the id may come from another network card or from an earlier mainboard.
+ * The ids that the machine may have, the most likely first. The request alone does not give the id: the UUID may be
+ * missing or in either byte order, and the id may come from another network card or from an earlier mainboard.
  */
 export function idsOfBootingMachine(
   { mac, uuid }: { readonly mac: string; readonly uuid: Uuid | undefined },

@@ -2,17 +2,16 @@
  * The machines that are currently booting over the network. Only they get a boot nonce and boot files.
  *
  * A boot begins when DHCP receives a DISCOVER from firmware or iPXE. `findClientSubnet` accepts a DISCOVER only
- * from 0.0.0.0, which means from a link of this node, or from a relay that an operator has listed. A container cannot
- * send a DISCOVER on behalf of its machine, because its packets leave the machine with the machine's address, and
- * because each machine's firewall blocks its containers from reaching relays
- * (`platform/network/container-firewall.ts`).
+ * from 0.0.0.0 (that is, from a link of this node) or from a relay that an operator has listed. A container cannot
+ * send a DISCOVER on behalf of its machine: the container's packets carry the machine's address, and the machine's
+ * firewall blocks containers from reaching relays (`platform/network/container-firewall.ts`).
  *
- * A boot ends when the machine enrols or registers, because containers may run on it from then on. Otherwise
- * a container could get a nonce, which is issued for the address that it shares with its machine, and could
- * enrol as that machine while the machine's agent is silent.
+ * A boot ends when the machine enrols or registers, because containers may run on it from then on. A nonce is
+ * issued for an address, and a container shares its machine's address. If the boot went on, a container could get a
+ * nonce and enrol as its machine while the machine's agent is silent.
  *
  * In proxy mode, the list also has the addresses that the other DHCP server gives to the booting machines. This node
- * reads them from the machines' DHCP requests. These come from 0.0.0.0 too, so a container cannot forge them.
+ * reads them from the machines' DHCP requests. Those requests come from 0.0.0.0 too, so a container cannot forge them.
  *
  * The list is kept in memory. After a restart of this node, a machine that is still booting repeats its DHCP
  * request (`ipxe/wait.ipxe`) or restarts.
@@ -61,7 +60,7 @@ interface Boot {
 
 export interface MachineAtAddress {
   readonly mac: Mac
-  /** Whether another DHCP server gave the address. */
+  /** Whether another DHCP server assigned the address. */
   readonly hasForeignAddress: boolean
 }
 
@@ -79,8 +78,8 @@ export class BootsInProgress {
     const shared = { store, clock, log, signal }
     const known = new RecordView(admissions, () => undefined)
     const enrolments = newValues(admissions, enrolmentOf, ({ value }) => {
-      // If the enrolling machine is not admitted, do not end the boots of cards that belong to admitted machines. It
-      // may have reported such a card falsely, and it runs no containers.
+      // If the enrolling machine is not admitted, do not end the boots of cards that belong to admitted machines. The
+      // enrolling machine may have falsely reported those cards as its own, and it runs no containers.
       const others = isApproved(value) ? [] : known.values.filter(isApproved)
       this.#end(value.macs.filter((mac) => !others.some(({ macs }) => macs.includes(mac))))
     })
@@ -158,8 +157,8 @@ export class BootsInProgress {
 
   /**
    * Records that the machine has accepted the offer of a boot node of this cluster, and so uses the address of its
-   * binding. This node may have expected another DHCP server to assign the address, for example just after this node
-   * has started.
+   * binding. Until then, this node may have expected another DHCP server to assign the address, for example just after
+   * startup.
    */
   useBinding(mac: Mac): void {
     const boot = this.#boots.get(mac)
@@ -169,8 +168,8 @@ export class BootsInProgress {
   }
 
   /**
-   * The machine at `address`: a booting machine that has got it from another DHCP server, or the machine that is
-   * bound to it.
+   * Returns the booting machine that got `address` from another DHCP server, or else the machine whose binding has
+   * `address`.
    */
   machineAt(
     address: Ipv4,
@@ -203,7 +202,7 @@ const combineCopies = (...copies: readonly RangeCopy[]): RangeCopy => ({
 const enrolmentOf = ({ keyHash, newKeyRequest }: AdmissionRecord): string =>
   `${keyHash} ${newKeyRequest?.keyHash}`
 
-/** Returns a value that changes when a machine gets the certificate for a new key, and with it its cloud-config. */
+/** Returns a value that changes when a machine receives the certificate for a new key, along with its cloud-config. */
 const joinOf = ({ state, keyHash }: AdmissionRecord): string | undefined =>
   state === 'joined' ? keyHash : undefined
 
@@ -215,8 +214,8 @@ const registrationOf = ({ status, bootId, statusSinceMs }: MachineRecord): strin
   status === 'ready' ? `${bootId} ${statusSinceMs}` : undefined
 
 /**
- * Calls `onNew` for each record for which `valueOf` returns a different value than before. This includes all records of
- * the initial list, because their earlier values are unknown.
+ * Calls `onNew` whenever a record's `valueOf` result changes. All records of the initial list count as changed,
+ * because their earlier values are unknown.
  */
 function newValues<T, Parts extends readonly string[]>(
   kind: RecordKind<T, Parts>,

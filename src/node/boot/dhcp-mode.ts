@@ -1,6 +1,6 @@
 /**
  * Decides, for one link, whether this node assigns addresses (`full` mode) or leaves that to another DHCP server
- * (`proxy` mode). It finds other servers with probes, which are DISCOVER packets of its own.
+ * (`proxy` mode). It finds other servers by sending its own DISCOVER packets, called probes.
  */
 import { assertPresent } from '../../base/assert.ts'
 import type { DhcpMode } from '../../core/netboot/dhcp/link.ts'
@@ -101,8 +101,8 @@ export class DhcpModeDetector {
   }
 
   /**
-   * The other server, if it appeared when this node was already assigning addresses on the link, and no operator has
-   * accepted it.
+   * The other server, if it appeared while this node was already assigning addresses on the link. Undefined once an
+   * operator has accepted that server.
    */
   get unexpectedServer(): Ipv4 | undefined {
     return this.#hasServedAlone && this.#options.link.settings().dhcp === 'auto'
@@ -145,7 +145,7 @@ export class DhcpModeDetector {
     this.#closed.abort()
   }
 
-  /** Waits until the next probe is due, or until the setting is no longer `dhcp`. */
+  /** Waits until the next probe is due, or until the setting differs from the argument `dhcp`. */
   async #pause(dhcp: DhcpSetting): Promise<void> {
     const { clock, link } = this.#options
     const pause = new AbortController()

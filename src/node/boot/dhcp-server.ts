@@ -1,4 +1,4 @@
-/** DHCP on one link: it receives packets and carries out the decisions of `core/netboot`. */
+/** The DHCP server of one link. It receives packets and carries out the decisions of `core/netboot`. */
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import type { ForeignServer } from '../../core/conditions/foreign-dhcp-server.ts'
 import { classifyClient, observedClient } from '../../core/netboot/dhcp/client.ts'
@@ -55,19 +55,19 @@ export interface DhcpServerOptions {
   readonly onUnknownRelay: OnUnknownRelay
 }
 
-/** Called once for each relay whose packets this node refuses, because no setting names the relay. */
+/** Called once for each relay that no setting names. This node refuses that relay's packets. */
 export type OnUnknownRelay = (relay: {
   readonly link: string
   /** The address from which the relay sends. */
   readonly address: Ipv4
-  /** The address of the relay on the link of its clients. */
+  /** The relay's address on the clients' link. */
   readonly clientAddress: Ipv4
   /** The clients' subnet, if it is already configured with a different relay. */
   readonly subnet: RelayedSubnet | undefined
 }) => void
 
 export interface DhcpServer {
-  /** A server outside the cluster that competes with this one, while there is one. */
+  /** A server outside the cluster that currently competes with this one. */
   readonly foreignServer: ForeignServer | undefined
   /** The other DHCP server that probes have found on the link, whether or not it is expected. */
   readonly otherServer: Ipv4 | undefined
@@ -76,11 +76,11 @@ export interface DhcpServer {
 
 /**
  * Maximum number of DECLINEs accepted per second on a link. Any host on the link can send one to get another address,
- * and each causes writes to the Raft log. New bindings need no such limit: the pool limits them.
+ * and each DECLINE causes writes to the Raft log. New bindings need no such limit: the pool limits them.
  */
 export const declinesPerSecondMax = 5
 /**
- * The number of machines whose first binding may be in progress at the same time. It is enough for a whole row of
+ * Maximum number of machines whose first binding is in progress at the same time. This is enough for a whole row of
  * server racks.
  */
 export const bindingsInFlightMax = 1024
@@ -116,7 +116,7 @@ class Server implements DhcpServer {
   readonly #errors: TokenBucket
   readonly #alarms: TokenBucket
   /**
-   * The latest packet of each machine that waits for a binding, by machine and subnet. Invariant:
+   * For each machine that waits for a binding, its latest packet. Keyed by machine and subnet. Invariant:
    * size <= bindingsInFlightMax.
    */
   readonly #waiting = new Map<string, ClientPacket>()
@@ -176,7 +176,7 @@ class Server implements DhcpServer {
     return { server: formatIpv4(unexpectedServer), subnet: formatSubnet(link) }
   }
 
-  /** Forgets the server that a client has chosen, once an operator has accepted it or `foreignServerKeptMs` has passed. */
+  /** Forgets the chosen foreign server once an operator has accepted it, or after `foreignServerKeptMs`. */
   #expireChosenServer(): void {
     const { clock, link, knownServers, relayedSubnets } = this.#options
     const { chosen } = knownServers.get(link)
@@ -333,7 +333,7 @@ class Server implements DhcpServer {
 
   /**
    * In proxy mode, the operating system of a booting machine gets its address from the other DHCP server. This node
-   * does not reply, but records the boot step, because the other server does not.
+   * does not reply, but records the boot step, because the other server records no steps.
    */
   #recordRequestToOtherServer({ mac, messageType, options }: DhcpPacket): void {
     const { boots, clock, onBootStep } = this.#options

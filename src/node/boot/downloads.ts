@@ -1,7 +1,7 @@
 /**
  * The connections over which machines download boot files.
  *
- * GRUB uses the same TCP ports after each start of a machine. If the machine was reset during a download, its old
+ * GRUB uses the same TCP ports after each start of a machine. If the machine was reset during a download, the old
  * connection is still open here, and GRUB gets no response on that port. So this node closes the old connections when
  * the firmware sends its next DHCP request.
  */

@@ -1,6 +1,6 @@
 /**
  * `/boot/…` over plain HTTP: the boot script and the files that it names. A machine gets them only while its
- * boot is in progress, because later the containers on the machine could ask from the same address.
+ * boot is in progress. After the boot, a request from the same address could come from one of its containers.
  *
  * A machine whose boot node has failed continues its downloads from another boot node, which might not have seen the
  * boot begin. The nonce in the URL then proves that the machine is booting, until the machine enrols with that nonce.
@@ -29,7 +29,7 @@ export interface BootRequest {
   readonly method: string
   /** Begins with `/boot/`, and is still percent-encoded. */
   readonly path: string
-  /** Decoded. A name that occurs twice has its first value. */
+  /** Decoded. If a name occurs twice, the first value is used. */
   readonly query: ReadonlyMap<string, string>
   readonly remoteAddress: string
   /** The local address of the connection. It shows which link the client is on. */
@@ -116,8 +116,8 @@ async function route(
 }
 
 /**
- * The name of a file below `/boot/`. Accepts repeated slashes, because the Secure Boot loader shim puts two before
- * GRUB's file name. Also accepts a path without `/boot/`, because GRUB looks for its configuration in `/grub/`.
+ * The name of a file below `/boot/`. Accepts repeated slashes, because shim (the Secure Boot loader) puts two slashes
+ * before GRUB's file name. Also accepts a path without `/boot/`, because GRUB looks for its configuration in `/grub/`.
  */
 const fileName = (path: string): string => path.replace(/\/+/g, '/').replace(/^\/(boot\/)?/, '')
 
@@ -162,7 +162,7 @@ interface BootClient {
   readonly remote: Ipv4
 }
 
-/** Undefined when the request came neither from the subnet of the boot link nor from behind a relay. */
+/** Returns undefined unless the request came from the boot link's subnet or from behind a relay. */
 function clientOf(options: BootHttpOptions, request: BootRequest): BootClient | undefined {
   const local = parseIpv4(request.localAddress)
   const remote = parseIpv4(request.remoteAddress)
@@ -186,8 +186,8 @@ async function sendScript(
   const machine = options.boots.machineAt(remote, options.bindings)
   if (machine !== undefined && machine.mac !== mac)
     return textResponse(403, 'this address is bound to another machine')
-  // The UUID is not required to match that of the last boot: some boards derive it from the MAC address of a network
-  // card that can be switched off. Such a machine boots, and then waits until an operator admits it.
+  // The UUID may differ from the previous boot's: some boards derive it from the MAC address of a network card that
+  // can be switched off. A machine whose UUID has changed boots, and then waits until an operator admits it.
   const uuid = parseUuid(request.query.get('uuid') ?? '')
   const serial = request.query.get('serial')?.trim().slice(0, serialMax)
   const drives = options.cluster.bootDriveCount({ mac, uuid })
@@ -202,7 +202,7 @@ async function sendScript(
   return scriptResponse(text)
 }
 
-/** Longer serial numbers are cut off. The standard for SMBIOS has no limit. */
+/** Longer serial numbers are cut off. The SMBIOS standard has no limit. */
 const serialMax = 64
 
 /** `diskStarts` is sorted by time, oldest first, and has at most `bootsMax` entries. */
@@ -256,7 +256,7 @@ function render(
 }
 
 /**
- * A file that can be fetched under `/boot/`: a loader by its name, or any other file as `HEX/NAME` by its
+ * A file under `/boot/`. A loader is fetched by its name. Any other file is fetched as `HEX/NAME`, where HEX is its
  * digest.
  */
 interface ServedFile extends FileContent {

@@ -1,7 +1,7 @@
 /**
- * The other DHCP servers that this node has found, by the subnet of a link. They are saved to a file for two reasons.
+ * The other DHCP servers that this node has found, keyed by link subnet. They are saved to a file for two reasons.
  * After a power cut, this node often starts before the office router, and must not assign addresses while the router's
- * DHCP server is still down. And a restart must not resolve the alert about a foreign server.
+ * DHCP server is still down. Also, a restart must not resolve the alert about a foreign server.
  */
 import * as Type from 'typebox'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
@@ -30,8 +30,8 @@ export interface KnownServers {
 
 const file = 'dhcp-servers.json'
 /**
- * Maximum number of remembered subnets, which is more than any machine has boot links. The subnet that was added first
- * is forgotten first.
+ * Maximum number of remembered subnets. No machine has this many boot links. The subnet that was added first is
+ * forgotten first.
  */
 const subnetsMax = 32
 

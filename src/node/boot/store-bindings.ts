@@ -1,9 +1,9 @@
 /**
  * DHCP bindings in the store: which network card has which address. A binding is a pair of keys, by machine and by
- * address. One transaction writes both, each only if it has not changed. So no address is ever bound twice, even
- * when nodes compete.
+ * address. One transaction writes both, and only if neither has changed since it was read. So no address is ever bound
+ * twice, even when nodes compete.
  *
- * An address that its machine has declined is in *quarantine* for one lease time. If the DECLINE was spurious, the
+ * A declined address goes into *quarantine* for one lease time. If the DECLINE was spurious, the
  * machine renews the address within that time and gets it back, and meanwhile no other machine can get it. Each
  * machine has at most one address in quarantine, so that no host can exhaust the pool by impersonating one machine.
  *
@@ -49,12 +49,12 @@ export interface StoreBindingsOptions {
 const attemptsMax = 8
 
 /**
- * The number of addresses that are checked for one request. A router that answers ARP for every address (proxy ARP)
+ * Maximum number of addresses that are probed for one request. A router that answers ARP for every address (proxy ARP)
  * makes every address seem taken. Without this limit, no machine would get an address.
  */
 const probesMax = 4
 
-/** An address that another host was found to use is not tried again for this time. */
+/** If a probe finds another host at an address, the address is not tried again for this long. */
 const usedByOtherHostMs = 60_000
 /** Maximum number of addresses remembered as used by other hosts. */
 const usedByOtherHostsMax = 1024
@@ -69,14 +69,14 @@ const declinedMax = 16
 const usesDelayMs = 10_000
 
 /**
- * The longest that the reply to a known client waits for its renewal to be written to the store. Firmware asks again
+ * How long the reply to a known client may wait for the store to commit the renewal. Firmware repeats its request
  * after 1 s.
  */
 const renewalMsMax = 500
 
 /**
- * A subnet keeps this many free bindings (those whose address may be reassigned), so that clients that return get their
- * old address. Older ones are deleted, because a large range would otherwise collect a binding for each MAC address
+ * A subnet keeps this many free bindings (those whose address may be reassigned), so that returning clients get their
+ * old address. Older bindings are deleted, because a large range would otherwise collect a binding for each MAC address
  * that a phone has ever invented.
  */
 const freeBindingsMax = 256
@@ -96,8 +96,8 @@ const reservedCacheMs = 1000
 interface Claim {
   readonly address: Ipv4
   /**
-   * The record of the address when it was chosen. If another node binds the address later, the write fails, because the
-   * record has changed.
+   * The address's record at the time of the claim. If another node binds the address later, the write fails,
+   * because the record has changed.
    */
   readonly previous: StoredBinding | undefined
 }
@@ -118,12 +118,12 @@ export class StoreBindings implements Bindings {
   readonly #admissions = new RecordView(admissions, () => {
     this.#admittedMacs = undefined
   })
-  /** The MAC addresses of admitted machines. Undefined after a change, until they are needed. */
+  /** The MAC addresses of admitted machines. Cleared when the admissions change, and rebuilt on demand. */
   #admittedMacs: ReadonlySet<string> | undefined
   readonly #unadmitted = new WeakMap<ServedSubnet, UnadmittedHolders>()
   readonly #poolFullAtMs = new WeakMap<ServedSubnet, number>()
   readonly #cleanedAtMs = new WeakMap<ServedSubnet, number>()
-  /** The monotonic time at which a cleanup first saw each binding. A binding that changes is a new object. */
+  /** When a cleanup first saw each binding (monotonic). A changed binding is a new object, so its time restarts. */
   readonly #firstSeenMs = new WeakMap<StoredBinding, number>()
   readonly #reserved = new WeakMap<ServedSubnet, ReservedAddresses>()
   /** Resolves when the bindings and the admissions have been read. Until then, every machine seems to be unknown. */
@@ -262,7 +262,7 @@ export class StoreBindings implements Bindings {
     )
   }
 
-  /** A free binding does not count towards the limits for unadmitted clients, so its client is treated like a new one. */
+  /** A free binding does not count towards the limits for unadmitted clients, so its client is treated as new. */
   async #renewFreeAddress(
     request: BindRequest,
     existing: StoredBinding,
@@ -293,7 +293,7 @@ export class StoreBindings implements Bindings {
   }
 
   /**
-   * Records that the client uses its address. Resolves when this write, or another write of the binding, is committed.
+   * Records that the client uses its address. Resolves when this write or a competing one is committed.
    */
   #startRenewal(existing: StoredBinding, { subnet, isNetbootClient }: BindRequest): Promise<void> {
     // Record the longer lease time: if the reply is lost, the client's previous lease still applies.
@@ -340,15 +340,15 @@ export class StoreBindings implements Bindings {
       this.#claims.delete(claim.address)
     }
     this.#deleteOldBindings(request.subnet).catch((error: unknown) => {
-      // The cleanup is retried after a later new binding.
+      // A later new binding triggers the cleanup again.
       this.#options.log.debug('cannot delete old bindings', { cause: describeError(error) })
     })
   }
 
   /**
    * Deletes the free bindings beyond `freeBindingsMax`. A write fails if one of its clients has returned meanwhile. A
-   * wrong wall clock can make a binding in use seem free, so the binding must also have been unused for long enough on
-   * the monotonic clock.
+   * wrong wall clock can make a binding in use seem free, so a binding is deleted only if the monotonic clock also
+   * shows that it has been unused for long enough.
    */
   async #deleteOldBindings(subnet: ServedSubnet): Promise<void> {
     const { clock, signal } = this.#options
@@ -406,7 +406,7 @@ export class StoreBindings implements Bindings {
       const address = this.#chooseAddress(request)
       this.#claims.set(address, request)
       const claim = { address, previous: this.#copy.bindingAt(address) }
-      // Skip the probe for a subnet behind a relay, which ARP does not reach, and after `probesMax` probes.
+      // ARP does not reach a subnet behind a relay, so skip the probe there. Also stop after `probesMax` probes.
       if (link === undefined || probes === probesMax) return claim
       const user = await probe.userOf(formatIpv4(address), link.name)
       if (user === undefined || user === request.mac) return claim
@@ -454,7 +454,7 @@ export class StoreBindings implements Bindings {
     )
   }
 
-  /** Throws JGD_POOL_FULL if the client is not admitted, and such clients already use their share of the range. */
+  /** Throws JGD_POOL_FULL for an unadmitted client if unadmitted clients already use their share of the range. */
   #requireCapacityFor({ mac, subnet, isNetbootClient }: BindRequest): void {
     if (this.#isAdmitted(mac)) return
     const count = this.#countUnadmitted(subnet)
@@ -514,8 +514,8 @@ export class StoreBindings implements Bindings {
   }
 
   /**
-   * Any host on the link can trigger this call, so it must be cheap. A full scan, which is needed because bindings
-   * expire, runs at most once a second. Other calls read only the bindings that have changed.
+   * Any host on the link can trigger this call, so it must be cheap. Bindings expire, so a full scan is needed, but it
+   * runs at most once a second. Other calls read only the bindings that have changed.
    */
   #unadmittedHolders(subnet: ServedSubnet): UnadmittedHolders {
     const { pool, leaseSeconds } = subnet.settings()
@@ -558,7 +558,7 @@ interface ReservedAddresses {
   readonly addresses: ReadonlySet<Ipv4>
 }
 
-/** The addresses of one pool that are bound to clients that are not admitted. */
+/** The addresses that unadmitted clients hold in one pool. */
 class UnadmittedHolders {
   /**
    * The cache key: the pool, the lease time, the revision of the admissions, and the wall-clock second of the full
@@ -569,14 +569,14 @@ class UnadmittedHolders {
   changeCount = 0
   /** Whether the client of each address boots over the network. */
   readonly boots = new Map<Ipv4, boolean>()
-  /** Invariant: the number of `false` in `boots`. */
+  /** Invariant: the number of `false` values in `boots`. */
   notBooting = 0
 
   constructor(validFor: string) {
     this.validFor = validFor
   }
 
-  /** `boots` is undefined when no such client holds the address. */
+  /** `boots` is undefined when no unadmitted client holds the address. */
   set(address: Ipv4, boots: boolean | undefined): void {
     if (this.boots.get(address) === false) this.notBooting -= 1
     if (boots === false) this.notBooting += 1

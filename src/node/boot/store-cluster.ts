@@ -42,7 +42,7 @@ const parseAll = (addresses: readonly string[]): readonly Ipv4[] =>
 
 /**
  * The addresses that DHCP must not assign. The `bootAddresses` of a restricted worker (a less trusted machine that may
- * never vote) are ignored: it writes its own record, so it could list false addresses to block them.
+ * never vote) are ignored. The worker writes its own record, so it could block addresses by listing them there.
  */
 const reservedAddressesOf = (records: readonly MachineRecord[]): readonly Ipv4[] =>
   records.flatMap(({ address, status, roleCeiling, bootAddresses = [] }) =>

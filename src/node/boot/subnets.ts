@@ -29,7 +29,7 @@ export interface StoreSubnets {
    * objects.
    */
   readonly settingsOf: (subnet: Subnet, node: NodeNetwork) => SubnetSettings
-  /** Reads the subnets with relays. */
+  /** Returns the subnets that have relays. */
   readonly relayed: () => readonly RelayedSubnet[]
 }
 

@@ -7,7 +7,7 @@ import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Datagrams, Link } from '../../ports/network/datagrams.ts'
 import { checker } from '../replica/wire-schemas.ts'
 
-/** The port for Wake-on-LAN by convention. Network cards look only at the content of the packet. */
+/** The conventional Wake-on-LAN port. Network cards look only at the content of the packet. */
 const discardPort = 9
 /** Each packet is sent several times, because it may be lost and the machine cannot acknowledge it. */
 const packetsPerMac = 3

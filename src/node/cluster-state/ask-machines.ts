@@ -13,7 +13,7 @@ export interface MachineResponse<T> {
   readonly response: T | undefined
 }
 
-/** Resolves with one response for each machine, sorted by name. */
+/** Resolves with one response for each machine, sorted by machine name. */
 export async function askMachines<T>(
   { log }: { readonly log: Log },
   machines: readonly MachineRecord[],

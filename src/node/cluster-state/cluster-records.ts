@@ -52,8 +52,8 @@ export interface ClusterRecords {
 }
 
 /**
- * A compaction may delete the revision that is being read. The read is then repeated; this should not
- * happen twice in a row.
+ * A compaction may delete the revision that is being read. The read is then repeated. Two such failures in a row
+ * are unlikely.
  */
 const attemptsMax = 3
 
@@ -71,7 +71,7 @@ export async function readCluster(
   }
 }
 
-/** Yields to the event loop between reads when its time slice is over. Use it for long lists. */
+/** Returns a reader that yields to the event loop between reads once its time slice is over. Use it for long lists. */
 export function timeSlicedReader({
   store,
   clock,
@@ -89,8 +89,8 @@ export function timeSlicedReader({
 }
 
 /**
- * As `readCluster`, and also parses the files of all units. It works in time slices, because ten thousand
- * files would block the event loop for longer than an election takes.
+ * As `readCluster`, and also parses the files of all units. It works in time slices, because parsing ten thousand
+ * files at once would block the event loop for longer than an election takes.
  */
 export async function readClusterWithFiles(
   { store, clock }: { readonly store: RecordReader; readonly clock: Clock },
@@ -105,7 +105,7 @@ async function readOnce(store: RecordReader, consistency: Consistency): Promise<
   const settingsKey = { key: keyspace.clusterSettings.key('cluster') }
   const first = await store.range(settingsKey, consistency)
   const at = first.revision
-  // `consistency` only decides how recent the revision `at` is. The other reads are of the same revision.
+  // `consistency` only decides how recent the revision `at` is. The other reads use that same revision.
   const read = <T>(kind: RecordKind<T, readonly string[]>): Promise<readonly Stored<T>[]> =>
     listRecords(store, kind, 'local', { at })
   const machines = await read<MachineRecord>(keyspace.machines)

@@ -1,4 +1,4 @@
-/** Finds the units that must leave a machine before an upgrade reboots it, and those that cannot. */
+/** Finds the units that must leave a machine before an upgrade reboots it, and the units that cannot move. */
 import { Explainer, withoutFaults } from '../../core/placement/explain.ts'
 import type { UnitRecord } from '../../core/records/schemas/unit.ts'
 import { mustMoveBeforeReboot } from '../../core/upgrade/image-machines.ts'
@@ -11,7 +11,7 @@ import { unitFileOf } from './unit-files.ts'
 const examinedUnitsMax = 1000
 
 /**
- * Why the machine is not ready for its reboot. Undefined when it is ready: any units that remain on it cannot move.
+ * Why the machine is not ready for its reboot. Undefined when it is ready, that is, when only unmovable units remain.
  * `waitsForJobs` is true while the drain still gives job instances time to finish on the machine.
  */
 export async function findDrainObstacle(
@@ -100,8 +100,8 @@ async function createMoveCheck(
 ): Promise<(unit: string, machine: string) => Promise<boolean>> {
   const slices = new TimeSlices(clock)
   // Ignore temporary faults, such as crash loops and broken engines. Otherwise a fault could make a unit seem
-  // unmovable, and the reboot would stop its only healthy copy. The upgrade instead waits until an operator fixes the
-  // fault.
+  // unmovable, and the reboot would stop its only healthy copy. With faults ignored, the upgrade waits until an
+  // operator fixes the fault.
   const snapshot = withoutFaults(await snapshotOf(records, clock))
   const explainer = await slices.runToEnd(Explainer.fromSnapshotYielding(snapshot))
   const units = new Map(snapshot.units.map((unit) => [unit.name as string, unit]))

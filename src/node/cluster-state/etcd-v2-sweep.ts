@@ -1,5 +1,5 @@
 /**
- * Deletes the contents of deleted and expired directories of etcd's v2 API. Clients no longer see these keys
+ * Cleans up the keys under deleted or expired etcd v2 directories. Clients no longer see these keys
  * (`core/records/etcd-v2-keys.ts`).
  */
 import { isJangadaError } from '../../base/errors.ts'
@@ -45,8 +45,8 @@ export async function sweepDirectory(store: SweptStore, directory: Path): Promis
 }
 
 /**
- * Sweeps the removed directories among `directoriesPerRound` candidates, beginning at the key `from`. Resolves with
- * the key for the next round; undefined after the last candidate.
+ * Checks up to `directoriesPerRound` directories, beginning at the key `from`, and sweeps those that were removed.
+ * Resolves with the key for the next round; undefined after the last directory.
  */
 export async function sweepDirectories(
   store: SweptStore,

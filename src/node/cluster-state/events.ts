@@ -18,7 +18,7 @@ import type { RecordReader } from './record-access.ts'
 
 /** Parsing this many events takes about one time slice, after which the reader yields to the event loop. */
 const eventsPerPage = 1000
-/** With the longest messages, this many events are about one megabyte. */
+/** A batch of this size is about one megabyte if all messages have the maximum length. */
 const eventsPerBatch = 250
 const retryAfterMs = 200
 
@@ -31,7 +31,7 @@ export interface EventWriter {
 
 export type NewEvent = Pick<EventRecord, 'kind' | 'severity' | 'message'> & Partial<EventRecord>
 
-/** `message` is a sentence that says what happened and, unless a user asked for it, why. */
+/** `message` is a sentence that says what happened. It also says why, unless a user requested the action. */
 export function putEvent(writer: EventWriter, event: NewEvent): Operation {
   const atMs = writer.clock.wallMs()
   const author = event.author ?? writer.author?.()
@@ -75,7 +75,7 @@ export async function readEvents(
   return { events: found.slice(-count), revision: keys.revision }
 }
 
-/** New events, oldest first. The reader has now got all events up to `revision`. */
+/** New events, oldest first. With these, the reader has received all events up to `revision`. */
 export interface NewEvents {
   readonly events: readonly EventRecord[]
   readonly revision: Revision
@@ -83,8 +83,8 @@ export interface NewEvents {
 
 /**
  * Yields all events that are written after the revision `after`, without gap or duplicate, until `signal` aborts. A
- * batch may be empty. Unlike a watch, it does not need the store's history: events never change, so their create
- * revisions show which ones are new. It waits while the store cannot be read.
+ * batch may be empty. Unlike a watch, this generator does not need the store's history: events never change, so their
+ * create revisions show which ones are new. The generator waits while the store cannot be read.
  */
 export async function* followEvents(
   { store, clock }: { readonly store: Pick<StoreAccess, 'range' | 'watch'>; readonly clock: Clock },

@@ -106,7 +106,7 @@ export async function listAll(
   return { items, revision: listedAt }
 }
 
-/** Calls `onPage` with each page as soon as it is read. Resolves with the revision of all pages. */
+/** Calls `onPage` with each page as soon as it is read. Resolves with the revision at which all pages were read. */
 async function readPages(
   store: Pick<StoreAccess, 'range'>,
   range: KeyRange,
@@ -125,7 +125,7 @@ async function readPages(
         ...(listedAt !== undefined && { revision: listedAt }),
         ...(keysOnly && { keysOnly }),
       },
-      // Only the first page may need a quorum: later pages have the same revision, which `store` has by then.
+      // Only the first page may need a quorum: later pages read the same revision, which is local by then.
       key === range.key ? consistency : 'local',
     )
     onPage(page.items)

@@ -18,8 +18,8 @@ import { readLocalRecord, type RecordReader, unchanged } from './record-access.t
 export interface StoredVersions {
   readonly manifests: ImageVersions
   /**
-   * Returns the parts of a transaction that renames the versions. It succeeds only if the versions that it overwrites
-   * have not changed since they were read.
+   * Returns the parts of a transaction that renames the versions. The transaction succeeds only if the overwritten
+   * versions have not changed since they were read.
    */
   readonly rename: (renames: readonly ImageRename[]) => {
     readonly compare: readonly Compare[]
@@ -27,7 +27,7 @@ export interface StoredVersions {
   }
 }
 
-/** Undefined without a record, and for an image from a later release, whose format this release cannot read. */
+/** Returns undefined if there is no record, or if the image has an unknown format from a later release. */
 export function manifestOf(record: SystemImageRecord | undefined): ImageManifest | undefined {
   try {
     return record && parseImageManifest(record.manifest)

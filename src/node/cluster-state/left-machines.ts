@@ -1,5 +1,5 @@
 /**
- * The last step of the removal of a machine: revoking its key and deleting its records. Normally the API does this
+ * The last step of removing a machine: revoking its key and deleting its records. Normally the API does this
  * while the client polls for the removal. If the client has stopped polling, the leader does it.
  */
 import {
@@ -27,13 +27,13 @@ import { readLocalRecord, type RecordReader } from './record-access.ts'
 export type RemainingUnits =
   | 'none'
   | 'unfenced'
-  /** At least one unit with `Fencing=stop` cannot start elsewhere, because the agent has not reported its stop. */
+  /** At least one unit with `Fencing=stop` cannot start elsewhere, because the agent has not reported it stopped. */
   | 'fenced'
 
 /**
  * Whether the unit must stay on its machine until the agent reports back, however long that takes. This happens when
- * fencing was added or made stricter after the unit was placed, and the agent may not know the new setting: either the
- * agent was told to stop the unit, or it has not reported the hash of the new unit file.
+ * fencing was added or made stricter after the unit was placed, and the agent may not know the new setting. That is
+ * the case if the agent was told to stop the unit, or has not reported the hash of the new unit file.
  */
 export const needsAgentReport = (
   { fence }: PlacementRecord,
@@ -45,8 +45,8 @@ export const forgetUnitsOn = (machine: string): Operation[] =>
   [placements, states, leavingUnits].map((kind) => ({ kind: 'delete', ...kind.under(machine) }))
 
 /**
- * Revokes the key of a machine with the status `left`, and deletes its other records. The machine's record stays, and so do
- * its placements.
+ * Revokes the key of a machine with the status `left`, and deletes its auxiliary records. The machine record and the
+ * placements stay.
  */
 export function revocationOf(
   writer: EventWriter,
@@ -78,7 +78,7 @@ export interface UnrevokedMachine {
   readonly remaining: RemainingUnits
 }
 
-/** The machines with the status `left` whose keys are still valid, and that have no member. */
+/** Finds the machines that have the status `left` and no member, but still have a valid key. */
 export async function findUnrevoked(store: RecordReader): Promise<readonly UnrevokedMachine[]> {
   const found: UnrevokedMachine[] = []
   const memberRecords = await listRecords(store, members, 'local')

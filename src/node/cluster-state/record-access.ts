@@ -22,7 +22,7 @@ export const readRecord = <T, Parts extends readonly string[]>(
 /**
  * As `readRecord`, but from this node's copy, without a round trip to the leader. After a linearizable read,
  * the copy is at least as new as that read. So a decision needs only one linearizable read, and can read its
- * other records in this way.
+ * other records locally.
  */
 export const readLocalRecord = <T, Parts extends readonly string[]>(
   store: RecordReader,
@@ -55,7 +55,7 @@ export interface Decision<T> {
 
 /**
  * Reads, decides and writes, and retries if a concurrent write got in first. `decide` throws to
- * refuse. Rejects with JGD_OVERLOADED after `attemptsMax` lost races.
+ * refuse the change. Rejects with JGD_OVERLOADED after `attemptsMax` lost races.
  */
 export const decideAndCommit = async <T>(
   store: RecordStore,

@@ -30,7 +30,7 @@ export class RecordView<T, Parts extends readonly string[]> implements RangeCopy
   }
 
   get(...parts: Parts): Stored<T> | undefined {
-    // Making the key costs more than the lookup, and several kinds usually have no records.
+    // Making the key costs more than the lookup, and several record kinds are usually empty.
     return this.#items.size === 0 ? undefined : this.#items.get(this.kind.key(...parts))
   }
 

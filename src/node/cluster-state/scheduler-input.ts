@@ -1,7 +1,7 @@
 /**
  * The machines, units and placements that the scheduler knows, converted from the records. The leader keeps
  * one `SchedulerInput` for its scheduler and reports each changed record to it. `snapshotYielding` creates a
- * new one and reports every record to it. So the same code converts the records for both.
+ * new `SchedulerInput` and reports every record to it. So the leader and snapshots use the same conversion code.
  *
  * Invariant: the converted data differs from the records only where `#changed` lists a change.
  */
@@ -61,8 +61,8 @@ export interface LeaderKnowledge {
    */
   isStuck(placement: PlacementRecord): boolean
   /**
-   * How far the move of a displaced placement has got, according to its permit to start and its unit state. A placement
-   * is displaced when the unit's new file rules out its current machine.
+   * The stage that a displaced placement's move has reached, according to the start permit and the unit state. A
+   * placement is displaced when the unit's new file rules out its current machine.
    */
   displacementOf(placement: PlacementRecord): Displacement
   /** Whether the unit is left out of planning, because an earlier plan for it would have broken a rule. */
@@ -93,7 +93,7 @@ export class SchedulerInput {
   /** `#volumes` pairs each volume with the machines that have it, and `#volumeUsers` with the units that use it. */
   readonly #volumes = new Pairs()
   readonly #volumeUsers = new Pairs()
-  /** Each group with its units, including unloaded units. */
+  /** Pairs each group with its units, including unloaded units. */
   readonly #groupMembers = new Pairs()
   /**
    * The changes that are not converted yet: names of units, ids of machines, placement keys, and volumes as
@@ -318,8 +318,8 @@ export class SchedulerInput {
   }
 
   /**
-   * The capacity that a unit still reserves on a machine that it should leave: the unit was destroyed, was
-   * told to stop, is displaced, or was taken off the machine, and its container is not gone yet.
+   * The capacity that a unit still reserves on a machine that it should leave. This applies if the unit was destroyed,
+   * told to stop, displaced, or taken off the machine. It ends when the container is gone.
    */
   #leavingAt(
     machine: string,

@@ -99,8 +99,8 @@ export function toSchedulerMachine(
   drainLeftMs: (deadline: DrainDeadline) => number,
 ): SchedulerMachine {
   const { id, metadata, status, drain, power } = record
-  // Only a power-off by an operator drains the machine. A machine that is about to be switched off for being idle stays
-  // on if a unit has just arrived there.
+  // Only a power-off by an operator drains the machine. An idle machine that is about to be switched off is not
+  // drained: it stays on if a unit has just arrived there.
   const isDrainedForPowerOff = status === 'ready' && power?.cause === 'operator'
   const drainForPower = isDrainedForPowerOff ? 'replacing' : 'none'
   return {
@@ -140,7 +140,7 @@ function conditionsOf({
   }
 }
 
-/** With one of these conditions, a machine gets only units that no other machine may run. */
+/** A machine with one of these conditions gets a unit only if no other machine may run that unit. */
 const lastResortConditionTypes = [
   'DiskPressure',
   'InodePressure',

@@ -14,8 +14,8 @@ import { readLocalRecord, type RecordReader } from './record-access.ts'
 import { unitFileOf } from './unit-files.ts'
 
 /**
- * The `hash` for the record of a unit: the hash of its file, combined with the `restartVersion` of each secret that has
- * one. Deployments use it too, so that a rollback or a new replica gets the hash of the containers that already run.
+ * The `hash` for a unit's record: the hash of its file, combined with the `restartVersion` of each secret that has one.
+ * Deployments call this function too, so that a rollback or a new replica gets the hash of the running containers.
  */
 export async function hashWithSecrets(
   store: RecordReader,
@@ -51,7 +51,7 @@ function consumerOf(
 ): SecretConsumer {
   const { name, hash } = unit
   const { update, isGlobal, order, hasJobMode = false } = unitFileOf(unit)
-  // Copies take turns with those on their machine, or with `OrderScope=cluster` with those that have the same file.
+  // Copies on the same machine take turns. With `OrderScope=cluster`, all copies with the same file take turns.
   const queues = placements
     .slice(0, isGlobal ? undefined : 1)
     .map(({ machine }) => order?.fileHash ?? machine)
@@ -88,7 +88,10 @@ function consumerOf(
 const isOfUnfinishedUpdate = ({ active }: UnitStateRecord): boolean =>
   active !== 'active' && active !== 'unknown'
 
-/** An exit with 0 pauses an update too. A crash loop spends little time in `auto-restart` at first, so restarts count too. */
+/**
+ * Even an exit with code 0 counts as a failure, because it pauses an update. Restarts count too, because a new crash
+ * loop spends little time in `auto-restart`.
+ */
 const isFailure = ({ active, sub, health, containerId, restarts }: UnitStateRecord): boolean =>
   active === 'failed' ||
   sub === 'auto-restart' ||

@@ -52,7 +52,7 @@ export interface UnitFile {
   readonly update?: ContainerUnitSpec['update']
   /** Only for `OrderScope=cluster`. */
   readonly order?: Pick<ContainerUnitSpec, 'startConditions' | 'update'> & {
-    /** Unlike the hash in the unit's record, it does not change with a secret. */
+    /** Unlike the hash in the unit's record, this hash stays the same when a secret changes. */
     readonly fileHash: string
   }
   /** Undefined for a file that this binary does not understand. */
@@ -76,7 +76,7 @@ export function unitFileOf({ name, hash, file }: UnitRecord): UnitFile {
   return parsed
 }
 
-/** Maximum total length of the texts in `sharedFiles`. When it is reached, all are dropped. */
+/** Maximum total length of the texts in `sharedFiles`. At this limit, the whole map is cleared. */
 const sharedCharactersMax = 4_000_000
 /** Keyed by file text: the parsed files that do not depend on the name of the instance. */
 const sharedFiles = new Map<string, UnitFile>()
@@ -171,7 +171,7 @@ export const noLongerNeedsMachine = (unit: UnitRecord): boolean =>
 /**
  * Whether the unit waits for its turn in the rolling update when a new file forces it off its machine
  * (`core/placement/displaced.ts`). This requires that updates are ordered across the cluster, that two copies of the
- * unit may run at once, and that it can move without other units.
+ * unit may run at once, and that the unit can move without other units.
  */
 export function movesInTurn(unit: UnitRecord): boolean {
   const { order, rules } = unitFileOf(unit)
@@ -201,7 +201,7 @@ export function schedulerUnitOf(record: UnitRecord): SchedulerUnit | undefined {
   return job === undefined ? unit : { ...unit, isJobInstance: true }
 }
 
-/** Parses all new files of `all`, which is the complete list of units, and forgets the other units. */
+/** `all` must be the complete list of units. Parses their new files, and forgets units that are not in `all`. */
 export async function parseUnitFiles(
   all: ReadonlyMap<string, UnitRecord>,
   clock: Clock,
@@ -229,7 +229,7 @@ export interface ParseAheadOptions {
   readonly signal: AbortSignal
 }
 
-/** The pause before checking again whether this machine has a member, and before restarting a broken watch. */
+/** The pause before checking again whether this machine is a member, and before restarting a broken watch. */
 const retryMs = 1000
 
 /**

@@ -93,14 +93,15 @@ export class BootSlots {
   }
 
   /**
-   * Makes `version` the version that the machine boots. Writes its files unless a slot has them already, and never
-   * into the confirmed slot. `open` returns the file with the given digest. Rejects with `JGD_DIGEST_MISMATCH`,
+   * Makes `version` the version that the machine boots. Writes its files unless a slot has them already. Never
+   * overwrites the confirmed slot. `open` returns the file with the given digest. Rejects with `JGD_DIGEST_MISMATCH`,
    * `DiskError`, or the errors of `open`; the machine then boots the version in the confirmed slot.
    *
    * `isRunning` says that the machine runs the root image and the binary of `version`. The slot of `version` then
    * becomes the confirmed (known good) slot, unless the machine has booted a different kernel or initramfs.
-   * `isImageIdKnown` says that the caller has compared these too. A slot that GRUB has abandoned after failed boots is
-   * reactivated only with `mayRetrySlot`: a binary may work after an upgrade, and still fail at boot.
+   * `isImageIdKnown` says that the caller has compared the kernel and initramfs too. A slot that GRUB has abandoned
+   * after failed boots is reactivated only with `mayRetrySlot`: a binary may work after an upgrade, and still fail at
+   * boot.
    */
   async store(
     version: SlotVersion,

@@ -35,8 +35,8 @@ export interface SlotImages {
 }
 
 /**
- * The names of all versions of the image in a machine's profile. The first is the version that a boot node would give
- * the machine now. Reads this node's copy of the store.
+ * The version names of the image that a machine's profile specifies. The first is the version that a boot node would
+ * give the machine now. Reads this node's copy of the store.
  */
 async function readImageNames(store: RecordReader, id: string): Promise<readonly string[]> {
   const admission = (await readLocalRecord(store, admissions, id))?.value

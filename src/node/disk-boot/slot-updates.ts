@@ -3,8 +3,8 @@
  * - After a boot over the network: the running image.
  * - After a boot from the disk: the image that a boot node would give the machine. Otherwise a machine whose firmware
  *   always tries the disk first would never get another image.
- * - Before a reboot for an upgrade: the new image. It stays chosen only while a boot node would also give it to the
- *   machine.
+ * - Before a reboot for an upgrade: the new image. This choice holds only while a boot node would give the machine the
+ *   same image.
  */
 import { assertPresent } from '../../base/assert.ts'
 import { isJangadaError } from '../../base/errors.ts'
@@ -59,7 +59,7 @@ export class SlotUpdates {
     return this.#change(() => this.#markBootSuccessful())
   }
 
-  /** Stores the image that the machine should start, if that has changed. Rejects like `BootSlots.store`. */
+  /** Stores the image that the machine should boot, unless it is already stored. Rejects like `BootSlots.store`. */
   update(): Promise<void> {
     return this.#change(() => this.#update())
   }
@@ -90,7 +90,7 @@ export class SlotUpdates {
     await this.#store(wanted, { mayRetrySlot: !isFromDisk })
   }
 
-  /** Resolves to false while this machine does not have the image, or while its binary is on trial. */
+  /** Resolves to false while this machine does not have the image, or while the node's binary is on trial. */
   async #store(
     wanted: ImageIdentity,
     { mayRetrySlot }: { readonly mayRetrySlot: boolean },

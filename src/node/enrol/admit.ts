@@ -27,7 +27,7 @@ import type { EnrolContext } from './context.ts'
 
 type OperatorContext = Pick<EnrolContext, 'store' | 'clock' | 'entropy'>
 
-/** Machines that wait for `admit`, the longest wait first. */
+/** The machines that are waiting for `admit`, oldest request first. */
 export async function pendingMachines(store: RecordStore): Promise<AdmissionRecord[]> {
   const found = await listRecords(store, admissions, 'linearizable')
   return found
@@ -47,18 +47,19 @@ export interface AdmitOptions {
   readonly keyHash?: string
   readonly roleCeiling?: RoleCeiling
   /**
-   * If set, allows the machine to store its state on an empty disk, and to vote. `eraseId` is a prefix of the id of a
-   * disk that the machine is allowed to erase for this. `isConfirmed` means that the operator has seen whose data will
-   * be deleted.
+   * If set, allows the machine to store its state on an empty disk, and to vote. `eraseId` is a disk id prefix: the
+   * machine may erase that disk to store its state there. `isConfirmed` means that the operator has seen whose data
+   * will be deleted.
    */
   readonly disk?: { readonly eraseId?: string; readonly isConfirmed?: boolean }
 }
 
 /**
- * Approves the machine that asks for admission as `machineId`. Idempotent. Rejects with JGD_NOT_FOUND when there is
- * no such request, with JGD_CONFLICT when its key differs from `options.keyHash` or data would be deleted without a
- * confirmation, and with JGD_NO_DISK.
- * Rejects with JGD_MACHINE_LIVE when the approval would replace the key of a ready machine.
+ * Approves the machine that asks for admission as `machineId`. Idempotent. Rejects with:
+ * - JGD_NOT_FOUND if that machine has not asked for admission.
+ * - JGD_CONFLICT if the request's key differs from `options.keyHash`, or data would be deleted without confirmation.
+ * - JGD_NO_DISK if `options.disk` is set but the machine has no usable disk.
+ * - JGD_MACHINE_LIVE if the approval would replace the key of a ready machine.
  */
 export function admit(
   context: OperatorContext,
@@ -166,7 +167,7 @@ async function defaultDiskPermission(
 }
 
 /**
- * Updates the role ceiling in the machine record too, if there is one, because voter selection reads it from there.
+ * If the machine has a record, updates the role ceiling there too, because voter selection reads that record.
  */
 async function withRoleCeiling(
   store: RecordStore,

@@ -1,7 +1,7 @@
 /**
  * The cloud-configs of boot profiles (the boot settings for a group of machines). Each is encrypted for the CA's key,
- * like the secrets of units. A machine gets it only with its admission, over TLS. So neither other hosts on the boot
- * link nor containers can read it.
+ * like the secrets of units. A machine gets its cloud-config only when it is admitted, over TLS. So containers and
+ * other hosts on the boot link cannot read the cloud-config.
  */
 import * as Type from 'typebox'
 import { fromBase64, fromUtf8, toBase64, utf8 } from '../../base/encoding/bytes.ts'

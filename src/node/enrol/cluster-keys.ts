@@ -1,7 +1,7 @@
 /**
  * The cluster keys: the CA's key, and the nonce key for boot nonces (stored as `boot-key`). A holder is a machine that
- * has them. The store has one copy for each holder, sealed (encrypted) with that holder's public key; only holders have
- * them unsealed, in memory.
+ * has both keys. The store has one copy for each holder, sealed (encrypted) with that holder's public key. The unsealed
+ * keys exist only in the memory of holders.
  */
 import { assert } from '../../base/assert.ts'
 import { concat, fromBase64, fromUtf8, toBase64, utf8 } from '../../base/encoding/bytes.ts'
@@ -48,7 +48,7 @@ const nonceKeyBytes = 32
 const readsMax = 3
 
 interface UnsealedCa {
-  /** The PEM of the current and the previous CA key. The cache is valid while this and `certificate` are unchanged. */
+  /** The current and previous CA keys, as PEM. The cache is valid while this field and `certificate` are unchanged. */
   readonly plaintext: Uint8Array
   readonly certificate: Stored<CaCertificateRecord>
   readonly ca: ClusterCa
@@ -74,8 +74,8 @@ export class ClusterKeys {
   }
 
   /**
-   * Rejects when this machine is not a holder. The code is JGD_NOT_LEADER, as for every request that another
-   * node must answer: the caller then forwards it.
+   * Rejects with JGD_NOT_LEADER when this machine is not a holder. That code means that another node must answer, so
+   * the caller forwards the request.
    */
   async requireCa(): Promise<ClusterCa> {
     const found = await this.ca()
@@ -198,7 +198,7 @@ const keySeparator = '\0'
 export const caKeyBytes = (key: KeyPair, previous?: KeyPair): Uint8Array =>
   utf8([key, ...(previous ? [previous] : [])].map((each) => each.privateKeyPem).join(keySeparator))
 
-/** Encodes the keys for boot nonces for sealing. The new key comes first. */
+/** Encodes the nonce keys for sealing. The new key comes first. */
 export const encodeNonceKeys = (key: Uint8Array, earlier: readonly Uint8Array[]): Uint8Array =>
   concat([key, ...earlier.slice(0, previousCasMax)])
 
@@ -213,8 +213,8 @@ export function recipientOf(admission: AdmissionRecord | undefined): Recipient |
 /**
  * Seals both cluster keys for a machine that becomes a voter, from this holder's copies. The transaction must be
  * committed before the machine becomes a voter. Rejects with JGD_NOT_LEADER when this machine is not a
- * holder, with JGD_KEY_UNKNOWN when there is no record of an admitted key of that machine, and with
- * JGD_FORBIDDEN when the machine is not allowed to vote.
+ * holder, with JGD_KEY_UNKNOWN when the new voter has no admitted key, and with
+ * JGD_FORBIDDEN when the new voter is not allowed to vote.
  */
 export async function sealKeysForNewVoter(
   context: Pick<ClusterKeysOptions, 'store' | 'crypto'> & { readonly clusterKeys: ClusterKeys },

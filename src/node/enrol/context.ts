@@ -1,4 +1,4 @@
-/** The context of all functions of this folder. */
+/** The dependencies that the functions in this folder share. */
 import type { ClusterId, MachineId } from '../../base/ids.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Crypto } from '../../ports/crypto.ts'

@@ -49,7 +49,7 @@ import { type JoiningMachine, checkProof, type CheckedProof } from './proof.ts'
 /** The time after which a waiting machine may ask again. */
 const retryAfterMs = 2_000
 
-/** The decision for one of the ids that the machine may have. */
+/** The decision for one of the machine's candidate ids. */
 interface MachineDecision {
   readonly machineId: MachineId
   readonly admission: Stored<AdmissionRecord> | undefined
@@ -124,7 +124,7 @@ const reportRefusal = (
     ...(machineId === undefined ? {} : { machineId }),
   })
 
-/** Tries the ids that the machine may have, in order of preference, and skips those that belong to other hardware. */
+/** Tries the machine's candidate ids in order of preference, and skips those that belong to other hardware. */
 async function decideForMachine(
   context: EnrolContext,
   checked: CheckedProof,
@@ -283,8 +283,8 @@ function toApplicant(
 }
 
 /**
- * The time for a joining machine, which may set its clock by it. If this machine's own clock is known to be
- * wrong, its error is subtracted. Otherwise the wrong time would spread to most machines.
+ * The time to send to a joining machine, which may use it to set its clock. If this node's own clock is known to be
+ * wrong, the error is subtracted. Otherwise the wrong time would spread to most machines.
  */
 async function clusterWallMs({ clock, store, machineId }: EnrolContext): Promise<number> {
   const machineRecord = await readLocalRecord(store, keyspace.machines, machineId)

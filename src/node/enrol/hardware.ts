@@ -64,7 +64,7 @@ export async function checkHardware(
   return recorded
 }
 
-/** Keeps recorded hardware even if it is missing at this start, because its driver may load after the agent. */
+/** Keeps recorded hardware even if it is missing now, because its driver may load after the agent starts. */
 const mergeHardware = (
   current: HardwareFacts,
   recorded: HardwareFacts | undefined,

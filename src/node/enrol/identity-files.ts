@@ -34,7 +34,7 @@ const certificatePath = 'machine-cert.pem'
 const caCertificatePath = 'ca.pem'
 const peersPath = 'peers.json'
 
-/** Maximum number of stored peers, which is more than any cluster has Raft members. */
+/** Maximum number of stored peers. No cluster has this many Raft members. */
 const peersMax = 64
 
 const identitySchema = Type.Object({
@@ -59,7 +59,7 @@ const isNextIdentity = compileLazily<NextIdentity>(() => Compile(nextIdentitySch
 const isPeersFile = compileLazily<Type.Static<typeof peersSchema>>(() => Compile(peersSchema))
 
 /**
- * When the identity replaces an existing one, it is first written as a whole to `identity-next.json`. Otherwise a power
+ * If an identity already exists, the whole new identity is first written to `identity-next.json`. Otherwise a power
  * cut could leave the new key with the old certificate.
  */
 export async function writeIdentity(disk: Disk, files: IdentityFiles): Promise<void> {
@@ -68,7 +68,7 @@ export async function writeIdentity(disk: Disk, files: IdentityFiles): Promise<v
   await finishIdentityChange(disk)
 }
 
-/** Completes an interrupted `writeIdentity`, if there is one. Rejects with JGD_STATE_DIR when its file is damaged. */
+/** Completes any interrupted `writeIdentity`. Rejects with JGD_STATE_DIR when `identity-next.json` is damaged. */
 export async function finishIdentityChange(disk: Disk): Promise<void> {
   if (!(await exists(disk, nextIdentityPath))) return
   const next = await readJson(disk, nextIdentityPath)
@@ -138,8 +138,8 @@ export async function loadOrCreateKey(disk: Disk, crypto: Crypto): Promise<KeyPa
 const json = (value: unknown): Uint8Array => utf8(`${JSON.stringify(value, undefined, 2)}\n`)
 
 /**
- * Like `disk.exists`, but explains why the state directory is not accessible, because this is the first disk access of
- * every command.
+ * Like `disk.exists`, but throws a helpful error if the state directory is not accessible. This is the first disk
+ * access of every command.
  */
 async function exists(disk: Disk, path: string): Promise<boolean> {
   try {

@@ -43,8 +43,10 @@ export async function issueCertificate(
 
 /**
  * Issues a new certificate for an admitted machine that still holds its key, however old its last
- * certificate is. Rejects with JGD_BAD_REQUEST, JGD_KEY_UNKNOWN (the machine is not admitted, or the request is for a
- * new key, with which it must enrol again), or JGD_NOT_LEADER when this machine does not hold the CA's key.
+ * certificate is. Rejects with:
+ * - JGD_BAD_REQUEST if the certificate request is not valid.
+ * - JGD_KEY_UNKNOWN if the peer is not admitted, or the request is for a new key. With a new key, it must enrol again.
+ * - JGD_NOT_LEADER if this machine does not hold the CA's key.
  */
 export async function renewCertificate(
   context: Pick<

@@ -1,6 +1,6 @@
 /**
- * The joining machine's side of an admission. The machine knows the pin, which is the hash of the key of the
- * cluster's CA, and a proof that it may join: a join token, or the nonce from its boot script. It sends the
+ * The joining machine's side of an admission. The machine knows the pin (the hash of the cluster CA's public key).
+ * It also has a proof that it may join: a join token, or the nonce from its boot script. It sends the
  * proof only to a server whose CA matches the pin (`ports/PinnedHttps`), and checks the response before it
  * stores anything. A machine that must wait repeats its request.
  */
@@ -46,7 +46,7 @@ export interface JoinInput {
   readonly addresses: readonly ApiAddress[]
   readonly key: KeyPair
   readonly facts: MachineFacts
-  /** Called each time the machine learns that it waits for an operator. */
+  /** Called each time the cluster responds that the machine must wait for an operator. */
   readonly onPending?: (machineId: string) => void
   /** Called when an address first fails with a transient error, and whenever that error changes. */
   readonly onRetry?: (reason: JangadaError) => void
@@ -84,9 +84,11 @@ const transientErrors: ReadonlySet<ErrorCode> = new Set([
 ])
 
 /**
- * `jangada join`. Resolves when the machine is admitted, however long that takes. Rejects with JGD_USAGE
- * when the text is not a join token, JGD_PIN_MISMATCH, JGD_WRONG_CLUSTER when the response does not match the
- * pin, the cluster's own refusal, or JGD_SHUTTING_DOWN when `signal` aborts.
+ * `jangada join`. Resolves when the machine is admitted, however long that takes. Rejects with:
+ * - JGD_USAGE if the text is not a join token.
+ * - JGD_PIN_MISMATCH or JGD_WRONG_CLUSTER if the server or its response does not match the pin.
+ * - The cluster's own error if it refuses the machine.
+ * - JGD_SHUTTING_DOWN if `signal` aborts.
  */
 export function joinWithToken(
   deps: JoinDeps,
@@ -117,7 +119,7 @@ interface BootProof {
 /**
  * Joins a machine that booted over the network, with the nonce and the pin from its boot script. If the CA was rotated
  * since then, the cluster refuses the nonce, and the machine tries once more with a new nonce and the same pin. Rejects
- * as `joinWithToken`.
+ * like `joinWithToken`.
  */
 export async function joinWithNonce(
   deps: JoinDeps,
@@ -208,7 +210,7 @@ const backoffOf = (rounds: number): number =>
   Math.min(backoffMsMax, backoffMsMin * 2 ** Math.min(rounds - 1, 10))
 
 /**
- * Adds up to a quarter to the pause, so that machines that boot together do not all send their requests at once.
+ * Lengthens the pause by up to 25%, so that machines that boot together do not all send their requests at once.
  */
 function sleepWithJitter(
   { clock, entropy }: JoinDeps,
@@ -257,8 +259,8 @@ function parseJson(body: Uint8Array): unknown {
 }
 
 /**
- * Accepts only a certificate for this machine's key. Its CA must have the pinned key. If the CA was rotated
- * after the token or the boot script was made, a chain of CA certificates must lead from the CA with the
+ * Accepts only a certificate for this machine's key. The issuing CA must have the pinned key. If the CA was rotated
+ * after the token or the boot script was made, a chain of CA certificates must instead lead from the CA with the
  * pinned key to the current CA.
  */
 async function checkAdmission(

@@ -4,9 +4,9 @@
  * `onRemoved` lets the caller close the open streams of that key.
  *
  * A node that is behind must still accept the machines from which it can catch up. One of them may have
- * joined, or become the leader, since this node last heard from the cluster. So before the records have first been
- * read, and while the local records are stale, the CA's signature (which the handshake checks) is enough for an unknown
- * key. A key that is known to be removed stays refused even then.
+ * joined, or become the leader, since this node last heard from the cluster. So while the local records are unread
+ * or stale, an unknown key needs only the CA's signature, which the handshake checks. A key that is known to be removed
+ * stays refused even then.
  */
 import type { RoleCeiling } from '../../base/machines/role-ceiling.ts'
 import { admissions } from '../../core/records/keyspace.ts'
@@ -80,7 +80,7 @@ export class ListedKeys implements RangeCopy {
       unlisted.delete(machineIdOf(item.key))
     }
     for (const machineId of unlisted) hasRemoved = this.#unlist(machineId) || hasRemoved
-    // Also call it after the first list, because streams that were accepted earlier were not checked against any list.
+    // Call `onRemoved` after the first list too: streams accepted before it were not checked against any list.
     if (hasRemoved || isFirst) this.#onRemoved()
   }
 

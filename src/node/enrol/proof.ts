@@ -30,7 +30,7 @@ export interface JoiningMachine {
 interface ProofUse {
   /** Conditions of the transaction that spends the proof. */
   readonly compare: readonly Compare[]
-  /** The operations that spend the proof: a token has one use less, and a nonce is marked as redeemed. */
+  /** The operations that spend the proof: a token loses one use, and a nonce is marked as redeemed. */
   readonly spend: (machineId: MachineId) => Operation[]
   /**
    * Returns a refusal if the proof is genuine, but spent or too old. Exception: a nonce is accepted if the machine's
@@ -112,7 +112,7 @@ async function checkNonce(
     refusalForNewKey: (admission) => {
       const isKnownKey = hasKey(admission, keyHash)
       // The first nonce key is the current one. Whoever stole an earlier nonce key can still create nonces with
-      // it, so such nonces admit no new machine. A machine whose key is already known may still use one.
+      // it. So a nonce from an earlier key is accepted only if the machine's key is already known.
       const isFromEarlierNonceKey = readNonceClaims(context, keys.slice(0, 1), nonce) === undefined
       if (isFromEarlierNonceKey && !isKnownKey) {
         const message = 'this boot nonce is from before the last rotation of the CA'
@@ -145,7 +145,7 @@ function isForMachine(claims: NonceClaims, { facts, remoteAddress }: JoiningMach
   return facts.macs.includes(claims.mac) && sameUuid && parseIpv4(remoteAddress) === claims.address
 }
 
-/** Whether the machine's admission has this key, or a request to replace its key by this one. */
+/** Whether the machine's admission has this key, either as its current key or as a requested new key. */
 const hasKey = (admission: AdmissionRecord | undefined, keyHash: string): boolean =>
   admission !== undefined &&
   (admission.keyHash === keyHash || admission.newKeyRequest?.keyHash === keyHash)

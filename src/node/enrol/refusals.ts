@@ -12,7 +12,7 @@ import { TokenBucket } from '../../base/concurrency/token-bucket.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import type { RecordStore } from '../cluster-state/record-access.ts'
 
-/** On average one event in two seconds, and a burst for a few honest mistakes. */
+/** The limit is one event every two seconds on average. The burst leaves room for a few honest mistakes. */
 const eventsPerSecond = 0.5
 const eventsBurst = 10
 /**

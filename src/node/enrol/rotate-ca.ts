@@ -1,4 +1,4 @@
-/** Replaces the CA of the cluster, and encrypts the secrets of units and registries for its new key. */
+/** Replaces the CA of the cluster, and re-encrypts unit secrets and registry credentials for the new CA key. */
 import * as Type from 'typebox'
 import { fromBase64, toBase64 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
@@ -57,8 +57,8 @@ export const checkRotation = checker(outcomeSchema)
 export const checkRotationRequest = checker(requestSchema)
 
 /**
- * `jangada ca rotate`. One transaction replaces the certificate and the key of the CA and the key for boot
- * nonces. The transaction is retried if the set of machines that hold these keys changes concurrently. `force` starts a
+ * `jangada ca rotate`. One transaction replaces the CA certificate, the CA key and the nonce key.
+ * The transaction is retried if the set of machines that hold these keys changes concurrently. `force` starts a
  * rotation even if machines still lack a certificate of the current CA. Rejects with JGD_NOT_LEADER when this
  * machine does not hold the CA's key, and with JGD_CONFLICT when a forced rotation would lose secrets or no machine is
  * allowed to hold the new key.
@@ -115,7 +115,7 @@ const outdatedSecretsError = (): JangadaError =>
 
 /**
  * Seals the new keys for the machines that hold the current ones and may still vote. Removes the copies of
- * all other machines. Such a machine gets a new copy if it becomes a voter again.
+ * all other machines. A machine that loses its copy gets a new one if it becomes a voter again.
  */
 async function sealForHolders(
   { store, crypto }: RotationContext,
@@ -150,8 +150,8 @@ const missingCaKeyError = (): JangadaError =>
 
 /**
  * Re-encrypts all secrets, registry credentials, cloud-configs, alert receivers and autoscaler URLs for the new CA key
- * after a rotation. Each record stays readable throughout, and the next leader can resume the work. Does nothing when
- * all are done. Rejects with the errors of the store; the caller tries again.
+ * after a rotation. Each record stays readable throughout, and the next leader can resume the work. Does nothing if
+ * all records are already re-encrypted. Rejects with the errors of the store; the caller tries again.
  */
 export async function encryptSecretsAgain(
   context: Pick<EnrolContext, 'store' | 'crypto' | 'clusterKeys'>,

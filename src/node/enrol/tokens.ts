@@ -64,8 +64,8 @@ export function mintToken(
 }
 
 /**
- * `jangada token create`. Rejects with JGD_BAD_REQUEST for uses or a lifetime out of bounds. The
- * text is returned once and stored nowhere.
+ * `jangada token create`. Rejects with JGD_BAD_REQUEST if `uses` or `lifetimeMs` is out of bounds. The
+ * token's text is returned once and stored nowhere.
  */
 export async function createToken(
   context: Pick<EnrolContext, 'clusterId' | 'store' | 'crypto' | 'clock' | 'entropy'>,
@@ -162,8 +162,8 @@ export async function lookUpToken(
 }
 
 /**
- * Checks the text after `Bearer` in an Authorization header. Rejects with JGD_UNAUTHENTICATED when it is
- * not a token, JGD_TOKEN_INVALID, JGD_TOKEN_EXPIRED, or JGD_FORBIDDEN when its scope is insufficient. Reads
+ * Checks the text after `Bearer` in an Authorization header. Rejects with JGD_UNAUTHENTICATED (the text is
+ * not a token), JGD_TOKEN_INVALID, JGD_TOKEN_EXPIRED, or JGD_FORBIDDEN (the token's scope is insufficient). Reads
  * this node's own copy of the store, so that a node without quorum still answers. The caller must first check that
  * the copy is recent (`RecentCopy`).
  */
@@ -193,8 +193,8 @@ const verifiedTokens = new WeakMap<RecordStore, Map<string, Stored<TokenRecord>>
 const verifiedTokensMax = 1000
 
 /**
- * As `lookUpToken`, from this node's own copy. A token is hashed and parsed only once while its record
- * stays the same.
+ * Like `lookUpToken`, but reads this node's own copy of the store. A token is hashed and parsed only once while its
+ * record stays the same.
  */
 async function lookUpBearer(
   context: { readonly store: RecordStore; readonly crypto: Crypto; readonly clock: Clock },

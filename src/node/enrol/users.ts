@@ -46,8 +46,9 @@ export const checkUserCertificateRequest = checker(certificateRequestSchema)
 type UserContext = Pick<EnrolContext, 'store' | 'crypto' | 'clock' | 'entropy'>
 
 /**
- * `jangada user add`. `issue` asks a machine with the CA's key for the certificate. Rejects with
- * JGD_BAD_REQUEST, or with JGD_CONFLICT when the user exists, or would keep the same key.
+ * `jangada user add`. `issue` requests the certificate from a machine that has the CA's key. Rejects with
+ * JGD_BAD_REQUEST or JGD_CONFLICT. A conflict means that the user exists and `replace` is false, or that the user would
+ * keep the same key.
  */
 export async function addUser(
   context: UserContext,
@@ -68,7 +69,7 @@ export async function addUser(
   }
   // Called only for its checks, so that a bad request is refused before a certificate is issued.
   recordAfter((await readRecord(context.store, users, name))?.value)
-  // A certificate for a key that no record lists gives no permissions, so it may be issued first.
+  // It is safe to issue the certificate first: it gives no permissions until a record lists its key.
   const certificatePem = await issue({ name, csrPem, expiresMs })
   return decideAndCommit(context.store, async () => {
     const found = await readRecord(context.store, users, name)
@@ -133,7 +134,7 @@ export async function deleteUser(
 }
 
 /**
- * Issues the certificate, on a machine with the CA's key. The certificate says whose key it is, and gives no
+ * Issues the certificate, on a machine with the CA's key. The certificate only names the key's owner, and gives no
  * permissions by itself. Rejects with JGD_NOT_LEADER when this machine does not hold the CA's key.
  */
 export async function issueUserCertificate(

@@ -1,14 +1,15 @@
 /**
  * Asks agents which of their job instances have ended. The leader does that before it moves or stops an instance on a
  * ready machine, because the instance's report may still be on its way: the machine's node may be restarting, or the
- * previous leader may have had the report. The leader does not ask about a row that finishes without a move or a stop.
+ * report may have gone to the previous leader. The leader does not ask about a row that finishes without a move or a
+ * stop.
  */
 import { describeError } from '../../base/errors.ts'
 import type { JobsContext } from './context.ts'
 
-/** Each question may need a TLS handshake, and a stop of a large job asks every machine. */
+/** Each question may need a TLS handshake, and stopping a large job sends a question to every machine. */
 const openQuestionsMax = 64
-/** The limit for repeating a question that has failed. It is lower, so that silent machines cannot block the others. */
+/** A lower limit for machines whose last question failed, so that silent machines cannot block the others. */
 const openQuestionsMaxAfterFailure = 32
 /** The shortest time from the end of a question to the next question to the same machine. */
 const pauseMs = 200

@@ -85,7 +85,7 @@ export class JobController {
     round.receive(machine, report)
   }
 
-  /** See `MayMoveInstance`. The instances of a running job wait until the job is loaded. */
+  /** See `MayMoveInstance`. The instances of a running job may not move until the controller has loaded the job. */
   mayMove(unit: string, readyMachines: readonly string[]): boolean {
     const runner = this.#runners.get(jobNameOf(unit) ?? '')
     if (runner === undefined) return this.#jobs.revision !== undefined
@@ -160,9 +160,9 @@ interface RunnerOptions extends Omit<JobRoundOptions, 'onChange'> {
 /** Runs one job, from its creation to its removal. */
 class JobRunner {
   job: Stored<JobRecord>
-  /** Undefined until it is read, and after an error. */
+  /** Undefined before the status is first read, and after an error. */
   status: JobStatusRecord | undefined
-  /** Defined while the job runs, once it is loaded. */
+  /** Defined from when the round is loaded until the job stops running. */
   round: JobRound | undefined
   readonly #context: JobsContext
   readonly #options: RunnerOptions

@@ -1,6 +1,6 @@
 /**
- * Decides how the records of a job change when a user or a schedule asks for it. A job runs its container once for each
- * row of a table of parameters. The caller checks the sender's permissions.
+ * Decides how the records of a job change on a request from a user or a schedule. A job runs its container once for
+ * each row of a table of parameters. The caller checks the sender's permissions.
  */
 import { JangadaError } from '../../base/errors.ts'
 import { instanceName, jobExistsError, jobLimits, type JobRow } from '../../base/units/jobs.ts'
@@ -56,7 +56,7 @@ export const sampleInstance = (name: string, spec: JobSpec, row: JobRow) => ({
 })
 
 /**
- * Throws JGD_BAD_REQUEST or JGD_TOO_LARGE if the table of `spec` is not valid. It does not read the blobs that hold the
+ * Throws JGD_BAD_REQUEST or JGD_TOO_LARGE if the table of `spec` is not valid. Does not read the blobs that hold the
  * table's rows.
  */
 export function requireValidTable(spec: JobSpec): void {
@@ -72,7 +72,7 @@ export function requireValidTable(spec: JobSpec): void {
 
 /**
  * Creates a job. The caller has checked its file and its table. Throws JGD_CONFLICT if the name is taken, and
- * JGD_TOO_MANY.
+ * JGD_TOO_MANY if the cluster has reached its limit on jobs.
  */
 export async function decideStart(
   context: DecisionContext,

@@ -1,6 +1,6 @@
 /**
  * Keeps the reasons why rows of a job have failed, while these rows have further attempts left. If the job ends early,
- * such rows get no result, and nothing else explains them.
+ * these rows get no result, so this is the only record of why they failed.
  */
 import { jobLimits } from '../../base/units/jobs.ts'
 import type { FinishedRows } from '../../core/jobs/rows.ts'
@@ -22,7 +22,7 @@ export class FailedAttempts {
 
   /**
    * Returns the operations that delete the records of finished rows, and store `added`. At the limit, the attempts of
-   * further rows are dropped, so that rows that all fail cause few writes.
+   * further rows are dropped. So a job whose rows all fail causes few writes.
    */
   update(added: readonly FailedAttempt[], finished: Pick<FinishedRows, 'has'>): Operation[] {
     const operations: Operation[] = []

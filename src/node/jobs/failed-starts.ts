@@ -1,6 +1,6 @@
 /**
- * Gives a job instance whose container could not start one try on another machine, without using an attempt. A machine
- * that fails every start is always the emptiest, and would otherwise fail most rows of a job.
+ * If a job instance's container cannot start, the instance gets one try on another machine. That try does not count as
+ * an attempt. A machine that fails every start is always the emptiest, and would otherwise fail most rows of a job.
  *
  * The leader marks the instance's placement as moving, and ignores the report of the failure. The agent keeps repeating
  * that report, so the failure still counts if no other machine takes the instance.
@@ -27,7 +27,7 @@ export class FailedStarts {
   readonly #placements: Pick<InstancePlacements, 'of'>
   /** The placement at which each instance first failed to start. `atMs` is monotonic. */
   readonly #failures = new WeakMap<Instance, InstancePlacement & { readonly atMs: number }>()
-  /** The machines that an event has named already. */
+  /** The machines for which a `job.start-failed` event was already written. */
   readonly #announced = new Set<string>()
 
   constructor(
@@ -46,7 +46,7 @@ export class FailedStarts {
     const { machine, generation } = placement
     const nowMs = this.#context.clock.monotonicMs()
     const first = this.#failures.get(instance)
-    // The instance may come back without having had its try, for example from a machine whose engine hangs.
+    // The instance may return to this machine without its try, for example if the other machine's engine hangs.
     if (first === undefined || (first.machine === machine && first.generation < generation)) {
       const ready = this.#context.machines().filter(({ status }) => status === 'ready')
       if (ready.every(({ id }) => id === machine)) return false
@@ -68,14 +68,14 @@ export class FailedStarts {
     return this.#placements.of(instance).some(({ generation }) => generation === first.generation)
   }
 
-  /** Whether the job occupies another machine with an instance that has not failed to start there. */
+  /** Whether the job has an instance on another machine. Instances that failed to start there do not count. */
   #runsBesides(machine: string): boolean {
     return this.#instances
       .inPhase('placed')
       .values()
       .some((each) => {
-        const home = each.placement?.machine
-        return home !== machine && home !== this.#failures.get(each)?.machine
+        const placedOn = each.placement?.machine
+        return placedOn !== machine && placedOn !== this.#failures.get(each)?.machine
       })
   }
 

@@ -12,7 +12,7 @@ export class EndedInstanceTracker {
   readonly #machines = new Map<Instance, string>()
   /** The ended instances whose unit does not have the field `ended` yet. */
   readonly #unrecorded = new Set<Instance>()
-  /** The units of ended instances that the current transaction marks as ended, deletes or replaces. */
+  /** The ended instances' units that the current transaction changes: it sets `ended`, or deletes or replaces them. */
   readonly #committing = new Set<string>()
   /** The instances whose report has not reached the leader. Only their machines have the results. */
   readonly #unreported = new Set<Instance>()

@@ -1,6 +1,6 @@
 /**
- * Reads from the store those facts about job instances (the units that run a job's work) that the leader does not keep
- * in memory.
+ * Reads facts about job instances (the units that run a job's work) from the store. The leader does not keep these
+ * facts in memory.
  */
 import { isJangadaError } from '../../base/errors.ts'
 import type { Revision } from '../../base/ids.ts'
@@ -22,7 +22,7 @@ async function readStateAt(
   return state?.hash === hash && state.generation === generation ? state : undefined
 }
 
-/** Whether the machine of this placement is ready, and has not reported the result of the ended instance as lost. */
+/** Whether the machine of this placement is ready, and has not reported the ended instance's result as lost. */
 export async function keepsResultAt(
   { store, machine: machineOf }: Pick<JobsContext, 'store' | 'machine'>,
   instance: Instance,

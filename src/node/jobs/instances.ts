@@ -1,6 +1,6 @@
 /**
- * The instances of one job (the units that run the rows of its parameter table), by their phase, and the placements of
- * the instances of all jobs.
+ * `Instances` groups one job's instances (the units that run the rows of its parameter table) by phase.
+ * `InstancePlacements` holds the instance placements of all jobs.
  */
 import type { Revision } from '../../base/ids.ts'
 import { type JobInstance, jobNameOf } from '../../base/units/jobs.ts'
@@ -33,7 +33,7 @@ export interface Instance extends JobInstance {
    * ended instance, this is the placement that sent the report.
    */
   placement: InstancePlacement | undefined
-  /** The machine whose report says that it had to start the container again. */
+  /** The machine that has reported a restart of the instance's container. */
   restartedOn: string | undefined
 }
 
@@ -59,7 +59,7 @@ export class Instances {
     return { ...sizes, ended: ended.size }
   }
 
-  /** The size of the records of all these units. */
+  /** The total size of the instances' unit records. */
   get bytes(): number {
     return this.#bytes
   }
@@ -100,9 +100,9 @@ export class Instances {
   }
 }
 
-/** A copy of the placements that keeps only those of instances. */
+/** A copy of the placement records, limited to job instances. */
 export class InstancePlacements implements RangeCopy {
-  /** Keyed by unit, the oldest first. No list is empty. */
+  /** Each unit's placements, oldest first. No list is empty. */
   #byUnit = new Map<string, readonly InstancePlacement[]>()
   readonly #isJob: (name: string) => boolean
   readonly #onChange: (job: string, unit: string) => void

@@ -105,7 +105,7 @@ export class Jobs implements JobReports {
     return (await calls.call('job.needsReport', key, askTimeoutMs)) === true
   }
 
-  /** A new connection is closed again, because the leader cannot keep one to every machine. */
+  /** If this opens a connection, it also closes it, because the leader cannot stay connected to every machine. */
   async #askAgent(machine: string): Promise<EndedInstances> {
     const { machineId, connections } = this.#options
     if (machine === machineId) return this.#listEnded()

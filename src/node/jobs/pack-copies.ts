@@ -30,8 +30,8 @@ export class PackCopies {
   }
 
   /**
-   * Resolves when two machines have the pack; in a single-machine cluster, one copy is enough. The message of a
-   * rejection says what the operator should do next.
+   * Resolves when two machines have the pack; in a single-machine cluster, one copy is enough. On failure, the
+   * error message says what the operator should do next.
    */
   async store(results: Uint8Array): Promise<StoredPack> {
     const { blobs, readyMembers } = this.#context

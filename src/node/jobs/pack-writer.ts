@@ -43,7 +43,7 @@ export interface StoredBatch {
   readonly ended: readonly EndedInstance[]
   /** Undefined if all rows get another attempt. */
   readonly pack: JobPackRecord | undefined
-  /** The earlier packs whose results `pack` contains too. */
+  /** The earlier packs that were merged into `pack`. */
   readonly replaced: readonly JobPackRecord[]
 }
 
@@ -91,7 +91,7 @@ export class PackWriter {
     return this.#queuedFailures
   }
 
-  /** Why the last write has failed, and what the operator should do. Undefined if it has succeeded. */
+  /** Why the last write has failed, and what the operator should do. Undefined if that write succeeded. */
   get problem(): string | undefined {
     return this.#failure?.reason
   }

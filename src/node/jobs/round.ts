@@ -85,9 +85,9 @@ const clocksRetryMs = 50
  * A new leader waits this long before it reruns rows with lost results, because lost machines may be about to return.
  */
 const firstCheckUnreportedMs = 3000
-/** An agent's answer that an instance has not ended allows a move for this long. */
+/** After an agent answers that an instance has not ended, the instance may move for this long. */
 const answerValidMs = 500
-/** The pause between steps while a stop waits for the answers of agents. */
+/** The pause between steps while a stopping job waits for agents to answer. */
 const answersRetryMs = 50
 /** The timeout for a missing report from a ready machine. It restarts whenever the leader has to refuse a report. */
 const missingReportMs = 300_000
@@ -152,7 +152,7 @@ export class JobRound {
   readonly #ends = new EndedInstanceTracker()
   /** Units whose names begin with `JOB@`, but which do not belong to this round. */
   readonly #foreignUnits = new Set<string>()
-  /** The unit names of the instances that were created, ended or had their placements changed since the last step. */
+  /** The unit names of the instances that changed since the last step: created, ended, or with changed placements. */
   readonly #changed = new Set<string>()
   /**
    * Instances that finished on a second machine before their first placement was removed. The value is the first
@@ -171,7 +171,7 @@ export class JobRound {
   readonly #rate: StartRate
   #status: JobStatusRecord
   /**
-   * The last committed status. Each transaction requires it to be unchanged in the store, because an earlier write with
+   * The last committed status. Each transaction checks that the store still has it, because an earlier write with
    * an unknown outcome may still be committed.
    */
   #committed: Pick<Stored<JobStatusRecord>, 'value' | 'modRevision'>
@@ -270,7 +270,7 @@ export class JobRound {
     else this.#addInstance(instance, record)
   }
 
-  /** The status that the store has. */
+  /** The last committed status. */
   get status(): JobStatusRecord {
     return this.#committed.value
   }
@@ -290,8 +290,8 @@ export class JobRound {
   }
 
   /**
-   * The instances that would have been created by now, except that `--rate` allows no more starts while earlier
-   * instances wait for a machine. Undefined if there are none.
+   * The instances that are due but not created yet, because `--rate` allows no more starts while earlier instances wait
+   * for a machine. Undefined if there are none.
    */
   get heldBack(): HeldBackUnits | undefined {
     const { counts, rows } = this.#instances
@@ -339,8 +339,8 @@ export class JobRound {
   }
 
   /**
-   * Finds out whether the instance has ended on one of these machines, and if so adds it to `#ends`. Returns false until
-   * that is known. Answers from before `sinceMs` do not count.
+   * Finds out whether the instance has ended on one of these machines, and if so adds it to `#ends`. Returns true once
+   * the outcome is known either way. Answers from before `sinceMs` do not count.
    */
   #askAgents(instance: Instance, machines: readonly string[], sinceMs: number): boolean {
     if (this.#ends.machineOf(instance) !== undefined) return true
@@ -403,7 +403,7 @@ export class JobRound {
     return instance?.hash === key.hash && instance.phase !== 'ended'
   }
 
-  /** Ignores all but the first report about an instance, and reports from machines on which it is not placed. */
+  /** Accepts only the first report about an instance, and only from a machine on which the instance is placed. */
   receive(machine: string, report: InstanceReport): void {
     const instance = this.#instances.get(report.unit)
     if (instance === undefined || !this.needsReport(report)) return
@@ -481,8 +481,8 @@ export class JobRound {
   }
 
   /**
-   * `startedMs` comes from the node that began the round, whose clock may be wrong. Only the round's first step corrects
-   * it. That step always commits a sample.
+   * `startedMs` comes from the node that began the round, whose clock may be wrong. Only the round's first step
+   * corrects `startedMs`. That step always commits a sample.
    */
   #correctStartTime(wallMs: number): void {
     if (this.#history.samples.length > 0) return
@@ -595,7 +595,7 @@ export class JobRound {
     transaction.add({ kind: 'delete', key: keyspace.units.key(instance.unit) })
   }
 
-  /** The scheduler moves a running instance like any other unit. This records the interruptions that its moves cause. */
+  /** The scheduler moves a running instance like any other unit. This method records those moves as interruptions. */
   #followPlacements(transaction: Transaction): void {
     const nowMs = this.#context.clock.monotonicMs()
     for (const [instance, machine] of this.#finishedElsewhere) {
@@ -744,7 +744,7 @@ export class JobRound {
     return problem === undefined && this.#status.failed + queuedFailures <= failuresAllowed
   }
 
-  /** Starts the attempts whose pause is over. */
+  /** Starts the paused instances whose retry delay is over. */
   #resumePaused(transaction: Transaction): void {
     const nowMs = this.#context.clock.monotonicMs()
     if (!this.#mayStart) return
@@ -848,7 +848,7 @@ export class JobRound {
   }
 
   /**
-   * Deletes the instances that must not continue, and ends the job when none is left. An instance that has reported stays
+   * Deletes the instances that must not continue, and ends the job when none is left. An instance with a report stays
    * until its result is stored, however long that takes, unless the job is being removed.
    */
   async #windDown(
@@ -884,7 +884,7 @@ export class JobRound {
     this.#status = { ...this.#status, state, message, endedMs: wallMs }
   }
 
-  /** An instance that seems to run may already have ended, with its report still to come. So a stop asks its agent. */
+  /** The instance may have ended without reporting yet. So the job asks the agent before it stops the instance. */
   #stopAwaitsAnswer(instance: Instance): boolean {
     const nowMs = this.#context.clock.monotonicMs()
     if (nowMs < this.#stopSinceMs || nowMs >= this.#stopSinceMs + agentAnswerMsMax) return false
@@ -960,8 +960,9 @@ export class JobRound {
   }
 
   /**
-   * The status message of a job whose rate limit waits for unplaced instances; empty otherwise. The job does not count as
-   * `blocked`, because that raises an alarm, and waiting for machines is normal on a busy cluster.
+   * The status message of a job that `--rate` holds back until its unplaced instances are placed; empty otherwise. The
+   * job does not count as `blocked`, because that raises an alarm, and waiting for machines is normal on a busy
+   * cluster.
    */
   #heldBackMessage(): string {
     const [longestWaiting] = this.#instances.inPhase('unplaced')

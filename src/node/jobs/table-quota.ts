@@ -28,7 +28,8 @@ export class TableQuota {
   /** The monotonic time of each block's last upload, keyed by digest. */
   readonly #uploadedMs = new Map<string, number>()
   /**
-   * The blocks that count towards the quota. Invariant: it has all keys of `#uploadedMs`. Concurrent uploads share it.
+   * The blocks that count towards the quota. Concurrent uploads share this set.
+   * Invariant: it has all keys of `#uploadedMs`.
    */
   #counted = new Set<string>()
 
@@ -58,8 +59,8 @@ export class TableQuota {
 }
 
 /**
- * Rejects with JGD_TOO_MANY if the table of a new job or schedule does not fit beside the tables in use. The check of the
- * upload is not enough, because it misses older uploads and those through other nodes.
+ * Rejects with JGD_TOO_MANY if the table of a new job or schedule does not fit beside the tables in use. The check
+ * during the upload is not enough, because it misses older uploads and uploads through other nodes.
  */
 export async function requireCapacityForTable(
   context: TableQuotaContext,

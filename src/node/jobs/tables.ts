@@ -64,8 +64,8 @@ const invalidTableError = (message: string): JangadaError =>
   new JangadaError('JGD_BAD_REQUEST', message, { hint: 'see "jangada docs jobs"' })
 
 /**
- * Stores a table on two members. Each item of `rows` must be an array with a text for each column. The blobs are removed
- * after an hour unless a job uses them. Rejects with JGD_BAD_REQUEST, JGD_TOO_LARGE, and the errors of `Blobs`
+ * Stores a table on two members. Each item of `rows` must be an array with one string per column. The blobs are
+ * removed after an hour unless a job uses them. Rejects with JGD_BAD_REQUEST, JGD_TOO_LARGE, and the errors of `Blobs`
  * and `checkQuota`.
  */
 export async function storeTable(

@@ -1,6 +1,6 @@
 /**
  * Keeps the store small: deletes old events, old records of used boot nonces, crash records that no longer have an
- * effect, old revisions of units, the contents of removed directories of etcd's v2 API, and old history. It also revokes
+ * effect, old revisions of units, the contents of removed etcd v2 directories, and old history. It also revokes
  * the keys of machines whose removal was interrupted, and limits the number of machines that wait for admission.
  */
 import { describeError } from '../../base/errors.ts'
@@ -45,7 +45,7 @@ const historyRounds = 10
  * nonce. A new leader restarts this period.
  */
 const noncesKeptMs = 24 * 3_600_000
-/** A redeemed nonce has expired after this time, measured like `noncesKeptMs`. A nonce is valid for ten minutes. */
+/** A redeemed nonce counts as expired after this time, measured like `noncesKeptMs`. Nonces are valid for 10 min. */
 const nonceExpiredMs = 30 * 60_000
 /**
  * How long a machine that has left gets to stop its units before its key is revoked. Without a limit, a compromised
@@ -58,7 +58,7 @@ const deletionsPerRound = 300
 const crashesPerRound = 100
 /** The maximum number of events deleted per round. */
 const eventsPerRound = 4000
-/** The maximum number of earlier files of all units. Without it, 100,000 units could have 400,000 of them. */
+/** The maximum number of old unit files, across all units. Without this limit, 100,000 units could have 400,000. */
 export const unitRevisionsMax = 10_000
 
 export class Housekeeping {
@@ -114,7 +114,7 @@ export class Housekeeping {
 
   /**
    * Revokes the keys of machines that have left. Waits one round first, so that `jangada leave` on the leaving machine
-   * can do this itself: once its key is revoked, the command can send no more requests.
+   * can revoke the key itself: once the key is revoked, the command can send no more requests.
    */
   async #finishRemovals(): Promise<void> {
     const found = await findUnrevoked(timeSlicedReader(this.#context))
@@ -140,7 +140,10 @@ export class Housekeeping {
     }
   }
 
-  /** A machine whose disk was late or damaged has asked for admission with a key that it no longer has. */
+  /**
+   * Deletes admission requests for keys that their machines no longer have. A machine makes such a request when its
+   * disk appears late or is damaged.
+   */
   async #deleteObsoleteKeyRequests(): Promise<void> {
     const { store } = this.#context
     for (const stored of await listRecords(timeSlicedReader(this.#context), admissions, 'local')) {

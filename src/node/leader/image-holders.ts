@@ -23,7 +23,7 @@ export interface ImageSource {
 
 interface HeldImage {
   readonly id: string
-  /** The time since which a container has run with this image, on the machine's wall clock. */
+  /** When a container began to run with this image, on the machine's wall clock. */
   readonly sinceMs: number
   /** On the leader's monotonic clock. */
   readonly reportedMs: number

@@ -1,5 +1,5 @@
 /**
- * Limits the records that requests to join leave in the store. Any host on a boot link can get nonces for invented
+ * Limits the number of records that join requests create. Any host on a boot link can get nonces for invented
  * machines, and each request writes a pending admission and a used nonce.
  *
  * The leader deletes the oldest records. It does not refuse new requests, because a flood would then lock out real
@@ -17,7 +17,7 @@ import type { ControllerContext, LeaderTerm } from './context.ts'
 
 /** Enough for a row of racks that is switched on at once. */
 const pendingAdmissionsMax = 1024
-/** Records of nonces that may still be valid stay beyond this limit, because each nonce may be redeemed only once. */
+/** A nonce that may still be valid keeps its record even beyond this limit, so that it cannot be redeemed twice. */
 const usedNoncesMax = 16_384
 const deletionsInFlightMax = 64
 
@@ -52,7 +52,7 @@ export async function limitJoinRequests(
 
 /**
  * The last nonce that each waiting machine has redeemed with its key. If the machine's admission record is deleted,
- * only this record lets it ask again with an expired nonce (`core/trust/redemption.ts`).
+ * only the nonce's record lets it ask again with an expired nonce (`core/trust/redemption.ts`).
  */
 function noncesOfWaitingMachines(
   pending: readonly Stored<AdmissionRecord>[],
@@ -71,8 +71,8 @@ const allButNewest = (records: readonly Written[], count: number): readonly Writ
   records.length <= count ? [] : oldestFirst(records).slice(0, -count)
 
 /**
- * Resolves with the number of deletions. Each has its own transaction, so that a record that has changed meanwhile, for
- * example by an approval, does not keep the others.
+ * Resolves with the number of deletions. Each deletion has its own transaction. So if one record has changed
+ * meanwhile, for example by an approval, the others are still deleted.
  */
 async function deleteUnchanged(
   { store }: ControllerContext,

@@ -33,7 +33,7 @@ import { VotersController } from './voters/voters.ts'
 
 const barrierRetryMs = 20
 
-/** The state of other controllers that the alert rules read. */
+/** The state that the alert rules read from other controllers. */
 export interface AlertSources {
   readonly placement: Pick<PlacementController, 'hasRecords' | 'records' | 'unplaced'>
   readonly quorum: () => QuorumReport
@@ -49,7 +49,7 @@ export interface LeaderControllersOptions {
   readonly peerPort: number
   readonly featureLevel: number
   readonly sealKeysForNewVoter: (machine: MachineId) => Promise<void>
-  /** Re-encrypts the secrets of units and registries for the new key after a CA rotation. */
+  /** Re-encrypts unit secrets and registry credentials for the new key after a CA rotation. */
   readonly encryptSecretsAgain: () => Promise<void>
   readonly upgradeMachine: UpgradeControllerOptions['upgradeMachine']
   /** Each starts a controller. They are injected because they use API code, which this folder cannot import. */

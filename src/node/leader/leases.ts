@@ -12,7 +12,7 @@ import { assertStillLeading, type ControllerContext, type LeaderTerm } from './c
 
 const longestSleepMs = 500
 const revocationsMax = 64
-/** Taking over this many leases after an election takes about one millisecond. */
+/** A new leader needs about one millisecond to take over this many leases. */
 const leasesPerBatch = 1000
 
 export class LeaseController {

@@ -20,7 +20,7 @@ export interface MemberClocksOptions {
 export class MemberClocks {
   readonly #options: MemberClocksOptions
   readonly #electedMs: number
-  /** Keyed by machine: its wall clock at `atMs` on the leader's monotonic clock. */
+  /** Keyed by machine: its wall-clock time, and when that time was read (`atMs`, on the leader's monotonic clock). */
   readonly #readings = new Map<string, { readonly wallMs: number; readonly atMs: number }>()
 
   constructor(options: MemberClocksOptions, electedMs: number) {

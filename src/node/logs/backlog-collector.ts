@@ -1,12 +1,12 @@
 /**
- * Collects the backlog (the lines printed before the request) from all sources of one log request, so that they can be
- * merged by time.
+ * Collects the backlog (the lines printed before the request) from all sources of one log request, so that the lines
+ * can be merged by time.
  */
 import { lastItems } from '../../base/logs/output-lines.ts'
 import type { Clock, Timer } from '../../ports/clock.ts'
 import type { Backlog, Emit } from './log-source.ts'
 
-/** When no source has sent anything for this long, the lines that have arrived are not held back any longer. */
+/** The held lines are released when all sources have been quiet for this long. */
 const quietMs = 400
 /** The longest time for which lines are held back while other sources are still reading. */
 const heldMsMax = 2000
@@ -14,8 +14,8 @@ const heldMsMax = 2000
 export interface SourceBacklog extends Backlog {
   readonly unit: string
   /**
-   * The lines are from a machine where the unit is placed now. Other lines are older, and are shown only while the
-   * unit has fewer lines than the request asks for.
+   * True if the lines are from a machine where the unit is placed now. Lines from other machines are older, and are
+   * shown only to fill up the requested number of lines.
    */
   readonly isCurrent: boolean
   readonly emit: Emit
@@ -43,7 +43,7 @@ export class BacklogCollector {
     return this.#released.promise
   }
 
-  /** Holds the lines back, or passes them on if they come late. */
+  /** Holds the lines back, or passes them on immediately if `release` was already called. */
   add(backlog: SourceBacklog): void {
     if (this.#held === undefined) return this.#passOn(backlog)
     this.#held.push(backlog)

@@ -1,11 +1,11 @@
-/** A queue between many writers and one reader, which makes the writers wait while it is full. */
+/** A queue between many writers and one reader. Writers wait while the queue is full. */
 import { type Clock, sleep } from '../../ports/clock.ts'
 
 export class BoundedQueue<T> {
   readonly #sizeMax: number
   readonly #signal: AbortSignal
   #items: T[] = []
-  /** Invariant: the total size of `#items`. It exceeds `#sizeMax` by at most one item of each writer that waits. */
+  /** Invariant: the total size of `#items`. It exceeds `#sizeMax` by at most one item per waiting writer. */
   #size = 0
   #taken = Promise.withResolvers<void>()
   #wakeReader: () => void = () => undefined

@@ -50,7 +50,7 @@ export class CopyFinder {
     this.done = Promise.all(logs.holders().map(ask)).then(() => undefined)
   }
 
-  /** The newest copy of each wanted run of the unit on the machine, the oldest run first. */
+  /** Reads the unit's wanted runs on `machine`, oldest run first. Uses the newest copy of each run. */
   async read(
     machine: string,
     unit: string,

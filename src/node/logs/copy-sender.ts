@@ -31,7 +31,7 @@ const roundMs = 2500
 const instanceDelayMs = 2000
 /**
  * A full holder deletes its oldest copies. The copies of idle containers are resent at this interval, so that the
- * holder deletes those of ended runs first.
+ * holder deletes the copies of ended runs first.
  */
 const refreshMs = 30 * 60_000
 const parallelReadsMax = 4
@@ -60,7 +60,7 @@ interface TrackedRun {
   readonly run: Run
   /** The run may have lines that `copy` lacks. */
   isStale: boolean
-  /** Ends the watch for the next line. */
+  /** Cancels the watch that waits for the run's next line. */
   watch: AbortController | undefined
   copy: RunCopy
   roundsAfterRemoval: number
@@ -119,8 +119,8 @@ export class CopySender {
   }
 
   /**
-   * Sends an empty copy of each new run immediately. It tells readers where the unit has run, and a holder accepts the
-   * first copy only while the unit is placed here.
+   * Sends an empty copy of each new run immediately. The empty copy tells readers where the unit has run. It cannot
+   * wait, because a holder accepts a run's first copy only while the unit is placed here.
    */
   #trackNewRuns(): void {
     const { runs, clock } = this.#options
@@ -174,7 +174,7 @@ export class CopySender {
   }
 
   /**
-   * Also checks `isRunning`, because containers are not listed while the engine is down, although they may still run.
+   * Also checks `isRunning`, because while the engine is down, even running containers are missing from the list.
    */
   #isFinishedInstance({ run, copy }: TrackedRun): boolean {
     return run.isJobInstance === true && !run.isRunning() && copy.isDeleted !== true
@@ -257,7 +257,7 @@ export class CopySender {
     })
   }
 
-  /** A holder refuses a unit whose placement it does not know yet. The next round sends that copy again. */
+  /** A holder refuses a copy until it knows the unit's placement. The next round sends that copy again. */
   async #sendTo(holder: Holder): Promise<void> {
     const nowMs = this.#options.clock.monotonicMs()
     if (nowMs - holder.sentSinceMs > refreshMs)

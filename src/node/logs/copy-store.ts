@@ -20,8 +20,8 @@ import {
 /** Longer lines are truncated in a copy. */
 const copiedLineLengthMax = 2000
 /**
- * The runs kept for each unit and machine: the current run, and the one before it, whose output may show why the unit
- * was restarted.
+ * The runs kept for each unit and machine: the current run and the previous run. The previous run's output may show why
+ * the unit was restarted.
  */
 const runsMax = 2
 /** How long copies are still accepted after a unit was taken off its machine. It exceeds the default stop timeout. */
@@ -52,7 +52,7 @@ export function decodeCopy(bytes: unknown): readonly OutputLine[] {
 
 interface StoredCopy extends RunCopy {
   readonly machine: string
-  /** When the first copy of this run arrived after its unit was taken off the machine, on the monotonic clock. */
+  /** The monotonic time of the first `putAfterPlacement` for this run, after its unit was taken off the machine. */
   readonly unplacedSinceMs?: number
 }
 
@@ -101,7 +101,7 @@ export class CopyStore {
 
   /**
    * Like `put`, for a unit that is not placed on the machine any more. Its container may still print while it stops.
-   * Returns false for an unknown run, and once `stoppingMsMax` has passed since the first such copy.
+   * Returns false if the run is unknown, or if the first call for this run was more than `stoppingMsMax` ago.
    */
   putAfterPlacement(machine: string, copy: RunCopy, nowMs: number): boolean {
     const known = this.#runsOf(machine, copy.unit).find(({ run }) => run === copy.run)

@@ -1,7 +1,7 @@
 /**
  * Selects lines by time and by text. Any user who may read logs can supply a regular expression, and it is matched on
- * the thread that also runs Raft. JavaScript's own engine can take years for one line, so RE2 is used: its time is at
- * most proportional to the size of the expression times the length of the line.
+ * the thread that also runs Raft. JavaScript's own engine can take years for one line, so RE2 is used. RE2's worst-case
+ * time is proportional to the expression's size multiplied by the line's length.
  */
 import { describeError, JangadaError } from '../../base/errors.ts'
 import type { OutputLine } from '../../base/logs/output-lines.ts'
@@ -20,8 +20,8 @@ const programSizeMax = 200
  */
 const stepsPerLineMax = 400_000
 /**
- * The maximum number of character ranges that end beyond ASCII in one expression. With `(?i)`, each can take 4 ms to
- * compile.
+ * An expression may have at most this many character ranges with a non-ASCII upper bound. With `(?i)`, each range can
+ * take 4 ms to compile.
  */
 const wideRangesMax = 4
 

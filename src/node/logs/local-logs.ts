@@ -34,15 +34,15 @@ import { journalId, type LocalRuns, type Run } from './runs.ts'
  */
 const batchSizeWanted = 20_000
 const collectMsMax = 128
-/** The pause after the engine has ended a stream, in which the agent usually learns that the container has exited. */
+/** The pause after the engine ends a stream. It is usually enough for the agent to notice a container's exit. */
 const reopenMs = 100
 /** An engine that has sent lines within this time is considered busy rather than down. */
 const busyEngineMs = 5000
 /** The interval at which a long search sends an empty batch, to show that it is still running. */
 const progressMs = 200
 /**
- * A reader's position is first searched among the last lines, because a search by timestamp makes the engine read the
- * whole log.
+ * The search for a reader's position first tries this many lines at the end of the log, because a search by timestamp
+ * makes the engine read the whole log.
  */
 const recentLines = 1000
 /** The engine timestamps stdout and stderr separately, so lines may be out of order by this much. */
@@ -65,8 +65,8 @@ export async function* readLocalLogs(
   const { filter, tail, sizeMax } = request
   const select = await compileFilter(filter, clock)
   const slices = new TimeSlices(clock)
-  // Read one line more than `tail`. It shows whether the log has more lines, and gives the reader a position even if
-  // `tail` is 0.
+  // Read one line more than `tail`. The extra line shows whether the log has more lines, and gives the reader a
+  // position even if `tail` is 0.
   const isSearch = filter.grep !== undefined || filter.untilUs !== undefined
   const options = { follow: false, ...(!isSearch && { tail: tail + 1 }) }
   const found = new LastLines(tail, sizeMax)
@@ -245,13 +245,13 @@ class UnitFollower {
   async #update(): Promise<void> {
     if (this.#signal.aborted) return
     const { unit, endsWhenStopped } = this.#request
-    // Read the current runs first, so that a container that is removed between the two calls is in at least one result.
+    // Read the current runs first, so that no container is missed if it is removed between the two calls.
     const current = this.#context.runs.currentRunsOf(unit)
     const runs = withPrevious(await this.#context.runs.previousRunOf(unit), current)
     this.#firstRuns ??= new Set(runs.map(({ id }) => id))
     for (const [id, { run, isDone }] of this.#followed) {
-      // Forget a finished run that is gone or runs again, so that it can be followed anew. An operator may restart a
-      // container, and a unit that systemd runs on the host may be reinstalled.
+      // Forget a finished run if it is gone or has restarted, so that it can be followed again. An operator may restart
+      // a container, and a host unit (which systemd runs) may be reinstalled.
       const isGone = !runs.some((each) => each.id === id)
       if (isDone && (isGone || run.isRunning())) this.#followed.delete(id)
     }
@@ -290,8 +290,8 @@ class UnitFollower {
   }
 
   /**
-   * A container that started during this call is read from its beginning. A time limit could skip its lines if the
-   * clock was set back.
+   * A container that started during this call is read from its beginning. A `sinceUs` cutoff could skip its lines if
+   * the clock was set back.
    */
   #sinceUsOf({ id }: Run): number {
     return id === journalId || this.#firstRuns?.has(id) === true ? this.#sinceUs : 0

@@ -112,7 +112,7 @@ class LogReader {
   readonly #sources = new Map<string, LogSource>()
   /** The sources that read past lines or follow new ones. Invariant: at most `sourcesMax`. */
   readonly #active = new Set<LogSource>()
-  /** The units that the query selects by name and that will not run again, each with the message of its notice. */
+  /** Keyed by unit: the notice text for a unit that will not run again. Covers only units that the query names. */
   readonly #ended = new Map<string, string>()
   #hasSkipped = false
   #failure: { readonly error: unknown } | undefined
@@ -199,7 +199,7 @@ class LogReader {
     return [...this.#sources.values()]
   }
 
-  /** Returns a new, active source. Undefined if it exists already, or the client is not allowed to read it. */
+  /** Returns a new, active source. Undefined if the source exists already, or the client is not allowed to read it. */
   async #addSource(unit: SelectedUnit | undefined, id: string): Promise<LogSource | undefined> {
     const { machine: only = id, mayReadMachine } = this.#query
     if (unit === undefined || id !== only) return undefined
@@ -275,7 +275,7 @@ class LogReader {
 
   /**
    * Resolves when the collector has the past lines. If the query has `follow`, the source then follows new lines in the
-   * background. `isGuess` is true if the query names the machine, but no record says that the unit has run there.
+   * background. `isGuess` is true if the query names the machine although no record says that the unit has run there.
    */
   async #readBacklog(source: LogSource, finder: CopyFinder, isGuess = false): Promise<void> {
     const { unit, isExpected: isPlaced } = source

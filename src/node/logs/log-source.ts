@@ -3,7 +3,8 @@
  * each *run* (a container of the unit, or its journal). So no line is lost or repeated when a connection breaks, or
  * when the agent or the engine restarts.
  *
- * Members keep a *copy* of the last lines of each run. The source reads it when the machine cannot supply the run.
+ * Members keep a *copy* of the last lines of each run. The source falls back to the copy if the machine lacks the run
+ * or is unreachable.
  */
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import { statusOf } from '../../base/machines/status.ts'
@@ -32,7 +33,7 @@ import {
   tailMax,
 } from './messages.ts'
 
-/** A machine that sends nothing for this long while it reads past lines counts as hanging. */
+/** A read of past lines is aborted if the machine sends nothing for this long. */
 const idleTimeoutMs = 3000
 /** The timeout of a read: enough to search a container's whole output on a busy machine. */
 const readMsMax = 120_000
@@ -89,8 +90,8 @@ export class LogSource {
   /** The machine's status, as last seen in its record. */
   #status: MachineRecord['status'] = 'ready'
   /**
-   * Whether the machine itself was unreachable, rather than only its engine. If so, even an empty batch shows that it
-   * has recovered, and clears `#failure`.
+   * Whether the machine itself was unreachable, rather than only its engine. If so, even an empty batch shows that the
+   * machine has recovered, and clears `#failure`.
    */
   #wasDisconnected = false
   /** Whether the members' copies have been read since the machine's last batch. */
@@ -165,10 +166,10 @@ export class LogSource {
   }
 
   /**
-   * Reads the members' copies of the runs that `readBacklog` did not get: all runs if the machine could not be read,
-   * and otherwise those that it no longer has, for example because it is diskless and has rebooted. `isGuess` is true
-   * if no record says that the unit has run on the machine. In that case, the notice about missing output is omitted
-   * unless a copy exists.
+   * Reads the members' copies of the runs that `readBacklog` did not get. If the machine could not be read, that means
+   * all runs. Otherwise it means the runs that the machine no longer has, for example after a diskless machine reboots.
+   * `isGuess` is true if no record says that the unit has run on the machine. In that case, the notice about missing
+   * output is added only if a copy exists.
    */
   async readCopies(finder: CopyFinder, sizeMax: number, isGuess = false): Promise<Backlog> {
     const { tail, previous, select } = this.#context
@@ -196,8 +197,8 @@ export class LogSource {
   }
 
   /**
-   * Passes on new lines until the unit has stopped on the machine and is not expected there. It waits for a lost
-   * machine, which may only be partitioned. Rejects only after a bug.
+   * Passes on new lines until the unit has stopped on the machine and is not expected there. Keeps waiting if the
+   * machine is lost, because it might just be partitioned. Rejects only after a bug.
    */
   async follow(emit: Emit): Promise<void> {
     const { clock, signal } = this.#context
@@ -272,8 +273,8 @@ export class LogSource {
   }
 
   /**
-   * Passes on the unread lines of the members' copies, but only of copies that continue a run without a gap. Skipping
-   * ahead to another copy would lose the lines in between, which the machine may still deliver.
+   * Passes on the unread lines of the members' copies. A copy is used only if it continues a run without a gap.
+   * Skipping a gap would lose the lines in it, which the machine may still deliver.
    */
   async #continueFromCopies(emit: Emit): Promise<void> {
     const { unit, machine } = this

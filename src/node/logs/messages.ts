@@ -1,5 +1,5 @@
 /**
- * The calls between machines about the output of units. Each side checks what it receives. A *run* is one container of
+ * The calls with which machines exchange unit output. Each side checks what it receives. A *run* is one container of
  * a unit, or its journal.
  */
 import * as Type from 'typebox'
@@ -14,17 +14,17 @@ import { checker } from '../replica/wire-schemas.ts'
 
 /** The maximum number of past lines that a request gets for one unit on one machine. */
 export const tailMax = 10_000
-/** The maximum number of pairs of a unit and a machine that one request reads. */
+/** The maximum number of (unit, machine) pairs that one request reads. */
 export const sourcesMax = 1000
-/** The memory for the past lines of one request, as `sizeOfLines` counts it. Its sources get equal shares. */
+/** The memory for the past lines of one request, as `sizeOfLines` counts it. Each source gets an equal share. */
 export const backlogSizeMax = 16 * 1024 * 1024
-/** A batch ends with the line that reaches this size, as `sizeOfLines` counts it. */
+/** A batch is complete once it reaches this size, as `sizeOfLines` counts it. */
 export const batchSizeMax = 65_536
 const batchLinesMax = batchSizeMax / sizeOfLine({ text: '' })
 export const grepLengthMax = 200
 /** A reader remembers its position in this many runs of a unit on one machine. */
 export const positionsMax = 16
-/** The maximum number of lines in a copy: the last lines of a run, which members keep in case its machine is lost. */
+/** The maximum number of lines in a copy. Members keep a copy of each run's last lines in case the machine is lost. */
 export const copiedLinesMax = 100
 /** The size limit of a copy: enough for `copiedLinesMax` truncated lines of any characters, before compression. */
 export const copyBytesMax = 1_500_000
@@ -63,11 +63,11 @@ const readSchema = Type.Object({
 export type ReadRequest = Readonly<Type.Static<typeof readSchema>>
 export const checkReadRequest = checker(readSchema)
 
-/** The streaming call `logs.follow`: the lines of a unit on a machine that the reader does not have yet. */
+/** The streaming call `logs.follow`: a unit's output on one machine, starting after the reader's positions. */
 const followSchema = Type.Object({
   unit: name,
   filter: filterSchema,
-  /** The last line that the reader has of each run. */
+  /** For each run, the last line that the reader has received. */
   positions: Type.Array(Type.Object({ run: name, ...position }), { maxItems: positionsMax }),
   /**
    * How long ago the reader began. Runs without a position are read from that time on. It is a duration and not a
@@ -81,7 +81,7 @@ export type FollowRequest = Readonly<Type.Static<typeof followSchema>>
 export const checkFollowRequest = checker(followSchema)
 
 /**
- * An item of `logs.read` and `logs.follow`. Without lines, it shows that the run exists or that a search is still
+ * An item of `logs.read` and `logs.follow`. An empty batch shows that the run exists or that a search is still
  * running.
  */
 export interface LogBatch {

@@ -1,5 +1,5 @@
 /**
- * The log service of one node. It answers other machines' calls for unit output, makes such calls for the API, copies
+ * The log service of one node. It serves unit output to other machines, fetches their output for the API, copies
  * the last lines of local containers to members, and forwards output to syslog.
  */
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
@@ -54,7 +54,7 @@ import { SyslogProgress } from './syslog-progress.ts'
  */
 const batchesAheadMax = 2
 const holderTimeoutMs = 2000
-/** A connection for output is closed when the other machine has been silent for this long. */
+/** A connection that carries unit output is closed when the other machine has been silent for this long. */
 const idleTimeoutMs = 2500
 const handshakesMax = 32
 /**
@@ -73,7 +73,7 @@ export interface LogsCluster {
 
 export interface NodeLogsOptions {
   readonly machineId: string
-  /** It is called only after the node has begun to accept calls. */
+  /** Called only after the node has begun to accept calls. */
   readonly core: () => LogsCluster
   readonly clock: Clock
   readonly log: Log
@@ -105,8 +105,8 @@ export class NodeLogs implements LogAccess {
   readonly #options: NodeLogsOptions
   readonly #copies = new CopyStore()
   /**
-   * Keyed by machine: the connection for output. It is a separate connection, so that output never queues ahead of
-   * heartbeats.
+   * Keyed by machine: the connection that carries unit output. It is separate from the heartbeat connection, so that
+   * output never queues ahead of heartbeats.
    */
   readonly #connections = new Map<string, Promise<CallStream>>()
   readonly #handshakes = new ConcurrencyLimit(handshakesMax)
@@ -259,8 +259,8 @@ export class NodeLogs implements LogAccess {
   }
 
   /**
-   * The members to which copies may be sent. Connected members come first, because each new connection is one more that
-   * the member must exchange pings on. Apart from that, the order differs between machines, to spread the load.
+   * The members to which copies may be sent. Connected members come first, because each new connection costs the member
+   * extra pings. Apart from that, the order differs between machines, to spread the load.
    */
   #candidates(): readonly string[] {
     const { machineId, core } = this.#options

@@ -12,7 +12,7 @@ export interface Run {
   /** The generation of the container's placement. Absent for a journal. */
   readonly generation?: number
   readonly isJobInstance?: boolean
-  /** Present if the container is removed, and only its lines from this time on were saved. */
+  /** Set if the container was removed and only part of its output was saved. The saved part begins at this time. */
   readonly savedSinceUs?: number
   /** Whether more lines may come. */
   isRunning(): boolean
@@ -27,7 +27,7 @@ export interface Run {
 
 export interface LocalRuns {
   /**
-   * The containers that have started, the oldest first, and the journals. While the engine is down, only journals are
+   * All started containers (oldest first) and all journals. While the engine is down, only journals are
    * listed.
    */
   list(): readonly Run[]

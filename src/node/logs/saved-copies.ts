@@ -1,6 +1,6 @@
 /**
  * Members keep copies of other machines' last log lines in memory. This file saves the copies from lost machines in the
- * state directory. A machine that is up sends its copies again when this member has restarted, but a lost machine
+ * state directory. A machine that is up sends its copies again after this member restarts, but a lost machine
  * cannot. Each machine has one file, which is written once.
  */
 import { pack } from 'msgpackr/pack'
@@ -18,7 +18,7 @@ import { runCopySchema } from './messages.ts'
 const directory = 'log-copies'
 /** Saved copies expire, because log lines may be sensitive and a machine may never return. */
 const keptMs = 7 * 86_400_000
-/** The size limit of all files together, as measured by `sizeOfCopy`. They share their disk with the Raft log. */
+/** The size limit of all files together, as measured by `sizeOfCopy`. They are on the same disk as the Raft log. */
 const savedBytesMax = 64 * 1024 * 1024
 
 const checkFile = checker(
@@ -38,7 +38,7 @@ export class SavedCopies {
   readonly #options: SavedCopiesOptions
   /** Keyed by machine. `savedMs` is on the wall clock. */
   readonly #files = new Map<string, { readonly savedMs: number; readonly bytes: number }>()
-  /** The machines whose copies were saved, or did not fit. They get no further file until they have been ready again. */
+  /** The machines whose copies were saved, or did not fit. Their copies are saved again only after another outage. */
   readonly #savedOrSkipped = new Set<string>()
   #isLoaded = false
 

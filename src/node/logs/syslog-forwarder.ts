@@ -25,8 +25,8 @@ import { journalId, type LocalRuns } from './runs.ts'
 import type { SentLine, SyslogProgress } from './syslog-progress.ts'
 
 /**
- * The size limit of the queue, as measured by `sizeOfLines`: about 25,000 ordinary lines. The same amount may also be
- * in memory while it is being sent.
+ * The size limit of the queue, as measured by `sizeOfLines`: about 25,000 ordinary lines. The lines being sent are not
+ * counted, and may take the same amount of memory again.
  */
 const queueSizeMax = 4 * 1024 * 1024
 /** The size of the lines in one write. */
@@ -109,7 +109,7 @@ export class SyslogForwarder {
     }
   }
 
-  /** Follows each unit that is running, or that has a run which began and ended since the last call. */
+  /** Follows each running unit. Also follows a unit if one of its runs began and ended since the last call. */
   #followNewUnits(): void {
     if (this.#options.signal.aborted) return
     const runs = this.#options.runs.list()
@@ -151,8 +151,8 @@ export class SyslogForwarder {
       }
       await sleep(clock, isJangadaError(error, 'JGD_ENGINE_DOWN') ? retryMs : refusedMs, signal)
     }
-    // The position of a finished job instance is dropped. It would push out the positions of other units, and an
-    // instance has no previous run that could be sent twice.
+    // The position of a finished job instance is dropped. Keeping it would evict the positions of other units. Also,
+    // an instance has no previous run that could be sent twice.
     if (isJobInstance && isComplete) this.#positions.delete(unit)
     else setNewest(this.#positions, unit, positions, unitsWithPositionsMax)
     this.#followedUnits.delete(unit)
@@ -184,7 +184,7 @@ export class SyslogForwarder {
     return [{ severity: 'warning', timeUs, serial: 0, appName: 'jangada', processId: '', text }]
   }
 
-  /** A connection may break after it has delivered some of the messages. The server then gets these twice. */
+  /** A connection may break after it has delivered some of the messages. The server then gets them twice. */
   async #sendUntilDone(messages: readonly Message[]): Promise<void> {
     const { syslog, server, machineName: hostname, clock, log, metrics, signal } = this.#options
     const texts = messages.map((message) => formatSyslogMessage({ ...message, hostname }))

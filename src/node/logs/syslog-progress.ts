@@ -14,13 +14,13 @@ import { checker } from '../replica/wire-schemas.ts'
 import type { LocalRuns } from './runs.ts'
 
 const path = 'syslog-progress.json'
-/** The positions are saved this long after a change. After a crash, the lines of this period are sent again. */
+/** The positions are saved this long after a change. After a crash, lines sent since the last save are repeated. */
 const saveDelayMs = 10_000
 /** Lines that are older than this when the node starts are not forwarded. */
 const lookBackMs = 60 * 60_000
-/** Positions outlast `lookBackMs`, because reading a run without a position starts slightly before that limit. */
+/** Longer than `lookBackMs`, because a run that has no position is read from slightly further back than that. */
 const positionKeptMs = lookBackMs + 60_000
-/** The maximum number of saved positions. The lines of runs beyond this limit are sent again after a restart. */
+/** The maximum number of saved positions. If a run's position is dropped, its lines are sent again after a restart. */
 const runsMax = 4096
 
 const sentLineSchema = Type.Object({
@@ -34,7 +34,7 @@ export type SentLine = Readonly<Type.Static<typeof sentLineSchema>>
 
 const settingSchema = Type.Object({
   url: Type.String(),
-  /** The revision of the settings, and the wall clock, when forwarding to `url` began. */
+  /** The settings revision and the wall-clock time at which forwarding to `url` began. */
   revision: Type.Integer(),
   sinceMs: Type.Number(),
 })

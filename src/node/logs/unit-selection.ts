@@ -1,4 +1,4 @@
-/** Finds the units that a log request selects, their placements, and whether they will run again. */
+/** Finds the units that a log request selects and their placements. Also checks whether a unit will run again. */
 import { JangadaError } from '../../base/errors.ts'
 import { globMatcher } from '../../base/text/glob.ts'
 import type { Revision } from '../../base/ids.ts'
@@ -27,7 +27,7 @@ export const isPattern = (word: string): boolean => /[*?[]/.test(word)
 export interface SelectionOptions {
   /** Full names of units, and shell patterns for them. */
   readonly words: readonly string[]
-  /** The id of the only machine to read. */
+  /** If set, only the logs of the machine with this id are read. */
   readonly machine: string | undefined
   /** Whether the client may read the unit. Without the record, only the name is checked. */
   readonly mayRead: (name: string, record?: UnitRecord) => boolean
@@ -169,8 +169,8 @@ export class UnitSelection {
   }
 
   /**
-   * Says why a unit will not run again by itself. Undefined if it might still run. Call this regularly, because the
-   * calls measure how long a unit has been stopped.
+   * Says why a unit will not run again by itself. Undefined if it might still run. Call this regularly: the time
+   * for which a unit has been stopped counts from the first call that sees it stopped.
    */
   async readEndReason(name: string): Promise<string | undefined> {
     const unit = (await this.readUnit(name))?.record

@@ -4,9 +4,9 @@
  * table at one time, and an *archive* holds the frames of one table at one resolution.
  *
  * The frames of an archive are appended to files named `TABLE-STEP_MS-NUMBER.v1`, and a file is removed when the history
- * has dropped all of its frames. On disk, a frame consists of a CRC-32 of the remaining fields, the length of the rows
- * (uint32), its time (float64) and the rows, all big-endian. No file is synced, because that would delay the member's
- * log: after a power cut, the other members supply the frames that are missing or damaged.
+ * has dropped all of its frames. On disk, a frame has four big-endian fields: a CRC-32 of the other three, the length
+ * of the rows (uint32), the time (float64) and the rows. No file is synced, because that would delay writes to the Raft
+ * log. After a power cut, the other members supply the frames that are missing or damaged.
  */
 import { crc32 } from 'node:zlib'
 import { describeError } from '../../base/errors.ts'
@@ -30,7 +30,7 @@ const freeBytesMin = 256 * 2 ** 20
 
 interface HistoryFile extends Pick<Frame, 'table' | 'stepMs'> {
   readonly path: string
-  /** The times of its frames that the history has accepted. */
+  /** The timestamps of the frames in this file. Frames that the history rejected are left out. */
   readonly timesMs: number[]
   /** The size of the file. Undefined when nothing may be appended: the file is older than this process, or a write has failed. */
   bytes: number | undefined
@@ -43,7 +43,7 @@ export interface HistoryFilesOptions {
   readonly log: Log
 }
 
-/** No method rejects for a failure of the disk. The methods run in the order of their calls. */
+/** The methods run one at a time, in call order. They log disk errors instead of rejecting. */
 export class HistoryFiles {
   readonly #options: HistoryFilesOptions
   #files: readonly HistoryFile[] = []
@@ -63,7 +63,7 @@ export class HistoryFiles {
     })
   }
 
-  /** Saves frames that were added to the history, and removes the files that it no longer needs. */
+  /** Saves frames that were added to the history, and removes the files whose frames have all been dropped. */
   save(frames: readonly Frame[]): Promise<void> {
     return this.#run(async () => {
       await this.#removeUnused()

@@ -4,7 +4,7 @@
  *
  * Every machine sends a report to one member, which relays it to the leader. Every ten seconds (a *step*), the leader
  * combines the reports into *frames*: the values of the cluster, of all machines or of all units at that time. The
- * other members copy the frames that they lack from the leader, and a new leader copies those that it lacks from them.
+ * other members copy their missing frames from the leader. A new leader copies its missing frames from the others.
  */
 import { assertNever } from '../../base/assert.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
@@ -40,13 +40,13 @@ import {
 import { Recorder, reportIntervalMsMin, rowKeyOf } from './recorder.ts'
 
 const callTimeoutMs = 3000
-/** After each step begins, the other members wait this long for the leader to make its frames before they copy them. */
+/** The other members start copying this long after each step begins, so that the leader has time to make the frames. */
 const copyDelayMs = 1000
 /** A response has up to 1.6 MB, which takes this long at 0.5 Mbit/s. */
 const framesTimeoutMs = 30_000
 /**
  * No more frames are added to a response once it reaches this size, and the next request follows after a pause. This
- * keeps a new member that copies a whole day from saturating the network.
+ * way, a new member does not saturate the network while it copies a whole day of frames.
  */
 const responseBytesMax = 262_144
 const responsePauseMs = 50
@@ -61,8 +61,8 @@ const withoutMemberMsMax = 600_000
 export interface MetricsHistory {
   /**
    * If nothing was recorded for the query's scope, the series contain only nulls. Rejects with JGD_BAD_REQUEST for a
-   * range above `historyMs`. A machine that is not a member forwards the query to a member, and also rejects with the
-   * errors of that call: JGD_FORBIDDEN if it is a restricted worker.
+   * range above `historyMs`. A worker forwards the query to a member and passes on that call's errors, such as
+   * JGD_FORBIDDEN for a restricted worker.
    */
   read(query: HistoryQuery): Promise<TimeSeries>
   /** The latest usage of all ready machines. Rejects like `read`. */
@@ -105,7 +105,7 @@ interface Leading {
   readonly recorder: Recorder
   /** Whether the leader has tried to copy the frames of the other members. */
   hasCaughtUp: boolean
-  /** The last frame of units that this leader has made, and when, on the monotonic clock. */
+  /** The rows of this leader's latest `units` frame, and the monotonic time at which it made the frame. */
   latestUnits?: { readonly rows: Uint8Array; readonly madeMs: number }
 }
 
@@ -183,8 +183,8 @@ export class HistoryKeeper implements MetricsHistory {
   }
 
   /**
-   * The latest usage of each unit. Only the leader has it. It does not come from the history, because after the wall
-   * clock is set back, the history has old frames for the current time.
+   * The latest usage of each unit. Only the leader has these values. They are not read from the history: after the
+   * wall clock is set back, the history has old frames for the current time.
    */
   async latestUsage(units: readonly string[]): Promise<readonly LatestUsage[]> {
     const { clock, newSha256 } = this.#options
@@ -199,7 +199,7 @@ export class HistoryKeeper implements MetricsHistory {
     return found
   }
 
-  /** Adds the value of a URL to the next frames (`url-values.ts`). Does nothing unless this machine leads. */
+  /** Adds a value read from a URL to the next frames (`url-values.ts`). Does nothing unless this machine leads. */
   recordUrlValue(name: string, value: number | null): void {
     this.#leadingNow()?.recorder.receiveUrlValue(name, value)
   }
@@ -252,8 +252,8 @@ export class HistoryKeeper implements MetricsHistory {
   }
 
   /**
-   * Accepts one report per machine and interval, because reports share the connection to the leader with relayed
-   * heartbeats.
+   * Accepts at most one report from each machine per interval, because reports and relayed heartbeats share one
+   * connection to the leader.
    */
   async #acceptReport(machine: string, body: unknown): Promise<void> {
     const nowMs = this.#options.clock.monotonicMs()
@@ -340,8 +340,8 @@ export class HistoryKeeper implements MetricsHistory {
   }
 
   /**
-   * Uses a connection of its own, so that no heartbeat waits behind a frame. `onTime` is called with the current time
-   * of `machine` after each response.
+   * Uses a separate connection, so that no heartbeat waits behind a frame. After each response, `onTime` is called with
+   * the current time on `machine`.
    */
   async #copyFrames(machine: string, onTime?: (nowMs: number) => void): Promise<void> {
     const { clock, core, signal } = this.#options

@@ -10,7 +10,7 @@ import type { MeasuredContainer } from '../agent/status/usage.ts'
 import { samplesOf } from './samples.ts'
 
 /**
- * The usage of a job is kept this long after its last instance on this machine, so that a scrape sees the final values.
+ * A job's usage is kept this long after its last instance on this machine ends, so that a scrape sees the final values.
  */
 const keepMs = 300_000
 
@@ -60,8 +60,8 @@ export class JobUsage {
   }
 
   /**
-   * Call this with each measurement. An empty one may mean that the engine does not answer, so it does not reset the
-   * remembered counters.
+   * Call this with each measurement. An empty measurement does not reset the remembered counters, because it may only
+   * mean that the engine is not answering.
    */
   update(containers: readonly MeasuredContainer[], nowMs: number): void {
     for (const [job, { usage, seenMs }] of this.#jobs) {
@@ -79,7 +79,7 @@ export class JobUsage {
   }
 }
 
-/** Adds the memory of `now` to `sum`, and the growth of its counters since `before`. */
+/** Returns `sum` plus the memory in `now`, plus the growth of each counter from `before` to `now`. */
 function withGrowth(
   sum: ResourceUsage | undefined,
   before: ResourceUsage | undefined,

@@ -1,4 +1,4 @@
-/** The calls between machines that fill and read the history of metrics. */
+/** The calls with which machines fill and read the metrics history. */
 import * as Type from 'typebox'
 import { graphStepsMax } from '../../core/metrics/history.ts'
 import { historyMs, resolutions, tableNames, usageSeries } from '../../core/metrics/series.ts'
@@ -16,7 +16,7 @@ const value = Type.Union([Type.Number({ minimum: 0, maximum: 2 ** 48 }), Type.Nu
 const usage = Type.Array(value, { maxItems: usageSeries.length })
 const count = Type.Integer({ minimum: 0, maximum: 65_536 })
 
-/** `metrics.report`, from a machine to a member: the use of resources since its last report. */
+/** `metrics.report`, from a machine to a member: the machine's resource usage since its last report. */
 const reportSchema = Type.Object(
   {
     usage,
@@ -37,7 +37,7 @@ const framesMax = Math.max(...resolutions.map((resolution) => resolution.framesM
 
 /**
  * `metrics.frames`, between members: asks for the frames (the values recorded at one time) that the sender lacks.
- * `contents` lists the time ranges that it has.
+ * `contents` lists the time ranges that the sender already has.
  */
 export const checkFramesRequest = checker(
   Type.Object({

@@ -57,8 +57,8 @@ export class NodeMetrics {
   readonly #measure: () => Promise<Measurement>
   readonly #texts: Readonly<Record<Detail, () => Promise<string>>>
   /**
-   * The pending calls that fetch the metrics of other machines, by machine id. Callers share them, so each machine has
-   * at most one.
+   * The pending calls that fetch the metrics of other machines, by machine id. Callers share these calls, so at most
+   * one per machine is pending.
    */
   readonly #fetches = new Map<string, Promise<string>>()
 
@@ -86,7 +86,7 @@ export class NodeMetrics {
     void this.#sendReports()
   }
 
-  /** The metrics that the setting `status` shows to everyone. A node that has not read the setting shows the least. */
+  /** The metrics that the setting `status` makes public. Until the node has read the setting, it assumes `off`. */
   publicText(): Promise<string> {
     return this.#texts[this.#settings.get('cluster')?.value.status ?? 'off']()
   }

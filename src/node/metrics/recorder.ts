@@ -1,5 +1,5 @@
 /**
- * The leader keeps the latest report of each machine, and turns them into the highest-resolution *frames* of the
+ * The leader keeps the latest report of each machine, and turns the reports into the highest-resolution *frames* of the
  * metrics history. A frame has the values of one table (cluster, machines or units) at one time, with a *row* for each
  * machine or unit.
  */
@@ -27,7 +27,7 @@ import { urlRowOf } from './url-values.ts'
 
 /** A report stays valid for this long, so that one lost report leaves no gap. */
 const reportAgeMsMax = 2.5 * finestStepMs
-/** The value of a URL stays valid for this long. An autoscaler reads it every 15 s, and a read can take 5 s. */
+/** A value read from a URL stays valid this long. An autoscaler reads the URL every 15 s, and a read can take 5 s. */
 const urlValueAgeMsMax = 2.5 * finestStepMs
 /** A new leader waits this long for the reports of all machines. Without them, its sums would be too low. */
 const firstReportsMs = 1.2 * finestStepMs
@@ -46,7 +46,7 @@ export function rowKeyOf(name: string, newSha256: NewSha256): RowKey {
 
 /**
  * The rows of the history to which a unit's usage is added: its own row, and its template's. An instance of a job has
- * no row of its own, because the instances of one day would displace all other units.
+ * no row of its own, because one day's worth of instances would push all other units out of the history.
  */
 function keysOfUnit(unit: string, { newSha256, store }: RecorderOptions): readonly RowKey[] {
   const parsed = parseUnitName(unit)
@@ -78,8 +78,8 @@ interface ReceivedReport {
   readonly key: RowKey
   readonly usage: Values
   /**
-   * Caches the result of `keysOfUnit` by unit name. Otherwise hashing would be most of the work for the machine's next
-   * report.
+   * Caches the result of `keysOfUnit` by unit name. Without the cache, most of the time spent on the machine's next
+   * report would go to hashing.
    */
   readonly unitKeys: ReadonlyMap<string, readonly RowKey[]>
   /** The rows of the machine's units and of their templates. */
@@ -104,7 +104,7 @@ export class Recorder {
     this.#last = { revision: options.store().revision, atMs: this.#beganMs }
   }
 
-  /** Leaves out the units that are not placed on `machine`, so that it cannot forge the usage of other units. */
+  /** Ignores units that are not placed on `machine`, so that a machine cannot forge the usage of other units. */
   receive(machine: string, { usage, containers, unitCounts }: Report): void {
     const { clock, newSha256, store } = this.#options
     const receivedMs = clock.monotonicMs()

@@ -23,7 +23,7 @@ export function countUnits(states: readonly Pick<UnitStateRecord, 'active'>[]): 
 
 /**
  * The counters of a container at its start. Network counters are omitted: they need not start at 0, because the
- * container may share its network with an older one.
+ * container may share its network with an older container.
  */
 const usageAtStart: ResourceUsage = {
   cpuMs: 0,

@@ -1,6 +1,6 @@
 /**
- * The metrics that are read for each scrape. A series disappears when its container, its member or the leader's term
- * ends.
+ * The metrics that are read for each scrape. A series disappears when the container, Raft member or leader term that
+ * it describes is gone.
  */
 import { noMember } from '../../base/ids.ts'
 import { statusOf } from '../../base/machines/status.ts'
@@ -37,7 +37,7 @@ export const machineSamples = (usage: MachineUsage): Sample[] =>
 export const unitSamples = (counts: UnitCounts): Sample[] =>
   unitStates.flatMap((state) => samplesOf({ jangada_machine_units: counts[state] }, { state }))
 
-/** The label `container` is the short id, so that the counters of two containers of a unit never mix. */
+/** The label `container` is the short id, so that two containers of the same unit never share a series. */
 export const containerSamples = ({
   id,
   unit,

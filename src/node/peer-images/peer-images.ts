@@ -34,19 +34,19 @@ const sourcesMax = 3
  * its disk before it sends the first byte.
  */
 const transfersMax = 2
-/** A machine does not send an image if less than this share of its disk would stay free meanwhile. */
+/** A machine does not send an image if less than this share of its disk would be free during the transfer. */
 const freeShareMin = 0.1
 const locateTimeoutMs = 2000
 /**
- * A copy is aborted when the source sends nothing for this long. This includes the time that its engine needs to
- * prepare the archive.
+ * A copy is aborted when the source sends nothing for this long. This includes the time that the source's engine needs
+ * to prepare the archive.
  */
 export const idleTimeoutMs = 120_000
 const copyMsMax = 3_600_000
-/** While the sources are busy, a machine waits this long for them, or for new sources. */
+/** If the sources are busy, a machine waits up to this long for one to become free, or for a new source. */
 const busyMsMax = 60_000
 const busyPauseMs = 2000
-/** After a failed copy, the other units with this image go to the registry at once. */
+/** For this long after a failed copy, other units with the same image pull it from the registry directly. */
 const pauseAfterFailureMs = 10_000
 
 const imageName = Type.String({ minLength: 1, maxLength: 512 })
@@ -89,7 +89,7 @@ export class PeerImages {
   readonly #transfers = new TransferLimit(transfersMax, 1)
   /** Many units on a machine may need the same missing image. Only the first unit copies it. */
   readonly #copies = new KeyedQueues()
-  /** The images whose copies have failed within `pauseAfterFailureMs`. */
+  /** The images whose copies have failed in the last `pauseAfterFailureMs`. */
   readonly #recentFailures = new Set<string>()
 
   constructor(options: PeerImagesOptions) {

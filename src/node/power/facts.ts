@@ -12,8 +12,8 @@ import { findUnitVolume } from '../leader/upgrade/machines.ts'
 import { findJobThatNeeds } from './job-copies.ts'
 
 /**
- * Returns a unit that keeps the machine on, if there is one (`PowerFacts.unit`). It reads few records, so it is a cheap
- * first check for many machines.
+ * Returns a unit that keeps the machine on, if there is one (`PowerFacts.unit`). It reads few records, so it is cheap
+ * enough to run on many machines as a first check.
  */
 export async function findUnitKeepingMachineOn(
   store: RecordReader,
@@ -30,7 +30,7 @@ export async function findUnitKeepingMachineOn(
 const keepsMachineOn = (unit: UnitRecord): boolean =>
   !noLongerNeedsMachine(unit) && !unitFileOf(unit).isGlobal
 
-/** Create a reader for each request or pass of the controller. It caches the lists of all volumes and all units. */
+/** Caches the lists of all volumes and all units, so create a new reader for each request or controller pass. */
 export class PowerFactsReader {
   readonly #store: RecordReader
   #volumes: Promise<readonly VolumeRecord[]> | undefined

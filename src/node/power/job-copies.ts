@@ -39,21 +39,21 @@ export async function findJobThatNeeds(
 }
 
 /**
- * Returns a running job and a machine to wake for it, preferably with a disk. Undefined while at least two machines are
- * ready or waking. `isWakeable` excludes machines that no Wake-on-LAN packet can reach.
+ * Returns a running job and a machine to wake for it. Machines with a disk are preferred. Undefined while at least two
+ * machines are ready or waking. `isWakeable` excludes machines that no Wake-on-LAN packet can reach.
  */
 export async function findMachineToWakeForJob(
   store: RecordReader,
   all: readonly MachineRecord[],
   isWakeable: (id: string) => boolean,
 ): Promise<{ readonly job: string; readonly machine: string } | undefined> {
-  const able = all.filter(supportsJobs)
-  const running = able.filter(
+  const jobCapable = all.filter(supportsJobs)
+  const running = jobCapable.filter(
     ({ status, power }) => status === 'ready' || power?.state === 'waking',
   )
   if (running.length >= 2) return undefined
   // Do not wake a drained machine: the operator who drained it is probably working on it.
-  const off = able.filter(
+  const off = jobCapable.filter(
     ({ id, status, power, drain }) =>
       status === 'lost' && power?.state === 'off' && drain === undefined && isWakeable(id),
   )

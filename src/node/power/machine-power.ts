@@ -54,7 +54,7 @@ export interface MachinePowerOptions {
 export class MachinePower {
   readonly #options: MachinePowerOptions
   #isShuttingDown = false
-  /** Why the last shutdown failed. `powerSinceMs` identifies that power-off, so that a later one is tried again. */
+  /** Why the last shutdown failed. `powerSinceMs` identifies the failed power-off, so a new one is still tried. */
   #failure: { readonly powerSinceMs: number; readonly problem: string } | undefined
 
   constructor(options: MachinePowerOptions) {

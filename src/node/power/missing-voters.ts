@@ -26,12 +26,12 @@ export async function findVotersToWake(
   }
   // This filter only saves reads. A machine writes its own record, so `mayVote` checks the admission record instead of
   // trusting `roleCeiling`.
-  const claimed = machines.filter(({ roleCeiling }) => roleCeiling === 'voter')
-  const running = claimed.filter(({ status, power }) =>
+  const claimedVoters = machines.filter(({ roleCeiling }) => roleCeiling === 'voter')
+  const running = claimedVoters.filter(({ status, power }) =>
     status === 'ready' ? power === undefined : status === 'lost' && power?.state === 'waking',
   )
   // Do not wake a drained machine: the operator who drained it is probably working on it.
-  const off = claimed.filter(
+  const off = claimedVoters.filter(
     ({ id, status, power, drain }) =>
       status === 'lost' && power?.state === 'off' && drain === undefined && isWakeable(id),
   )

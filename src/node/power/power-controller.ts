@@ -1,7 +1,7 @@
 /**
  * The leader's power controller: switches machines off, and wakes them when units wait for a machine, when voters are
  * missing, or when a job needs a second machine to store its results. The decisions are made in `core/power` and
- * `core/placement/wake-plan.ts`. Everything that the next leader needs is in the field `power` of the machines.
+ * `core/placement/wake-plan.ts`. The next leader needs only the `power` field of each machine record.
  */
 import { sumOf } from '../../base/collections/sum.ts'
 import { describeError } from '../../base/errors.ts'
@@ -26,8 +26,8 @@ const passEveryMs = 1000
 /** Units must wait this long before a machine is woken, because capacity is often free again within a moment. */
 const waitBeforeWakeMs = 2000
 /**
- * A wake plan (the choice of machines to wake for waiting units) examines the whole cluster. The pause after it is this
- * many times as long as the plan took.
+ * A wake plan (the choice of machines to wake for waiting units) examines the whole cluster. The pause before the next
+ * plan is at least the last plan's duration times this factor.
  */
 const pausePerPlanTime = 10
 /**
@@ -48,7 +48,7 @@ export class PowerController {
   readonly #shutdowns: Shutdowns
   readonly #wakes: Wakes
   #isRunning = false
-  /** The time since which units have been waiting continuously; undefined while no unit waits. */
+  /** The start of the current period with at least one waiting unit. Undefined while no unit waits. */
   #waitingSinceMs: number | undefined
   #lastPlan = {
     endMs: -Infinity,
@@ -57,8 +57,8 @@ export class PowerController {
     reserved: new Set() as ReadonlySet<MachineId>,
   }
   /**
-   * For each machine that is off: the revision of its record when no global units were left to remove. The check is
-   * skipped until the record changes.
+   * For each machine that is off: the revision that its record had when `removeGlobalUnits` last found nothing to
+   * remove. That call is skipped until the record changes.
    */
   readonly #revisionWithoutGlobalUnits = new Map<string, number>()
 
@@ -149,7 +149,7 @@ export class PowerController {
     if (reserved !== undefined) await this.#shutdowns.switchOffIdle(candidates, reserved)
   }
 
-  /** Resolves with the running machines that will get a waiting unit, or with undefined if they are not known yet. */
+  /** Resolves with the running machines that will get a waiting unit, or undefined if those are not known yet. */
   async #wakeForWaitingUnits(canSwitchAny: boolean): Promise<ReadonlySet<MachineId> | undefined> {
     const { context, placement, jobs } = this.#options
     const nowMs = context.clock.monotonicMs()

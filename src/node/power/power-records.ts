@@ -26,7 +26,7 @@ export class PowerRecords {
     this.#leaderTerm = leaderTerm
   }
 
-  /** All machines, including this leader's latest writes, which a view may lack. */
+  /** Reads all machine records from the store, because a view may lack this leader's latest writes. */
   async readMachines(): Promise<MachineRecord[]> {
     const stored = await listRecords(timeSlicedReader(this.#context), machines, 'local')
     return stored.map(({ value }) => value)

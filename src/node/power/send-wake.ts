@@ -15,8 +15,8 @@ export interface WakeTarget {
 }
 
 /**
- * Sends Wake-on-LAN packets from `machine`, and resolves with the links that it used. The list is empty if `target` is
- * on none of its links. Rejects with JGD_MACHINE_UNREACHABLE.
+ * Sends Wake-on-LAN packets from `machine`, and resolves with the links that it used. The list is empty if `machine`
+ * shares no link with `target`. Rejects with JGD_MACHINE_UNREACHABLE.
  */
 export type SendWakeOnLanFrom = (
   machine: MachineId,
@@ -42,7 +42,7 @@ export const readySenders = (all: readonly MachineRecord[]): WakeSenders<Machine
 /** The number of nodes that are asked together after the first one has failed. */
 const batchSize = 8
 
-/** Asks `nodes` in their order until one has sent the packets. Undefined when none is on the link of the machine. */
+/** Asks `nodes` in order until one has sent the packets. Undefined if no node is on the target's link. */
 export async function sendWake(
   context: { readonly sendWakeOnLanFrom: SendWakeOnLanFrom; readonly log: Log },
   nodes: readonly MachineRecord[],

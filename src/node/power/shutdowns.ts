@@ -20,7 +20,7 @@ import { findUnitKeepingMachineOn, PowerFactsReader } from './facts.ts'
 import type { MachinePower } from './machine-power.ts'
 import type { PowerRecords, StoredMachine } from './power-records.ts'
 
-/** The maximum number of empty machines that one pass examines. Each costs a call, and a list of all machines. */
+/** The maximum number of empty machines that one pass examines. Each check makes a call and lists all machines. */
 const idleChecksMax = 4
 /** The maximum number of placements that one transaction deletes. */
 const deletionsMax = 32
@@ -37,7 +37,7 @@ export class Shutdowns {
   readonly #idleTimes = new IdleTimes()
   /** Notices units that come and go between two passes. It keeps no records. Created when it is first needed. */
   #placementChanges: Pick<ChangeTrackingView<unknown, [string]>, 'takeChangedKeys'> | undefined
-  /** Keyed by machine: the last reported reason why it could not be woken again, and therefore stays on. */
+  /** Keyed by machine: the last reported reason why it stays on, that is, why a later wake-up would fail. */
   readonly #reported = new Map<string, string>()
 
   constructor(options: ShutdownsOptions, records: PowerRecords) {
@@ -69,8 +69,8 @@ export class Shutdowns {
     const reader = new PowerFactsReader(store)
     for (const id of candidates) {
       if (checks >= idleChecksMax) return
-      // Restart the idle timer, so that a machine that stays on is not examined again until another idle time has
-      // passed.
+      // Restart the idle timer, so that a machine that stays on is examined again only after another full idle
+      // period.
       this.#idleTimes.markUsed(id, context.clock.monotonicMs())
       if (reserved.has(machineId(id)) || (await findUnitKeepingMachineOn(store, id)) !== undefined)
         continue
@@ -161,7 +161,7 @@ export class Shutdowns {
 
   /**
    * Deletes the placements of global units on a machine that is off, so that they do not count as lost. The scheduler
-   * places them again when the machine is back. Units that have ended stay, because they must not run again.
+   * places them again when the machine is back. Ended units keep their placements, because they must not run again.
    */
   async removeGlobalUnits(stored: StoredMachine): Promise<'done' | 'again'> {
     const { context, leaderTerm } = this.#options

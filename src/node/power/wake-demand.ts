@@ -1,6 +1,6 @@
 /**
- * A cheap check of whether it is worth making a wake plan, which chooses the machines to switch on for waiting units. A
- * plan is expensive: it reads and schedules the whole cluster.
+ * Checks cheaply whether a wake plan is worth making. A wake plan chooses the machines to switch on for waiting units.
+ * It is expensive: it reads and schedules the whole cluster.
  */
 import type { Plan } from '../../core/placement/decisions.ts'
 import type { Stored } from '../../core/records/record.ts'

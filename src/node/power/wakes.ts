@@ -30,7 +30,7 @@ import { readWakeTarget, sendWake, type SendWakeOnLanFrom } from './send-wake.ts
 /** If no node is on a machine's link, the leader waits this long before it tries to wake the machine again. */
 const unreachableBackoffMs = 10 * 60_000
 /**
- * How long a woken machine is treated as starting. It is longer than a container engine takes to start after its node.
+ * How long a woken machine is treated as starting. This allows for an engine that becomes ready later than the node.
  */
 const engineStartMs = 120_000
 
@@ -42,11 +42,11 @@ export interface WakesOptions {
 
 interface SentPackets {
   readonly lastMs: number
-  /** The ids of the nodes that claim to have sent Wake-on-LAN packets, the latest one last. */
+  /** The ids of the nodes that claim to have sent Wake-on-LAN packets. The latest sender comes last. */
   readonly senders: readonly string[]
 }
 
-/** The keys of the maps are machine ids. Their times are on the monotonic clock. */
+/** All maps are keyed by machine id. All times in them are on the monotonic clock. */
 export class Wakes {
   readonly #options: WakesOptions
   readonly #records: PowerRecords
@@ -69,7 +69,7 @@ export class Wakes {
     }
   }
 
-  /** Marks the machines that the waiting units need as `waking`. `advance` sends the packets. */
+  /** Chooses machines for the waiting units, and marks them as `waking`. `advance` sends the packets. */
   async planAndBegin(heldBack: readonly HeldBackUnits[]): Promise<WakePlan> {
     const { context, leaderTerm } = this.#options
     const { clock } = context
@@ -220,13 +220,13 @@ export class Wakes {
 const countWaking = (all: readonly MachineRecord[]): number =>
   all.filter(({ power }) => power?.state === 'waking').length
 
-/** Deletes the expired entries, and returns the other machines. */
+/** Deletes the expired entries, and returns the ids of the machines that remain. */
 function unexpired(untilMs: Map<MachineId, number>, nowMs: number): ReadonlySet<MachineId> {
   for (const [id, endMs] of untilMs) if (endMs <= nowMs) untilMs.delete(id)
   return new Set(untilMs.keys())
 }
 
-/** Held-back instances do not exist yet, so the text names their job instead. */
+/** Job instances that are held back have no unit yet, so the text names their job instead. */
 function describeDemand(
   units: readonly UnitName[],
   jobOfHeldBack: ReadonlyMap<UnitName, string>,

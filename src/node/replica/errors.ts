@@ -17,8 +17,8 @@ export const unknownOutcomeError = (why: string): JangadaError =>
   })
 
 /**
- * Awaits `write`, the response to a write that was sent to the leader. An error that is not a `JangadaError`, or has
- * the code JGD_INTERNAL, becomes JGD_OUTCOME_UNKNOWN, because it may occur after the write has entered a log. Any other
+ * Awaits `write`, the response to a write that was sent to the leader. JGD_INTERNAL and any error that is not a
+ * `JangadaError` become JGD_OUTCOME_UNKNOWN, because they may occur after the write has entered a log. Any other
  * error is rethrown: its code already indicates whether the write may have happened.
  */
 export async function withOutcomeUnknown<T>(write: Promise<T>): Promise<T> {
@@ -39,7 +39,7 @@ export function invalidCommandError(command: Command): JangadaError | undefined 
   return fault === undefined ? undefined : new JangadaError('JGD_BAD_REQUEST', fault)
 }
 
-/** The error for a proposal without effect: it never entered a log, or its entry was overwritten. */
+/** The error for a proposal that had no effect: the proposal never entered a log, or its entry was overwritten. */
 export function droppedProposalError(reason: DropReason): JangadaError {
   switch (reason) {
     case 'notLeader':
@@ -91,7 +91,7 @@ export function refusedCommandError(reason: RefusalReason): JangadaError {
 /**
  * Why a member cannot continue:
  * - `log`: the log on disk can no longer be trusted.
- * - `temporary`: the log is intact, and a new process can probably continue with it. The disk refuses
+ * - `temporary`: the log is intact, and a new process can probably continue with it. Either the disk refuses
  *   writes at the moment, or a bug in Jangada prevented access to the log.
  * - `state`: the log is intact, but this binary cannot apply one of its entries or a snapshot. Every
  *   other member probably fails in the same way.

@@ -7,7 +7,7 @@ import { trackedMachinesMax, type HeartbeatStatus } from '../../core/liveness/he
 import type { BootIdentity } from '../../core/liveness/boot-identities.ts'
 import { checker } from './wire-schemas.ts'
 
-/** The maximum number of unit states in one heartbeat. Further states wait for the next one. */
+/** The maximum number of unit states in one heartbeat. Any more wait for the next heartbeat. */
 export const maxStatesPerHeartbeat = 256
 const maxHeartbeatsPerRelay = 4096
 /** The longest silence that an agent may announce, for example before it restarts (ARCHITECTURE 7). */
@@ -31,9 +31,9 @@ const heartbeatSchema = Type.Object({
   /** Absent from older agents, which do not number their heartbeats. */
   position: Type.Optional(Type.Object(positionFields)),
   bootId: Type.String({ maxLength: 128 }),
-  /** The id of the member on this machine, or 0 without one. A wiped machine reports 0. */
+  /** The id of the member on this machine, or 0 if there is no member. A wiped machine reports 0. */
   memberId: Type.Integer({ minimum: 0 }),
-  /** How long the agent will send no heartbeats from now on, because it is restarting; 0 if it plans no pause. */
+  /** The length of the planned silence that starts now because the agent is restarting; 0 if none is planned. */
   silentForMs: Type.Number({ minimum: 0, maximum: silentForMsMax }),
   /** The agent is shutting down deliberately. Older agents show this by `silentForMs` alone. */
   agentStops: Type.Optional(Type.Literal(true)),
@@ -144,9 +144,9 @@ export function checkRelay(body: unknown): Type.Static<typeof relaySchema> {
 }
 
 /**
- * `ok`: a quorum of voters confirmed the leader after the heartbeat had arrived, and the machine's record says
- * ready. `register`: the machine must register again, because its record does not exist, says lost or has
- * another boot id.
+ * `ok`: a quorum of voters confirmed the leader after the heartbeat had arrived, and the machine's status is
+ * `ready`. `register`: the machine must register again, because its record is missing, has the status `lost`, or has
+ * a different boot id.
  */
 export type Verdict = 'ok' | 'register'
 

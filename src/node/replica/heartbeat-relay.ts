@@ -35,14 +35,14 @@ import type {
 
 const relayIntervalMs = 50
 /**
- * How long a voter waits for the leader's verdicts. The agents send their next heartbeats long before that.
+ * How long a voter waits for the leader's verdicts. Agents send their next heartbeats well before this time is up.
  */
 const relayTimeoutMs = 1000
 /** `ages` leaves out heartbeats older than this, because they do not show whether a machine is alive. */
 const tableWindowMs = 60_000
 /**
- * How long a machine does not count as lost after its agent has ended without announcing its stop. It is longer than
- * an agent takes to start again on a busy machine. The machine's containers keep running meanwhile.
+ * The grace period before a machine counts as lost after its agent has exited unannounced. It is long enough for an
+ * agent to restart on a busy machine. The machine's containers keep running meanwhile.
  */
 const crashSilenceMs = 10_000
 /**
@@ -135,8 +135,8 @@ export class HeartbeatRelay {
     this.table.record(machine, receivedAtMs, heartbeatStatus(heartbeat, receivedAtMs))
     this.#rememberLast(machine, { heartbeat, atMs: receivedAtMs, peer })
     this.bootIdentities.check(machine, toBootIdentity(heartbeat, receivedAtMs, from))
-    const waitsFromMs = hasReports(heartbeat) ? this.#reportsRelayedMs : receivedAtMs
-    this.#scheduleRelay(waitsFromMs + relayIntervalMs)
+    const intervalStartMs = hasReports(heartbeat) ? this.#reportsRelayedMs : receivedAtMs
+    this.#scheduleRelay(intervalStartMs + relayIntervalMs)
     return new Promise((resolve, reject) => {
       this.#waiting.push({ machine, receivedAtMs, from, heartbeat, resolve, reject })
     })
@@ -146,8 +146,8 @@ export class HeartbeatRelay {
    * Call this when a machine closes the connection that carried its agent's heartbeats. The machine is then
    * alive, because a machine that loses power closes no connection. If the agent did not announce its stop,
    * this voter announces a pause in the heartbeats on the agent's behalf, so that no unit is moved while the agent
-   * restarts. If the agent is still alive, its second heartbeat from now cancels the pause. The first might not,
-   * because it can have the same sequence number as the announcement.
+   * restarts. If the agent is still alive, one of its next two heartbeats cancels the pause. It may take two,
+   * because the first can have the same sequence number as the announcement.
    */
   onConnectionEnd(peer: PeerIdentity): void {
     const { machineId: machine } = peer
@@ -185,7 +185,7 @@ export class HeartbeatRelay {
     return this.table.ages(this.#options.clock.monotonicMs(), tableWindowMs)
   }
 
-  /** Returns those of `machines` whose kernels respond to a probe from this machine. */
+  /** Returns the subset of `machines` whose kernels respond to a probe from this machine. */
   async #probe(machines: readonly string[]): Promise<{ readonly machines: readonly string[] }> {
     const connections = this.#options.connections()
     const responses = await Promise.all(machines.map((machine) => connections.probeKernel(machine)))

@@ -1,6 +1,6 @@
 /**
  * Before a machine takes part in the cluster, it asks the members whether another machine is using its
- * identity. A copy of its disk has the same key and the same member id. Two Raft members with one id can lose
+ * identity. A copy of the machine's disk has the same key and the same member id. Two Raft members with one id can lose
  * acknowledged writes, so if the identity is in use, neither the member nor the agent may start.
  */
 import * as Type from 'typebox'
@@ -13,9 +13,9 @@ import { checker } from './wire-schemas.ts'
 /** How long to wait for responses. Members may be unreachable because all machines are starting at the same time. */
 const responseTimeoutMs = 1000
 /**
- * The longest wait if only the process was restarted, and not the machine. The cluster may need
- * this member's vote to elect a leader, and without a leader, healthy containers with `Fencing=stop` are killed after 2
- * s. If a copy of this machine has started in the meantime, the leader still detects it by its heartbeats.
+ * The longest wait if only the process was restarted, and not the machine. The wait is short, because the cluster may
+ * need this member's vote to elect a leader. Without a leader, healthy containers with `Fencing=stop` are killed after
+ * 2 s. If a copy of this machine has started in the meantime, the leader still detects it by its heartbeats.
  */
 const restartTimeoutMs = 250
 /**
@@ -25,13 +25,13 @@ const restartTimeoutMs = 250
 const ownHeartbeatAgeMsMax = 2000
 const retryMs = 100
 /**
- * Three heartbeat intervals. An older heartbeat with a different boot id is no sign of a running copy: it came from
- * this machine before its reboot, or the copy is off.
+ * Three heartbeat intervals. An older heartbeat with a different boot id does not indicate a running copy. It came
+ * either from this machine before its reboot, or from a copy that is now off.
  */
 const staleHeartbeatAgeMs = 750
 /**
- * The maximum transit time of a heartbeat. A heartbeat that arrives more than this long after the check started must
- * have been sent after the start.
+ * The maximum transit time of a heartbeat. If a heartbeat arrives more than this long after the check started, it was
+ * sent during the check.
  */
 const heartbeatDelayMsMax = 100
 
@@ -53,7 +53,7 @@ export const checkIdentityResponse = checker(responseSchema)
 
 /**
  * `isRefused` is true if the sender has found its identity in use and will not start. The request then only reports
- * this to the cluster.
+ * the conflict to the cluster.
  */
 export const checkIdentityRequest = checker(Type.Object({ isRefused: Type.Boolean() }))
 

@@ -71,7 +71,7 @@ export interface LocalReplicaOptions {
   readonly onFatal: (reason: string) => void
   readonly writeMeter?: WalOptions['meter']
   /**
-   * Called when this binary cannot apply an entry or a snapshot of the member. The log is kept, and the
+   * Called when this binary cannot apply one of the member's log entries or snapshots. The log is kept, and the
    * machine continues without a member.
    */
   readonly onStopped: () => void
@@ -106,7 +106,7 @@ export class LocalReplica {
 
   /**
    * Opens the replica on the disk, if there is one. Never rejects. If the disk has no space or
-   * refuses writes, the replica is opened again later, until that succeeds.
+   * refuses writes, opening is retried in the background until it succeeds.
    */
   open(): Promise<void> {
     return this.#runExclusive(async () => {
@@ -156,8 +156,8 @@ export class LocalReplica {
         : internalError('a bug in Jangada while it opened the log', thrown)
       // A bug in Jangada itself may be transient, and another attempt does no harm.
       shouldRetry = leavesLogIntact(error) || isJangadaError(error, 'JGD_INTERNAL')
-      // Every member fails in the same way on a log from a newer binary, or because of a bug in this binary.
-      // Such a log is kept.
+      // The log is kept if a newer binary wrote it, or if this binary has a bug, because every member then fails
+      // in the same way.
       const isUnusable = makesLogUnusable(error)
       log.error('this machine continues without its member', {
         cause: describeError(error),
@@ -214,7 +214,7 @@ export class LocalReplica {
     await current?.store.member.stop()
   }
 
-  /** Runs one change of the replica at a time, because changes set logs aside and must not interfere. */
+  /** Runs one change of the replica at a time, because a change may set the log aside while another one is using it. */
   #runExclusive<T>(change: () => Promise<T>): Promise<T> {
     const changed = this.#lastChange.then(change)
     this.#lastChange = changed.catch(() => undefined)
@@ -222,10 +222,10 @@ export class LocalReplica {
   }
 
   /**
-   * Starts a new member with the id that the leader gives to this machine. An existing log belonged to a
-   * member that is no longer part of the cluster. Member ids are log indexes and only grow, so an id that is not
-   * greater than the current member's must come from a deposed leader. Obeying it would
-   * stop a healthy voter.
+   * Starts a new member with the id that the leader gives to this machine. Any existing log is set aside, because
+   * its member is no longer part of the cluster. Member ids are log indexes and only grow, so an id at or below the
+   * current member's id must come from a deposed leader. That request is refused, because obeying it would stop a
+   * healthy voter.
    */
   async #prepare(id: MemberId, caller: string): Promise<{ readonly incarnation: string }> {
     const { disk, clusterId, entropy } = this.#options
@@ -321,7 +321,7 @@ export class LocalReplica {
 
   /**
    * Sets the log aside only if the log itself failed, not when the disk is merely full. An entry that this
-   * binary cannot apply, or a bug in this binary, affects every member. If all of them set their
+   * binary cannot apply, or a bug in this binary, affects every member. If all members set their
    * logs aside, the cluster's state would be lost.
    */
   async #fail(reason: string, failureKind: FailureKind): Promise<void> {
@@ -370,8 +370,8 @@ async function restoreStore(
 }
 
 /**
- * Creates the log of a cluster's first member: a snapshot at index 1 whose state is `operations`
- * applied to an empty store, and whose only voter is member 1.
+ * Creates the log of a cluster's first member: a snapshot at index 1. The snapshot contains the result of applying
+ * `operations` to an empty store, and has member 1 as the only voter.
  */
 export async function createFirstMember(
   disk: Disk,

@@ -57,8 +57,7 @@ export class MemberDirectory {
 }
 
 /**
- * False if a member's record has changed after revision `since`, or if a single read of the history cannot rule that
- * out.
+ * True only if a single read of the history proves that no member record has changed after revision `since`.
  */
 function areMembersUnchanged(store: Pick<Store, 'history' | 'revision'>, since: Revision): boolean {
   if (since >= store.revision) return since === store.revision

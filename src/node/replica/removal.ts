@@ -1,7 +1,7 @@
 /**
  * Detects that this machine's member was removed. The leader stops sending to a member as soon as Raft's
- * configuration no longer includes it. The member may therefore never learn of its removal, especially if it was
- * offline when it was replaced. Its machine would read an old copy of the store for ever.
+ * configuration no longer includes that member. So the member may never learn of its removal, especially if it was
+ * offline when it was replaced. Its machine would then read an old copy of the store for ever.
  *
  * A member that has lost contact with the leader therefore reads its own record through the other members. A member's
  * record is written before the member enters the configuration and deleted only after it has left, and its id is never

@@ -20,8 +20,8 @@ export type Consistency =
   /** ReadIndex: at least as new as every write acknowledged before the call. */
   | 'linearizable'
   /**
-   * The copy of the member on this machine; on a worker, the copy of the member that it asks. `revision` says
-   * how new the copy is.
+   * Reads the local replica's copy of the store. A worker reads from whichever member it asks. `revision` says
+   * how new that copy is.
    */
   | 'local'
 
@@ -33,12 +33,12 @@ export interface StoreAccess {
    * may still happen).
    */
   transact(transaction: Transaction): Promise<TransactionResult>
-  /** Rejects with JGD_NO_QUORUM when linearizable and no quorum answers, or JGD_COMPACTED. */
+  /** Rejects with JGD_COMPACTED, or with JGD_NO_QUORUM if the read is linearizable and no quorum answers. */
   range(request: RangeRequest, consistency: Consistency): Promise<RangeResult>
   /**
    * Yields every change in the range from `fromRevision` on, in order, without gap or duplicate, in
-   * whole revisions. A batch without events only says which revision the watch has reached. Changes wait for a
-   * slow reader in a queue of limited size. When the queue is full, the reader gets the next changes
+   * whole revisions. A batch without events only says which revision the watch has reached. A bounded queue
+   * holds the changes for a slow reader. When the queue is full, the reader gets the next changes
    * from the store's history. Ends when `signal` aborts. Rejects with JGD_COMPACTED when the history
    * no longer goes back far enough (the error's details have `compactRevision`, the oldest revision that is
    * kept): list again and watch from there.
@@ -58,8 +58,8 @@ export interface StoreAccess {
   leaseList(after: LeaseId): Promise<LeaseListing>
   compact(revision: Revision): Promise<void>
   /**
-   * Which member serves this node's requests, and how current it is. Rejects with JGD_UNREACHABLE on a
-   * cut-off worker.
+   * Returns which member serves this node's requests, and how current that member is. Rejects with JGD_UNREACHABLE on
+   * a partitioned worker.
    */
   view(): Promise<MemberView>
 }
@@ -88,8 +88,8 @@ export interface WatchRequest {
 }
 
 /**
- * How full the store is. User keys may fill the quota minus the reserve; Jangada's own records may fill all
- * of it.
+ * How full the store is. User keys may fill the quota minus the reserve; Jangada's own records may fill the
+ * whole quota.
  */
 export interface QuotaUsage {
   readonly usedBytes: number

@@ -23,12 +23,12 @@ const rangeSchema = Type.Object({
   keysOnly: Type.Optional(Type.Boolean()),
 })
 
-/** `command` has the encoding of the log (`core/store/command-codec`), and its decoder checks it. */
+/** `command` is encoded as in the log (`core/store/command-codec`), and is validated when it is decoded. */
 const proposeSchema = Type.Object({
   command: binary,
   /**
-   * Revoking a lease can take several commands, and this marks all but the first. A leader of an earlier release
-   * ignores it.
+   * Revoking a lease can take several commands, and this flag marks all but the first. A leader that runs an earlier
+   * release ignores the flag.
    */
   isContinuation: Type.Optional(Type.Boolean()),
 })

@@ -1,4 +1,4 @@
-/** Evaluates cron expressions with croner. Every call gets its time as an argument, and none starts a timer. */
+/** Evaluates cron expressions with croner. The caller always passes the time, and no timer is started. */
 import { JangadaError } from '../../base/errors.ts'
 import type { ScheduleSettings } from '../../core/records/schemas/schedule.ts'
 import type { Calendar } from '../../core/schedules/due.ts'

@@ -19,8 +19,8 @@ import { type FoundSchedule, guardsOf, readSchedule } from './decisions.ts'
 import { decideDue } from './runs.ts'
 
 /**
- * The longest sleep. Sleeps are limited because the wall clock can be changed during one. It is also the pause after an
- * error.
+ * The longest sleep, and also the pause after an error. Sleeps are limited because the wall clock may be changed while
+ * the controller sleeps.
  */
 const waitMsMax = 5000
 /**
@@ -103,8 +103,8 @@ export class ScheduleController {
   }
 
   /**
-   * Does the next piece of work for a schedule: starts a due run, or clears outdated jobs. Resolves with the time at
-   * which to call it again. It is safe to repeat a step, or to interrupt it at any point.
+   * Does the next piece of work for a schedule: starts a due run, or clears outdated jobs. Resolves with the time of
+   * the next step. It is safe to repeat a step, or to interrupt it at any point.
    */
   async #step(name: string, nowMs: number): Promise<number> {
     const found = await readSchedule(this.#context.store, name)
@@ -156,7 +156,7 @@ export class ScheduleController {
     return true
   }
 
-  /** Reads the schedule's jobs. Skips removed jobs, and jobs that a user has since started under one of these names. */
+  /** Reads the schedule's jobs. Skips removed jobs, and names that a user has since reused for another job. */
   async #readJobs(
     schedule: string,
     names: readonly string[] = [],

@@ -1,5 +1,5 @@
 /**
- * Decides how the records of a schedule change for a user's request. The calling code must check the user's
+ * Decides how a user's request changes a schedule's records. The calling code must check the user's
  * permissions.
  */
 import { JangadaError } from '../../base/errors.ts'
@@ -43,7 +43,7 @@ export const guardsOf = (name: string, found: FoundSchedule | undefined): Compar
   unchanged(scheduleStatuses.key(name), found?.status),
 ]
 
-/** The event refers to one of the schedule's jobs, so that it is visible to tokens that are limited to these jobs. */
+/** The event refers to one of the schedule's jobs, so that a token limited to those jobs can see the event. */
 export const putScheduleEvent = (
   writer: EventWriter,
   { name, atMs = writer.clock.wallMs() }: { readonly name: string; readonly atMs?: number },
@@ -61,7 +61,7 @@ export const putScheduleEvent = (
 const putChangeEvent = (writer: EventWriter, name: string, kind: string): Operation =>
   putScheduleEvent(writer, { name }, { kind, severity: 'info', message: `was ${kind}` })
 
-/** Makes the leader ignore the times before `activeSinceMs`, so that they do not count as missed. */
+/** Makes the leader ignore run times before `activeSinceMs`, so that they do not count as missed. */
 function skipEarlierRuns({ schedule, status }: FoundSchedule): Operation[] {
   if (status === undefined) return []
   const { checkedMs: _, ...rest } = status.value

@@ -1,5 +1,5 @@
 /**
- * Builds the transaction for a schedule's run that is due. The same transaction creates the job and records the run's
+ * Builds the transaction for a scheduled run that is due. The same transaction creates the job and records the run's
  * time.
  */
 import { isJangadaError } from '../../base/errors.ts'
@@ -123,8 +123,8 @@ async function decideRun(
 }
 
 /**
- * Returns the schedule's jobs, oldest first. This includes the jobs of a removed schedule of the same name, which the
- * status does not list.
+ * Returns the schedule's jobs, oldest first. This includes jobs left over from a removed schedule with the same name.
+ * The schedule's status does not list those.
  */
 async function readJobStates(store: RecordReader, schedule: string): Promise<EarlierJob[]> {
   const key = jobStatuses.key(`${schedule}-`)

@@ -10,8 +10,8 @@ import { compareSecret, openSecret, type SecretComparison, type SecretRequest } 
 
 const callTimeoutMs = 2000
 /**
- * The name of a unit or secret. The name becomes one part of a store key, so it has no slash, which separates
- * the parts, and no zero byte.
+ * The name of a unit or secret. The name becomes one part of a store key, so it must not contain a slash (the
+ * separator) or a zero byte.
  */
 const name = Type.String({ pattern: '^[^/\\0]{1,256}$' })
 const checkRequest = checker(Type.Object({ unit: name, name }))
@@ -46,7 +46,7 @@ export const isSecretRefusal = (error: unknown): error is JangadaError =>
   isJangadaError(error, 'JGD_FORBIDDEN') || isJangadaError(error, 'JGD_NOT_FOUND')
 
 interface SecretCallContext {
-  /** This machine's id, store and keys, with which it answers its own call if it is a member. */
+  /** This machine's id, store and keys. A member uses them to answer its own call. */
   readonly local: EnrolContext
   /** The ids of the machines that have a Raft member, which may be a voter or a learner. */
   readonly members: readonly string[]
@@ -80,8 +80,8 @@ export async function askWhetherSecretMatches(
 }
 
 /**
- * Asks the machines in `members`, this machine first. Those that are voters can decrypt secrets. Rejects with the
- * refusal of the first voter that answers, or with the last error when none does.
+ * Asks the machines in `members`, this machine first. Only the voters among them can decrypt secrets. Rejects as soon
+ * as a voter refuses, or with the last error if no voter answers.
  */
 async function askVoters(
   { local, members, connections }: SecretCallContext,

@@ -1,6 +1,6 @@
 /**
  * Secrets that unit files reference by name. Each is encrypted for the CA's key, which every voter holds. So
- * any node can store a secret, and a voter decrypts it for a machine that runs a unit with this secret.
+ * any node can store a secret, and a voter decrypts it for a machine whose unit references it.
  */
 import {
   bytesEqual,
@@ -42,9 +42,9 @@ export interface SecretChange {
   readonly units: readonly string[] | undefined
   /** The Compose project that owns the secret. If omitted, the secret no longer belongs to any project. */
   readonly project?: string
-  /** Whether the secret already has this value. If so, it keeps its `changedMs`, and restarts nothing. */
+  /** Whether the secret already has this value. If so, `changedMs` stays the same and no unit restarts. */
   readonly isStoredValue?: (value: Uint8Array) => Promise<boolean>
-  /** Whether a different value makes the leader restart the units of the secret. By default it does not. */
+  /** Whether the leader restarts the units that use the secret when its value changes. The default is no restart. */
   readonly restartsUnits?: (isNewSecret: boolean) => boolean
 }
 
@@ -69,7 +69,7 @@ export async function saveSecret(
     const sealed = newSealed ?? found?.value.sealed
     if (sealed === undefined) throw unknownSecretError(name)
     const patterns = allowedUnits ?? found?.value.units
-    // The comparison comes after the read of `found`, so the guard on `found` also covers its result.
+    // The values are compared after `found` is read, so the guard on `found` also detects a stale comparison.
     const isValueChanged =
       value !== undefined && (found === undefined || (await isStoredValue?.(value)) !== true)
     const isRestarting = isValueChanged && restartsUnits?.(found === undefined) === true
@@ -82,7 +82,7 @@ export async function saveSecret(
       ...(restartVersion !== undefined && { restartVersion }),
       ...(isRestartPending && { isRestartPending }),
       ...(isRestartWatched && { isRestartWatched }),
-      // A counter would repeat its numbers after the secret was removed and stored again.
+      // Use the time: a counter would repeat its numbers after the secret was removed and stored again.
       ...(isRestarting && {
         restartVersion: Math.max(clock.wallMs(), (restartVersion ?? 0) + 1),
         isRestartPending: true,
@@ -161,14 +161,14 @@ export async function openSecret(
 export interface SecretComparison {
   readonly name: string
   readonly value: Uint8Array
-  /** The value comes from a user with the scope `admin`. Workers cannot claim this: they may not ask for comparisons. */
+  /** True if a user with the scope `admin` sent the value. Workers cannot set it: they may not request comparisons. */
   readonly isFromAdmin?: boolean
 }
 
 /**
- * Whether a secret has this value. Without `isFromAdmin`, false for all secrets that belong to no Compose project, so
- * that this call cannot be used to guess them. Rejects with JGD_NOT_LEADER when this machine does not hold the CA's
- * key.
+ * Whether a secret has this value. Secrets outside Compose projects are compared only if `isFromAdmin` is set.
+ * Otherwise the result is false, so that other users cannot guess them with this call. Rejects with JGD_NOT_LEADER when
+ * this machine does not hold the CA's key.
  */
 export async function compareSecret(
   { store, clusterKeys: keys }: Pick<EnrolContext, 'store' | 'clusterKeys'>,

@@ -44,7 +44,7 @@ interface Work extends Pick<ImageRequest, 'attempt'> {
 export class MachineReboot {
   readonly #options: MachineRebootOptions
   #work: Work | undefined
-  /** Invariant: true exactly while `#reboot` runs, even if a later attempt has replaced its work. */
+  /** Invariant: true exactly while `#reboot` runs, even if a later attempt has replaced `#work`. */
   #isRebooting = false
 
   constructor(options: MachineRebootOptions) {

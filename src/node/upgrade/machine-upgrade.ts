@@ -87,7 +87,7 @@ export class MachineUpgrade {
     const isSame = (other: { readonly sha256: string; readonly attempt: number }): boolean =>
       other.sha256 === sha256 && other.attempt === attempt
     // The trial file (`trial.ts`) records the last replacement of the binary. On a netbooted machine that file survives
-    // a reboot, but the new binary does not, even if it was confirmed. It must then be installed again.
+    // a reboot, but the new binary does not, even if it was confirmed. The binary must then be installed again.
     const isLostByReboot = trial?.state === 'confirmed' && trial.bootId !== bootId
     const wasInstalled = trial !== undefined && isSame(trial) && !isLostByReboot
     // No matter why the new node exited, the same attempt must not install the binary a second time.
@@ -101,8 +101,8 @@ export class MachineUpgrade {
     // Do not report `done` while this node is still copying a different binary, because it will restart into that one.
     const isReplacing = this.#work !== undefined && this.#work.failure === undefined
     if (isRunning && !isReplacing) return { state: 'done', reason: '' }
-    const mayBegin = this.#work?.failure !== undefined && !isSame(this.#work)
-    if (this.#work === undefined || mayBegin) {
+    const isRetryAfterFailure = this.#work?.failure !== undefined && !isSame(this.#work)
+    if (this.#work === undefined || isRetryAfterFailure) {
       this.#work = { sha256, attempt }
       void this.#replace(request, this.#work)
     }
@@ -178,8 +178,7 @@ export class MachineUpgrade {
   }
 
   /**
-   * Serves only the binaries that the record of the current upgrade lists, because the caller might be a compromised
-   * worker.
+   * Serves only the binaries listed in the current upgrade record, because the caller might be a compromised worker.
    */
   async *#read(body: unknown): AsyncGenerator<Uint8Array> {
     const { sha256 } = checkProgramRead(body)

@@ -23,7 +23,7 @@ const upgradeResponseSchema = Type.Object({
     Type.Literal('done'),
     Type.Literal('failed'),
   ]),
-  /** Why it has failed; otherwise empty. */
+  /** Why the upgrade failed on this machine. Empty in the other states. */
   reason: Type.String({ maxLength: 4096 }),
 })
 export type UpgradeResponse = Type.Static<typeof upgradeResponseSchema>
@@ -32,7 +32,7 @@ export const checkUpgradeResponse = checker(upgradeResponseSchema)
 const imageRequestSchema = Type.Object({
   /** The digest of the new root image. */
   rootImage: digest,
-  /** The id of the new image. An earlier release neither sends nor reads it. */
+  /** The id of the new image. Older releases neither send nor read this field. */
   imageId: Type.Optional(Type.String({ pattern: '^[0-9a-f]{32}$' })),
   /** As in the upgrade's record. */
   attempt: Type.Integer({ minimum: 0 }),

@@ -1,8 +1,8 @@
 /**
  * The file `upgrade.json` in the state directory records the last replacement of this machine's binary. The new binary
  * is on trial until it has proved to work. The node writes the file before the replacement, and again when the trial
- * succeeds. If that takes too long, the process that watches the trial restores the previous binary and records the
- * rollback in this file.
+ * succeeds. A separate process watches the trial. If the trial takes too long, that process restores the previous
+ * binary and records the rollback in this file.
  */
 import * as Type from 'typebox'
 import { Compile } from 'typebox/compile'

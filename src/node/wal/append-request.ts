@@ -17,8 +17,8 @@ export interface AppendRequest {
    */
   readonly snapshot?: SnapshotRef
   /**
-   * False when the request need not be durable immediately. Only a request without entries may set it to false. True
-   * also syncs a hard state that an earlier request has left unsynced.
+   * False when the request need not be durable immediately. Only a request without entries may set it to false. If it
+   * is true, the append also syncs any hard state that an earlier request left unsynced.
    */
   readonly mustSync?: boolean
 }

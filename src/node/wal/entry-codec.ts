@@ -17,7 +17,7 @@ import type { ConfState, Entry, MemberChange, MemberStep } from '../../core/raft
 export const maxEntryDataBytes = 8 * 1024 * 1024
 /** The maximum number of entries in one sequence. */
 export const maxEntriesPerSequence = 65_536
-/** The maximum number of steps in one change, and of ids in one list of members. */
+/** Limits both the steps in a membership change and the ids in a member list. */
 const maxMembers = 64
 
 const kindOfEntry = { normal: 1, config: 2 } as const

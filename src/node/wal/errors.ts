@@ -50,7 +50,7 @@ const closedFileReason = 'EBADF'
 export const isDiskFailure = (error: unknown): error is DiskError =>
   error instanceof DiskError && error.reason !== closedFileReason
 
-/** `file` is relative to the state directory. `offset` is the byte in it where the damage begins. */
+/** `file` is relative to the state directory. `offset` is the byte offset where the damage begins. */
 export function damagedLogError(file: string, offset: number, problem: string): JangadaError {
   return new JangadaError('JGD_WAL_DAMAGED', `${file} is damaged at byte ${offset}: ${problem}`, {
     hint: renameAndRejoinHint,
@@ -84,11 +84,11 @@ export function unknownVersionError(file: string, version: number, known: number
 
 /**
  * Gives a disk error its error code. `operation` is what failed, such as "opening the log".
- * - `JGD_DISK_FULL`: the log is intact, because all acknowledged data was synced before.
+ * - `JGD_DISK_FULL`: the log is intact, because all acknowledged data was already synced.
  * - `JGD_DISK_READ_ONLY`: the log is intact. This is true even after a failed sync, because the file system must be
  *   mounted again before the log can be reopened.
  * - `JGD_DISK_REFUSED`: the log is intact, because the system refused the call before any file changed.
- * - `JGD_DISK_FAILED`: the log cannot be trusted. This includes every other failed sync, even on a full disk:
+ * - `JGD_DISK_FAILED`: the log cannot be trusted. This includes every failed sync except EROFS, even on a full disk:
  *   later reads may return cached data that never reached the disk (PostgreSQL's "fsyncgate", 2018).
  */
 export function diskErrorOf(operation: string, cause: DiskError): JangadaError {

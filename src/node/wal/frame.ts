@@ -6,7 +6,7 @@
  * A frame begins at a multiple of 16, so its header never lies across two sectors. The header's CRC
  * also covers the segment's sequence number and the frame's offset: a frame is valid only in the
  * place where it was written. A frame is written only after the frame before it is durable. A valid
- * frame therefore proves that everything before it was durable at that time. Unreadable bytes before
+ * frame therefore proves that everything before it was durable when the frame was written. Unreadable bytes before
  * a valid frame are damage, never a torn write.
  */
 import { crc32 } from 'node:zlib'
@@ -23,7 +23,7 @@ const headerBytes = 16
 const magic = 0xf7a3_6d9b
 const endMark = 0xe5c1_b2d7
 const endMarkBytes = 4
-/** Storage media write a unit of this size completely or not at all. */
+/** A disk writes a sector of this size either completely or not at all. */
 const sectorBytes = 512
 
 /** The size in bytes of a frame with a payload of `payloadLength` bytes. */

@@ -14,8 +14,7 @@ export interface WalIdentity {
   readonly clusterId: ClusterId
   readonly memberId: MemberId
   /**
-   * 32 random hex digits, new for each log directory, so that an old copy of a directory that is
-   * restored later is recognised.
+   * 32 random hex digits, new for each log directory. They reveal when an old copy of a directory has been restored.
    */
   readonly incarnation: string
 }
@@ -25,8 +24,7 @@ const hexId = /^[0-9a-f]{32}$/
 
 /**
  * Writes one line of JSON and one line with its CRC, so that the file can be read without a tool.
- * It is the last file written when a directory is created: a directory whose creation was
- * interrupted has no identity.
+ * This file is written last when a log directory is created, so an interrupted creation leaves no identity.
  */
 export async function writeIdentity(
   disk: Disk,

@@ -72,7 +72,7 @@ export function writeRecord(writer: ByteWriter, record: WalRecord): void {
 }
 
 /**
- * Returns undefined when the payload is not a list of records. The data of entries are views of
+ * Returns undefined when the payload is not a list of records. Each entry's `data` is a view of
  * `payload`.
  */
 export function readRecords(payload: Uint8Array): readonly WalRecord[] | undefined {

@@ -27,7 +27,7 @@ export class Replay {
     return this.entries[index - this.base.index - 1]
   }
 
-  /** Applies `record`. Returns what is wrong with it at this position, or undefined. */
+  /** Applies `record`. Returns undefined, or the reason why the record is invalid at this position in the log. */
   applyRecord(record: WalRecord): string | undefined {
     if (!this.#isStarted && record.kind !== 'start') return 'it does not begin with a start record'
     switch (record.kind) {
@@ -56,8 +56,8 @@ export class Replay {
   }
 
   /**
-   * Removes the entries from `from` on. `from` can lie before the first known entry, if older segments were deleted
-   * because a snapshot covers their indexes. In that case the log now begins at `from`.
+   * Removes the entries at and after `from`. That index can precede the first known entry, if older segments were
+   * deleted because a snapshot covers their indexes. In that case the log now begins at `from`.
    */
   #truncate(from: Index): string | undefined {
     const startsBeforeLog = from <= this.base.index

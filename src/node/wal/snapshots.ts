@@ -1,7 +1,7 @@
 /**
  * The snapshots of a log directory. The name of a file ends in `.part` or `.staged` until the
  * snapshot is complete, durable and in use. The last two snapshots are kept. If one of them is
- * damaged, nothing is lost as long as the log still has all entries after the other.
+ * damaged, nothing is lost as long as the log still has all entries after the intact snapshot.
  */
 import { assert } from '../../base/assert.ts'
 import { isJangadaError } from '../../base/errors.ts'
@@ -25,7 +25,7 @@ const digits = 16
 export interface SnapshotReading {
   readonly snapshot: SnapshotRef
   /**
-   * The pieces can be read only one time. Throws JGD_WAL_DAMAGED or the errors of `diskErrorOf`. The file is
+   * The pieces can be read only once. Reading throws JGD_WAL_DAMAGED or the errors of `diskErrorOf`. The file is
    * closed at the end.
    */
   readonly pieces: AsyncGenerator<Uint8Array, void, undefined>
@@ -38,7 +38,7 @@ export interface SnapshotReading {
 export interface SnapshotStage {
   write(bytes: Uint8Array): Promise<void>
   /**
-   * The snapshot is complete and durable when the promise resolves. It takes effect when it is passed to `append`.
+   * The snapshot is complete and durable when the promise resolves. It takes effect when passed to `Wal.append`.
    */
   end(): Promise<void>
   abandon(): Promise<void>
@@ -74,7 +74,7 @@ export class SnapshotFiles {
   }
 
   /**
-   * The log must keep all entries after this index. It is that of the second newest snapshot, or 0 if there is none.
+   * The index of the second newest snapshot, or 0 if there is none. The log must keep all entries after this index.
    */
   get oldestKeptIndex(): number {
     return this.#kept.length < snapshotsKept ? 0 : this.#kept.at(-snapshotsKept)!.index
@@ -119,8 +119,7 @@ export class SnapshotFiles {
   }
 
   /**
-   * Begins the file of `snapshot`. This method and the methods of the result throw only
-   * `DiskError`.
+   * Starts writing the file for `snapshot`. This method and the methods of the returned stage throw only `DiskError`.
    */
   async stage(snapshot: SnapshotRef): Promise<SnapshotStage> {
     const path = this.#path(snapshot, suffix)

@@ -1,5 +1,5 @@
 /**
- * Resolves a machine id to its peer addresses. The store has one address of each machine, in its record under
+ * Resolves a machine id to its peer addresses. The store has one address per machine, in its record under
  * `/jangada/machines`. After an address change, the record is stale until the machine reaches a member that can
  * update it. So this class also remembers, in memory only, the address at which each machine was last
  * seen. A peer proves its identity with its key, whatever address it comes from.
@@ -16,7 +16,7 @@ export interface AddressBookOptions {
   readonly port: number
   /** The host in the machine's record. */
   readonly fromRecord: (machine: string) => string | undefined
-  /** The addresses from `peers.json`, from when this machine last ran. */
+  /** The addresses that this machine saved in `peers.json` when it last ran. */
   readonly fromPeersFile: (machine: string) => readonly StreamAddress[]
 }
 
@@ -78,7 +78,7 @@ export class AddressBook {
   }
 }
 
-/** Parses `host:port`, as member records and `peers.json` contain it. Undefined for any other text. */
+/** Parses `host:port`, the format used in member records and `peers.json`. Undefined for any other text. */
 export function parseAddress(text: string): StreamAddress | undefined {
   const colon = text.lastIndexOf(':')
   const port = Number(text.slice(colon + 1))

@@ -13,7 +13,7 @@ import { encodeFrame, FrameReader } from './frames.ts'
 import type { HandshakeResult } from './handshake.ts'
 import { frameKind } from './kinds.ts'
 
-/** More requests in flight on one stream than this are refused with JGD_OVERLOADED. */
+/** The maximum number of requests in flight on one stream. Further requests are refused with JGD_OVERLOADED. */
 export const maxInFlight = 4096
 export const streamingWindow = 64
 /** While more than this many bytes wait to be sent, no further items of streaming calls are sent. */
@@ -22,7 +22,7 @@ const bufferedItemBytesMax = 1_048_576
 const unreadBytesMax = 67_108_864
 const shortResponseBytes = 65_536
 const pingEveryMs = 300
-/** A peer gets no ping if each side has sent something more recently than this. */
+/** The ping is skipped if both sides have sent something within this time. */
 const quietMs = 150
 /**
  * `closeAfterResponses` closes the stream after this time. That is enough, because a committed write is answered within
@@ -214,9 +214,9 @@ export class CallStream {
   }
 
   /**
-   * Ignores the peer from now on, but answers the calls that it has made, and closes the stream after `lastResponsesMs`.
-   * Streaming calls get no more items, unless their method is in `finishedMethods`, the methods that are allowed to
-   * finish. Returns the underlying stream. Idempotent.
+   * Ignores the peer from now on, but answers the calls that it has made, and closes the stream after
+   * `lastResponsesMs`. A streaming call may finish if its method is in `finishedMethods`. The other streaming calls get
+   * no more items. Returns the underlying stream. Idempotent.
    */
   closeAfterResponses(finishedMethods: readonly string[]): Stream {
     this.#lastResponsesTimer ??= this.#clock.after(lastResponsesMs, () => this.close())
@@ -321,7 +321,7 @@ export class CallStream {
   }
 
   #request(fields: readonly unknown[]): boolean {
-    // A peer of an earlier release sends no `window`, and ignores that field in the requests that it receives.
+    // A peer on an older release sends no `window`, and ignores that field in the requests that it receives.
     const [id, method, body, isStreaming, window = streamingWindow] = fields
     if (typeof id !== 'number' || typeof method !== 'string') return false
     if (this.#incoming.has(id) || !Number.isSafeInteger(window) || Number(window) < 1) return false
@@ -402,7 +402,8 @@ export class CallStream {
   }
 
   /**
-   * Credit limits only one call. The byte limit keeps many calls of a peer that does not read from filling the memory.
+   * Credit applies per call. Without the byte limit, a peer could fill the memory by opening many calls and not reading
+   * their items.
    */
   #mustWait({ credit }: IncomingStreamingCall): boolean {
     return credit === 0 || this.#stream.bufferedBytes > bufferedItemBytesMax

@@ -17,7 +17,7 @@ export class ConnectTimeouts {
   }
 
   /**
-   * Records that a handshake with the host took at least `durationMs`, whether it succeeded or was too slow. The next
+   * Records that a handshake with the host took at least `durationMs`, whether it succeeded or timed out. The next
    * handshake is allowed twice that time.
    */
   recordHandshake(host: string, durationMs: number): void {

@@ -53,7 +53,7 @@ export class FrameReader {
       })
       at = end
     }
-    // If a frame was found or nothing was buffered, `available` has all pending bytes, so its rest replaces `#chunks`.
+    // If a frame was found or nothing was buffered, `available` has all pending bytes. Keep only its unparsed tail.
     if (at > 0 || this.#buffered === 0) this.#keep(available, at)
     return frames
   }
@@ -66,7 +66,7 @@ export class FrameReader {
     return rest
   }
 
-  /** Keeps the bytes from `at` on, and nothing else. */
+  /** Replaces the buffer with the part of `bytes` that starts at index `at`. */
   #keep(bytes: Uint8Array, at: number): void {
     this.#buffered = bytes.length - at
     if (this.#buffered > 0) this.#chunks = [at === 0 ? bytes : bytes.subarray(at)]
@@ -74,8 +74,8 @@ export class FrameReader {
   }
 
   /**
-   * Adds `bytes` to the chunks. While a long frame arrives, its chunks are joined only when the frame can be
-   * complete, and until then this returns only the first chunk.
+   * Adds `bytes` to the chunks. While a long frame arrives, its chunks are joined only when enough bytes are
+   * buffered to complete it. Until then, this method returns only the first chunk.
    */
   #join(bytes: Uint8Array): Uint8Array {
     this.#chunks.push(bytes)

@@ -8,7 +8,7 @@ export const frameKind = {
   snapshotBegin: 11,
   snapshotChunk: 12,
   snapshotEnd: 13,
-  /** Begins a call. It gets `response` or `failure`; a streaming call gets `item`s, then `end` or `failure`. */
+  /** Begins a call. The reply is `response` or `failure`; for a streaming call, `item`s, then `end` or `failure`. */
   request: 20,
   response: 21,
   failure: 22,

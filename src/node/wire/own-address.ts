@@ -8,14 +8,14 @@ import { type Clock, Sleeper } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { PeerStreams } from '../../ports/network/streams.ts'
 
-/** Well below the time without heartbeats after which the cluster declares a machine lost (at least 1 s). */
+/** Well below the heartbeat timeout (at least 1 s), after which the cluster declares a machine lost. */
 const updateEveryMs = 250
 
 /** The sources of this machine's addresses. */
 export interface AddressSource {
   /** The address when the node starts. */
   readonly initial: string
-  /** The address set with `--address`. Undefined if none is set, or if it is no longer one of `local`. */
+  /** The address set with `--address`. Undefined if none is set, or if `local` no longer contains it. */
   readonly configured: (local: readonly LocalAddress[]) => string | undefined
   /** All addresses that the machine has now. */
   readonly local: () => readonly LocalAddress[]
@@ -53,7 +53,7 @@ export class OwnAddress {
   }
 
   /**
-   * Drops the connections of addresses that this machine no longer has, and selects the address to announce.
+   * Closes connections whose local address this machine no longer has, and selects the address to announce.
    */
   update(): void {
     const { source, streams, log, onChange } = this.#options

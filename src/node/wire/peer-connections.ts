@@ -33,7 +33,7 @@ const idleTimeoutsMs = {
    */
   opened: 1200,
   /**
-   * For streams that the peer opened, and for long transfers. Failover does not depend on detecting that they are dead.
+   * For streams that the peer opened, and for long transfers. Failover does not wait for these streams to time out.
    * A short limit would disconnect slow machines, and make them even slower with new TLS handshakes.
    */
   accepted: 15_000,
@@ -64,7 +64,7 @@ export interface PeerConnectionsOptions {
   readonly featureLevel: number
   /** 0 while this machine has no member. */
   readonly memberId: () => MemberId
-  /** The machine that a member belongs to, which never changes. Undefined while it is not known. */
+  /** The machine that a member belongs to, or undefined if not yet known. A member never changes its machine. */
   readonly machineOf: (id: MemberId) => string | undefined
   readonly addresses: AddressBook
   readonly methods: CallMethods
@@ -183,8 +183,7 @@ export class PeerConnections {
   }
 
   /**
-   * Checks whether `machine` answers at this address. Resolves with the reason if it does not, or with
-   * undefined.
+   * Checks whether `machine` answers at `host`. Resolves with undefined if it does, and otherwise with the reason.
    */
   async checkAddress(machine: string, host: string): Promise<string | undefined> {
     if (machine === this.#options.machineId) return undefined
@@ -199,8 +198,8 @@ export class PeerConnections {
   }
 
   /**
-   * Whether the kernel of `machine` answers at one of its addresses. Undefined when its silence proves
-   * nothing, because this node has never reached it.
+   * Whether the kernel of `machine` answers at one of its addresses. Undefined if it does not answer and this node has
+   * never reached the machine, because silence then proves nothing.
    */
   async probeKernel(machine: string): Promise<boolean | undefined> {
     const { addresses, streams } = this.#options
@@ -281,7 +280,7 @@ export class PeerConnections {
   }
 
   /**
-   * Calls `CallStream.closeAfterResponses` on the call streams that were opened by peers matching `isRefused`. Returns
+   * Calls `CallStream.closeAfterResponses` on each accepted call stream whose peer matches `isRefused`. Returns
    * the underlying streams.
    */
   closeAfterResponses(

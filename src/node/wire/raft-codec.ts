@@ -19,7 +19,7 @@ import { decodeEntries, encodeEntries } from '../wal/entry-codec.ts'
 /** Snapshots are sent in chunks, with separate RPC calls. Every other message is one frame. */
 export type FramedMessage = Exclude<Message, { kind: 'snapshot' }>
 
-/** The position in this list is the first byte of a message. Add new kinds at the end. */
+/** The first byte of a message is the index of its kind in this list. Add new kinds at the end. */
 const kinds = [
   'append',
   'appendAccepted',
@@ -133,7 +133,7 @@ type ReadBody<K extends FramedMessage['kind']> = (
 
 /**
  * Reads the remaining fields of each kind, in the order in which they are written. The head is not copied with `...`,
- * because V8 then builds the object one property at a time.
+ * because V8 would then build the object one property at a time.
  */
 const bodies: { readonly [K in FramedMessage['kind']]: ReadBody<K> } = {
   append: ({ from, to, term }, reader) => ({

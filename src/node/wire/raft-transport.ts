@@ -43,8 +43,8 @@ interface MemberStream {
   unansweredSinceMs: number | undefined
   dialing: boolean
   /**
-   * The newest vote request or `timeoutNow` message that was sent while this stream was not open.
-   * It is sent when the stream opens. Followers have no streams to each other, and a candidate requests each vote only
+   * The newest vote request or `timeoutNow` message passed to `send` while this stream was not open. The message is
+   * sent when the stream opens. Followers have no streams to each other, and a candidate requests each vote only
    * once. If its request were lost, every election would need two attempts.
    */
   pending: FramedMessage | undefined
@@ -62,7 +62,7 @@ export interface RaftTransportOptions {
   readonly log: Log
   /** The machine that a member belongs to. Undefined while it is not known. */
   readonly machineOf: (id: MemberId) => string | undefined
-  /** Gets the messages that arrived together, in order; at least one. */
+  /** Called with the messages that arrived together, in order. The list is never empty. */
   readonly onMessages: (messages: readonly FramedMessage[]) => void
   readonly onUnreachable: (id: MemberId) => void
 }
@@ -213,7 +213,7 @@ function purposeOf(message: FramedMessage): Purpose {
 }
 
 /**
- * The messages that `bytes` completes. Undefined if one of them is not a valid message from member `from`.
+ * Adds `bytes` to `reader` and returns the complete messages. Undefined if any is invalid or not from member `from`.
  */
 function readMessages(
   reader: FrameReader,

@@ -1,6 +1,6 @@
 /**
- * Keeps a dedicated call stream open for a moment after its transfer, so that a series of short transfers needs one TLS
- * handshake. A handshake costs more than the transfer of a small file.
+ * Keeps a dedicated call stream open for a moment after its transfer, so that a series of short transfers needs only
+ * one TLS handshake. A handshake costs more than the transfer of a small file.
  */
 import type { Clock, Timer } from '../../ports/clock.ts'
 import type { CallStream } from './calls.ts'

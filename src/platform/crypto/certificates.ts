@@ -31,7 +31,7 @@ export const keyHashOf = (certificate: X509Certificate): string =>
  */
 const chainMax = 8
 
-/** The certificates that the peer has sent after `certificate`, in its order. */
+/** The certificates that the peer sent after `certificate`, in the order sent. */
 export function issuersSentWith(certificate: X509Certificate): readonly X509Certificate[] {
   const issuers: X509Certificate[] = []
   let issuer = certificate.issuerCertificate
@@ -42,15 +42,15 @@ export function issuersSentWith(certificate: X509Certificate): readonly X509Cert
   return issuers
 }
 
-/** Parses a PEM file with several certificates. Leaves out what is not a certificate. */
+/** Parses a PEM file with several certificates. Skips anything that is not a certificate. */
 export const parseChain = (pem: string): readonly X509Certificate[] =>
   (pem.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [])
     .slice(0, chainMax)
     .flatMap((text) => parseCertificate(text) ?? [])
 
 /**
- * The keys that vouch for `certificate`: the key of its CA, then the key of the earlier CA that signed the
- * certificate of this CA, and so on. A machine's certificate cannot act as a CA.
+ * The keys that vouch for `certificate`: the key of its CA, then the key of the earlier CA that cross-signed
+ * that CA, and so on. A machine's certificate cannot act as a CA.
  */
 export function issuerKeys(
   certificate: X509Certificate,
@@ -68,8 +68,8 @@ export function issuerKeys(
 }
 
 /**
- * Undefined for an unknown algorithm. A peer can send an issuer's certificate with such a key, because the TLS
- * handshake uses only the peer's own key.
+ * Undefined if the key has an unknown algorithm. An issuer's certificate from a peer can contain any key, because the
+ * TLS handshake uses only the peer's own key.
  */
 function readableKeyOf(certificate: X509Certificate): KeyObject | undefined {
   try {
@@ -154,8 +154,8 @@ const addressesOf = (names: string): string[] =>
   [...names.matchAll(/IP Address:([\d.]+)(?:,|$)/g)].map(([, address = '']) => address)
 
 /**
- * Reads Node's format, one `NAME=value` on each line. Our subjects have each name once. A subject that has a
- * name twice is not ours, and the result is empty.
+ * Reads Node's format, one `NAME=value` on each line. Jangada's certificates never repeat a name, so the result
+ * is empty if a name occurs twice.
  */
 function readSubject(subject: string | undefined): ReadonlyMap<string, string> {
   const parts = new Map<string, string>()

@@ -38,7 +38,7 @@ import { sealTo, unsealWith } from './sealing.ts'
 const ecdsa = { name: 'ECDSA', namedCurve: 'P-256' } as const
 const signing = { name: 'ECDSA', hash: 'SHA-256' } as const
 
-/** Real requests are under 1 KiB. The limit bounds the work that an untrusted client can cause. */
+/** Real certificate signing requests are under 1 KiB. The limit bounds the work that an untrusted client can cause. */
 const requestPemCharactersMax = 8192
 
 export function nodeCrypto(): Crypto {
@@ -139,7 +139,7 @@ async function toCryptoKeys(key: KeyPair): Promise<webcrypto.CryptoKeyPair> {
 const toPemFile = (object: { toString(format: 'pem'): string }): string =>
   `${object.toString('pem').trimEnd()}\n`
 
-/** The name of a CA contains this many digits of the hash of its key. */
+/** A CA's name contains this many digits of its key hash. */
 const caNameDigits = 16
 
 const createCaCertificate: Crypto['createCaCertificate'] = async (key, claims, previous) => {
@@ -158,7 +158,7 @@ const createCaCertificate: Crypto['createCaCertificate'] = async (key, claims, p
     notAfter: new Date(claims.notAfterMs),
     signingAlgorithm: signing,
     extensions: [
-      // No limit for the length of the chain, because each CA signs a certificate of the next CA.
+      // No limit for the length of the chain, because each CA cross-signs the next CA.
       new x509.BasicConstraintsExtension(true, undefined, true),
       new x509.KeyUsagesExtension(
         x509.KeyUsageFlags.keyCertSign | x509.KeyUsageFlags.cRLSign,

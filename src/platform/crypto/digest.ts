@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import type { Sha256 } from '../../ports/digest.ts'
 
-/** A new, empty digest. Each piece should be smaller than a megabyte, because hashing blocks the thread. */
+/** A new, empty digest. Pass less than a megabyte to each `update` call, because hashing blocks the thread. */
 export function newSha256(): Sha256 {
   const hash = createHash('sha256')
   return {

@@ -1,5 +1,5 @@
 /**
- * Implements three functions of the decorator-metadata proposal. tsyringe, which @peculiar/x509 contains,
+ * Implements three functions of the decorator-metadata proposal. @peculiar/x509 uses tsyringe, which
  * does not load without them. Our own code does not use them.
  */
 

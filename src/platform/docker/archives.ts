@@ -48,7 +48,7 @@ export function dockerArchives(connection: DockerConnection): ImageArchives {
   }
 }
 
-/** The path of a layer or an image configuration, in the archive formats both before and since Docker 25. */
+/** The path of a layer or an image configuration, in either archive format (it changed in Docker 25). */
 const imagePartPattern = /^(?:blobs\/sha256\/[0-9a-f]{64}|[0-9a-f]{64}(?:\.json|\/layer\.tar))$/
 /** Before Docker 25, the second occurrence of a layer in an image is stored as a symbolic link to the first. */
 const layerLinkPattern = /^\.\.\/[0-9a-f]{64}\/layer\.tar$/
@@ -58,7 +58,7 @@ const manifestBytesMax = 2 ** 20
 /**
  * The engine gives a loaded image the names that its archive lists, and removes these names from other images. Any
  * `deploy` token is allowed to upload an archive, and could use those names to replace the image of a privileged unit.
- * So the engine gets a new archive, with only the layers, the configuration and a manifest without names. Throws
+ * So this function repacks the archive with only the layers, the configuration and a manifest without names. Throws
  * JGD_IMAGE_PULL, and the errors of `archive`.
  */
 export async function* withoutImageNames(
@@ -148,7 +148,7 @@ async function* build(
   )
 }
 
-/** Sends an archive and yields the engine's messages. An error of `archive` ends the request, and is thrown. */
+/** Sends an archive and yields the engine's messages. An error from `archive` aborts the request and is rethrown. */
 async function* upload(
   connection: DockerConnection,
   {

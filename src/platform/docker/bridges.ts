@@ -5,8 +5,8 @@ import type { DockerConnection } from './connection.ts'
 
 export const bridgeNameOption = 'com.docker.network.bridge.name'
 /**
- * The name prefix of the bridges that the agent creates. The firewall has rules for all such names, so it
- * guards a new network before its first container starts.
+ * The name prefix of the bridges that the agent creates. The firewall rules match this prefix, so they
+ * guard a new network before its first container starts.
  */
 export const jangadaBridgePrefix = 'jgd-'
 
@@ -23,7 +23,7 @@ export async function containerBridges(
   const networks = await connection.read((docker, abortSignal) =>
     docker.listNetworks({ filters: { driver: ['bridge'] }, abortSignal }),
   )
-  // The engine derives the name from the network's id, unless an option gives it.
+  // The engine derives the name from the network's id, unless `bridgeNameOption` is set.
   const names = networks.map(
     ({ Id, Options }) => Options?.[bridgeNameOption] ?? `br-${Id.slice(0, 12)}`,
   )
@@ -31,7 +31,7 @@ export async function containerBridges(
   return names.filter((_, at) => areForContainers[at]).toSorted()
 }
 
-/** On the bridge, the interface of a container has the name `veth` and seven hexadecimal digits. */
+/** A container's interface on the bridge is named `veth` followed by seven hexadecimal digits. */
 async function hasOnlyContainers(root: string, bridge: string): Promise<boolean> {
   try {
     const members = await readdir(path.join(root, 'sys/class/net', bridge, 'brif'))

@@ -10,7 +10,7 @@ import type { RegistryAuth, RegistryCredentials } from '../../ports/engine/regis
 import { runCommand } from '../commands.ts'
 import { readTextIfExists } from '../files/file-tree.ts'
 
-/** The key of Docker's own registry in `auths`, in `credHelpers` and for credential helpers. */
+/** The key for Docker Hub in `auths`, in `credHelpers` and for credential helpers. */
 export const dockerHubKey = 'https://index.docker.io/v1/'
 const helperTimeoutMs = 10_000
 /** The user name that a credential helper returns with a token. */

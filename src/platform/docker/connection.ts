@@ -36,8 +36,8 @@ type ModemCallback = (error: unknown, response: unknown) => void
 
 /**
  * docker-modem formats the options of each request for a debug message, including the `http.Agent` and all its
- * sockets, even when debug messages are off. That took the main thread 10 ms per request. Objects with this property
- * are formatted as `…` instead.
+ * sockets, even when debug messages are off. That blocked the main thread for 10 ms per request. Objects with this
+ * property are formatted as `…` instead.
  */
 const briefDescription = { [inspect.custom]: () => '…' }
 
@@ -61,7 +61,7 @@ export class DockerConnection {
   /** The timeout signal for the requests that `#withTimeout` is starting; otherwise undefined. */
   #currentTimeout: AbortSignal | undefined
   /**
-   * The last API version that the engine accepted. It might refuse this version later, because Docker can be upgraded
+   * The last API version that the engine accepted. The engine might refuse it later, because Docker can be upgraded
    * while the node runs.
    */
   #apiVersion = apiVersion
@@ -94,7 +94,7 @@ export class DockerConnection {
     })
   }
 
-  /** Aborts each request of `send` after `limitMs`, even where dockerode accepts no AbortSignal. */
+  /** Applies the time limit to each request that `send` starts, even where dockerode accepts no AbortSignal. */
   #withTimeout<T>(
     limitMs: number,
     send: (docker: Docker, signal: AbortSignal) => Promise<T>,
@@ -103,7 +103,7 @@ export class DockerConnection {
       // Avoid `AbortSignal.timeout`: it cannot be cancelled, so it would fire even after the request has finished.
       const timeout = new AbortController()
       const signal = Object.assign(timeout.signal, briefDescription)
-      // Wait in two halves. After a freeze of the machine, one overdue timer would fire before the response is read.
+      // Wait in two halves. After the machine freezes, a single timer would fire before the response is read.
       let timer = setTimeout(() => {
         timer = setTimeout(() => timeout.abort(), limitMs / 2).unref()
       }, limitMs / 2).unref()
@@ -185,6 +185,6 @@ function readSupportedVersion(error: unknown): string | undefined {
 const closedError = (): JangadaError =>
   new JangadaError('JGD_SHUTTING_DOWN', 'the connection to the container engine is closed')
 
-/** A signal that aborts after `ms`, or after 24 days at most: timers of Node do not accept a longer delay. */
+/** A signal that aborts after `ms`, or after 24 days at most: Node's timers do not accept a longer delay. */
 export const abortAfter = (ms: number): AbortSignal =>
   AbortSignal.timeout(Math.ceil(Math.min(ms, 2 ** 31 - 1)))

@@ -56,8 +56,9 @@ const parallelRequestsMax = 8
 /** The time limit from SIGKILL until the engine reports the container's exit. */
 const killTimeoutMs = 30_000
 /**
- * containerd is briefly gone whenever its package is upgraded. So this many starts in a row that cannot reach it count as an
- * outage of the engine, and are repeated. Further ones fail, because no probe shows that containerd stays away.
+ * containerd is briefly down whenever its package is upgraded. So a container start that cannot reach containerd counts
+ * as an engine outage and is retried, up to this many times in a row. After that, starts fail, because no probe detects
+ * that containerd stays down.
  */
 const runtimeFailuresMax = 40
 /** How many characters to keep from a health check's output. The engine has the same limit. */
@@ -130,7 +131,7 @@ class DockerEngine implements Containers {
   #startCount = 0
   /** The number of starts that could not reach containerd since the last successful one. */
   #runtimeFailuresInARow = 0
-  /** Read by `info`, which the agent calls after each start of dockerd. dockerd keeps these settings until it restarts. */
+  /** Set by `info`, which the agent calls whenever dockerd has started. The settings last until dockerd restarts. */
   #settings: EngineSettings | undefined
   /** The path at which this process sees the engine's `/` directory. */
   readonly #root: string
@@ -270,7 +271,7 @@ class DockerEngine implements Containers {
     }
   }
 
-  /** Engines before Docker 25 create a container with one network only. The others are connected afterwards. */
+  /** Engines before Docker 25 create a container with one network only. Further networks are connected later. */
   async create(name: string, spec: ContainerSpec): Promise<string> {
     const endpoints = Object.entries(spec.NetworkingConfig?.EndpointsConfig ?? {})
     if (endpoints.length <= 1) return this.#create(name, spec)
@@ -487,8 +488,8 @@ class DockerEngine implements Containers {
   }
 
   /**
-   * Adds the id of the dockerd run that reported the container's exit. A dockerd that shuts down stops its
-   * containers, and accepts no new connections. So if it answers on a new connection after the exit, it did
+   * Adds the id of the dockerd run that reported the container's exit. During shutdown, dockerd stops its
+   * containers and accepts no new connections. So if dockerd answers on a new connection after the exit, a shutdown did
    * not cause the exit.
    */
   async #addReportedBy(facts: ContainerFacts): Promise<ContainerFacts> {
@@ -518,7 +519,7 @@ class DockerEngine implements Containers {
 
   /**
    * Sends `signal` and waits for the container's exit. Returns false when the container still runs after
-   * `graceMs`. This time begins when the engine has sent the signal, because a busy engine needs seconds to
+   * `graceMs`. The grace period begins when the engine has sent the signal, because a busy engine needs seconds to
    * send it. Without `graceMs`, only the exit or `abort` ends the wait.
    */
   async #stopWithSignal(
@@ -658,7 +659,7 @@ function readHealth(
   health: Docker.ContainerInspectInfo['State']['Health'],
 ): Pick<ContainerFacts, 'health'> {
   if (health === undefined || !healthStates.has(health.Status)) return {}
-  // After `docker pause`, the engine calls a container unhealthy until its next check, although no check has failed.
+  // After `docker pause`, the engine reports a container as unhealthy until its next check, although none failed.
   const isUnchecked = health.Status === 'unhealthy' && health.FailingStreak === 0
   const status = isUnchecked ? 'starting' : (health.Status as ContainerHealth['status'])
   const output = health.Log?.at(-1)?.Output ?? ''

@@ -9,7 +9,7 @@ export function statusOf(error: unknown): number | undefined {
 
 export const isNotFoundError = (error: unknown): boolean => statusOf(error) === 404
 
-/** Whether dockerd has answered that it cannot reach containerd. The texts are those of gRPC. */
+/** Whether dockerd has answered that it cannot reach containerd. The pattern matches gRPC's error messages. */
 export const isRuntimeUnavailable = (error: unknown): boolean =>
   error instanceof JangadaError &&
   statusOf(error) === 500 &&
@@ -32,7 +32,7 @@ export function engineError(error: unknown): JangadaError {
     })
   }
   const { json } = error as { json?: { message?: unknown } }
-  // For a streaming request, dockerode has the engine's text only in its own message.
+  // For a streaming request, the engine's text appears only inside dockerode's error message.
   const message =
     typeof json?.message === 'string'
       ? json.message

@@ -111,7 +111,7 @@ export async function dockerAttach(
   return processOn(stream, hasTerminal, {
     resize: (size) => connection.read((docker) => docker.getContainer(id).resize(size)),
     // Wait for the exit, because a process may close its output before it ends. `nextExit` is only the fallback: it
-    // misses a short process that ended before the engine received that request.
+    // misses a short process that ended before the engine received the `next-exit` request.
     exitCode: () => waitUntil('not-running').catch(() => nextExit),
   })
 }
@@ -127,7 +127,7 @@ interface ProcessRequests extends Pick<ExecProcess, 'exitCode'> {
 }
 
 function processOn(stream: Duplex, hasTerminal: boolean, requests: ProcessRequests): ExecProcess {
-  // Ignore write errors: input that arrives after the process has ended causes one on the closed stream.
+  // Ignore write errors, which occur when input arrives after the process has ended and the stream is closed.
   stream.on('error', () => undefined)
   const output = untilDestroyed(stream)
   return {
@@ -146,7 +146,7 @@ function processOn(stream: Duplex, hasTerminal: boolean, requests: ProcessReques
 }
 
 /**
- * Sends SIGHUP to the command, because the engine lets a command run on after its client has disconnected.
+ * Sends SIGHUP to the command, because the engine keeps a command running after its client has disconnected.
  * The engine answers the start request before the process exists, so this function waits until there is a
  * process to signal. Never rejects.
  */

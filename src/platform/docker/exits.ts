@@ -1,7 +1,7 @@
 /**
  * Reads the exits of containers from the engine's `die` events. Docker 20.10 sends this event before it removes the
- * container's network, which takes about 80 ms. During that time it lists the container as running, and an inspection
- * blocks (`findings/docker-lists-a-dead-container-as-running.sh`).
+ * container's network, which takes about 80 ms. During that time Docker lists the container as running, and an
+ * inspection blocks (`findings/docker-lists-a-dead-container-as-running.sh`).
  */
 import type Docker from 'dockerode'
 import type { ContainerFacts } from '../../ports/engine/containers.ts'
@@ -42,7 +42,7 @@ export class AnnouncedExits {
     if (event.Action !== 'die' || before?.state !== 'running') return
     const exitCode = Number.parseInt(event.Actor?.Attributes?.exitCode ?? '', 10)
     const finishedAtMs = Math.floor((event.timeNano ?? 0) / 1e6)
-    // An event that is read late may be about an earlier run of the container than the one that `before` describes.
+    // A delayed event may be about an earlier run of the container, not the run that `before` describes.
     const isOfThisRun = finishedAtMs > (before.startedAtMs ?? Infinity)
     if (!isOfThisRun || Number.isNaN(exitCode) || this.#needsInspection.has(id)) return
     const { health: _health, ...facts } = before

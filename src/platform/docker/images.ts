@@ -102,7 +102,7 @@ export class DockerImages {
   }
 
   /**
-   * Removes one name after the other and then the id, never by force. Without force, the engine itself checks again
+   * Removes the image's names one by one and then its id, never by force. Without force, the engine itself checks again
    * that no container uses the image before it removes the last name.
    */
   async remove(id: string, names: readonly string[]): Promise<void> {
@@ -132,9 +132,9 @@ export class DockerImages {
   }
 
   /**
-   * Reads the data directories from the engine's `info`. They are cached, so that disk checks need no `info` request.
-   * The agent requests `info` when it first connects. This matters because the engine does not answer `info` while a
-   * DNS lookup for a registry hangs.
+   * Reads the data directories from the engine's `info`. They are cached, so that disk checks need no `info` request:
+   * the engine does not answer `info` while a DNS lookup for a registry hangs. The cache is filled when the agent first
+   * connects and requests `info`.
    */
   setDataDirectories(info: Readonly<Record<string, unknown>>): readonly string[] {
     const { DockerRootDir, DriverStatus } = info as unknown as EngineData

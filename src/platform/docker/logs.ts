@@ -17,7 +17,7 @@ const readBytesMax = 131_072
 const stampBytes = 31
 const secondsBytes = 19
 const newline = 10
-/** The engine divides a longer line into messages of this size, which all have the time of the first. */
+/** The engine divides a longer line into messages of this size. All of them have the first one's timestamp. */
 const messageBytesMax = 16_384
 
 /** The settings of a container that are needed to read its output. They never change once it has started. */
@@ -95,7 +95,7 @@ export class DockerLogs {
     )
   }
 
-  /** Call this with each inspection, so that reading the container's output needs no second one. */
+  /** Call this with each inspection, so that reading the container's output needs no extra inspection. */
   rememberSettings({ Id, Config, LogPath, State }: Docker.ContainerInspectInfo): LogSettings {
     const settings = { hasTerminal: Config.Tty, file: LogPath }
     if (State.Status !== 'created') setNewest(this.#settings, Id, settings, containersMax)
@@ -277,8 +277,8 @@ interface UnfinishedLine extends Pick<OutputLine, 'timeUs' | 'stream'> {
 }
 
 /**
- * Returns the text so far as a line. `serial` distinguishes lines with the same `timeUs`. The rest of the text gets a
- * serial of at least 1000, which cannot collide with those taken from the nanoseconds of timestamps (0 to 999).
+ * Returns the text so far as a line. `serial` distinguishes lines with the same `timeUs`. Text that follows in the same
+ * line gets a serial of at least 1000. Serials from a timestamp's nanoseconds are 0 to 999, so they cannot collide.
  */
 function takeText(unfinished: UnfinishedLine): OutputLine {
   const { timeUs, serial, stream, parts } = unfinished

@@ -112,8 +112,8 @@ export class PullTimeouts {
 }
 
 /**
- * The limit that applies to layers with these statuses. Undefined while the engine works without the
- * registry: it may verify and unpack for minutes without a report.
+ * The limit that applies to layers with these statuses. Undefined while the engine does local work:
+ * it may verify and unpack layers for minutes without a report.
  */
 function currentWait(statuses: readonly string[]): WaitKind | undefined {
   const hasStatus = (pattern: RegExp): boolean => statuses.some((status) => pattern.test(status))

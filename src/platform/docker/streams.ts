@@ -2,7 +2,7 @@
 import { JangadaError } from '../../base/errors.ts'
 import type { ExecOutput } from '../../ports/engine/containers.ts'
 
-/** The limit for one line of events or of a pull. The engine's lines are far shorter. */
+/** The maximum line length in an event stream or a pull response. The engine's lines are far shorter. */
 const lineLengthMax = 1024 * 1024
 /**
  * The header consists of the stream type, three zero bytes, and a big-endian length (Docker Engine API, "attach").

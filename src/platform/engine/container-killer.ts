@@ -19,18 +19,18 @@ const realTree: KernelAccess = {
 }
 
 /**
- * The maximum number of search rounds in one `kill`. A process may fork while it is killed; the next round finds the new
- * process, and the next call of `kill` finds the rest.
+ * The maximum number of search rounds in one `kill`. A process may fork while it is being killed, and the next round
+ * finds the child. Processes that outlast all rounds are found by the next call of `kill`.
  */
 const roundsMax = 5
-/** A container id. Engines put it into the name of each cgroup of a container, under any parent. */
+/** A container id. Engines put the id into the name of each of the container's cgroups, whatever the parent cgroup. */
 const idPattern = /[0-9a-f]{64}/
 
 interface ContainerProcesses {
   readonly pids: number[]
   /** The container's cgroup v2 paths, relative to the cgroup v2 mount. */
   readonly unified: Set<string>
-  /** The container's cgroups in the freezer hierarchy of version 1, as paths below its mount. */
+  /** The container's cgroup v1 freezer paths, relative to the freezer mount. */
   readonly freezer: Set<string>
 }
 

@@ -13,7 +13,7 @@ export async function restartDocker(socketPath: string): Promise<void> {
   if ((await realpath(socketPath).catch(() => socketPath)) !== socketOfService) {
     throw new JangadaError('JGD_CONFLICT', `${socketPath} is not the socket of ${service}`)
   }
-  // The next dockerd decides whether the containers survive, so its settings count, not those of the running one.
+  // Whether the containers survive depends on the settings of the next dockerd, not the running one.
   if (!enablesLiveRestore(await readEngineSettings('/'))) {
     throw new JangadaError('JGD_CONFLICT', 'without live-restore, a restart ends its containers')
   }

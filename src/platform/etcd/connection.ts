@@ -17,8 +17,8 @@ export interface EtcdConnection {
 export const requestTimeoutMs = 15_000
 
 /**
- * Adds the token to the client. Clients of v2 send it as the password of Basic authentication, and clients of v3
- * send it alone.
+ * Adds the token to the client. etcd v2 clients send the token as the Basic authentication password, and v3 clients
+ * send the bare token.
  */
 export function withToken(client: EtcdClient, authorization: unknown): EtcdClient {
   if (typeof authorization !== 'string' || authorization === '') return client

@@ -7,7 +7,7 @@ import type { EtcdApi, EtcdClient } from '../../node/api/etcd/exchange.ts'
 import { type EtcdConnection, requestTimeoutMs, withToken, writeChunk } from './connection.ts'
 import type { HeldRequest } from '../limits/held-bytes.ts'
 
-/** Long, because clients leave connections idle between requests: Patroni for 10 s, and other clients for longer. */
+/** The timeout is long, because clients leave connections idle between requests: Patroni for 10 s, others longer. */
 const keepAliveTimeoutMs = 300_000
 const timeoutsCheckEveryMs = 5000
 const loopbackHost = /^(localhost|127(\.\d{1,3}){3}|\[::1\])(:\d+)?$/i
@@ -27,7 +27,7 @@ export class EtcdHttpServer {
     this.#server.on('request', (request, response) => {
       this.#respond(request, response).catch(() => request.socket.destroy())
     })
-    // This server never listens itself, but Node enforces the time limits only after this event.
+    // Node enforces the time limits only after a `listening` event, and this server never listens on a port.
     this.#server.emit('listening')
   }
 
@@ -100,13 +100,13 @@ function trackUntilClosed(
  * Returns the reason for refusing a request that a web page may have sent. A web page can make a browser on this
  * machine send requests to the loopback address. The browser then sends `Origin`, or, after DNS rebinding, the page's
  * own name as `Host`. A page's GET for an image or a script has no `Origin`, and is recognised by `Sec-Fetch-Site`.
- * That header is `none` if the user has typed the address, which is allowed.
+ * If the user has typed the address, that header is `none` and the request is allowed.
  */
 function refusalOf({ headers }: IncomingMessage, { mode }: EtcdClient): string | undefined {
   if (headers.origin !== undefined) return 'requests of web pages are refused; omit "Origin"'
   if ((headers['sec-fetch-site'] ?? 'none') !== 'none') return 'requests of web pages are refused'
-  const isOwnName = mode === 'tls' || loopbackHost.test(headers.host ?? 'localhost')
-  return isOwnName
+  const isAllowedHost = mode === 'tls' || loopbackHost.test(headers.host ?? 'localhost')
+  return isAllowedHost
     ? undefined
     : 'this port answers only to the names 127.0.0.1 and localhost; use one of them'
 }
@@ -123,7 +123,7 @@ async function readBody(
 ): Promise<Uint8Array | undefined> {
   const body = new GrowingBytes()
   let bytes = 0
-  // The rest of a large body is read and dropped: clients read the response only after they have sent all of it.
+  // The rest of a large body is read and dropped: clients read the response only after sending the whole body.
   for await (const chunk of request as AsyncIterable<Buffer>) {
     bytes += chunk.length
     if (bytes > httpBodyBytesMax) continue

@@ -141,7 +141,7 @@ export class EtcdListener {
       try {
         this.#accept(socket, socket.alpnProtocol === 'h2')
       } catch (error) {
-        // Anyone can send a certificate, and reading it must not end the process.
+        // Anyone can send a certificate, so an error in reading it must not crash the process.
         const fields = { listener: 'etcd', cause: describeError(error) }
         this.#options.log.debug('cannot accept a connection', fields)
         socket.destroy()
@@ -191,7 +191,7 @@ function peek(socket: Socket, length: number, onStart: (start: string) => void):
     const start = socket.read(length) as Buffer | null
     if (start === null) return
     clearTimeout(timer)
-    // Fewer bytes are read only at the end of the connection.
+    // `read` returns fewer bytes only if the connection has ended.
     if (start.length < length) socket.destroy()
     else {
       socket.off('readable', read).unshift(start)

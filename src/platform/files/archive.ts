@@ -121,7 +121,7 @@ async function packFiles(
   archive.finalize()
 }
 
-/** At this level, the compressed `jangada` binary is 4 % larger than at level 6, which needs almost twice as long. */
+/** Level 6 would make the compressed `jangada` binary about 4 % smaller, but would take almost twice as long. */
 const fileCompression = {
   [constants.ZSTD_c_compressionLevel]: 4,
   [constants.ZSTD_c_enableLongDistanceMatching]: 1,
@@ -163,7 +163,7 @@ async function* withPauses(
 ): AsyncGenerator<Uint8Array> {
   for await (const chunk of chunks) {
     const startMs = performance.now()
-    // Continues when the compression has taken the chunk.
+    // `yield` returns when the compressor has accepted the chunk.
     yield chunk
     await sleep((performance.now() - startMs) * pauseFactor, undefined, { signal })
   }

@@ -33,8 +33,8 @@ const temporarySuffix = '.part'
 const permissionBits = 0o777
 
 /**
- * Space to keep free, because the Raft log may be on the same disk. It is small, because diskless machines have little
- * to spare.
+ * Space to keep free, because the Raft log may be on the same disk. The reserve is small, because diskless machines
+ * have little space.
  */
 const defaultReservedBytes = 64 * 2 ** 20
 
@@ -83,8 +83,8 @@ export function blobDirectories(
 }
 
 /**
- * Removes the temporary directories that a crash has left. Never rejects: units can start without this, and the next
- * process tries again.
+ * Removes the temporary directories that a crash has left. Never rejects: units can start without the cleanup, and
+ * the next process tries again.
  */
 async function removeTemporaries(directory: string): Promise<void> {
   const names = await namesIn(directory).catch(() => [])
@@ -96,8 +96,8 @@ async function removeTemporaries(directory: string): Promise<void> {
 }
 
 /**
- * Whether a file at or below `file` has a ctime after `ms`. The times of directories are ignored, because the engine
- * creates them as mount points for nested mounts.
+ * Whether a file at or below `file` has a ctime after `ms`. Directories' own ctimes are ignored, because the engine
+ * creates directories as mount points for nested mounts.
  */
 async function hasChangedAfter(file: string, ms: number): Promise<boolean> {
   const status = await lstat(file)

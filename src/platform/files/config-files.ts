@@ -37,7 +37,7 @@ function filesIn(directory: string): ConfigFiles {
     })
   }
   const ignoreMissing = (error: NodeJS.ErrnoException): undefined => {
-    // After `su`, $HOME may be the home of another user. A directory that this user cannot reach has no settings.
+    // After `su`, $HOME may be the home of another user. Treat an inaccessible directory as empty.
     if (error.code === 'ENOENT' || !existsSync(directory)) return undefined
     throw error
   }

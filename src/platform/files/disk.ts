@@ -203,7 +203,7 @@ function staysInside(relative: string): boolean {
   return !relative.startsWith('/') && !relative.split('/').includes('..')
 }
 
-/** Runs `work`. An error of the system becomes a `DiskError` with the system's error code. */
+/** Runs `work`. A system error becomes a `DiskError` with the same error code. */
 async function withDiskError<T>(
   operation: string,
   name: string,

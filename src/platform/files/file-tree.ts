@@ -120,8 +120,8 @@ export const copyOneFile = (from: string, to: string): Promise<void> => copyFile
 
 /**
  * Follows all links in `name`, a path in the tree at `root`, as if chrooted to `root`.
- * Returns a path relative to `root` that contains no links. Without this, an absolute link such as `/lib/ld.so` would
- * resolve to a file of this machine, outside the tree.
+ * Returns a path relative to `root` that contains no links. The kernel would resolve an absolute link such as
+ * `/lib/ld.so` to a file outside the tree.
  */
 export async function followLinksInTree(root: string, name: string): Promise<string> {
   const waiting = name.split('/')

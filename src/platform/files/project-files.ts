@@ -103,8 +103,8 @@ async function entriesOf(source: BlobSource): Promise<readonly Entry[]> {
 }
 
 /**
- * With an exception such as `!dist/app`, an ignored directory may have files that are needed. Other ignored directories
- * are not read: they may be huge, or belong to another user.
+ * With an exception such as `!dist/app`, an ignored directory may contain files that are needed. An ignored directory
+ * is read only if an exception may match inside it, because it may be huge or belong to another user.
  */
 function createExceptionMatcher(ignore: string): (directory: string) => boolean {
   const exceptions = [...ignore.matchAll(/^\s*!(.*)$/gm)].map(([, pattern = '']) =>

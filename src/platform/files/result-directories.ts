@@ -1,6 +1,6 @@
 /**
  * Implements `ports/ResultDirectories` below one directory. A job's container writes its output files into a result
- * directory, so none of it is trusted.
+ * directory, so the directory's content is not trusted.
  */
 import { constants } from 'node:fs'
 import { chmod, lstat, mkdir, opendir, readdir, readFile, rm } from 'node:fs/promises'

@@ -14,9 +14,9 @@ const isPlainPath = (name: string): boolean =>
   !hasControlCharacters(name) && name.split('/').every((part) => !['', '.', '..'].includes(part))
 
 /**
- * Creates `directory` with these files, and resolves with the names that it has left out. The directory must be new, so
- * that it has no link that leads out of it. Rejects with JGD_CONFLICT if it exists, and with JGD_USAGE if writing
- * fails.
+ * Creates `directory` with these files, and resolves with the names of the skipped files. The directory must be new,
+ * because an existing one could contain a link to another place. Rejects with JGD_CONFLICT if the directory exists,
+ * and with JGD_USAGE if writing fails.
  */
 export async function saveFiles(
   directory: string,

@@ -1,8 +1,8 @@
 /**
  * Decides whether a write to a file may be synchronous: whether the main thread calls `writeSync`, instead of
  * passing the write to another thread. The write only copies into the kernel's cache, which takes
- * microseconds; passing it on takes ten times as long. But when the disk is busy, a write can block for as long as an
- * fdatasync, and a synchronous write would delay the heartbeats too. So writes are
+ * microseconds; the handoff to a thread takes ten times as long. But when the disk is busy, a write can block for as
+ * long as an fdatasync, and a synchronous write would delay the heartbeats too. So writes are
  * synchronous only if the last fdatasync was quick.
  */
 

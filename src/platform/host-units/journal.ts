@@ -5,8 +5,8 @@ import { lineLengthMax, type OutputLine } from '../../base/logs/output-lines.ts'
 import type { LogOptions } from '../../ports/engine/containers.ts'
 
 /**
- * An entry with more characters of JSON is skipped. That is rare, because journald splits a unit's output lines at 48
- * KiB.
+ * An entry is skipped if its JSON has more characters than this. That is rare, because journald splits a unit's output
+ * lines at 48 KiB.
  */
 const entryLengthMax = 4 * 1024 * 1024
 /**

@@ -16,7 +16,7 @@ const callsMax = 32
 const cldExited = 1
 
 /**
- * Whether systemd is process 1, by the test of sd_booted(3), and has a system bus. Early in a boot, `dbus.socket`
+ * Whether systemd is process 1 (the same test as in sd_booted(3)) and has a system bus. Early in a boot, `dbus.socket`
  * is installed but the socket may not exist yet.
  */
 export const hasSystemd = (): boolean =>
@@ -54,7 +54,7 @@ export class SystemdManager {
     this.#signal = signal
   }
 
-  /** Calls a method of the manager whose arguments are strings and 32-bit integers. */
+  /** Calls a method of the manager. The arguments must be strings or 32-bit integers. */
   call<T>(member: string, ...body: readonly (string | number)[]): Promise<T> {
     const signature = body.map((each) => (typeof each === 'string' ? 's' : 'i')).join('')
     return this.#invoke({

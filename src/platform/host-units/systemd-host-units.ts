@@ -31,7 +31,7 @@ const proxySocket = 'jangada-docker-proxy.socket'
 const proxyService = 'jangada-docker-proxy.service'
 /** The Docker proxy's `CacheDirectory=`. The proxy loads native code from there, because `/run` might be `noexec`. */
 export const proxyCacheDirectory = '/var/cache/jangada'
-/** A response of systemd is reused for this long, unless a D-Bus signal reports that the unit has changed. */
+/** A response from systemd is cached for this long, unless a D-Bus signal reports that the unit has changed. */
 const responseLifetimeMs = 4000
 const stopPollMs = { min: 20, max: 500 }
 const sigkill = 9
@@ -111,8 +111,8 @@ export class SystemdHostUnits implements HostUnits {
 
   async install(name: string, text: string, owner: HostUnitOwner): Promise<void> {
     const owners = await this.#readOwners()
-    // Write the permit file only at the first installation. If it is missing later, the fencer has deleted it on
-    // purpose.
+    // Write the permit file only at the first installation. If the file is missing later, the fencer has deleted it
+    // on purpose.
     const needsPermit = owner.fence !== undefined && !owners.has(name)
     // Write the record first: a unit file without a record is taken for one of the machine's own units. The record has
     // no hash until systemd has read the file, so that an interrupted installation is removed.
@@ -142,7 +142,7 @@ export class SystemdHostUnits implements HostUnits {
 
   async stop(name: string, signal: AbortSignal): Promise<void> {
     let status = await this.#manager.status(name)
-    // Skip `StopUnit` for a unit that is already down, because it would still stop the units that require it.
+    // Skip `StopUnit` for a unit that is already down, because the call would still stop its dependent units.
     if (status.hasJob || (status.active !== 'inactive' && status.active !== 'failed')) {
       const { invocationId } = status
       const job = await this.#manager.call<string>('StopUnit', name, 'replace')
@@ -151,7 +151,7 @@ export class SystemdHostUnits implements HostUnits {
         waitMs = Math.min(stopPollMs.max, 2 * waitMs)
       }
       status = await this.#manager.status(name)
-      // For example, a mount stays active while it is busy.
+      // A stop can fail: for example, a mount stays active while it is busy.
       const isSameRun = status.invocationId === invocationId
       if (isSameRun && status.active !== 'inactive' && status.active !== 'failed') {
         throw new JangadaError('JGD_COMMAND_FAILED', `systemd could not stop ${name}`)
@@ -269,7 +269,7 @@ async function writeUnitFile(name: string, text: string): Promise<void> {
   await chmod(file, 0o644)
 }
 
-/** Replaces the file atomically, because a unit may be reading it, as any user. */
+/** Replaces the file atomically, because a unit may be reading it. Units run as any user, so all may read it. */
 async function writeMachineVariablesFile(): Promise<void> {
   const draft = `${machineVariablesFile}.new`
   await writeFile(draft, `${machineVariables.join('\n')}\n`)
@@ -278,7 +278,7 @@ async function writeMachineVariablesFile(): Promise<void> {
 }
 
 /**
- * Caches the responses to a query about units, so that a change of one unit does not cause D-Bus calls for all units.
+ * Caches systemd's response for each unit, so that a change to one unit does not cause D-Bus calls for all units.
  */
 class RecentResponses<T> {
   readonly #responses = new Map<string, { readonly atMs: number; readonly response: Promise<T> }>()

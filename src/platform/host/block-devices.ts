@@ -3,12 +3,12 @@
  *
  * | partition | content |
  * |---|---|
- * | 1, 1 MiB | reserved for GRUB, which starts the machine by BIOS |
+ * | 1, 1 MiB | reserved for GRUB, for BIOS boot |
  * | 2, 64 MiB | reserved for the loaders that UEFI starts |
  * | 3, the rest | ext4 with the label `JANGADA` |
  *
- * The id of the partition table is the id of the cluster, and the id of partition 3 is the id of the machine.
- * So the owner of a disk is known without mounting it. The id of partition 1 encodes the time at which the disk was
+ * The partition table's GUID is the cluster id, and the GUID of partition 3 is the machine id.
+ * So the owner of a disk is known without mounting it. The GUID of partition 1 encodes the time at which the disk was
  * prepared.
  */
 import { constants } from 'node:fs'
@@ -41,7 +41,7 @@ const markAt = mebibyte / 2
  * `copiesAt`.
  */
 const endBytes = 4 * mebibyte
-/** The offsets of backup superblocks: of ext4 with blocks of 1 KiB and 4 KiB, and of btrfs. */
+/** The offsets of backup superblocks: ext4 with 1 KiB blocks, ext4 with 4 KiB blocks, and btrfs. */
 const copiesAt = [8 * mebibyte, 128 * mebibyte, 64 * mebibyte] as const
 const copyBytes = 64 * 1024
 
@@ -71,7 +71,7 @@ export function systemBlockDevices({ names }: BlockDevicesOptions = {}): BlockDe
       await makeDirectories(directory, 0o700)
       const device = partitionPath(name, dataPartition)
       // Even with `ro,noload`, ext4 releases the files that were deleted but still open at a power cut. The journal is
-      // later replayed over these writes, which damages the file system. A read-only loop device prevents them.
+      // later replayed over these writes, which damages the file system. A read-only loop device blocks the writes.
       await runLocked(name, 'mount', '-t', 'ext4', '-o', 'ro,noload,loop', device, directory)
     },
     bind: async (from, to) => {
@@ -97,7 +97,7 @@ const runLocked = (name: string, ...command: readonly string[]): Promise<string>
 
 const pathOf = (name: string): string => `/dev/${name}`
 
-/** `sda3`, but `nvme0n1p3`. */
+/** Adds a `p` if the disk's name ends in a digit: `sda3`, but `nvme0n1p3`. */
 const partitionPath = (name: string, partition: number): string =>
   `/dev/${name}${/\d$/.test(name) ? 'p' : ''}${partition}`
 
@@ -179,8 +179,8 @@ async function readContent(name: string, bytes: number): Promise<Content> {
 }
 
 /**
- * The kernel opens a disk exclusively only if neither the disk nor one of its partitions is mounted, is used
- * for swap, or belongs to a volume group or a RAID.
+ * An exclusive open fails if the disk or one of its partitions is mounted, is used for swap, or belongs to a volume
+ * group or a RAID.
  */
 async function isDeviceBusy(name: string): Promise<boolean> {
   try {
@@ -271,7 +271,7 @@ function isSectorOfOwnTable(sector: Buffer): boolean {
 
 const isBootSector = (sector: Buffer): boolean => sector[510] === 0x55 && sector[511] === 0xaa
 
-/** Whether the disk has exactly the partitions of `prepare`, and nobody has put anything into them. */
+/** Whether the disk has exactly the partitions that `prepare` creates, and they contain no foreign data. */
 async function hasOnlyOwnPartitions(name: string): Promise<boolean> {
   const partitions = await run('partx', '--noheadings', '--raw', '--output=NR,NAME', pathOf(name))
   if (partitions.trim() !== partitionNames.map((each, index) => `${index + 1} ${each}`).join('\n'))
@@ -373,9 +373,9 @@ const erasedRanges = (bytes: number): readonly (readonly [at: number, length: nu
 ]
 
 /**
- * Writes the mark, and then zeros over all old signatures. On a previously used disk, GRUB is erased before the mark is
- * written. Otherwise GRUB would look like foreign data on a marked disk, and the disk could be neither used nor erased
- * after a power cut.
+ * Writes the mark, and then overwrites all old signatures with zeros. On a previously used disk, GRUB is erased before
+ * the mark is written. Otherwise GRUB would look like foreign data on a marked disk, and the disk could be neither used
+ * nor erased after a power cut.
  */
 async function eraseEnds(disk: FileHandle, bytes: number): Promise<void> {
   const write = async (at: number, content: Buffer): Promise<void> => {

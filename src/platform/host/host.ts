@@ -65,8 +65,7 @@ const urgentPriority = -14
 
 /**
  * Raises the priority of this process, so that it runs before containers when processors are busy: a late
- * heartbeat of the agent or of Raft looks like a failed machine. Returns false when the system does not allow
- * it.
+ * agent or Raft heartbeat looks like a machine failure. Returns false when the system refuses the change.
  *
  * Each thread has its own priority, and V8's threads already exist. Their priority is raised too: the main thread waits
  * for them in every garbage collection, and would wait for seconds if they had to compete with busy containers.
@@ -154,7 +153,7 @@ export async function readHostFacts(root: string): Promise<HostFacts> {
 
 interface Interface {
   readonly mac: string
-  /** True when the interface has a device: a physical network card, or that of a virtual machine. */
+  /** True when the interface has a device: a physical network card, or a virtual machine's card. */
   readonly hasDevice: boolean
   /** The kernel's `addr_assign_type`: 0 permanent, 1 random, 2 stolen, 3 set by a user or program. */
   readonly assignType: string

@@ -1,4 +1,4 @@
-/** Reads the small text files in `/proc` and `/sys`, of which a node reads dozens every few seconds. */
+/** Reads the small text files in `/proc` and `/sys`. A node reads dozens of them every few seconds. */
 import { closeSync, openSync, read } from 'node:fs'
 import { promisify } from 'node:util'
 
@@ -6,7 +6,7 @@ const readPiece = promisify(read)
 const pieceBytes = 4096
 
 /**
- * Works like `readFile`, which would allocate 64 KiB for each of these files, because they report no size, and would use
+ * A cheaper `readFile`. These files report no size, so `readFile` would allocate 64 KiB for each. It would also use
  * the thread pool five times. Here only the reads are asynchronous. They are the only slow steps, because the kernel
  * generates the text during a read.
  */

@@ -12,7 +12,7 @@ import type { DiskUsage, MachineUsage, NetworkUsage, ResourceUsage } from '../..
 import { readKernelFile } from './kernel-files.ts'
 import { readHostMemory } from './memory.ts'
 
-/** A container id. Engines put it into the name of each cgroup of a container, under any parent. */
+/** A container id. Engines put it into the names of a container's cgroups, whatever the parent cgroup is. */
 const idPattern = /[0-9a-f]{64}/
 /** Bridges and virtual links of local container engines, which do not lead to the physical network. */
 export const virtualLink = /^(docker|br-|jgd-|veth|virbr|cni|flannel|tap)/
@@ -20,7 +20,7 @@ export const virtualLink = /^(docker|br-|jgd-|veth|virbr|cni|flannel|tap)/
 const tickMs = 10
 /** The kernel's disk statistics are in sectors of this size, whatever the real sector size of the device is. */
 const sectorBytes = 512
-/** If a container's cgroup does not count disk I/O, the I/O of at most this many of its processes is read instead. */
+/** If a container's cgroup does not count disk I/O, per-process I/O is read instead, up to this many processes. */
 const processesMax = 64
 /** `read` searches `/proc` for a missing container this many times in a row, and after that only on every 30th call. */
 const searchesInARowMax = 3
@@ -91,8 +91,8 @@ export class ContainerUsageReader {
 
   /**
    * Sums the I/O of the processes of a container whose cgroup does not count it. The counters of a process include the
-   * children that it has reaped. The sum falls when a process ends that no process of the container reaps, such as a
-   * health check. So only the increases of the sum are added to the total.
+   * children that it has reaped. The sum falls when a process is reaped from outside the container, as a health check
+   * is. So only the increases of the sum are added to the total.
    */
   async #readProcessIo(id: string, { directory }: Cgroup): Promise<KnownContainer['processIo']> {
     const pids = (await readText(`${directory}/cgroup.procs`)).match(/\d+/g) ?? []
@@ -248,8 +248,8 @@ async function readLinks(root: string, pid: string): Promise<readonly Link[]> {
 }
 
 /**
- * The network cards, without the bonds and VLANs on top of them. A machine that is a container has no card, so all its
- * links except those of container engines are returned.
+ * The network cards, without the bonds and VLANs on top of them. A machine that is a container has no card, so the
+ * result is then all of its links except the container engines' links.
  */
 async function readExternalLinks(root: string): Promise<readonly Link[]> {
   const links = (await readLinks(root, 'self')).filter(({ name }) => !virtualLink.test(name))

@@ -18,8 +18,8 @@ const ignoredFileSystems = new Set(
 )
 
 /**
- * The mount points that process 1 sees. Its view is used because the bind mounts of containers come from its mount
- * namespace. `root` is `/`, or a directory with a `proc` in it.
+ * The mount points that process 1 sees. Containers' bind mounts come from the mount namespace of that
+ * process. `root` is `/`, or a directory with a `proc` in it.
  */
 export async function readMountPoints(root: string): Promise<readonly string[] | undefined> {
   const lines = await readKernelFile(path.join(root, 'proc/1/mountinfo')).catch(() => '')
@@ -44,8 +44,8 @@ const diskFaultCodes = new Set(['EROFS', 'EIO', 'EUCLEAN', 'ENXIO', 'ENODEV'])
 
 /**
  * The error code when the file system at `directory` has failed; otherwise undefined, even if the directory is
- * absent. With `shouldTestWrite` it creates and removes a directory, because a failed file system is not always
- * marked read-only: since Linux 6.12, a failed ext4 is not marked, and only a write shows the failure
+ * absent. With `shouldTestWrite`, the function creates and removes a directory, because a failed file system is not
+ * always marked read-only: since Linux 6.12, a failed ext4 is not marked, and only a write shows the failure
  * (longhorn/longhorn#13452).
  */
 export async function detectFileSystemFailure(
@@ -68,14 +68,14 @@ export async function detectFileSystemFailure(
 }
 
 /**
- * The use and the limits of kernel resources. Resources that the kernel does not have are left out. `root` is `/`,
+ * The usage and limits of kernel resources. Resources that the kernel does not have are left out. `root` is `/`,
  * or a directory with a `proc` in it. Rejects if this process cannot open another file.
  */
 export async function readKernelResources(root: string): Promise<readonly KernelResource[]> {
   const read = (name: string): Promise<string> =>
     readKernelFile(path.join(root, 'proc', name)).catch((error: unknown) => {
-      // A process at its limit cannot read these values. Leaving them out would clear the machine's warnings about low
-      // resources just when a resource has run out.
+      // A process at its open-file limit cannot read these values. Leaving them out would clear the machine's
+      // low-resource warnings just when a resource has run out.
       if (['EMFILE', 'ENFILE'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error
       return ''
     })

@@ -11,8 +11,8 @@ interface MemoryAmounts {
 /** `root` is `/`, or a directory with a `sys` and a `proc` in it. */
 export async function readHostMemory(root: string): Promise<HostMemory | undefined> {
   const read = (name: string): Promise<string> =>
-    // A file that cannot be read counts as empty. Some kernels lack `proc/pressure/memory`, or refuse to read
-    // it because pressure stall information is switched off.
+    // A file that cannot be read counts as empty. Some kernels lack `proc/pressure/memory`, or refuse
+    // reads of it because pressure stall information is switched off.
     readKernelFile(path.join(root, name)).catch(() => '')
   const machine = readMachineMemory(await read('proc/meminfo'))
   if (machine === undefined) return undefined

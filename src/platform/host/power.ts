@@ -24,8 +24,8 @@ export const systemPower = (): Power => ({
 })
 
 /**
- * Returns the network cards below a bond, bridge or VLAN, or else `link` itself. The recursion ends, because the kernel
- * allows no cycles among links.
+ * Returns the network cards below a bond, bridge or VLAN, or else `link` itself. The recursion is finite, because the
+ * kernel allows no cycles among links.
  */
 export async function cardsBelow(directory: string, link: string): Promise<string[]> {
   const names = await readdir(path.join(directory, link)).catch(() => [])

@@ -59,7 +59,7 @@ const progressBytes = 16_384
 const lingerMs = 2000
 const methods = ['GET', 'POST', 'PUT', 'PATCH', 'DELETE'] as const
 
-/** Creates an app without routes. `server` holds the options of fastify that concern Node's server. */
+/** Creates an app without routes. `server` holds the fastify options for Node's HTTP server. */
 export async function createApp(
   api: Api,
   server: FastifyHttpOptions<Server>,
@@ -133,7 +133,7 @@ const isServedOn = (listener: ApiListener, { listeners }: Route): boolean =>
 
 function registerErrorHandlers(scope: FastifyInstance, group: RouteGroup): void {
   scope.setErrorHandler((error, request, reply) => {
-    // If a stream failed before its first byte, its handler has already set another type.
+    // If a stream failed before its first byte, its handler has already set another content type.
     reply.type('application/json; charset=utf-8')
     return group.toErrorBody(toJangadaError(error, request), request, reply)
   })
@@ -229,7 +229,7 @@ function refuseLateBody({ raw }: FastifyRequest, reply: FastifyReply, deadlineMs
 
 /**
  * An upload has no time limit, but at least `progressBytes` must arrive per `deadlineMs` of waiting for the client.
- * This stops applying once the handler begins to respond, because the client may then be an idle terminal.
+ * This rule ends once the handler begins to respond, because the client may then be an idle terminal.
  */
 async function* refuseStalledUpload(
   request: FastifyRequest,
@@ -298,7 +298,7 @@ function dropUnreadBody(
 
 /**
  * Node closes the socket as soon as the response is sent. The client's next write would then fail, and most clients
- * report that error instead of the response. So the socket is read a little longer (RFC 9112, section 9.6).
+ * report that error instead of the response. So keep reading the socket for a while (RFC 9112, section 9.6).
  */
 function enableLingeringClose(socket: Socket): void {
   socket.destroySoon = () => {

@@ -24,7 +24,7 @@ export function openHttpClient(given: NodeTarget): HttpClient {
     request: async (request) => {
       const target = await withCertificates(given)
       const socket = await connectTo(target, request.signal)
-      // TCP keepalive detects a machine that has lost power. A read timeout would not do, because a command such as
+      // TCP keepalive detects a machine that has lost power. A read timeout is unsuitable, because a command such as
       // `run` may get no data for a long time.
       if (target.kind !== 'socket') socket.setKeepAlive(true, keepAliveMs)
       return sendRequest(socket, target, request)

@@ -10,7 +10,7 @@ import { plainAddress } from '../limits/limited-server.ts'
 import { checkPeer, type TlsIdentity } from '../tls/identity.ts'
 
 /**
- * The reason with which `disconnectSignal` aborts, when the client disconnects and when this listener closes.
+ * The abort reason of `disconnectSignal`. The signal aborts when the client disconnects or this listener closes.
  * All requests share one error, because creating an error per request would cost a stack trace.
  */
 const disconnectedError = new JangadaError('JGD_SHUTTING_DOWN', 'the connection is closed')
@@ -63,9 +63,9 @@ export class HttpClients {
   }
 
   /**
-   * fastify's own `request.signal` is unsuitable, because it aborts as soon as the body has been read. The signal is
-   * not built with `AbortSignal.any` from a listener-wide signal either, because it would then stay in memory until the
-   * listener closes.
+   * fastify's own `request.signal` is unsuitable, because it aborts as soon as the body has been read. So is
+   * `AbortSignal.any` with a listener-wide signal: each request's signal would stay in memory until the listener
+   * closes.
    */
   #signalOf(raw: ServerResponse): AbortSignal {
     const known = this.#disconnectControllers.get(raw)
@@ -91,7 +91,7 @@ function tokenOf(authorization: string): string | undefined {
   return text.slice(colon + 1).trim() || text.slice(0, colon).trim() || undefined
 }
 
-/** A client may connect without a certificate. If it sends one, it must be that of a user or of a machine. */
+/** A client may connect without a certificate. If it sends one, the certificate must belong to a user or machine. */
 function peerOf(
   socket: unknown,
   identity: TlsIdentity | undefined,
@@ -101,8 +101,8 @@ function peerOf(
   if (certificate === undefined) return {}
   const name = userNameOf(certificate)
   if (name !== undefined) return { user: { name, keyHash: keyHashOf(certificate) } }
-  // Any key counts as listed here. The API checks later whether the machine's admission record lists the key
-  // (`node/api/auth.ts`). If it does not, the machine has no permissions.
+  // Accept any key here. The API checks later whether the machine's admission record lists the key
+  // (`node/api/auth.ts`). If the key is not listed, the machine has no permissions.
   const check = checkPeer(socket, identity, () => 'listed')
   if (check.kind === 'accepted') return { machine: check.peer }
   return { certificateError: { code: check.code, message: check.message } }

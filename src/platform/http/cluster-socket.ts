@@ -26,8 +26,8 @@ const unreadBytesMax = 4 * 1024 * 1024
 const pauseFactor = 3
 
 /**
- * `parent` must be in a directory that only root can write to. Each unit gets a subdirectory of `parent`, which stays
- * behind, empty, after the unit is gone.
+ * `parent` must be in a directory that only root can write to. Each unit gets a subdirectory of `parent`. The empty
+ * subdirectory remains after the unit is gone.
  */
 export function socketServer(parent: string, connection: DockerConnection): SocketServer {
   // Hash the name, because a unit name may exceed the length limit for socket paths.
@@ -48,7 +48,7 @@ export function socketServer(parent: string, connection: DockerConnection): Sock
       server.maxConnections = connectionsMax
       signal.addEventListener('abort', () => server.closeAllConnections(), { once: true })
       await once(server.listen({ path: socket, signal }), 'listening', { signal })
-      // An error of `accept` must not end the node.
+      // An `accept` error must not crash the node.
       server.on('error', () => undefined)
       await chmod(socket, 0o666)
     },

@@ -37,8 +37,8 @@ export function nodePinnedHttps(): PinnedHttps {
 }
 
 /**
- * Opens a TLS connection. It resolves only after the server has proven that it matches the pin, before
- * anything is sent.
+ * Opens a TLS connection. Resolves only after the server has proven that it matches the pin. No request is sent
+ * before that.
  */
 export function connectPinned(target: PinnedTarget, deadline: AbortSignal): Promise<TLSSocket> {
   return new Promise((resolve, reject) => {
@@ -74,9 +74,9 @@ export function connectPinned(target: PinnedTarget, deadline: AbortSignal): Prom
 
 /**
  * The handshake proves that the server holds the leaf certificate's key. The leaf must be signed by a CA in
- * the chain that the server sent, and the key of that CA must match the pin. After a CA rotation, the pin may be
- * that of an earlier CA, which has signed the key of the next CA. An attacker who has the CA's certificate
- * but not its key can send the right chain, but has no leaf certificate of its own that the CA has signed.
+ * the chain that the server sent, and the key of that CA must match the pin. After a CA rotation, the pin may
+ * belong to an earlier CA, which has signed the key of the next CA. An attacker can copy the CA's certificate and
+ * send the right chain. But without the CA's key, the attacker cannot sign a leaf certificate.
  */
 function hasPin(socket: TLSSocket, pin: string): boolean {
   const leaf = socket.getPeerX509Certificate()

@@ -7,7 +7,7 @@ const timeoutMs = 10_000
 /** The size limit of a text, far above that of any boot script. */
 const textBytesMax = 65_536
 
-/** Resolves with the text, whatever the status is. Rejects with errors of the connection, or with JGD_TOO_LARGE. */
+/** Resolves with the text, whatever the status is. Rejects with a connection error, or with JGD_TOO_LARGE. */
 export function fetchText(url: URL): Promise<string> {
   return new Promise((resolve, reject) => {
     const options = { agent: false, signal: AbortSignal.timeout(timeoutMs) }

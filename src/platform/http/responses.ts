@@ -16,7 +16,7 @@ import { SharedBandwidth } from '../limits/shared-bandwidth.ts'
 export interface ResponseLimits {
   /** A client that accepts no part of its response for this long is disconnected. */
   readonly stalledMs: number
-  /** The same for endless streams, such as the output of a unit, which a user may read in a pager. */
+  /** Like `stalledMs`, for endless streams such as a unit's output, which a user may read in a pager. */
   readonly stalledStreamMs: number
   /** The limit for the unread responses of all clients together. */
   readonly unreadBytesMax: number
@@ -34,7 +34,7 @@ export interface ResponseLimits {
   readonly anonymousBytesPerSecond: number
 }
 
-/** A longer response, or piece of a stream, is passed to the socket in slices of this size. */
+/** A response or stream chunk that is longer than this is passed to the socket in slices of this size. */
 const sliceBytes = 65_536
 /** The slice size for file downloads. It is larger, because each slice costs a system call and wakes the client. */
 const fileSliceBytes = 262_144
@@ -44,8 +44,8 @@ interface PendingResponse {
   readonly address: string
   readonly stalledMs: number
   /**
-   * When a part was last passed to the socket. Each new part resets this time, so a watch that was idle for long does
-   * not count as slow when its next value is sent.
+   * When a part was last passed to the socket. Each new part resets this time, so a watch that has long been idle
+   * does not count as slow when its next value is sent.
    */
   progressMs: number
   /** The part of the response that is in memory for this client alone, and not in its socket yet. */
@@ -199,8 +199,8 @@ const isFileRequest = ({ routeOptions }: FastifyRequest): boolean =>
 
 /**
  * The unread bytes that count towards the limits. A file download counts as at most `sliceBytes`, although its slices
- * are four times as large, because otherwise 64 booting machines would leave nothing for other responses. So downloads
- * can hold four times the limit, unless they share their chunks (`node/assets/shared-chunks.ts`).
+ * are four times as large. Otherwise 64 booting machines would leave no capacity for other responses. As a result,
+ * downloads can hold four times the limit, unless they share their chunks (`node/assets/shared-chunks.ts`).
  */
 function unreadBytes({ raw, bufferedBytes, isFile }: PendingResponse): number {
   const queuedBytes = raw.socket?.writableLength ?? 0
@@ -250,7 +250,7 @@ async function* sendInTurns(
   }
 }
 
-/** The first half of a character that needs two UTF-16 units, which must be encoded together. */
+/** Whether `unit` is the first half of a UTF-16 surrogate pair. Both halves must be encoded together. */
 const isHighSurrogate = (unit: number): boolean => unit >= 0xd800 && unit <= 0xdbff
 
 /**

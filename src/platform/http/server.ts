@@ -195,8 +195,8 @@ export async function openListener(
 }
 
 /**
- * Reports to `server` which connections have requests and which clients have authenticated, and applies the response
- * limits of `responses`.
+ * Tells `server` which connections have active requests and which clients have authenticated. Also applies the limits
+ * of `responses`.
  */
 function limitRequests(
   app: FastifyInstance,
@@ -267,7 +267,7 @@ async function listen(app: FastifyInstance, address: ListenerAddress): Promise<v
 }
 
 /**
- * Listens on a unix socket to which only root may connect. The umask enforces that from the moment the socket exists.
+ * Listens on a unix socket to which only root may connect. The umask restricts the socket from its creation on.
  */
 async function listenPrivately(app: FastifyInstance, path: string): Promise<void> {
   await app.ready()
@@ -281,7 +281,10 @@ async function listenPrivately(app: FastifyInstance, path: string): Promise<void
   }
 }
 
-/** Removes a socket that a killed process left behind. Throws if a process still listens there, or if it is another kind of file. */
+/**
+ * Removes a socket that a killed process left behind. Throws if a process still listens there, or if `path` is not a
+ * socket.
+ */
 async function removeStaleSocket(path: string): Promise<void> {
   const file = await lstat(path).catch(() => undefined)
   if (file === undefined) return

@@ -1,5 +1,5 @@
 /**
- * Divides the connections of one port among its clients. One client cannot take them all, and a part is
+ * Divides the connections of one port among its clients. One client cannot take them all, and some are
  * reserved for this machine and the other machines of the cluster.
  *
  * When a limit is exceeded, the address with the most connections loses the connection that has been idle for
@@ -74,7 +74,7 @@ export class LimitedConnections {
     return this.#connections.size
   }
 
-  /** Adds `connection`. If that exceeds a limit, closes this or another connection. */
+  /** Adds `connection`. If that exceeds a limit, closes either the new connection or another one. */
   add(connection: LimitedConnection): void {
     const state = { activeRequests: 0, isAuthenticated: false }
     this.#connections.set(connection, state)

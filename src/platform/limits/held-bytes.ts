@@ -1,8 +1,7 @@
 /**
  * Limits the memory that the open requests of one port hold: bodies that have not arrived completely, and
- * responses that the client has not read. When the limit is exceeded, the largest request of the client address that
- * holds the most memory is closed. So a client that floods the port cannot cause requests from other addresses to be
- * closed.
+ * responses that the client has not read. When the limit is exceeded, the client address that holds the most memory
+ * loses its largest request. So a client that floods the port cannot cause requests from other addresses to be closed.
  */
 import { InFlightMap } from '../../base/collections/in-flight-map.ts'
 
@@ -46,7 +45,7 @@ export class HeldBytes {
     this.#onClosed = onClosed
   }
 
-  /** Starts to track a new request. `close` must end the request, and may be called before this returns. */
+  /** Starts to track a new request. `close` must end the request, and may be called before `open` returns. */
   open(address: string, close: () => void): HeldRequest {
     this.#lastId += 1
     const entry: Entry = { id: this.#lastId, close, bytes: 0 }

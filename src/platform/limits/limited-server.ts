@@ -49,7 +49,7 @@ export class LimitedServer {
     return this.requestCounterOf(socket)()
   }
 
-  /** Returns `beginRequest` for one socket, whose connection is then looked up only once. */
+  /** Returns a `beginRequest` that is bound to one socket, so that the connection is looked up only once. */
   requestCounterOf(socket: ClientSocket): () => () => void {
     const connection = this.#byClient.get(clientKey(socket))
     if (connection === undefined) return () => () => undefined

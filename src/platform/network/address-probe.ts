@@ -22,8 +22,8 @@ const responseWaitMs = 100
 const discardPort = 9
 const payload = new Uint8Array(1)
 /**
- * The limit of probes within `arpEntryLifetimeMs`. The kernel keeps the entry of an unanswered address for about three seconds.
- * Its table has 1024 entries by default, and this machine needs some of them for its own connections.
+ * The maximum number of probes within `arpEntryLifetimeMs`. The kernel keeps the entry of an unanswered address for
+ * about three seconds. The ARP table has 1024 entries by default, and this machine needs some for its own connections.
  */
 const probesMax = 256
 const arpEntryLifetimeMs = 3000

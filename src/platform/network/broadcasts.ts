@@ -36,8 +36,8 @@ export const udpBroadcasts = (): Broadcasts => ({
 })
 
 /**
- * Sends `message` to all machines on one link. Binding the socket to the local address on that link makes the
- * broadcast go out on it.
+ * Sends `message` to all machines on one link. The socket is bound to the link's local address, so the broadcast
+ * goes out on that link.
  */
 function sendFrom(address: string, port: number, message: Uint8Array): void {
   const socket = createSocket('udp4')

@@ -83,7 +83,7 @@ export class ContainerFirewall {
   }
 }
 
-/** Interfaces with other names cannot be written into a rule unambiguously: `+` is a wildcard. */
+/** Accepts only names that are unambiguous in a rule. For example, `+` would be a wildcard. */
 const isInterfaceName = (name: string): boolean => /^[\w.:-]{1,15}$/.test(name)
 
 /**

@@ -1,6 +1,6 @@
 /**
- * Lists the network interfaces without blocking the event loop. `os.networkInterfaces` waits for a kernel lock (RTNL)
- * that every change of the network takes, in any namespace. While containers start and stop, a call can take tens of
+ * Lists the network interfaces without blocking the event loop. `os.networkInterfaces` waits for a kernel lock (RTNL).
+ * Every network change, in any namespace, takes that lock. While containers start and stop, a call can take tens of
  * milliseconds. So a node caches the list, and reads it again only after the kernel has announced a change
  * (rtnetlink(7)).
  */
@@ -28,7 +28,7 @@ const { EAGAIN, ENOBUFS } = os.constants.errno
 const offsets = { type: 4, index: 20, flags: 24, attributes: 32 } as const
 /** A longer message is cut off. The attributes that matter here come early. */
 const messageBytesMax = 4096
-/** Docker's names for both ends of a container's link, until it moves one end into the container. */
+/** Docker's names for both ends of a container's link, until Docker moves one end into the container. */
 const containerLink = /^veth[0-9a-f]{7}$/
 
 /** A list can be wrong if a link was deleted while the kernel produced it. So no list is kept for longer than this. */
@@ -44,7 +44,7 @@ export const networkInterfaces = (): Interfaces => cache?.read() ?? os.networkIn
 
 /**
  * Makes `networkInterfaces` cache its result. Writes a temporary file to `codeDirectory`. Throws if that directory is
- * mounted noexec, or if the kernel refuses the socket; `networkInterfaces` then works as before.
+ * mounted noexec, or if the kernel refuses the socket; `networkInterfaces` then works without a cache.
  */
 export function cacheNetworkInterfaces(codeDirectory: string): void {
   cache ??= new InterfaceCache(loadSocketCalls(codeDirectory))

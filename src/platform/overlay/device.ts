@@ -51,8 +51,7 @@ export class KernelOverlay implements OverlayDevice {
   readonly serveNames = serveNames
   readonly setUpEncryption = setUpWireguard
   /**
-   * The nftables script and the list of machines that are applied to the kernel, as text. Undefined when that is not
-   * known.
+   * The currently applied nftables script and machine list, as text. Undefined when the kernel's state is unknown.
    */
   #applied: { readonly script: string; readonly machines: string } | undefined
   /** The tables of the last `apply` that has succeeded. */
@@ -66,7 +65,7 @@ export class KernelOverlay implements OverlayDevice {
     const lines = [...this.#staleConnections]
     this.#staleConnections.clear()
     if (lines.length === 0) return
-    // `cat` provides a pipe, because Node passes stdin as a socket, which conntrack cannot open as /dev/stdin. Failures
+    // Node passes stdin as a socket, which conntrack cannot open as /dev/stdin. So `cat` provides a pipe. Failures
     // are ignored, because the overlay works without conntrack.
     const input = `${lines.join('\n')}\n`
     await succeeds(runCommand('sh', ['-c', 'cat | conntrack --load-file -'], { timeoutMs, input }))
@@ -132,7 +131,7 @@ export class KernelOverlay implements OverlayDevice {
 /** Rejects if the device or the nftables table is missing. */
 async function matchesKernel(tables: OverlayTables): Promise<boolean> {
   const { peers, publicKey } = tables
-  // Check the routes and rules, because systemd-networkd removes those of other programs when it restarts.
+  // Check the routes and rules, because a restart of systemd-networkd removes other programs' routes and rules.
   const [routes, { marks }] = await Promise.all([listRoutes(), listRoutingRules()])
   return (
     routes.length === peers.length &&
@@ -231,7 +230,7 @@ async function connectPeers({ own, peers }: OverlayTables): Promise<void> {
       (mark) => `rule add priority ${rulePriority} fwmark ${mark} lookup ${mark}`,
     ),
   ])
-  // Best effort, because the remaining entries of a machine that has left do no harm.
+  // Failures are ignored, because leftover entries for a removed machine do no harm.
   for (const mark of staleMarks) {
     const overlayAddress = formatIpv4(ipv4(mark))
     await succeeds(run('ip', `route flush table ${mark}`))

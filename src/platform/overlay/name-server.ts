@@ -11,8 +11,8 @@ import type { ResolveName } from '../../ports/network/overlay.ts'
 
 const refused = 5
 /**
- * The containers of a service change within seconds. So the TTL is short: nginx and Java cache a response for its whole
- * TTL.
+ * The TTL is short, because a service's containers can change within seconds, and nginx and Java cache a response for
+ * its whole TTL.
  */
 const ttlSeconds = 1
 /** The maximum size of a response in RFC 1035. */
@@ -64,8 +64,8 @@ export function responseTo(
     } as const
     const clientUdpSize = additionals.find((each) => each.type === 'OPT')?.udpPayloadSize ?? 0
     const bytesMax = Math.min(bytesMaxWithEdns, Math.max(bytesMaxWithoutEdns, clientUdpSize))
-    // A record has its name, 2 bytes that frame the name, and 14 other bytes. Send the addresses that fit, without the
-    // truncation flag: the client would retry over TCP, which this server does not serve.
+    // A record has its name, 2 bytes that frame the name, and 14 other bytes. Send the addresses that fit. Do not set
+    // the truncation flag, or the client would retry over TCP, which this server does not support.
     const count = Math.floor((bytesMax - dns.encodingLength(empty)) / (name.length + 16))
     const answers = (question.type === 'A' ? (addresses ?? []) : [])
       .slice(0, Math.max(1, count))

@@ -1,6 +1,6 @@
 /**
- * Turns the desired state of the overlay (`OverlayTables`), the network between containers on different machines, into
- * input for `nft`, `ip`, `bridge` and `wg`.
+ * Turns the overlay's desired state (`OverlayTables`) into input for `nft`, `ip`, `bridge` and `wg`. The overlay is the
+ * network between containers on different machines.
  */
 import { parseIpv4 } from '../../base/network/ipv4.ts'
 import {
@@ -177,7 +177,7 @@ chain forget-entry { type filter hook postrouting priority mangle;
   oifname ${vxlan} meta mark set 0 comment "the outer packet would be routed by the mark too"
 }`
 
-/** The priority of the routing rules for marks. Rules at the two adjacent priorities let unmarked packets skip them. */
+/** The priority of the fwmark routing rules. Unmarked packets jump from the priority before it to the one after it. */
 export const rulePriority = 7380
 
 /** The `ip -batch` lines that add the neighbour entry and the routes for a peer. */
@@ -201,10 +201,10 @@ export function forwardingTo(peer: OverlayPeer): string {
 }
 
 /**
- * Returns input for `conntrack --load-file`: it deletes the connections that `after` would route differently than
- * `before`. The kernel chooses a backend only for the first packet. So a client would repeat its SYN to a dead machine
- * until it gives up, and a UDP flow would never move. kube-proxy deletes UDP entries for the same reason. Open TCP
- * connections stay.
+ * Returns `conntrack --load-file` lines that delete the connections whose route differs between `before` and `after`.
+ * The kernel chooses a backend only for the first packet. Without the deletions, a client would repeat its SYN to a
+ * dead machine until the client gives up, and a UDP flow would never move. kube-proxy deletes UDP entries for the same
+ * reason. Open TCP connections stay.
  */
 export function staleConnectionDeletions(
   before: OverlayTables,

@@ -84,7 +84,7 @@ export async function isWireguardIntact({
   )
 }
 
-/** The sessions with unchanged peers continue. `wg syncconf` is not used, because it needs the private key. */
+/** Sessions with unchanged peers are not interrupted. `wg syncconf` is not used, because it needs the private key. */
 export async function connectWireguardPeers({ own, peers }: OverlayTables): Promise<void> {
   if (!(await isUpWithAddress(own))) {
     await run('ip', `-4 address flush dev ${wireguardDevice}`)

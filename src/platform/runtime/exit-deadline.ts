@@ -2,9 +2,8 @@
 import type { Log } from '../../ports/log.ts'
 
 /**
- * The limit from SIGTERM to the exit of the node. All of its work can be cancelled and takes far less. A node
- * that is stopping sends no heartbeats, so if it did not exit and start again, its machine would be declared
- * lost.
+ * The time limit from SIGTERM to the node's exit. All of the node's work can be cancelled, so a normal shutdown is much
+ * faster. A stopping node sends no heartbeats, so if the shutdown hung, the machine would be declared lost.
  */
 export const exitMs = 1000
 

@@ -21,7 +21,7 @@ export const daemonV8Flags = [
 
 /**
  * Call this when the daemon starts, before V8 begins its first marking. The flags are set at run time, because
- * passing them at launch makes V8 reject the code cache of the built-in modules of Node.js.
+ * passing them at launch makes V8 reject the code cache for Node's built-in modules.
  */
 export function setDaemonV8Flags(): void {
   for (const flag of daemonV8Flags) setFlagsFromString(flag)

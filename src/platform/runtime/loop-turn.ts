@@ -1,5 +1,5 @@
 /**
- * Runs callbacks at the end of a turn of the event loop: after all its events are handled, and before the
+ * Runs callbacks at the end of an event loop turn: after all events of that turn are handled, and before the
  * next turn.
  */
 

@@ -1,6 +1,6 @@
 /**
  * Makes V8 return unused memory to the system. V8 does so by itself only in a process that allocates almost nothing,
- * and a node allocates too much for that because of its heartbeats. Without this class, a node keeps about 20 MB of
+ * but even an idle node allocates memory for its heartbeats. Without this class, a node keeps about 20 MB of
  * garbage and empty pages (docs/bench/footprint.md).
  */
 import { setFlagsFromString } from 'node:v8'

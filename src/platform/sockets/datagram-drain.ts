@@ -1,7 +1,7 @@
 /**
  * Reads the datagrams that have arrived on connected sockets while this process was busy. When several machines load
- * files by TFTP, the next ACK is usually there already. Reading it directly saves a turn of the event loop, and the
- * buffer, the address and the second system call that `node:dgram` needs for each datagram.
+ * files by TFTP, the next ACK is usually there already. Reading it directly saves a turn of the event loop. It also
+ * avoids the per-datagram costs of `node:dgram`: a buffer, an address and a second system call.
  *
  * `DatagramDrain` never waits for a datagram. `node:dgram` still watches the sockets, and wakes the process when one
  * arrives.

@@ -1,6 +1,6 @@
 /**
- * Sends datagrams on a connected socket. Datagrams of one size pass through the kernel as one large packet, which the
- * kernel or the network card splits at the end (generic segmentation offload, `UDP_SEGMENT` in udp(7)).
+ * Sends datagrams on a connected socket. Equal-sized datagrams pass through the kernel as one large packet, which the
+ * kernel or the network card splits just before sending (generic segmentation offload, `UDP_SEGMENT` in udp(7)).
  */
 import { linux, type SocketCalls } from './socket-calls.ts'
 

@@ -34,7 +34,7 @@ export function sourceAddressTo(host: string): Promise<string | undefined> {
 }
 
 /**
- * Every interface except loopback that has an IPv4 address, with its first address. An interface without a carrier is
+ * Lists the non-loopback IPv4 interfaces, each with its first address. An interface without a carrier is
  * left out (libuv requires IFF_RUNNING). It appears in a later call, after its cable is connected.
  */
 export function networkLinks(): readonly Link[] {
@@ -68,9 +68,9 @@ function readInterfaceNumber(name: string, file: 'ifindex' | 'mtu'): number | un
  * A port that receives broadcasts uses two sockets, because the kernel delivers broadcasts only to a socket on
  * 0.0.0.0. The other socket has the address of the link, and sends the unicast datagrams. Datagrams for a host
  * that does not answer ARP stay in the send buffer until the kernel gives up on the host, seconds later. With a single
- * socket for both, a few hundred responses to a machine that has disappeared would delay every broadcast behind them.
+ * socket, a few hundred responses to a machine that has disappeared would delay every broadcast queued behind them.
  *
- * Opening the first socket writes a temporary file to `codeDirectory`. Its file system must not be mounted noexec.
+ * Opening the first socket writes a temporary file to `codeDirectory`. That directory must not be mounted noexec.
  */
 export function udpDatagrams(codeDirectory: string): Datagrams {
   let drain: DatagramDrain | undefined
@@ -201,7 +201,7 @@ function bind(codeDirectory: string, options: BindOptions): BoundSocket {
     type: 'udp4',
     lookup: (numeric, _options, done) => done(null, numeric, 4),
   })
-  // Errors report unreachable peers. The sender of a datagram does not need to know them.
+  // Socket errors report unreachable peers. They are ignored, because the sender does not need to know.
   socket.on('error', () => {})
   socket.on('message', (message: Uint8Array, from: RemoteInfo) => {
     onMessage(message, { address: from.address, port: from.port })

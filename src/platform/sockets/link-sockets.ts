@@ -19,7 +19,7 @@ export interface LinkSocketOptions {
   /** `0.0.0.0` also receives broadcasts. */
   readonly address: string
   readonly port: number
-  /** Whether other sockets may use the port too. All sockets of the port must set it. */
+  /** Whether other sockets may use the port too. All sockets on the port must set this option. */
   readonly shared: boolean
   /** Connects the socket, so that it exchanges datagrams only with this peer. */
   readonly peer?: Endpoint | undefined

@@ -76,7 +76,7 @@ export class TlsIdentity {
 /**
  * The certificates to send in a handshake. Clients may know only a hash of the CA's key, so the CA's
  * certificate must be among them. If `certificatePem` has only the machine's own certificate, the CA was never
- * rotated, and its certificate is added here.
+ * rotated. In that case the CA's certificate is added here.
  */
 const withIssuers = ({ certificatePem, caCertificatePem }: IdentityFiles): string =>
   parseChain(certificatePem).length > 1 ? certificatePem : `${certificatePem}\n${caCertificatePem}`
@@ -85,7 +85,7 @@ const withIssuers = ({ certificatePem, caCertificatePem }: IdentityFiles): strin
  * Checks the peer of a finished handshake. TLS has already proven that the peer holds its key. The key is the
  * identity: if the cluster's records list the key for the machine id in the certificate, neither the dates nor the
  * signature of the certificate matter. So a rotation of the CA locks nobody out. The signature of the cluster's CA is
- * required only in one case: the key is not listed, but this machine's copy of the records may be too old to have it.
+ * required only in one case: the key is not listed, but this machine's copy of the records may be too old to list it.
  */
 export function checkPeer(
   socket: TLSSocket,

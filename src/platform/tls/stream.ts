@@ -11,8 +11,8 @@ import {
 import { atEndOfLoopTurn } from '../runtime/loop-turn.ts'
 
 /**
- * The time limit after `close` for sending the bytes that were written before. The limit is needed because a dead peer
- * never reads them, and a node must exit within one second.
+ * How long a stream may keep sending buffered bytes after `close`. The limit is needed because a dead peer never reads
+ * them, and a node must exit within one second.
  */
 const closeLingerMs = 500
 /**
@@ -38,7 +38,7 @@ export interface TlsStreamEvents {
 
 /**
  * Collects all writes of one turn of the event loop and sends them together at its end. A separate TLS
- * record, system call and packet for each small message would cost more than the rest of its handling.
+ * record, system call and packet for each small message would cost more than all other work on that message.
  *
  * Invariant: `onClose` is called exactly once, and no handler is called after it. Nothing is read before the
  * handlers are set, nor after `close`. The first handler is called one turn of the loop after the handlers
@@ -46,7 +46,7 @@ export interface TlsStreamEvents {
  */
 export class TlsStream implements Stream {
   readonly peer: PeerIdentity
-  /** This machine's address of the connection. It stays available after the connection has ended. */
+  /** The connection's local address. It stays available after the connection has ended. */
   readonly localAddress: string
   readonly #socket: TLSSocket
   readonly #events: TlsStreamEvents

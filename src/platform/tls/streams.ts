@@ -74,9 +74,9 @@ const handshakeLimits: ConnectionLimits = {
   unauthenticated: 768,
   unauthenticatedPerAddress: 128,
 }
-/** The limit of bytes that wait to be sent, on all streams together. */
+/** The maximum number of unsent bytes in all streams together. */
 const bufferedBytesMax = 268_435_456
-/** When `bufferedBytesMax` is exceeded, only a stream that has been blocked for this long can be closed. */
+/** When `bufferedBytesMax` is exceeded, a stream is closed only if it has been blocked for at least this long. */
 const blockedMsMin = 5000
 
 const acceptedByte = 0x41

@@ -19,13 +19,13 @@ export interface Containers extends Images {
    */
   info(): Promise<EngineInfo>
   /**
-   * An id of the current run of the engine's daemon. It changes when a restart of the engine ended all containers.
+   * Identifies the current run of the engine's daemon. The id changes when an engine restart has ended all containers.
    * Undefined when containers outlive the engine (live-restore), or when the run has no identifier.
    */
   instance(): Promise<string | undefined>
   /**
-   * Sends cheap requests that need the engine's runtime, its containers and its networks, each with a deadline. A ping is
-   * not enough, because an engine that hangs may still respond to it. Resolves with the first request that got no
+   * Sends cheap requests that exercise the engine's runtime, containers and networks. Each request has a deadline. A
+   * ping is not enough, because a hung engine may still answer pings. Resolves with the first request that got no
    * response. Undefined when all requests got a response. Never rejects.
    */
   probeEngine(): Promise<FailedProbe | undefined>
@@ -61,9 +61,9 @@ export interface Containers extends Images {
   sendSignal(id: string, signal: string): Promise<void>
   /**
    * Sends `signal` (undefined: the container's own stop signal), then SIGKILL after `graceMs` (undefined:
-   * never). Resolves once the container is stopped, or if it is absent. Rejects when `abort` aborts: a
-   * container that is still running is then not killed, and the agent stops it again, with its whole grace period,
-   * after the agent has restarted.
+   * never). Resolves once the container is stopped, or if it is absent. Rejects when `abort` aborts, and then does not
+   * kill a container that is still running. After the agent has restarted, it stops that container again with the
+   * full grace period.
    */
   stop(
     id: string,
@@ -98,7 +98,7 @@ export interface Containers extends Images {
    */
   attach(id: string, terminal: TerminalSize | undefined, signal: AbortSignal): Promise<ExecProcess>
   /**
-   * The lines of the output, oldest first, in batches that are not empty. With `follow`, it ends when the container
+   * The container's output lines, oldest first, in non-empty batches. With `follow`, the stream ends when the container
    * exits, perhaps without the last lines. Otherwise it ends after the current output. Rejects with `JGD_NOT_FOUND`
    * when the container is absent, and with `JGD_BAD_REQUEST` when its log driver cannot be read.
    */
@@ -133,7 +133,7 @@ export interface ExecOptions {
 }
 
 export interface ExecProcess {
-  /** Ends with the command. The caller must read it: a command blocks when its output is not read. */
+  /** Ends when the command ends. The caller must read this output, or the command blocks. */
   readonly output: AsyncIterable<ExecOutput>
   /** Resolves when more bytes can be written. */
   write(bytes: Uint8Array): Promise<void>

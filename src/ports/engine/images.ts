@@ -57,7 +57,7 @@ export interface PullLimits {
 
 export interface ImageFacts {
   readonly id: string
-  /** `name:tag`, as the engine writes them. Empty when all names have moved to other images. */
+  /** Each is `name:tag`, in the engine's format. Empty when all names have moved to other images. */
   readonly names: readonly string[]
   /** Includes the layers that the image shares with others. */
   readonly sizeBytes: number

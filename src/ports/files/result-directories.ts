@@ -1,7 +1,7 @@
 import type { ResultFile } from '../../base/units/jobs.ts'
 
 /**
- * The directories that the instances of jobs mount to write their results. Each has a name of hex digits. They survive
+ * The directories that job instances mount to write their results. Their names are hexadecimal. The directories survive
  * a restart of this process. Methods reject with the errors of the file system.
  */
 export interface ResultDirectories {

@@ -2,7 +2,7 @@
 import type { BlockDevice } from '../../base/machines/block-device.ts'
 
 export interface BlockDevices {
-  /** All disks, without partitions and virtual devices. Never writes to a disk. */
+  /** Lists all disks, but not partitions or virtual devices. Never writes to a disk. */
   list(): Promise<readonly BlockDevice[]>
   /**
    * Deletes everything on the disk, and creates the partitions and an empty file system. The disk's label marks it as

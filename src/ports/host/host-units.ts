@@ -7,7 +7,7 @@ import type {
 import type { OutputLine } from '../../base/logs/output-lines.ts'
 import type { LogOptions } from '../engine/containers.ts'
 
-/** Unless a method says otherwise, it rejects with `JGD_COMMAND_FAILED` when systemd refuses or does not answer. */
+/** Unless noted otherwise, each method rejects with `JGD_COMMAND_FAILED` when systemd refuses or does not answer. */
 export interface HostUnits {
   /** The socket through which host units reach the container engine; see `docs/host-units.md`. */
   readonly dockerSocket: string
@@ -36,8 +36,8 @@ export interface HostUnits {
    */
   stop(name: string, signal: AbortSignal): Promise<void>
   /**
-   * Clears the hash in the unit's record, which marks the removal as begun, so that the agent completes it even after a
-   * restart. Deletes the unit's permit file.
+   * Marks the removal as begun by clearing the hash in the unit's record. The agent then completes the removal even
+   * after a restart. Also deletes the unit's permit file.
    */
   beginRemoval(name: string): Promise<void>
   /**

@@ -34,6 +34,6 @@ export interface ProgramManager {
    * binary then watches the restarted node (`watchTrial` in `daemon/upgrade/trial.ts`).
    */
   activate(): Promise<void>
-  /** Exits this node, so that its service manager restarts it. */
+  /** Ends this node's process, so that its service manager restarts it. */
   restart(): void
 }

@@ -1,4 +1,4 @@
-/** Finds hosts that are using an address that DHCP did not assign to them. */
+/** Detects when a host uses an address that DHCP did not assign to that host. */
 export interface AddressProbe {
   /**
    * The MAC address of the host that is using the IPv4 address on the interface `device`. Undefined when

@@ -1,6 +1,6 @@
 /**
- * HTTP to a node's API: over its Unix socket, or over TLS, verified by the hash of the public key of its cluster's CA
- * (the pin).
+ * An HTTP client for a node's API, over the node's Unix socket or over TLS. Over TLS, the client verifies the server
+ * by the CA pin (the hash of the cluster CA's public key).
  */
 export interface HttpClient {
   /**

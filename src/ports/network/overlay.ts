@@ -14,8 +14,8 @@ export interface OverlayDevice {
   /**
    * Creates the WireGuard device with a new private key, unless it exists. Only the kernel has that key, so it lasts
    * until the machine restarts. `takenKeys` are the public keys that other machines have reported. If the device's key
-   * is among them, it gets a new key. Resolves without a key only if the machine lacks WireGuard. Rejects after any
-   * other failure, so that a failure never turns encryption off.
+   * is among them, the device gets a new key. Resolves without a key only if the machine lacks WireGuard. Rejects after
+   * any other failure, so that a failure never turns encryption off.
    */
   setUpEncryption(takenKeys: ReadonlySet<string>): Promise<EncryptionSetup>
   /**
@@ -25,7 +25,7 @@ export interface OverlayDevice {
   apply(tables: OverlayTables): Promise<void>
   /** False when another program has removed something that `apply` has made. The next `apply` then restores it. */
   isIntact(): Promise<boolean>
-  /** The ports on which programs of this machine listen, as `portKey` writes them. Rejects with JGD_COMMAND_FAILED. */
+  /** The ports on which this machine's programs listen, in the format of `portKey`. Rejects with JGD_COMMAND_FAILED. */
   listeningPorts(): Promise<ReadonlySet<string>>
   /** The networks to which the machine has routes, apart from the overlay and the default route. */
   otherRoutes(): Promise<readonly Subnet[]>

@@ -1,8 +1,7 @@
 /**
  * HTTPS to a server that is authenticated only by the pin of its cluster's CA. The client sends no byte of a
- * request before the server has shown a certificate signed by a CA whose SubjectPublicKeyInfo has the pinned
- * hash. Certificate dates are not checked, because the clock of a machine that is booting for the first time may be
- * wrong.
+ * request until the server has shown a certificate signed by the pinned CA. The pin is the hash of the CA's
+ * SubjectPublicKeyInfo. Certificate dates are not checked, because a machine's clock may be wrong on its first boot.
  */
 export interface PinnedHttps {
   /**

@@ -24,11 +24,11 @@ export interface PeerStreams extends Streams {
    * close the streams in `except` itself. Returns the number of closed streams.
    */
   closeDisallowedPeers(except?: ReadonlySet<Stream>): number
-  /** This machine's addresses on its open streams, without duplicates, the most used first. */
+  /** The distinct local addresses of the open streams. The address with the most streams comes first. */
   localAddresses(): readonly string[]
   /**
-   * Closes the streams whose local address is not in `addresses`. After this machine loses an address, the packets of
-   * its streams stop arriving, but neither side gets an error.
+   * Closes the streams whose local address is not in `addresses`. After this machine loses an address, the streams that
+   * use the address stop delivering packets, but neither side gets an error.
    */
   closeUnlessLocalAddressIn(addresses: ReadonlySet<string>): void
 }
@@ -60,7 +60,7 @@ export interface Stream {
   readonly bufferedBytes: number
   /**
    * The peer's kernel ended the stream (FIN or RST): the peer's process has closed it or has died, but its
-   * machine is up. False while the stream is open, after `close`, and when the peer only fell silent.
+   * machine is up. False while the stream is open, after `close`, and when the peer has merely stopped responding.
    */
   readonly endedByPeer: boolean
   /** Idempotent. `onClose` is called once, whichever side closes the stream. */

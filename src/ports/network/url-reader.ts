@@ -1,7 +1,7 @@
 /** Reads small documents from arbitrary HTTP servers, without the cluster's own protocols. */
 export interface UrlReader {
   /**
-   * Sends a GET request to an http or https URL. A user and password in it are sent as basic authentication. Only the
+   * Sends a GET request to an http or https URL. Credentials in the URL are sent as basic authentication. Only the
    * status 200 is a success: redirects are not followed. Never rejects, and ends within `readTimeoutMs`.
    */
   read(url: string): Promise<ReadResult>

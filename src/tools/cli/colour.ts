@@ -17,7 +17,7 @@ export type Paint = (colour: Colour | undefined, text: string) => string
 
 /**
  * Only a terminal gets colour. `NO_COLOR` turns colour off if it is set and not empty, whatever its value
- * (https://no-color.org). A terminal of the type `dumb` cannot show colour.
+ * (https://no-color.org). A terminal with `TERM=dumb` cannot show colour.
  */
 export const hasColour = (isTty: boolean, variables: CliEnvironment['colourVariables']): boolean =>
   isTty && (variables.NO_COLOR ?? '') === '' && variables.TERM !== 'dumb'

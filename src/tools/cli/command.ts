@@ -29,11 +29,11 @@ export const globalOptions = {
 /** Passed to `yargs.parse` as the context, which yargs merges into the arguments of every handler. */
 export interface CommandContext {
   readonly environment: CommandEnvironment
-  /** Sets the exit code of the process. Without a call it is 0. */
+  /** Sets the exit code of the process. The default is 0. */
   readonly setExitCode: (code: number) => void
   /**
-   * All requests of a command share the client that its first request opened. So the command keeps talking to the same
-   * cluster, even if `jangada context use` runs in another terminal.
+   * A command's first request opens the client, and its later requests reuse it. So the command keeps talking to the
+   * same cluster, even if `jangada context use` runs in another terminal.
    */
   readonly shared: { client?: Promise<HttpClient> }
 }
@@ -50,7 +50,7 @@ interface CommandDefinition<T> extends Omit<CommandModule, 'builder' | 'handler'
   readonly takesWordsAfterDashes?: true
 }
 
-/** Defines a command module. Its handler gets the types of the options that its builder declares. */
+/** Defines a command module. The handler's argument type is inferred from the options that the builder declares. */
 export const defineCommand = <T>(definition: CommandDefinition<T>): CommandModule =>
   ({
     ...definition,
@@ -60,7 +60,7 @@ export const defineCommand = <T>(definition: CommandDefinition<T>): CommandModul
         throw usageError(`this command takes no arguments after "--": ${word}`)
       await definition.handler(args)
     },
-    // Without `nargs` for the positional arguments, yargs would take a lone "-" for an option and drop it.
+    // Without `nargs` for the positional arguments, yargs would treat a lone "-" as an option and drop it.
     builder: (yargs: Argv<GlobalArguments>) =>
       definition
         .builder(yargs)
@@ -95,7 +95,7 @@ export const usageError = (message: string, hint?: string): JangadaError =>
   new JangadaError('JGD_USAGE', message, hint === undefined ? {} : { hint })
 
 /**
- * The value of an option as an absolute path, which also works in the processes that this one starts. Throws JGD_USAGE for
+ * Returns an option's value as an absolute path, so that the path also works in child processes. Throws JGD_USAGE for
  * an empty value, which usually comes from an unset shell variable.
  */
 export function absolutePathOf<Option extends string>(

@@ -33,7 +33,7 @@ export interface Connection {
   readonly credentials: Credentials | undefined
 }
 
-/** Rejects with JGD_USAGE, and with JGD_NOT_FOUND for an unknown context. It never falls back to another node. */
+/** Rejects with JGD_USAGE, or with JGD_NOT_FOUND for an unknown context. Never falls back to another node. */
 export async function chooseConnection(args: ConnectionArguments): Promise<Connection> {
   const chosen = await chooseNode(args)
   const hasOption = (args['token-file'] ?? args['cert-file']) !== undefined
@@ -116,8 +116,8 @@ export function openConnection(
 }
 
 /**
- * Opens the connection of a command. Before the first request that may change something, the client prints the chosen
- * context or endpoint on standard error, if the user works with contexts.
+ * Opens the connection of a command. If the user works with contexts, the client prints the chosen context or endpoint
+ * on standard error before the first request that may change something.
  */
 export async function connect(
   args: ConnectionArguments & Pick<GlobalArguments, 'json'>,

@@ -26,7 +26,7 @@ export interface CliEnvironment {
   readonly version: string
   /**
    * Writes text to standard output or standard error. The text includes its newlines. Commands do not call
-   * this: they get the functions of `output-filter.ts`.
+   * these functions directly, but use the wrappers in `output-filter.ts`.
    */
   readonly stdout: (text: string) => void
   readonly stderr: (text: string) => void
@@ -78,7 +78,7 @@ export interface CliEnvironment {
   /** Rejects when the file cannot be read. */
   readonly openFile: (path: string) => Promise<CliFile>
   /**
-   * Creates a directory with these files, and resolves with the names that it has skipped as invalid, such as `../x`.
+   * Creates a directory with these files. Skips invalid file names, such as `../x`, and resolves with those names.
    * Rejects with JGD_CONFLICT if the directory exists.
    */
   readonly saveFiles: (
@@ -89,16 +89,16 @@ export interface CliEnvironment {
   readonly projectFiles: () => Promise<ProjectFiles>
   readonly monotonicMs: () => number
   readonly wallMs: () => number
-  /** Ends early when `signal` aborts, except with `ignoresInterrupt`. */
+  /** Resolves early when `signal` aborts, unless `ignoresInterrupt` is set. */
   readonly sleep: (ms: number, options?: { readonly ignoresInterrupt: true }) => Promise<void>
   /** A signal that aborts after `ms`. It does not keep the process alive. */
   readonly timeout: (ms: number) => AbortSignal
   /** Aborts on Ctrl-C, on SIGTERM, and when the terminal is closed. */
   readonly signal: AbortSignal
   /**
-   * By default, a command continues when its output cannot be written, so that it never stops halfway through a change. A
-   * command whose output may never end must call this. `exit` ends the process. `interrupt` aborts `signal`, so that
-   * the command can clean up. A later call with `exit` does not override `interrupt`.
+   * Sets what happens when the output cannot be written. By default, the command continues, so that it never stops
+   * halfway through a change. A command whose output may never end must choose an action: `exit` ends the process, and
+   * `interrupt` aborts `signal`, so that the command can clean up. A later `exit` does not override `interrupt`.
    */
   whenOutputCloses(action: 'exit' | 'interrupt'): void
   /** Runs the node until the signal aborts. */
@@ -109,8 +109,8 @@ export interface CliEnvironment {
     progress: JoinProgress,
   ) => Promise<{ readonly clusterId: string; readonly machineId: string }>
   /**
-   * Accepts this machine's hardware for a disk that was moved here. Resolves with the machine's id. Rejects
-   * with JGD_NOT_INITIALIZED.
+   * Accepts this machine's hardware after the disk was moved here from another machine. Resolves with the machine's id.
+   * Rejects with JGD_NOT_INITIALIZED.
    */
   readonly acceptHardware: (stateDirectory: string) => Promise<string>
   /**
@@ -125,10 +125,10 @@ export interface CliEnvironment {
   ) => Promise<ImageRow>
   /** Rejects when the file cannot be read. */
   readonly openBinary: (path: string) => Promise<BinaryFile>
-  /** Undefined when the file is not an archive. Rejects when it cannot be read, and with JGD_IMAGE_FORMAT. */
+  /** Undefined when the file is not an archive. Rejects when it cannot be read. May reject with JGD_IMAGE_FORMAT. */
   readonly readImageManifest: (path: string) => Promise<ImageManifest | undefined>
   readonly imageBuild: (options: ImageBuildOptions) => Promise<BuiltImage>
-  /** Rejects like `packImage` of `tools/image`, also when `signal` aborts. */
+  /** Rejects like `packImage` of `tools/image`. Also rejects when `signal` aborts. */
   readonly imagePack: (options: ImagePackOptions) => Promise<BuiltImage>
   readonly offline: () => Promise<OfflineAccess>
   readonly rack: () => Promise<RackAccess>

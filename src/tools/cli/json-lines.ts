@@ -9,7 +9,7 @@ export async function* jsonLines<T>(chunks: AsyncIterable<Uint8Array>): AsyncGen
   for await (const values of jsonLineBatches<T>(chunks)) yield* values
 }
 
-/** Yields the complete lines after each chunk as one parsed batch. Much faster than `jsonLines` for many values. */
+/** After each chunk, yields all complete lines as one parsed batch. Much faster than `jsonLines` for many values. */
 export async function* jsonLineBatches<T>(
   chunks: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<readonly T[]> {

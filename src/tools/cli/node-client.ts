@@ -1,5 +1,5 @@
 /**
- * The API client of the commands. Its methods are generated from the OpenAPI document, and this file sends their
+ * The API client that the commands use. Its methods are generated from the OpenAPI document, and this file sends their
  * requests. Error responses become a `JangadaError`.
  */
 import { type ErrorBody, JangadaError } from '../../base/errors.ts'
@@ -10,7 +10,7 @@ import { connect, type ConnectionArguments } from './connection.ts'
 import type { CliEnvironment } from './environment.ts'
 import { type OperationRequest, Operations, type RequestQuery } from './generated/api.ts'
 
-/** The type of the query parameters of an operation whose only argument is its query. */
+/** The query type of an operation. Use it only for operations whose only argument is the query. */
 export type QueryOf<Name extends keyof Operations> = NonNullable<Parameters<Operations[Name]>[0]>
 
 /** Larger than any response, even a list of 100,000 units with long names. */
@@ -60,7 +60,7 @@ export class NodeClient extends Operations {
     if (response.status >= 400) {
       const { error } = (value ?? {}) as { error?: ErrorBody | string }
       if (typeof error === 'object') throw JangadaError.fromBody(error)
-      // While its listener closes, the web server refuses requests without an error code.
+      // While its listener closes, the web server refuses requests with a 503 that has no error code.
       if (response.status === 503) {
         throw new JangadaError('JGD_UNREACHABLE', 'the node does not accept requests now', {
           hint: 'it may be restarting: try again',
@@ -122,8 +122,8 @@ function parseJson(text: string): unknown {
 }
 
 /**
- * Returns a client for the node that `connection.ts` chooses. Its first request rejects with JGD_USAGE when the
- * endpoint or the token is not valid, and with JGD_NOT_FOUND for an unknown context.
+ * Returns a client for the node that `connection.ts` chooses. The client's first request rejects with JGD_USAGE when
+ * the endpoint or the token is not valid, and with JGD_NOT_FOUND for an unknown context.
  */
 export const openNode = (
   args: ConnectionArguments & Pick<GlobalArguments, 'json' | 'shared'>,

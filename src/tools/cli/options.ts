@@ -1,4 +1,4 @@
-/** Functions that make options for yargs, and the table output options. */
+/** Helpers that define yargs options, and the options for table output. */
 import { parseBytes } from '../../core/units/docker-values.ts'
 
 const unitsMs: Readonly<Record<string, number>> = {
@@ -10,8 +10,8 @@ const unitsMs: Readonly<Record<string, number>> = {
 }
 
 /**
- * yargs collects repeated options in an array. The last value wins, so that an option overrides the same
- * option in a shell alias.
+ * yargs collects repeated options in an array. The last value wins, so that an option on the command line overrides
+ * the same option in a shell alias.
  */
 const lastOf = <T>(value: T | readonly T[]): T => (Array.isArray(value) ? value.at(-1) : value) as T
 

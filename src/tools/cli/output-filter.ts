@@ -1,7 +1,7 @@
 /**
  * Commands can write to the terminal only through these functions. Names, messages and output come from machines and
  * containers, and an escape sequence in them could forge rows of a table or change the terminal. `runCli` gives every
- * command these functions in place of the process's own, so that no command can forget to escape.
+ * command these functions instead of the raw output functions, so that no command can forget to escape.
  */
 import {
   escapeControlCharacters,
@@ -27,7 +27,7 @@ export interface CommandOutput {
    */
   readonly paint: Paint
   /**
-   * Prints the output of units, files and values. They are printed byte for byte, except on a terminal: there
+   * Prints unit output, file contents and values byte for byte, unless the stream is a terminal. On a terminal,
    * only newlines, tabs and colours are kept, and other control characters are escaped. With `NO_COLOR`, the colours
    * are removed too.
    */
@@ -60,7 +60,7 @@ export function filterOutput(environment: CliEnvironment): CommandEnvironment {
   }
 }
 
-/** Escapes first, then removes colour codes. In the other order, the text around a removed code could form a new code. */
+/** Escapes before it removes colour codes. Otherwise the text around a removed code could form a new code. */
 const terminalFilter = (keepsColours: boolean): ((text: string) => string) =>
   keepsColours ? escapeTerminalControls : (text) => withoutColours(escapeTerminalControls(text))
 
@@ -81,14 +81,14 @@ const escapeLine = (line: Line, paint: Paint): string =>
     .join('')
 
 /**
- * A sequence that may continue in the next chunk: an escape character, perhaps with the first characters of a
- * colour code, or a `\r`.
+ * A sequence that may continue in the next chunk: either a `\r`, or an escape character that may be followed by the
+ * start of a colour code.
  */
 const unfinishedSequence = /\p{Cc}(?:\[[0-9;:]{0,32})?$/u
 
 /**
  * Filters a stream that arrives in chunks. If a chunk ends within a control sequence, the incomplete sequence is
- * buffered until the next chunk arrives, and is dropped if none does.
+ * buffered until the next chunk arrives, and is dropped if the stream ends first.
  */
 function filterBytes(
   write: (bytes: Uint8Array) => Promise<void>,

@@ -28,8 +28,8 @@ export type TableArguments = Pick<GlobalArguments, 'environment'> &
   InferredOptionTypes<typeof tableOptions>
 
 /**
- * Prints `rows`, or `emptyMessage` on standard error if there are none. Throws JGD_USAGE for an unknown
- * column.
+ * Prints `rows` as a table. If there are no rows, prints `emptyMessage` on standard error. Throws JGD_USAGE for an
+ * unknown column.
  */
 export function printTable<Row>(
   { environment, full = false, legend, fields }: TableArguments,

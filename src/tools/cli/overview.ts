@@ -1,4 +1,4 @@
-/** The text of `jangada --help`. yargs would print one long list. This text groups the commands by task. */
+/** The text of `jangada --help`. It groups the commands by task, whereas yargs would print one long list. */
 export const overview = `Usage: jangada COMMAND [OPTIONS]
 
 Run units

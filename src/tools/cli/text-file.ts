@@ -1,6 +1,6 @@
 /**
- * Reads files whose text the cluster stores. Invalid UTF-8 is refused, because decoding would silently replace such
- * bytes with U+FFFD.
+ * Reads text files that will be stored in the cluster. Invalid UTF-8 is refused, because decoding would silently
+ * replace such bytes with U+FFFD.
  */
 import { fromUtf8 } from '../../base/encoding/bytes.ts'
 import { findInvalidUtf8Line, invalidUtf8Reason } from '../../base/encoding/invalid-utf8.ts'

@@ -2,7 +2,7 @@
 import { usageError } from './command.ts'
 import { durationMs } from './options.ts'
 
-/** Parses a time, a Unix time in seconds, or a duration before now. Throws JGD_USAGE. */
+/** Parses a date, a Unix time in seconds, or a duration (`2h` means two hours ago). Throws JGD_USAGE. */
 export function timeOf(
   option: string,
   value: string | undefined,

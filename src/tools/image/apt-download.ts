@@ -4,7 +4,7 @@ import { makeDirectories, namesIn, writeText } from '../../platform/files/file-t
 import { runTool } from './run-tool.ts'
 
 /**
- * Downloads the packages `names` below `directory`, and returns the paths of their files. `sources` has the format of
+ * Downloads the named packages into `directory`, and returns the paths of their files. `sources` has the format of
  * sources.list(5). apt uses a separate state directory, so the configuration of this machine does not change. Rejects
  * with `JGD_COMMAND_FAILED`.
  */

@@ -11,7 +11,7 @@ export interface AptSource {
   readonly isSnapshot?: true
 }
 
-/** A file of `/etc/apt`, by name and text. */
+/** The name and content of a file in `/etc/apt`. */
 export interface AptFile {
   readonly name: string
   readonly text: string

@@ -75,7 +75,7 @@ export interface BuiltImage {
   readonly sha256: string
   readonly size: number
   readonly manifest: ImageManifest
-  /** The packages from which the image was built, among them the kernel. */
+  /** The packages from which the image was built, including the kernel. */
   readonly packages: readonly DebianPackage[]
 }
 
@@ -147,7 +147,7 @@ export async function buildImage(options: BuildOptions): Promise<BuiltImage> {
 
 const stampFile = (cacheDirectory: string): string => path.join(cacheDirectory, 'refreshed')
 
-/** The time of the last refresh, or empty. */
+/** The time of the last refresh, or an empty string if there was none. */
 const refreshedAt = async (cacheDirectory: string): Promise<string> =>
   (await readTextIfExists(stampFile(cacheDirectory))) ?? ''
 
@@ -168,8 +168,8 @@ export async function packagesStep(
   const { codename, sources } = await machineSources()
   await makeDirectories(options.cacheDirectory)
   // Debian's servers publish new versions of packages under the same addresses, so the cache does not notice
-  // them. Downloaded packages are kept until a refresh is requested. The time of the last refresh is stored and is part
-  // of the cache key, so that later builds use the refreshed packages.
+  // updates. Downloaded packages are kept until a refresh is requested. The time of the last refresh is stored and is
+  // part of the cache key, so that later builds use the refreshed packages.
   if (options.refresh) {
     await writeText(stampFile(options.cacheDirectory), String(options.clock.wallMs()))
   }

@@ -51,7 +51,7 @@ export class StepCache {
   }
 
   /**
-   * Returns the result directory for these `inputs` and its key. On a cache miss, `make` fills the directory. The
+   * Returns the result directory and the cache key for `inputs`. On a cache miss, `make` fills the directory. The
    * directory is renamed to its final name only when it is complete, so later builds never use the result of an
    * interrupted build.
    */

@@ -1,6 +1,6 @@
 /**
- * Downloads the firmware files that some network cards need. Debian ships them separately from its free packages. The initramfs
- * gets the files that its drivers request, and the root image gets the others.
+ * Downloads the firmware files that some network cards need. Debian ships them separately from its free packages.
+ * The initramfs gets the files that its drivers request, and the root image gets the others.
  */
 import path from 'node:path'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
@@ -59,8 +59,8 @@ async function downloadFirmwarePackages(
 }
 
 /**
- * Returns the firmware files that the kernel modules `files` request, if they exist in the directory `firmware`. The
- * paths are relative to that directory. `files` are paths as `moduleFiles` returns them.
+ * Returns the firmware files that the given kernel modules request, as paths relative to the directory `firmware`.
+ * Firmware that is missing from that directory is left out. `files` holds the module paths from `moduleFiles`.
  */
 export async function bootFirmware(
   firmware: string,

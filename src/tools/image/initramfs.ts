@@ -1,5 +1,5 @@
 /**
- * Builds the initramfs with which a machine without an operating system boots and downloads the system image: busybox,
+ * Builds the initramfs, which boots a blank machine and downloads the system image. The initramfs contains busybox,
  * drivers, and Jangada's own init. The drivers are in a squashfs image, which later becomes a layer of the root file
  * system. So each driver is downloaded once, and only the drivers in use are unpacked.
  */
@@ -53,7 +53,7 @@ export function initramfsEntries(readAsset: ReadAsset): readonly TreeEntry[] {
   ]
 }
 
-/** The options of mksquashfs for the drivers, and the level of zstd for the whole initramfs. */
+/** The mksquashfs options for the drivers, and the zstd level for the whole initramfs. */
 export const initramfsCompression = {
   small: { drivers: squashOptions.drivers, level: 19 },
   quick: { drivers: squashOptions.quick, level: 3 },

@@ -39,7 +39,7 @@ const modulesDirectory = ({ tree, release }: KernelModules): string =>
   path.join(tree, 'lib/modules', release)
 
 /**
- * The files of the modules `names` and of everything that they need, sorted, as paths below `lib/modules/RELEASE`.
+ * Returns the files of the named modules and their dependencies, as sorted paths relative to `lib/modules/RELEASE`.
  * modprobe resolves them, as it does on the booted machine, so soft dependencies are included. For example, the
  * network driver r8169 gets no link without the module realtek, although modules.dep does not list it as needed. A
  * module that is built into the kernel is left out. Rejects with `JGD_COMMAND_FAILED` when the kernel lacks a module.
@@ -59,9 +59,8 @@ export async function moduleFiles(
 }
 
 /**
- * The files of all modules at `paths`, which are folders or files below `lib/modules/RELEASE/kernel`, and of
- * everything that they need, as `moduleFiles` returns them. Modules at `excluded` are left out, unless another
- * module needs them.
+ * Like `moduleFiles`, but selects the modules by path. `paths` and `excluded` are folders or files below
+ * `lib/modules/RELEASE/kernel`. Modules at `excluded` are left out, unless another module needs them.
  */
 export async function moduleFilesAt(
   kernel: KernelModules,
@@ -83,7 +82,7 @@ export const initramfsModuleFiles = (kernel: KernelModules): Promise<readonly st
 const isModuleAt = (file: string, place: string): boolean => file.replace(/\.ko.*$/, '') === place
 const moduleName = (file: string): string => path.basename(file).replace(/\.ko.*$/, '')
 
-/** The files in modules.dep, whose lines are `kernel/FILE: needed needed …`, as paths below `kernel`. */
+/** Returns the FILE part of each line of modules.dep. A line has the form `kernel/FILE: needed needed …`. */
 const listedModules = (text: string): readonly string[] =>
   [...text.matchAll(/^kernel\/([^:]+):/gm)].map(([, file = '']) => file)
 

@@ -1,6 +1,6 @@
 /**
- * Prepares GRUB for the disks of machines. The image contains it ready-made, so that a machine only has to copy
- * it onto its disk. Under UEFI, Debian's signed shim starts Debian's signed GRUB, so machines can boot with Secure Boot
+ * Prepares GRUB for machines that boot from disk. The image contains a prebuilt GRUB, which a machine only has to
+ * copy to its disk. Under UEFI, Debian's signed shim starts Debian's signed GRUB, so machines can boot with Secure Boot
  * enabled.
  */
 import { open, readFile, writeFile } from 'node:fs/promises'
@@ -34,7 +34,7 @@ export const loaderFiles = ['boot.img', 'core.img', 'esp.img'] as const
  * - `core.img` to the beginning of partition 1, at `coreSector`;
  * - `esp.img` to partition 2.
  *
- * `packages` is where Debian's packages with the loaders are unpacked. `findDiskConfig` is the text of
+ * `packages` is the directory with Debian's unpacked boot loader packages. `findDiskConfig` is the text of
  * `grub/find-disk.cfg`.
  */
 export async function buildLoaders(
@@ -59,7 +59,7 @@ async function buildBiosLoader(directory: string, grub: string, config: string):
   ]
   await runTool('grub-mkimage', [...options, `--output=${core}`, ...biosModules])
   const coreBytes = await readFile(core)
-  // The first sector of the core loads the remaining sectors. Patch in the position at which they begin on the disk.
+  // The first sector of the core loads the remaining sectors. Write their position on the disk into that sector.
   coreBytes.writeBigUInt64LE(BigInt(coreSector + 1), 500)
   await writeFile(core, coreBytes)
   const bootBytes = await readFile(path.join(grub, 'boot.img'))

@@ -27,7 +27,7 @@ export interface PackOptions {
 }
 
 /**
- * Rejects with JGD_IMAGE_FORMAT when machines could not boot the image, and with JGD_USAGE for a file that cannot be read or
+ * Rejects with JGD_IMAGE_FORMAT if the image would not be bootable, and with JGD_USAGE if a file cannot be read or
  * written. Also rejects if `signal` aborts before the archive is complete. A failure leaves no partial file.
  */
 export async function packImage(

@@ -24,7 +24,7 @@ const keyring = '/usr/share/keyrings/debian-archive-keyring.gpg'
 
 /**
  * Seconds since 1970. Debian's scripts write this date instead of today's into /etc/shadow, as the date of
- * the last change of each password. It is 2 January 1970, because 1 January (day 0) would mean that the
+ * each account's last password change. It is 2 January 1970, because 1 January (day 0) would mean that the
  * password has expired.
  */
 const accountDate = String(24 * 3600)
@@ -33,7 +33,7 @@ const accountDate = String(24 * 3600)
 const excludedPaths = ['/usr/share/doc/*', '/usr/share/man/*', '/usr/share/locale/*']
 
 /**
- * Downloads the packages of the kernel, of busybox and of the loaders into `$JANGADA_DEBS`. This mmdebstrap hook runs
+ * Downloads the kernel, busybox and boot loader packages into `$JANGADA_DEBS`. This mmdebstrap hook runs
  * outside the new root file system, but uses its apt configuration, so that the kernel and the installed packages come
  * from the same state of the Debian archive.
  */

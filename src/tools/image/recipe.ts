@@ -31,7 +31,7 @@ export const rootPackages = [
   // A machine uses these tools to partition and format its own disk.
   'gdisk',
   'e2fsprogs',
-  // The remaining packages apply the cloud-config that a machine's boot settings (`jangada profiles`) can include.
+  // A machine's boot settings (`jangada profiles`) can include a cloud-config. The remaining packages apply it.
   'cloud-init',
   'openssh-server',
   'tzdata',
@@ -60,7 +60,7 @@ export const loaderPackages = [
  * Kernel arguments that the image needs on every machine. UEFI machines find the initramfs by the name that the boot
  * script assigns to it. AppArmor is off because Docker refuses to start containers when the kernel has
  * AppArmor and the image lacks its parser. Without AppArmor, the kernel would use SELinux, which has no effect
- * without a policy, so it is off too. After a panic the machine restarts.
+ * without a policy, so SELinux is off too. After a panic the machine restarts.
  */
 export const bootArguments =
   'initrd=initrd.img apparmor=0 selinux=0 panic=10 quiet systemd.show_status=error'
@@ -89,7 +89,7 @@ export const removedFromRoot = [
   // udev's hardware database, with human-readable device names. Drivers are found without it.
   'usr/lib/udev/hwdb.d',
   'usr/lib/udev/hwdb.bin',
-  // Docker's test programs, and shims of container runtimes that it does not use.
+  // Docker's test programs, and the container runtime shims that Docker does not use.
   'usr/bin/dnet',
   'usr/sbin/dnet',
   'usr/bin/ovrouter',
@@ -188,8 +188,8 @@ export const removedModules = [
 ]
 
 /**
- * The modules that the initramfs needs in order to mount the image with the other drivers. They must have no
- * dependencies.
+ * The modules that the initramfs needs in order to mount the squashfs image that contains the other drivers.
+ * These modules must have no dependencies.
  */
 export const initramfsFirstModules = ['loop', 'squashfs', 'overlay']
 
@@ -198,7 +198,7 @@ export const initramfsFirstModules = ['loop', 'squashfs', 'overlay']
  * driver that a machine may need to boot from a wired network and to use its own disks.
  */
 export const initramfsDrivers = [
-  // Network cards; their PHYs have drivers of their own. Bonds and VLANs.
+  // Network cards, their PHYs (which have separate drivers), bonds and VLANs
   'drivers/net/ethernet',
   'drivers/net/mdio',
   'drivers/net/pcs',
@@ -362,7 +362,7 @@ export const maskedGenerators = [
 
 /**
  * udev rules that are masked to speed up the boot: the node starts only when udev has applied its rules to every
- * device. These rules are for desktops, or need the hardware database or drivers in `removedModules`.
+ * device. Each of these rules is for desktops, or needs the removed hardware database or a driver in `removedModules`.
  */
 export const maskedDeviceRules = [
   '60-autosuspend',

@@ -116,7 +116,7 @@ export interface RootSources {
   readonly compressionOptions: readonly string[]
 }
 
-/** Writes `root.squashfs` into `directory`. It lacks the drivers that the initramfs adds to the root file system. */
+/** Writes `root.squashfs` into `directory`. The image omits the drivers that the initramfs provides. */
 export async function buildRoot(directory: string, sources: RootSources): Promise<void> {
   const { packages, firmware, loaders, entries, compressionOptions } = sources
   const root = path.join(directory, 'root')

@@ -1,7 +1,7 @@
 import { type ProgramOptions, runCommand } from '../../platform/commands.ts'
 
 const stallMs = 60_000
-/** Stops a program that loops forever. It is generous, because the time depends on the computer and on the network. */
+/** Stops a program that loops forever. The limit is generous, because build times vary by computer and network. */
 const timeoutMs = 6 * 3_600_000
 
 /**

@@ -1,6 +1,6 @@
 /**
  * Wraps a disk so that all changes stay in memory. Opening a Raft log can modify its files, and this wrapper lets a
- * tool open one without writing anything.
+ * tool open a log without writing anything.
  */
 import { DiskError } from '../../ports/files/disk.ts'
 import type { Disk, DiskFile } from '../../ports/files/disk.ts'

@@ -15,7 +15,7 @@ import { readLogIdentity, Wal } from '../../node/wal/wal.ts'
 import type { Disk } from '../../ports/files/disk.ts'
 import { keysUnder } from './snapshot-file.ts'
 
-/** Applies `operations` to `store`, like log entries that follow the last applied one. */
+/** Applies `operations` to `store`, as if they were in a log entry after the last applied entry. */
 export function applyOperations(store: Store, operations: readonly Operation[]): void {
   const position: LogPosition = {
     index: index(store.appliedIndex + 1),
@@ -34,7 +34,7 @@ export function applyOperations(store: Store, operations: readonly Operation[]):
 export function compactHistory(store: Store): void {
   const position = { index: store.appliedIndex, term: store.appliedTerm }
   const { result } = store.apply({ kind: 'compact', revision: store.revision }, position)
-  assert(result.kind === 'compacted', 'the current revision can be compacted to')
+  assert(result.kind === 'compacted', 'the store can be compacted to its current revision')
 }
 
 /** Deletes all keys under `prefix` and returns how many were deleted. */
@@ -55,7 +55,7 @@ const unfinishedDirectory = `${walDirectory}.new`
 /**
  * Creates a log with the state `store`, in which `identity`'s member is the only voter. The new log replaces
  * an existing one only when it is complete. The old log is then kept as `asideDirectory`. Without
- * `asideDirectory`, an existing log is an error, and a directory that contains no log is removed. Rejects like
+ * `asideDirectory`, an existing log is an error, and a leftover log directory without a log is removed. Rejects like
  * `Wal.create`. A failure leaves the old state unchanged.
  */
 export async function createLog(
@@ -80,7 +80,7 @@ async function replaceLog(disk: Disk, asideDirectory: string | undefined): Promi
     if ((await readLogIdentity(disk, walDirectory)) !== undefined) {
       throw foreignLogError(walDirectory, 'a log exists already')
     }
-    // An interrupted creation of a log leaves a directory without a log.
+    // The directory may exist without a log, if an earlier attempt to create one was interrupted.
     await disk.remove(walDirectory)
   } else await disk.rename(walDirectory, asideDirectory)
   try {

@@ -1,6 +1,6 @@
 /**
- * `jangada recover` continues a cluster from the state of one voter when a majority of the voters is lost for
- * good. It works offline, on the directory of a stopped member, and in two steps: `planRecovery` reports what
+ * `jangada recover` rebuilds a cluster from the state of one voter when a majority of the voters is permanently
+ * lost. It works offline, on the directory of a stopped member, and in two steps: `planRecovery` reports what
  * would be kept and lost, and writes nothing. `recover` writes the new log.
  */
 import { readdir, readlink, realpath } from 'node:fs/promises'
@@ -33,7 +33,7 @@ import { copyOnWriteDisk } from './copy-on-write-disk.ts'
  */
 const idsSkipped = 1_000_000
 /**
- * A revision is never used twice either: generations of placements are revisions, and nodes and programs
+ * A revision is never used twice either: placement generations are revisions, and nodes and programs
  * remember the newest revision that they have seen. A log entry creates at most one revision.
  */
 const revisionsSkipped = idsSkipped
@@ -55,7 +55,7 @@ export interface RecoveryPlan {
   readonly member: number
   /** The id of the only member after the recovery. */
   readonly newMember: number
-  /** The index of the last entry that this log knows to be committed. */
+  /** The index of the last entry that this log records as committed. */
   readonly commit: number
   /**
    * The index of the last entry in this log. The entries after `commit` are kept too, because they may have
@@ -163,7 +163,7 @@ async function loadLog(stateDirectory: string, logDirectory = walDirectory): Pro
 
 /**
  * Restores the state from all entries of the log, including those after its commit index: the leader may have committed
- * and acknowledged them before this member learned of it.
+ * and acknowledged them before this member learned of the commit.
  */
 async function restoreState(
   wal: Wal,
@@ -232,7 +232,7 @@ async function requireNotInUse(stateDirectory: string): Promise<void> {
 }
 
 /**
- * Refuses to recover from a set-aside log if the machine also has a current log in `wal`, because that log is newer.
+ * Refuses to recover from a set-aside log if the machine also has a current log in `wal`, because `wal` is newer.
  */
 async function requireNoCurrentLog(disk: Disk): Promise<void> {
   if ((await readLogIdentity(disk, walDirectory)) === undefined) return

@@ -1,7 +1,7 @@
 /**
  * `jangada snapshot restore` creates a new cluster that begins with a saved state. The new cluster has its
- * own id, CA and keys, so no machine of the old cluster accepts it as its own. The records about the
- * old cluster's machines are left out, and so are its tokens, users and secrets. Everything else is restored,
+ * own id, CA and keys, so no machine mistakes it for the old cluster. The old cluster's machine
+ * records, tokens, users and secrets are left out. Everything else is restored,
  * such as units and settings. The labels of a machine apply again when a machine with the same id joins. Projects are
  * restored, but a snapshot does not contain their blobs (uploaded files and built images). Their units wait until
  * `jangada compose up` uploads the blobs again.
@@ -21,7 +21,7 @@ import {
   type StateReport,
 } from './snapshot-file.ts'
 
-/** Records about the old cluster's machines, and its admissions and credentials. */
+/** The old cluster's machine-related records, admissions and credentials. */
 const notRestoredPrefixes: Readonly<Record<string, string>> = {
   machines: keyspace.machines.prefix,
   placements: keyspace.placements.prefix,
@@ -56,8 +56,8 @@ export interface RestorePlan {
 }
 
 /**
- * The labels that users have set on machines. They apply again when the machines join the new cluster,
- * because units may require them.
+ * The labels that users have set on machines. Units may require these labels, so they apply again when the
+ * machines join the new cluster.
  */
 function savedLabels(store: Store): Operation[] {
   return [...keysUnder(store, keyspace.machines.prefix)].flatMap((key) => {

@@ -10,9 +10,9 @@ const fileMode = 0o600
 
 /**
  * Saves the snapshot. The file gets its final name only when it is complete, verified and durable. Rejects with
- * JGD_CONFLICT if the file exists, unless it is a regular file and `replace` is set. Rejects with JGD_WAL_DAMAGED if
- * the received data is not a complete snapshot, and with JGD_DISK_FAILED if the file cannot be written. A failure
- * leaves no partial file.
+ * JGD_CONFLICT if the file exists; `replace` allows overwriting, but only of a regular file. Rejects with
+ * JGD_WAL_DAMAGED if the received data is not a complete snapshot, and with JGD_DISK_FAILED if the file cannot be
+ * written. A failure leaves no partial file.
  */
 export async function saveSnapshot(
   file: string,

@@ -116,7 +116,7 @@ function countIn(store: Store, prefix: string): number {
   return count
 }
 
-/** The time of the newest event. Keys of events begin with the time of the event. */
+/** The time of the newest event. An event's key begins with its time. */
 function newestEventMs(store: Store): number {
   let newest = ''
   for (const key of keysUnder(store, events.prefix)) newest = key

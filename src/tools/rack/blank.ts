@@ -1,7 +1,7 @@
 /**
  * A blank machine of the rack (a test cluster on one computer): a QEMU virtual machine without an operating system or
  * boot settings, and with an empty disk or none. Everything that it runs comes over the rack's LAN: there is no
- * -kernel, -initrd, -append, -cdrom or -virtfs. -fw_cfg only switches features of the firmware off.
+ * -kernel, -initrd, -append, -cdrom or -virtfs. -fw_cfg only disables firmware features.
  */
 import { mkdir, open } from 'node:fs/promises'
 import path from 'node:path'
@@ -55,7 +55,7 @@ const withOwnSharedMemory = [
 export const serialLog = (rack: RackSpec, blank: string): string =>
   path.join(rackPaths(rack.stateDir).blank(blank), 'serial.log')
 
-/** The machine's SMBIOS serial number, such as `RACK b1`. It has a space, as those of some vendors do. */
+/** The machine's SMBIOS serial number, such as `RACK b1`. It contains a space, as some real ones do. */
 export const serialNumberOf = ({ name }: BlankSpec): string => `RACK ${name}`
 
 /** The machine's disk image is next to its serial log. */

@@ -21,7 +21,7 @@ const tokenPattern = /J1\.\S+/
 export interface ClusterOptions {
   /** The hosts that become machines of the cluster. All by default. */
   readonly clusterHosts?: readonly string[]
-  /** The hosts among them that never become voters. None by default. */
+  /** The cluster hosts that never become voters. None by default. */
   readonly workers?: readonly string[]
   /**
    * The network interface on which the nodes boot blank machines (machines without an operating system). Undefined
@@ -34,7 +34,7 @@ export interface ClusterOptions {
   readonly admission?: 'auto' | 'sticky'
   /** Kernel arguments for the machines that are booted. */
   readonly kernelArguments?: readonly string[]
-  /** Labels of the machines, by the name of the host. */
+  /** Machine labels, by host name. */
   readonly metadata?: Readonly<Record<string, Readonly<Record<string, string>>>>
 }
 

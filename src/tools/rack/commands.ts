@@ -74,7 +74,7 @@ export async function up(context: RackCommandContext, args: RackUpArguments): Pr
       await rackDown(deps, args)
       throw error
     }
-    // The interruption caused this failure, so it is not reported. Only wait until everything is removed.
+    // The interruption caused this failure, so it is not reported. Wait for the cleanup to finish.
     await cleanup
     return interruptedCode
   } finally {
@@ -116,7 +116,7 @@ async function build({ deps, print }: RackCommandContext, args: RackUpArguments)
   print(`next: jangada rack ls${locationOptions}; jangada rack --help lists the other commands`)
 }
 
-/** The binary for the hosts: this program itself, unless Node runs it from its sources. */
+/** The binary for the hosts: this program's own executable. Undefined when Node runs the program from source. */
 const ownBinary = (): string | undefined => (isBinary() ? process.execPath : undefined)
 
 const rackOptions = (
@@ -194,7 +194,7 @@ export function statusTable(status: RackStatus): string[] {
   )
 }
 
-/** Runs a program in the directory that the first argument names, or in `/` if the host does not have it. */
+/** Runs a program in the directory that the first argument names, or in `/` if the host has no such directory. */
 const fromDirectory = ['sh', '-c', 'cd -- "$1" 2>/dev/null || cd /; shift; exec "$@"', 'sh']
 
 /**
@@ -243,7 +243,7 @@ export async function dashboard(
   }
 }
 
-/** Switches machines on when their Wake-on-LAN packets arrive, until the user interrupts it or the rack is removed. */
+/** Switches machines on when their Wake-on-LAN packets arrive, until Ctrl-C or until the rack is removed. */
 export async function wakeOnLan(context: RackCommandContext, args: RackLocation): Promise<number> {
   const rack = await openRack(context.deps, args)
   const stop = await listenForWakeOnLan(rack, (machine) => context.print(`${machine} was woken`))

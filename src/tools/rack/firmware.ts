@@ -4,8 +4,8 @@ import { copyFile } from 'node:fs/promises'
 import path from 'node:path'
 
 /**
- * `uefi` and `secure-boot` boot by PXE, and `uefi-http` boots by HTTP. `secure-boot` starts only loaders which Microsoft
- * has signed.
+ * `uefi` and `secure-boot` boot by PXE, and `uefi-http` boots by HTTP. `secure-boot` starts only loaders signed by
+ * Microsoft.
  */
 export type Firmware = 'bios' | 'uefi' | 'uefi-http' | 'secure-boot'
 
@@ -16,7 +16,7 @@ const files = {
   'secure-boot': { code: 'OVMF_CODE_4M.ms.fd', variables: 'OVMF_VARS_4M.ms.fd' },
 } as const
 
-/** The file with the boot entries and keys of a machine with UEFI. The file is next to the machine's serial log. */
+/** The file with a UEFI machine's boot entries and keys. The file is next to the machine's serial log. */
 const variablesFile = (serialFile: string): string =>
   path.join(path.dirname(serialFile), 'firmware-variables')
 
@@ -28,7 +28,7 @@ export async function prepareFirmware(firmware: Firmware, serialFile: string): P
     await copyFile(path.join(ovmfDirectory, files[firmware].variables), target)
 }
 
-/** The arguments of QEMU for the machine type, its firmware, its random number generator and its network card on the network `lan`. */
+/** The QEMU arguments for the machine type, firmware, random number generator and network card (on netdev `lan`). */
 export function firmwareArguments(
   firmware: Firmware,
   { mac, serialFile }: { readonly mac: string; readonly serialFile: string },
@@ -54,9 +54,9 @@ export function firmwareArguments(
       : []),
     flashDrive(0, path.join(ovmfDirectory, files[firmware].code), true),
     flashDrive(1, variablesFile(serialFile), false),
-    // Disable the iPXE ROM of QEMU's network card, so that the firmware's own PXE client boots, as on most machines.
+    // Disable the iPXE ROM of QEMU's network card, so that the firmware's own PXE client runs, as on most machines.
     ['-device', `${card},romfile=`],
-    // The OVMF of Debian 13 does not boot over the network without random numbers.
+    // Debian 13's OVMF needs a random number generator to boot over the network.
     ['-device', 'virtio-rng-pci'],
     // For HTTP boot, disable PXE, which the firmware would otherwise try first.
     ...(firmware === 'uefi-http'

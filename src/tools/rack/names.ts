@@ -1,5 +1,5 @@
 /**
- * The names of everything in a rack (a test cluster on one computer). All of them follow from the rack's name, so that
+ * The names of everything in a rack (a test cluster on one computer). All of them derive from the rack's name, so that
  * a new process can find and remove whatever another process has left behind.
  */
 import path from 'node:path'
@@ -12,7 +12,7 @@ const stateRoot = '/var/tmp/jangada-rack'
 export const lanPrefix = '10.77.0'
 export const lanPrefixBits = 24
 /**
- * The address of the switch, which is also the hosts' default gateway. It forwards nothing, so no packet
+ * The address of the switch, which is also the hosts' default gateway. The gateway forwards nothing, so no packet
  * leaves the rack.
  */
 export const gatewayAddress = `${lanPrefix}.254`

@@ -1,7 +1,7 @@
 /**
  * A running rack (a test cluster on one computer) and the operations on its machines. Its hosts are simulated with
  * namespaces, and its blank machines are virtual machines without an operating system. The class remembers nothing
- * about the machines: every operation reads the files and processes. So any process can continue with a rack that
+ * about the machines: every operation reads the files and processes. So any process can control a rack that
  * another process has started.
  */
 import { rm, writeFile } from 'node:fs/promises'
@@ -113,7 +113,7 @@ export class Rack {
   }
 
   async #start(host: HostSpec): Promise<ProcessRef> {
-    // If the host died by itself, its switch port lingers until the kernel has cleaned up. Remove all remains first.
+    // If the host died by itself, its switch port lingers until the kernel has cleaned up. Remove all leftovers first.
     await killAll(this.#deps, this.#layout, cgroupName(this.spec.name, host.name))
     await removePort(this.spec.switch.pid, host.name)
     return startHost(this.#layout, this.spec, host)
@@ -206,8 +206,8 @@ export class Rack {
   }
 
   /**
-   * Drops all packets from `from` to `to`, and with `both` also those from `to` to `from`. Existing
-   * partitions stay.
+   * Drops all packets from the machines in `from` to those in `to`. With `both`, it also drops packets in the opposite
+   * direction. Existing partitions stay.
    */
   async partition(
     from: readonly string[],
@@ -266,8 +266,8 @@ export class Rack {
   }
 
   /**
-   * Sets extra settings of the host's engine, in the format of `daemon.json`. They apply from the engine's
-   * next start, in addition to the settings that all engines have.
+   * Sets extra settings of the host's engine, in the format of `daemon.json`. They take effect when the engine
+   * next starts, in addition to the settings that all engines have.
    */
   async setEngineSettings(
     name: string,

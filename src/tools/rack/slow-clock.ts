@@ -16,7 +16,7 @@ export interface SlowClock {
 /** The dynamic linker replaces `$LIB` by the directory for this architecture. */
 const library = '/usr/$LIB/faketime/libfaketimeMT.so.1'
 
-/** Returns a command that runs `argv` with the rack's clock. `nowMs` is the real time at which it will start. */
+/** Returns a command that runs `argv` with the rack's clock. `nowMs` is the command's start time on the real clock. */
 export function withRackClock(
   clock: SlowClock | undefined,
   nowMs: number,

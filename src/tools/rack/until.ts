@@ -19,17 +19,17 @@ export interface Wait {
    * appears in the list.
    */
   readonly progress?: () => Promise<readonly string[]>
-  /** Called after a timeout. The error shows its text, such as the last lines of a log. */
+  /** Returns text to include in the timeout error, such as the last lines of a log. */
   readonly errorDetails?: () => Promise<string>
 }
 
 const pollMsDefault = 20
-/** At most this many progress items extend a wait, so that a state that keeps changing cannot extend it forever. */
+/** At most this many progress items extend a wait, so that a constantly changing state cannot extend it forever. */
 const progressItemsMax = 1000
 
 /**
  * Calls `check` until it returns a value other than undefined, and resolves with that value. Throws
- * `JGD_RACK` after `timeoutMs` (see `timeLimit`), with the last error of `check` as its cause. A `JangadaError` from
+ * `JGD_RACK` after `timeoutMs` (see `timeLimit`), with the last error of `check` as the cause. A `JangadaError` from
  * `check` ends the wait at once, unless it is a `ProgramFailed`: a program may fail because the condition is
  * not met yet.
  */

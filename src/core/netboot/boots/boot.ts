@@ -58,7 +58,7 @@ export const bootSchema = Type.Object({
   mac: Type.String({ pattern: macPattern }),
   /** In the order in which they began. Never empty. */
   stages: Type.Array(stageSchema, { minItems: 1, maxItems: stagesMax }),
-  /** The stages in which the boots before this one ended, oldest first. */
+  /** The final stage of each earlier boot, oldest first. */
   earlierEnds: Type.Array(stageSchema, { maxItems: earlierBootsMax }),
 })
 export interface Boot {
@@ -74,8 +74,8 @@ type StageChange = Pick<BootStage, 'kind' | 'subject' | 'state'> & {
 }
 
 /**
- * Returns the boot after `step`, or `known` itself if the step belongs to no boot: a phone or a running
- * machine also uses DHCP.
+ * Returns the boot with `step` applied. Returns `known` unchanged if the step is not part of a boot, for example a DHCP
+ * request from a phone or a running machine.
  */
 export function applyBootStep(
   known: Boot | undefined,
@@ -92,11 +92,11 @@ export function applyBootStep(
   return { ...known, stages: withOtherSystem(withChange(known.stages, change, atMs), atMs) }
 }
 
-/** The `earlierEnds` of the boot that follows `boot` and begins with `next`. */
+/** Computes `earlierEnds` for a new boot. `boot` is the previous boot, and `next` is the new boot's first change. */
 function failedEnds(boot: Boot, next: StageChange, atMs: number): readonly BootStage[] {
   const end = currentStage(boot)
   if (isPlannedEnd(end, atMs)) return []
-  // With Secure Boot, the iPXE of a network card cannot start the kernel, and the firmware takes over: `ipxe/boot.ipxe`.
+  // With Secure Boot, a network card's iPXE cannot start the kernel, so the firmware takes over (`ipxe/boot.ipxe`).
   const isHandover =
     boot.stages[0]?.subject === 'iPXE' &&
     next.subject === 'firmware' &&
@@ -109,8 +109,8 @@ function failedEnds(boot: Boot, next: StageChange, atMs: number): readonly BootS
 export const kernelFiles = ['vmlinuz', 'initrd.img']
 
 /**
- * Adds the stage `other-system` when a machine has loaded the image of another operating system, and moves it to the
- * end after each further download. Nothing else shows that this boot has ended.
+ * Adds the stage `other-system` when a machine has loaded the image of another operating system. Each further download
+ * moves that stage to the end. Nothing else shows that the boot has ended.
  */
 function withOtherSystem(stages: readonly BootStage[], atMs: number): readonly BootStage[] {
   const subject = stages.findLast(({ kind }) => kind === 'script')?.subject ?? ''
@@ -301,7 +301,8 @@ export function mergeBoots([first, ...others]: readonly [Boot, ...Boot[]]): Boot
 }
 
 /**
- * Prefers the stage that got further: it comes from the node that served the machine, and did not only see its request.
+ * Prefers the stage that got further, because it comes from the node that served the machine. The other nodes saw only
+ * the request.
  */
 function mergeStages(a: BootStage, b: BootStage): BootStage {
   const known = progressOfState[b.state] > progressOfState[a.state] ? b : a
@@ -320,8 +321,8 @@ const progressOfState: Readonly<Record<BootStage['state'], number>> = {
 }
 
 /**
- * Adds the stages after the kernel has started, which are in the cluster's records, and removes what the boot
- * nodes saw before or after this boot.
+ * Adds the late stages (`admission` and `member`) from the cluster's records. Also removes what the boot nodes saw
+ * before or after this boot.
  */
 export function withRecordedStages(
   boot: Boot,
@@ -356,8 +357,8 @@ export function withRecordedStages(
 }
 
 /**
- * Builds a boot from the admission record alone, for a machine that waits for admission and whose boot no boot node has
- * recorded.
+ * Builds a boot from the admission record alone. Use it when a machine waits for admission, but no boot node has
+ * recorded its boot.
  */
 export const bootFromAdmission = (admission: AdmissionRecord): Boot => ({
   mac: admission.macs[0] ?? '',
@@ -385,7 +386,7 @@ function memberStage(machine: MachineRecord | undefined): readonly BootStage[] {
   return [{ kind: 'member', subject: '', state, detail: '', tries: 1, ...times }]
 }
 
-/** The stage in which the machine is, or which it has finished last. */
+/** The stage that is in progress, or else the stage that finished last. */
 export function currentStage({ stages }: Pick<Boot, 'stages'>): BootStage {
   const last = assertPresent(stages.at(-1), 'the last stage of a boot')
   if (last.kind !== 'file') return last

@@ -1,5 +1,5 @@
 /**
- * Decides whether a boot is stuck, what that usually means, and what to do. `docs/boot.md` shows the same
+ * Decides whether a boot is stuck, and gives the usual cause and the remedy. `docs/boot.md` shows `problemRules` as a
  * table, and a test compares the two.
  */
 import { type Boot, type BootStage, currentStage, kernelFiles, sinceMsOf } from './boot.ts'

@@ -10,7 +10,7 @@ interface ClientStep {
 
 /**
  * The status words that the initramfs reports to the boot node, as the last part of a URL. The set is fixed: free
- * text from the link would let any host on it write to the operator's terminal.
+ * text would let any host on the boot link write to the operator's terminal.
  */
 export const reportedWords = [
   'system-starts',

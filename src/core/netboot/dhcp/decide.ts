@@ -14,8 +14,9 @@ export type Decision =
   | { readonly kind: 'reply'; readonly reply: Reply }
   | { readonly kind: 'no-reply'; readonly reason: NoReplyReason }
   /**
-   * The machine has no binding (assigned address) on this link, or only an expired one. Or it renews `address`, which
-   * was quarantined after a DECLINE in its name. The caller creates or renews the binding, and then decides again.
+   * The caller must create or renew the machine's binding (assigned address), and then decide again. This happens if:
+   * - The machine has no binding on this link, or only an expired one.
+   * - The machine renews `address`, which was quarantined after a DECLINE with the machine's MAC address.
    */
   | {
       readonly kind: 'needs-binding'
@@ -83,8 +84,8 @@ export function decide(packet: DhcpPacket, link: LinkContext, view: MachineDhcpS
 }
 
 /**
- * The address that a REQUEST asks for, if the client has no address yet. That packet must come from 0.0.0.0
- * (`findClientSubnet`), which a container cannot use as its source. So no container can claim an address for another
+ * The address that a REQUEST asks for, if the client has no address yet. `findClientSubnet` requires that packet to
+ * come from 0.0.0.0, and a container cannot use that source address. So no container can claim an address for another
  * machine.
  */
 function chosenAddress({ messageType, ciaddr, options }: DhcpPacket): Ipv4 | undefined {
@@ -140,7 +141,7 @@ const needsBinding = ({ mac }: DhcpPacket, address: Ipv4 | undefined): Decision 
 
 /**
  * Answers a REQUEST (RFC 2131, section 4.3.2). It is refused only when a committed binding contradicts it, or when the
- * address belongs to another network. Servers that refused every unknown address have cut off whole sites after a
+ * address belongs to another network. A server that refuses every unknown address can disconnect a whole site after a
  * failover.
  */
 function decideRequest(
@@ -156,8 +157,8 @@ function decideRequest(
   // answer.
   const requested = ipv4FromBytes(packet.options.get(option.requestedAddress))
   const claimedAddress = packet.ciaddr === unspecified ? requested : packet.ciaddr
-  // A machine that got its address from this cluster before another DHCP server appeared can renew it. After a
-  // restart, it gets its address from the other server.
+  // In proxy mode, a machine can still renew an address that this cluster assigned earlier. After a restart, the
+  // machine gets its address from the other DHCP server.
   if (link.mode === 'proxy' && server === undefined && packet.ciaddr === unspecified) {
     return noReply('proxy-mode')
   }
@@ -172,8 +173,8 @@ function decideRequest(
     return refuse(packet, 'this address belongs to another network', link)
   }
   const { binding, declined } = view
-  // The machine renews an address that was declined in its name. Since the machine itself uses the address, the DECLINE
-  // was false, and the binding is restored.
+  // The machine renews an address that was declined with its MAC address. The machine itself uses the address, so the
+  // DECLINE was false, and the binding is restored.
   if (declined !== undefined && packet.ciaddr === declined && isHostIn(link.subnet, declined)) {
     return needsBinding(packet, declined)
   }

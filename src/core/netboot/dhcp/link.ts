@@ -52,8 +52,8 @@ export interface Binding {
 export interface MachineDhcpState {
   readonly binding: Binding | undefined
   /**
-   * The address that the machine claims in the packet, if the machine has earlier rejected it with a DECLINE and no
-   * other machine is bound to it. Otherwise undefined.
+   * The address that the machine claims in the packet. Set only if the machine earlier sent a DECLINE for that address,
+   * and no other machine is bound to it.
    */
   readonly declined: Ipv4 | undefined
   readonly hostname: string | undefined

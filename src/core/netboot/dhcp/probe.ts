@@ -57,14 +57,15 @@ export interface OtherServer {
   readonly mode: DhcpMode
   /** The server that assigns the addresses, while there is one. */
   readonly server: Ipv4 | undefined
-  /** The number of probes without a response since the last sign of `server`. */
+  /** The number of unanswered probes since `server` was last seen. */
   readonly missedProbes: number
 }
 
 /**
- * Before the first probe has ended, this node must not assign addresses, because another server may do so. A
+ * This node must not assign addresses until the first probe has ended, because another server may be assigning them. A
  * machine that boots in the meantime repeats its request. `server` is the server that answered before this node
- * restarted. It is assumed to still exist, because after a power cut it might start later than this node.
+ * restarted. The node assumes that this server still exists, because after a power cut the server might start later
+ * than the node.
  */
 export const initialOtherServer = (server: Ipv4 | undefined): OtherServer => ({
   mode: 'proxy',
@@ -74,8 +75,8 @@ export const initialOtherServer = (server: Ipv4 | undefined): OtherServer => ({
 
 /**
  * The number of unanswered probes after which this node takes over from the other server. A restarting server keeps its
- * leases, so if this node assigned addresses meanwhile, some would be used twice. This many probes take longer than a
- * restart of that server.
+ * leases, so if this node assigned addresses meanwhile, some would be used twice. The number is high enough that the
+ * probes outlast a restart of that server.
  */
 export const missedProbesMax = 5
 

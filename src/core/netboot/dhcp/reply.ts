@@ -54,7 +54,7 @@ export type DhcpResponse = DhcpBootResponse | 'no-boot' | 'no-loader'
  * 2.1, 2.4).
  */
 const useBootFileAsGiven = new Uint8Array([6, 1, 8, 255])
-/** The sub-option of option 43 with the chosen item of a boot menu. */
+/** The sub-option of option 43 that holds the chosen boot menu item. */
 const pxeBootItem = 71
 /** iPXE option 176 "no-pxedhcp". It saves the 3 s that iPXE would wait for the offer of a proxy. */
 const noProxyDhcp = new Uint8Array([0xb0, 1, 1])
@@ -81,9 +81,9 @@ export function bootResponse(
     case 'pxe': {
       const file = view.loaders[client.platform]
       if (file === undefined) return 'no-loader'
-      // Without option 43, the client requests its boot file from port 4011. UEFI tries each proxy in turn, so it boots
-      // even if one of them has stopped. So the option is left out for UEFI in proxy mode. In an offer with an address,
-      // OVMF needs the option: otherwise it ignores the address and fails with PXE-E16.
+      // Without option 43, the client requests its boot file from port 4011. Proxy mode omits the option for UEFI,
+      // which then tries each proxy in turn and boots even if one has stopped. In an offer with an address, OVMF needs
+      // the option: otherwise it ignores the address and fails with PXE-E16.
       const asksBootServer = link.mode === 'proxy' && client.platform !== 'bios'
       return {
         file,
@@ -106,8 +106,8 @@ export function bootResponse(
       const isProxy = link.mode === 'proxy'
       return {
         file: `${base}script.ipxe?${query}`,
-        // iPXE ignores the offer of a proxy without this class. The class is left out otherwise, because it makes
-        // iPXE wait longer for other proxies.
+        // iPXE ignores a proxy offer that lacks this class. Full mode omits the class, because it makes iPXE wait
+        // longer for other proxies.
         vendorClass: isProxy ? 'PXEClient' : undefined,
         vendorInformation: undefined,
         ipxe: isProxy ? undefined : noProxyDhcp,
@@ -120,9 +120,8 @@ export function bootResponse(
 }
 
 /**
- * Builds an OFFER or an ACK. An undefined `yiaddr` answers an INFORM: the reply has no address and
- * no lease times. Returns undefined when the client's echoed options make the reply longer than the
- * client can receive.
+ * Builds an OFFER or an ACK. `yiaddr` is undefined when the reply answers an INFORM: that reply has no address and no
+ * lease times. Returns undefined when the client's echoed options make the reply longer than the client can receive.
  */
 export function addressReply(
   message: 'offer' | 'ack',
@@ -156,8 +155,8 @@ export function addressReply(
 
 /**
  * Builds the response of a proxy: boot options without an address. The OFFER answers a DISCOVER by broadcast. The
- * ACK answers a request to port 4011 and goes to `client`, the port from which the client asked: EDK2 uses 4011
- * there, and iPXE 68. Returns undefined when the response is longer than the client can receive.
+ * ACK answers a request to port 4011 and goes to `client`, the source of that request: EDK2 sends from port 4011, and
+ * iPXE from port 68. Returns undefined when the response is longer than the client can receive.
  */
 export function proxyReply(
   packet: DhcpPacket,
@@ -197,7 +196,7 @@ function chosenBootItem(packet: DhcpPacket): Uint8Array | undefined {
 /**
  * Builds a NAK. It is always broadcast, because the client does not own the address that it used (RFC 2131, section
  * 4.1). But systemd-networkd and dhcpcd do not receive broadcasts while they renew, and would keep the address until
- * the lease has almost ended. So such a client also gets the NAK at the address that it uses.
+ * the lease has almost ended. A renewing client therefore also gets the NAK at its current address.
  */
 export function nakReply(packet: DhcpPacket, reason: string, link: LinkContext): Reply | undefined {
   const fields = copiedFields(packet)
@@ -291,8 +290,8 @@ function echoedOptions(packet: DhcpPacket): OptionList {
 }
 
 /**
- * RFC 3046, section 2.2: the reply returns the option of a relay, as the last option. Some switches add this option
- * even though they are not relays.
+ * RFC 3046, section 2.2: the reply echoes the relay agent option as its last option. Some switches add this option even
+ * though they are not relays.
  */
 function relayOption(packet: DhcpPacket): OptionList {
   const relay = packet.options.get(option.relayAgent)
@@ -302,7 +301,7 @@ function relayOption(packet: DhcpPacket): OptionList {
 /**
  * The fields that a reply copies from the request. Node.js can neither add an entry to the ARP
  * table nor send raw frames. A client without an address is therefore answered by broadcast, and
- * the broadcast flag is set. All tested clients accept this. A relay can reach such a client by unicast, so a relayed
+ * the broadcast flag is set. All tested clients accept this. A relay can reach the client by unicast, so a relayed
  * reply keeps the client's own flag.
  */
 const copiedFields = (packet: DhcpPacket) => ({
@@ -324,8 +323,8 @@ function destinationOf(packet: DhcpPacket, ciaddr: Ipv4): Destination {
 
 /**
  * Returns the longest DHCP message that the client can receive. Option 57 gives the maximum size of the whole IP
- * datagram. Its value is at least 576, which every host must accept. It is also capped, because OVMF sends 65280 and no
- * link carries that much.
+ * datagram. A value below 576 is raised to 576, which every host must accept. The value is also capped, because OVMF
+ * sends 65280 and no link carries that much.
  */
 function sizeMax(packet: DhcpPacket): number {
   const value = packet.options.get(option.maximumMessageSize)

@@ -4,8 +4,9 @@
  *
  * - 0.0.0.0 is the source of a client without an address. No router and no NAT forwards such a packet, so it
  *   comes from a link of this node. systemd-networkd also uses this source when it rebinds.
- * - A relay forwards the packets of clients on another link, and adds an address that identifies that link. It sends
- *   from an address of its own. An operator lists these addresses, because anybody can claim to be a relay.
+ * - A relay forwards the packets of clients on another link, and adds an address that identifies that link. The source
+ *   is one of the relay's own addresses. An operator must list the relays' source addresses, because anybody can claim
+ *   to be a relay.
  * - Any other source must be the address that the client says it owns (`ciaddr`). The packets of a container
  *   leave its host with the host's address, so a container can at most renew its host's own lease.
  */

@@ -1,7 +1,7 @@
 /**
- * Validates the cloud-config of a boot profile (the boot settings for a group of machines): a subset of cloud-init's
- * format. cloud-init applies it on the machine. Keys that would have no effect on the machine are refused, with the
- * line number and the reason.
+ * Validates the cloud-config of a boot profile (the boot settings for a group of machines). Only a subset of
+ * cloud-init's format is supported. cloud-init applies the cloud-config on the machine. Keys that would have no effect
+ * on the machine are refused, with the line number and the reason.
  */
 import * as Type from 'typebox'
 import type { TSchema } from 'typebox'

@@ -34,7 +34,7 @@ export type AssetName = string
 export type Loaders = Readonly<Partial<Record<Platform, AssetName>>>
 
 /**
- * Debian's iPXE for BIOS, and its shim for UEFI on x64, which starts Debian's GRUB. Firmware does not say whether
+ * BIOS gets Debian's iPXE. UEFI on x64 gets Debian's shim, which starts Debian's GRUB. Firmware does not say whether
  * Secure Boot is on, so all machines with UEFI get the signed loaders.
  */
 export const debianLoaders: Loaders = { bios: 'undionly.kpxe', 'uefi-x64': 'shimx64.efi' }
@@ -58,7 +58,7 @@ export const defaultProfile: Profile = {
 export const isAssetName = (text: string): boolean => /^[0-9A-Za-z][0-9A-Za-z._-]{0,63}$/.test(text)
 
 export interface MachineToBoot {
-  /** The known MAC addresses of the machine. At its first boot, only that of the card that boots is known. */
+  /** The known MAC addresses of the machine. At its first boot, only the booting card's address is known. */
   readonly macs: readonly string[]
   readonly uuid: Uuid | undefined
   /** Undefined when the machine has not reported it. */

@@ -50,7 +50,7 @@ export interface BootScript {
   readonly caPin: string
   /** The id of the cluster. The machine uses only a disk with the data of this cluster. */
   readonly clusterId: string
-  /** Proves, when the machine enrols, that a boot node gave it this script: `netboot/nonce.ts`. */
+  /** The machine enrols with this nonce, to prove that a boot node gave it this script: `netboot/nonce.ts`. */
   readonly nonce: string
   /** Wall-clock time, for a machine whose own clock may be wrong by years. */
   readonly nowSeconds: number
@@ -68,8 +68,8 @@ export interface OtherSystemScript extends Pick<BootScript, 'mac' | 'profile' | 
 }
 
 /**
- * A boot file, identified by its hash. If the image is replaced while a machine boots, the machine
- * cannot get files of both images.
+ * A boot file, identified by its hash. If the image is replaced while a machine boots, the machine never gets a mix of
+ * old and new files.
  */
 export interface BootFile {
   readonly name: string
@@ -101,9 +101,9 @@ export const otherServersMax = 4
 export const commandLineBytesMax = 2047
 
 /**
- * The path of a file on a boot node. The nonce in the query proves to another boot node, or to this one after a
- * restart, that the machine is booting: `node/boot/http.ts`. For an operating system other than Jangada's, the path has
- * no query: that system gets no nonce, and might need the URL to end in the file extension.
+ * The path of a file on a boot node. The nonce in the query proves that the machine is booting. Other boot nodes need
+ * this proof, and so does this node after a restart: `node/boot/http.ts`. For an operating system other than Jangada's,
+ * the path has no query: that system gets no nonce, and might need the URL to end in the file extension.
  */
 export const pathOf = (boot: BootScript | OtherSystemScript, { sha256, name }: BootFile): string =>
   `/boot/${sha256}/${name}${'nonce' in boot ? `?nonce=${boot.nonce}` : ''}`

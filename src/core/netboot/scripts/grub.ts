@@ -20,8 +20,8 @@ export interface GrubTemplates {
 
 /**
  * What `grub/network.cfg` does next. GRUB makes no DHCP requests, so `new-boot` requires a restart into the firmware.
- * The script treats it as a failed attempt, and restarts the machine only after several failures. A plain retry may
- * succeed, because another node may have assigned the machine's address only a moment ago.
+ * The script treats `new-boot` as a failed attempt, and restarts the machine only after several failures. A plain retry
+ * may succeed, because another node may have assigned the machine's address only a moment ago.
  */
 const nextSteps: Readonly<Record<AfterWait, string>> = {
   retry: 'retry',

@@ -84,8 +84,7 @@ function decodeReadRequest(bytes: Uint8Array): ReadRequest | undefined {
 }
 
 /**
- * `block` is not limited to 16 bits. The message contains its lower 16 bits, so 65535 is followed
- * by 0.
+ * `block` may exceed 16 bits. The message contains only the lower 16 bits, so 65535 is followed by 0.
  */
 export function encodeData(block: number, content: Uint8Array): Uint8Array {
   assert(block >= 1, 'data blocks are counted from one')

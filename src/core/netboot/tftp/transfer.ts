@@ -34,8 +34,8 @@ export const retransmitAfterMs = [500, 1000, 2000, 6000, 6000, 6000] as const
  */
 const quickWaitRoundTrips = 4
 /**
- * The shortest wait before that first retransmission. Without it, a brief stall of this process would cause needless
- * retransmissions, which also cost time.
+ * The shortest wait before that first retransmission. Without this minimum, a brief stall of this process would cause
+ * needless retransmissions, which also cost time.
  */
 const quickWaitMsMin = 50
 
@@ -171,8 +171,8 @@ export class Transfer {
   }
 
   /**
-   * Handles a repeated ACK. With a window of several blocks it means that the first block of the window was
-   * lost, so the window is sent again, once. With single blocks it is ignored, because a response would double
+   * Handles a repeated ACK. If the window has several blocks, a repeated ACK means that the first block was lost, so
+   * the window is resent once. If the window is a single block, the ACK is ignored, because a response would double
    * every packet from then on (RFC 1123, section 4.2.3.1).
    */
   #onRepeatedAck(nowMs: number): readonly TransferEffect[] {

@@ -133,8 +133,8 @@ const unitsReplacedBy = (
 
 /**
  * The reason why the machine lacks capacity for `unit`, or undefined. `victims` are the units that leave when
- * it is placed. An earlier copy of the unit itself is no obstacle: the agent stops it before it starts the
- * new one.
+ * it is placed. An earlier copy of the unit itself is no obstacle: the agent stops the old copy before starting the new
+ * one.
  */
 export function capacityObstacle(
   { name, needs }: SchedulerUnit,
@@ -169,7 +169,7 @@ export function capacityObstacle(
   return undefined
 }
 
-/** Whether a leaving unit frees its capacity soon. A displaced container keeps it for as long as its update waits. */
+/** Whether a leaving unit frees its capacity soon. A displaced container keeps its capacity while its update waits. */
 const isStopping = (unit: UnitName, { machine }: MachineState, cluster: SchedulerView): boolean =>
   !cluster.displacedPlacements.keepsRunning({ unit, machine: machine.id })
 
@@ -225,8 +225,8 @@ const processorsText = (nanos: number): string =>
   nanos === 1e9 ? '1 processor' : `${cpusText(nanos)} processors`
 
 /**
- * Units that were taken off their machines, but whose containers have not exited yet: the records from the
- * store, and the machines where such units still reserve capacity.
+ * Tracks units that were taken off their machines, but whose containers have not exited yet. It holds their records
+ * from the store, and the machines where they still reserve capacity.
  *
  * Invariant: a machine is listed for a unit exactly when `Reservations.isLeaving` is true for the unit there.
  */

@@ -34,14 +34,14 @@ export interface Constraint<O extends { readonly kind: string }> {
   findObstacle(unit: SchedulerUnit, state: MachineState, cluster: SchedulerView): O | undefined
 
   /**
-   * Only for rules between the units of one machine: the name patterns of the units that this unit may exclude from
-   * its machine. When a unit with such a name is placed, its `findObstacle` also considers this unit.
+   * Only for rules between the units of one machine: the name patterns of the units that this unit may exclude from its
+   * machine. When a matching unit is placed, `findObstacle` for that unit also considers this unit.
    */
   conflictPatterns?(unit: SchedulerUnit): readonly string[]
 
   /**
-   * Only for rules with `atPlacement` that are also checked after the file of a placed unit has changed: the reason why
-   * the unit must leave. `before`: its needs under the old file.
+   * The reason why a placed unit must leave its machine after its file has changed. Only for `atPlacement` rules that
+   * also apply after a file change. `before`: its needs under the old file.
    */
   obstacleAfterChange?(
     unit: SchedulerUnit,
@@ -54,7 +54,7 @@ export interface Constraint<O extends { readonly kind: string }> {
   describe(obstacle: O, context: DescribeContext): string
 
   /**
-   * The action by which an operator can let the machine run the unit. Undefined if the problem must be fixed on another
+   * What an operator can do so that the machine may run the unit. Undefined if the problem must be fixed on another
    * machine. The remedy is then shown for that machine.
    */
   remedy?(obstacle: O, context: RemedyContext): string | undefined
@@ -92,7 +92,7 @@ export interface MachineContents {
    * placed.
    */
   readonly leaving: readonly ReservingUnit[]
-  /** Whether the volume is on other machines only. Always false unless the unit is newly placed. */
+  /** Whether the volume exists only on other machines. Always false unless the unit is newly placed. */
   readonly isVolumeElsewhere: (volume: string) => boolean
   /** The unit's group just before the unit is placed. Undefined unless a unit with `Group=` is newly placed. */
   readonly group?: GroupContents | undefined
@@ -101,14 +101,14 @@ export interface MachineContents {
 export interface GroupContents {
   /** The machines on which units of the group can stay. Units that have ended do not count. */
   readonly homes: ReadonlySet<MachineId>
-  /** A volume of any unit of the group that is on other machines only. */
+  /** One of the group's volumes that exists only on other machines. */
   readonly volumeElsewhere: string | undefined
 }
 
 /**
- * Finds a unit on the machine that refuses the unit `name`. `reasonOf` returns why a unit there refuses it,
- * or undefined. If several units refuse it, the result is the unit whose name sorts first, so that the
- * result is deterministic and does not depend on insertion order.
+ * Finds a unit on the machine that refuses the unit `name`. `reasonOf` returns the other unit's reason for refusing, or
+ * undefined. If several units refuse, the result is the unit whose name sorts first, so that the result is
+ * deterministic and does not depend on insertion order.
  */
 export function findUnitThatRejects<T>(
   name: UnitName,

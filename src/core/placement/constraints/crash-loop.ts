@@ -69,7 +69,7 @@ export function afterCrash(
 
 /**
  * The failures that still count. A failure with a time in the future was written by a leader whose clock was
- * ahead. It is ignored, because it would count for too long.
+ * ahead. That failure is ignored, because it would otherwise count for too long.
  */
 const recentFailures = ({ failures }: CrashRecord, nowMs: number): CrashRecord['failures'] =>
   failures.filter(({ atMs }) => atMs <= nowMs && nowMs - atMs < failureWindowMs)

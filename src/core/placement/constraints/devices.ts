@@ -1,6 +1,6 @@
 /**
- * A unit with `--device` needs a machine that has the device. A machine that does not report its devices, such as one
- * with an earlier release, is not refused.
+ * A unit with `--device` needs a machine that has the device. The rule accepts any machine that does not report its
+ * devices, for example one that runs an earlier release.
  */
 import type { Constraint } from './constraint.ts'
 

@@ -1,9 +1,9 @@
 /**
  * `Fencing=stop`: the unit never runs twice. It is not placed while an old copy may still be running, nor on a
  * machine that could not stop it in time. A copy is certainly dead in two cases:
- * - The agent on the copy's machine was told to stop it, and has reported that it has stopped.
- * - Its machine is lost or removed, and the fencer there (a watchdog process that kills such containers) has had enough
- *   time to stop the copy (`core/liveness/deadlines.ts`).
+ * - The agent on the copy's machine was told to stop the copy, and has reported that the copy has stopped.
+ * - The copy's machine is lost or removed, and the fencer there (a watchdog process that kills `Fencing=stop`
+ *   containers) has had enough time to stop the copy (`core/liveness/deadlines.ts`).
  */
 import type { MachineId, UnitName } from '../../../base/ids.ts'
 import { confirmOffCommand } from '../../../base/machines/argument.ts'
@@ -46,7 +46,7 @@ function noFencer(
   return isRefused ? { kind: 'noFencer' } : undefined
 }
 
-/** How a unit leaves a machine on which no copy of it may stay. */
+/** How to take a unit off a machine where it may not stay. */
 export type LeaveAction =
   /** No copy runs there any more, or the unit may run twice: its placement is deleted immediately. */
   | 'unplace'

@@ -1,12 +1,12 @@
 /**
  * `Group=`: the units of a group run on one machine, like the containers of a pod in Kubernetes.
  *
- * The *home* of a group is the machine on which its units can stay. A unit is placed only there. A group without a
- * home is new, or its machine is lost or being drained. Its first unit is placed only on a machine that may run the
- * whole group, and `plan.ts` places the other units directly after the first one. Units that have ended (exited, and
- * will not restart) are ignored when the home is determined. They move with the other units, so that a unit on the new
- * machine still sees that its dependency has completed. An unloaded unit reserves nothing, but its volumes still decide
- * where the group may go.
+ * The *home* of a group is the machine on which its units can stay. A unit is placed only there. A group has no home if
+ * it is new, or if its machine is lost or being drained. The group's first unit is then placed only on a machine that
+ * may run the whole group, and `plan.ts` places the other units directly after the first one. Units that have ended
+ * (exited, and will not restart) are ignored when the home is determined. They move with the other units, so that a
+ * unit on the new machine still sees that its dependency has completed. An unloaded unit reserves nothing, but its
+ * volumes still decide where the group may go.
  */
 import { assertPresent } from '../../../base/assert.ts'
 import type { MachineId, UnitName } from '../../../base/ids.ts'
@@ -22,7 +22,7 @@ interface OtherObstacle {
 }
 
 export type GroupObstacle =
-  /** `home` is undefined for a unit that has ended, while no other unit of its group has a machine. */
+  /** `home` is undefined if the unit has ended and no other unit of its group has a machine. */
   | {
       readonly kind: 'groupElsewhere'
       readonly group: string

@@ -1,7 +1,7 @@
 /**
- * All rules about the machines that may run a unit, in the order in which they are checked. The first ones
- * are fleet's, in fleet's order (fleet `agent/state.go`, `AbleToRun`). To add a rule, write a file for it and
- * list it here.
+ * All rules about the machines that may run a unit, in the order in which they are checked. The first rules come from
+ * fleet, and keep fleet's order (fleet `agent/state.go`, `AbleToRun`). To add a rule, write a file for it and list it
+ * here.
  */
 import { assertPresent } from '../../../base/assert.ts'
 import type { MachineId } from '../../../base/ids.ts'
@@ -176,7 +176,7 @@ const constraintByKind = new Map(
 const constraintOf = ({ kind }: Obstacle): AnyConstraint =>
   assertPresent(constraintByKind.get(kind), 'the constraint of an obstacle')
 
-/** Whether other units on the machine cause the obstacle, so that it ends when they leave. */
+/** Whether other units on the machine cause the obstacle, so that the obstacle clears when they leave. */
 export const isCausedByNeighbours = (obstacle: Obstacle): boolean =>
   constraintOf(obstacle).conflictPatterns !== undefined
 

@@ -75,7 +75,7 @@ function pathTo(name: string, predecessors: ReadonlyMap<string, string>): string
   return path
 }
 
-/** Keyed by unit: the units that name it in `MachineOf=`. */
+/** Maps each unit to the units that name it in `MachineOf=`. */
 export class ColocatedDependents {
   readonly #byPeer = new Map<string, Set<UnitName>>()
 

@@ -60,7 +60,7 @@ export const maxPerMachine: Constraint<MaxPerMachineObstacle> = {
   },
 }
 
-/** The other instances on the machine, without those that have ended or that this unit replaces. */
+/** The other instances on the machine, except for ended instances and instances that this unit replaces. */
 function otherInstances(
   unit: SchedulerUnit,
   state: MachineState,

@@ -1,6 +1,6 @@
 /**
- * No unit is placed on a machine that is being switched off. The scheduler treats a machine that is off like a lost one.
- * `../wake-plan.ts` decides whether to wake it. Only `../explain.ts` produces the obstacles `machineOff` and
+ * No unit is placed on a machine that is being switched off. Once the machine is off, the scheduler treats it as lost,
+ * and `../wake-plan.ts` decides whether to wake it. Only `../explain.ts` produces the obstacles `machineOff` and
  * `machineWaking`.
  */
 import type { Constraint } from './constraint.ts'

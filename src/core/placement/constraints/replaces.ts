@@ -1,9 +1,9 @@
 /**
  * `Replaces=`: placing the unit on a machine evicts the units with matching names, and keeps them off that
  * machine for as long as the unit stays. Two units that list each other in `Replaces=` would replace each other
- * forever, so fleet ignores `Replaces=` between them. The scheduler also ignores it in longer cycles, and where a unit
- * would replace the unit that it follows (`MachineOf=`). A job instance that has ended is never replaced, because its
- * machine would delete its result.
+ * forever, so fleet ignores `Replaces=` between them. This scheduler ignores `Replaces=` there too, and also in longer
+ * cycles, and where a unit would replace the unit that it follows (`MachineOf=`). A job instance that has ended is
+ * never replaced, because the machine would then delete the instance's result.
  */
 import type { UnitName } from '../../../base/ids.ts'
 import { forEachYielding, runWithoutYielding } from '../../../base/concurrency/parts.ts'
@@ -121,15 +121,15 @@ export class ReplacesRelation {
     return matched.filter((other) => this.pattern(unit, other) !== undefined)
   }
 
-  /** Whether `Replaces=` of some unit matches the name. */
+  /** Whether any unit's `Replaces=` matches the name. */
   isReplacesTarget(name: UnitName): boolean {
     return this.#index.matching(name).length > 0
   }
 
   /**
-   * Finds the cycles in a graph that shows which unit makes which other units leave. Each unit has edges to
-   * its patterns and to its dependents. Each pattern has edges to the units that it matches. The units of one
-   * strongly connected component are in a cycle.
+   * Finds the cycles in the graph of evictions, in which a path from unit A to unit B means that A makes B leave. Each
+   * unit has edges to its patterns and to its dependents. Each pattern has edges to the units that it matches. The
+   * units of one strongly connected component are in a cycle.
    */
   *#findCycles({
     names: allNames,

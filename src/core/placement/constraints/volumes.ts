@@ -18,8 +18,8 @@ export const volumes: Constraint<VolumeObstacle> = {
   enforced: 'atPlacement',
   titles: { volume: 'volume on another machine' },
   findObstacle: (unit, state, cluster) => volumeObstacle(unit, state, cluster, 0),
-  // The unit is already placed on this machine, so the machine has one reference to each volume of the new file from
-  // the unit itself. That reference does not show that the volume is here, and is subtracted.
+  // The unit is already placed on this machine, so the unit itself adds one reference here to each volume in its new
+  // file. That reference does not prove that the volume is here, so it is subtracted.
   obstacleAfterChange: (unit, state, cluster) => volumeObstacle(unit, state, cluster, 1),
   describe: ({ volume, where }, { nameOf }) => `its volume ${volume} is on ${nameOf(where)}`,
   findViolation({ needs, rules }, { isVolumeElsewhere }) {
@@ -28,7 +28,7 @@ export const volumes: Constraint<VolumeObstacle> = {
   },
 }
 
-/** `ownReferences`: the number of references to a volume on this machine that come from the unit itself. */
+/** `ownReferences`: how many of this machine's references to a volume come from the unit itself. */
 function volumeObstacle(
   { rules, needs }: SchedulerUnit,
   { machine }: MachineState,
@@ -59,7 +59,7 @@ export class Volumes {
   readonly #records = new Set<string>()
   #releasedInPlan: SchedulerVolume[] = []
 
-  /** The machines that have the volume, with the counts of `#holders`. Empty if it was never created. */
+  /** The machines that have the volume, with the counts of `#holders`. Empty if the volume was never created. */
   holdersOf(volume: string): ReadonlyMap<MachineId, number> {
     return this.#holders.get(volume) ?? noMachines
   }
@@ -89,7 +89,7 @@ export class Volumes {
   /**
    * Call this after `leave` for a unit whose file changed after it was placed. Releases the unit's volumes
    * immediately: it never ran on the machine with the new file, so the volumes added by that file were never
-   * created. Its other volumes have records, so the machine still holds them.
+   * created. The unit's other volumes have records, so the machine still holds them.
    */
   cancelUse({ needs }: SchedulerUnit, machine: MachineId): void {
     for (const name of needs.volumes ?? []) {

@@ -36,8 +36,8 @@ export class Fullness {
 
   /**
    * Calls `accept` for the ready machines in `among` that have the `requested` capacity left, in the order of their
-   * positions. Skips the machines with a lower share than the last accepted one. `isFuller` is true if the machine's
-   * share is higher than that of the last accepted machine.
+   * positions. Skips a machine if its share is lower than that of the last accepted machine. `isFuller` is true if the
+   * machine's share is higher than that of the last accepted machine.
    */
   visitFullest(
     among: BitSet,

@@ -1,6 +1,6 @@
 /**
  * The ready machines in the order in which the scheduler tries them: those with the fewest units first, then
- * by position. The load of a machine is its number of units. Its position is its place in the list of all
+ * by position. The load of a machine is its number of units. A machine's position is its index in the list of all
  * machines, which `MachineTable` sorts by id.
  *
  * Invariants: each position is listed under at most one load; every listed load has at least one position;

@@ -52,7 +52,7 @@ export class MetadataIndex {
   }
 
   /**
-   * For each value of a label, the machines that have it. The machines without the label are under `undefined`.
+   * For each value of a label, the machines with that value. Machines without the label are listed under `undefined`.
    */
   valuesOf(label: string): ReadonlyMap<string | undefined, SparseBitSet> {
     return getOrCreate(this.#values, label, () => {

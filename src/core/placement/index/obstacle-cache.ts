@@ -20,7 +20,7 @@ import type { SchedulerUnit } from '../types.ts'
 import type { BitSet } from './bit-set.ts'
 
 /**
- * The limit for all cached results together. When it is reached, all are dropped. A result takes one byte.
+ * The total size limit of the cache. At this limit, all results are dropped. A result takes one byte.
  */
 const maxBytes = 64 * 2 ** 20
 
@@ -105,7 +105,7 @@ export class ObstacleCache {
     this.#cluster = cluster
   }
 
-  /** Whether it is known that no machine may run the unit. Cached results are updated first. */
+  /** Whether the cache shows that no machine may run the unit. The cached results are updated first. */
   *isKnownToFitNowhere(unit: SchedulerUnit): Generator<undefined, boolean> {
     if (this.#cache.size === 0 || requestedMachines(unit, this.#cluster) !== undefined) return false
     const cached = this.#get(this.#keyOf(unit))
@@ -157,8 +157,8 @@ export class ObstacleCache {
   }
 
   /**
-   * The units that this unit may preempt, and their machine. Machines without such units are not checked
-   * again until they change.
+   * The units that this unit may preempt, and their machine. A machine with no units to preempt is not checked again
+   * until it changes.
    */
   *preemption(
     unit: SchedulerUnit,
@@ -227,8 +227,8 @@ export class ObstacleCache {
   ): Generator<undefined> {
     const { machineTable } = this.#cluster
     const { ready, metadataIndex } = machineTable
-    // Wrong metadata is the first obstacle of a ready machine, unless the unit has `MachineID=` or is already placed
-    // there. So in other cases the metadata index gives the result without a check.
+    // On a ready machine, wrong metadata is the first obstacle, so the metadata index gives the result without a check.
+    // This does not hold if the unit has `MachineID=` or is already placed on the machine.
     const isMetadataFirst =
       unit.rules.machineId === undefined && (unit.rules.global || !this.#isOnReadyMachine(unit))
     const eligible = isMetadataFirst ? metadataIndex.eligible(unit.rules) : undefined

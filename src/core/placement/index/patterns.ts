@@ -5,7 +5,7 @@
 import { globMatcher } from '../../../base/text/glob.ts'
 
 /**
- * The maximum number of compiled patterns. When it is reached, all are dropped, so that many different
+ * The maximum number of compiled patterns. At this limit, all compiled patterns are dropped, so that many different
  * patterns cannot fill the memory.
  */
 const maxMatchers = 10_000
@@ -24,8 +24,8 @@ export function matchesGlob(pattern: string, name: string): boolean {
 }
 
 /**
- * The literal prefix of the pattern: every matching name begins with this prefix. Without wildcards it is the
- * whole pattern.
+ * The literal prefix of the pattern: every matching name begins with this prefix. A pattern without wildcards is its
+ * own prefix.
  */
 export function literalPrefix(pattern: string): string {
   const special = pattern.search(/[*?[\\]/u)
@@ -42,15 +42,14 @@ function matcherOf(pattern: string): (name: string) => boolean {
 
 /**
  * Up to this many patterns with the same literal prefix are tested one by one. Further patterns are indexed by a
- * substring instead, because names often have a common prefix, and patterns that begin with `*` have
- * none.
+ * substring instead, because names often have a common prefix, and patterns that begin with `*` have no literal prefix.
  */
 const samePrefixMax = 8
 
 interface Entry {
   /** How often the pattern was added. */
   count: number
-  /** Undefined for a pattern that is found by its literal prefix. Otherwise its key in `PatternsByText`. */
+  /** The pattern's key in `PatternsByText`. Undefined if the pattern is indexed by its literal prefix. */
   readonly text: string | undefined
 }
 
@@ -58,7 +57,7 @@ export class PatternIndex {
   readonly #entries = new Map<string, Entry>()
   readonly #byPrefix = new PatternsByPrefix()
   readonly #byText = new PatternsByText()
-  /** Grows when a new pattern is added, because it may match names that matched no pattern before. */
+  /** Grows when a new pattern is added, because that pattern may match names that matched no pattern before. */
   version = 0
   /** The last name that `matchAny` was called with, and its result. */
   #lastResult = { name: '', version: -1, isMatch: false }

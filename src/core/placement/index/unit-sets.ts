@@ -17,7 +17,7 @@ const flags = {
 const queueFlags = flags.needingMachine | flags.placed
 const sets = ['globals', 'onSeveralMachines', 'unwanted', 'withMinAvailable'] as const
 
-/** A unit, with the fields in which `UnitSets` records its sets. This saves a lookup for each change. */
+/** A unit, with fields that record which sets it is in. The fields save `UnitSets` a lookup on each change. */
 export interface UnitSetMember<T> extends QueuedUnit {
   /** The `flags` of the sets that the unit is in; 0 at first. */
   unitSetFlags: number
@@ -27,13 +27,12 @@ export interface UnitSetMember<T> extends QueuedUnit {
 
 export class UnitSets<T extends UnitSetMember<T>> {
   /**
-   * Wanted units, not global, without a ready machine where they can stay. Units that have ended are not
-   * included.
+   * Wanted non-global units that have no ready machine where they can stay. Units that have ended are not included.
    */
   readonly needingMachine = new WaitingUnits<T>()
   /** Wanted global units. */
   readonly globals = new Set<SchedulerUnit>()
-  /** Wanted units, not global, that are on more than one machine. */
+  /** Wanted non-global units that are on more than one machine. */
   readonly onSeveralMachines = new Set<SchedulerUnit>()
   /** Units that are placed but not wanted. */
   readonly unwanted = new Set<SchedulerUnit>()

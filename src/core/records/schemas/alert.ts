@@ -36,22 +36,22 @@ const timers = Type.Array(Type.Object({ subject: text, elapsedMs: count }), {
 
 /**
  * `/jangada/alert-timers/RULE`: the timers that delay the firing and resolving of a rule's alerts. They are stored so
- * that the next leader can continue them, and as durations so that wall clocks do not matter. The record is absent
- * while no timer runs.
+ * that the next leader can continue them. They are durations, so wall clocks do not matter. The record is absent while
+ * no timer runs.
  */
 export const alertTimersSchema = Type.Object({
   v: version,
   /** How long each problem has been present without its alert firing yet. */
   present: timers,
-  /** How long the problem of each firing alert has been gone. */
+  /** For each firing alert whose problem has disappeared: the time since it disappeared. */
   absent: timers,
 })
 export type AlertTimersRecord = Type.Static<typeof alertTimersSchema>
 
 /**
- * `/jangada/notifications/ID`: alerts of one rule have fired, or were resolved. The transaction that changes the
- * alerts writes this record. It never changes, and is deleted when no receiver waits for it. Receivers get the
- * notifications in the order of their create revisions.
+ * `/jangada/notifications/ID`: alerts of one rule have fired, or were resolved. This record is written in the same
+ * transaction that changes the alerts. The record never changes, and is deleted when no receiver waits for it.
+ * Receivers get the notifications in create revision order.
  */
 export const notificationSchema = Type.Object({
   v: version,

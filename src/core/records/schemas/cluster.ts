@@ -53,11 +53,11 @@ export const clusterSettingsSchema = Type.Object({
    * same time, the store is lost.
    */
   disklessVoters: Type.Optional(Type.Boolean()),
-  /** How a machine that boots over the network, and so joins with a boot nonce, is admitted; see `decideAdmission`. */
+  /** The admission policy for netbooted machines, which join with a boot nonce; see `decideAdmission`. */
   admission: Type.Union([Type.Literal('sticky'), Type.Literal('approve'), Type.Literal('auto')]),
   /**
-   * The nodes that boot other machines. `all`, the default: also machines that booted over the network and have
-   * their state on a disk. `linked`: only nodes with the option `--link`.
+   * The nodes that boot other machines. `linked`: only nodes with the option `--link`. `all`, the default: those nodes,
+   * and also netbooted machines that have their state on a disk.
    */
   bootNodes: Type.Optional(Type.Union([Type.Literal('all'), Type.Literal('linked')])),
   /** How every node serves etcd's APIs: see docs/etcd.md. If absent, they are not served. */

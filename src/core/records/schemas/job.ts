@@ -13,8 +13,8 @@ const yearMs = 366 * 86_400_000
 export const jobNameSchema = Type.String({ pattern: jobNamePattern })
 
 /**
- * A table that a user has uploaded. Each block is a blob (content that the members store by its digest) with a JSON
- * array of rows. Each row is an array of strings.
+ * A table that a user has uploaded. Each block is a blob (content that the members store by its digest) that holds a
+ * JSON array of rows. Each row is an array of strings.
  */
 export const storedTableSchema = Type.Object({
   kind: Type.Literal('blocks'),
@@ -77,7 +77,7 @@ const limitsSchema = Type.Object({
 export const jobPermissionsSchema = Type.Object({
   isPrivileged: Type.Boolean(),
   limits: Type.Optional(limitsSchema),
-  /** Set if another user submitted the job's file as a unit: that user's limits. They apply in addition to `limits`. */
+  /** If another user submitted the job's file as a unit, that user's limits. They apply in addition to `limits`. */
   submitterLimits: Type.Optional(limitsSchema),
   /** The secrets that the first row uses. The API has checked them. With `limits`, no row may use other secrets. */
   secrets: Type.Optional(Type.Array(text)),
@@ -120,7 +120,7 @@ export const jobStatusSchema = Type.Object({
   endedMs: Type.Optional(timeMs),
   /** Each row before this one has a result or an instance. */
   nextRow: count,
-  /** This field and the next four count rows. */
+  /** `total`, `done`, `failed`, `running` and `waiting` are numbers of rows. */
   total: count,
   /** Includes the rows of earlier rounds. */
   done: count,
@@ -129,7 +129,7 @@ export const jobStatusSchema = Type.Object({
   running: count,
   /** The rows of the instances that wait for a machine, or for their next attempt. */
   waiting: count,
-  /** This field and the next count instances, in all rounds. */
+  /** `retries` and `interruptions` count instances, over all rounds. */
   retries: count,
   interruptions: count,
   /** The total size of the job's result packs (`jobPackSchema`). */
@@ -189,7 +189,7 @@ export const jobInterruptionSchema = Type.Object({
 })
 export type JobInterruptionRecord = Type.Static<typeof jobInterruptionSchema>
 
-/** An attempt that has failed, and was not the last one that its row may have. */
+/** A failed attempt after which the row still has attempts left. */
 export const failedAttemptSchema = Type.Object({
   row: rowNumber,
   attempt: count,
@@ -203,8 +203,8 @@ export const failedAttemptSchema = Type.Object({
 export type FailedAttempt = Type.Static<typeof failedAttemptSchema>
 
 /**
- * `/jangada/job-attempts/NAME/ROW`: the latest failed attempts of a row that has no result in the current round, oldest
- * first.
+ * `/jangada/job-attempts/NAME/ROW`: a row's latest failed attempts, oldest first. The row has no result in the current
+ * round.
  */
 export const jobAttemptsSchema = Type.Object({
   v: version,

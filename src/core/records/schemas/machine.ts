@@ -68,7 +68,7 @@ export const statusWhenHealthy = {
   ForeignDhcpServer: false,
   /** Containers have no network, because the engine's firewall rules are gone. */
   NetworkUnavailable: false,
-  /** Containers use name servers that the machine had when they started, but no longer has. */
+  /** The machine's name servers have changed, and containers that started earlier still use the old ones. */
   NameServersOutdated: false,
   /**
    * The wall clock agrees with the clocks of most machines. The leader measures this condition. The agent
@@ -84,7 +84,7 @@ const dhcpSubnetSchema = Type.Object({
   /** The machine's default gateway, if it is on this subnet. */
   router: Type.Optional(text),
   nameServers: Type.Array(text, { maxItems: 8 }),
-  /** The other DHCP server that the machine's probes have found. Current only while the subnet has `dhcp=auto`. */
+  /** The other DHCP server that the machine's probes have found. Up to date only while the subnet has `dhcp=auto`. */
   otherServer: Type.Optional(text),
 })
 export type DhcpSubnetRecord = Type.Static<typeof dhcpSubnetSchema>
@@ -139,7 +139,7 @@ export const machineSchema = Type.Object({
   dhcpSubnets: Type.Optional(Type.Array(dhcpSubnetSchema, { maxItems: bootLinksMax })),
   /** SHA-256 of the SPKI of the machine's key. It identifies the machine on connections. */
   keyHash,
-  /** The hash of the key of the CA that signed the machine's certificate. Earlier releases do not report it. */
+  /** The key hash of the CA that signed the machine's certificate. Earlier releases do not report it. */
   caKeyHash: Type.Optional(keyHash),
   /** When the machine's certificate expires. Earlier releases do not report it. */
   certificateExpiresMs: Type.Optional(timeMs),
@@ -205,8 +205,8 @@ export const machineSchema = Type.Object({
    */
   devices: Type.Optional(Type.Array(Type.String({ maxLength: 4096 }), { maxItems: devicesMax })),
   /**
-   * The machine's WireGuard key; absent until it has joined the overlay network. Other machines use the copy in its
-   * overlay subnet record.
+   * The machine's WireGuard key; absent until it has joined the overlay network. Other machines use the copy in the
+   * machine's overlay subnet record.
    */
   encryption: Type.Optional(encryptionSchema),
 })

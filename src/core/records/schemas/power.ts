@@ -28,7 +28,7 @@ export type PowerRecord = Type.Static<typeof powerSchema>
 
 /**
  * Returns the field `power` after the machine has registered with `bootId`. A restart of the agent keeps the field, and
- * a new boot removes it. The leader also removes it if the machine is lost while it is still `draining`.
+ * a new boot removes it. The leader also removes the field if the machine is lost in the state `draining`.
  */
 export const powerAfterRegistration = (
   power: PowerRecord | undefined,

@@ -25,8 +25,8 @@ export const serviceSchema = Type.Object({
   /** The published ports as the client shows them, such as `8080->80/tcp`. */
   ports: Type.Array(text, { maxItems: 256 }),
   /**
-   * Only for an image that the cluster has built. The image is not rebuilt while `inputs`, which identifies the build's
-   * inputs, is unchanged.
+   * Only for an image that the cluster has built. `inputs` identifies the build's inputs. The image is not rebuilt
+   * while `inputs` is unchanged.
    */
   build: Type.Optional(
     Type.Object({
@@ -36,7 +36,7 @@ export const serviceSchema = Type.Object({
       isUnprivileged: Type.Optional(Type.Boolean()),
     }),
   ),
-  /** The `image` in the Compose file of a service that has `build` too. */
+  /** The service's `image` in the Compose file, if the service also has `build`. */
   builtImageName: Type.Optional(text),
 })
 export type ServiceRecord = Type.Static<typeof serviceSchema>
@@ -78,7 +78,7 @@ export const projectSchema = Type.Object({
        * is never treated as privileged.
        */
       unprivilegedFiles: Type.Optional(Type.Array(text)),
-      /** Set if the leader created this revision by an automatic rollback: the failure that caused it. */
+      /** Set if the leader created this revision by an automatic rollback: the failure that caused the rollback. */
       rollbackCause: Type.Optional(text),
     }),
     { minItems: 1 },

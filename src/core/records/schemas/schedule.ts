@@ -59,8 +59,8 @@ export const scheduleStatusSchema = Type.Object({
   /** The jobs that the schedule has created, oldest first. Some may have been removed since. */
   jobs: Type.Array(jobNameSchema),
   /**
-   * The earlier jobs that must go because of the last run (settings `overlap` and `keep`). The leader stops or removes
-   * them, and then removes this field.
+   * The earlier jobs to stop or remove because of the last run (settings `overlap` and `keep`). The leader does so, and
+   * then removes this field.
    */
   outdated: Type.Optional(
     Type.Object({ toStop: Type.Array(jobNameSchema), toRemove: Type.Array(jobNameSchema) }),

@@ -56,7 +56,7 @@ export type OverlaySubnetRecord = Type.Static<typeof overlaySubnetSchema>
 
 /**
  * `/jangada/endpoints/ADDRESS/UNIT`: a running container in the overlay. Its names and ports never change. For a unit
- * with `ForwardPorts=true`, the address is that of its machine in the overlay, and there are no networks.
+ * with `ForwardPorts=true`, the address is the machine's overlay address, and `networks` is empty.
  */
 export const endpointSchema = Type.Object({
   v: version,
@@ -125,8 +125,8 @@ export const permitSchema = Type.Object({
     }),
   ),
   /**
-   * Only for a displaced placement, whose machine is not allowed to run the new file: a container on another machine
-   * has taken over, so the old one may stop.
+   * A container on another machine has taken over, so the old container may stop. Set only for a displaced placement,
+   * whose machine is not allowed to run the new file.
    */
   isReplaced: Type.Optional(Type.Literal(true)),
 })

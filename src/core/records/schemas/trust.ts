@@ -16,7 +16,7 @@ export const admissionSchema = Type.Object({
   ]),
   /** The hash of the key that was admitted or waits for admission. */
   keyHash,
-  /** The SubjectPublicKeyInfo of that key, in base64. The cluster's secrets are encrypted for it. */
+  /** The SubjectPublicKeyInfo of that key, in base64. The cluster's secrets are encrypted for this key. */
   publicKey: text,
   /**
    * Another key that asks for admission with this machine's id. Until an operator approves it, the admitted
@@ -54,8 +54,8 @@ export const admissionSchema = Type.Object({
   /** The labels of the machine's boot profile when it last booted over the network. */
   profileLabels: Type.Optional(labels),
   /**
-   * The machine's hardware at the time an operator admitted it. The cluster uses it to choose the profile when the
-   * machine joins, so a compromised machine cannot report false hardware to get another machine's cloud-config.
+   * The machine's hardware at the time an operator admitted it. When the machine joins, the cluster chooses its profile
+   * from this field. So a compromised machine cannot report false hardware to get another machine's cloud-config.
    */
   admittedHardware: Type.Optional(
     Type.Object({
@@ -200,9 +200,9 @@ export const secretSchema = Type.Object({
   changedMs: timeMs,
   /** Grows with each change that restarts units, and is part of their hashes. It is not derived from the value. */
   restartVersion: Type.Optional(timeMs),
-  /** The leader has not yet given the units their hashes for `restartVersion`. */
+  /** The leader has not yet updated the units' hashes to include `restartVersion`. */
   isRestartPending: Type.Optional(Type.Literal(true)),
-  /** The units have their hashes, and the leader watches their restart in order to report a pause. */
+  /** The units' hashes are updated. The leader now watches the restart, and warns if the restart pauses. */
   isRestartWatched: Type.Optional(Type.Literal(true)),
   /** Patterns of the units that may use the secret, as in `tokenSchema`. If absent, every unit may use it. */
   units: Type.Optional(Type.Array(text, { minItems: 1, maxItems: 64 })),

@@ -14,8 +14,8 @@ const finalStateSchema = Type.Object({
 export type FinalStateRecord = Type.Static<typeof finalStateSchema>
 
 /**
- * `/jangada/units/NAME`. Only `desired`, `ended`, `pendingRollback` and, for a changed secret, `hash` and
- * `restartsInTurn` ever change.
+ * `/jangada/units/NAME`. Only these fields ever change: `desired`, `ended` and `pendingRollback`, and also `hash` and
+ * `restartsInTurn` when a secret changes.
  */
 export const unitSchema = Type.Object({
   v: version,
@@ -25,9 +25,9 @@ export const unitSchema = Type.Object({
   /** SHA-1 of the options in fleet's serialization, in hex. `hashWithSecrets` adds changed secrets to it. */
   hash: text,
   /**
-   * A changed secret has set `hash`, and the file alone would let all copies of the service stop at once. A running
-   * container is therefore replaced only with a permit. The field changes only together with `hash`, unless the unit has
-   * completed.
+   * `hash` has changed because a secret changed, and the file's update settings would let all copies of the service
+   * stop at once. A running container is therefore replaced only with a permit. This field changes only together with
+   * `hash`, unless the unit has completed.
    */
   restartsInTurn: Type.Optional(Type.Literal(true)),
   desired: Type.Union([Type.Literal('inactive'), Type.Literal('loaded'), Type.Literal('launched')]),
@@ -50,11 +50,11 @@ export const unitSchema = Type.Object({
   submitter: Type.Optional(callerPermissionsSchema),
   /** Counts the files that the unit has had. Absent for the first file, and for an instance. */
   revision: Type.Optional(count),
-  /** Set if the leader created this revision by an automatic rollback: the failure that caused it. */
+  /** Set if the leader created this revision by an automatic rollback: the failure that caused the rollback. */
   rollbackCause: Type.Optional(Type.Object({ unit: text, reason: text })),
   /**
-   * Only for a template that was rolled back. The leader gives `file` to the instances whose file has one of
-   * `fileHashes`, with the `permissions` of the caller who caused the rollback, and then deletes this field.
+   * Only for a template that was rolled back. The leader updates the instances whose file hash is in `fileHashes` to
+   * `file`, and then deletes this field. The update uses the `permissions` of the caller who caused the rollback.
    */
   pendingRollback: Type.Optional(
     Type.Object({ fileHashes: Type.Array(text), permissions: callerPermissionsSchema }),
@@ -91,10 +91,10 @@ export const unitUpdateSchema = Type.Object({
   /** The unit's template, or the unit itself if it has none. */
   service: text,
   unit: text,
-  /** The revision of the service that has the new file. */
+  /** The service revision that contains the new file. */
   revision: count,
   fileHash: text,
-  /** The revision of the service whose file the unit had before. */
+  /** The service revision that contains the unit's previous file. */
   earlierRevision: count,
   /** If true, even an exit with 0 fails the update. */
   wasRunning: Type.Boolean(),
@@ -219,7 +219,7 @@ export const unitStateSchema = Type.Object({
   sub: text,
   /** The machine's systemd runs the unit. */
   isHostUnit: Type.Optional(Type.Literal(true)),
-  /** Identifies the latest run; empty before it. For a host unit, this is systemd's invocation id. */
+  /** Identifies the latest run; empty before the first run. For a host unit, this is systemd's invocation id. */
   containerId: text,
   image: text,
   imageDigest: text,
@@ -233,8 +233,8 @@ export const unitStateSchema = Type.Object({
   ),
   /**
    * The container must get no traffic. Used in two cases in which `health` is absent: while the engine does not answer,
-   * and for the old container during an update. The old container's health would be mistaken for that of the new file
-   * (`hash`).
+   * and for the old container during an update. In the second case, `health` would seem to describe the container of
+   * the new file (`hash`).
    */
   isNotReady: Type.Optional(Type.Literal(true)),
   /**

@@ -49,7 +49,7 @@ const missedBinarySchema = Type.Object({
   source: hexId,
   /** The machines that still need the binary. Never empty. */
   absent: absentSchema,
-  /** The machine whose turn it is to replace its binary. It is in `absent`. */
+  /** The machine that is replacing its binary now. Always one of the machines in `absent`. */
   machine: Type.Optional(hexId),
 })
 export type MissedBinary = Type.Static<typeof missedBinarySchema>
@@ -57,7 +57,7 @@ export type MissedBinary = Type.Static<typeof missedBinarySchema>
 /** `/jangada/upgrade/current`: the most recent upgrade. The leader drives it. */
 export const upgradeSchema = Type.Object({
   v: version,
-  /** The name of the system image that the upgrade replaces. Absent when it replaces the binary. */
+  /** The name of the system image that the upgrade replaces. Absent for an upgrade of the binary. */
   image: Type.Optional(text),
   /** The release that all machines get. */
   to: releaseSchema,

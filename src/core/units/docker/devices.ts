@@ -1,4 +1,4 @@
-/** Finds the devices in a `docker run` line that restrict its placement. */
+/** Finds the devices that a `docker run` line needs. They restrict the unit's placement. */
 import { isReportedDevice } from '../../../base/machines/devices.ts'
 import type { HostConfig } from '../../../base/units/container-spec.ts'
 import { normalizeTarget } from './volumes.ts'

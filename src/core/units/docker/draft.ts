@@ -1,6 +1,6 @@
 /**
- * The state that is collected while a `docker run` line is read, and the inputs that its flags need. The
- * flags (`flags.ts`) fill the draft, and `run.ts` makes the `ContainerSpec` from it.
+ * A `Draft` collects the settings of a `docker run` line during parsing, and a `RunContext` supplies variables and
+ * files to the flags. The flags (`flags.ts`) fill the draft, and `run.ts` makes the `ContainerSpec` from it.
  */
 import type { BlobMount } from '../../../base/units/blobs.ts'
 import type {
@@ -97,5 +97,5 @@ export interface RunContext {
   read(path: string): FileRead
 }
 
-/** Says why the value of a flag is invalid. A function that applies a value returns undefined on success. */
+/** Why a flag's value is invalid. A flag's `apply` function returns a `FlagError`, or undefined on success. */
 export type FlagError = string

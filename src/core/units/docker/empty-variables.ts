@@ -39,14 +39,14 @@ export const withoutMarks = (word: string): string =>
   word.includes(mark) ? word.replaceAll(new RegExp(`${mark}\\w*${mark}`, 'g'), '') : word
 
 /**
- * Finds an empty variable that makes up a whole field of `value` between separators, which means that an address, a
- * port or a directory is missing. Returns the variable's name. An empty variable at the end of a name (`web${SUFFIX}`)
- * is not reported.
+ * Returns the name of an empty variable that makes up a whole field of `value` (the text between two separators). An
+ * empty field means that an address, a port or a directory is missing. An empty variable at the end of a name
+ * (`web${SUFFIX}`) is not reported.
  */
 export function findEmptyFieldVariable(value: string): string | undefined {
   if (value.startsWith(omittedWord)) return value.slice(omittedWord.length)
   const variable = `${mark}(\\w*)${mark}`
-  // Several empty variables in a row also leave the part empty.
+  // Several empty variables in a row also leave the field empty.
   const found = new RegExp(`(?:^|[:/,=])${variable}(?:${mark}\\w*${mark})*(?=$|[:/,])`).exec(value)
   return found?.[1]
 }

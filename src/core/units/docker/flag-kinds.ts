@@ -1,6 +1,6 @@
 /**
- * Building blocks for the table of `docker run` flags (`flags.ts`). They state which value a flag
- * takes and what it sets.
+ * Building blocks for the table of `docker run` flags (`flags.ts`). They state which kind of value a flag
+ * takes and what the flag sets.
  */
 import type { HostConfig } from '../../../base/units/container-spec.ts'
 import type { Draft, FlagError, RunContext } from './draft.ts'
@@ -69,7 +69,7 @@ export const unsupportedFlag = (
   extra: Extra = {},
 ): DockerFlag => ({ name, ...extra, takes, handling: { kind: 'refused', reason } })
 
-/** Applies a value that `parse` accepts. Otherwise the error names the `expected` form. */
+/** Parses the value and passes it to `put`. If parsing fails, returns an error that names the `expected` form. */
 export const parseThen =
   <T>(
     parse: (text: string) => T | undefined,

@@ -29,8 +29,8 @@ export interface RunLine {
   /** Covers only the values that are known. A value that depends on the machine reserves nothing. */
   readonly needs: Needs
   /**
-   * Errors about parts of the line that would not do what their author intended. They apply only to a newly submitted
-   * unit. A unit that an earlier release accepted still starts.
+   * Errors about parts of the line that would not do what their author intended. These errors apply only to a newly
+   * submitted unit. A unit that an earlier release accepted still starts.
    */
   readonly errorsIfNew: readonly string[]
   /** Like `errorsIfNew`, for `$(…)` and backquotes in flags. Some submitters mean these as plain text. */
@@ -41,16 +41,16 @@ export interface RunLine {
    */
   readonly unsafeEmptyVariables: readonly string[]
   readonly warnings: readonly string[]
-  /** The `--name` values of other units' containers that this line links to, or shares volumes or a namespace with. */
+  /** The other containers that this container links to, or shares volumes or a namespace with, by their `--name`. */
   readonly links: readonly string[]
   /** The uses of secrets, except those whose name is not known yet (see `hasUnknownSecret`). */
   readonly secrets: readonly SecretUse[]
   readonly blobMounts: readonly BlobMount[]
   /** The name of a secret depends on the machine, or on the instance of a template. */
   readonly hasUnknownSecret: boolean
-  /** The line has a long flag after a single dash, which earlier releases refuse. */
+  /** The line has a long flag with a single dash, such as `-rm`. Earlier releases refuse that form. */
   readonly hasOldFlags: boolean
-  /** The line has the content of a seccomp profile, which earlier releases refuse. */
+  /** The line contains an inline seccomp profile instead of a path. Earlier releases refuse that form. */
   readonly hasInlineProfile: boolean
 }
 
@@ -59,9 +59,9 @@ export type RunResult =
   | { readonly ok: false; readonly reasons: readonly string[] }
 
 /**
- * Reads `words`. A word that contains `unknownValue` depends on the machine, and only the rest of the word is
- * checked. Checking stops at the first such word that could be either a flag or the image. Empty variables appear in
- * `words` as marks (`empty-variables.ts`).
+ * Reads `words`. A word that contains `unknownValue` depends on the machine, so it cannot be fully checked. If that
+ * word could be either a flag or the image, checking stops there. Empty variables appear in `words` as marks
+ * (`empty-variables.ts`).
  */
 export function parseDockerRun(words: readonly string[], context: RunContext): RunResult {
   const reader = new FlagReader(words, context)
@@ -70,8 +70,8 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
   if (reader.reasons.length > 0) {
     const image = rest?.[0]
     const imageReasons = rest === undefined ? [] : imageProblems(image)
-    const text = [...reader.errorsIfNew, ...reader.unsafeEmptyVariables, ...reader.reasons]
-    const reasons = [...text, ...imageReasons, ...conflicts(draft)]
+    const flagReasons = [...reader.errorsIfNew, ...reader.unsafeEmptyVariables, ...reader.reasons]
+    const reasons = [...flagReasons, ...imageReasons, ...conflicts(draft)]
     return { ok: false, reasons }
   }
   const partial: RunLine = {
@@ -174,9 +174,10 @@ class FlagReader {
   }
 
   /**
-   * Whether `word` is a long flag after a single dash, a form that Docker accepted until 1.0. In today's Docker `-rm`
-   * is an error, so it can only mean `--rm`, and the result is true. But `-link db:db` is valid today: it is `-l ink`,
-   * a label, followed by the image `db:db`. Such a word is added to `errorsIfNew`, and the result is false.
+   * Whether `word` is a long flag with a single dash, a form that Docker accepted until 1.0.
+   * - Returns true for a word like `-rm`. It is an error in today's Docker, so it can only mean `--rm`.
+   * - Returns false for a word like `-link`, and adds an error to `errorsIfNew`. Today's Docker reads `-link db:db` as
+   *   the label `-l ink`, followed by the image `db:db`.
    */
   #isOldLong(word: string): boolean {
     const name = word.slice(1).replace(/=.*$/s, '')
@@ -259,8 +260,8 @@ class FlagReader {
     const isUnknown = value.includes(unknownValue)
     if (isUnknown) this.isIncomplete = true
     if (isUnknown && flag.name === 'secret') this.hasUnknownSecret = true
-    // A name with a placeholder is still kept: the unit's kill, rm and stop lines are compared with it, and they
-    // contain the same placeholder.
+    // Keep the name even if it has a placeholder. It is compared with the names in the unit's kill, rm and stop
+    // lines, which contain the same placeholder.
     if (isUnknown && flag.name === 'name') this.draft.name = value
     if (isUnknown) return true
     const refusal = flag.handling.apply(this.draft, value, this.#context)
@@ -270,8 +271,8 @@ class FlagReader {
 }
 
 /**
- * Flags that restrict what a container can reach or who can reach it, and that allow more when a part of
- * their value is missing. `--pid` and `--userns` are not here because their only value is `host`.
+ * Flags that restrict access to or from a container. Each of them allows more if a part of its value is missing.
+ * `--pid` and `--userns` are not here because their only value is `host`.
  * `--cpuset-cpus` is not here because it gives no access. Checking these three would gain nothing, and could keep
  * stored units from starting.
  */
@@ -281,7 +282,7 @@ const restrictingFlags: ReadonlySet<string> = new Set([
   ...['memory', 'cpus', 'pids-limit'],
 ])
 
-/** The index of the first flag that takes a value. The rest of the word after it is that value. */
+/** The index of the first flag that takes a value. The remaining letters of the word are that flag's value. */
 function firstWithValue(letters: readonly (DockerFlag | undefined)[]): number {
   const at = letters.findIndex((flag) => flag?.takes === 'value')
   return at < 0 ? letters.length : at
@@ -297,8 +298,8 @@ const hasUnpairedBackquote = (word: string): boolean => word.split('`').length %
 function hasCommandSubstitution(word: string): boolean {
   const from = word.indexOf('(`')
   const to = word.lastIndexOf('`)')
-  const isRule = from >= 0 && to > from + 1 && word[from - 1] !== '$'
-  const rest = isRule ? word.slice(0, from) + word.slice(to + 2) : word
+  const hasQuotedPart = from >= 0 && to > from + 1 && word[from - 1] !== '$'
+  const rest = hasQuotedPart ? word.slice(0, from) + word.slice(to + 2) : word
   return hasUnpairedBackquote(rest) || /`.+`|\$\(/.test(rest)
 }
 
@@ -334,7 +335,7 @@ const domain = `(?:${domainPart}(?:\\.${domainPart})+(?::\\d+)?|${domainPart}:\\
 const reference = new RegExp(
   `^(?:${domain}/)?${namePart}(?:/${namePart})*(?::\\w[\\w.-]{0,127})?(?:@[a-zA-Z0-9+._-]+:[0-9a-fA-F]{32,})?$`,
 )
-/** Longer than any useful reference. It also limits the time for the regular expression above. */
+/** No useful image reference is this long. The limit also bounds the run time of the regular expression above. */
 const referenceCharactersMax = 512
 
 export const isImageReference = (text: string): boolean =>
@@ -429,7 +430,7 @@ const recordOf = <K extends string, V>(
     ? {}
     : ({ [field]: Object.fromEntries(entries) } as Record<K, Readonly<Record<string, V>>>)
 
-/** The engine publishes no ports of a container that has no network of its own. */
+/** The engine publishes ports only for a container that has its own network. */
 const canPublishPorts = ({ NetworkMode }: Draft['hostConfig']): boolean =>
   NetworkMode !== 'host' && NetworkMode !== 'none'
 
@@ -451,7 +452,7 @@ const defaultCpuPeriod = 100_000
 
 /**
  * The resources that the scheduler reserves for the container. For memory, the soft limit (`--memory-reservation`)
- * takes precedence over `--memory`, because it states what the container must be able to get.
+ * takes precedence over `--memory`, because the soft limit states how much memory the container needs.
  */
 function needsOf({ hostConfig, portBindings }: Draft): Needs {
   const quota = Math.max(0, hostConfig.CpuQuota ?? 0)

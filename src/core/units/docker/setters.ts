@@ -1,4 +1,4 @@
-/** Functions for the `docker run` flags whose values have their own syntax, one for each flag. */
+/** One function for each `docker run` flag whose value has its own syntax. */
 import type { DeviceRequest, Mount } from '../../../base/units/container-spec.ts'
 import type { Draft, Mutable, Network, FlagError, RunContext } from './draft.ts'
 import {
@@ -17,10 +17,9 @@ import { parseKeyValueFile } from '../syntax/environment.ts'
 import { parseSecretUse } from '../secret-uses.ts'
 
 /**
- * The maximum number of ports that one container can publish and expose. Its machine reserves each of them. A single
- * transaction may contain two records that each list all of a unit's ports: its placement, and the reservation that it
- * still has on its previous machine. With this limit, both records fit into the transaction, however long the addresses
- * are.
+ * The maximum number of ports that one container can publish and expose. The container's machine reserves the ports.
+ * One transaction may list all of a unit's ports twice: in the unit's placement, and in the reservation that remains on
+ * the previous machine. With this limit, both records fit into the transaction, even with the longest addresses.
  */
 export const portsMax = 10_240
 
@@ -260,7 +259,7 @@ export function setSecurityOption(
   return undefined
 }
 
-/** Whether a `--security-opt` contains a whole seccomp profile, as the engine takes it. `jangada compose` writes these. */
+/** Whether a `--security-opt` holds a whole seccomp profile instead of a path. `jangada compose` writes this form. */
 export const isInlineProfile = (option: string): boolean => option.startsWith('seccomp={')
 
 /** The limit on a unit's networks. It exists because the agent makes a separate request to connect each network. */

@@ -5,20 +5,20 @@
  */
 import type { HostConfig } from '../../../base/units/container-spec.ts'
 
-/** Types of `mount` whose data is on the network. */
+/** File system types that keep their data on the network. */
 const networkFileSystems = new Set(['nfs', 'nfs4', 'cifs', 'smb3', 'ceph', 'glusterfs', '9p'])
 
 /** Sorted, without duplicates. */
 export function localVolumesOf({ Binds = [], Mounts = [], VolumeDriver }: HostConfig): string[] {
-  const ofBinds = Binds.map((bind) => bind.split(':')[0] ?? '').filter((source) => {
+  const fromBinds = Binds.map((bind) => bind.split(':')[0] ?? '').filter((source) => {
     return !source.startsWith('/') && (VolumeDriver === undefined || isLocal(VolumeDriver))
   })
-  const ofMounts = Mounts.flatMap(({ Type, Source, VolumeOptions }) => {
+  const fromMounts = Mounts.flatMap(({ Type, Source, VolumeOptions }) => {
     if (Type !== 'volume' || Source === undefined) return []
     const { Name: driver = VolumeDriver ?? '', Options = {} } = VolumeOptions?.DriverConfig ?? {}
     return isLocal(driver) && !networkFileSystems.has(Options['type'] ?? '') ? [Source] : []
   })
-  return [...new Set([...ofBinds, ...ofMounts])].toSorted()
+  return [...new Set([...fromBinds, ...fromMounts])].toSorted()
 }
 
 const isLocal = (driver: string): boolean => driver === '' || driver === 'local'

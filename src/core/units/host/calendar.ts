@@ -1,7 +1,7 @@
 /**
- * Finds mistakes in `OnCalendar=`. It checks only the syntax and the ranges of hours and minutes, so it accepts some
- * expressions that systemd refuses. It must never refuse a valid one: `test/systemd/calendar.test.ts` compares it with
- * systemd. Source: systemd.time(7).
+ * Finds mistakes in `OnCalendar=`. The check covers only the syntax and the ranges of hours and minutes, so it accepts
+ * some expressions that systemd refuses. It must never refuse a valid expression. `test/systemd/calendar.test.ts`
+ * compares the check with systemd. Source: systemd.time(7).
  */
 import { nearestWord } from '../../../base/text/nearest.ts'
 
@@ -56,8 +56,8 @@ function mayBeEvent(text: string): boolean {
 }
 
 /**
- * Whether a value in the list, or the start of a range in it, is above `max`. The end of a range is not checked,
- * because systemd first rounds it down to the last value that the range's step reaches.
+ * Whether any value or range start in the list is above `max`. The end of a range is not checked,
+ * because systemd first rounds the end down to the last value that the range's step reaches.
  */
 const startsAbove = (list: string, max: number): boolean =>
   list.split(',').some((value) => Number.parseInt(value, 10) > max)

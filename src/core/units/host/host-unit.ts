@@ -1,5 +1,5 @@
 /**
- * Reads a host unit: a unit that the machine's systemd runs instead of a container. systemd interprets the file, so
+ * Reads a host unit: a unit that the machine's systemd runs without a container. systemd interprets the file, so
  * this code reads only what the cluster needs: placement, dependencies, and a few facts about the service. It also
  * reports mistakes that systemd would only log.
  */
@@ -178,8 +178,8 @@ function checkCommand(
 }
 
 /**
- * Matches `%` with a letter or digit that is not a specifier in systemd.unit(5). The systemd of CoreOS passed these on
- * unchanged, as in `date +%F`, but today's systemd does not run such a command.
+ * Matches `%` followed by a letter or digit that is not a specifier in systemd.unit(5), as in `date +%F`. CoreOS's
+ * systemd left unknown specifiers unchanged, but today's systemd does not run a command that contains one.
  */
 const unknownSpecifier = /%[\dekxzFKOQXZ]/
 
@@ -237,8 +237,8 @@ const untrackedProcessSettings = [
 ] as const
 
 /**
- * Reports each of the `untrackedProcessSettings`. With `Fencing=stop` they are errors, because the fencer could not
- * find and kill all processes and containers of the unit.
+ * Reports each option that matches `untrackedProcessSettings`. With `Fencing=stop`, a match is an error, because the
+ * fencer would be unable to find and kill all of the unit's processes and containers.
  */
 function checkUntrackedProcesses(options: readonly LocatedOption[], report: Report): void {
   for (const { name, value, line } of options) {
@@ -281,7 +281,7 @@ function checkOtherType(
   }
 }
 
-/** The keys that name the unit which a timer, path or socket activates. */
+/** For timer, path and socket units: the key that names the unit to activate. */
 const activationKeys: Partial<Record<UnitType, string>> = {
   timer: 'Unit',
   path: 'Unit',

@@ -1,6 +1,6 @@
 /**
- * Generates the file to install for a host unit (a unit that the machine's systemd runs instead of a container).
- * `docs/host-units.md` lists how it differs from the submitted file.
+ * Generates the file to install for a host unit (a unit that the machine's systemd runs without a container).
+ * `docs/host-units.md` lists how the installed file differs from the submitted file.
  */
 import { hostUnitLabel } from '../../../base/units/host-units.ts'
 import { machineVariables, machineVariablesFile } from '../../../base/units/machine-variables.ts'
@@ -11,7 +11,7 @@ import type { HostUnitSpec, UnitOption } from '../types.ts'
 import { expandUnitName } from './host-unit.ts'
 
 export interface InstallFacts {
-  /** Replaces `%m`, so that it has the same value as in container units. */
+  /** The value for `%m`, so that `%m` means the same in host units and in container units. */
   readonly machineId: string
   /** The address at which other machines reach this machine. */
   readonly address: string
@@ -20,13 +20,13 @@ export interface InstallFacts {
   /** The units of `requiredUnits` that systemd can load. */
   readonly knownToSystemd: ReadonlySet<string>
   /**
-   * Only with `Fencing=stop`: when the machine is partitioned, the fencer process kills everything in `slice`. It
-   * deletes `permitFile` first, so that systemd cannot start the unit again.
+   * Only with `Fencing=stop`: when the machine is partitioned, the fencer process kills everything in `slice`. The
+   * fencer deletes `permitFile` first, so that systemd cannot start the unit again.
    */
   readonly fence?: { readonly slice: string; readonly permitFile: string }
 }
 
-/** systemd refuses to start a unit if it cannot load a unit in one of these keys. */
+/** systemd refuses to start a unit if one of these keys names a dependency that cannot be loaded. */
 const requirementKeys: ReadonlySet<string> = new Set(['Requires', 'BindsTo', 'BindTo'])
 /** These keys would keep the agent from starting and stopping the unit. */
 const refuseManualKeys: ReadonlySet<string> = new Set(['RefuseManualStart', 'RefuseManualStop'])
@@ -55,7 +55,7 @@ export function installedFile(spec: HostUnitSpec, facts: InstallFacts): string {
         return { section, name, value: kept.join(' ') }
       }
       if (name.startsWith('Exec')) return { section, name, value: withAddressesFile(withId) }
-      // The file may be missing outside CoreOS, so `-` makes it optional. `additionsOf` sets its variables.
+      // The file may be missing outside CoreOS, so `-` makes it optional. `additionsOf` sets the file's variables.
       const isCoreosFile = name === 'EnvironmentFile' && value === '/etc/environment'
       return { section, name, value: isCoreosFile ? `-${value}` : withId }
     })
@@ -67,9 +67,9 @@ const dockerCommandOrFlag =
   /\bdocker(?:-compose|\s+(?:compose|container|create|exec|run))\s|(?<=\s)--env-file(?:=|\s+)["']?\/etc\/environment(?![^\s"'])/g
 
 /**
- * Gives the machine's addresses to a container that expects them in `/etc/environment`. The flag for `/etc/environment`
- * comes after the added `--env-file`, so the values in `/etc/environment` take precedence. Compose is left alone: it
- * takes the addresses from its environment.
+ * Gives the machine's addresses to a container that expects them in `/etc/environment`. Inserts another `--env-file`
+ * before the flag for `/etc/environment`, so that the values in `/etc/environment` take precedence. Compose commands
+ * are not changed, because Compose takes the addresses from its own environment.
  */
 function withAddressesFile(command: string): string {
   let isForContainer = false
@@ -80,7 +80,7 @@ function withAddressesFile(command: string): string {
   })
 }
 
-/** The variables that every host service gets, unless it sets them itself, and the settings for fencing. */
+/** The options to add to a host service: default variables that the service does not set, and fencing settings. */
 function additionsOf(own: readonly UnitOption[], facts: InstallFacts): readonly UnitOption[] {
   const { address, dockerSocket, fence } = facts
   const environment = own.flatMap(({ name, value }) => (name === 'Environment' ? value : []))
@@ -110,7 +110,7 @@ const fenceOptions = ({
   { section: 'Unit', name: 'ConditionPathExists', value: permitFile },
   // Later versions of systemd do not check conditions again for `Restart=`, but they run this command.
   { section: 'Service', name: 'ExecCondition', value: `+/usr/bin/test -e ${permitFile}` },
-  // A container outlives a `docker run` that was killed. Kill it before the next start, or two containers would run.
+  // A container survives when its `docker run` is killed. Kill the container before the next start, or two would run.
   {
     section: 'Service',
     name: 'ExecCondition',

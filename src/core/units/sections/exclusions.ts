@@ -8,7 +8,7 @@ import type { LocatedOption, ParsedUnitName } from '../types.ts'
 
 export const exclusionKeys: readonly string[] = ['ExcludeMachineID', 'ExcludeMetadata']
 
-/** The limit for each key, because the scheduler checks every value for every machine. */
+/** The maximum number of values per key. Limited because the scheduler checks every value for every machine. */
 const valuesMax = 256
 
 export type ExclusionRules = Pick<PlacementRules, 'excludedMachineIds' | 'excludedMetadata'>

@@ -126,8 +126,8 @@ export function readChoice<const T extends string>(
 }
 
 /**
- * Reports the settings that conflict with `UpdateOrder=start-first`, under which two containers of the unit run on one
- * machine for a while.
+ * Reports the settings that conflict with `UpdateOrder=start-first`. With that order, the unit's old and new containers
+ * run on the same machine for a while.
  */
 export function checkStartFirst(
   spec: Pick<ContainerUnitSpec, 'update' | 'placement' | 'needs' | 'keepsAnonymousVolumes'>,

@@ -1,5 +1,5 @@
 /**
- * systemd keys that a unit may contain although Jangada ignores them, and older spellings of keys that it
+ * Lists the systemd keys that Jangada accepts but ignores. Also lists older spellings of the keys that Jangada
  * reads. Source: systemd 252, `load-fragment-gperf.gperf.in`.
  */
 import type { LocatedOption } from '../types.ts'
@@ -50,7 +50,7 @@ function sameReason(reason: string, keys: readonly string[]): Record<string, str
   return Object.fromEntries(keys.map((key) => [key, reason]))
 }
 
-/** The reason for ignoring this key. Undefined for a key that is read or unknown. */
+/** The reason for ignoring this key. Undefined if Jangada reads the key or does not know it. */
 export function reasonIgnored(section: string, key: string): string | undefined {
   const keys = Object.hasOwn(reasonsByKey, section) ? reasonsByKey[section] : undefined
   return keys !== undefined && Object.hasOwn(keys, key) ? keys[key] : undefined
@@ -88,6 +88,6 @@ export const withCurrentKeyNames = (options: readonly LocatedOption[]): readonly
     : options
 
 function withCurrentKeyName(option: LocatedOption): readonly LocatedOption[] {
-  const places = oldKeyNames[`${option.section}.${option.name}`]
-  return places?.map(([section, name]) => ({ ...option, section, name })) ?? [option]
+  const currentKeys = oldKeyNames[`${option.section}.${option.name}`]
+  return currentKeys?.map(([section, name]) => ({ ...option, section, name })) ?? [option]
 }

@@ -1,5 +1,5 @@
 /**
- * Refuses names in a unit file that no unit can have, because they are probably typing errors. Applies to
+ * Refuses references to names that no unit can have, because those names are probably typing errors. Applies to
  * newly submitted units only. Stored units stay valid.
  */
 import type { Report } from '../syntax/diagnostics.ts'

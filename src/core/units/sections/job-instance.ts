@@ -1,7 +1,7 @@
 /**
  * The section `[X-JobInstance]`. A job runs once for each row of its table of parameters, and an instance is the unit
  * that runs one row or a batch of rows. The leader appends this section to the job's file to create that unit. The API
- * refuses files with this section.
+ * refuses submitted files that contain this section.
  */
 import { type JobInstance, type JobRow, resultsPath } from '../../../base/units/jobs.ts'
 import { nearestWord } from '../../../base/text/nearest.ts'
@@ -13,7 +13,7 @@ export const jobSection = 'X-JobInstance'
 export const jobSectionRefusal = `only the cluster writes the section [${jobSection}]: remove it`
 export const jobKeys = ['Job', 'Id', 'Attempt', 'Batch', 'TimeoutMs', 'Rows'] as const
 
-/** JSON in printable ASCII, which the syntax of unit files leaves unchanged. */
+/** Encodes the rows as JSON in printable ASCII, so that the unit file parser does not change the text. */
 export const rowsJson = (rows: readonly JobRow[]): string =>
   JSON.stringify(rows).replaceAll(
     /[^ -~]/g,
@@ -32,7 +32,7 @@ export function instanceFile(jobFile: string, instance: JobInstance): string {
     ...(timeoutMs === undefined ? [] : [`TimeoutMs=${timeoutMs}`]),
     `Rows=${rowsJson(rows)}`,
   ]
-  // If the job's file ends with a backslash, the empty line keeps it from continuing into the section.
+  // If the job's file ends with a backslash, the empty line stops the line continuation before the section.
   return `${jobFile}\n\n${lines.join('\n')}\n`
 }
 
@@ -84,7 +84,7 @@ export function instanceVariables(instance: JobInstance): Readonly<Record<string
 
 const columnsTextMax = 200
 
-/** Explains why the job's table does not set `variable`. Undefined unless the file belongs to a job instance. */
+/** Explains why the job's table does not set `variable`. Undefined if the unit is not a job instance. */
 export function explainMissingColumn(
   options: readonly LocatedOption[],
   variable: string,
@@ -100,7 +100,7 @@ export function explainMissingColumn(
 }
 
 /**
- * The settings that override those of the job's file. The agent never restarts an instance, because the job retries it.
+ * Settings that override the job's file. The agent never restarts an instance: the job handles retries.
  */
 export function instanceSettings(job: JobInstance, environment: ContainerUnitSpec['environment']) {
   const variables = Object.entries(instanceVariables(job)).map(([name, text]) => ({

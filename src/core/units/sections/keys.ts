@@ -1,6 +1,6 @@
 /**
  * All keys that a unit file may contain. `docs/units.md` documents them in a table, and
- * `test/core/units/docs.test.ts` compares the two.
+ * `test/core/units/docs.test.ts` compares that table with this list.
  */
 import { nearestWord } from '../../../base/text/nearest.ts'
 import { extensionKeys } from './preferences.ts'

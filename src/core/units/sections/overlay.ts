@@ -125,7 +125,7 @@ function parseNetwork(value: string): readonly OverlayNetwork[] | string {
     : 'expected NETWORK[:NAME,…], with letters, digits, "_", "." and "-"'
 }
 
-/** Reads the value of `--publish`. Returns the reason if it cannot be a service port. */
+/** Reads the value of `--publish`. If the value cannot be a service port, returns the reason. */
 export function parseServicePort(value: string): readonly ServicePort[] | string {
   const { container, host, hostIp = '' } = parsePublish(value) ?? {}
   const protocol = container?.protocol

@@ -1,7 +1,7 @@
 /**
  * The `[X-Fleet]` section. Sources in fleet: `job/job.go` (keys, their old spellings and values),
- * `unit/unit.go` (several quoted values on a line), `api/units.go` (rules that fleet refuses when a unit is
- * submitted).
+ * `unit/unit.go` (several quoted values on a line), `api/units.go` (combinations of rules that fleet refuses
+ * when a unit is submitted).
  */
 import { globMatcher } from '../../../base/text/glob.ts'
 import { isMachineId, isShortMachineId } from '../../../base/ids.ts'
@@ -82,9 +82,9 @@ function clearEarlierValues(collected: Collected, key: string): void {
 }
 
 /**
- * Returns the values of a line as fleet reads them (`unit/unit.go`), without expanding specifiers, or the
- * reason why the line is invalid. If there are several values, each is enclosed in double quotes. No other systemd
- * syntax applies: backslashes, as in `my\x2dapp.service`, and apostrophes are ordinary characters.
+ * Returns the values of a line as fleet reads them (`unit/unit.go`), without expanding specifiers. If the line is
+ * invalid, returns the reason. If there are several values, each is enclosed in double quotes. No other systemd
+ * syntax applies: apostrophes and backslashes (as in `my\x2dapp.service`) are ordinary characters.
  */
 function writtenValues({ name, value: line }: LocatedOption): readonly string[] | string {
   const key = fleetKeys[name]
@@ -117,8 +117,8 @@ function writtenValues({ name, value: line }: LocatedOption): readonly string[] 
 }
 
 /**
- * Returns the values of a line with the specifiers of the unit's name expanded. Undefined when a problem was
- * reported.
+ * Returns the values of a line, and expands the specifiers that derive from the unit's name. Undefined when a problem
+ * was reported.
  */
 export function valuesOf(
   option: LocatedOption,
@@ -149,11 +149,11 @@ export function valuesOf(
 }
 
 /**
- * The limit for each of `MachineOf`, `Conflicts` and `Replaces`, because the scheduler checks all of them for
- * every unit.
+ * The maximum number of values for each of `MachineOf`, `Conflicts` and `Replaces`. Limited because the scheduler
+ * checks every value for every unit.
  */
 const namesMax = 256
-/** Longer than any unit name, with space for character classes. */
+/** Enough for the longest unit name, with room for character classes such as `[a-z]`. */
 const patternCharactersMax = 1024
 
 function addName(
@@ -265,7 +265,7 @@ function findContradictions(rules: FleetRules): readonly string[] {
 }
 
 /**
- * Converts a reason of `findContradictions` to the error message of fleet's API. Undefined for a reason that
+ * Converts a reason from `findContradictions` to the error message of fleet's API. Undefined for a reason that
  * fleet does not have.
  */
 export const toFleetReason = (reason: string): string | undefined =>

@@ -22,14 +22,15 @@ export const extensionKeys: Readonly<Record<string, Feature>> = {
   Memory: 'jangadaUnitKeys',
   Cpus: 'jangadaUnitKeys',
   MinAvailable: 'failureKeys',
-  // fleet does not have this key. It uses `fleetUnits` only because it needs the same feature level.
+  // fleet does not have this key. It maps to `fleetUnits` only because that feature has the required feature level.
   MaxPerMachine: 'fleetUnits',
 }
 
 const weightMax = 100
 const defaultWeight = 50
 /**
- * The limit for each of `Spread=` and `Prefer=`, because the scheduler weighs each entry for every machine.
+ * The maximum number of values for each of `Spread=` and `Prefer=`. Limited because the scheduler weighs every value
+ * for every machine.
  */
 const preferencesMax = 16
 

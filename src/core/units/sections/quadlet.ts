@@ -2,7 +2,7 @@
  * The `[Container]` section, which replaces a `docker run` line. Its keys are those of Podman Quadlet
  * (podman-systemd.unit(5), Podman 5). Each key is translated to a `docker run` flag, so that the section goes through
  * the same checks as a `docker run` line. Specifiers and variables are expanded as in an `ExecStart=` line, because
- * Quadlet writes such a line. Where Podman's defaults differ from Docker's, Podman's apply.
+ * Quadlet turns the section into that line. Where Podman's defaults differ from Docker's, Podman's apply.
  */
 import { explainMissingColumn, instanceVariables, readJobInstance } from './job-instance.ts'
 import { machineVariables } from '../../../base/units/machine-variables.ts'
@@ -26,7 +26,7 @@ type Rule =
   | { readonly kind: 'last'; readonly flag: string; readonly prefix?: string }
   /** `--flag=WORD` for each word of each value. */
   | { readonly kind: 'words'; readonly flag: string }
-  /** If the value is true: `--flag=GIVEN`, or `--flag=true` without `given`. */
+  /** If the value is true, emits `--flag=GIVEN`. `given` defaults to `true`. */
   | { readonly kind: 'switch'; readonly flag: string; readonly given?: string }
   /** Handled by `readContainerSection` itself. */
   | { readonly kind: 'own'; readonly flag?: string }
@@ -128,8 +128,8 @@ const quadletFiles: Readonly<Record<string, { readonly what: string; readonly na
 }
 
 /**
- * Paths that stay writable with `podman run --read-only`, unless something else is mounted there
- * (`--read-only-tmpfs`).
+ * With `podman run --read-only`, Podman mounts a writable tmpfs on these paths (`--read-only-tmpfs`), unless something
+ * else is mounted there.
  */
 const writablePaths = ['/run', '/tmp', '/var/tmp']
 const mountKeys = ['Volume', 'Mount', 'Tmpfs', 'PodmanArgs']
@@ -187,8 +187,8 @@ export function readContainerSection(
 }
 
 /**
- * Refuses values that name other Quadlet files, in newly submitted units only. Earlier releases took such a
- * name literally, and their units stay valid.
+ * Refuses values that name other Quadlet files, in newly submitted units only. Earlier releases took the file
+ * name literally, and units that they accepted stay valid.
  */
 export function refuseQuadletFiles(options: readonly LocatedOption[], report: Report): void {
   for (const [key, { what, name }] of Object.entries(quadletFiles)) {
@@ -339,9 +339,9 @@ class SectionReader {
   }
 
   /**
-   * Keeps an unset variable as it is written. Earlier releases passed every dollar sign through to the container, and
-   * in their units `rm -rf ${CACHE}/*` must not become `rm -rf /*`. A newly submitted unit with an unset
-   * variable is refused.
+   * Keeps an unset variable as it is written. Earlier releases passed every dollar sign through to the container. In a
+   * unit stored by one of those releases, `rm -rf ${CACHE}/*` must not become `rm -rf /*`. A newly submitted unit with
+   * an unset variable is refused.
    */
   #keepUnset(option: LocatedOption, part: ValuePart): ValuePart {
     if (part.kind !== 'variable' || this.#variables?.has(part.name) !== false) return part

@@ -1,7 +1,7 @@
 /**
  * Limits the size of a unit file after its variables and specifiers are expanded. Without a limit, a 100 kB file that
  * references a 50 kB variable two thousand times would expand to 100 MB, on the main thread of every
- * member that reads it.
+ * member that reads the file.
  */
 
 /**
@@ -10,7 +10,7 @@
  */
 export const expandedCharactersMax = 1024 * 1024
 /**
- * The limit for the characters of all files that one unit reads on its machine (`EnvironmentFile=`,
+ * The maximum total number of characters in the files that one unit reads on its machine (`EnvironmentFile=`,
  * `--env-file`). A file that is named twice counts twice.
  */
 export const fileCharactersMax = 8 * 1024 * 1024

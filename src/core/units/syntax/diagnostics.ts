@@ -46,7 +46,7 @@ export class Diagnostics {
     if (this.#isNew) this.error(line, reason)
   }
 
-  /** Accepts the unit, and warns that something in it has no effect or an unexpected one. */
+  /** Accepts the unit, and warns about a setting that has no effect or an unexpected effect. */
   readonly warn: Report = (line, reason) => {
     if (this.#warnings.length >= problemsMax) return
     this.#warnings.push({ file: this.#file, line, reason: shortened(reason) })

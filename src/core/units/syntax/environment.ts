@@ -36,7 +36,7 @@ export function parseEnvironmentFile(text: string): readonly (readonly [string, 
   }
 }
 
-/** Returns the index after the match of `pattern`, which must be sticky and may match nothing. */
+/** Returns the index after the match. `pattern` must be sticky, and may match the empty string. */
 function skip(text: string, at: number, pattern: RegExp): number {
   pattern.lastIndex = at
   return at + (pattern.exec(text)?.[0].length ?? 0)
@@ -114,7 +114,7 @@ export function parseKeyValueFile(
     if (line === '' || line.startsWith('#')) continue
     const equals = line.indexOf('=')
     const name = equals < 0 ? line : line.slice(0, equals)
-    // The error does not quote the file, because users without access to the file can read the error.
+    // The error does not quote the file, because users who may not read the file can still see the error.
     if (name === '') return { ok: false, reason: `line ${at + 1} has no name before the =` }
     if (/[ \t]/.test(equals < 0 ? name.trimEnd() : name)) {
       return { ok: false, reason: `line ${at + 1} has spaces in the name before the =` }

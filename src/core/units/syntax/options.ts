@@ -1,8 +1,8 @@
 /**
  * Converts the text of a unit file to its options and back. An option is one `name=value` line. The term comes from
  * fleet. Messages and the documentation follow systemd: the line is a "setting" and its name is a "key".
- * Source: systemd.syntax(7). Unit hashes cover the same bytes that fleet writes (go-systemd `unit.Serialize`
- * in the version of fleet 1.0).
+ * Source: systemd.syntax(7). Unit hashes cover the same bytes that fleet writes (`unit.Serialize`
+ * in the go-systemd version that fleet 1.0 uses).
  */
 import { toHex, utf8, utf8Length } from '../../../base/encoding/bytes.ts'
 import { sha1 } from '../../../base/encoding/sha1.ts'
@@ -157,6 +157,6 @@ export function formatOptions(options: readonly WrittenOption[]): string {
 export const unitHash = (options: readonly WrittenOption[]): string =>
   toHex(sha1(utf8(formatOptions(options))))
 
-/** Returns the options as fleet's API transfers them and as fleet hashes them. */
+/** Returns the options in the form that fleet uses in its API and for unit hashes. */
 export const asWritten = (options: readonly WrittenOption[]): UnitOption[] =>
   options.map(({ section, name, value, rawValue = value }) => ({ section, name, value: rawValue }))

@@ -1,7 +1,7 @@
 /**
- * Parses `sh -c` scripts that are lists of plain commands. Jangada can then run a unit that wraps `docker` in `sh -c`
- * without starting a shell. The result is the same as with systemd and a shell: systemd expands `%` specifiers and
- * `${NAME}` in the text, and the shell then parses it. Source: POSIX.1-2017, Shell Command Language, 2.2 to 2.9.
+ * Parses `sh -c` scripts that are lists of plain commands. Jangada then needs no shell to run a unit that wraps
+ * `docker` in `sh -c`. The result is the same as with systemd and a shell: systemd expands `%` specifiers and
+ * `${NAME}`, and the shell then parses the expanded text. Source: POSIX.1-2017, Shell Command Language, 2.2 to 2.9.
  */
 import type { ParsedUnitName, ValuePart, UnexpandedText } from '../types.ts'
 import { formatUnexpanded, parseUnexpanded } from './words.ts'
@@ -191,7 +191,7 @@ class ScriptReader {
     this.#text += text
   }
 
-  /** `braced` means that the value stays one word, like `${NAME}` in systemd. In a shell, quotes have that effect. */
+  /** A quoted shell variable stays one word, like `${NAME}` in systemd, so a quoted variable counts as `braced`. */
   #addVariable(name: string, isQuoted: boolean, written: string): void {
     this.#addPart({ kind: 'variable', name, braced: isQuoted })
     this.#at += written.length

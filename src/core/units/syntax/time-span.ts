@@ -40,6 +40,6 @@ export function parseTimeSpan(text: string): number | undefined {
     at = term.lastIndex
   }
   if (trimmed === '' || !(total <= Number.MAX_SAFE_INTEGER)) return undefined
-  // The sum may exceed a whole number by a rounding error, which must not add a millisecond.
+  // Subtract 1e-9 so that a tiny floating-point error is not rounded up to an extra millisecond.
   return Math.ceil(total - 1e-9)
 }

@@ -7,9 +7,9 @@ import type { Clock } from '../../../ports/clock.ts'
 import type { Containers } from '../../../ports/engine/containers.ts'
 import type { Log } from '../../../ports/log.ts'
 
-/** An engine is restarted when every probe for this long has looked like a deadlock. */
+/** An engine is restarted when its probes have indicated a deadlock for this long without interruption. */
 export const deadlockMs = 60_000
-/** The minimum time between two attempts, in case a restart does not help. */
+/** The minimum time between two restart attempts, in case a restart does not help. */
 export const restartEveryMs = 600_000
 
 export interface DeadlockEvent {
@@ -29,7 +29,7 @@ export interface DeadlockWatchOptions {
 
 export class DeadlockWatch {
   readonly #options: DeadlockWatchOptions
-  /** Monotonic. Undefined unless the latest probe looked like a deadlock. */
+  /** On the monotonic clock. Set only if the latest probe indicated a deadlock. */
   #deadlockedSinceMs: number | undefined
   #nextAttemptMs = -Infinity
   /** A restart that fails again and again during one deadlock is reported once. */

@@ -1,7 +1,7 @@
 /**
- * Handles containers that have ended and that the engine cannot remove, for example because a file in them is
+ * Handles containers that have ended and that the engine cannot remove, for example because one of their files is
  * busy or the disk has an error. The agent ignores such a container, so that its unit can start in a new one. Each
- * stuck container is reported once, and its removal is tried again after growing pauses.
+ * stuck container is reported once, and its removal is retried with exponential backoff.
  */
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import type { UnitName } from '../../../base/ids.ts'

@@ -43,7 +43,7 @@ export class EngineWatch {
   #firstNames = new Map<string, string>()
   #isFirstRequestDone = false
   #unlistedSinceMs: number | undefined
-  /** How often the connection to the engine has ended. */
+  /** The number of times that the connection to the engine has ended. */
   #disconnects = 0
   #listing: Promise<void> | undefined
   #nextListing: Promise<void> | undefined
@@ -91,7 +91,7 @@ export class EngineWatch {
       }
       if (signal.aborted) return
       this.#disconnects += 1
-      // The end of the event stream may be the only sign of a restart, because docker.socket queues requests meanwhile.
+      // The end of the stream may be the only sign of an engine restart, during which docker.socket queues requests.
       if (this.#containers !== undefined)
         log.warn('the container engine does not answer', { cause })
       this.#setContainers(undefined)
@@ -100,8 +100,8 @@ export class EngineWatch {
   }
 
   /**
-   * Lists the containers. When it resolves, `containers` is a listing that began after this call, or undefined. Never
-   * rejects.
+   * Lists the containers. When the promise resolves, `containers` is either undefined or the result of a listing that
+   * began after this call. Never rejects.
    */
   refresh(cause: ListCause = 'engine'): Promise<void> {
     if (this.#listing === undefined) {

@@ -28,14 +28,14 @@ const sizeSchema = Type.Object({
   columns: Type.Integer({ minimum: 1, maximum: 10_000 }),
 })
 /**
- * Clients supply this object, and it is merged into the `agent.exec` request, so it must not allow extra fields, which
- * could overwrite request fields such as `unit`.
+ * Clients supply this object, and it is merged into the `agent.exec` request. The schema must reject extra fields,
+ * because they could overwrite request fields such as `unit`.
  */
 export const execCommandSchema = Type.Object(
   {
     /**
-     * If absent, the client attaches to the container's main process, whose start waits for a client
-     * (`attachments.ts`).
+     * If absent, the client attaches to the container's main process. That process starts only when a client has
+     * attached (`attachments.ts`).
      */
     command: Type.Optional(
       Type.Array(Type.String({ maxLength: 65_536 }), { minItems: 1, maxItems: 4096 }),
@@ -46,7 +46,7 @@ export const execCommandSchema = Type.Object(
     ),
     user: Type.Optional(Type.String({ maxLength: 128, pattern: execUserPattern.source })),
     directory: Type.Optional(Type.String({ maxLength: 4096, pattern: '^/' })),
-    /** The session ends with exit code 0 as soon as the process has started. The process keeps running, without input. */
+    /** The session ends with exit code 0 once the process has started. The process keeps running, without input. */
     isDetached: Type.Optional(Type.Literal(true)),
   },
   { additionalProperties: false },
@@ -173,7 +173,7 @@ export class ExecSessions {
       })
     }
     // After a change of the unit file, the old container runs until its replacement can start. The sender's permissions
-    // were not checked against that container's file.
+    // were not checked against the old unit file.
     if (hash !== undefined && ownerOf(container)?.hash !== hash) {
       throw new JangadaError('JGD_CONFLICT', `${unit} still runs with an earlier file`, {
         hint: `wait until the new file runs: jangada status ${unit}`,

@@ -30,8 +30,8 @@ import { PulledImageTracker } from './pulled-image-tracker.ts'
 import type { ContainerContext } from '../unit-container.ts'
 
 /**
- * Time between two checks of the disk. A check makes one request to the kernel. Only a pull fills a disk in
- * less time than this, and each pull is followed by a check.
+ * Time between two checks of the disk. A check makes one request to the kernel. Only a pull can fill a disk
+ * within this interval, so an extra check follows each pull.
  */
 const checkEveryMs = 60_000
 /**
@@ -40,7 +40,7 @@ const checkEveryMs = 60_000
  * full.
  */
 const firstCheckAfterMs = 30_000
-/** Time until the engine is asked again to remove an image that it refused to remove. */
+/** The delay before the agent retries an image removal that the engine refused. */
 const retryRefusedAfterMs = 600_000
 /**
  * The pause before the disk is measured again. Some engines free the space of an image a moment after they have
@@ -77,8 +77,8 @@ export interface ImageGcOptions {
 }
 
 /**
- * A cleanup run. It begins above the ceiling, and ends at the floor or when no image is left that may be
- * removed.
+ * A cleanup run. It begins when the disk usage exceeds the ceiling. It ends when the usage has dropped to the floor, or
+ * when no removable image is left.
  */
 interface Cleanup {
   readonly percentBefore: number
@@ -90,7 +90,7 @@ export class ImageGc {
   readonly #options: ImageGcOptions
   readonly #pulledImages: PulledImageTracker
   readonly #checkTask = new CoalescedTask(() => this.#checkSafely())
-  /** Images that the engine refused to remove, each with the monotonic time until which it is left alone. */
+  /** Images that the engine refused to remove, each with the earliest time for a retry, on the monotonic clock. */
   readonly #refusedUntilMs = new Map<string, number>()
   /** On the monotonic clock. */
   #nextCheckMs: number
@@ -99,9 +99,9 @@ export class ImageGc {
   #cleanup: Cleanup | undefined
   /** The space on the engine's disk, as last measured. */
   #disk: DiskSpace | undefined
-  /** The monotonic time since which every check has found too little space and no image to remove. */
+  /** Since this time (on the monotonic clock), every check has found too little space and no image to remove. */
   #noSpaceSinceMs: number | undefined
-  /** True after the warning about too little space. It is false again once the disk is at the floor. */
+  /** Set by the warning about too little space. Reset when the disk usage has dropped to the floor. */
   #hasWarnedOfNoSpace = false
 
   constructor(options: ImageGcOptions) {
@@ -151,7 +151,7 @@ export class ImageGc {
 
   async #checkDisk(): Promise<void> {
     const disk = await this.#diskSpace()
-    // No ceiling can be lower than `imageGcCeilingPercentMin`, so the settings need not be read.
+    // No ceiling can be lower than `imageGcCeilingPercentMin`, so skip reading the settings up to that usage.
     if (usedPercent(disk) <= imageGcCeilingPercentMin && this.#cleanup === undefined) return
     const bounds = await this.#readBounds()
     if (bounds === undefined) this.#cleanup = undefined
@@ -215,9 +215,9 @@ export class ImageGc {
   }
 
   /**
-   * `key` is an earlier `placementsKey`. Returns true if the units that were placed here since then may need an image
-   * that is not in `references`. A change of placements alone must not stop a cleanup, because the placements change
-   * all the time while a job runs.
+   * Returns true if the placements have changed since `key` (a `placementsKey`) was computed, and the units may now
+   * need an image that is not in `references`. A change of placements alone must not stop a cleanup, because the
+   * placements change all the time while a job runs.
    */
   async #mayNeedOtherImages(key: string, references: ReadonlySet<string>): Promise<boolean> {
     const { placedUnits } = this.#options
@@ -294,9 +294,9 @@ export class ImageGc {
   }
 
   /**
-   * Warns that the floor cannot be reached: immediately if the engine has refused to remove an image, and
-   * otherwise after `unusedMsMin`, because a unit that is being replaced needs both its old and its new image for a
-   * moment.
+   * Warns that the floor cannot be reached. The warning is immediate if the engine has refused to remove an image.
+   * Otherwise it is delayed by `unusedMsMin`, because a unit that is being replaced briefly needs both its old and its
+   * new image.
    */
   #warnOfNoSpace(disk: DiskSpace, { floorPercent }: Bounds): void {
     const nowMs = this.#options.clock.monotonicMs()

@@ -1,14 +1,14 @@
 /**
- * Limits the number of concurrent pulls. Pulls start in the order in which they were requested. A registry
- * that has stalled gets only one pull at a time, after a growing pause, until a pull succeeds. So it occupies
- * at most one download slot, however many units need its images.
+ * Limits the number of concurrent pulls. Pulls start in the order in which they were requested. When a registry
+ * has stalled, its pulls run one at a time, with exponential backoff, until one succeeds. A stalled registry therefore
+ * occupies at most one download slot, however many units need its images.
  */
 import { registryOfImage } from '../../../base/units/registry-name.ts'
 import { type Clock, type Timer } from '../../../ports/clock.ts'
 
 /** The number of download slots of an engine. */
 export const concurrentPullsMax = 3
-/** A pull has stalled if it fails after at least this long without a progress report. */
+/** A failed pull counts as stalled if it had reported no progress for at least this long. */
 const stalledMs = 10_000
 /**
  * Pauses before the next pull from a stalled registry, as in kubelet's back-off of image pulls: 10 s, 20 s,
@@ -16,7 +16,7 @@ const stalledMs = 10_000
  */
 const firstPauseMs = 10_000
 const pauseMsMax = 300_000
-/** Stalled registries to remember. Beyond this, the registry that stalled first is forgotten. */
+/** The number of stalled registries to remember. Beyond this, the registry that stalled first is forgotten. */
 const registriesMax = 256
 
 interface WaitingPull {

@@ -44,7 +44,7 @@ export class PulledImageTracker {
   #hasUnsavedChanges = false
   /** Images that the containers of units use. */
   #inUse: ReadonlySet<string> = new Set()
-  /** The number of unfinished pulls of this process, by image name. Invariant: each is above 0. */
+  /** The number of this process's unfinished pulls, by image name. Invariant: each count is above 0. */
   readonly #pulling = new Map<string, number>()
 
   constructor(options: PulledImageTrackerOptions) {
@@ -88,7 +88,7 @@ export class PulledImageTracker {
 
   /** Lists the images that the engine has, and forgets the pulled images that are no longer among them. */
   async listPresent(): Promise<readonly ImageFacts[]> {
-    // Read the known images before the engine's list. Otherwise an image that is pulled in between would
+    // Read the known images before listing the engine's images. Otherwise an image that is pulled in between would
     // count as removed.
     const knownImages = this.#pulledImages.images
     const engineImages = await this.#options.containers.images()
@@ -155,7 +155,7 @@ export class PulledImageTracker {
     try {
       const id = await this.#options.containers.imageId(name)
       this.#set(recordPullEnd(this.#pulledImages, name, id, this.#options.clock.wallMs()))
-      // Another pull of this name is still running and may fetch a different image, so record it as started again.
+      // Another pull of this name is still running and may fetch a different image, so record a pull start again.
       if (this.#pulling.has(name)) this.#recordPullStart(name, id)
     } catch (error) {
       const cause = describeError(error)

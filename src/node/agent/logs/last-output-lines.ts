@@ -44,7 +44,7 @@ export class LastOutputLines {
 
   /**
    * Returns `message`, and adds the container's last line if `message` describes a failed run. If the line is
-   * not known yet, the engine is asked for it. Until it arrives, the line of the previous run is used.
+   * not known yet, the engine is asked for it. Until the engine answers, the previous run's line is used.
    */
   explain(unit: UnitName, history: UnitHistory | undefined, message: string): string {
     const lastResult = history?.lastRun?.result

@@ -1,7 +1,6 @@
 /**
- * Keeps the last output of each unit's previous run. The engine deletes the output together with the
- * container, which is removed when the next container starts. At that moment, an operator may want to know why the
- * previous run crashed.
+ * Keeps the last output of each unit's previous run. When a unit starts a new container, the old container is removed,
+ * and the engine deletes its output. But an operator may still want to know why the previous run crashed.
  */
 import * as Type from 'typebox'
 import { fromUtf8, toHex, utf8 } from '../../../base/encoding/bytes.ts'
@@ -18,8 +17,8 @@ import { linesSchema } from '../../logs/messages.ts'
 import { checker } from '../../replica/wire-schemas.ts'
 
 /**
- * The maximum size of a run's lines in bytes, as estimated by `sizeOfLines`. This limits all runs together to about 16
- * MiB, which matters because a machine without a disk has its state directory in memory.
+ * The maximum size of a run's lines in bytes, as estimated by `sizeOfLines`. All saved runs together then take at most
+ * about 16 MiB. The total matters because a diskless machine keeps its state directory in memory.
  */
 const sizeMax = 131_072
 /** A longer line is truncated, so that it does not displace all other lines. */
@@ -52,7 +51,7 @@ export class PreviousRuns {
   readonly #options: PreviousRunsOptions
   /** File names, the oldest first; undefined until the directory has been read. */
   #files: Set<string> | undefined
-  /** The ids of recently removed containers that had printed nothing, so no file was saved for them. */
+  /** The ids of recently removed containers that had printed nothing. No file was saved for them. */
   readonly #silent = new Map<string, true>()
 
   constructor(options: PreviousRunsOptions) {

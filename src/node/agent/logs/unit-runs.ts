@@ -1,6 +1,6 @@
 /**
- * Gives `node/logs` the output of this machine's units. It comes from their containers, from the saved output of
- * previous runs, or, for units that systemd runs, from the journal.
+ * Gives `node/logs` the output of this machine's units. The sources are their containers, the saved output of previous
+ * runs, and the journal (for host units).
  */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { lastItems, type OutputLine } from '../../../base/logs/output-lines.ts'
@@ -134,7 +134,7 @@ export class UnitRuns implements LocalRuns {
     }
   }
 
-  /** A journal stream never ends by itself, so this stops following it when the unit is removed from this machine. */
+  /** A journal stream never ends by itself, so stop following it when the unit is removed from this machine. */
   async *#readJournal(
     unit: string,
     options: LogOptions,

@@ -34,7 +34,7 @@ export class ClusterSocket {
 
   /**
    * Call this when the placed units change. Their sockets are served immediately, not at the next container start,
-   * because containers that keep running through a node restart need them.
+   * because a container that keeps running through a node restart needs its socket.
    */
   update(placed: readonly DesiredUnit[] | undefined): void {
     if (placed === undefined) return

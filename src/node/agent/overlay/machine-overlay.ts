@@ -1,7 +1,7 @@
 /**
  * Keeps the kernel's routing and firewall tables for the overlay (the network between containers on different machines)
- * up to date, and answers the DNS queries of this machine's containers. It changes nothing until the leader has given the
- * machine a subnet. Without contact to the cluster, it keeps the last known tables and names.
+ * up to date, and answers the DNS queries of this machine's containers. Nothing is changed until the leader has given
+ * the machine a subnet. While the cluster is unreachable, the last known tables and names stay in use.
  */
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { describeError, JangadaError } from '../../../base/errors.ts'
@@ -137,7 +137,7 @@ export class MachineOverlay {
     await sleep(clock, applyEveryMs, signal)
   }
 
-  /** Applies the leader's rule, to tell a full range from a subnet that the leader has not written yet. */
+  /** Runs the leader's subnet assignment locally, to find out whether the range is full or the leader is just late. */
   async #explainMissingSubnet(): Promise<void> {
     const { machineId, store } = this.#options
     // If the store does not answer, the next periodic check tries again.
@@ -177,7 +177,7 @@ export class MachineOverlay {
       log.warn('another program has changed the routes or rules of the overlay; restoring them')
       this.#encryptionDueMs = -Infinity
     }
-    // If the setup fails, the machine keeps its previous encryption setup. If it has none, it must not use the overlay.
+    // If the setup fails, the machine keeps its previous encryption setup. Without one, it must not use the overlay.
     let setupError: Error | undefined
     await this.#setUpEncryption().catch((error: Error) => {
       if (this.#encryption === undefined) throw error
@@ -224,7 +224,7 @@ export class MachineOverlay {
   async #setUpEncryption(): Promise<void> {
     const { machineId, overlay, clock, facts, log, onEncryptionChange, onEvent } = this.#options
     // A worker that an attacker controls could report this machine's public key as its own. If that worker reports the
-    // key first, the leader never accepts the key from this machine, which then needs a new one.
+    // key first, the leader never accepts the key from this machine. This machine then needs a new key.
     const takenKeys = new Set(
       this.#subnets.values.flatMap(({ machine, encryption }) =>
         machine === machineId ? [] : (encryption?.publicKey ?? []),
@@ -260,8 +260,8 @@ export class MachineOverlay {
       return known.taken
     const taken = wanted.intersection(await overlay.listeningPorts())
     this.#ports = { wanted, taken }
-    // Warn only about service ports. A unit with `ForwardPorts=true`, whose endpoint has no networks, is expected to
-    // listen on its ports on its own machine.
+    // Warn only about service ports. Skip endpoints without networks: they belong to units with `ForwardPorts=true`,
+    // which are expected to listen on their ports on their own machine.
     const servicePorts = this.#endpoints.values.flatMap(({ networks, ports }) =>
       networks.length > 0 ? ports.map(portKey) : [],
     )

@@ -1,4 +1,4 @@
-/** Connects the containers of units to the overlay, and takes them out of it before they stop. */
+/** Connects the containers of units to the overlay, and withdraws their addresses before they stop. */
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import type { ContainerSpec, NetworkSpec } from '../../../base/units/container-spec.ts'
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
@@ -186,8 +186,8 @@ export class UnitAddresses {
   }
 
   /**
-   * Creates the network. First removes the networks of a previous subnet, and a private bridge whose internal flag
-   * must change. Other unused networks stay: there are at most 128.
+   * Creates the network. First removes any network that belongs to a previous subnet, and any private bridge whose
+   * internal flag must change. Other unused networks are kept, because there are at most 128.
    */
   async #createNetwork(network: NetworkSpec, subnet: string): Promise<void> {
     const { networks } = this.#options

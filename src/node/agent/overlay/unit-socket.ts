@@ -1,7 +1,7 @@
 /**
  * The `docker.sock` of one unit with `ClusterSocket=`. It lists the containers that share a network with the unit. The
- * unit is typically a reverse proxy. It must not see other containers, because it could reach them through the overlay
- * and expose them.
+ * unit is typically a reverse proxy. The proxy must not see other containers, because it could reach them through the
+ * overlay and expose them.
  */
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { describeError } from '../../../base/errors.ts'

@@ -1,7 +1,7 @@
 /**
- * Gives containers the blobs of their units: unpacks the blobs that they mount, and loads the blobs that are container
- * images. A blob is an archive that the cluster stores under its SHA-256. A copy is a directory on this machine into
- * which a blob was unpacked.
+ * Gives containers the blobs of their units: unpacks the blobs that are mounted, and loads the blobs that are container
+ * images. A blob is an archive that the cluster stores under its SHA-256. A copy is a directory on this machine that
+ * holds an unpacked blob.
  */
 import { type BlobMount, blobOfImage, copyName, digestOfCopy } from '../../../base/units/blobs.ts'
 import type { ContainerSpec, Mount } from '../../../base/units/container-spec.ts'
@@ -51,7 +51,7 @@ export class UnitBlobs {
    * time. Never rejects.
    */
   #lastDownload: Promise<unknown> = Promise.resolve()
-  /** Unused copies that stay, because a container has written to them. */
+  /** Unused copies that are kept, because a container has written to them. */
   readonly #changedCopies = new Set<string>()
 
   constructor(options: UnitBlobsOptions) {
@@ -93,7 +93,7 @@ export class UnitBlobs {
     }
   }
 
-  /** Unpacks the blobs. Resolves with undefined on success, or with the reason why one cannot be unpacked now. */
+  /** Unpacks the blobs. Resolves with undefined on success, or with the reason why a blob cannot be unpacked now. */
   async unpack({ spec, blobMounts }: UnitMounts): Promise<string | undefined> {
     if (blobMounts.length === 0) return undefined
     const { blobs, signal } = this.#options

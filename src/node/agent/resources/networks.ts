@@ -1,7 +1,7 @@
 /**
- * Creates the networks of `ExecStartPre=docker network create`, and removes them when no unit on this machine refers to
- * them. The removal is needed because an engine has addresses for only about thirty networks. Networks that the agent
- * has not created are used as they are, and never removed.
+ * Creates the networks that units declare with `ExecStartPre=docker network create`, and removes them when no unit on
+ * this machine refers to them. The removal is needed because an engine has addresses for only about thirty networks.
+ * Networks that the agent has not created are used as they are, and never removed.
  */
 import type { ContainerSpec, NetworkSpec } from '../../../base/units/container-spec.ts'
 import { describeError } from '../../../base/errors.ts'
@@ -108,7 +108,7 @@ export class UnitNetworks {
     const needed = new Set(specs.flatMap(createdNetworks).map(({ network }) => network.Name))
     const unneeded = all.filter((each) => this.#isOwn(each) && !needed.has(each.name))
     if (unneeded.length === 0) return true
-    // Keep the networks that a unit joins without creating them. That unit would need them at its next start.
+    // Keep a network that a unit joins but does not create, because the unit needs it at its next start.
     const joined = new Set(specs.flatMap((spec) => namedNetworks({ spec, options: [] })))
     let isComplete = true
     for (const { id, name } of unneeded) {

@@ -1,6 +1,6 @@
 /**
  * Gives containers the secrets of their units. Before each start, the agent asks a voter for the secrets and
- * writes them to files in memory, which the container mounts. While no voter answers, it uses the values of
+ * writes them to files in memory, which the container mounts. While no voter answers, the agent uses the values of
  * the last start, so that a partitioned machine can restart its containers.
  */
 import { fromUtf8 } from '../../../base/encoding/bytes.ts'
@@ -42,7 +42,7 @@ export class UnitSecrets {
   readonly #options: UnitSecretsOptions
   /** The values of each unit's last start. Invariant: they are also in the unit's files. */
   readonly #lastValues = new Map<string, Values>()
-  /** The units that need their files: those that are placed here or have a container. */
+  /** The units that still need their secret files: those that are placed here or have a container. */
   #needed: Pick<ReadonlySet<string>, 'has'> | undefined
   /** The latest change to the files. Each change waits for the previous one. Never rejects. */
   #lastChange: Promise<unknown> = Promise.resolve()
@@ -71,7 +71,7 @@ export class UnitSecrets {
   }
 
   /**
-   * Adds the secrets to the spec of a container that is about to start. Waits while one of them cannot be read, and
+   * Adds the secrets to the spec of a container that is about to start. Waits while a secret cannot be read, and
    * reports why. Rejects when `signal` aborts.
    */
   async addToContainer(
@@ -161,8 +161,8 @@ export class UnitSecrets {
   }
 
   /**
-   * Writes one file for each secret, which `load` reads after a restart of the agent, and one for each mount. Resolves
-   * with the directory of the files.
+   * Writes one file for each secret and one for each mount. After a restart of the agent, `load` reads the per-secret
+   * files. Resolves with the directory that contains all the files.
    */
   #write(unit: UnitName, uses: readonly SecretUse[], values: Values): Promise<string> {
     const valueFiles = [...values].map(([name, bytes]) => ({ ...rootOnly, name, bytes }))
@@ -205,7 +205,7 @@ export class UnitSecrets {
   }
 }
 
-/** Files for mounts are named `SECRET@INDEX`, with the index of this use in the unit. */
+/** Files for mounts are named `SECRET@INDEX`. INDEX is the mount's position in the unit's list of secret uses. */
 const useIndexSeparator = '@'
 const rootOnly = { uid: 0, gid: 0, mode: 0o400 }
 

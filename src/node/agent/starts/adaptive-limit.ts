@@ -10,7 +10,7 @@ import { ConcurrencyLimit } from '../../../base/concurrency/limit.ts'
 export const concurrentStartsMax = 4
 /** A start that takes at least this long counts as slow. On an idle machine, a start takes under a second. */
 const slowMs = 10_000
-/** A start this quick would still not be slow if twice as many ran at the same time. */
+/** A start that takes less than this counts as quick: it would stay below `slowMs` even at twice the concurrency. */
 const quickMs = slowMs / 2
 
 export class AdaptiveStartLimit {
@@ -18,7 +18,7 @@ export class AdaptiveStartLimit {
   readonly #limit = new ConcurrencyLimit(concurrentStartsMax)
   /** Quick starts since the limit last changed. */
   #quickStarts = 0
-  /** When the limit was last halved. Slow starts that began earlier do not halve it again. */
+  /** When the limit was last halved. Slow starts that began before then do not halve the limit again. */
   #halvedAtMs = -Infinity
 
   constructor(clock: Clock) {

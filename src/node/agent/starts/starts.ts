@@ -93,7 +93,7 @@ export interface StartsOptions extends ContainerContext {
   readonly clusterSocket: Pick<ClusterSocket, 'addToContainer' | 'link'>
   readonly addresses: Pick<UnitAddresses, 'addToContainer' | 'waitUntilWithdrawn'>
   /**
-   * True while a container on this machine is being stopped. It may still hold a port or memory that is
+   * True while a container on this machine is being stopped. That container may still hold a port or memory that is
    * already assigned to another unit.
    */
   readonly isStoppingContainers: () => boolean
@@ -112,7 +112,7 @@ export type StartOutcome =
     }
   /** The unit or its image caused the failure. It counts as a failed run. */
   | ({ readonly kind: 'failed' } & StartFailure)
-  /** The unit did not cause this. The start is tried again. */
+  /** The start did not complete, but the unit is not the cause. The start is tried again. */
   | { readonly kind: 'engine-down' | 'cancelled' | 'waiting' }
   /** Leftover containers are running, although the start expected to remove them. */
   | { readonly kind: 'already-running'; readonly ids: readonly string[] }
@@ -123,8 +123,8 @@ export type PullImagesOutcome =
   | { readonly kind: 'engine-down' | 'cancelled' }
 
 /**
- * Thrown when leftover containers turn out to be running, so the start cannot remove them. A previous agent had asked the
- * engine to start them, so one of them may be the container that the unit needs.
+ * Thrown when leftover containers turn out to be running, so the start cannot remove them. A previous agent had asked
+ * the engine to start them, so one of them may be the container that the unit needs.
  */
 class AlreadyRunning extends Error {
   override readonly name = 'AlreadyRunning'
@@ -142,7 +142,7 @@ interface Attempt {
   readonly signal: AbortSignal
   readonly timeout: StartTimeout
   readonly report: (phase: StartPhase, message: string) => void
-  /** True if the images that the start would pull have already been pulled. */
+  /** True if the unit's images were pulled in advance, so the start can skip its pulls. */
   readonly areImagesPulled: boolean
   readonly onReady: (ready: ReadyContainer) => void
 }
@@ -294,7 +294,7 @@ export class Starts {
     throw missingAfterPullError(container.Image)
   }
 
-  /** Called before the environment files are read, because a unit may sleep until another unit has written them. */
+  /** Called before the environment files are read, because a unit may sleep so that another unit can write them. */
   async #sleep(ms: number, { timeout, signal, report }: Attempt): Promise<void> {
     timeout.pause()
     report('preparing', `sleeps for ${ms / 1000} s`)
@@ -305,7 +305,7 @@ export class Starts {
   }
 
   /**
-   * Starts the container once a client has attached. Fetches the image before that, because an attached client would
+   * Starts the container once a client has attached. Fetches the image first, because an attached client would
    * not see the progress of the pull.
    */
   async #startAttached(ready: ReadyContainer, attempt: Attempt): Promise<void> {
@@ -343,7 +343,7 @@ export class Starts {
     timeout.resume()
   }
 
-  /** Adds the secrets, the blobs and the results directory. Pauses the unit's time limit meanwhile, as `#prepare` does. */
+  /** Adds the secrets, the blobs and the results directory. Pauses the unit's time limit, as `#prepare` does. */
   async #addFiles(
     { container, secrets, blobMounts }: ReadyContainer,
     { action: { unit, hash }, spec, timeout, signal, report }: Attempt,
@@ -377,8 +377,8 @@ export class Starts {
   }
 
   /**
-   * Adds a label that identifies the current run of the engine. If a restart of the engine ends its containers, the
-   * label shows that a container was created before the restart.
+   * Adds a label that identifies the current run of the engine. When an engine restart ends the containers, the label
+   * shows which of them were created before the restart.
    */
   async #withEngineLabel(spec: ContainerSpec): Promise<ContainerSpec> {
     const instance = await this.#options.containers.instance()
@@ -397,7 +397,7 @@ export class Starts {
   }
 
   /**
-   * Frees `name` by renaming the container that holds it, if the engine has failed to remove that container.
+   * If `name` belongs to a container that the engine has failed to remove, renames that container to free the name.
    * The renamed container never runs again. Resolves with true if the name was freed.
    */
   async #freeName(name: string): Promise<boolean> {
@@ -410,7 +410,8 @@ export class Starts {
   }
 
   /**
-   * Runs the pulls that precede a start: the unit's `docker pull` commands, and its own image with `--pull=always`.
+   * Runs the pulls that precede a start: the unit's `docker pull` commands and, if `--pull=always` is set, the pull of
+   * the container's image.
    */
   async #pullBeforeStart(ready: ReadyContainer, attempt: PullContext): Promise<void> {
     for (const { image, ignoreFailure } of ready.pulls) {
@@ -443,8 +444,8 @@ export class Starts {
 
   /**
    * Pulls an image. The unit's time limit resumes after the pull, whatever its result. An image that is
-   * already present is pulled without waiting for other pulls: if the registry has no newer one, nothing is
-   * downloaded.
+   * already present is pulled without waiting for other pulls, because nothing is downloaded unless the registry has a
+   * newer image.
    */
   async #pull(image: string, attempt: PullContext, isOptional = false): Promise<void> {
     const { pull, containers } = this.#options
@@ -496,7 +497,7 @@ export class Starts {
   }
 
   /**
-   * Resolves with true once the container has started, and with false if the image is missing and the pull policy
+   * Resolves with true once the container has started. Resolves with false if the image is missing and the pull policy
    * allows a pull.
    */
   #createAndStart(ready: ReadyContainer, attempt: Attempt, client?: Attachment): Promise<boolean> {

@@ -12,9 +12,9 @@ export class StartTimeout {
   readonly #clock: Clock
   readonly #limitMs: number
   readonly #onTimeout: () => void
-  /** The time that was left when the limit last began to run; Infinity without a limit. */
+  /** The time that was left when the timer was last resumed or paused; Infinity without a limit. */
   #remainingMs: number
-  /** Invariant: undefined exactly while the limit is paused. */
+  /** Invariant: undefined if and only if the timer is paused. */
   #runningSinceMs: number | undefined
   #timer: Timer | undefined
 

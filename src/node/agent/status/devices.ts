@@ -1,4 +1,4 @@
-/** Watches the devices of this machine, so that its record lists them for the scheduler. */
+/** Watches the devices of this machine, so that the machine's record lists them for the scheduler. */
 import { TokenBucket } from '../../../base/concurrency/token-bucket.ts'
 import { utf8 } from '../../../base/encoding/bytes.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
@@ -9,10 +9,13 @@ import type { Host } from '../../../ports/host/host.ts'
 import type { Log } from '../../../ports/log.ts'
 
 const checkEveryMs = 5000
-/** Each change of a machine's record is sent to all machines, so a device that flaps must not cause one at each check. */
+/**
+ * Each change to a machine's record is sent to all machines, so a flapping device must not change the record at each
+ * check.
+ */
 const changesBurst = 10
 const changesPerSecond = 1 / 300
-/** Every machine keeps the records of all machines, so they must stay small. This allows about 200 paths. */
+/** Every machine keeps the records of all machines, so records must stay small. This allows about 200 paths. */
 const listBytesMax = 4096
 
 export interface MachineDevicesOptions {
@@ -27,8 +30,8 @@ export class MachineDevices {
   /** The agent waits for this before it registers. Otherwise the machine would at first be offered every unit. */
   readonly firstRead: Promise<void>
   /**
-   * The result of the last successful read. `devices` is absent before that read, and if the list is too long. Undefined
-   * if the system does not list its devices.
+   * The result of the last successful read. `devices` is absent before the first successful read, and if the list is
+   * too long. The whole field is undefined if the system does not list its devices.
    */
   #lastRead: { readonly devices?: readonly string[] } | undefined = {}
 
@@ -37,7 +40,7 @@ export class MachineDevices {
     this.firstRead = this.#read()
   }
 
-  /** Undefined if the devices are unknown, or too many. A part of the list would hide the other devices. */
+  /** Undefined if the devices are unknown or too many. With a truncated list, the other devices would seem absent. */
   get reported(): readonly string[] | undefined {
     return this.#lastRead?.devices
   }

@@ -19,7 +19,7 @@ export interface HeartbeatTarget {
   readonly machine: MachineId
 }
 
-/** Sends heartbeats to the voters. The caller that creates the agent supplies it. */
+/** Sends heartbeats to the voters. The code that creates the agent supplies this transport. */
 export interface HeartbeatTransport {
   /** The known voters, in any order. */
   targets(): readonly HeartbeatTarget[]
@@ -29,7 +29,7 @@ export interface HeartbeatTransport {
 
 export interface HeartbeatLoopOptions {
   readonly machineId: MachineId
-  /** A unique id of this process of the agent. */
+  /** A unique id of this agent process. */
   readonly runId: string
   readonly clock: Clock
   readonly log: Log
@@ -52,16 +52,16 @@ export interface HeartbeatLoopOptions {
 }
 
 const targetsPerHeartbeat = 2
-/** A voter that did not answer is avoided for this long, while there are other voters. */
+/** A voter that did not answer is avoided for this long, as long as other voters are available. */
 const avoidMs = 3_000
 /**
- * The limit on unanswered heartbeats per voter. At the limit, the voter gets no further heartbeat until one of them is
- * answered or fails.
+ * The limit on unanswered heartbeats per voter. At the limit, the voter gets no further heartbeat until a pending one
+ * is answered or fails.
  */
 const unansweredMax = 4
 /**
- * A change triggers an early heartbeat, but not sooner than this after the previous heartbeat. So the first change is
- * sent at once, and the changes that follow it are batched.
+ * A change triggers an early heartbeat, but at least this long must pass after the previous heartbeat. So the first
+ * change is sent at once, and the changes that follow it are batched.
  */
 const combineChangesMs = 20
 /** The minimum timeout for the voters to acknowledge that the agent is stopping. */
@@ -103,7 +103,7 @@ export class HeartbeatLoop {
   #term = 0
   #bootId: string | undefined
   #lastAckedSentAtMs: number | undefined
-  /** Pauses between two heartbeats. Undefined until the loop runs. */
+  /** Implements the pause between two heartbeats. Undefined until the loop runs. */
   #sleeper: Sleeper | undefined
   #isStopping = false
   #sequence = 0

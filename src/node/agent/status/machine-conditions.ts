@@ -73,7 +73,7 @@ export interface MachineConditionsOptions {
   readonly missingMounts: () => Promise<readonly string[]>
   /** Units whose containers use name servers that the machine no longer has. */
   readonly unitsWithOldNameServers: () => Promise<readonly string[]>
-  /** The space of the file system with the state directory. */
+  /** The disk space of the file system that holds the state directory. */
   readonly stateDiskSpace?: () => Promise<DiskSpace | undefined>
   readonly foreignDhcpServer?: () => ForeignServer | undefined
   /** See `EngineWatch.unlistedForMs`. */
@@ -161,13 +161,16 @@ export class MachineConditions {
     this.#nextFirewallCheckMs = -Infinity
   }
 
-  /** Checks the machine once. Resolves with true if the engine answered and is ready. Otherwise `run` probes again sooner. */
+  /**
+   * Checks the machine once. Resolves with true if the engine answered and is ready. Otherwise `run` probes again
+   * sooner.
+   */
   async #check(): Promise<boolean> {
     const { containers, clock, name, unlistedForMs, onEngineUnresponsive } = this.#options
     const sentMs = clock.monotonicMs()
     const failure = await containers.probeEngine()
     this.#deadlockWatch.update(failure?.looksDeadlocked === true)
-    // A listing inspects containers, and one container that is stuck can block it. The agent then starts nothing.
+    // A listing inspects containers, so one stuck container can block the listing. The agent then starts nothing.
     const failedProbe =
       failure?.command ?? (unlistedForMs() >= failedListingsMs ? 'docker inspect' : undefined)
     if (failure !== undefined || unlistedForMs() > 0) onEngineUnresponsive()
@@ -212,8 +215,8 @@ export class MachineConditions {
   }
 
   /**
-   * Runs `runCheck` for a disk. No other check waits for it, because a disk that hangs never answers. Each
-   * disk has at most one check at a time, because a hung check ties up one of Node's few file I/O threads. Never rejects.
+   * Runs `runCheck` for a disk. No other check waits for this one, because a disk that hangs never answers. Each disk
+   * has at most one check at a time, because a hung check ties up one of Node's few file I/O threads. Never rejects.
    */
   async #checkDisk(disk: DiskName, runCheck: () => Promise<void>): Promise<void> {
     if (this.#diskChecks.has(disk)) return
@@ -223,7 +226,8 @@ export class MachineConditions {
       if (disk === 'engine') this.#setWhyNotWritable(`no response in ${diskTimeoutMs / 1000} s`)
       this.#updateIfKnown()
     }
-    // Wait in two halves. After a freeze of the machine, one overdue timer would fire before the disk can answer.
+    // Split the timeout into two timers. After a machine freeze, a single timer would be overdue and would fire before
+    // the disk can answer.
     const firstHalf: Timer = clock.after(diskTimeoutMs / 2, () => {
       check.timer = clock.after(diskTimeoutMs / 2, onTimeout)
     })

@@ -42,10 +42,10 @@ export interface RegisterContext {
 export type Registration = 'written' | 'unchanged' | 'conflict' | 'left'
 
 /**
- * Makes one attempt: reads the record and the admission, and writes the record as ready if that changes it.
- * Calls `readFacts` after the records were read: by then this machine has reached its cluster and knows its
- * own address. Resolves with `conflict` when the record was changed in between; the caller must try again.
- * Rejects with the errors of the store.
+ * Makes one attempt: reads the record and the admission, and writes the record with the status `ready`. The write is
+ * skipped if it would change nothing. Calls `readFacts` after the records were read: by then this machine has reached
+ * its cluster and knows its own address. Resolves with `conflict` if the record changed between the read and the write;
+ * the caller must then try again. Rejects with the errors of the store.
  */
 export async function register(
   context: RegisterContext,
@@ -58,8 +58,8 @@ export async function register(
     store.range({ key: labels.key(machineId) }, 'linearizable'),
   ])
   const ownFacts = readFacts()
-  // The machine's own labels come from options of its node, so they override the labels of its boot profile, which
-  // applies to a whole group of machines.
+  // The machine's own labels come from its node's options. They override the labels of the boot profile, because a
+  // profile applies to a whole group of machines.
   const metadata = { ...admission?.value.profileLabels, ...ownFacts.metadata }
   const facts = { ...ownFacts, metadata }
   const machineItem = machineResult.items[0]
@@ -87,8 +87,8 @@ export async function register(
   }
   if (previousRecord !== undefined && sameJson(previousRecord, record)) return 'unchanged'
   const then: Operation[] = [machines.put(record, machineId)]
-  // The machine's record now contains the labels that were set before the machine registered, so delete their separate
-  // record.
+  // Labels that were set before the machine registered have a separate record. Delete that record, because the
+  // machine's record now contains these labels.
   if (labelsBeforeRegistration !== undefined)
     then.push({ kind: 'delete', key: labelsBeforeRegistration.key })
   if (isNewlyReady) {
@@ -107,7 +107,9 @@ export async function register(
   return result.succeeded ? 'written' : 'conflict'
 }
 
-/** The fields that only operators and the leader change. Conditions stay valid until this agent has measured them again. */
+/**
+ * The fields that only operators and the leader change. Conditions stay valid until this agent has measured them again.
+ */
 function preservedFields(
   previous: MachineRecord | undefined,
   bootId: string,
@@ -118,8 +120,8 @@ function preservedFields(
 }
 
 /**
- * A restricted worker uses the name in its admission record as the event's author. The store would accept a new name as
- * the author only after this registration is committed (`core/records/worker-access.ts`).
+ * A restricted worker uses the name in its admission record as the event's author. The worker may have a new name, but
+ * the store accepts that name as an author only after this registration is committed (`core/records/worker-access.ts`).
  */
 const authorOf = (facts: MachineFacts, admission: AdmissionRecord | undefined): Author => ({
   kind: 'node',

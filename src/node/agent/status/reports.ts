@@ -36,8 +36,8 @@ export class Reports {
   #resentAllAtMs = -Infinity
 
   /**
-   * Returns true when there is a new state to send. No state of a unit is sent until `holdMs` after its first state was
-   * set. During that hold, a later call with a larger `holdMs` extends it.
+   * Returns true when there is a new state to send. A unit's states are held back for `holdMs`, counted from when its
+   * first state was set. During the hold, a call with a larger `holdMs` extends the hold.
    */
   set(state: UnitStateRecord, nowMs: number, holdMs = 0): boolean {
     const previous = this.#entries.get(state.unit)

@@ -34,14 +34,14 @@ export class UnitEvents {
   readonly #reportedAtMs = new Map<string, number>()
   /** Keyed by unit: the id of the container whose OOM kill was already reported. */
   readonly #outOfMemory = new Map<string, string>()
-  /** Units whose image could not be pulled, until they have started. */
+  /** Units whose image could not be pulled. A unit stays in this set while it is `activating`. */
   readonly #withoutImage = new Set<string>()
 
   constructor(machineName: string) {
     this.#machineName = machineName
   }
 
-  /** The events that a change of a unit's state causes. `nowMs` is monotonic. */
+  /** Returns the events for a change in a unit's state. `nowMs` is monotonic. */
   stateChanged(
     before: UnitStateRecord | undefined,
     state: UnitStateRecord,
@@ -112,7 +112,7 @@ export class UnitEvents {
   }
 
   /**
-   * Warns about a unit whose file this release would refuse. It started because an earlier release had
+   * Warns about a unit whose file is invalid in this release. The unit started only because an earlier release had
    * accepted the file.
    */
   outdatedFileEvents(
@@ -166,8 +166,8 @@ export class UnitEvents {
   }
 
   /**
-   * The event for a unit that failed and is not started again. It omits the unit's output, because events are visible
-   * to more users than the unit's status, which does quote the output.
+   * The event for a unit that failed and is not started again. Unlike the unit's status, the event does not quote the
+   * unit's output, because more users can read events than can read the status.
    */
   #failed(
     before: UnitStateRecord | undefined,
@@ -180,7 +180,7 @@ export class UnitEvents {
     return this.#unlessRecent(event, nowMs)
   }
 
-  /** `compose run` usually destroys its unit at once, so the event cannot refer to the unit's status. */
+  /** `compose run` usually destroys its unit at once, so the event cannot point the user to `jangada status`. */
   #oneOffFailed(
     before: UnitStateRecord | undefined,
     state: UnitStateRecord,

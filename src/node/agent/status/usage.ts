@@ -9,7 +9,7 @@ import { engineDownError, type EngineContext } from '../engine/find-container.ts
 
 /** Time between the two measurements from which a rate is calculated. */
 const measureIntervalMs = 1000
-/** How long a result is reused, so that many callers cause one measurement. */
+/** How long a result is reused, so that many callers share one measurement. */
 const cacheTtlMs = 2000
 /** Maximum number of containers measured per machine. The rest are left out. */
 export const containersMax = 1024

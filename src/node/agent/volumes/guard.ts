@@ -1,7 +1,8 @@
 /**
- * Keeps a unit from starting with an empty volume in place of its own. An engine that starts before its disk
- * is mounted, or on a new disk, has no volumes, and creates an empty volume for the first container that mounts it.
- * Therefore the record of a volume contains the id of its disk, and a unit waits while the engine uses another disk.
+ * Keeps a unit from starting with an empty volume instead of the volume that holds its data. An engine has no volumes
+ * if it starts before its disk is mounted, or on a new disk. When a container mounts a volume, the engine then creates
+ * an empty one. To prevent this, a volume's record contains the id of the volume's disk, and a unit waits while the
+ * engine uses another disk.
  */
 import type { ContainerSpec } from '../../../base/units/container-spec.ts'
 import { describeError } from '../../../base/errors.ts'
@@ -44,7 +45,7 @@ export interface VolumeGuardOptions {
 
 export class VolumeGuard {
   readonly #options: VolumeGuardOptions
-  /** The names of the volumes for which a write of the disk id to the volume's record is in progress. */
+  /** The names of the volumes whose disk id is being written to their record. */
   readonly #writing = new Set<string>()
   /** Volumes that were reported as missing and have not been seen since. */
   readonly #reportedMissing = new Set<string>()
@@ -54,9 +55,9 @@ export class VolumeGuard {
   }
 
   /**
-   * Called before a container that uses these volumes is created. Rejects with `StartNotAllowed` while one of
-   * them is on a disk that the engine does not have. The engine may create any other missing volume: it is
-   * new, was removed by hand, or was forgotten with `jangada volumes forget`.
+   * Called before a container is created. Rejects with `StartNotAllowed` while one of the container's volumes is on a
+   * disk that the engine does not have. The engine is allowed to create any other missing volume, because that volume
+   * is new, was removed by hand, or was forgotten with `jangada volumes forget`.
    */
   async requireVolumes(unit: UnitName, spec: ContainerSpec): Promise<void> {
     if (!this.#options.facts.durable) return

@@ -1,7 +1,7 @@
 /**
- * `KeepAnonymousVolumes=true`: the anonymous volumes of a unit outlast its containers. Each start of a unit creates a new
- * container, and the engine removes an anonymous volume with its container. So the agent names these volumes after the
- * unit, and removes them itself. The scheduler ignores these volumes, so they do not pin the unit to this machine.
+ * `KeepAnonymousVolumes=true`: the anonymous volumes of a unit outlast its containers. Each start of a unit creates a
+ * new container, and the engine removes an anonymous volume with its container. So the agent names these volumes after
+ * the unit, and removes them itself. The scheduler ignores these volumes, so they do not pin the unit to this machine.
  */
 import { toHex, utf8 } from '../../../base/encoding/bytes.ts'
 import {
@@ -38,8 +38,8 @@ export interface KeptVolumesOptions {
 export class KeptVolumes {
   readonly #options: KeptVolumesOptions
   /**
-   * For each volume, the monotonic time at which this process first saw that the volume's unit is no longer placed
-   * here.
+   * When this process first found each volume unused, on the monotonic clock. A volume is unused when its unit is no
+   * longer placed here.
    */
   #unusedSinceMs = new Map<string, number>()
 
@@ -48,7 +48,7 @@ export class KeptVolumes {
   }
 
   /**
-   * Adds a mount for each path that would get an anonymous volume. Call it when the image is present. Rejects with
+   * Adds a mount for each path that would get an anonymous volume. The image must already be present. Rejects with
    * `StartNotAllowed` while the unit's record is not known.
    */
   async addToContainer(container: ContainerSpec, unit: UnitName): Promise<ContainerSpec> {

@@ -171,7 +171,7 @@ async function check(
 ) {
   requireTemplate(permissions, name)
   requireValid(permissions, settings)
-  // This linearizable read brings the local copy up to date, so a target just submitted via another node is found.
+  // This linearizable read brings the local copy up to date, in case the target was just submitted via another node.
   const all = await listRecords(context.store, autoscalers, 'linearizable')
   const target = await readScaleTarget(context, name)
   await target.requireMayScale(permissions)

@@ -28,8 +28,8 @@ const roundsMethod = 'autoscalers.rounds'
 const urlMethod = 'autoscalers.read-url'
 const callTimeoutMs = 2000
 /**
- * Limits concurrent URL requests. All loops of a new leader start at once, and their TLS handshakes must not delay its
- * heartbeats.
+ * Limits concurrent URL requests. All loops of a new leader start at once, and their TLS handshakes must not delay the
+ * leader's heartbeats.
  */
 const concurrentReadsMax = 16
 
@@ -53,7 +53,7 @@ interface RunningLoop {
 export class Autoscaling implements LeaderAutoscalers {
   readonly #options: AutoscalingOptions
   readonly #reads = new ConcurrencyLimit(concurrentReadsMax)
-  /** The last term in which this node led, and its loops by autoscaler name. */
+  /** The last term in which this node led, and that term's loops by autoscaler name. */
   #leading: { readonly signal: AbortSignal; readonly loops: Map<string, RunningLoop> } | undefined
 
   constructor(options: AutoscalingOptions) {

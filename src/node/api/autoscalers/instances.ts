@@ -1,4 +1,4 @@
-/** Finds out which instances run and are ready, and whose measurements an autoscaler may use. */
+/** Determines which instances are running and ready, and which measurements an autoscaler may use. */
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
 import type { Sample, UsageGoal } from '../../../core/autoscale/formula.ts'
 import { finestStepMs } from '../../../core/metrics/series.ts'
@@ -13,8 +13,8 @@ import type { StoreContext } from '../context.ts'
 
 /**
  * After three steps (sampling intervals) of the metrics history, a container's CPU rate no longer includes its startup.
- * The rate is measured over one step. Its report then waits up to one step for the next frame (the values recorded for
- * one step), and that frame is used for one more step.
+ * The rate is measured over one step. The reported rate then waits up to one step for the next frame (the values
+ * recorded for one step). That frame is used for one more step.
  */
 const warmUpMs = 3 * finestStepMs
 /** All autoscalers share one list of the placements for this long. */
@@ -29,7 +29,7 @@ export class RunningStates {
     this.#context = context
   }
 
-  /** Returns the state of each unit that runs on a ready machine and has finished starting; otherwise undefined. */
+  /** Returns each unit's state if the unit runs on a ready machine and has finished starting, or else undefined. */
   async read(units: readonly string[]): Promise<readonly (UnitStateRecord | undefined)[]> {
     const nowMs = this.#context.clock.monotonicMs()
     if (this.#placed === undefined || nowMs - this.#placed.atMs >= placementsFreshMs) {
@@ -64,8 +64,8 @@ export class RunningStates {
 }
 
 /**
- * An unhealthy container counts as running, because overload may be the cause. So does an old container that waits for
- * its update.
+ * An unhealthy container counts as running, because overload may be the cause. An old container that is waiting for
+ * its update also counts as running.
  */
 const isRunning = ({ active, sub, health, containerId }: UnitStateRecord): boolean =>
   health !== 'starting' &&

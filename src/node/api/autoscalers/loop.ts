@@ -46,8 +46,8 @@ export class AutoscalerLoop {
   readonly #sources: LoopSources
   readonly #warmUp = new WarmUp()
   /**
-   * The scaler, and the unit file for which it was created. It is reset after a pause, an error or a change of that
-   * file. Scaling down then waits for a whole `downWindowMs` again.
+   * The scaler, and the unit file for which it was created. The scaler is reset after a pause, an error or a change of
+   * that file. Scaling down then waits for a whole `downWindowMs` again.
    */
   #scalerForFile: { readonly scaler: Scaler; readonly file: string } | undefined
   #last: { readonly outcome: Outcome; readonly atMs: number } | undefined

@@ -7,7 +7,7 @@ import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.t
 import type { Crypto } from '../../../ports/crypto.ts'
 import type { ClusterKeys } from '../../enrol/cluster-keys.ts'
 
-/** The sealed text begins with the autoscaler's name, so that no other sealed value can be substituted for its URL. */
+/** The sealed text begins with the autoscaler's name, so that no other sealed value can be used as the URL. */
 const labelOf = (name: string): string => `autoscaler ${name}\n`
 
 export const sealUrl = async (

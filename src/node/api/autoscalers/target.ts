@@ -26,8 +26,8 @@ import type { Permissions } from '../permissions.ts'
 import { decideDestroy, decideNew, requireName, sourceOfTemplate } from '../units/decisions.ts'
 
 /**
- * These limits keep a round within one transaction, which contains two operations for each changed instance, and the
- * unit file of each new instance.
+ * These limits keep a round within one transaction. The transaction contains two operations for each changed instance,
+ * plus the unit file of each new instance.
  */
 const changesMax = 200
 const newFilesCharactersMax = 500_000
@@ -38,7 +38,7 @@ export interface ScaleTarget {
   /** The resources that an instance with this file reserves. */
   readonly needs: Needs
   /**
-   * The unit names, in the order of their numbers. For a service, they are derived from its replica count, so they
+   * The unit names, sorted by instance number. For a service, the names are derived from the replica count, so they
    * include destroyed units.
    */
   readonly instances: readonly string[]
@@ -128,8 +128,8 @@ function templateTarget(
 ): ScaleTarget {
   const { name, file } = template.value
   // An instance is unloaded if its desired state is `inactive`. The autoscaler ignores unloaded instances, but does not
-  // reuse their numbers. If all instances are unloaded, it pauses. So while unloaded instances exist, it never removes
-  // the last loaded one, because it would then pause itself.
+  // reuse their numbers. The autoscaler pauses if all instances are unloaded. To avoid pausing itself, it keeps the
+  // last loaded instance while unloaded instances exist.
   const loaded = existing.filter(({ desired }) => desired !== 'inactive')
   const counted = loaded.length > 0 ? loaded : existing
   const { needs, stepBound } = needsAndStepBound(name, file, counted.length)
@@ -172,7 +172,7 @@ function templateTarget(
   }
 }
 
-/** The `count` lowest numbers that are not taken, as names. */
+/** Returns the instance names for the `count` lowest free numbers. */
 function freeNames(template: string, taken: ReadonlySet<string>, count: number): readonly string[] {
   const free: string[] = []
   for (let number = 1; free.length < count; number += 1) {
@@ -186,7 +186,7 @@ interface FoundService {
   readonly service: ServiceRecord
 }
 
-/** The names of projects and of services may contain `-`, so each `-` of the template's name may be the separator. */
+/** Project and service names may contain `-`, so any `-` in the template name may separate project from service. */
 async function findService(
   { store }: StoreContext,
   template: string,

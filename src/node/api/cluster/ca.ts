@@ -1,4 +1,4 @@
-/** Shows the CA of the cluster and the progress of its rotation, and rotates it. */
+/** Shows the cluster CA, rotates the CA, and shows the progress of a rotation. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { features, firstFeatureLevel } from '../../../core/records/features.ts'

@@ -163,8 +163,8 @@ async function matcherOf(
 }
 
 /**
- * Also finds machines that wait for admission or have left. If one of them has the same name as a current machine, the
- * current machine is chosen.
+ * Also finds machines that wait for admission or have left. A current machine takes precedence if it has the
+ * same name.
  */
 async function findMachineId(
   context: ApiContext,
@@ -235,8 +235,8 @@ async function* streamEvents(
       if (result?.done === true) return
       if (result !== undefined) [next, position] = [undefined, result.value.revision]
       const events = await rowsOf(context, permissions, result?.value.events.filter(matches) ?? [])
-      // Send the batch even if no event matches. Every batch resets the keep-alive timer, so the client might otherwise
-      // receive nothing for too long.
+      // Send the batch even if no event matches. Every incoming batch resets the keep-alive timer, so skipping empty
+      // batches could leave the client without data for too long.
       yield batchText({ revision: position, events })
     }
   } finally {

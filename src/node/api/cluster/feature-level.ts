@@ -1,4 +1,4 @@
-/** Checks that every member's binary supports a feature before data of that feature is written. */
+/** Checks that every member's binary supports a feature before any data for that feature is written. */
 import { JangadaError } from '../../../base/errors.ts'
 import { type Feature, features, firstFeatureLevel } from '../../../core/records/features.ts'
 import { clusterSettings } from '../../../core/records/keyspace.ts'

@@ -1,6 +1,6 @@
 /**
- * When tokens and users were last seen. The times are not stored in records, because a read must not cause a write:
- * each machine keeps the times of the requests that it answered.
+ * When tokens and users were last seen. The times are not stored in records, because a read must not cause a write.
+ * Instead, each machine keeps the times of the requests that it answered.
  */
 import { askMachines } from '../../cluster-state/ask-machines.ts'
 import { readCluster } from '../../cluster-state/cluster-records.ts'

@@ -207,7 +207,7 @@ export async function requireMayReadHistory(
     throw forbiddenError(limits, `all instances of ${scope.name}`)
   }
   const unit = await readLocalRecord(store, units, scope.name)
-  // Without the unit's record, there is no way to check on which machines it may have run.
+  // Without the unit's record, there is no way to tell which machines the unit may have run on.
   if (unit === undefined && limits.machines !== undefined) throw forbiddenError(limits, scope.name)
   requireAccess(permissions, scope.name, unit?.value)
 }

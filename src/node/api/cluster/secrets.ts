@@ -118,16 +118,16 @@ async function storeSecret(
   const records = await readClusterWithFiles(context, 'linearizable')
   const consumers = secretConsumersOf(records, name)
   const serving = new Set(consumers.flatMap((each) => (each.isServing ? each.name : [])))
-  // The old container of an update does not count: the update may be waiting for this secret.
+  // The old container of an updating unit does not count as a use: the update may be waiting for this secret.
   const wasUsed = consumers.some(
     ({ isServing, isUpdating, ended }) => (isServing && !isUpdating) || ended === 'failed',
   )
   const { record, isValueChanged, isRestarting } = await saveSecret(context, name, {
     value,
     units,
-    // The request fails if no voter can compare the values, because the same value must not restart anything.
+    // Storing an unchanged value must not restart anything, so the request fails if no voter can compare the values.
     isStoredValue: (bytes) => context.secretMatches({ name, value: bytes, isFromAdmin: true }),
-    // Units that wait for a new secret start by themselves. Others may still run with a value that was removed.
+    // Units that wait for a new secret start by themselves. Others may still use a removed secret of the same name.
     restartsUnits: (isNewSecret) => body.restart !== false && (!isNewSecret || wasUsed),
   })
   const restarting = isRestarting
@@ -135,12 +135,12 @@ async function storeSecret(
         .map((each) => each.name)
         .toSorted()
     : []
-  const hasEarlierValue = isRestarting || (isValueChanged && body.restart === false)
+  const unitsHaveOldValue = isRestarting || (isValueChanged && body.restart === false)
   return {
     ...rowOf(record, await readSecretConsumers(context, records)),
     isValueChanged,
     restarting,
-    notRestarting: hasEarlierValue ? [...serving.difference(new Set(restarting))] : [],
+    notRestarting: unitsHaveOldValue ? [...serving.difference(new Set(restarting))] : [],
   }
 }
 

@@ -278,8 +278,8 @@ async function importAndStart(
     throw new JangadaError('JGD_NOT_FOUND', 'this node stores no images')
   let running = toRelease(await requireUpgradableImage(context, image))
   const records = await readMachineRecords(context)
-  // Another upgrade may begin during the upload, so check again at the end of the stream. Throwing there aborts the
-  // import before it replaces the image of that upgrade.
+  // Another upgrade may begin during the upload, so check again at the end of the stream. If that check throws, the
+  // import aborts before it can replace the other upgrade's image.
   async function* checked(): AsyncGenerator<Uint8Array> {
     yield* archive
     running = toRelease(await requireUpgradableImage(context, image))
@@ -371,8 +371,8 @@ async function changeUpgrade(
       then: [
         ...(renames?.operations ?? []),
         upgrades.put(value, 'current'),
-        // A new upgrade deletes the records of upgraded machines, so that each machine is checked again: its binary may
-        // have been replaced by hand meanwhile.
+        // A new upgrade deletes the records that mark machines as upgraded, so that each machine is checked again. Its
+        // binary may have been replaced by hand in the meantime.
         ...(isNew ? [{ kind: 'delete', ...upgradedMachines.range } as const] : []),
         putEvent(context, { kind: 'upgrade.changed', severity: 'info', message }),
         ...(await reportMissedMachines(context, stored?.value, value)),
@@ -383,8 +383,9 @@ async function changeUpgrade(
 
 /**
  * The cluster records only one upgrade. A completed image upgrade still waits for the machines that were lost or off.
- * That wait ends when an upgrade of the binary or of another image replaces the record, so this returns a warning event
- * that lists those machines. For the binary, see `core/upgrade/missed-binary.ts`.
+ * That wait ends when an upgrade of the binary or of another image replaces the record. In that case, this function
+ * returns a warning event that lists those machines. For machines that missed a binary upgrade, see
+ * `core/upgrade/missed-binary.ts`.
  */
 async function reportMissedMachines(
   context: ApiContext,
@@ -421,7 +422,7 @@ async function readUpgrade(context: ApiContext, { isPlan = false } = {}): Promis
 
 type Progress = UpgradeTarget & ImageChange & Pick<UpgradeRecord, 'image' | 'machine' | 'turn'>
 
-/** The machines that the upgrade is for. */
+/** The machines that the upgrade applies to. */
 async function readMachineRows(
   context: ApiContext,
   upgrade: Progress | undefined,
@@ -474,7 +475,7 @@ async function readMachineRows(
     }))
 }
 
-/** For an image that the cluster no longer has, the version is a prefix of its root image's digest. */
+/** If the cluster no longer has a machine's image, a prefix of the root image's digest serves as the version. */
 async function readImageVersionsByMachine(
   store: RecordReader,
   records: readonly MachineRecord[],
@@ -486,7 +487,7 @@ async function readImageVersionsByMachine(
   const images = manifests.map((each) => ({ ...imageIdentityOf(each), version: each.version }))
   const earlier = toImageIdentity(isBack === true ? to : from)
   const versionOf = ({ rootImage = '', imageId }: MachineRecord): string => {
-    // Several images may have the root image of a machine that reports no id: see `runsTargetImage`.
+    // If a machine reports no image id, its root image may match several images: see `runsTargetImage`.
     const running =
       imageId === undefined && rootImage === earlier.rootImage
         ? earlier

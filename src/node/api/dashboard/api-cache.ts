@@ -25,8 +25,8 @@ const retryMs = 1000
 /** Limits the cost of slow requests: with a factor of 10, a request that takes 1 s runs at most every 10 s. */
 const refreshIntervalFactor = 10
 /**
- * If a request's `maxAgeMs` is at least this long, a routine refresh of its response is not sent to the browsers
- * immediately. It goes out with the dashboard's next periodic update (tick).
+ * If a request's `maxAgeMs` is at least this long, a routine refresh does not update the browsers immediately. The new
+ * response goes out with the dashboard's next periodic update (tick).
  */
 const slowMaxAgeMs = 5000
 
@@ -77,8 +77,8 @@ export class ApiCache {
   }
 
   /**
-   * Returns the cached response. `isRefreshing` is true if a newer one is being fetched, and `onResponse` will be
-   * called.
+   * Returns the cached response. `isRefreshing` is true if a newer one is being fetched. In that case, `onResponse` is
+   * called when the fetch ends.
    */
   get<T>(
     permissions: ClientPermissions,
@@ -160,8 +160,8 @@ function refusalOf(
 }
 
 /**
- * Calls the route's handler with the viewer's permissions. The request carries no token or certificate, so a handler
- * that authenticates the client again, to check for a higher scope, fails that check.
+ * Calls the route's handler with the viewer's permissions. The request carries no token or certificate. So if the
+ * handler authenticates the client again to check for a higher scope, that check fails.
  */
 async function call(
   route: Route,

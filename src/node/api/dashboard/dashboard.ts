@@ -1,6 +1,6 @@
 /**
- * Builds the views of the dashboard for all browsers of this node. It watches the cluster's records only while browsers
- * request pages, and for a while after that. An unused dashboard costs nothing.
+ * Builds the views of the dashboard for all browsers of this node. The cluster's records are watched only while
+ * browsers request pages, and for a while after that. An unused dashboard costs nothing.
  */
 import { JangadaError } from '../../../base/errors.ts'
 import { clusterSettings } from '../../../core/records/keyspace.ts'
@@ -37,8 +37,8 @@ const recordsWaitMs = 3000
  */
 const responsesWaitMs = 250
 /**
- * In a larger cluster, counting the units takes longer than `responsesWaitMs`, so the first response does not wait for
- * the counts.
+ * With more machines than this, counting the units takes longer than `responsesWaitMs`, so the initial HTML response
+ * does not wait for the counts.
  */
 const smallClusterMachinesMax = 200
 
@@ -93,7 +93,7 @@ export class Dashboard {
       const feeds = new Feeds(context.clock, queue)
       const cache = new ApiCache(context, routes, (isUrgent) => {
         this.#wakeRequests()
-        // Other responses, such as graphs, reach the browsers together with the next tick.
+        // Non-urgent responses, such as graphs, reach the browsers together with the next tick.
         if (isUrgent) feeds.refresh()
       })
       return { queue, feeds, cache }
@@ -215,7 +215,7 @@ export class Dashboard {
 
   /**
    * Runs the periodic refresh until the dashboard has been unused for `keepWatchingMs`. An open stream counts as use,
-   * because each tick builds its view.
+   * because each tick rebuilds the stream's view.
    */
   async #tickWhileUsed(watchState: WatchState, signal: AbortSignal): Promise<void> {
     const { clock, store } = this.#context
@@ -287,7 +287,7 @@ const notPublicError = (setting: string): JangadaError =>
     hint: `the cluster has the setting status=${setting}; sign in to see the page`,
   })
 
-/** Under the setting `status=off`, the public does not learn even the name of the node. */
+/** With the setting `status=off`, anonymous viewers do not even see the node's name. */
 const hiddenView: View = {
   frame: {
     ...{ cluster: '', node: '', version: '', scope: 'public' },

@@ -20,7 +20,7 @@ const feedsPerClientMax = 32
 /**
  * The pause after a refresh. `sent` applies if a change caused the refresh and the refresh sent an event. Otherwise
  * `quiet` applies. Changes that arrive during the pause are sent together. A periodic refresh (tick) always gets the
- * short pause, so that routine load figures do not delay the report of a failure.
+ * `quiet` pause, so that routine CPU and memory updates do not delay the report of a failure.
  */
 const pauseMs = { sent: 100, quiet: 20 }
 /** An idle feed sends a ping at this interval, so that the browser can detect a dead connection. */
@@ -45,7 +45,7 @@ class Feed {
   readonly streams = new Set<{ wake?: () => void }>()
   /** The number of events so far. */
   count = 0
-  /** The latest event. It updates a browser that has received the first `count - 1` events. */
+  /** The latest event. It is sent only to browsers that are up to date with event number `count - 1`. */
   lastEvent = pingEvent
   #view: View
   #viewEvent: Uint8Array | undefined

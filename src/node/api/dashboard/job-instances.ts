@@ -38,7 +38,7 @@ export class JobInstances {
   }
 
   /**
-   * Updates the indexes after `unit` has changed. `before` has its previous values. An instance without a unit record
+   * Updates the indexes after `unit` has changed. `before` holds the old values. An instance without a unit record
    * has finished, and is removed from the indexes.
    */
   update(before: Pick<ListedUnit, 'job' | 'record' | 'rows'>, unit: ListedUnit): void {

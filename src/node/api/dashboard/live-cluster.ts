@@ -31,8 +31,8 @@ export class LiveCluster {
   readonly admissions = this.#follow(keyspace.admissions)
   readonly jobs = this.#follow(keyspace.jobs)
   /**
-   * These change many times a second. So they trigger no refresh: like the instances of jobs, they reach the pages with
-   * the dashboard's next periodic refresh.
+   * Job statuses and histories change many times a second, so they trigger no refresh. Like job instances, they reach
+   * the pages with the dashboard's next periodic refresh.
    */
   readonly jobStatuses = this.#add(new RecordView(keyspace.jobStatuses, () => undefined))
   readonly jobHistories = this.#add(new RecordView(keyspace.jobHistories, () => undefined))
@@ -49,8 +49,8 @@ export class LiveCluster {
   #progress: LiveCluster['progress'] = 'nothing'
 
   /**
-   * Watches the records until `signal` aborts. `onChange` is called after the units' table rows have been updated for a
-   * change. It is not called for changes that affect only the progress of jobs or their instances.
+   * Watches the records until `signal` aborts. `onChange` is called after a change, once the units' table rows are up
+   * to date. It is not called for changes that affect only job progress or job instances.
    */
   constructor(
     { store, clock, log }: Pick<ApiContext, 'store' | 'clock' | 'log'>,
@@ -94,7 +94,7 @@ export class LiveCluster {
       },
       settings: this.settings.get('cluster')?.value,
       jobs: { has: (name) => this.jobs.items.has(`${keyspace.jobs.prefix}${name}`) },
-      // The dashboard uses none of these.
+      // The dashboard does not use the following fields.
       ...{ revision: revision(0), storeFull: undefined, overlaySubnets: new Map() },
     })
   }
@@ -149,7 +149,7 @@ export class LiveCluster {
   }
 
   async #applyChanges(): Promise<void> {
-    // The records of one transaction arrive in the same event-loop turn. Wait for all, so they appear together.
+    // The records of one transaction arrive in the same event-loop turn. Wait for all, to show them together.
     await this.#slices.yieldToEventLoop()
     if (this.#listedKinds.size < Object.keys(unitKinds).length) return
     const [hasSharedChanged, { version }] = [this.#hasSharedChanged, this.units]

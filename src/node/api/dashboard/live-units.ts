@@ -83,7 +83,7 @@ export class LiveUnits {
   /** Neither `groups` nor `sorted` contains job instances. */
   readonly groups = new UnitGroups()
   readonly jobInstances = new JobInstances()
-  /** Increases when a unit changes, unless it is a job instance. */
+  /** Increases when any unit other than a job instance changes. */
   version = 0
   /** Every unit that has at least one record. */
   readonly #byName = new Map<string, LiveUnit>()
@@ -124,8 +124,8 @@ export class LiveUnits {
   }
 
   /**
-   * Marks the units on these machines as changed, because their rows depend on the machines. Also marks all units with
-   * a volume, because their rows may depend on any machine or volume.
+   * Marks the units on these machines as changed, because a unit's rows depend on its machine. Also marks all units
+   * with a volume, because their rows may depend on any machine or volume.
    */
   *noteChanged(machines: ReadonlySet<string>): Generator<undefined> {
     const isOnChangedMachine = ({ value }: Stored<{ machine: string }>): boolean =>
@@ -183,7 +183,7 @@ export class LiveUnits {
     this.jobInstances.update(before, unit)
     if (before.record !== undefined && unit.record === undefined) forgetUnitFile(unit.name)
     const hasRecords = unit.isListed || Object.values(unit.own).some(({ length }) => length > 0)
-    // If the unit has changed again meanwhile, keep it: the next update needs it, and removes it then.
+    // Keep a unit that has changed again in the meantime. The next update still needs its entry, and removes it.
     if (!hasRecords && !this.#changed.has(unit)) this.#byName.delete(unit.name)
   }
 }

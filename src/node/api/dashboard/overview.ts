@@ -9,7 +9,7 @@ import type { LiveCluster } from './live-cluster.ts'
 import { type ListedUnit, UnitGroups } from './unit-groups.ts'
 
 export interface Overview {
-  /** Use only the records that belong to no unit, such as machines. The records of units are incomplete here. */
+  /** The unit records in here are incomplete. Read only the other records, such as machines. */
   readonly records: ClusterRecords
   /** Sorted by name, without the machines that have left. */
   readonly machines: readonly MachineRecord[]
@@ -29,8 +29,8 @@ export interface Overview {
  */
 export function overviewOf(live: LiveCluster, permissions: Permissions): Overview {
   const isLimited = permissions.limits !== undefined
-  // Without a unit's record, there is no way to check on which machines it may run. So hide it from a viewer who is
-  // limited to some machines.
+  // Without a unit's record, there is no way to tell which machines the unit may run on. So hide the unit from a viewer
+  // who is limited to some machines.
   const maySee = ({ name, record }: ListedUnit): boolean =>
     hasAccess(permissions, name, record) &&
     (record !== undefined || permissions.limits?.machines === undefined)

@@ -1,6 +1,6 @@
 /**
- * Groups units by service: a template with its instances, or a single unit. Also counts the health of their table rows
- * (`UnitRow`), by service and by machine.
+ * Groups units by service. A service is a template with its instances, or a single unit. Also counts the units' table
+ * rows (`UnitRow`) in each health state, per service and per machine.
  */
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'

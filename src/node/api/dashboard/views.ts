@@ -2,8 +2,8 @@
  * The data of the dashboard's pages. The node builds a view, and `src/dashboard` draws it: as HTML on the node, and
  * again in the browser after each change. A browser receives only the fields that are named here.
  *
- * Times are in milliseconds since 1970. A part that is `undefined` has not arrived, or the viewer is not allowed to see
- * it.
+ * Times are in milliseconds since 1970. A field is `undefined` if its data has not arrived, or if the viewer is not
+ * allowed to see it.
  */
 
 export const pagePaths = {
@@ -27,7 +27,7 @@ export type PageName = keyof typeof pagePaths
 export interface PageQuery {
   /** The id of a machine, the name of a unit, template or job, or a key. */
   readonly name?: string
-  /** The text that the listed items contain; for keys, their prefix. */
+  /** Lists only the items that contain this text. On the keys page, this is a key prefix. */
   readonly filter?: string
   /** `problems` lists only the items that need attention. */
   readonly show?: 'all' | 'problems'
@@ -35,7 +35,7 @@ export interface PageQuery {
   readonly page?: number
   /** The list of keys continues after this key. */
   readonly after?: string
-  /** The time that the graphs cover. */
+  /** The time range that the graphs cover. */
   readonly range?: GraphRange
 }
 
@@ -43,8 +43,8 @@ export const graphRangeSeconds = { '15m': 900, '3h': 10_800, '24h': 86_400 } as 
 export type GraphRange = keyof typeof graphRangeSeconds
 
 /**
- * The data for the initial HTML of a page: the view, and the values that differ between the browsers that share this
- * view.
+ * The data for the initial HTML of a page: the view, which browsers may share, and the values that are specific to one
+ * browser.
  */
 export interface Screen {
   readonly name: PageName
@@ -63,7 +63,7 @@ export interface View {
 /** The data for the header, tabs and warnings that surround every page. */
 export interface PageChrome {
   readonly cluster: string
-  /** The name of the machine that has built the view. */
+  /** The name of the machine that built the view. */
   readonly node: string
   readonly version: string
   /** The viewer's scope; `public` without credentials. */
@@ -72,7 +72,7 @@ export interface PageChrome {
   readonly isLimited: boolean
   /** For how many seconds this node's data has been stale. Null while this node has a quorum. */
   readonly staleForS: number | null
-  /** True while the node has not read all units yet, so the unit counts are too low. */
+  /** True while the node is still reading the units. The unit counts are too low during that time. */
   readonly isCounting: boolean
   /** For each page, the number of its items that need attention. */
   readonly problems: Readonly<Partial<Record<PageName, number>>>
@@ -97,7 +97,7 @@ export type Page =
 /** Takes the place of a page that the node cannot show, or cannot show yet. */
 export interface NoticePage {
   readonly kind: 'notice'
-  /** The HTTP status. 202 means that the page will follow. */
+  /** The HTTP status. 202 means that the page is still loading. */
   readonly status: number
   readonly message: string
   readonly hint: string
@@ -169,7 +169,7 @@ export interface ServiceItem {
   readonly name: string
   readonly image: string
   readonly counts: HealthCounts
-  /** `health` and `state` are those of its worst instance. */
+  /** `health` and `state` are taken from the worst instance. */
   readonly health: Health
   readonly state: string
 }
@@ -209,7 +209,7 @@ export interface ClusterPage {
          * are in a rack whose name is empty.
          */
         readonly racks: readonly { readonly name: string; readonly slots: readonly MachineTile[] }[]
-        /** The jobs that run. */
+        /** The running jobs. */
         readonly jobs: Paged<JobItem>
         readonly services: Paged<ServiceItem>
         readonly events: readonly EventItem[]
@@ -282,7 +282,7 @@ export interface UnitPage {
   readonly template: string | null
   readonly job: string | null
   readonly instances: Paged<Instance>
-  /** The units that an action on this page, such as stop, changes. Undefined when there are too many for one action. */
+  /** The units affected by an action on this page, such as stop. Undefined when there are too many for one action. */
   readonly targets:
     | readonly {
         readonly name: string
@@ -294,7 +294,7 @@ export interface UnitPage {
   /** Needs the scope `read`, like `why` and `project`. */
   readonly file:
     { readonly name: string; readonly description: string; readonly text: string } | undefined
-  /** Explains the unit's placement. For a template, it explains the first instance, with problems sorted first. */
+  /** Explains the unit's placement. For a template, explains the first instance; those with problems come first. */
   readonly why: { readonly unit: string; readonly reasons: readonly PlacementReason[] } | undefined
   readonly project: ProjectService | undefined
   readonly events: readonly EventItem[]
@@ -364,7 +364,7 @@ export interface JobPage {
   readonly kind: 'job'
   readonly job: JobItem
   /**
-   * Why the job starts no more rows, has failed or was stopped. It contains neither the values of a row nor any output.
+   * Why the job starts no more rows, has failed or was stopped. The text contains no row values and no output.
    */
   readonly message: string
   /** The schedule that started the job. Empty for a job that a user has started. */
@@ -493,7 +493,7 @@ export interface SettingsPage {
 }
 
 /**
- * Draws the views. `src/dashboard` implements it, and the node loads that code when a browser first requests a page.
+ * Draws the views. `src/dashboard` has the implementation, which the node loads when a browser first requests a page.
  */
 export interface Renderer {
   /** A whole HTML document. */

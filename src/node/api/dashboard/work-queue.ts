@@ -15,7 +15,7 @@ export class WorkQueue {
   #last: Promise<unknown> = Promise.resolve()
   #waiting = 0
   /**
-   * The monotonic time at which the queue's average use of the thread is back down to `share`, if no more work runs.
+   * If no more work runs, the queue's average use of the thread falls back to `share` at this monotonic time.
    */
   #backWithinShareAtMs = -Infinity
 

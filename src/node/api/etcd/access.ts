@@ -66,7 +66,7 @@ export class EtcdAccess {
     return revoked.signal
   }
 
-  /** Runs a write and records it. The writes of local clients are only counted, because they have no identity. */
+  /** Runs a write and records it. Local clients have no identity, so their writes are only counted. */
   audited<T>(
     action: EtcdAction,
     caller: Caller,

@@ -48,7 +48,7 @@ const checkHealth = ({ store }: ApiContext): Promise<HttpResponse> =>
     () => jsonResponse(503, { health: 'false' }),
   )
 
-/** Adds the checks of permissions and the audit log to the v2 API. */
+/** Adds permission checks and audit logging to the v2 API. */
 function guardedV2(context: ApiContext, access: EtcdAccess): EtcdApi['http'] {
   const v2 = createV2(context)
   const respond = async (request: HttpRequest): Promise<HttpResponse> => {

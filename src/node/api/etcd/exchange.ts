@@ -22,7 +22,7 @@ export interface EtcdClient extends Pick<
 > {
   /** The mode of the listener that accepted the connection. */
   readonly mode: EtcdMode
-  /** The machine that the client has connected to. It is a worker if the request was forwarded. */
+  /** The machine that the client has connected to. For a forwarded request, this is the forwarding worker. */
   readonly machineId: MachineId
   /** The URL that the client has connected to, such as `http://127.0.0.1:2379`. */
   readonly url: string

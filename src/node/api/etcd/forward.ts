@@ -1,6 +1,6 @@
 /**
- * Serves etcd's APIs on a restricted worker (a machine that is not allowed to join Raft). Its own identity is not
- * allowed to read or write the user keys in the store. The worker sends each request to a Raft member. The member
+ * Serves etcd's APIs on a restricted worker (a machine that is not allowed to join Raft). The worker itself is not
+ * allowed to read or write the user keys in the store, so it sends each request to a Raft member. The member
  * applies its own copy of the setting `etcd`, and checks the token. So an attacker who controls the worker gets no more
  * access than any other process on a machine of the cluster.
  */
@@ -38,7 +38,7 @@ const pieceBytes = 65_536
  */
 const requestsMax = 1024
 /**
- * The bytes of requests and unread responses that a member buffers per worker. Beyond this, requests and responses
+ * How many bytes of requests and unread responses a member buffers per worker. Above this limit, requests and responses
  * larger than `pieceBytes` are refused.
  */
 const bufferedBytesMax = 2 * responseBytesMax
@@ -112,7 +112,7 @@ type StreamingHandler = NonNullable<ReturnType<CallMethods['streamingCalls']['ge
 
 export class EtcdForwarder {
   readonly #options: EtcdForwarderOptions
-  /** The messages of streams that the member has not fetched yet, by a random name. */
+  /** On a worker: the request streams that the member has not fetched yet, each under a random name. */
   readonly #inputs = new Map<string, AsyncIterable<Uint8Array>>()
   /** On a member: the open requests of each worker. Invariant: `requests` > 0. */
   readonly #usage = new Map<string, { requests: number; bytes: number }>()
@@ -153,7 +153,7 @@ export class EtcdForwarder {
 
   async #sendHttp({ client, signal, ...request }: HttpRequest): Promise<HttpResponse> {
     const items = this.#send('etcd.http', { ...request, client: sentClient(client) }, signal)
-    // The listener does not read the body of a response whose client has gone, so the generator must be closed here.
+    // Once the client has disconnected, the listener does not read the response body, so close the generator here.
     signal.addEventListener('abort', () => void items.return(undefined).catch(() => undefined))
     try {
       const head = checkHead((await items.next()).value)
@@ -237,7 +237,7 @@ export class EtcdForwarder {
     this.#usage.set(peer.machineId, usage)
     usage.requests += 1
     let bufferedBytes = 0
-    const hold = (bytes: number): void => {
+    const setBufferedBytes = (bytes: number): void => {
       usage.bytes += bytes - bufferedBytes
       bufferedBytes = bytes
       if (bytes > pieceBytes && usage.bytes > bufferedBytesMax) throw overloadedError()
@@ -263,13 +263,13 @@ export class EtcdForwarder {
         signal: ended.signal,
         callsToPeer,
         clientOf,
-        setBufferedBytes: hold,
+        setBufferedBytes,
       })
       if (served.signal.aborted) throw settingChangedError()
     } finally {
       for (const each of [signal, served.signal]) each.removeEventListener('abort', end)
       end()
-      hold(0)
+      setBufferedBytes(0)
       usage.requests -= 1
       if (usage.requests === 0) this.#usage.delete(peer.machineId)
     }

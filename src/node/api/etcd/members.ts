@@ -20,14 +20,14 @@ export interface EtcdMember {
 }
 
 /**
- * Folds the id of a cluster or a machine into 64 bits. Both halves are used, because the ids that come from MAC
- * addresses share their first half.
+ * Folds the id of a cluster or a machine into 64 bits. Both halves are used, because all ids derived from MAC
+ * addresses have the same first half.
  */
 export const etcdId = (id: string): bigint =>
   BigInt(`0x${id.slice(0, 16)}`) ^ BigInt(`0x${id.slice(16)}`)
 
 /**
- * Clients replace their endpoints with the URLs of this list, so the list contains only URLs that the client can reach.
+ * Clients replace their endpoints with the URLs in this list, so the list contains only URLs that the client can reach.
  * The node that the client has connected to comes first. With `etcd=tls`, the machines of the other members follow.
  * Needs no quorum.
  */

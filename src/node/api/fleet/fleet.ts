@@ -1,6 +1,6 @@
 /**
  * fleet's HTTP API v1, for fleet's own clients: `fleetctl --endpoint=unix:///run/jangada/jangada.sock`.
- * Statuses, bodies and texts are fleet's (`api/*.go`), so that programs written for fleet keep working.
+ * Status codes, bodies and messages match fleet's (`api/*.go`), so that programs written for fleet keep working.
  */
 import * as Type from 'typebox'
 import type { ApiContext } from '../context.ts'

@@ -1,6 +1,6 @@
 /**
  * Pages of fleet's lists. A page token contains the page's size and its number: two little-endian 16-bit words in
- * base64url. A page is cut from the list as it is at the time of the request (fleet `api/pagination.go`).
+ * base64url. Each request takes its page from the current list (fleet `api/pagination.go`).
  */
 import { fromBase64, toBase64 } from '../../../base/encoding/bytes.ts'
 import * as Type from 'typebox'
@@ -22,9 +22,9 @@ const numberMax = 0xffff
 const tokenBytes = 4
 
 /**
- * Returns the page that the request's `nextPageToken` asks for, with the entities under the key `name`, and
- * the token of the next page. An empty page has no key `name`, as in fleet. A list that ends with a full page
- * is followed by an empty page. Throws a `FleetError` with status 400.
+ * Returns the page that the request's `nextPageToken` asks for. The page has its entities under the key `name`, and
+ * the token of the next page. An empty page has no key `name`, as in fleet. If the last entities exactly fill a page,
+ * an empty page follows. Throws a `FleetError` with status 400.
  */
 export function pageOf<T>(
   name: string,
@@ -69,7 +69,7 @@ function invalidByteOffset(token: string): number | undefined {
   if (at === token.length) return positionInGroup === 0 ? undefined : at - positionInGroup
   // A wrong character, or padding after fewer than two characters of a group.
   if (token[at] !== '=' || positionInGroup < 2) return at
-  // Two characters need two `=`.
+  // A group of two characters needs two `=` as padding.
   if (positionInGroup === 2 && token.length > at + 1 && token[at + 1] !== '=') return at
   // The second `=` is missing, or text follows the padding.
   const groupEnd = at + 4 - positionInGroup

@@ -21,7 +21,7 @@ export function fleetJson(reply: ApiReply, value: unknown): Uint8Array {
   return utf8(JSON.stringify(value))
 }
 
-/** Throws 404 for an empty name or a name with a slash, as fleet does: it decodes `%2F` before routing. */
+/** Throws 404 for an empty name or a name with a slash, like fleet, which decodes `%2F` before routing. */
 export function readUnitName({ name }: { readonly name: string }): string {
   if (name === '' || name.includes('/')) throw new FleetError(404)
   return name

@@ -56,8 +56,8 @@ const firstValue = (value: string | readonly string[] = ''): string =>
   typeof value === 'string' ? value : (value[0] ?? '')
 
 /**
- * Sorted by unit, then by machine. Leaves out lost machines, on which the state is unknown. fleet does not list them
- * either, because their records expire.
+ * Sorted by unit, then by machine. Leaves out units on lost machines, because their state is unknown. fleet does not
+ * list these units either, because their state records expire.
  */
 export const statesOf = (records: ClusterRecords): UnitStateRecord[] =>
   [...records.states.values()]

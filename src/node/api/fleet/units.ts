@@ -73,8 +73,8 @@ export const unitRoutes = (context: ApiContext): Route[] => [
       const all = await readClusterWithFiles(context)
       const { visible: records } = visibleTo(permissionsOf(caller), all)
       const schedule = fleetCurrentStateOf(records)
-      // fleet's list treats a global unit as a unit that is scheduled nowhere. fleet's response for a single
-      // global unit has no state.
+      // In this list, fleet shows a global unit as unscheduled and inactive. When a client requests a single
+      // global unit, fleet omits the current state instead.
       const entity = (unit: UnitRecord): FleetUnit =>
         entityOf(unit, unitFileOf(unit).isGlobal ? { state: 'inactive' } : schedule(unit.name))
       return fleetJson(reply, pageOf('units', [...records.units.values()], entity, query))
@@ -207,7 +207,7 @@ function fileOf(options: readonly UnitOption[]): string {
   const file = formatOptions(options)
   const parsed = parseOptions(file)
   if (!parsed.ok) throw new FleetError(400, parsed.problems[0]?.reason ?? 'not a unit file')
-  // In the order of the file, which groups the options by section.
+  // Group the options by section, so that their order matches the file.
   const sortedOptions = [...Map.groupBy(options, ({ section }) => section).values()].flat()
   if (JSON.stringify(asWritten(parsed.options)) === JSON.stringify(sortedOptions)) return file
   throw new FleetError(400, 'these options cannot be written as a unit file')

@@ -1,4 +1,4 @@
-/** Decides which jobs a token may see and change if it is limited to some units or machines. */
+/** Decides which jobs a limited token (a token for only some units or machines) may see and change. */
 import { JangadaError } from '../../../base/errors.ts'
 import type { JobRecord, JobPermissions } from '../../../core/records/schemas/job.ts'
 import { noAccessProblem } from '../../../core/trust/token-limits.ts'
@@ -39,8 +39,8 @@ export function requireMayRerun(
 }
 
 /**
- * The leader runs this check for each instance (a unit that runs rows of the job's parameter table), with the values of
- * its row filled in. Throws JGD_FORBIDDEN if the job's owner, or the submitter of the job's file, may not submit the
+ * The leader runs this check for each instance (a unit that runs rows of the job's parameter table), after filling in
+ * the row's values. Throws JGD_FORBIDDEN unless both the job's owner and the submitter of the job's file may submit the
  * resulting unit.
  */
 export function requireInstanceAllowed(owner: JobPermissions, parsed: ParsedFile): void {

@@ -46,10 +46,10 @@ export interface CheckedJob {
 }
 
 /**
- * Checks a job as if the caller submitted the unit of its first row. Also stores the blobs (uploaded archives) that its
- * file refers to on two members. It writes no record, and does not check whether the name is free. Rejects with
- * JGD_BAD_REQUEST, JGD_FORBIDDEN, JGD_FEATURE_LEVEL, JGD_TOO_LARGE, JGD_TOO_MANY, JGD_NOT_FOUND for a missing blob, and
- * the errors of unit files.
+ * Checks a job as if the caller had submitted the unit for the job's first row. If the job's file refers to blobs
+ * (uploaded archives), also stores each blob on two members. Writes no record, and does not check whether the name is
+ * free. Rejects with JGD_BAD_REQUEST, JGD_FORBIDDEN, JGD_FEATURE_LEVEL, JGD_TOO_LARGE, JGD_TOO_MANY, JGD_NOT_FOUND for
+ * a missing blob, and the errors of unit files.
  */
 export async function checkNewJob(
   context: ApiContext,
@@ -161,7 +161,7 @@ async function requireBlocks(context: ApiContext, { table }: JobSpec): Promise<v
   }
 }
 
-/** Parses the unit of an instance of `file`. Throws an error that lists the problems of `file`. */
+/** Parses `sample`, an instance made from `file`. Throws an error that lists the problems of `file`. */
 function parseSample(sample: { name: string; file: string }, file: string, fileName: string) {
   const refusal = (line: number, reason: string): JangadaError =>
     unitFileError(fileName, [{ file: fileName, line, reason, code: 'JGD_UNIT_UNSUPPORTED' }])
@@ -188,8 +188,8 @@ function parseSample(sample: { name: string; file: string }, file: string, fileN
 }
 
 /**
- * Throws if the job's file has shell syntax in a flag, because its author probably expects a shell. The values of a row
- * are only text, so this check masks their shell syntax. All other checks must use the real values.
+ * Throws if a flag in the job's file has shell syntax, because the file's author probably expects a shell. Row values
+ * are plain text, so this check masks any shell syntax in them. All other checks must use the real values.
  */
 function refuseShellSyntax(name: string, spec: JobSpec, row: JobRow, fileName: string): void {
   const masked = Object.entries(row.values).map(

@@ -35,8 +35,8 @@ export function jobSummary(
 }
 
 /**
- * In the message of a blocked job, the details follow a colon. They may contain the digest of a blob, so they are
- * removed for a caller that has only the scope `monitor`. Seeing them needs the scope `read`.
+ * In the message of a blocked job, the details follow a colon. They may contain a blob's digest, so a caller needs the
+ * scope `read` to see them. They are removed for a caller that has only the scope `monitor`.
  */
 export const messageWithoutDetails = ({ isBlocked, message }: JobStatusRecord): string =>
   isBlocked ? message.replace(/:.*/s, '') : message
@@ -106,7 +106,7 @@ export async function readJob(
   }
 }
 
-/** The job may exist even if this returns undefined: it may be so new that this node's copy of the store lacks it. */
+/** The job may exist even if this returns undefined: this node's copy of the store may not have a new job yet. */
 async function findLocalJob(store: RecordReader, name: string): Promise<FoundJob | undefined> {
   const job = await readLocalRecord(store, jobs, name)
   const status = await readLocalRecord(store, jobStatuses, name)

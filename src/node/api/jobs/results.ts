@@ -1,6 +1,6 @@
 /**
- * Streams the results of a job, one for each row of its parameter table. Also lists its interruptions: the instances
- * that lost their machine or container, and ran again; and the failed attempts of rows that have no result.
+ * Streams the results of a job, one for each row of its parameter table. Also lists the job's interruptions
+ * (instances that lost their machine or container, and ran again), and the failed attempts of rows without a result.
  */
 import * as Type from 'typebox'
 import { toBase64, utf8 } from '../../../base/encoding/bytes.ts'
@@ -32,8 +32,8 @@ import { findAccessibleJob } from './reads.ts'
 /** Lines are sent in chunks of about this many characters. */
 const chunkLength = 64 * 1024
 /**
- * Larger chunks are split, because a single line can have megabytes. A worker that forwards the request receives the
- * chunks on the connection that carries its heartbeats, and a large chunk would delay them.
+ * Larger chunks are split, because a single line can have megabytes. If a worker forwards the request, the chunks share
+ * a connection with the worker's heartbeats, and a large chunk would delay those heartbeats.
  */
 const chunkBytesMax = 256 * 1024
 
@@ -109,7 +109,7 @@ async function readInterruptions(context: ApiContext, job: string) {
   return all.map(({ value: { v: _version, ...interruption } }) => interruption)
 }
 
-/** The memory that all readers of results on a node may use together. One token or user may use half of it. */
+/** The total memory limit for a node's result downloads. One token or user may use half of it. */
 const readersBytesMax = 256 * 2 ** 20
 
 /** Bounds the memory of the responses in progress. A client that stops reading keeps its share reserved. */
@@ -201,7 +201,7 @@ function toResponse(result: RowResult, interruptions: number, query: ResultsQuer
 /** This decoder keeps a byte order mark, so that encoding the text gives the same bytes again. */
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true })
 
-/** Returns text for UTF-8 whose only control characters are tabs and line breaks, and base64 for anything else. */
+/** Returns text if the bytes are UTF-8 with no control characters except tabs and line breaks; otherwise base64. */
 function contentOf(bytes: Uint8Array): JobResult['files'][string] {
   try {
     const text = strictDecoder.decode(bytes)

@@ -36,7 +36,7 @@ import {
   storedScheduleSchema,
 } from './schedule-response-schemas.ts'
 
-/** The name pattern of all jobs that the schedule can start. A token needs access to all of them. */
+/** Matches the name of every job that the schedule can start. A token needs access to all of these jobs. */
 const allJobsOf = (schedule: string): string => `${schedule}-*`
 
 export const scheduleRoutes = (context: ApiContext): Route[] => [

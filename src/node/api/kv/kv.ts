@@ -1,5 +1,5 @@
 /**
- * The keys of the store, for users and their programs: `/v1/kv`. The key is in the query, because it may hold
+ * The keys of the store, for users and their programs: `/v1/kv`. The key is a query parameter, because keys may hold
  * any character, slashes included. Keys under `/jangada/` belong to the system: this API never writes them,
  * and reading them needs the scope `admin`.
  */
@@ -56,7 +56,7 @@ import { content, withDescription } from '../responses.ts'
 /** The largest number of keys in one response. The store also limits the size of a response in bytes. */
 export const keysPerPageMax = maxRowsPerRange
 
-/** A list whose values total at least this many bytes is streamed in chunks of about this size. */
+/** A list is streamed if its values add up to at least this many bytes. Each chunk has about this size too. */
 const streamedBytesMin = 65_536
 const jsonType = 'application/json; charset=utf-8'
 
@@ -286,8 +286,8 @@ function pageStart({ key, rangeEnd }: Selection, after: string): string {
 }
 
 /**
- * If the range contains both system keys and user keys, leaves out the system keys, so that listing it does not need
- * the scope `admin`. Rejects like `StoreAccess.range`.
+ * Reads a range. If it contains both system keys and user keys, the result omits the system keys, so that the caller
+ * does not need the scope `admin`. Rejects like `StoreAccess.range`.
  */
 async function rangeForUsers(
   { store }: ApiContext,

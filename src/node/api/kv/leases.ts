@@ -1,4 +1,4 @@
-/** Leases: the keys of a lease are deleted together when it is revoked or no client keeps it alive. */
+/** Leases. When a lease is revoked or no client keeps it alive, all its keys are deleted together. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { maxLeaseIdLength, maxLeaseTtlMs } from '../../../core/store/types.ts'

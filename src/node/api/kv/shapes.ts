@@ -1,4 +1,4 @@
-/** Keys, ranges and values in the format of `/v1/kv`, and which keys belong to the system. */
+/** Converts keys, ranges and values to and from the format of `/v1/kv`. Also defines which keys are system keys. */
 import { fromBase64, toBase64, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { systemPrefix } from '../../../core/records/keyspace.ts'
@@ -33,8 +33,8 @@ export const endAfterPrefix = (prefix: string): string =>
 const systemEnd = prefixEnd(systemPrefix)
 
 /**
- * Throws JGD_BAD_REQUEST unless the fields are one key, one prefix (empty: all keys), or `from` and
- * `end`.
+ * Throws JGD_BAD_REQUEST unless the request gives exactly one of: `key`, `prefix`, or a range (`from` and `end`). An
+ * empty prefix selects all keys.
  */
 export function selectionOf({ key, prefix, from, end }: RequestedSelection): Selection {
   const selectors = [key, prefix, from ?? end].filter((each) => each !== undefined)

@@ -138,8 +138,7 @@ function operationOf(requested: RequestedOperation): Operation {
         kind: 'range',
         range: {
           ...selection,
-          // Always send a limit: a leader that runs an earlier release reads the whole range unless the request has a
-          // limit.
+          // Always send a limit: without one, a leader on an earlier release would read the whole range.
           ...(selection.rangeEnd === undefined ? {} : { limit }),
           ...(at === undefined ? {} : { revision: revision(at) }),
           ...(keysOnly === undefined ? {} : { keysOnly }),

@@ -1,7 +1,7 @@
 /**
- * Encodes and paces the output of all watches on a node. A large value that many clients watch is encoded once and sent
- * over several turns of the event loop, so that heartbeats are not delayed: without this, one change of a
- * value of 200 kB with 200 watchers blocked the loop for 3 s, and the node lost its leadership.
+ * Encodes and paces the output of all watches on a node. When many clients watch a large value, it is encoded once and
+ * sent over several turns of the event loop, so that heartbeats are not delayed. Without this, one write of a 200 kB
+ * value with 200 watchers blocked the loop for 3 s, and the node lost its leadership.
  */
 import { utf8 } from '../../../base/encoding/bytes.ts'
 import type { Revision } from '../../../base/ids.ts'
@@ -11,7 +11,7 @@ import type { KvEncoding, KvEvent } from './response-schemas.ts'
 import { itemOf } from './shapes.ts'
 
 /**
- * Maximum value bytes sent to watchers in one turn of the event loop. Encoding and encrypting this much takes about 6 ms.
+ * The most bytes to send to watchers in one turn of the event loop. Encoding and encrypting this much takes about 6 ms.
  */
 const bytesPerTurnMax = 1_048_576
 /** The overhead of an event, on top of its value. */
@@ -23,7 +23,7 @@ const cacheThresholdBytes = 4096
 
 export class WatchOutput {
   readonly #clock: Clock
-  /** Keyed by revision, encoding and keys; oldest first. Invariant: `#cachedBytes` is the sum of their lengths. */
+  /** Keyed by revision, encoding and keys; oldest first. Invariant: `#cachedBytes` is the total size of the values. */
   readonly #cache = new Map<string, Uint8Array>()
   #cachedBytes = 0
   /** Callers of `waitForTurn` wait here, in order. */

@@ -4,7 +4,7 @@
  * `Last-Event-ID`, to this node or to another, continues without gap or duplicate.
  *
  * A client that reads slowly delays only its own watch: at most one event is rendered ahead of the client.
- * Further events wait in a bounded queue. When that is full, the watch continues from the store's history.
+ * Further events wait in a bounded queue. When the queue is full, the watch continues from the store's history.
  */
 import { utf8 } from '../../../base/encoding/bytes.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
@@ -25,7 +25,7 @@ import { errorBodySchema } from '../error-responses.ts'
 import { serverSentEvents } from '../responses.ts'
 
 /**
- * Firewalls and proxies cut idle connections, so an idle watch sends a comment this often. This also
+ * Firewalls and proxies cut idle connections, so an idle watch sends an SSE comment at this interval. Sending it also
  * detects dead clients.
  */
 const keepAliveMs = 15_000
@@ -110,8 +110,8 @@ function startFrom({ headers, query }: WatchRequest): Revision | undefined {
 /**
  * Refuses a revision that the history no longer holds or that the store has not reached. This happens before the stream
  * begins, so the refusal has an HTTP error status, which stops a browser from reconnecting by itself. Rejects with
- * JGD_COMPACTED, JGD_FUTURE_REVISION, or JGD_NO_QUORUM when this node has not reached the revision, and there is no
- * quorum to check whether the cluster has.
+ * JGD_COMPACTED or JGD_FUTURE_REVISION. If this node has not reached the revision, the check needs a quorum, and
+ * rejects with JGD_NO_QUORUM without one.
  */
 async function checkStart(
   { store }: ApiContext,

@@ -73,7 +73,7 @@ const hasNameOrMac = (admission: AdmissionRecord, text: string): boolean =>
   isNamedBy(namesOf(admission), text) || admission.macs.includes(parseMac(text) ?? '')
 
 /**
- * Leaves out the boots of machines that wait for admission, because they can claim the name or MAC address of an
+ * Leaves out the boots of machines that wait for admission. A waiting machine can claim the name or MAC address of an
  * admitted machine.
  */
 function withoutPendingMachines(
@@ -156,7 +156,7 @@ export class BootsSource {
   }
 }
 
-/** A smaller clock skew does not matter, and looks the same as network latency. */
+/** Clock skew below this value does not matter, and cannot be distinguished from network latency. */
 const clockSkewMsMin = 1000
 
 /** Converts the times of the boots to this node's clock. `nowMs` is when the response arrived. */

@@ -1,5 +1,5 @@
 /**
- * Routes for machines that join or renew their certificate, and facts about this node. `/v1/enrol` needs no
+ * Routes that enrol machines, renew machine certificates, and describe this node. `/v1/enrol` needs no
  * authentication, because the request body carries the machine's credential, such as a join token.
  */
 import { readCluster } from '../../cluster-state/cluster-records.ts'

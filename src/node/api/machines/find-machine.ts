@@ -5,7 +5,7 @@ import type { AdmissionRecord } from '../../../core/records/schemas/trust.ts'
 import { isApproved } from '../../../core/trust/admission.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 
-/** An id may be shortened to this many digits if it stays unique. */
+/** The minimum length of an id prefix. The prefix must also be unique. */
 const idDigitsMin = 4
 const idPrefixPattern = new RegExp(`^[0-9a-f]{${idDigitsMin},32}$`)
 
@@ -42,8 +42,8 @@ export function findMachine(
 }
 
 /**
- * Finds the item of `all` that belongs to the machine named by `text`. Throws JGD_CONFLICT, or JGD_NOT_FOUND with the
- * message `noMatch`.
+ * Finds the item in `all` whose machine matches `text`. Throws JGD_CONFLICT if several items match, and JGD_NOT_FOUND
+ * with the message `noMatch` if none does.
  */
 export function findByIdOrName<T>(
   all: readonly T[],

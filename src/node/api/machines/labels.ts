@@ -27,7 +27,7 @@ import { badRequest } from '../errors.ts'
 export const labelNameMax = 256
 export const labelValueMax = 1024
 /**
- * The largest number of labels of a machine. It is small, because placement reads every label of every
+ * The maximum number of labels per machine. The limit is low, because placement reads every label of every
  * machine.
  */
 const labelsMax = 64

@@ -1,8 +1,8 @@
 /**
  * Removes a machine from the cluster. Its status becomes `left` when other members have copies of all its blobs
  * (uploaded files, built images and job data). Then its remaining units move to other machines, and another machine
- * replaces it as voter. When it has neither units nor a Raft member any more, its key is revoked. The client repeats
- * the request until the response has `isDone: true`. If the client stops earlier, the leader revokes the key
+ * replaces it as voter. Once the machine has no units and is no longer a Raft member, its key is revoked. The client
+ * repeats the request until the response has `isDone: true`. If the client stops earlier, the leader revokes the key
  * (`leader/housekeeping.ts`).
  */
 import * as Type from 'typebox'
@@ -106,7 +106,7 @@ async function decideLeave(
   const message = `${machine.name} is leaving the cluster: its units are being stopped`
   const event = { kind: 'machine.leaving', severity: 'info', message, machine: machine.id } as const
   return {
-    // The key is still valid, even if the machine has no units and no member. The next request revokes it.
+    // The key is still valid, even if the machine has no units and is not a member. The next request revokes the key.
     value: responseOf(record, unitsOn(records, record), rows),
     compare: [unchanged(machines.key(machine.id), stored)],
     then: [
@@ -134,8 +134,8 @@ const wasSwitchedOff = ({ status, power }: MachineRecord): boolean =>
   status === 'lost' && power?.bootId !== undefined
 
 /**
- * Called before the drain that precedes a leave. Throws the errors that the request to leave would get
- * after the drain.
+ * Checks that a machine may leave, before it is drained. Throws the errors that the leave request would get after the
+ * drain.
  */
 export async function checkLeave(context: ApiContext, machineText: string): Promise<void> {
   const records = await readCluster(context.store, 'linearizable')
@@ -213,8 +213,8 @@ const mayStillRunError = (name: string): JangadaError =>
 /**
  * Revokes the key of a machine with the status `left`, as soon as its containers and its Raft member are gone. A lost
  * machine cannot report its containers, so this throws JGD_CONFLICT until an operator confirms with `force` that they
- * are gone. With `force`, this does not wait for reports from a machine that is silent or has no key. That machine's
- * units with `Fencing=stop` then keep their placements until a request has `isOff`.
+ * are gone. With `force`, revocation does not wait for reports from a machine that is silent or has no key. On that
+ * machine, units with `Fencing=stop` then keep their placements until a leave request sets `isOff`.
  */
 async function decideRevocation(
   context: ApiContext,
@@ -228,8 +228,8 @@ async function decideRevocation(
   if (silent === true && !force && units.size > 0) throw mayStillRunError(name)
   const value = responseOf(machine, units, rows)
   const admission = await readRecord(context.store, admissions, id)
-  // A machine that still sends heartbeats is not off, whatever the request says, and needs its key to report that its
-  // units have stopped.
+  // A machine that still sends heartbeats is not off, even if the request sets `isOff`. It needs its key to report that
+  // its units have stopped.
   const canReport = silent !== true && admission !== undefined
   const unreported = force && !canReport ? countAwaitingReport(records, id) : 0
   if (value.isMember || units.size > unreported) return { value, compare: [], then: [] }
@@ -260,7 +260,7 @@ function unitsOn(
   return new Set(here.map(({ unit }) => unit))
 }
 
-/** Counts the units with `Fencing=stop` that cannot start elsewhere until the machine's agent reports their stop. */
+/** Counts the `Fencing=stop` units that cannot start elsewhere until the machine's agent reports them as stopped. */
 function countAwaitingReport(records: ClusterRecords, id: string): number {
   return records.placements.filter((placement) => {
     const { machine, unit, hash } = placement.value

@@ -25,8 +25,8 @@ import {
 } from '../operation-response-schemas.ts'
 
 /**
- * A label name has only characters that a placement rule can contain: no spaces, no equals sign, nothing that a unit
- * file would split.
+ * A label name must be usable in a placement rule, so it has no spaces, equals signs or other characters that act as
+ * separators in a unit file.
  */
 const labelNamePattern = '^[A-Za-z0-9][A-Za-z0-9_./-]*$'
 

@@ -112,8 +112,8 @@ async function requireMayPowerOff(
   const need = whyClusterNeedsMachine(facts)
   if (need !== undefined) throw refusal(need.text, need.hint)
   if (status !== 'ready') return
-  // Ask the machine to enable Wake-on-LAN where possible, even with `force`. If it does not answer, the request fails,
-  // because the machine could not be told to shut down either.
+  // Ask the machine to enable Wake-on-LAN where possible, even with `force`. Fail if the machine does not answer,
+  // because it would not receive the shutdown command either.
   const report = await context.preparePowerOff(machineId(id)).catch((error: unknown) => {
     const message = `cannot ask ${name} to switch off: ${describeError(error)}`
     const hint = 'check in "jangada machines --full" that it is ready and runs this release'

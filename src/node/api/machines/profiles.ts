@@ -57,8 +57,8 @@ import { findByIdOrName, namesOf } from './find-machine.ts'
 /** The number of profiles is limited, because all profiles are read every time a machine boots. */
 const profilesMax = 200
 /**
- * Limits the cloud-config as a JSON string, with its escapes. It is sent in that form in the response that
- * admits a machine, which may have at most 64 KiB.
+ * The size limit of a cloud-config, measured as an escaped JSON string. A machine receives that string in its admission
+ * response, and the whole response must fit in 64 KiB.
  */
 const cloudConfigBytesMax = 32_768
 
@@ -219,7 +219,7 @@ const findLabelFault = ({ labels = {} }: ProfileRecord): string | undefined =>
     .map(([label, text]) => findCapacityLabelProblem(label, text))
     .find((problem) => problem !== undefined)
 
-/** Rejects an image that is unknown or that an upgrade may delete, because machines with this profile could not boot. */
+/** Rejects unknown images, and images that an upgrade may delete. Machines cannot boot if their image is missing. */
 async function requireImage(
   { store }: ApiContext,
   { image }: ProfileRecord,

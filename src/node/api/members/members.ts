@@ -90,7 +90,7 @@ async function listMembers(context: ApiContext): Promise<MembersResponse> {
   return { revision: records.revision, stale: stalenessOf(view), members }
 }
 
-/** The preferences by machine. For a machine without an entry, the cluster chooses whether it votes. */
+/** The voting preferences by machine. If a machine has no entry, the cluster decides whether that machine votes. */
 export async function readPreferences(
   store: Pick<StoreAccess, 'range'>,
 ): Promise<ReadonlyMap<string, VotingRecord['preference']>> {

@@ -98,7 +98,7 @@ async function readLeases(context: ApiContext, address?: string): Promise<Leases
   return { leases, warnings }
 }
 
-/** Undefined if the boot nodes assign the addresses of the subnet. */
+/** Returns a warning that reservations have no effect, or undefined if the boot nodes assign the addresses. */
 function describeOtherServer({ name, settings, otherServer }: KnownSubnet): string | undefined {
   if (otherServer === undefined && settings.dhcp !== 'proxy') return undefined
   const server =
@@ -158,7 +158,7 @@ function contains({ subnet }: KnownSubnet, text: string): boolean {
   return address !== undefined && isHostIn(subnet, address)
 }
 
-/** Prefers a subnet that is served to one that only has settings. */
+/** If several subnets contain the address, prefers one on which a node serves DHCP. */
 function findSubnet(subnets: readonly KnownSubnet[], address: string): KnownSubnet | undefined {
   const found = subnets.filter((subnet) => contains(subnet, address))
   return found.find(({ nodes }) => nodes.length > 0) ?? found[0]
@@ -252,12 +252,12 @@ async function requireAddressUnused(
       hint: `free it first: jangada leases free ${address}`,
     })
   }
-  const user = (await listRecords(store, machines, 'local')).find(
+  const machine = (await listRecords(store, machines, 'local')).find(
     ({ value }) => value.status === 'ready' && usesAddress(value, address),
   )?.value
-  if (user === undefined) return
-  const admission = await readLocalRecord(store, admissions, user.id)
-  if (admission?.value.macs.includes(mac) !== true) throw addressInUse(user, address)
+  if (machine === undefined) return
+  const admission = await readLocalRecord(store, admissions, machine.id)
+  if (admission?.value.macs.includes(mac) !== true) throw addressInUse(machine, address)
 }
 
 /** Resolves with the subnet of the address. Rejects when DHCP can never give the address to a machine. */
@@ -295,11 +295,11 @@ async function decideRelease(
   )
   const writes = selected.map((binding): GuardedWrite => {
     const { reserved, ...rest } = binding.value
-    const user = readyMachines.find((machine) => usesAddress(machine, rest.address))
-    if (user === undefined) return replaceBindings([binding])
+    const usedBy = readyMachines.find((machine) => usesAddress(machine, rest.address))
+    if (usedBy === undefined) return replaceBindings([binding])
     // Only the reservation ends: the machine keeps its address as an ordinary lease.
     if (reserved === true) return replaceBindings([binding], rest)
-    throw addressInUse(user, rest.address)
+    throw addressInUse(usedBy, rest.address)
   })
   const freed = selected.map(({ value }) => value.address)
   return toDecision(context, freed, writes, `the lease of ${freed.join(', ')} was ended`)

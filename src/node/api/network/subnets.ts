@@ -135,7 +135,7 @@ async function decide(
   }
 }
 
-/** A node applies only the settings of a subnet that has exactly the prefix length of its link. */
+/** A node applies a subnet's settings only if the subnet has the same prefix length as the node's link. */
 async function requirePrefixOfLink({ store }: ApiContext, subnet: Subnet): Promise<void> {
   const overlapping = (await listRecords(store, machines, 'local'))
     .filter(({ value }) => value.status === 'ready' && value.roleCeiling === 'voter')
@@ -213,11 +213,11 @@ export interface KnownSubnet {
   readonly nodes: readonly string[]
   /** The addresses to which the relays of the subnet can forward requests. */
   readonly relayTargets: readonly string[]
-  /** The other DHCP server to which a node leaves the addresses, with `dhcp=auto`. */
+  /** With `dhcp=auto`: another DHCP server that a node has found. That server assigns the addresses. */
   readonly otherServer: Ipv4 | undefined
 }
 
-/** The subnets on which a node serves DHCP, and those with settings, in the order of their addresses. */
+/** Reads every subnet that has settings or on which a node serves DHCP. The result is sorted by address. */
 export async function readSubnets({
   store,
 }: Pick<ApiContext, 'store'>): Promise<readonly KnownSubnet[]> {

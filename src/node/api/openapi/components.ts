@@ -1,9 +1,9 @@
-/** Converts typebox's schemas into those of an OpenAPI 3.1 document, and collects the named ones. */
+/** Converts typebox schemas to OpenAPI 3.1 schemas, and collects the named ones. */
 import type { TSchema } from 'typebox'
 import { assert } from '../../../base/assert.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
 
-/** The keywords of JSON Schema 2020-12 that the conversion reads. It passes all others on. */
+/** The keywords of JSON Schema 2020-12 that the conversion reads. Other keywords are copied unchanged. */
 export interface JsonSchema {
   readonly title?: string
   readonly description?: string

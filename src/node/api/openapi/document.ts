@@ -183,7 +183,7 @@ function parametersOf(
   const { properties = {}, required = [] } = (fields ?? {}) as JsonSchema
   return Object.entries(properties).map(([name, property]) => {
     const { description, ...schema } = components.convert(property)
-    // A handler always gets a parameter that has a default, but a client need not send it.
+    // If a parameter has a default, the handler always gets a value, so the client need not send one.
     const isRequired = required.includes(name) && schema.default === undefined
     return { name, in: place, required: isRequired, ...(description && { description }), schema }
   })

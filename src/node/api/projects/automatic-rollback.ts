@@ -59,7 +59,7 @@ function clearUpdateTransaction(project: Project, events: readonly Operation[] =
   }
 }
 
-/** The rollback has the permissions of the user who has deployed the update. Stopped services stay stopped. */
+/** The rollback has the permissions of the user who deployed the update. Stopped services stay stopped. */
 async function buildRollbackTransaction(
   context: ControllerContext,
   project: Project,

@@ -92,7 +92,7 @@ export const blobRoutes = (context: ApiContext): Route[] => [
   }),
 ]
 
-/** The build goes on only as fast as the client reads its output. */
+/** The build proceeds only as fast as the client reads its output. */
 async function* buildLines(
   context: ApiContext,
   body: BuildRequest,

@@ -1,7 +1,7 @@
 /**
- * Decides the one transaction of a deployment: it creates, replaces and destroys the units of a Compose project, and
- * records the project's new revision (a numbered version, unrelated to the store's revision). Each unit passes the same
- * checks as a unit that is submitted alone.
+ * Builds the single transaction of a deployment. The transaction creates, replaces and destroys the units of a Compose
+ * project, and records the project's new revision (a numbered version, unrelated to the store's revision). Each unit
+ * passes the same checks as a unit that is submitted alone.
  */
 import { JangadaError } from '../../../base/errors.ts'
 import {
@@ -97,7 +97,7 @@ const unprivileged = { isPrivileged: false, mayUseHostUnits: false } as const
 
 type UnitDecision = Decision<DeployedUnit>
 
-/** The blobs and secrets that the services use. Throws for an invalid unit file, and for too many units. */
+/** The blobs and secrets that the services use. Throws if a unit file is invalid or there are too many units. */
 export function referencedBlobsAndSecrets(
   project: string,
   services: readonly ServiceRecord[],
@@ -113,7 +113,7 @@ export function referencedBlobsAndSecrets(
   }
 }
 
-/** The units of the services, each with the version of its service that it runs. */
+/** Maps the name of each unit to the service version that the unit runs. */
 const unitsOf = (
   project: string,
   services: readonly ServiceRecord[],
@@ -146,7 +146,7 @@ function parseService(project: string, { name, replicas, file }: ServiceRecord):
 const versionIdOf = ({ name, file }: ServiceRecord): string =>
   `${name}/${unitHash(parseOptions(file).options)}`
 
-/** The files of `services` that the same service does not have in `before`. */
+/** Returns the service versions that are in `services` but not in `before`. */
 function newVersions(
   services: readonly ServiceRecord[],
   before: readonly ServiceRecord[],
@@ -156,8 +156,8 @@ function newVersions(
 }
 
 /**
- * Checks that the caller may submit the new files that no unit uses yet, such as the file of a service with 0 replicas.
- * Otherwise the error would go to the user who later scales the service up.
+ * Checks the caller's permissions for new files that no unit uses yet, such as the file of a service with 0 replicas.
+ * Without this check, the user who later scales the service up would get the error.
  */
 function requireMaySubmitUnusedFiles(
   permissions: Permissions,
@@ -173,9 +173,9 @@ function requireMaySubmitUnusedFiles(
 }
 
 /**
- * The ids of those files of `services` that an unprivileged caller has submitted, now or in a kept revision. Clients
- * send stored files back when they scale or roll back, so the current caller is not always the original submitter of a
- * file.
+ * Returns the version ids of the service files that an unprivileged caller submitted, now or in a kept revision.
+ * Clients send stored files back when they scale or roll back, so the current caller is not always a file's original
+ * submitter.
  */
 function findUnprivilegedFiles(
   { isPrivileged }: Permissions,
@@ -208,7 +208,7 @@ const markUnprivilegedBuilds = (
   })
 
 /**
- * The project's record, the services of its current revision, and compares (`guards`) that fail if either has changed.
+ * Reads the project's record and its current revision. `guards` makes a transaction fail if either has changed.
  */
 async function readProject({ store }: StoreContext, name: string) {
   const stored = await readRecord(store, projects, name)
@@ -221,7 +221,7 @@ async function readProject({ store }: StoreContext, name: string) {
   return { stored, revision, number, services: revision?.value.services ?? [], guards }
 }
 
-/** The names of those services that have an autoscaler. */
+/** Returns the names of the services that have an autoscaler. */
 export async function findAutoscaled(
   { store }: Pick<StoreContext, 'store'>,
   project: string,
@@ -237,7 +237,7 @@ export async function findAutoscaled(
 
 /**
  * A service with an autoscaler keeps its number of replicas. Rejects with JGD_CONFLICT when the project has changed
- * since `basedOn`, and with the errors of `decideNew` and `checkInterruptions`.
+ * since `basedOn`. Also passes on errors from `decideNew` and `checkInterruptions`.
  */
 export async function decideDeployment(
   context: Context,
@@ -323,8 +323,8 @@ function putPaused(
 }
 
 /**
- * Pauses the autoscalers of those `services` that have one. The decision's value lists all paused services. Rejects
- * with JGD_NOT_FOUND.
+ * Pauses the autoscalers of `services`, and ignores services without one. The decision's value lists all paused
+ * services. Rejects with JGD_NOT_FOUND if the project does not exist.
  */
 export async function decidePause(
   context: StoreContext,
@@ -391,7 +391,7 @@ export async function decideRemoval(
 ): Promise<Decision<DeploymentResponse>> {
   const current = await readProject(context, project)
   if (current.stored === undefined) {
-    // A first deployment that has failed leaves only its secrets.
+    // If the first deployment failed, the project has no record, but its secrets may remain.
     const unused = await findUnusedSecrets(context, project, [], [])
     if (unused.length === 0) throw unknownProjectError(project)
     return { value: { number: 0, units: [] }, compare: [], then: [] }
@@ -410,7 +410,7 @@ export async function decideRemoval(
 }
 
 /**
- * Deletes as many secrets of a removed project as one transaction can. The decision's value is true if secrets remain.
+ * Deletes a removed project's secrets, as many as fit in one transaction. The decision's value is true if some remain.
  */
 export async function decideSecretRemoval(
   context: StoreContext,
@@ -512,7 +512,7 @@ async function decideUnit(
   return { ...decision, then, value: then.length === 0 ? same : { ...same, change: 'started' } }
 }
 
-/** The project's secrets that are not in `kept`, and that no job, schedule or unit outside `ownUnits` uses. */
+/** The project's secrets that are not in `kept` and that no job, schedule or unit uses. `ownUnits` do not count. */
 async function findUnusedSecrets(
   { store }: StoreContext,
   project: string,

@@ -190,7 +190,7 @@ const pauseRoute = (context: ApiContext): Route =>
     }),
   })
 
-/** Gives the blobs of the services to two members. Returns one warning if other members exist, but took no copy. */
+/** Replicates the services' blobs to two members. Returns a warning if only one of several members has a blob. */
 async function replicateBlobs(
   context: ApiContext,
   project: string,
@@ -316,9 +316,9 @@ async function readRevision(
 }
 
 /**
- * A secret of a project never changes. A new value gets a new name, `<project>_<secret>.<random>`, so that the units
- * that use it restart, and so that an earlier revision keeps its own value. Resolves with that name. The name is not
- * derived from the value, because it appears in unit files, and more people can read those than can read secrets.
+ * Stores a project secret and resolves with its name, `<project>_<secret>.<random>`. A stored secret never changes.
+ * A new value gets a new name, so that the units that use the secret restart and earlier revisions keep their values.
+ * The name is not derived from the value: names appear in unit files, which are less protected than secrets.
  */
 async function storeSecret(
   context: ApiContext,

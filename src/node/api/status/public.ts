@@ -88,8 +88,8 @@ const monitoringRoutes = (context: ApiContext): Route[] => [
 ]
 
 /**
- * HEAD has a route of its own, because its response gives the length of a file without sending the file. GRUB looks
- * for its configuration in `/grub/`.
+ * HEAD has a route of its own, because its response gives the length of a file without sending the file. The `/grub/`
+ * routes exist because GRUB looks for its configuration there.
  */
 const bootFileRoutes = (context: ApiContext): Route[] =>
   (['HEAD', 'GET'] as const).flatMap((method) =>

@@ -1,6 +1,6 @@
 /**
- * Renders the status of the cluster into response bodies. Its long lists depend only on the records. So they are
- * rendered once for each revision, in time slices, and all requests share the result. The rest is short and
+ * Renders the cluster status into response bodies. The long lists in the status depend only on the records, so they
+ * are rendered once for each revision, in time slices, and all requests share the result. The rest is short and
  * is rendered for each request. If neither part has changed, the previous response is reused.
  */
 import { utf8 } from '../../../base/encoding/bytes.ts'
@@ -91,7 +91,7 @@ export class StatusText {
   }
 }
 
-/** With the cluster's setting `status=counts`, the public sees numbers of machines and units, not lists. */
+/** With the cluster's setting `status=counts`, anonymous callers see machine and unit counts, not lists. */
 const showsCounts = ({ setting }: StatusSnapshot, audience: Audience): boolean =>
   audience === 'public' && setting === 'counts'
 
@@ -118,5 +118,5 @@ function* listsYielding(
   return `"units":[${units.join(',')}],${otherFields}`
 }
 
-/** A JSON object with at least one field, without its braces. */
+/** Serializes `value` as JSON and strips the outer braces. `value` must have at least one field. */
 const jsonWithoutBraces = (value: object): string => JSON.stringify(value).slice(1, -1)

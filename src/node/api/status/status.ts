@@ -19,7 +19,7 @@ import type {
 import type { ApiContext } from '../context.ts'
 import { eventRow, stalenessOf } from '../rows.ts'
 
-/** The number of latest events in `/status`; `/v1/events` returns more. */
+/** How many recent events `/status` shows; `/v1/events` returns more. */
 export const eventsInStatus = 50
 
 interface CachedStatus {
@@ -38,7 +38,7 @@ export interface StatusSnapshot extends Omit<CachedStatus, 'atMs'> {
 export class StatusSource {
   readonly #context: ApiContext
   #cached: CachedStatus | undefined
-  /** Requests that arrive while the records are read share that read. */
+  /** The read in progress. Requests that arrive in the meantime share it. */
   #reading: Promise<CachedStatus> | undefined
 
   constructor(context: ApiContext) {

@@ -96,7 +96,7 @@ export async function readTemplate(
   throw missingTemplateError(name)
 }
 
-/** The error for a unit that does not exist and whose template does not exist. */
+/** The error for when neither the unit nor its template exists. */
 export const missingTemplateError = ({ name, templateName }: ParsedUnitName): JangadaError =>
   templateName === undefined
     ? unknownUnitError(name)
@@ -113,7 +113,7 @@ export const otherContentError = (name: string, hash: string, given: string): Ja
   })
 
 /**
- * The error for an existing unit that should be replaced, when there is neither a new file nor a template.
+ * The error for a request to replace an existing unit when there is neither a new file nor a template.
  */
 export const missingReplacementError = ({ name, templateName }: ParsedUnitName): JangadaError =>
   new JangadaError(
@@ -171,8 +171,9 @@ export function parseNewFile(
 }
 
 /**
- * Whether the unit's content has this hash. The record's hash may include changed secrets, or an older binary may have
- * computed it differently. The record keeps that hash, so that the difference does not cause containers to be replaced.
+ * Whether the unit's content hashes to `otherHash`. The stored hash may differ even then: it may include changed
+ * secrets, or an older binary may have computed it differently. The record keeps its stored hash, so that this
+ * difference does not cause containers to be replaced.
  */
 export function hasContent({ hash, file }: UnitRecord, otherHash: string): boolean {
   if (hash === otherHash) return true
@@ -289,8 +290,8 @@ export function refuseHostUnit(spec: UnitSpec, fileName: string): void {
 }
 
 /**
- * Like `refuseHostUnit`, for the start of an existing unit. A placed unit may be started even when host units are
- * off. Otherwise `restart` would leave it stopped.
+ * Like `refuseHostUnit`, for starting an existing unit. Only an inactive unit is refused. A placed unit may be started
+ * even when host units are off, because `restart` would otherwise leave it stopped.
  */
 export function refuseInactiveHostUnit(record: UnitRecord): void {
   if (record.desired !== 'inactive' || unitFileOf(record).rules?.needsSystemd !== true) return

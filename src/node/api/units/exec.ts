@@ -1,4 +1,4 @@
-/** Runs a command in a unit's container: frames of `base/protocols/exec-frames.ts` go both ways over one POST. */
+/** Runs a command in a unit's container: one POST carries frames both ways (`base/protocols/exec-frames.ts`). */
 import {
   decodeExec,
   encodeExec,
@@ -51,8 +51,8 @@ export function execRoutes(context: ApiContext): Route[] {
       method: 'POST',
       url: execUrl,
       // Exec needs the same permissions as submitting the unit, because a client with these permissions could run the
-      // command in a unit of its own anyway. `requireMayExec` checks that the client may submit the unit. This also
-      // covers a command that runs as root, because `--user`, `--env` and `--workdir` are not privileged settings.
+      // command in a unit of its own anyway. `requireMayExec` checks that the client may submit the unit. Running
+      // the command as root needs no extra permission: `--user`, `--env` and `--workdir` are not privileged settings.
       access: 'deploy',
       allowsLimitedTokens: true,
       bodyFormat: 'bytes',

@@ -57,7 +57,7 @@ import { type Caller, type Route, route } from '../route.ts'
 
 const unitsMax = 1000
 /**
- * Maximum total characters in the files that one request makes the node read. A template's file is counted again for
+ * Maximum total length of the unit files that the node reads for one request. A template's file is counted again for
  * each instance.
  */
 const textCharactersMax = 8 * 1024 * 1024
@@ -152,8 +152,8 @@ async function rowsOf(
     planInStages(snapshot, (unplaced) => findBlockedUpdates(conditions, unplaced)),
   )
   const placedUnits = new Set(records.placements.map(({ value }) => value.unit))
-  // Leave out units that were waiting already and that the caller did not ask for: the files in the request are not the
-  // reason why they wait.
+  // Leave out units that were already waiting, unless the request names them. The files in the request did not
+  // cause them to wait.
   const changes = changesOf(records, units, plan).filter(
     ({ unit, change }) => change !== 'wait' || requestedNames.has(unit) || placedUnits.has(unit),
   )
@@ -171,8 +171,8 @@ async function rowsOf(
 }
 
 /**
- * Adds the detailed reasons, with names and numbers, to the first units that wait. `after` is the state
- * after the plan. The reasons name only the machines in `records`, which the caller may see.
+ * Adds detailed reasons for each machine to the first `reasonsMax` waiting units. `after` is the state after the plan.
+ * The reasons name only the machines in `records`, which are the machines that the caller may see.
  */
 async function withReasons(
   records: ClusterRecords,
@@ -260,7 +260,7 @@ const tooLargeError = (limit: string): JangadaError =>
     hint: 'plan fewer units at a time',
   })
 
-/** The file that is read for a unit without a new file: its template's, or its current one. */
+/** The file to read when the request has none for the unit: the template's file, or else the unit's current file. */
 function fileFor(units: ReadonlyMap<string, UnitRecord>, name: string): string {
   const parsed = parseUnitName(name)
   const template = parsed.ok ? parsed.name.templateName : undefined

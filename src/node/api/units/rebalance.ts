@@ -99,8 +99,8 @@ async function listMoves(
 }
 
 /**
- * Marks the unit as moving. The leader finds another machine for it, and removes it from its current machine
- * once it runs on the new one.
+ * Marks the unit as moving. The leader finds another machine, and removes the unit from its current machine
+ * once the unit runs on the new one.
  */
 async function decideMove(
   context: ApiContext,

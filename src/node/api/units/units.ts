@@ -1,4 +1,4 @@
-/** Reads units: the lists, a single unit, and why it is or is not on a machine. */
+/** The routes that list units, read a single unit, and explain why a unit is or is not on a machine. */
 import { JangadaError } from '../../../base/errors.ts'
 import { countsForMassLoss, hadMassLoss } from '../../../core/liveness/mass-loss.ts'
 import type { Stored } from '../../../core/records/record.ts'
@@ -170,7 +170,7 @@ const summaryOf = (spec: UnitSpec): UnitResponse['summary'] => ({
 
 function unitFileRows(records: ClusterRecords): UnitFileRow[] {
   const rows = Map.groupBy(unitRows(records), ({ name }) => name)
-  const schedule = fleetCurrentStateOf(records)
+  const currentStateOf = fleetCurrentStateOf(records)
   return [...records.units.values()].map((unit) => {
     const { name, hash, desired } = unit
     const states = rows.get(name) ?? []
@@ -180,7 +180,7 @@ function unitFileRows(records: ClusterRecords): UnitFileRow[] {
       name,
       hash,
       desired,
-      state: schedule(name).state,
+      state: currentStateOf(name).state,
       isTemplate: isTemplate(name),
       isGlobal,
       ...(job !== undefined && { job }),

@@ -35,7 +35,7 @@ interface Update {
   readonly services: ReadonlyMap<string, readonly UnitRecord[]>
   /** The names of the units that the update destroys. */
   readonly removed?: ReadonlySet<string>
-  /** By unit: the file before its current one. An old container may still run it. */
+  /** Each unit's previous file, keyed by unit name. An old container may still run with that file. */
   readonly earlierFiles?: ReadonlyMap<string, string>
 }
 
@@ -47,7 +47,7 @@ export interface UpdateProblem extends Interruption {
   readonly line: number
 }
 
-/** Whether replacing `current` with `next` needs `findUpdateProblems`. Most updates do not, such as a new image. */
+/** Whether replacing `current` with `next` needs `findUpdateProblems`. Most updates, such as a new image, do not. */
 export function mayInterrupt(current: UnitRecord, next: UnitRecord, earlierFile?: string): boolean {
   const placementInputsOf = (unit: UnitRecord) => {
     const { rules, needs } = unitFileOf(unit)
@@ -107,8 +107,8 @@ export async function findUpdateProblems(
 }
 
 /**
- * Returns a function that says whether the update takes a unit off a machine without waiting for its turn. Its reasons
- * name only `visibleMachines`.
+ * Returns a function that says whether the update takes a unit off a machine before the unit's turn in the rolling
+ * update. The reasons that the function returns name only `visibleMachines`.
  */
 async function planUpdate(
   { clock }: StoreContext,
@@ -169,7 +169,7 @@ function updateLineOf(file: string): number {
   return lineOf('UpdateOrder') ?? lineOf('UpdateParallelism') ?? lineOf('UpdateDelay') ?? 0
 }
 
-/** After the user has run `stopCommand`, the node accepts the same update. */
+/** The error for a refused update. The node accepts the same update after the user has run `stopCommand`. */
 export function updateRefusal(
   { service, file, line, reason }: UpdateProblem,
   stopCommand: string,
@@ -187,8 +187,8 @@ export interface FileChange {
 }
 
 /**
- * Rejects with JGD_CONFLICT if the new file has start-first, but a healthy container would stop first. `service` is a
- * unit, or the template of the changed instances.
+ * Rejects with JGD_CONFLICT if the new file asks for start-first, but a healthy container would stop first.
+ * `service` is a unit, or the template of the changed instances.
  */
 export async function requireStartFirstHolds(
   context: StoreContext,

@@ -114,8 +114,8 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
 ]
 
 /**
- * Machines read blobs only from members, and `compose run` may have uploaded or built the unit's blobs on a node without
- * a member. A missing blob is not an error here: the unit reports it.
+ * Copies the unit's blobs to the members if this node is a worker. `compose run` may have uploaded or built the blobs
+ * here, but machines read blobs only from members. A missing blob is not an error here: the unit reports it.
  */
 async function handOverBlobs(context: ApiContext, name: string, file: string): Promise<void> {
   // Avoids parsing most files twice. Both a blob mount and a blob image contain this word.

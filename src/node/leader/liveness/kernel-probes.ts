@@ -14,8 +14,8 @@ import { type PeerConnections, kernelProbeTimeoutMs } from '../../wire/peer-conn
 import type { ControllerContext, LeaderTerm } from '../context.ts'
 
 /**
- * The number of voters that probe in addition to the leader. They keep a partition between the leader and a
- * machine from being mistaken for a power failure.
+ * The number of voters that probe in addition to the leader. Without them, a partition between the leader and a
+ * machine would look like a power failure.
  */
 const probingVotersMax = 2
 /** How long to wait for a voter: the duration of its probe, plus the round trip. */

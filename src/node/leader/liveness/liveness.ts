@@ -47,8 +47,8 @@ import { KernelProbes } from './kernel-probes.ts'
 const tableTimeoutMs = 250
 /**
  * How long a new leader waits for the heartbeat tables of the other members before it declares any machine
- * lost. The previous leader is often dead and never sends one. If a slow voter's table is missing, a machine may
- * wrongly look silent, but it is probed before it is declared lost.
+ * lost. The previous leader is often dead and never sends its table. If a slow voter's table is missing, a machine
+ * may wrongly look silent, but it is probed before it is declared lost.
  */
 const tablesWaitMs = 100
 /** Exceeds the time that a relayed heartbeat takes to reach the leader; see `reportedMember`. */
@@ -93,7 +93,7 @@ export class LivenessController {
     { readonly memberId: number; readonly sinceMs: number }
   >()
   /**
-   * For each machine, the position of the last handled heartbeat in the sequence that its agent has sent. Reports in
+   * For each machine, the position (in the agent's send order) of the last heartbeat that was handled. Reports in
    * earlier heartbeats are outdated.
    */
   readonly #lastPositions = new Map<MachineId, HeartbeatPosition>()
@@ -179,9 +179,10 @@ export class LivenessController {
   /**
    * How long until the fencer of a machine has certainly stopped a unit, if the machine's heartbeats are no
    * longer acknowledged. The time runs from the last acknowledgement, or from this leader's election if that is later,
-   * because an earlier leader may have acknowledged heartbeats until then. The deadline grows with the number of
-   * machines. This function counts every machine that has a record. The agent never counts more machines, so its
-   * fencing deadline is never later than the one computed here.
+   * because an earlier leader may have acknowledged heartbeats until then.
+   *
+   * The fencing deadline grows with the number of machines. This function counts every machine that has a record. The
+   * agent's count is never higher, so the agent's deadline is never later than the one computed here.
    */
   msUntilFenced(machine: MachineId, graceMs: number): number {
     const { context, leaderTerm } = this.#options
@@ -195,7 +196,7 @@ export class LivenessController {
 
   /**
    * The id of the Raft member that runs on the machine according to its heartbeats; 0 for none. Undefined
-   * until the machine has reported the same id for so long that no older heartbeat can still arrive.
+   * until the reported id has been stable for `memberReportMs`, because an older heartbeat could still arrive.
    */
   reportedMember(machine: MachineId): number | undefined {
     const report = this.#reportedMembers.get(machine)
@@ -235,7 +236,7 @@ export class LivenessController {
   /** A registration counts as a heartbeat, whichever node has handled it. */
   #machinesChanged(): void {
     const nowMs = this.#options.context.clock.monotonicMs()
-    // The view's initial list contains machines that registered before this leader was elected, so it does not show
+    // The view's initial list contains machines that registered before this leader was elected, so it is no proof
     // that they are alive now.
     const isFirstList = this.#knownRevisions.size === 0
     for (const { key, value, modRevision } of this.#machines.items.values()) {
@@ -350,9 +351,9 @@ export class LivenessController {
   }
 
   /**
-   * Whether a quorum still follows this leader. A leader that is cut off finds the other machines silent
-   * before it notices that it has lost its quorum. If it declared them lost then, the write would wait in its
-   * log and take effect once it leads again.
+   * Whether a quorum still follows this leader. A partitioned leader misses the other machines' heartbeats
+   * before it notices that it has lost its quorum. If it declared those machines lost, the write would wait in its
+   * log and take effect when it becomes leader again.
    */
   async #hasQuorum(lostMs: number): Promise<boolean> {
     const { clock, store } = this.#options.context
@@ -395,7 +396,7 @@ export class LivenessController {
         otherwise: [],
         term: leaderTerm.term,
       })
-      // The record was changed first: the machine has just registered, or was removed.
+      // Another write changed the record first: the machine has just registered, or was removed.
       if (!written.succeeded) return
       if (!isOff) context.log.warn('machine lost', { machine: id, silentMs })
       // Wait until the view shows the change. Until then, heartbeats would still be acknowledged.

@@ -1,7 +1,7 @@
 /**
  * Writes the conditions of machines (such as `DiskPressure`) to their records when they change, with an event for each
  * change. Agents report most conditions in their heartbeats. The leader computes `ClockInSync` itself, by comparing
- * each clock with the clocks of most machines.
+ * each machine's clock with the time on which most machines agree.
  */
 import { describeError } from '../../../base/errors.ts'
 import { type MachineId, machineId } from '../../../base/ids.ts'
@@ -28,7 +28,7 @@ import { type ControllerContext, type LeaderTerm, watchRecords } from '../contex
 
 /** The time between two comparisons of all clocks. */
 const clocksEveryMs = 5_000
-/** The rate limit for writing one machine's conditions. A skipped write is retried at its next heartbeat. */
+/** The rate limit for writing one machine's conditions. A skipped write is retried at the machine's next heartbeat. */
 const conditionWrites = { perSecond: 0.1, burst: 50 }
 
 interface MachineReport {

@@ -21,7 +21,7 @@ const attemptsMax = 3
 interface AddressCheck {
   readonly address: string
   readonly failures: number
-  /** The address is not tried before this time. Infinity when its check is complete. */
+  /** The address is not tried before this time. Infinity once no more attempts are needed. */
   readonly nextMs: number
 }
 

@@ -1,5 +1,5 @@
 /**
- * Records whether the agents of machines with the status `left` still send heartbeats. Such a machine may
+ * For each machine with the status `left`, records whether its agent still sends heartbeats. The machine may
  * still be stopping its units. If its agent is silent, nothing reports what still runs there. The operator
  * then has to make sure that the machine is switched off, and to run `jangada leave MACHINE --force`.
  */

@@ -9,7 +9,7 @@ const updateEveryMs = 100
 /** The heartbeat interval. Shorter stalls are well within the time that a machine may be silent. */
 const stallMs = 250
 /**
- * After a longer stall, every machine may seem to have been silent for too long. Such a stall therefore always starts
+ * A stall longer than this can make every machine seem silent for too long. A long stall therefore always starts
  * a new grace period for missing heartbeats, however many stalls came before it.
  */
 const longStallMs = 700
@@ -34,8 +34,8 @@ export class StallWatch {
   /**
    * The remaining grace period, during which missing heartbeats are ignored; 0 if there is none. The period lasts as
    * long as the stall did, at most `maxMs`, so that the process can catch up on heartbeats. A process with many short
-   * stalls receives heartbeats in between, so their combined grace period is also capped at `maxMs`.
-   * Otherwise it would never declare a machine lost.
+   * stalls receives heartbeats in between, so the total grace period for those stalls is also capped at `maxMs`.
+   * Without that cap, the process would never declare a machine lost.
    */
   unreliableForMs(maxMs: number): number {
     const nowMs = this.#update()

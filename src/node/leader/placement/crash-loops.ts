@@ -74,9 +74,9 @@ export class CrashLoops {
 
   /**
    * Records the failure and removes the placement. Does neither if another unit on the same machine names the failing
-   * unit in `MachineOf=`. Such a *follower* keeps running there, and the agent keeps trying to start the failing unit.
-   * A failed replacement is the exception, because the agent does not start it again: it is removed together with its
-   * followers.
+   * unit in `MachineOf=`. That other unit (a *follower*) keeps running, and the agent keeps trying to start the failing
+   * unit. The exception is a failed replacement, which the agent does not start again. The replacement is removed
+   * together with its followers.
    */
   async #handleCrashLoop(state: UnitStateRecord): Promise<void> {
     const { machine, unit, hash } = state

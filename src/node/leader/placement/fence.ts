@@ -14,8 +14,9 @@ import { unchanged } from '../../cluster-state/record-access.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
 
 /**
- * The `fence` field of a placement: present if the unit must never run twice. If `currentPlacement` exists and has no
- * fence or a longer grace period, the new fence is marked as `changed`, because the agent might not have seen it yet.
+ * The `fence` field of a placement: present if the unit must never run twice. The new fence is marked as `changed`
+ * if it is stricter than before, because the agent might not have seen it yet. Stricter means that `currentPlacement`
+ * either has no fence, or has a longer grace period.
  */
 export function fenceOf(
   rules: PlacementRules | undefined,
@@ -88,8 +89,8 @@ export class Fences {
   }
 
   /**
-   * Transaction compares that fail if the machine comes back before the commit. The machine then keeps running its
-   * units, so their placements must not be removed.
+   * Transaction compares that fail if the machine comes back before the commit. A machine that is back keeps running
+   * its units, so their placements must not be removed.
    */
   machineUnchangedGuards(machine: MachineId, unit: UnitName): Compare[] {
     const usesFencing = this.#placements.get(machine, unit)?.value.fence !== undefined

@@ -1,6 +1,6 @@
 /**
- * Postpones the move of a job instance (a unit that runs part of a job) if it may have ended already. A move would make
- * the old machine delete the instance's results. The rest of the scheduler's plan is committed at once.
+ * Postpones the move of a job instance (a unit that runs part of a job) if the instance may have ended already. A move
+ * would make the old machine delete the instance's results. The rest of the plan is committed immediately.
  */
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
 import { agentAnswerMsMax } from '../../../base/units/jobs.ts'
@@ -13,8 +13,8 @@ import type { SchedulerRecords, SchedulerUpdater } from './scheduler-updater.ts'
 const failoverWaitMsMax = 2000
 
 /**
- * Returns false while a job instance may have ended but its unit lacks the field `ended`. The job asks the agents of
- * `readyMachines`, and soon sets that field if the instance has ended.
+ * Returns false while a job instance may have ended but its unit lacks the field `ended`. The job then asks the agents
+ * on `readyMachines` whether the instance has ended, and sets that field if so.
  */
 export type MayMoveInstance = (unit: string, readyMachines: readonly string[]) => boolean
 
@@ -27,7 +27,7 @@ interface InstanceMovesOptions {
 
 export class InstanceMoves {
   readonly #options: InstanceMovesOptions
-  /** The machines to which the current plan moves units from lost machines. Moves of job instances are ignored here. */
+  /** The machines that take over units from lost machines in the current plan. Job instances do not count. */
   readonly #failoverTargets = new Set<string>()
   /** For each instance in the current plan, the time when its job first refused the move. */
   #refusedSinceMs = new Map<string, number>()
@@ -37,7 +37,7 @@ export class InstanceMoves {
     this.#options = options
   }
 
-  /** Returns a new plan without the postponed decisions and the decisions that depend on them. */
+  /** Returns a new plan that omits both the postponed decisions and the decisions that depend on them. */
   *withoutPostponed(decisions: readonly Decision[]): Generator<undefined, readonly Decision[]> {
     this.#refusedInLastPlan = this.#refusedSinceMs
     this.#refusedSinceMs = new Map()

@@ -1,7 +1,7 @@
 /**
  * The placement controller. When machines, units or placements change, the scheduler makes a plan from the
  * store's records, and this controller checks the plan and commits it in one or more transactions. Each transaction has
- * *guards*: compares that fail if a record that the plan used has changed.
+ * *guards*: compares that fail if one of the plan's input records has changed.
  */
 import { describeError, type ErrorCode, isJangadaError } from '../../../base/errors.ts'
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
@@ -56,8 +56,8 @@ const pauseAfterConflictMs = 10
 /** How often to plan again while a unit moves: its old placement is removed once its replacement runs. */
 const replacementCheckMs = 250
 /**
- * How often to plan again while a unit waits for capacity that other units occupy, and `MinAvailable=` does not yet
- * allow them to leave.
+ * How often to plan again while a unit waits for other units to free capacity, but `MinAvailable=` does not yet
+ * allow those units to leave.
  */
 const capacityCheckMs = 2_000
 /** Caps the wait for the next plan, because timers have a maximum delay and the wall clock may be changed. */
@@ -190,7 +190,7 @@ export class PlacementController {
     this.#planTask.request()
   }
 
-  /** False until all of `records` are read. */
+  /** False until every view in `records` has loaded. */
   get hasRecords(): boolean {
     return this.#views.every(({ revision }) => revision !== undefined)
   }
@@ -351,8 +351,8 @@ export class PlacementController {
   }
 
   /**
-   * The writes for `decisions`. Undefined if a record that they depend on changed during planning or during the
-   * preceding commits, or if a job instance has ended meanwhile.
+   * The writes for `decisions`. Undefined if one of their input records has changed (during planning or during the
+   * preceding commits), or if a job instance has ended meanwhile.
    */
   *#writesOf(
     decisions: readonly Decision[],
@@ -368,7 +368,7 @@ export class PlacementController {
   }
 
   /**
-   * Records have changed since the plan was made. Its remaining decisions are made again, in a smaller plan.
+   * Records have changed since the plan was made. The remaining decisions are made again, in a smaller plan.
    */
   #dropRestOfPlan(): void {
     this.#decisionLimit = Math.max(decisionLimitMin, this.#decisionLimit / 2)

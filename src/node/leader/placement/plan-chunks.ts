@@ -8,13 +8,13 @@ import type { GuardedWrites } from './resource-records.ts'
 /**
  * How much of a transaction's `maxOperationsPerTransaction` each decision uses: its number of operations or
  * half its number of compares, whichever is larger. A transaction may have twice as many compares as
- * operations. A `place` decision has two operations and three compares, and one more of each for every volume
- * of its unit. Events get the operations that are left.
+ * operations. A `place` decision has two operations and three compares. Each volume of its unit adds one operation
+ * and one compare. Events get the operations that are left.
  */
 const operationCosts = { place: 2, unplace: 4, stopFirst: 4, displace: 4, move: 6 } as const
 /**
  * The limit for the values in one transaction. It is well below `maxTransactionBytes` in
- * `core/store/types.ts`, because keys and events are added.
+ * `core/store/types.ts`, to leave room for keys and events.
  */
 const valueBytesMax = 2 ** 20
 /** Upper bounds on the size of a record without ports, and on the size that each port adds. */
@@ -43,8 +43,8 @@ export function* decisionChunks(
     const needs = needsOf(unit)
     const volumes = needs?.volumes?.length ?? 0
     const ownCost = operationCosts[decision.kind] + (decision.kind === 'unplace' ? 0 : volumes)
-    // Two records: the placement on the new machine, and the reservation of what the unit still occupies on the old
-    // one.
+    // Two records: the placement on the new machine, and a reservation for the resources that the unit still occupies
+    // on the old machine.
     const ownBytes = 2 * (recordBytes + portBytes * (needs?.ports.length ?? 0))
     cost += ownCost
     bytes += ownBytes

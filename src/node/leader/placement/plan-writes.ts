@@ -149,8 +149,8 @@ export class PlanWrites {
     guards: readonly Compare[],
   ): GuardedWrites {
     const { unit, machine } = decision
-    // A placement is *displaced* when its machine is not allowed to run the unit's new file. If the machine is allowed
-    // again, the scheduler may choose it, and the existing placement is then updated.
+    // A placement is *displaced* when its machine is not allowed to run the unit's new file. If that machine becomes
+    // eligible again, the scheduler may choose it, and the existing placement is then updated.
     const existing = this.#records.placements.get(machine, unit)
     const displaced = existing?.value.displaced === true ? existing : undefined
     const resourceWrites = this.#records.resources.writesForPlacement(
@@ -177,7 +177,7 @@ export class PlanWrites {
 
   /**
    * Units may be stuck on a machine that cannot start containers. If `decisions` place them elsewhere,
-   * these writes mark their old placements as moving. They are committed before the decisions. An old
+   * these writes mark their old placements as moving. The writes are committed before the decisions. An old
    * placement stays until the unit runs elsewhere, because the old machine may recover first.
    */
   *writesToMoveStuckUnits(
@@ -270,7 +270,7 @@ export class PlanWrites {
     // A machine that is not ready would not see the change, and its fencer would keep using the old placement. Do not
     // change the record.
     if (this.#records.machines.get(machine)?.value.status !== 'ready') return undefined
-    // The machine has returned since the plan, which did not check its placements.
+    // The machine became ready after the plan was made, so the plan did not check this machine's placements.
     if (!this.#updater().isMachineReady(machine)) return undefined
     const volumeWrites = this.#records.resources.missingVolumeRecords(
       name,
@@ -317,8 +317,8 @@ export class PlanWrites {
   }
 
   /**
-   * How the unit has ended, for the placement record, where the agent reads it. A global unit ends on each
-   * machine separately.
+   * The final state of an ended unit. It is copied to the placement record, where the agent reads it. A global unit
+   * ends on each machine separately.
    */
   #finalStateOf(
     unit: UnitRecord,
@@ -350,8 +350,8 @@ function needsOfRecord(unit: UnitRecord): Needs {
 }
 
 /**
- * A guard that the record in the store still matches the view. It reuses the view's key string, because a plan can have
- * very many guards.
+ * A guard that fails if the record in the store differs from the view. The guard reuses the view's key string, because
+ * a plan can have very many guards.
  */
 function unchangedIn<T>(view: RecordView<T, [string]>, name: string): Compare {
   const stored = view.get(name)
@@ -368,7 +368,7 @@ const isSameFinalState = (
 
 /**
  * The revision at which the unit's desired state last changed. It tells the agent in which order units were started and
- * stopped, which the agent needs to propagate a stop to other units.
+ * stopped. The agent needs that order to propagate a stop to other units.
  */
 function desiredRevisionOf(
   { value: unit, modRevision }: Stored<UnitRecord>,

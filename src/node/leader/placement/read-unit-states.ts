@@ -14,8 +14,8 @@ export interface PlacementState {
    */
   readonly placement: Stored<PlacementRecord>
   /**
-   * The unit runs, has completed its work, or only has to be loaded. For a unit that was told to stop, true means
-   * that it has stopped.
+   * The unit runs, has completed its work, or has the desired state `loaded`. For a unit that was told to stop, true
+   * means that it has stopped.
    */
   readonly isInDesiredState: boolean
   /** The unit does not run on the machine, and will not start there soon. */
@@ -80,7 +80,7 @@ async function displacementOf(
   return permit.wait === undefined ? 'hasTurn' : 'waitsForTurn'
 }
 
-/** The state that the agent reported for this placement, and not for an earlier one. */
+/** The state that the agent reported for this placement. A report for an earlier placement is ignored. */
 async function stateOf(
   store: RecordReader,
   placement: Stored<PlacementRecord>,
@@ -105,7 +105,8 @@ async function isInDesiredState(
   const isHealthy =
     state.addresses !== undefined || state.oldContainerServes || healthAllowsTraffic(state)
   if (isHealthy) return true
-  // Otherwise a drain would wait forever for a unit whose health check fails on every machine.
+  // An unhealthy container may replace unhealthy ones. Otherwise a drain would wait forever for a unit whose health
+  // check fails on every machine.
   const replacesUnhealthy =
     allStates.length > 1 && allStates.every((each) => each === state || isUnhealthy(each))
   return replacesUnhealthy || !(await startsFirst(store, unit))
@@ -120,7 +121,7 @@ async function startsFirst(store: RecordReader, unit: string): Promise<boolean> 
   return record !== undefined && unitFileOf(record).update?.startsFirst === true
 }
 
-/** Whether a container of the placement runs, and is ready if it is in the overlay. */
+/** Whether the placement has a running container. A container in the overlay must also be ready. */
 export async function isPlacementServing(
   store: RecordReader,
   placement: Stored<PlacementRecord>,

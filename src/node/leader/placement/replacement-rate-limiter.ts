@@ -1,5 +1,5 @@
 /**
- * Limits how many units of lost machines may start elsewhere now. There is no limit unless many machines are
+ * Limits the rate at which the units of lost machines start elsewhere. There is no limit unless many machines are
  * lost at the same time.
  */
 import { describeError } from '../../../base/errors.ts'
@@ -45,8 +45,8 @@ export class ReplacementRateLimiter {
     const clusterMachines = machines.filter(countsForMassLoss)
     const lost = clusterMachines.filter(({ status }) => status === 'lost')
     const lostAtMs = lost.map(({ statusSinceMs }) => statusSinceMs)
-    // The limit stays in force until it delays no more units. Otherwise all remaining units would start at once when
-    // the losses no longer count as recent.
+    // The limit stays in force as long as units wait because of it. Otherwise all remaining units would start at once
+    // when the losses no longer count as recent.
     const wasLimiting =
       this.#isLimiting || (this.#isFirstPlan && hadMassLoss(lostAtMs, clusterMachines.length))
     if (!wasLimiting && !isMassLoss(lostAtMs, clusterMachines.length, clock.wallMs())) {

@@ -52,8 +52,8 @@ export class ResourceRecords {
   }
 
   /**
-   * Whether the view already contains the volumes that the operations `then` have created at `revision`. The
-   * next plan needs them.
+   * Whether the view already contains the volume records that were created by `then`, committed at `revision`. The
+   * next plan needs those records.
    */
   hasVolumesOf(then: readonly Operation[], revision: Revision): boolean {
     const createsVolumes = then.some(
@@ -83,8 +83,8 @@ export class ResourceRecords {
   }
 
   /**
-   * The new records for volumes of the unit that have none: the unit is new, its volumes have changed, or it
-   * was placed before the cluster recorded volumes.
+   * Creates a record for each of the unit's volumes that lacks one. A record is missing if the unit is new, if its
+   * volumes have changed, or if it was placed before the cluster recorded volumes.
    */
   #newVolumeRecords(
     unit: UnitName,
@@ -125,14 +125,11 @@ export class ResourceRecords {
 }
 
 /**
- * The needs of a unit that reserves nothing. Such a unit gets a leaving record too, because its container still exists.
+ * The needs of a unit that reserves nothing. The unit gets a leaving record too, because its container still exists.
  */
 const noReservation = { memoryBytes: 0, nanoCpus: 0, ports: [] }
 
-/**
- * Keeps the resources of a unit reserved on the machine that it was taken off, until the unit is gone from
- * there.
- */
+/** Keeps a unit's resources reserved on its old machine until its container there is gone. */
 export function reserveUntilGone(
   { machine, unit, needs = noReservation, fence }: PlacementRecord,
   featureLevel: number,

@@ -34,8 +34,8 @@ const batchMax = 16
 /** How often unit states are read on machines that cannot start containers. */
 const stuckUnitCheckMs = 2_000
 /**
- * How long a job instance that has started waits for an engine that does not answer. A move discards its work, so this
- * leaves time for a restart of the engine. Kubernetes waits as long before it evicts pods from a node that is not ready.
+ * How long a started job instance stays on a machine whose engine does not answer. A move discards the instance's work,
+ * so the engine gets time to restart. Kubernetes waits equally long before it evicts pods from a not-ready node.
  */
 const instanceWaitsForEngineMs = 300_000
 
@@ -65,8 +65,8 @@ export class SchedulerUpdater {
   /** The last unit states that were read, by placement key. */
   #unitStates: ReadonlyMap<string, PlacementState> = new Map()
   /**
-   * The revision of the machine records at which `hasNewlyLostMachine` was last false. It saves scanning unchanged
-   * records again.
+   * The revision of the machine records at which `hasNewlyLostMachine` was last false. Unchanged records are not
+   * scanned again.
    */
   #noLossAtRevision: number | undefined
   /** The time at which `#unitStates` were applied. */
@@ -157,7 +157,7 @@ export class SchedulerUpdater {
     const { conditions = [] } = this.#records.machines.get(machine)?.value ?? {}
     const condition = conditions.find(({ type }) => type === 'EngineReady')
     if (condition === undefined || condition.reason === engineRecovering) return false
-    // `sinceMs` is the time of the last change of the reason.
+    // `sinceMs` is the time when the condition's reason last changed.
     return this.#statesWallMs - condition.sinceMs >= instanceWaitsForEngineMs
   }
 
@@ -201,7 +201,7 @@ export class SchedulerUpdater {
     unit: string,
     machine: string,
   ): readonly Stored<PlacementRecord>[] {
-    // A global unit is never stuck. Return early, because it has a placement on every machine to search.
+    // A global unit is never stuck. Return early to avoid searching its placements, one on every machine.
     if (
       this.#machinesUnableToStartUnits.size === 0 ||
       this.#input.unit(unit)?.rules.global === true
@@ -211,8 +211,8 @@ export class SchedulerUpdater {
   }
 
   /**
-   * The scheduler assumes that its decisions are carried out. Their placements are marked as changed, so that the
-   * scheduler learns the actual result.
+   * The scheduler assumes that its decisions are carried out. This method marks the affected placements as changed, so
+   * that the scheduler learns the actual result.
    */
   recordDecisions(decisions: readonly Decision[]): Generator<undefined> {
     return forEachYielding(decisions, (decision) => {
@@ -239,8 +239,8 @@ export class SchedulerUpdater {
   }
 
   /**
-   * How long until something changes without a write to the store, apart from what `Scheduler.needsRecheck`
-   * covers.
+   * How long until the scheduler's input changes without a write to the store. Ignores the changes that
+   * `Scheduler.needsRecheck` covers.
    */
   msUntilNextChange(wallMs: number): number {
     const { machines, placements, crashes } = this.#records
@@ -291,9 +291,9 @@ export class SchedulerUpdater {
   }
 
   /**
-   * Tells `#input` which records have changed, at most `batchMax` of each kind. Returns true if there
-   * were no more. Placements come after machines and units, because the scheduler handles them faster if it
-   * knows their machine and unit.
+   * Tells `#input` which records have changed, at most `batchMax` of each kind. Returns true if no
+   * changes remain. Placements come after machines and units, because the scheduler handles a placement faster if it
+   * already knows the machine and the unit.
    */
   #collectChanges(): boolean {
     const { machines, units, placements, crashes, resources } = this.#records

@@ -16,7 +16,7 @@ const labelCharactersMax = 32_768
 /**
  * Reverse proxies such as Traefik route by container labels. The labels come from the unit file, not from the agent, so
  * a machine cannot claim the routes of units that are not placed on it. The labels are unknown if the unit file needs
- * an environment file of its machine. `ports` are the exposed ports that the agent has reported.
+ * an environment file from the unit's machine. `ports` are the exposed ports that the agent has reported.
  */
 export function describeContainer(
   { address, unit }: EndpointRecord,

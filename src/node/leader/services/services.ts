@@ -1,8 +1,9 @@
 /**
  * Coordinates units on different machines. The controller writes the subnets, endpoints and container descriptions of
  * the overlay network (`core/network`). For units with `OrderScope=cluster` it also writes *permits*, the records that
- * tell an agent whether a unit is allowed to start or must wait (`core/rollout`). It recomputes all of them after each
- * change and writes the differences. In a cluster without such units, it watches only the unit files.
+ * tell an agent whether a unit is allowed to start or must wait (`core/rollout`). After each change, the controller
+ * recomputes all these records and writes the differences. If no unit uses the overlay or needs permits, the controller
+ * watches only the unit files.
  */
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { describeError, isJangadaError } from '../../../base/errors.ts'

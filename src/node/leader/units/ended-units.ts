@@ -28,7 +28,7 @@ import { UnitStateQueue } from './state-queue.ts'
 /** Callbacks for units that are moving, and so have two placements. */
 export interface MovingUnits {
   readonly otherPlacements: OtherPlacements
-  /** Takes the unit off the machine of `state`, and lets it try again after a pause. */
+  /** Takes the unit off `state.machine`. The unit is placed again after a pause. */
   readonly retry: (state: UnitStateRecord) => void
 }
 
@@ -60,7 +60,7 @@ export class EndedUnits {
   }
 
   /**
-   * Whether every ready machine that can write unit records runs a release that knows the `ended` field.
+   * Whether all ready machines support the `ended` field. Only machines that can write unit records count.
    * `jangada start` must clear that field. An older release would leave it in place, and the unit would not start.
    * The cluster's feature level is not enough: it covers only members, but unrestricted workers write unit records too.
    */
@@ -73,7 +73,7 @@ export class EndedUnits {
 
   /**
    * Marks the unit as ended, but only for the placement that the agent has reported, and only if the
-   * unit should still run with the same content.
+   * unit is still launched and its file is unchanged.
    */
   async #write(state: UnitStateRecord): Promise<void> {
     const { machine, unit, generation, hash, active, message } = state

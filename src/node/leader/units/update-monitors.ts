@@ -1,6 +1,6 @@
 /**
- * Runs `core/rollout/update-monitor.ts` for the updates that are rolled back when they fail: those of Compose projects,
- * and those of plain units. Each update is stored in a record, so monitoring survives a change of leader and needs no
+ * Runs `core/rollout/update-monitor.ts` for updates that are rolled back on failure, both for Compose projects
+ * and for plain units. Each update is stored in a record, so monitoring survives a change of leader and needs no
  * connected client.
  */
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
@@ -29,7 +29,7 @@ const pausePerUnitMs = 0.2
 export type Writes = Omit<Decision<unknown>, 'value'>
 
 export interface MonitoredUpdate {
-  /** An update with a new id is monitored from the start. */
+  /** When the id changes, monitoring starts over. */
   readonly id: string
   /** A unit's update has succeeded when the new container has been ready for this long. */
   readonly monitorMs: number
@@ -46,7 +46,7 @@ export interface MonitoredUpdate {
   ) => Promise<Writes | undefined>
 }
 
-/** Monitors the updates that the records of `kind` describe. Watches the unit states only while there are any. */
+/** Monitors the updates that the records of `kind` describe. Watches the unit states only during updates. */
 export function monitorUpdates<T, Parts extends readonly string[]>(
   context: ControllerContext,
   leaderTerm: LeaderTerm,

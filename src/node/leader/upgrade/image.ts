@@ -1,7 +1,7 @@
 /**
  * The steps of `UpgradeController` that are specific to system image upgrades: drain, reboot and undrain
- * (`core/upgrade/image-turn.ts`). A machine's pass through these steps is its *turn*. The controller writes the result
- * of each step together with the record of the upgrade.
+ * (`core/upgrade/image-turn.ts`). A *turn* consists of these steps for one machine. The controller writes the result
+ * of each step together with the upgrade record.
  */
 import { assertNever } from '../../../base/assert.ts'
 import { describeError } from '../../../base/errors.ts'
@@ -59,7 +59,7 @@ export interface CurrentTurn {
   readonly upgrade: Stored<UpgradeRecord>
   readonly turn: ImageTurn
   readonly id: string
-  /** The image that the machine gets. */
+  /** The image to which the machine is upgraded. */
   readonly targetImage: ImageManifest
   /** All machines, as they are at the time of the call. */
   readonly readMachines: () => Promise<{

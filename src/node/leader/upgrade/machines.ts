@@ -70,13 +70,13 @@ function roleOf(report: MemberReport | undefined, leader: number): UpgradeMachin
 }
 
 export interface ImageMachine extends UpgradeMachine {
-  /** Set if the machine needs the image but only an operator may reboot it. Says why. */
+  /** Why only an operator may reboot this machine. Set only if the machine still needs the image. */
   readonly skipReason?: string
 }
 
 /**
- * Extends `all` with the fields that a system image upgrade needs. A machine is skipped if it does not boot this
- * image, or if only an operator may reboot it. Reads this node's copy of the store.
+ * Extends `all` with the fields that a system image upgrade needs. A machine is skipped if it does not boot
+ * `upgrade.image`, or if only an operator may reboot it. Reads this node's copy of the store.
  */
 export async function readImageMachines(
   store: RecordReader,
@@ -116,7 +116,7 @@ export async function readImageMachines(
 
 /**
  * Finds a volume that a unit on the machine uses, and returns a description for messages; undefined if there is none.
- * It reads the unit files, because some volumes have no volume record, for example `data-%H`.
+ * This function reads the unit files, because some volumes have no volume record, for example `data-%H`.
  */
 export async function findUnitVolume(
   store: RecordReader,

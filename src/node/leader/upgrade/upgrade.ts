@@ -1,6 +1,6 @@
 /**
  * Drives the upgrade that an operator has started: one machine at a time gets the new `jangada` binary
- * or system image (`core/upgrade`). Everything that the next leader needs is in the record of the upgrade.
+ * or system image (`core/upgrade`). Everything that the next leader needs is in the upgrade record.
  */
 import { assertNever } from '../../../base/assert.ts'
 import { describeError } from '../../../base/errors.ts'
@@ -90,7 +90,7 @@ export class UpgradeController {
   readonly #imageSteps: ImageSteps
   /** The machine that is being upgraded, and when it last answered this leader. */
   #lastResponse: { readonly machine: string; readonly attempt: number; atMs: number } | undefined
-  /** When the last machine was upgraded in this term, or the beginning of the term. */
+  /** When this leader last upgraded a machine. Initially the time of its election. */
   #upgradedMs: number
   readonly #obstacleTimer = new ObstacleTimer()
   readonly #missedBinaryObstacleTimer = new ObstacleTimer()
@@ -185,7 +185,7 @@ export class UpgradeController {
   }
 
   #waitingEvent(upgrade: Pick<UpgradeRecord, 'image' | 'to' | 'state'>, why: string): Operation {
-    // A complete upgrade waits only to reach its absent machines, and cannot be resumed.
+    // A finished upgrade cannot be resumed. If it waits, it is only trying to upgrade machines that were absent.
     const orResume =
       upgrade.state === 'done'
         ? ''
@@ -222,9 +222,9 @@ export class UpgradeController {
   }
 
   /**
-   * Ends drains that the upgrade of an image no longer needs, for example during a rollback, or because a binary
-   * upgrade has superseded the image upgrade. Also updates `absent`, the list of machines that are upgraded when they
-   * come back: it removes those that are back and need no reboot. Resolves to true if it has written something.
+   * Ends drains that an image upgrade no longer needs, for example during a rollback, or because a binary
+   * upgrade has superseded the image upgrade. Also updates `absent`, the list of machines to upgrade when they come
+   * back. A machine is removed from that list if it is back and needs no reboot. Resolves to true after a write.
    */
   async #cleanUp(upgrade: Stored<UpgradeRecord>, all: readonly UpgradeMachine[]): Promise<boolean> {
     const { image, absent, machine: current, turn } = upgrade.value
@@ -249,8 +249,8 @@ export class UpgradeController {
   }
 
   /**
-   * A machine that was still shutting down when the upgrade began is not in `absent`. This adds it, so that it is
-   * upgraded when it is back. Resolves to true if the record was written.
+   * A machine that was still shutting down when the upgrade began is not in `absent`. This method adds the
+   * machine, so that it is upgraded when it is back. Resolves to true if the record was written.
    */
   async #addOffMachinesToAbsent(
     upgrade: Stored<UpgradeRecord>,
@@ -328,7 +328,7 @@ export class UpgradeController {
   ): Promise<void> {
     const { id } = machine
     if (upgrade.value.machine !== id || upgrade.value.reason !== '') {
-      // Record the machine before it changes anything, so that a new leader knows which machine is being upgraded.
+      // Record the machine's id before sending the request, so that a new leader knows which machine is being upgraded.
       await this.#write(upgrade, { machine: id, reason: '' })
       return
     }
@@ -348,7 +348,7 @@ export class UpgradeController {
     const { clock } = this.#options.context
     if (this.#lastResponse?.machine !== id || this.#lastResponse.attempt !== attempt)
       this.#lastResponse = { machine: id, attempt, atMs: clock.monotonicMs() }
-    // Workers are not used as sources: a restricted worker cannot read the record that says which binary it may send.
+    // Workers are not used as sources: a restricted worker cannot read the record that names the binary to send.
     const others = all.filter((each) => each.status === 'ready' && each.role !== 'worker')
     // A member that is not upgraded yet may have the binary too: in a rollback, as `jangada.previous`.
     const candidates = [...others.filter((each) => each.isUpgraded), ...others]
@@ -370,7 +370,7 @@ export class UpgradeController {
 
   /**
    * Sends the binary of an earlier upgrade to the machines that were absent during that upgrade. Resolves to false if
-   * no machine can get it now. The current image upgrade then continues.
+   * none of them can get the binary now. In that case the current image upgrade continues.
    */
   async #continueMissedBinary(
     upgrade: Stored<UpgradeRecord>,

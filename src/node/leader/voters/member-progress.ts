@@ -8,8 +8,8 @@ import type { MemberReport, QuorumReport } from './quorum-report.ts'
 
 const updateEveryMs = 100
 /**
- * A member that has not answered for this long is reported as silent. By then it has missed many Raft heartbeats,
- * each of which a healthy member answers.
+ * A member that has not answered for this long is reported as silent. A healthy member answers every Raft
+ * heartbeat, and the leader sends many heartbeats in this time.
  */
 const silentAfterMs = 1000
 /**

@@ -9,7 +9,7 @@ const memberReportSchema = Type.Object({
   isVoter: Type.Boolean(),
   /** Whether the member has answered the leader lately. */
   isReachable: Type.Boolean(),
-  /** How long the member has not answered, in milliseconds; 0 while it answers. */
+  /** How long the member has been silent, in milliseconds; 0 while it is reachable. */
   silentMs: count,
   /** The age of the oldest write that the member lacks, in milliseconds; 0 when it lacks none. */
   lagMs: count,

@@ -56,7 +56,7 @@ const stalledBackoffMs = 120_000
 /** The backoff before a failed leadership transfer to a voter is retried. */
 const transferRetryMs = 10_000
 /**
- * If a needed change of the voters is blocked for this long, an event reports it. A learner normally catches up in less
+ * An event is written if a needed voter change is blocked for this long. A learner normally catches up in less
  * time.
  */
 const reportObstacleAfterMs = 30_000
@@ -97,7 +97,7 @@ export class VotersController {
    * all writes.
    */
   readonly #transferFailedUntilMs = new Map<MemberId, number>()
-  /** Why a needed change of the voters is impossible, and since when. `why` is '' if no change is needed. */
+  /** Why a needed voter change is blocked, and since when. `why` is '' if no change is needed. */
   #obstacle = { why: '', sinceMs: 0, isReported: false }
   readonly #sleeper: Sleeper
   /** When a record last changed, or a step was last needed. */
@@ -260,7 +260,7 @@ export class VotersController {
         return
       case 'transfer':
         await this.#steps.transfer(step)
-        // If this leader's term still continues, the transfer has failed.
+        // If this member is still the leader, the transfer has failed.
         this.#transferFailedUntilMs.set(
           step.to,
           this.#options.context.clock.monotonicMs() + transferRetryMs,
@@ -296,7 +296,7 @@ export class VotersController {
 
   /**
    * Raises the cluster's feature level to what all members support. Returns true if it attempted the write. The caller
-   * then skips this check, so that the next step is decided with the new settings.
+   * then waits for the next check, so that the next step is decided with the new settings.
    */
   async #raiseFeatureLevel(): Promise<boolean> {
     const { context, leaderTerm, featureLevel } = this.#options

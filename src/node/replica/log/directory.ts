@@ -1,5 +1,5 @@
 /**
- * The directory of a member's log below the state directory. A log that can no longer be used is set aside:
+ * A member's log is a subdirectory of the state directory. A log that can no longer be used is set aside:
  * its directory is renamed, and a new member can start with an empty log.
  */
 import { describeError } from '../../../base/errors.ts'

@@ -18,8 +18,8 @@ export interface MemberLog {
   /** Reads the pieces of a snapshot that is in this log. */
   readSnapshot(snapshot: SnapshotRef): AsyncIterable<Uint8Array>
   /**
-   * Call this once the state is restored from this snapshot, unless a later snapshot has been passed to `append`. Older
-   * snapshots may then be deleted.
+   * Allows older snapshots to be deleted. Call this after the state has been restored from `snapshot`. Skip the call if
+   * a later snapshot has been passed to `append`.
    */
   onRestored(snapshot: SnapshotRef): Promise<void>
   /** Starts to receive a snapshot from another member. The snapshot may later be passed to `append`. */

@@ -1,6 +1,6 @@
 /**
  * Applies committed log entries to the store in time slices, so that a long run of entries does not
- * block the event loop. Code that reads the store sees only whole entries.
+ * block the event loop. Code that reads the store never sees a partly applied entry.
  */
 import { assert } from '../../../base/assert.ts'
 import { describeError } from '../../../base/errors.ts'
@@ -24,7 +24,7 @@ export interface ApplierOptions {
   readonly hub: WatchHub
   /** Called for each applied entry, in order. */
   readonly onEntryApplied: (committed: Committed, command: Command | undefined) => void
-  /** Called at the end of a slice, with the bytes of its entries. */
+  /** Called at the end of a slice, with the total size of its entries. */
   readonly onSliceApplied: (upto: Index, bytes: number) => void
   /**
    * Called when this binary cannot apply an entry. If the member continued, its store would differ

@@ -8,7 +8,7 @@ import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { Member } from './member.ts'
 
-/** The time before another voter is asked. It is longer than a voter needs to take over. */
+/** How long the leader waits for one voter to take over before it asks another. A takeover normally needs less. */
 const attemptMs = 200
 /**
  * The time for all attempts together. A node has one second from SIGTERM to its exit. If no voter takes over in time,
@@ -58,8 +58,8 @@ export async function transferLeadership(options: TransferOptions): Promise<Memb
       if (status.config.voters.every((id) => id === member.id)) return undefined
       const to = chooseSuccessor(status, triedMembers)
       if (to === undefined) {
-        // Raft resets `recentlyActive` at every election timeout. Responsive voters have it set again one heartbeat
-        // later.
+        // Raft resets `recentlyActive` at every election timeout. For responsive voters, the flag is set again
+        // one heartbeat later.
         await sleep(clock, pollMs)
         continue
       }
@@ -77,7 +77,7 @@ export async function transferLeadership(options: TransferOptions): Promise<Memb
 
 /**
  * Waits until a membership change is complete, because an election during the change may fail: a candidate needs
- * a majority of both the old and the new voters, and does not campaign while it has a change left to apply.
+ * a majority of both the old and the new voters, and does not campaign until it has applied all changes.
  * Then waits one more poll interval, so that the other voters can apply the change too.
  */
 async function waitForMemberChange({ member, clock }: TransferOptions): Promise<void> {

@@ -1,8 +1,8 @@
 /**
  * Measures how late the messages of other members arrive. A leader sends heartbeats, and its followers
  * answer them. If the gap between two messages exceeds one heartbeat interval, the excess is a delay caused by the
- * network, by the sender's event loop or by this process's event loop. A silence that does not end is not measured
- * here: election timeouts handle it.
+ * network, by the sender's event loop or by this process's event loop. If messages stop altogether, nothing is
+ * measured here: election timeouts handle that case.
  */
 import { DelaySamples, DelayWindows } from '../../../base/delay-windows.ts'
 import type { MemberId } from '../../../base/ids.ts'
@@ -10,7 +10,7 @@ import { raftHeartbeatMs } from './raft-config.ts'
 
 /** Each window lasts one second, so the history covers one minute. */
 const windowsMax = 60
-/** A longer silence is not a delay: the member was gone and is back. */
+/** A longer silence does not count as a delay, but as a member that was down and has returned. */
 const goneMs = 1000
 
 export class MessageDelays {
@@ -22,7 +22,7 @@ export class MessageDelays {
     const previousMs = this.#lastMessageMs.get(from)
     this.#lastMessageMs.set(from, nowMs)
     if (previousMs === undefined || nowMs - previousMs > goneMs) return
-    // A message that comes sooner is an append between heartbeats, and is no sign of a delay.
+    // A gap shorter than the heartbeat interval comes from an append between heartbeats, and says nothing about delays.
     if (nowMs - previousMs >= raftHeartbeatMs)
       this.#samples.add(nowMs - previousMs - raftHeartbeatMs)
   }

@@ -28,7 +28,7 @@ export interface MemberOptions extends SnapshotDependencies {
   readonly entropy: Entropy
   readonly logger: Log
   readonly send: (message: FramedMessage) => void
-  /** Sends a snapshot to another member. Rejects when it did not arrive whole. */
+  /** Sends a snapshot to another member. Rejects if the snapshot did not arrive completely. */
   readonly sendSnapshot: (
     message: SnapshotMessage,
     read: () => AsyncIterable<Uint8Array>,

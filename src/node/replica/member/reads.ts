@@ -18,7 +18,7 @@ const roundTimeoutMs = 400
 /** The pause between a failed round and the next one. */
 const retryMs = 20
 
-/** When a read's round starts at the latest: at the end of this event loop turn (`now`), or with the next Raft tick. */
+/** The latest start of a read's round: at the end of this event loop turn (`now`), or with the next Raft tick. */
 export type ReadStart = 'now' | 'next-tick'
 
 interface WaitingRead {

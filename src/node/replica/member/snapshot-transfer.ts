@@ -1,7 +1,7 @@
 /**
  * Sends a snapshot from the leader to a member: begin, pieces in order, end. Each call is acknowledged. If
- * the connection breaks, the member keeps what it has received and reports it at the next `snapshot.begin`,
- * so that the leader can resume from that point.
+ * the connection breaks, the member keeps the bytes that it has received. Its response to the next `snapshot.begin`
+ * says how many it has, so that the leader can resume from that point.
  */
 import { crc32 } from 'node:zlib'
 import * as Type from 'typebox'
@@ -58,7 +58,7 @@ const checkPiece = checker(
   }),
 )
 const checkEnd = checker(Type.Object({ ...messageFields, whole: Type.Optional(receivedPart) }))
-/** The response to `snapshot.begin`. `taken` is the part that the receiver already has. Older releases omit it. */
+/** The response to `snapshot.begin`. `taken` is the part that the receiver already has (not in older releases). */
 const checkBeginResponse = checker(Type.Object({ taken: Type.Optional(receivedPart) }))
 
 export interface SnapshotSending {
@@ -87,8 +87,8 @@ export async function sendSnapshot(sending: SnapshotSending): Promise<void> {
       mayResume = false
     } catch (error) {
       disconnects = progress.reached > reachedBefore ? 1 : disconnects + 1
-      const isBroken = error instanceof JangadaError && disconnectCodes.has(error.code)
-      if (!isBroken || disconnects > consecutiveDisconnectsMax || !isWanted()) throw error
+      const isDisconnect = error instanceof JangadaError && disconnectCodes.has(error.code)
+      if (!isDisconnect || disconnects > consecutiveDisconnectsMax || !isWanted()) throw error
       mayResume = true
       await sleep(clock, pauseAfterDisconnectMs)
     }
@@ -159,10 +159,10 @@ export function snapshotMethods(
       [
         'snapshot.piece',
         async (body, { peer }) => {
-          const { index: ofSnapshot, piece, at } = checkPiece(body)
+          const { index: snapshotIndex, piece, at } = checkPiece(body)
           if (!(piece instanceof Uint8Array)) throw malformedRequestError('a piece must be bytes')
           const { snapshots } = requireMember()
-          await snapshots.receivePiece(index(ofSnapshot), piece, peer.machineId, at)
+          await snapshots.receivePiece(index(snapshotIndex), piece, peer.machineId, at)
           return {}
         },
       ],

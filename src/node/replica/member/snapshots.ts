@@ -1,6 +1,6 @@
 /**
- * A member's snapshots. Writes one when the log has grown enough, restores the store from one, and
- * receives those that the leader sends in pieces.
+ * Manages a member's snapshots: writes a snapshot when the log has grown enough, restores the store from a snapshot,
+ * and receives the leader's snapshots piece by piece.
  *
  * Invariant: at most one snapshot is written at a time, and at most one is being received.
  */
@@ -23,7 +23,7 @@ import { type FailureKind, failureOf } from '../errors.ts'
 import type { MemberLog, SnapshotReceiver } from '../log/member-log.ts'
 
 /**
- * The minimum number of entries between snapshots, unless their size in memory reaches `bytesBetweenSnapshots` first.
+ * The minimum number of entries between snapshots. It does not apply once the entries take up `bytesBetweenSnapshots`.
  */
 export const entriesBetweenSnapshots = 10_000
 /**
@@ -31,7 +31,7 @@ export const entriesBetweenSnapshots = 10_000
  * small part of all disk writes, and a large state is not written again and again.
  */
 const logToStateRatioMin = 4
-/** A snapshot is always due when the log since the last one takes this much memory. */
+/** A snapshot is always due when the entries since the last snapshot use this much memory. */
 const bytesBetweenSnapshots = 64 * 1024 * 1024
 /**
  * The fraction of `entriesBetweenSnapshots` that stays in memory after a snapshot is written, so
@@ -52,7 +52,7 @@ const entryBytesMin = 256
 export interface SnapshotDependencies {
   readonly log: MemberLog
   readonly logger: Log
-  /** Writes a snapshot after this many entries, at least 1, even if `isSnapshotDue` returns false. */
+  /** Forces a snapshot after this many entries, even if `isSnapshotDue` returns false. Must be at least 1. */
   readonly entriesBetweenSnapshots?: number
 }
 
@@ -96,9 +96,9 @@ export interface Sender {
 interface IncomingSnapshot {
   readonly snapshot: SnapshotRef
   readonly receiver: SnapshotReceiver
-  /** The leader of the last `snapshot.begin`. A new leader continues where the previous one stopped. */
+  /** The leader that sent the last `snapshot.begin`. A new leader continues where the previous one stopped. */
   sender: Sender
-  /** The part that is in the file. */
+  /** The part that has been written to the file. */
   received: ReceivedPart
 }
 
@@ -128,7 +128,7 @@ export class Snapshots {
   }
 
   /**
-   * Writes a snapshot if one is due. Call this whenever the store has applied entries. `bytes`: their size.
+   * Writes a snapshot if one is due. Call this whenever the store has applied entries. `bytes` is their total size.
    */
   writeIfDue(bytes: number): void {
     this.#bytes += bytes
@@ -173,7 +173,7 @@ export class Snapshots {
   }
 
   /**
-   * Begins to receive a snapshot. If a transfer of the same snapshot broke off, it continues, provided that
+   * Begins to receive a snapshot. An interrupted transfer of the same snapshot continues if
    * the sender can resume. Any other partial snapshot is deleted. Resolves to the part that this member
    * already has.
    */
@@ -182,7 +182,7 @@ export class Snapshots {
   }
 
   /**
-   * `at` is the number of bytes before the piece, if the sender gives it. Rejects with JGD_CONFLICT if another snapshot
+   * `at` is the piece's byte offset, which older senders leave out. Rejects with JGD_CONFLICT if another snapshot
    * is being received, if the current transfer is not from `machineId`, or if `at` is not the next position. The last
    * case occurs when a piece from an abandoned connection arrives late.
    */
@@ -218,8 +218,8 @@ export class Snapshots {
 
   /**
    * Runs one step of a transfer and handles its errors. If the disk is full, the partial snapshot is deleted,
-   * because a later snapshot may fit. A failed disk ends the member immediately. Otherwise the failure would stay
-   * unnoticed: the leader sends no entries before the snapshot has arrived, so no append can fail. A bug in Jangada
+   * because a later snapshot may fit. A failed disk ends the member immediately. Otherwise the failure would go
+   * unnoticed: the leader sends no entries until the snapshot arrives, so no append would reveal it. A bug in Jangada
    * itself also ends the member, and the partial file is not used.
    */
   #runTransferStep<T>(work: () => Promise<T>): Promise<T> {
@@ -238,7 +238,7 @@ export class Snapshots {
 
   /**
    * Runs one step at a time. After a timeout, a sender may restart the transfer while its last piece is still being
-   * written here. The restart can close the file. Closing it during a write would look like a failed disk, and this
+   * written here. The restart can close the file. A close during a write would look like a failed disk, and this
    * member would lose its log.
    */
   #runExclusive<T>(work: () => Promise<T>): Promise<T> {
@@ -247,7 +247,7 @@ export class Snapshots {
     return done
   }
 
-  /** Deletes a partial snapshot if the store has reached its index through the log. The sender will not finish it. */
+  /** Deletes a partial snapshot once the store has caught up to it through the log. The sender will not finish it. */
   #discardOutdated({ appliedIndex }: Store): void {
     const receiving = this.#receiving
     if (receiving === undefined || receiving.snapshot.index > appliedIndex) return
@@ -289,7 +289,7 @@ export class Snapshots {
     const receiving = this.#requireReceiving(snapshot.index, sender.machineId)
     const { receiver, received } = receiving
     const { id, term } = receiving.sender
-    // Only the values in `snapshot.begin` were checked. Other values would enter Raft unchecked.
+    // Only the values in `snapshot.begin` were checked. Different values here would enter Raft unchecked.
     if (!isSame(receiving.snapshot, snapshot) || id !== sender.id || term !== sender.term) {
       throw conflictError('the end of the snapshot does not match its beginning')
     }
@@ -357,7 +357,7 @@ export class Snapshots {
 
 /**
  * Returns the lowest index after which an active member still needs entries from the leader; undefined if
- * there is no such member. A member that is receiving a snapshot needs the entries after this snapshot.
+ * there is no such member. A member that is receiving a snapshot needs the entries after that snapshot.
  */
 export function lowestNeededIndex(progress: readonly ProgressStatus[]): Index | undefined {
   const from = progress
@@ -370,7 +370,7 @@ export function lowestNeededIndex(progress: readonly ProgressStatus[]): Index | 
   return from.length === 0 ? undefined : index(Math.min(...from))
 }
 
-/** Compares the references. The length and the CRC-32 are checked at the end of the transfer. */
+/** Compares only the references, not the contents. The length and the CRC-32 are checked at the end of the transfer. */
 const isSame = (snapshot: SnapshotRef, other: SnapshotRef): boolean =>
   snapshot.index === other.index &&
   snapshot.term === other.term &&
@@ -385,7 +385,7 @@ const fatalCodes: ReadonlySet<ErrorCode> = new Set(['JGD_DISK_FAILED', 'JGD_INTE
 
 /**
  * Returns the error for a snapshot that cannot be restored. Every byte was read back as it was
- * written, so the disk did not fail. The file is kept for a binary that can read it.
+ * written, so the disk did not fail. The file is kept, because another release may be able to read it.
  */
 export function unreadableSnapshotError(
   { index: at }: SnapshotRef,

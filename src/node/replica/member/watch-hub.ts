@@ -1,12 +1,11 @@
 /**
- * Sends watchers the changes of each applied command. Most watches are of a prefix that ends in `/`
- * (a machine's placements, all units), so they are found by looking up each prefix of the event's key that ends in `/`.
- * The few other watches are tested one by one.
+ * Sends the changes of each applied command to the watchers. Most watches cover a prefix that ends in `/`
+ * (a machine's placements, all units). The hub finds them by cutting the event's key after each `/` and looking up
+ * the resulting prefixes. The few other watches are tested one by one.
  *
  * A watcher that keeps up has a short queue. When a slow watcher's queue is full, nothing more is
- * queued for it. It reads from the store's history at its own pace, as far as the history goes
- * back, and uses the queue again once it has caught up. However slow a watcher is, it therefore uses no more memory
- * than its queue.
+ * queued for it. The watcher then reads from the store's history at its own pace, as far as the history goes
+ * back, and uses the queue again once it has caught up. So even a very slow watcher uses no more memory than its queue.
  */
 import { assert } from '../../../base/assert.ts'
 import { JangadaError } from '../../../base/errors.ts'
@@ -19,7 +18,7 @@ import type { WatchRequest } from '../store-access.ts'
 export const maxBytesQueued = 1_048_576
 /** The approximate memory of a queued event, without its key and value. */
 const eventOverheadBytes = 128
-/** `mayBeWatched` searches `#others` only up to this size. Beyond it, the search costs more than building the event. */
+/** `mayBeWatched` does not search `#others` if the set is larger than this. Building the event is then cheaper. */
 const searchedWatchersMax = 32
 
 interface Watcher {
@@ -61,7 +60,7 @@ export class WatchHub {
   /** The last revision that was published here. */
   #published: Revision
   /**
-   * The revision of the last complete `ProgressRound`. Every watcher that keeps up has received it, or began after it.
+   * The revision of the last complete `ProgressRound`. Every watcher that keeps up has seen it, or started later.
    */
   #progress: Revision
   /** The current round of progress notifications; undefined between rounds. */
@@ -76,7 +75,7 @@ export class WatchHub {
     this.#progress = this.#published
   }
 
-  /** False only if no watcher has `key` in its range. */
+  /** True if any watcher has `key` in its range. May also be true if none has. */
   readonly mayBeWatched = (key: string): boolean => {
     if (this.#others.size > searchedWatchersMax) return true
     for (const { request } of this.#others) {
@@ -105,7 +104,7 @@ export class WatchHub {
         if (part !== undefined) matches.push({ watcher, part })
       }
     }
-    // The watchers of the first key wake first.
+    // Wake the watchers in key order, by the first event that each one receives.
     for (const { watcher, part } of matches.toSorted((a, b) => a.part.start - b.part.start)) {
       this.#enqueue(watcher, part.batch, part.bytes)
     }
@@ -294,7 +293,7 @@ export class WatchHub {
 }
 
 interface BatchPart {
-  /** The position of its first event in the whole batch. */
+  /** The position of this part's first event in the whole batch. */
   readonly start: number
   readonly batch: EventBatch
   readonly bytes: number
@@ -302,7 +301,7 @@ interface BatchPart {
 
 /**
  * Finds the part of a batch that lies in a key range, by binary search. Watchers with the same events share one part,
- * because thousands of them may watch a deletion of thousands of keys.
+ * because thousands of watchers may see the same deletion of thousands of keys.
  */
 class BatchParts {
   readonly #batch: EventBatch

@@ -1,4 +1,4 @@
-/** Refuses commands that members of the previous release could not apply, before they enter the log. */
+/** Keeps a command out of the log if members that run the previous release could not apply it. */
 import { JangadaError } from '../../../base/errors.ts'
 import { commandLevels, firstFeatureLevel } from '../../../core/records/features.ts'
 import { clusterSettings } from '../../../core/records/keyspace.ts'
@@ -7,7 +7,7 @@ import type { Command } from '../../../core/store/types.ts'
 
 /**
  * Throws JGD_FEATURE_LEVEL when the cluster's feature level, read from `store`, is below the level
- * that introduced `command`. Commands of the first level need no read.
+ * that introduced `command`. For commands of the first level, the store is not read.
  */
 export function requireLevelOf(
   command: Pick<Command, 'kind'>,

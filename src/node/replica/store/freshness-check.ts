@@ -1,5 +1,5 @@
 /**
- * Checks that the records that this machine reads are current. They come from the local replica or from the
+ * Checks whether this machine reads current records. The records come from the local replica or from the
  * other members.
  *
  * Heartbeats from the leader do not prove that a member's copy is current: the member receives them even
@@ -13,7 +13,7 @@ export const upToDateMs = 1000
 
 /** The source of the records: this machine's member, or the other members if this machine has no member. */
 export interface RecordSource {
-  /** Milliseconds since the last message from a leader to this source. */
+  /** Milliseconds since this source last heard from a leader. */
   readonly staleForMs: number
   /**
    * Resolves when this source has every write that was acknowledged before the call. Rejects while no member can

@@ -202,9 +202,9 @@ export class MemberStore extends StoreWrites {
   }
 
   /**
-   * Proposes a command through the leader, and waits for a leader if there is none. The exception is a command with a
-   * term guard (`term`), which only the leader's controllers send and which is valid only in their term. It does not
-   * wait, and is proposed only to this member's log.
+   * Proposes a command through the leader, and waits for a leader if there is none. A command with a term guard
+   * (`term`) is different: it does not wait, and is proposed only to this member's log. Only the leader's controllers
+   * set a term guard, and the command is valid only in that term.
    */
   protected override async propose(command: Command, isContinuation = false): Promise<ApplyResult> {
     const hasTermGuard =

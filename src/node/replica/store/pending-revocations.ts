@@ -1,6 +1,6 @@
 /**
- * Tracks the revocations of leases that this member has proposed, until they are applied. A command identifies its
- * lease only by id, and a client may grant that id again as soon as the lease is gone, so a second command could revoke
+ * Tracks the lease revocations that this member has proposed, until they are applied. A command identifies its
+ * lease only by id, and a client may grant that id again as soon as the lease is gone, so a second revocation could end
  * the new lease. The leader therefore proposes an expiry, or the next part of a revocation, only while no other
  * revocation of the id is pending.
  */
@@ -16,8 +16,8 @@ export class PendingRevocations {
   /** The unsettled proposals for each lease, the oldest first. Invariant: no list is empty. */
   readonly #proposals = new Map<LeaseId, readonly Promise<Committed>[]>()
   /**
-   * The end of the log when a revocation last timed out. That revocation can still take effect until the store has
-   * applied this index.
+   * The last log index at the time of the latest revocation timeout. That revocation can still take effect until the
+   * store has applied this index.
    */
   #timedOut: { readonly term: Term; readonly lastIndex: Index } | undefined
 
@@ -27,7 +27,7 @@ export class PendingRevocations {
 
   /**
    * Whether a revocation of the lease may be pending. After a timeout, this is true for all leases until the store has
-   * caught up with the log of that moment.
+   * applied every entry that was in the log at the time of the timeout.
    */
   mayInclude(id: LeaseId): boolean {
     if (this.#proposals.has(id)) return true
@@ -58,8 +58,9 @@ export class PendingRevocations {
   }
 
   /**
-   * Deletes the next keys of a lease whose revocation has begun, and never begins a revocation. The result is the refusal
-   * `leaseUnknown` if the revocation is already complete. Rejects like `Member.propose` and `Member.barrier`.
+   * Continues a lease's revocation by deleting the next batch of its keys. Never begins a new revocation. If the
+   * revocation is already complete, the result is the refusal `leaseUnknown`. Rejects like `Member.propose` and
+   * `Member.barrier`.
    */
   async continue(id: LeaseId): Promise<ApplyResult | undefined> {
     // Confirm leadership first: a deposed leader might not have the command that began the revocation.

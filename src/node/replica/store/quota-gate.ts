@@ -85,8 +85,8 @@ export class QuotaGate {
 }
 
 /**
- * Returns both numbers in MiB. `available` is what users may use in total, not what is left: the quota
- * without the reserve for Jangada's own records.
+ * Returns `used` and `available` in MiB. `available` is the quota minus the reserve for Jangada's own records. It is
+ * the total that users may fill, not the space that is left.
  */
 export function quotaInMiB({ usedBytes: used, quotaBytes, reserveBytes }: QuotaUsage): {
   readonly used: string

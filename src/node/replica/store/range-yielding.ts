@@ -1,7 +1,7 @@
 /**
- * Reads a range in parts, so that the event loop can do other work in between: a range may scan many keys to
- * find few. Callers read a long list as many short ranges, and this function also yields to the event loop between
- * those calls.
+ * Reads a range in parts, so that the event loop can do other work in between: a read may scan many keys and
+ * return only a few. Callers split a long list into many short ranges, so this function also yields to the event loop
+ * between calls.
  */
 import { RangeReader } from '../../../core/store/evaluate.ts'
 import type { Store } from '../../../core/store/store.ts'

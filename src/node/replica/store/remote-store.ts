@@ -32,12 +32,12 @@ import type {
 const callTimeoutMs = 6000
 /**
  * How long a call is retried, on one member after another. `retryForMsWhenCutOff` applies instead if the previous call
- * could reach no member.
+ * could not reach any member.
  */
 const retryForMs = 4000
 const retryForMsWhenCutOff = 300
 const retryMs = 50
-/** For this long, a member that did not respond is tried last. */
+/** After a member fails to respond, it is tried last for this long. */
 const avoidMs = 5000
 
 export interface RemoteStoreOptions {
@@ -55,7 +55,7 @@ export class RemoteStore extends StoreWrites {
   #preferred: string | undefined
   /** True if no member could be reached at the last attempt. The next call then gives up sooner. */
   #isCutOff = false
-  /** Members that failed, each with the time until which it is tried last. At most one entry per member. */
+  /** Members that failed recently. Each is tried last until the time stored here. At most one entry per member. */
   readonly #avoided = new Map<string, number>()
 
   constructor(options: RemoteStoreOptions) {
@@ -135,7 +135,7 @@ export class RemoteStore extends StoreWrites {
     const result = (await withOutcomeUnknown(
       this.#callMembers('store.propose', body),
     )) as ApplyResult
-    // From now on, members that do not have this write yet decline this machine's reads.
+    // From now on, a member rejects this machine's reads until it has applied this write.
     if ('revision' in result) this.raiseNewestRevision(result.revision)
     return result
   }

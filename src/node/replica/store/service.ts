@@ -20,8 +20,8 @@ import {
 } from '../wire-schemas.ts'
 
 /**
- * A member that is behind the revision that the caller has seen waits this long to catch up, then rejects the
- * call.
+ * If the caller has seen a newer revision than this member has, the member waits up to this long to catch up. After
+ * that, it rejects the call.
  */
 const catchUpMs = 500
 const catchUpStepMs = 10
@@ -70,8 +70,8 @@ export function storeMethods({
             const conflict = workerWrites.check(local, peer.machineId, command)
             if (conflict !== undefined) return conflict
           }
-          // Only the leader accepts the command. Another member refuses it and does not forward it: between
-          // members that disagree about the leader, the command could go in a circle.
+          // Only the leader accepts the command. Another member refuses it and does not forward it: if
+          // members disagreed about the leader, they could forward it in a loop.
           const { result } = await withOutcomeUnknown(local.proposeHere(command, isContinuation))
           return result
         },
@@ -158,9 +158,9 @@ class WorkerWrites {
   }
 
   /**
-   * Throws JGD_NOT_LEADER, JGD_OVERLOADED or JGD_FORBIDDEN unless this member leads and the worker may write
-   * the command. If the command is disallowed but would fail anyway, because a record has changed since the worker read
-   * it, this returns a failed transaction result instead of throwing. Returns undefined if the write may proceed.
+   * Returns undefined if this member leads and the worker may write the command. Otherwise throws JGD_NOT_LEADER,
+   * JGD_OVERLOADED or JGD_FORBIDDEN, with one exception. If a forbidden transaction would fail anyway, because a record
+   * has changed since the worker read it, this method returns a failed transaction result.
    */
   check({ member }: MemberStore, machine: string, command: Command): ApplyResult | undefined {
     if (member.leadership.role !== 'leader') {
@@ -202,9 +202,9 @@ class WorkerWrites {
 }
 
 /**
- * Ends a watch when this member has lost contact with the leader. A member that is cut off or was removed
- * silently stops getting changes. A client that watches through it would see nothing for ever,
- * so the error sends it to another member.
+ * Ends a watch when this member has lost contact with the leader. A partitioned or removed member stops getting
+ * changes, without any error. A client that watches through such a member would wait for ever, so the watch fails
+ * with an error that makes the client try another member.
  */
 async function* watchWhileLeaderKnown(
   store: MemberStore,

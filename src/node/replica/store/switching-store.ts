@@ -1,6 +1,6 @@
 /**
  * The store of a machine that may become a member, or stop being one. It uses the local replica
- * when that is current, and other members otherwise.
+ * once the replica has caught up, and other members otherwise.
  */
 import { type Revision, revision } from '../../../base/ids.ts'
 import type {
@@ -67,8 +67,8 @@ export class SwitchingStore implements StoreAccess {
   }
 
   /**
-   * Call this whenever the local replica has applied entries. As soon as it has caught up, the watches
-   * through other members switch to it.
+   * Call this whenever the local replica has applied entries. As soon as the replica has caught up, it takes over the
+   * watches that other members were serving.
    */
   onEntriesApplied(): void {
     this.#current()

@@ -63,7 +63,7 @@ export abstract class StoreWrites implements StoreAccess {
     // Each command deletes a limited number of keys.
     for (let hasBegun = false; ; hasBegun = true) {
       const result = await this.propose({ kind: 'leaseRevoke', id, term: undefined }, hasBegun)
-      // The leader also continues a revocation that has begun, and may finish it first.
+      // Once a revocation has begun, the leader also continues it on its own, and may finish before this loop does.
       if (result.kind === 'refused' && result.reason === 'leaseUnknown' && hasBegun) return
       if (result.kind === 'refused') throw refusedCommandError(result.reason)
       if (result.kind !== 'leaseRevoked')

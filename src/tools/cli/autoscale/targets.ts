@@ -17,13 +17,13 @@ export const targetPositional = {
   ...completes('units'),
 } as const
 
-/** The template for `web@`, `web@.service` or `shop/web`. Its autoscaler has the same name. Throws JGD_USAGE. */
+/** The template name for `web@`, `web@.service` or `shop/web`. It is also the autoscaler's name. Throws JGD_USAGE. */
 export function templateOf(target: string): string {
   const [, project, service] = /^([\w-]+)\/([\w.-]+)$/.exec(target) ?? []
   if (project !== undefined && service !== undefined) return templateOfService(project, service)
   const name = withServiceSuffix(target)
   if (/^[^/@]+@\.service$/.test(name)) return name
-  // The error does not repeat the argument: it may be a URL with a password, passed here by mistake.
+  // The error does not quote the argument, because the user may have passed a URL with a password by mistake.
   throw usageError('the target must be a template such as web@, or PROJECT/SERVICE')
 }
 

@@ -9,14 +9,14 @@ import { resolveUnit } from '../units/unit-names.ts'
 
 const linesMax = 1000
 /**
- * The maximum number of printed entries that `--follow` remembers to avoid printing an entry twice. Expiry by age is
- * not enough, because entries from a node whose clock is ahead stay recent for too long.
+ * `--follow` remembers at most this many printed entries, so that it does not print them twice. Expiry by age is not
+ * enough: if a node's clock is ahead, its entries look recent for too long.
  */
 const printedMax = 10 * linesMax
 const pollMs = 1000
 /**
- * Each poll of `--follow` starts this long before the newest printed entry, because the clocks of the nodes may
- * differ.
+ * Each poll of `--follow` also requests the entries from this long before the newest printed entry, because the nodes'
+ * clocks may differ.
  */
 const overlapMs = 60_000
 
@@ -114,7 +114,7 @@ async function followEntries(
 ): Promise<void> {
   environment.whenOutputCloses('exit')
   const { signal, sleep, wallMs } = environment
-  /** The time of each printed entry, by the text of the entry. */
+  /** The time of each printed entry, keyed by the entry's JSON text. */
   let printed = new Map<string, number>()
   let { since } = query
   let { limit } = query
@@ -126,7 +126,7 @@ async function followEntries(
     environment.printLines(
       json ? added.map((entry) => JSON.stringify(entry)) : formatColumns(cells),
     )
-    // A node's clock can be ahead. Capping the time at now avoids skipping new entries from the other nodes.
+    // A node's clock can be ahead. The cap at the current time prevents skipping other nodes' new entries.
     const newestMs = Math.min(wallMs(), Math.max(0, ...printed.values()))
     since = Math.max(query.since ?? 0, newestMs - overlapMs)
     limit = linesMax

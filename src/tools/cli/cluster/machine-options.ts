@@ -1,4 +1,4 @@
-/** Options of `init`, `join`, `up` and `snapshot restore` that describe the machine they run on. */
+/** The options that describe the local machine, shared by `init`, `join`, `up` and `snapshot restore`. */
 import type { InferredOptionTypes } from 'yargs'
 import type { MachineConfig } from '../../../daemon/config.ts'
 import { absolutePathOf, type GlobalArguments, usageError } from '../command.ts'
@@ -65,7 +65,7 @@ export function machineConfig(
 /** The next step after `init` and `join`. */
 export const startHint = 'next: systemctl enable --now jangada (or "jangada up" in the foreground)'
 
-/** The output of `init` and `snapshot restore`, after the id of the cluster. */
+/** The lines that `init` and `snapshot restore` print after the cluster id. */
 export const newClusterLines = (machineId: string, adminToken: string): string[] => [
   `machine ${machineId}`,
   `admin token (not shown again): ${adminToken}`,

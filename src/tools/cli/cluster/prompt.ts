@@ -93,8 +93,8 @@ export async function readPiped(
 }
 
 /**
- * Reads a secret from a prompt or from standard input. It is never a command-line argument, which every user of the
- * machine could see.
+ * Reads a secret from a prompt or from standard input. A secret is never a command-line argument, because every user of
+ * the machine can see arguments.
  */
 export async function readSecret(
   environment: PromptEnvironment,

@@ -57,8 +57,7 @@ async function readStatus(node: NodeClient): Promise<Report> {
   } catch (error) {
     if (!isJangadaError(error, 'JGD_UNAUTHENTICATED')) throw error
     const report = await node.getPublicStatus()
-    // The cluster setting `status` can be set so that the public status has only counts, which is not enough for this
-    // report.
+    // The cluster setting `status` can limit the public status to counts. This report needs more than that.
     if (!('units' in report)) throw error
     const own = await node.getNode()
     return { ...report, node: { ...own, role: 'worker' } }

@@ -12,7 +12,7 @@ import type { CommandEnvironment } from '../output-filter.ts'
 const scopes = ['machine', 'monitor', 'read', 'deploy', 'admin'] as const
 const highestRoles = ['worker', 'voter'] as const
 
-/** The permissions of a token or user, in addition to the scope. */
+/** The options that set the permissions of a token or user, apart from `--scope`. */
 export const permissionsOptions = {
   privileged: {
     type: 'boolean',

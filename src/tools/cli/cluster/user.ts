@@ -50,7 +50,7 @@ const add = defineCommand({
   handler: async (args) => {
     const { environment, name, scope, ttl: ttlMs, replace, json } = args
     const out = args.out ?? `${name}.pem`
-    // Without --out, the name is also the name of the file.
+    // Without --out, the user name also becomes the file name.
     if (args.out === undefined && !/^\w[\w.@-]*$/.test(name)) {
       throw usageError(
         `"${name}" is not a name for a user`,

@@ -1,5 +1,5 @@
 /**
- * The hidden command `jangada __complete LINE`, which the scripts of `scripts.ts` run at each Tab. LINE is the
+ * The hidden command `jangada __complete LINE`. The scripts in `scripts.ts` run it on each Tab press. LINE is the
  * command line up to the cursor. The command prints these lines:
  *
  * 1. `files`, `directories` or `none`: which kind of paths the shell adds to the candidates.
@@ -17,7 +17,7 @@ import { readNames } from './names.ts'
 import { findPosition, findValueOption, type Position, splitOption } from './position.ts'
 import { splitWords, type TypedWords } from './words.ts'
 
-/** The limit of printed candidates. Shells need seconds to lay out longer lists. */
+/** The maximum number of candidates to print. Shells need seconds to lay out longer lists. */
 const candidatesMax = 1000
 
 /**

@@ -1,6 +1,6 @@
 /**
  * Reads the yargs definitions of the commands, so that a new command or option is completed without further work.
- * yargs has no public way to list them. So each builder runs against a recorder instead of a parser.
+ * yargs has no public way to list the definitions. So each builder runs against a recorder instead of a parser.
  */
 import type { Argv, CommandModule, Options } from 'yargs'
 import type { ValueKind } from '../options.ts'
@@ -64,7 +64,7 @@ export const findSubcommand = (
 ): CommandModule | undefined =>
   subcommands.find((each) => [commandName(each), each.aliases].flat().includes(word))
 
-/** The kind of value for parameter names that mean the same in all commands. A parameter's `completes` overrides it. */
+/** Value kinds by parameter name, for names that mean the same in all commands. `completes` takes precedence. */
 const kindsByName: readonly (readonly [RegExp, ValueKind])[] = [
   [/^units?$/, 'units'],
   [/^machine$/, 'machines'],

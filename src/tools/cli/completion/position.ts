@@ -57,7 +57,7 @@ export function splitOption(word: string): readonly [flag: string, value?: strin
   return at < 0 ? [word] : [word.slice(0, at), word.slice(at + 1)]
 }
 
-/** The option that `--name` or `-n` means, if it takes a value. In `-fn`, only the last letter can take one. */
+/** Finds the option for `--name` or `-n`, if it takes a value. In `-fn`, only the last letter can take a value. */
 export function findValueOption(
   options: readonly Parameter[],
   flag: string,

@@ -6,8 +6,8 @@ import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import { usageError } from '../command.ts'
 
 /**
- * Returns `services` with canaries. A service gets no canaries, and is updated completely, if it is new or global, or
- * has at most `count` containers. Throws JGD_USAGE.
+ * Returns `services` with canaries. A service that is new or global, or has at most `count` containers, gets no
+ * canaries: all its containers are updated. Throws JGD_USAGE.
  */
 export function withCanaries(
   services: readonly ServiceRecord[],
@@ -35,8 +35,8 @@ export const runsEarlierVersion = ({ sub, containerId }: UnitRow): boolean =>
   containerId !== undefined && (sub === 'waiting' || sub === 'pulling')
 
 /**
- * Throws JGD_USAGE if a service gets canaries while its previous update has not finished. The containers that are not
- * canaries would continue that previous update, whose version may be broken. `rows` are the project's units.
+ * Throws JGD_USAGE if a service gets canaries before its previous update has finished. Otherwise its remaining
+ * containers would continue that previous update, whose version may be broken. `rows` are the project's units.
  */
 export function requireFinishedUpdates(
   project: string,

@@ -43,14 +43,14 @@ export const compose: CommandModule = {
 const takesValue =
   /^(?:-[fpeuwv]|--(?:file|project-name|project-directory|env-file|profile|context|endpoint|token-file|cert-file|index|machine|name|env|user|workdir|entrypoint|publish|pull|upload|volume|ansi|progress))$/
 
-/** The index of the first word from `from` on that is neither an option nor its value. */
+/** The index of the next word that is neither an option nor an option's value. The search starts at `from`. */
 function nextWord(argv: readonly string[], from: number): number {
   let at = from
   while (argv[at]?.startsWith('-') === true) at += takesValue.test(argv[at] ?? '') ? 2 : 1
   return at
 }
 
-/** Throws JGD_USAGE for a flag that only Docker Compose has. yargs would only call it unknown. */
+/** Throws JGD_USAGE for a flag that only Docker Compose has. yargs would only report it as unknown. */
 export function refuseComposeFlags(typed: readonly string[]): void {
   const argv = normalizeComposeArguments(typed)
   const composeAt = nextWord(argv, 0)
@@ -63,7 +63,7 @@ export function refuseComposeFlags(typed: readonly string[]): void {
 }
 
 /**
- * Rewrites the forms of Docker Compose's command lines that yargs cannot parse. `-f` means `--file` before the
+ * Rewrites Docker Compose command-line syntax that yargs cannot parse. `-f` means `--file` before the
  * subcommand, and `--follow` after `logs`. In `exec` and `run`, all words after the service name are the command to run
  * in the container.
  */
@@ -94,7 +94,7 @@ export function normalizeComposeArguments(argv: readonly string[]): readonly str
   return rewriteStdinFileOption(needsDashes ? words.toSpliced(command, 0, '--') : words)
 }
 
-/** Rewrites `-f -` to `--file=-`, because yargs does not take a lone `-` for the value of a repeatable option. */
+/** Rewrites `-f -` to `--file=-`, because yargs does not accept a lone `-` as the value of a repeatable option. */
 function rewriteStdinFileOption(words: readonly string[]): readonly string[] {
   const end = words.includes('--') ? words.indexOf('--') : words.length
   const isInputFile = (at: number): boolean =>

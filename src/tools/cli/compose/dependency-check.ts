@@ -1,4 +1,4 @@
-/** Ends the wait of `compose run` when its container waits for a service that has failed, as Docker Compose does. */
+/** Makes `compose run` stop waiting when a dependency of its container has failed, as Docker Compose does. */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { ProjectRow } from '../../../node/api/projects/response-schemas.ts'
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
@@ -9,14 +9,17 @@ import { outcomeOf } from './wait.ts'
 
 type Row = ProjectRow['units'][number]
 
-/** `run` has just started the failed dependencies again, and their states may not show that yet. */
+/**
+ * A failure counts only after it has lasted this long. `run` has just restarted any failed dependencies, and their
+ * states may not show that yet.
+ */
 const failedMsMin = 5000
 
-/** The unit that the message of an unmet `DependsOn=` names. */
+/** If the unit is waiting for a `DependsOn=` dependency, returns that dependency's name from the status message. */
 const awaitedUnit = ({ sub, message }: UnitRow): string | undefined =>
   sub === 'waiting' ? /^waits until (\S+\.service) /.exec(message)?.[1] : undefined
 
-/** The unit that `row` waits for in vain, directly or through other units. */
+/** Finds a failed or ended unit that `row` is waiting for, directly or through other units. */
 function findFailedDependency(row: UnitRow, rows: readonly Row[]): Row | undefined {
   const awaited = rows.find(({ name }) => name === awaitedUnit(row))
   if (awaited === undefined) return undefined

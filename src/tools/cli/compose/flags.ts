@@ -1,4 +1,4 @@
-/** The flags of Docker Compose that Jangada refuses, and those that it accepts without an effect. */
+/** The Docker Compose flags that Jangada refuses, and the flags that it accepts but ignores. */
 import { usageError } from '../command.ts'
 import { choice } from '../options.ts'
 

@@ -12,8 +12,8 @@ export const pullOptions = {
 } as const
 
 /**
- * With `--no-build`, a service that has `image` gets it from a registry, unless the cluster has built the image of that
- * name for the `deployed` service.
+ * With `--no-build`, a service with an `image` key pulls that image from a registry. The exception is an image that the
+ * cluster has already built under that name for the same service in `deployed`.
  */
 export function withImageOptions(
   loaded: LoadedProject,

@@ -89,8 +89,8 @@ export async function printServiceLogs(
   const names = [...serviceOf.keys()]
   const patterns = new Set(names.map((name) => name.replace(/@\d+\./, '@*.')))
   const unit = names.length > namesMax ? [...patterns] : names
-  // The containers of a global service share one unit name, which has no `@`. So their label also has the machine
-  // name.
+  // The containers of a global service share one unit name, which has no `@`. So their log prefix also includes
+  // the machine name.
   const labelOf = (origin: Origin): string =>
     `${containerName(project, origin.unit)}${origin.unit.includes('@') ? '' : `@${origin.machineName}`}`
   const toJson = (record: LogRecord): unknown =>

@@ -1,7 +1,7 @@
 /**
- * Before `compose up` deploys, it requests a dry-run placement plan from the cluster, and refuses a file that no machine
- * can run. Such an update would only pause. The node refuses the updates that would also stop healthy containers
- * (`core/rollout/interruptions.ts`).
+ * Before `compose up` deploys, it requests a dry-run placement plan from the cluster, and refuses a file that no
+ * machine can run. Without this check, the update would start and then pause. The node has its own check for updates
+ * that would also stop healthy containers (`core/rollout/interruptions.ts`).
  */
 import { JangadaError } from '../../../base/errors.ts'
 import { filesOfService, unitsOfService } from '../../../base/units/projects.ts'
@@ -33,8 +33,8 @@ export async function checkPlacement(
     .map(([name, file]) => ({ name, file }))
   if (!units.some(({ name }) => running.has(name))) return
   const { rows } = await node.planUnits({ units, replace: true })
-  // Only a unit that both stops and waits has no machine. A unit that cannot leave a draining machine also waits, but
-  // it keeps running.
+  // A unit is left without a machine only if the plan has both a `stop` and a `wait` row for it. A unit that cannot
+  // leave a draining machine also has a `wait` row, but keeps running.
   const stopped = new Set(rows.flatMap(({ change, unit }) => (change === 'stop' ? unit : [])))
   for (const { name, at } of services) {
     const replicas = before.find((each) => each.name === name)?.replicas ?? 0

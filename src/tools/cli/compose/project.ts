@@ -56,7 +56,7 @@ export interface LocalProject {
   readonly report: Report
 }
 
-/** The loader sees standard input as a file of this name in the working directory. Messages show the name. */
+/** The loader sees standard input as a file of this name in the working directory. Messages show this name. */
 const inputName = 'standard input'
 /** The size limit of standard input, which guards against an endless stream. Compose files are far smaller. */
 const inputBytesMax = 16 * 2 ** 20

@@ -57,7 +57,7 @@ export const statusText = (row: UnitRow): string => {
   return showsMessage ? `${state}: ${row.message}`.replace(/^waiting: waits /, 'waiting ') : state
 }
 
-/** The exit code of a container that has ended, or 1 if it has failed without one. Otherwise undefined. */
+/** The exit code of a container that has ended, or 1 if it failed without an exit code. Otherwise undefined. */
 export function exitCodeOf(row: UnitRow): number | undefined {
   if (row.active !== 'failed') return hasEnded(row) ? 0 : undefined
   // The kernel kills with SIGKILL when memory runs out.
@@ -84,7 +84,7 @@ function wantedStates(status: readonly string[] = [], filters: readonly string[]
   throw usageError(`unknown status "${unknown}"`, `use --status with ${dockerStates.join(', ')}`)
 }
 
-/** As in Docker Compose, a built image has the name under `image`, or else `PROJECT-SERVICE`. */
+/** As in Docker Compose, a built image is named after the service's `image` key, or else `PROJECT-SERVICE`. */
 function imageText(
   services: readonly ServiceRecord[],
   { service, image = '' }: ProjectRow['units'][number],

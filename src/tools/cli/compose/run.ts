@@ -39,7 +39,7 @@ function entrypointWords(written: string): readonly string[] {
   return splitWords(written, { error: refuse, warn: refuse })
 }
 
-/** Completes `-e NAME` with the value in the shell or in `.env`. Without such a value, the option has no effect. */
+/** Takes the value for `-e NAME` from the shell or from `.env`. If neither sets NAME, the option has no effect. */
 function withValue(variable: string, lookup: Lookup): readonly string[] {
   if (!/^[^=]+$/.test(variable)) return [variable]
   const value = lookup(variable)
@@ -192,7 +192,7 @@ function planOneOff(
   const settings = {
     ...args,
     env: args.env?.flatMap((each) => withValue(each, loaded.lookup)),
-    // The label makes the file unique, so that the node refuses a second command with the same `--name`.
+    // The label makes the unit file unique, so that the node refuses a second command with the same `--name`.
     label: `com.docker.compose.slug=${uniqueName}`,
   }
   const flags = (['env', 'user', 'workdir', 'publish', 'label'] as const).flatMap((name) =>
@@ -235,7 +235,7 @@ async function destroyOwnUnit(args: RunArguments, unit: string, file: string): P
   const { signal } = new AbortController()
   const node = openNode({ ...args, environment: { ...args.environment, signal } })
   try {
-    // Another command may have taken the same `--name`.
+    // Another command may have taken the same `--name`, so destroy the unit only if it has this command's file.
     if (args.name === undefined || (await node.getUnit(unit)).file === file)
       await node.destroyUnit(unit)
   } catch (error) {
@@ -281,7 +281,7 @@ async function runAttached(
   const attempt = { hasStarted: false }
   const onStart = (): void => void (attempt.hasStarted = true)
   /**
-   * The unit's state before the last attempt to attach that got no response. That attempt may have started the command.
+   * The unit's state before the last unanswered attach request. That request may have started the command.
    */
   let stateBeforeUnansweredAttach: UnitRow | undefined
   const runsDetached = ({ active }: UnitRow): boolean => isDetached && active === 'active'
@@ -343,7 +343,7 @@ const interruptedError = ({ machineName }: UnitRow): JangadaError =>
 const hasFinished = (row: UnitRow): boolean =>
   row.active === 'failed' || row.sub === 'image-pull-backoff' || hasEnded(row)
 
-/** Returns a function that waits for a state of the unit, and prints the unit's status meanwhile. */
+/** Returns a function that waits until the unit reaches a given state, and prints the unit's status meanwhile. */
 function stateWaiter(
   { environment, json }: GlobalArguments,
   node: Pick<NodeClient, 'getUnit'>,
@@ -388,12 +388,12 @@ function stateWaiter(
  * command whose input or output was cut off has not succeeded, whatever its exit code.
  */
 function reportDetachedExit({ environment, json }: GlobalArguments, row: UnitRow): number {
-  const own = row.active === 'inactive' ? '0' : /^exit code (\d+)/.exec(row.message)?.[1]
+  const commandCode = row.active === 'inactive' ? '0' : /^exit code (\d+)/.exec(row.message)?.[1]
   const message =
-    own === undefined
+    commandCode === undefined
       ? row.message
-      : `the command ended with ${own}, but its input and output were cut off`
-  const code = Number(own ?? 1) || 1
+      : `the command ended with ${commandCode}, but its input and output were cut off`
+  const code = Number(commandCode ?? 1) || 1
   if (json) printJson(environment, { unit: row.name, code, message })
   else environment.stderr(`${message}\n`)
   return code

@@ -15,7 +15,7 @@ import {
 } from './project.ts'
 import { finishDeployment, waitOptions } from './wait.ts'
 
-/** Applies arguments of the form `web=3`. Throws JGD_USAGE, also for an autoscaled service, and JGD_NOT_FOUND. */
+/** Applies arguments of the form `web=3`. Throws JGD_NOT_FOUND or JGD_USAGE. An autoscaled service is refused. */
 export function withReplicas(
   { services, autoscaled }: Omit<RevisionResponse, 'number'>,
   assignments: readonly string[],

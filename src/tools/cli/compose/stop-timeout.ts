@@ -1,4 +1,4 @@
-/** Docker Compose's `--timeout`. The time to stop is part of a unit file, so a command cannot change it. */
+/** Docker Compose's `--timeout`. The stop grace period is part of the unit file, so a command cannot change it. */
 import { isJangadaError } from '../../../base/errors.ts'
 import { type GlobalArguments, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
@@ -12,7 +12,7 @@ export const timeoutOption = {
   },
 } as const
 
-/** Warns if a service gets more time than `--timeout`. Rejects with JGD_USAGE if it would be killed earlier. */
+/** Warns if a service's grace period is longer than `--timeout`. Rejects with JGD_USAGE if it is shorter. */
 export async function checkStopTimeout(
   args: GlobalArguments & { readonly timeout: number | undefined; readonly services?: string[] },
   project: string,

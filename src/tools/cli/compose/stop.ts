@@ -30,9 +30,9 @@ import { finishDeployment, type Rollout, type WaitArguments, waitOptions } from 
 const listLagMsMax = 5000
 
 /**
- * Waits until no reachable machine has a container of these units. Stops waiting for a unit that another command has
- * started again, and then resolves with `cancelled`, as after Ctrl-C. However the wait ends, it lists the units that
- * have not stopped.
+ * Waits until no reachable machine has a container of these units. If another command starts a unit again, the wait
+ * skips that unit and the result is `cancelled`, as after Ctrl-C. At the end, even after an error, this function prints
+ * the units that have not stopped.
  */
 async function waitUntilStopped(
   args: WaitArguments,
@@ -149,8 +149,8 @@ export const down = defineCommand({
 })
 
 /**
- * `compose run` leaves its container behind if the client is killed. Another user's command may still run in such a
- * container, so it is removed only on request. Resolves with true if one was removed.
+ * `compose run` leaves its container behind if the client is killed. But a one-off container may also be running
+ * another user's command, so only `--remove-orphans` removes it. Resolves with true if any container was removed.
  */
 async function removeOrReportOneOffs(
   {
@@ -194,8 +194,8 @@ interface StopResult {
 }
 
 /**
- * Stops one stage after another. A timeout does not keep the later stages from stopping. After Ctrl-C or an error they
- * keep running, because a container that is still stopping may need them.
+ * Stops one stage after another. After a timeout, the later stages are still stopped. After Ctrl-C or an error, the
+ * later stages keep running, because a container that is still stopping may need them.
  */
 async function stopInStages(
   args: WaitArguments,
@@ -228,7 +228,7 @@ async function stopInStages(
   }
 }
 
-/** Resolves with the current records of the services, whose number of replicas no autoscaler changes any more. */
+/** Pauses the services' autoscalers, so that the replica counts stay fixed. Resolves with the current records. */
 async function pauseAutoscalers(
   node: NodeClient,
   project: string,
@@ -244,7 +244,7 @@ async function pauseAutoscalers(
   return revision.services.filter(({ name }) => names.includes(name))
 }
 
-/** The first step of `down`: stops all stages but the last, which the removal of the project stops. */
+/** The first step of `down`: stops all stages but the last. Removing the project then stops the last stage. */
 async function stopDependents(
   args: WaitArguments,
   node: NodeClient,
@@ -284,7 +284,7 @@ export async function stopServices(
 ): Promise<readonly string[]> {
   const revision = await readRevision(node, project)
   const chosen = chooseServices(revision, args.services)
-  // Order all services, because a chosen service may depend on another through one that keeps running.
+  // Order all services, because a chosen service may depend on another indirectly, through an unchosen service.
   const stages = stopOrder(project, revision.services)
     .map((stage) => stage.filter((service) => chosen.includes(service)))
     .filter((stage) => stage.length > 0)
@@ -351,7 +351,8 @@ async function restartServices(
   // Check the project and the service names first, so that a mistake fails before anything is stopped.
   const { services, number } = await readRevision(node, project)
   chooseServices({ services }, args.services)
-  // This deployment stops nothing, but fails if the start would: after a unit was replaced by hand, or a blob was lost.
+  // Check that the later start can succeed. This deployment stops nothing, but fails if a unit was replaced by hand
+  // or a blob was lost.
   await deploy(node, project, { services, start: [], basedOn: number })
   let rollout: Rollout
   try {

@@ -1,4 +1,4 @@
-/** `up --abort-on-container-exit` and its relatives: print the output until a container exits, then stop the services. */
+/** `up --abort-on-container-exit` and similar options: print output until a container exits, then stop the services. */
 import type { InferredOptionTypes } from 'yargs'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
@@ -12,7 +12,7 @@ import { containerName, exitCodeOf } from './ps.ts'
 import { stopServices } from './stop.ts'
 import { finishDeployment, type Rollout, type WaitArguments } from './wait.ts'
 
-/** The time for the last lines of the containers to arrive. */
+/** How long to wait for the containers' last output lines. */
 const lastLinesMs = 1000
 
 export const exitOptions = {
@@ -73,9 +73,9 @@ export async function runUntilExit(
       if (!environment.signal.aborted || !isJangadaError(error)) throw error
       return interrupted
     })
-    // Ctrl-C has aborted the command's signal, but must stop the services, as in Docker Compose.
+    // Ctrl-C must stop the services, as in Docker Compose. It aborts the command's signal, so use a new signal.
     const stopArgs = environment.signal.aborted ? withSignal(new AbortController().signal) : args
-    // The dependencies of named services keep running, because other services may use them.
+    // If the user named services, their dependencies keep running, because other services may use them.
     const services = [...(args.services.length > 0 ? args.services : rollout.start)]
     if (stops) await stopServices({ ...stopArgs, services }, openNode(stopArgs), plan.name)
     if (code !== 0) args.setExitCode(code)
@@ -88,7 +88,7 @@ export async function runUntilExit(
 
 const interrupted = { code: 1, stops: true }
 
-/** `stops` is false if the deployment has failed before any exit. The services then stay, as after any failed `up`. */
+/** `stops` is false if the deployment failed before any container exited. As usual, a failed `up` stops nothing. */
 async function waitForExit(
   args: ExitArguments,
   plan: ProjectPlan,

@@ -133,7 +133,7 @@ export const up = defineCommand({
     }
     const isAttached = waitsForExit(args, chosen)
     await checkStopTimeout(args, plan.name)
-    // Check the options with placeholders first, so that a mistake uploads, builds and stores nothing.
+    // Check the options with placeholders first, so that a mistake fails before anything is uploaded, built or stored.
     const drafts = plan.services.map((service) => draftService(whole, service))
     const others = keptServices(args, { plan, loaded, current }, drafts)
     servicesToDeploy(args, [...drafts, ...others], current)
@@ -181,7 +181,7 @@ async function servicesToRecreate(
   plan: ProjectPlan,
   current: RevisionResponse,
 ): Promise<readonly string[]> {
-  // A container that has completed would not run again, and its old exit code would pass for the result.
+  // A container that has completed would not run again, and its old exit code would be mistaken for the result.
   const rows =
     args.isAttached && current.number > 0 ? (await readState(openNode(args), plan.name)).units : []
   const isIdle = (name: string): boolean =>

@@ -54,7 +54,7 @@ interface WaitResult {
   readonly code: number
   /** The service that has failed, or is not ready in time. */
   readonly failed?: string
-  /** Set if the leader has rolled the deployment back: the failure that caused it. */
+  /** The failure that made the leader roll the deployment back. Absent if there was no rollback. */
   readonly rollbackCause?: string
 }
 
@@ -120,13 +120,13 @@ async function followRollback(
     cause,
     `The cluster goes back from revision ${failed.number} to the services of revision ${failed.number - 1}`,
   ])
-  // Deploying the same services again changes nothing, but returns the hashes of the unit files, which the wait needs
+  // Deploying the same services again changes nothing, but returns the unit file hashes. The wait needs them
   // to recognise the restored version.
   const response = await deploy(node, project, { services, start: [], basedOn: number })
   await finishDeployment(args, node, { project, response, services, start })
 }
 
-/** A container as the progress shows it. `name` includes the machine if the unit has containers on several machines. */
+/** A container in the progress output. `name` includes the machine if the unit has containers on several machines. */
 interface ContainerStatus {
   readonly name: string
   readonly machine: string | null
@@ -134,7 +134,7 @@ interface ContainerStatus {
 }
 
 interface SeenUnit {
-  /** The statuses of all its containers, to notice changes. */
+  /** The statuses of all the unit's containers. Used to detect changes. */
   readonly summary: string
   /** The container that is furthest from being ready. */
   readonly worst: ContainerStatus
@@ -260,7 +260,7 @@ class RolloutWait {
       : 'waiting'
   }
 
-  /** The first pauses of a crash loop are so short that the polls can miss them all. */
+  /** Reports an exit that no poll saw. A crash loop's first restart delays are so short that polls can miss them. */
   #reportMissedExit(unit: DeployedUnit, container: ContainerStatus): void {
     if (this.#problems.has(unit.name)) return
     const text = `restarting: its container has exited (jangada logs --previous ${unit.name})`
@@ -287,7 +287,7 @@ class RolloutWait {
   #giveUp({ name, service }: DeployedUnit, what: string): WaitResult {
     const unknown = { name: containerName(this.#project, name), text: 'unknown' }
     const last = this.#seen.get(name)?.worst ?? unknown
-    // The colon in `running (health: starting)` introduces no reason.
+    // The colon in `running (health: starting)` is not followed by a failure reason.
     const status = /(?<!health): /.test(last.text) ? last : (this.#problems.get(name) ?? last)
     const reason = status.text.replace(/^failed: /, '')
     this.#args.environment.stderr(`${status.name} ${what}: ${reason}\n`)
@@ -298,7 +298,7 @@ class RolloutWait {
   async #reportUnplaceable(
     waiting: readonly { readonly unit: DeployedUnit; readonly rows: readonly UnitRow[] }[],
   ): Promise<boolean> {
-    // A unit that is moving frees the capacity of its old container when it has arrived.
+    // A moving unit will free its old container's capacity once the move is complete.
     const isMoving = ({ rows }: (typeof waiting)[number]): boolean =>
       rows.some(({ isDisplaced }) => isDisplaced) && rows.some(({ isDisplaced }) => !isDisplaced)
     if (waiting.some(isMoving)) return false
@@ -317,7 +317,7 @@ class RolloutWait {
     }
     const [first] = stuck
     const blocked = this.#withDependents([...stuck.keys()], waiting)
-    // Another service may be between two turns of its move, and free the capacity later.
+    // Another service may be waiting to move its next container, and that move may free the capacity.
     if (first === undefined || movable.some((service) => !blocked.has(service))) return false
     const [unit, machines] = first
     this.#args.environment.stderr([
@@ -331,7 +331,7 @@ class RolloutWait {
     return true
   }
 
-  /** The services of `units`, and the waiting services that depend on them, directly or through each other. */
+  /** The services of `units`, and the waiting services that depend on them, directly or via other waiting services. */
   #withDependents(
     units: readonly DeployedUnit[],
     waiting: readonly { readonly unit: DeployedUnit }[],

@@ -137,7 +137,7 @@ const ls = defineCommand({
       .epilogue('CURRENT marks the context that commands in this shell use.'),
   handler: async (args) => {
     const { environment } = args
-    // The list must work even if the selected context is invalid, because errors about that suggest this command.
+    // The list must work even if the selected context is invalid, because that error suggests this command.
     const chosen = await chooseNode(args).catch(() => undefined)
     const contexts: ContextRow[] = []
     for (const name of await contextNames(environment.configFiles)) {
@@ -194,7 +194,7 @@ const rm = defineCommand({
     const { configFiles } = environment
     if (name === localContext.name) throw usageError('the context local cannot be removed')
     if (!(await contextNames(configFiles)).includes(name)) throw unknownContextError(name)
-    // The current context cannot be removed, or the next command would go to a cluster that the user has not chosen.
+    // Refuse to remove the current context: the next command would go to a cluster that the user has not chosen.
     if (name === (await currentContextName(configFiles))) {
       throw new JangadaError('JGD_CONFLICT', `${name} is the current context`, {
         hint: 'choose another one first, for example: jangada context use local',

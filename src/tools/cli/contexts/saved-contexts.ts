@@ -42,7 +42,7 @@ export const unknownContextError = (name: string): JangadaError =>
     hint: '"jangada context ls" lists the contexts; "jangada context use NAME" chooses one',
   })
 
-/** Rejects with JGD_NOT_FOUND, and with JGD_USAGE if the file is damaged or has an unknown version. */
+/** Rejects with JGD_NOT_FOUND if there is no file, or with JGD_USAGE if it is damaged or has an unknown version. */
 export async function readContext(files: ConfigFiles, name: string): Promise<Context> {
   if (name === localContext.name) return localContext
   const text = isContextName(name) ? await files.read(fileOf(name)) : undefined
@@ -81,7 +81,7 @@ export function saveContext(
 export const removeContext = (files: ConfigFiles, name: string): Promise<void> =>
   files.remove(fileOf(name))
 
-/** The name that `jangada context use` has saved. Without one, it is `local`. */
+/** The name that `jangada context use` has saved, or `local` if no name is saved. */
 export const currentContextName = async (files: ConfigFiles): Promise<string> =>
   (await files.read(currentFile))?.trim() ?? localContext.name
 

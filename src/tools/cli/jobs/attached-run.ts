@@ -1,5 +1,5 @@
 /**
- * Connects the standard streams to a job that runs a single container, and whose unit file has `WaitForAttach=true`.
+ * Connects the standard streams to a single-container job whose unit file has `WaitForAttach=true`.
  * The container starts only when this client attaches, so the client decides whether the command runs again.
  */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
@@ -18,8 +18,8 @@ import { followJob, openNodeWithTimeout, isOutage, StallWatch } from './wait.ts'
 export interface AttachOptions {
   readonly hasTerminal: boolean
   /**
-   * How many times the command may start. A run that is cut short by the loss of its machine counts too, because its
-   * output was already printed.
+   * How many times the command may start. A run also counts if its machine is lost midway, because the run's output
+   * was already printed.
    */
   readonly attempts: number
   /** True if the job has a deadline. The client then waits for a machine that can run the job, instead of giving up. */
@@ -73,8 +73,8 @@ export class AttachedRun {
   }
 
   /**
-   * Whether the instance was lost, or waits for a client again. A state that is unchanged since before the last start
-   * is ignored, because the reported state may lag behind a short command.
+   * Whether the instance was lost, or waits for a client again. Ignores a state that has not changed since before the
+   * last start: a short command may end before the reported state is updated.
    */
   #needsNewStart(row: UnitRow): boolean {
     const started = this.#stateBeforeStart
@@ -125,7 +125,7 @@ export class AttachedRun {
         onInput,
       })
     } catch (error) {
-      // The next state of the unit tells whether the start has failed, or the instance has moved.
+      // After a transient error, the unit's next state shows whether the start has failed or the instance has moved.
       if (!isJangadaError(error) || !(isOutage(error) || transientCodes.has(error.code)))
         throw error
       if (this.#starts === startsBefore) return

@@ -92,7 +92,7 @@ export type JobArguments = GlobalArguments & Partial<InferredOptionTypes<typeof 
 export interface JobFile {
   readonly file: string
   readonly fileName: string
-  /** The name of the unit in the cluster from which the file was read. Undefined for a local file. */
+  /** If the file was read from the cluster, the name of its unit. Undefined for a local file. */
   readonly fromUnit?: string
   /** The default name of the job: `load` for `jobs/load@.service`. */
   readonly name: string
@@ -128,7 +128,7 @@ export async function readJobFile(args: GlobalArguments, word: string): Promise<
   throw usageError(`${word} is neither a file nor a unit of the cluster`, 'jangada unit-files')
 }
 
-/** Uploads the table, and resolves with the body of `startJob`. */
+/** Uploads the table, and resolves with the request body for `startJob`. */
 export async function readNewJob(
   args: JobArguments,
   { file, fileName, fromUnit }: Omit<JobFile, 'name'>,
@@ -179,7 +179,7 @@ async function readTable(args: JobArguments): Promise<NewJob['table']> {
   }
 }
 
-/** Starts the job, and prints the warnings about its file. It waits if a job of this name is still being removed. */
+/** Starts the job, and prints the warnings about its file. Waits if an older job of this name is being removed. */
 export async function startJob(
   args: GlobalArguments,
   name: string,

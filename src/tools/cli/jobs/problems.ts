@@ -28,8 +28,8 @@ const emptyOnError = <T>(explanation: Promise<readonly T[]>): Promise<readonly T
   })
 
 /**
- * Explains why the job is blocked, or why none of its instances runs. Otherwise the result is empty. This is expensive,
- * because the requests examine the whole cluster.
+ * Explains why the job is blocked, or why none of its instances runs. Returns an empty list if neither applies.
+ * The call is expensive, because its requests examine the whole cluster.
  */
 export function explainStall(node: NodeClient, job: JobSummary): Promise<readonly string[]> {
   if (job.isBlocked) return Promise.resolve([`${job.name} starts no more rows: ${job.message}`])
@@ -89,7 +89,7 @@ export function readFailedAttempts(
   return emptyOnError(node.listJobAttempts(name).then(({ attempts }) => attempts))
 }
 
-/** The latest failed attempt of the first few rows, with the end of its output. */
+/** For each of the first few rows, the latest failed attempt and the end of its output. */
 export function attemptLines(job: JobSummary, attempts: readonly JobAttempt[]): readonly string[] {
   const latest = [...new Map(attempts.map((each) => [each.row, each])).values()]
   const shown = latest.slice(0, failuresShown)

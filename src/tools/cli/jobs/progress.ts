@@ -5,7 +5,7 @@ import { durationText } from '../format.ts'
 import type { JobSummary } from '../generated/api.ts'
 import type { CommandEnvironment, Line } from '../output-filter.ts'
 
-/** The minimum interval between progress lines if a line cannot be overwritten, as in the log of a CI run. */
+/** The minimum interval between progress lines when the output cannot be overwritten, as in a CI log. */
 const plainLineEveryMs = 10_000
 const columnsDefault = 80
 

@@ -6,7 +6,7 @@ import type { JobResult, JobResultLine } from '../../../node/api/jobs/response-s
 import type { NodeClient } from '../node-client.ts'
 
 /**
- * JSON encoding at most doubles the size of a row's result files. The rest of the factor 8 is for their escaped names.
+ * JSON encoding at most doubles the size of a row's result files. The factor is 8 to leave room for escaped file names.
  */
 const lineLengthMax = 8 * jobLimits.resultBytes
 

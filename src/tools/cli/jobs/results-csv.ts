@@ -2,12 +2,12 @@
 import type { JobResult } from '../generated/api.ts'
 
 /**
- * The header has a column for each result file. To find the file names before writing the header, results are buffered
- * until they reach this count or this length in characters.
+ * The header has a column for each result file. To learn the file names before it writes the header, `csvRecords`
+ * buffers results until they reach this count or this length in characters.
  */
 const sampleMax = { results: 1000, length: 32 * 2 ** 20 }
 const fileColumnsMax = 64
-/** A result file with more characters is not included in the CSV. */
+/** A result file with more characters than this is left out of the CSV. */
 const cellLengthMax = 1024
 
 type Cells = Readonly<Record<string, (result: JobResult) => string | number>>
@@ -36,7 +36,7 @@ const reservedColumnNames = new Set([
   'output',
 ])
 
-/** The content of each text file that fits into a cell, without its trailing newline, by file name. */
+/** Maps the name of each text file that fits into a cell to its content, without the trailing newline. */
 const smallTexts = ({ files }: JobResult): ReadonlyMap<string, string> =>
   new Map(
     Object.entries(files).flatMap(([name, file]) =>
@@ -50,7 +50,7 @@ export interface CsvOptions {
   /** The columns of the job's parameter table. */
   readonly columns: readonly string[]
   readonly hasOutput: boolean
-  /** Called for each result with the number of its files whose content is not in the CSV. */
+  /** Called once for each result, with the number of files that were left out of the CSV. */
   readonly onOtherFiles: (count: number) => void
 }
 

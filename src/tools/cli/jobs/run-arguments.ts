@@ -4,7 +4,7 @@ import { quoteWord } from '../../../core/compose/unit-file.ts'
 import { longFlag, shortFlag } from '../../../core/units/docker/flags.ts'
 import { usageError } from '../command.ts'
 
-/** The hidden option that takes a flag of Docker, as `NAME` or `NAME=VALUE`. */
+/** The hidden option whose value is a Docker flag, as `NAME` or `NAME=VALUE`. */
 export const dockerFlagOption = 'docker-flag'
 
 /** Matches the options that take a value, both those of `run` and the global ones. */
@@ -43,8 +43,8 @@ function takeDockerFlags(words: string[]): readonly string[] | undefined {
 }
 
 /**
- * Throws for an unknown option. Otherwise yargs would read the image as the value of that option, and report only that
- * the image is missing.
+ * Throws for an unknown option. Without this check, yargs would read the image as the value of that option, and report
+ * only that the image is missing.
  */
 function requireOwnOption(word: string): void {
   const [name = ''] = word.split('=')
@@ -53,8 +53,8 @@ function requireOwnOption(word: string): void {
 }
 
 /**
- * Rewrites the command line of `run` for yargs: the flags of Docker become values of `dockerFlagOption`, and `--` follows
- * the image. Other command lines stay as they are. Throws JGD_USAGE.
+ * Rewrites the command line of `run` for yargs: Docker flags become values of `dockerFlagOption`, and `--` is inserted
+ * after the image. Other command lines stay as they are. Throws JGD_USAGE.
  */
 export function normalizeRunArguments(argv: readonly string[]): readonly string[] {
   const [words, result] = [[...argv], [] as string[]]
@@ -84,8 +84,8 @@ export const dockerFlagsOf = (
   values.flatMap((text) => {
     const [, name = '', value] = /^([^=]*)(?:=(.*))?$/s.exec(text) ?? []
     if (name !== 'env' || value === undefined || value.includes('=')) return { name, value }
-    const own = readVariable(value)
-    return own === undefined ? [] : { name, value: `${value}=${own}` }
+    const inherited = readVariable(value)
+    return inherited === undefined ? [] : { name, value: `${value}=${inherited}` }
   })
 
 export interface Container {

@@ -64,7 +64,7 @@ export const run = defineCommand({
     const file = unitFileOf({ flags, words, machineLabels, isAttached: !detach })
     const retention = args.retention ?? (detach ? undefined : attachedRetentionMs)
     const body = await readNewJob({ ...args, retention }, { file, fileName: 'jangada run' })
-    // The user's shell has already handled the flags, so any shell syntax that is left is meant as text.
+    // The user's shell has already handled the flags, so any remaining shell syntax is literal text.
     const job = await startJob(args, args.name ?? newName(environment), {
       ...body,
       allowsShellSyntax: true,
@@ -92,7 +92,7 @@ function newName({ wallMs, monotonicMs }: Pick<CliEnvironment, 'wallMs' | 'monot
   return `run-${Math.floor(wallMs()).toString(36)}${microseconds.toString(36)}`
 }
 
-/** Stops or removes the job, even after Ctrl-C. A failure is only reported, so that it hides no earlier error. */
+/** Stops or removes the job, even after Ctrl-C. Only warns on failure, so as not to hide an earlier error. */
 async function cleanUp(
   args: GlobalArguments & { readonly rm: boolean | undefined },
   { name, createdMs }: JobSummary,

@@ -60,7 +60,7 @@ function stateText(schedule: Schedule, nowMs: number): string {
   return `The schedule ${name} runs next at ${next}`
 }
 
-/** The state of the job that the last run started. If there is no such job, the outcome of the run itself. */
+/** If the last run started a job, the state of that job. Otherwise the outcome of the run itself. */
 const resultOf = ({ lastRun, lastJob }: Schedule): string =>
   (lastRun?.outcome === 'started' ? lastJob?.state : undefined) ?? lastRun?.outcome ?? ''
 

@@ -1,5 +1,5 @@
 /**
- * `jangada job stop`. A job is `stopped` as soon as its units are deleted, while their containers may still run. The
+ * `jangada job stop`. A job is `stopped` as soon as its units are deleted, but their containers may still run. The
  * command therefore also waits until the containers have exited.
  */
 import { defineCommand } from '../command.ts'
@@ -81,8 +81,8 @@ class StopWait {
   }
 
   /**
-   * Resolves with false after Ctrl-C or the timeout. Does not wait for containers on lost machines, which might never
-   * answer, but prints a warning about them.
+   * Resolves with false after Ctrl-C or the timeout. A lost machine might never answer, so its containers are not
+   * waited for; they only cause a warning.
    */
   async #waitForContainers(job: string): Promise<boolean> {
     const { environment, json } = this.#args

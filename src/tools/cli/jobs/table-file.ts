@@ -9,7 +9,7 @@ import { usageError } from '../command.ts'
 /** In JSON, a single character can take six bytes (`\u0001`). */
 const lineLengthMax = 6 * jobLimits.rowBytes
 /**
- * The keys in this many initial JSON lines become the columns. Later lines are streamed, so they cannot add columns.
+ * How many JSON lines are read first, to find the columns. Later lines are streamed, so they cannot add columns.
  */
 const sampleLines = 1000
 const chunkLength = 64 * 1024
@@ -26,8 +26,8 @@ interface TableRecord {
 type Refuse = (line: number, reason: string) => JangadaError
 
 /**
- * Streams the table, so memory use does not depend on its size. Throws JGD_USAGE with the name of the file and the
- * line.
+ * Streams the table, so memory use does not depend on its size. Throws JGD_USAGE with the file name and the line
+ * number.
  */
 export async function* tableUpload(
   fileName: string,
@@ -114,7 +114,7 @@ interface JsonLine {
   readonly object: ReadonlyMap<string, string>
 }
 
-/** A key that a line lacks gets an empty value. */
+/** If a line lacks a key, its value in that column is empty. */
 async function* jsonRecords(
   chunks: AsyncIterable<Uint8Array>,
   refuse: Refuse,
@@ -160,7 +160,7 @@ async function* jsonObjects(
   }
 }
 
-/** TypeScript lacks these parts of ES2026. */
+/** TypeScript has no types for these parts of ES2026. */
 const exactJson = JSON as unknown as {
   parse(
     text: string,
@@ -170,8 +170,8 @@ const exactJson = JSON as unknown as {
 }
 
 /**
- * A value that is not a string becomes its JSON. A number is copied digit for digit, because it may be a 64-bit id that
- * a JavaScript number would round.
+ * A value that is not a string is converted to JSON text. A number is copied digit for digit, because it may be a
+ * 64-bit id that a JavaScript number would round.
  */
 function parseObject(text: string, refuse: (reason: string) => JangadaError): JsonLine['object'] {
   if (!text.trimStart().startsWith('{')) throw refuse('the line is not a JSON object')

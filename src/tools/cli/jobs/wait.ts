@@ -1,4 +1,4 @@
-/** Waits for a job, through leader changes and restarts of the node. */
+/** Waits for a job. The wait survives leader changes and node restarts. */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { jobReplacedError } from '../../../base/units/jobs.ts'
 import type { GlobalArguments } from '../command.ts'
@@ -49,8 +49,8 @@ export interface JobUpdate {
 }
 
 /**
- * Yields the state of the job again and again, until it has ended or the user interrupts. Throws JGD_NOT_FOUND when the
- * job is removed, and JGD_NO_QUORUM or the node's error after `outageMsMax` without a current response. With
+ * Polls the job and yields its state, until the job has ended or the user interrupts. Throws JGD_NOT_FOUND when the job
+ * is removed. After `outageMsMax` without an up-to-date response, throws JGD_NO_QUORUM or the node's error. With
  * `warnsOfOutage`, the first outage is printed on standard error.
  */
 export async function* followJob(

@@ -6,7 +6,7 @@ export interface ServerSentEvent {
   readonly data: string
 }
 
-/** The longest event holds the changes of one transaction, with values as base64 or escaped. */
+/** The longest event holds the changes of one transaction, whose values are base64-encoded or escaped. */
 const eventCharactersMax = 32 * 1_048_576
 
 /** Ignores comments, and an incomplete event at the end of the stream. */

@@ -22,7 +22,7 @@ interface DrainRequest {
   /** Undefined means no time limit. */
   readonly deadlineMs: number | undefined
   /**
-   * True if the machine is to leave the cluster after the drain. If it is not allowed to leave, the request is refused
+   * True if the machine is to leave the cluster after the drain. If the machine may not leave, the request is refused
    * before the drain begins.
    */
   readonly leavesCluster?: boolean
@@ -46,8 +46,8 @@ export async function findMachine(node: NodeClient, id: string): Promise<Machine
 }
 
 /**
- * Waits until the machine has no units to move. False when the wait was interrupted, the drain was cancelled,
- * or the deadline has passed and the machine is lost.
+ * Waits until the machine has no units to move. Resolves with false if the wait was interrupted, if the drain was
+ * cancelled, or if the machine is lost and the deadline has passed.
  */
 export async function waitForDrain(
   { environment, json = false }: GlobalArguments,

@@ -70,7 +70,7 @@ export const leave = defineCommand({
         return
       }
     }
-    // Read the volumes before the machine leaves: it may be the node that answers these requests.
+    // Read the volumes before the machine leaves, because its node may be the one that answers these requests.
     const { volumes } = await node.listVolumes()
     const response = await removeMachine(args, node, machine, {
       force,
@@ -120,8 +120,8 @@ async function requireNotLost(node: NodeClient, machine: string): Promise<void> 
 }
 
 /**
- * The id of the machine whose node answers. Throws JGD_USAGE if a saved context is in use: the user might mean the
- * local machine, but the context's node would answer, and its machine would be removed.
+ * The id of the machine that the CLI connects to. Throws JGD_USAGE if a saved context is in use: the user might mean
+ * the local machine, but the command would remove the machine at the context's endpoint.
  */
 async function localMachineId(args: GlobalArguments, node: NodeClient): Promise<string> {
   const { context, endpoint } = await chooseNode(args)

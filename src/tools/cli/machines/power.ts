@@ -9,7 +9,7 @@ import { machinePositional } from './machine-positional.ts'
 import { off } from './power-off.ts'
 
 const pollMs = 1000
-/** Servers need minutes for their self-test before they send the first packet. */
+/** A server's power-on self-test can take minutes, and the server sends no packet until it ends. */
 const defaultTimeoutMs = 300_000
 
 const on = defineCommand({
@@ -65,12 +65,12 @@ async function waitForBoot(
 ): Promise<boolean> {
   const { name } = response
   const startedMs = environment.monotonicMs()
-  const passedMs = (): number => environment.monotonicMs() - startedMs
+  const elapsedMs = (): number => environment.monotonicMs() - startedMs
   print('waiting until it boots. Ctrl-C stops waiting')
-  while (passedMs() < timeout && !environment.signal.aborted) {
+  while (elapsedMs() < timeout && !environment.signal.aborted) {
     if (await hasBegunToBoot(node, response)) {
       print(
-        `${name} started booting after ${durationText(passedMs())}. To follow it: jangada boots --follow`,
+        `${name} started booting after ${durationText(elapsedMs())}. To follow it: jangada boots --follow`,
       )
       return true
     }

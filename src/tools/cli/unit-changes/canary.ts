@@ -1,4 +1,4 @@
-/** `start --replace --canary N`: only N of the named instances of each template get the new file. */
+/** `start --replace --canary N`: for each template, only N of the named instances get the new file. */
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import { usageError } from '../command.ts'
 import { runsEarlierVersion } from '../compose/canary.ts'

@@ -1,4 +1,4 @@
-/** Requests changes of units, and prints their results. */
+/** Requests unit changes, and prints the results. */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
 import type { UnitRow, UnitChangeResponse } from '../../../node/api/response-schemas.ts'
@@ -72,7 +72,7 @@ export async function submitUnits(
     const parsed = parseUnitName(name)
     const isTemplate = parsed.ok && parsed.name.kind === 'template'
     // If the new template was refused, do not replace its instances: they would get the stored template's file, which
-    // may be a canary's.
+    // may be left over from a canary update.
     const hasRefusedFile =
       file === undefined && parsed.ok && refusedTemplates.has(parsed.name.templateName)
     const replaces = replace && !hasRefusedFile
@@ -173,7 +173,7 @@ export async function finishChange(
   else if (result === 'noMachine') setExitCode(noMachineCode)
 }
 
-/** Prints the units that the command does not wait for. */
+/** Prints a line for each unit that the command does not wait for. */
 function printRequested({ environment, block }: WaitArguments, { done }: ChangedUnits): void {
   for (const { name, isTemplate, isGlobal, desired } of done) {
     if (isTemplate) environment.printLines(`Unit ${name} submitted\n`)

@@ -1,4 +1,4 @@
-/** Waits for the updates that the cluster rolls back if they fail (`UpdateFailureAction=rollback`). */
+/** Waits for updates with `UpdateFailureAction=rollback`. The cluster rolls these updates back if they fail. */
 import { isJangadaError } from '../../../base/errors.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
 import type { UnitChangeResponse } from '../../../node/api/response-schemas.ts'
@@ -6,7 +6,7 @@ import type { UnitRevisionsResponse } from '../../../node/api/units/revisions/re
 import type { NodeClient } from '../node-client.ts'
 import type { CheckOutcome } from './outcomes.ts'
 
-/** The template of an instance. Any other unit is its own service. */
+/** For an instance, returns the name of its template. For any other unit, returns the unit's own name. */
 export function serviceOf(name: string): string {
   const parsed = parseUnitName(name)
   return (parsed.ok ? parsed.name.templateName : undefined) ?? name
@@ -40,7 +40,7 @@ export class MonitoredUpdates {
     }
   }
 
-  /** Like `check`, but a unit fails if it was rolled back, and has no outcome while that can still happen. */
+  /** Like `check`, but a unit fails if it was rolled back, and has no outcome while a rollback is still possible. */
   checkOutcome(check: CheckOutcome): CheckOutcome {
     return (rows, unchangedMs, name) => {
       const [revision, history] = [this.#revisions.get(name), this.#histories.get(serviceOf(name))]

@@ -67,9 +67,9 @@ export const stopOutcome: CheckOutcome = (rows, unchangedMs, name) => {
 }
 
 /**
- * Like `stopOutcome`, for a unit whose desired state was `loaded` before the stop. A host unit runs under the machine's
- * systemd, which can also start it, for example from a timer. As in fleet, the agent stops only runs that it has
- * started itself, so the wait fails if the unit keeps running.
+ * Like `stopOutcome`, for a unit whose desired state was `loaded` before the stop. The machine's systemd can start a
+ * loaded host unit, for example from a timer. As in fleet, the agent stops a unit only if the agent itself started it,
+ * so the wait fails if the unit keeps running.
  */
 export const alreadyLoadedOutcome: CheckOutcome = (rows, unchangedMs, name) => {
   const row = rows.find(
@@ -114,8 +114,8 @@ function lostText(name: string, rows: readonly UnitRow[]): string {
 }
 
 /**
- * The rows of the units `names` that are on lost machines, by unit. Call this before you unload or destroy
- * the units: their rows then disappear from the unit list at once, as if the units had stopped. Units with
+ * For each unit in `names`, its rows on lost machines. Call this before you unload or destroy the units, because
+ * afterwards their rows disappear from the unit list at once, as if the units had stopped. Units with
  * `Fencing=stop` are not in the result, because their rows stay until the stop is certain.
  */
 export async function rowsOnLostMachines(

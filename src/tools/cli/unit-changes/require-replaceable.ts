@@ -1,4 +1,4 @@
-/** Refuses `submit --replace` and `load --replace` where they would restart or stop a unit in use. */
+/** Refuses `submit --replace` and `load --replace` if they would restart or stop a unit that is in use. */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
 import { parseOptions, unitHash } from '../../../core/units/syntax/options.ts'
@@ -12,7 +12,7 @@ const ranks: Readonly<Record<UnitResponse['desired'], number>> = {
 }
 
 /**
- * As in fleetctl, `submit` replaces only inactive units, and `load` only units that are not launched.
+ * As in fleetctl, `submit` replaces only inactive units, and `load` replaces only units that are not launched.
  * Replacing any other unit would restart or stop it. A file with the same content replaces nothing and is
  * accepted. Throws JGD_CONFLICT.
  *

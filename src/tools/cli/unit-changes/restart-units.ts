@@ -29,7 +29,7 @@ const fullStopOutcome: CheckOutcome = (rows, unchangedMs, name) => {
   return isReported ? undefined : stopOutcome(rows, unchangedMs, name)
 }
 
-/** The units of `names` that are already launched and have failed or ended. */
+/** The units in `names` that are already launched and have failed or ended. */
 export async function endedUnits(
   node: NodeClient,
   names: readonly string[],
@@ -39,7 +39,7 @@ export async function endedUnits(
   return new Set(names.filter((name) => rows.get(name)?.every(needsManualStart) === true))
 }
 
-/** Restarts the units of `changed` that had already failed or ended and whose file is unchanged. */
+/** Restarts each submitted unit that had already failed or ended, unless its file has changed. */
 export async function restartEndedUnits(
   args: WaitArguments,
   node: NodeClient,

@@ -1,6 +1,6 @@
 /**
- * Prints the state of units that are slow to start or stop while a command waits for them. On a terminal it
- * prints nothing, because `UnitStates` shows each change there.
+ * While a command waits, prints the state of units that are slow to start or stop. Prints nothing on a terminal,
+ * because `UnitStates` shows each change there.
  */
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type { CommandEnvironment } from '../output-filter.ts'

@@ -1,5 +1,5 @@
 /**
- * Finds out why units have no machine, while a command waits for them. Prints the reason when it is first known, and
+ * While a command waits for units, finds out why they have no machine. Prints the reason when it is first known, and
  * whenever it changes.
  */
 import { isJangadaError } from '../../../base/errors.ts'
@@ -27,7 +27,7 @@ interface Refusal {
   readonly reason: string
   /** Lines that say what would help. */
   readonly remedies: readonly string[]
-  /** True if the obstacle may disappear without an operator, on at least one machine. */
+  /** True if the obstacle on at least one machine may disappear without an operator's action. */
   readonly isTemporary: boolean
 }
 

@@ -11,9 +11,9 @@ import { UnplacedUnitWatch } from './unplaced-units.ts'
 export interface UnitWait {
   readonly names: readonly string[]
   readonly checkOutcome: CheckOutcome
-  /** Reads what `checkOutcome` needs besides the unit list. */
+  /** Fetches any data that `checkOutcome` needs in addition to the unit list. */
   readonly beforeEachPoll?: () => Promise<void>
-  /** The command to suggest when the time is up. By default `status` or `why` of the first unit. */
+  /** The command to suggest when the time is up. The default is `status` or `why` for the first remaining unit. */
   readonly nextCommand?: string | undefined
 }
 
@@ -85,7 +85,7 @@ export async function waitForUnits(
 /** The maximum number of unit names in a suggested command. */
 const namesMax = 5
 
-/** Explains that the units are still waiting for a machine, and how to cancel that. */
+/** Explains that the units are still waiting for a machine, and how to cancel their placement. */
 function printUnitsWithoutMachine({ stderr }: CommandEnvironment, names: readonly string[]): void {
   if (names.length === 0) return
   const [units, them] = names.length === 1 ? [names[0], 'it'] : [`${names.length} units`, 'them']

@@ -103,7 +103,7 @@ export async function runInContainer(args: GlobalArguments, request: ExecRequest
     for await (const frame of decodeExec(response)) {
       if (!hasStarted) {
         hasStarted = true
-        // Enter raw mode only now. In raw mode, Ctrl-C could not interrupt the wait for the command to start.
+        // Enter raw mode only after the start. Otherwise Ctrl-C could not interrupt the wait for the command to start.
         if (hasTerminal) restoreTerminal = terminal.makeRaw()
         accepted.resolve()
         request.onStart?.()

@@ -1,6 +1,6 @@
 /**
- * By default, unit listings leave out the units that run jobs (their instances), because a job can create and remove
- * thousands of them.
+ * By default, unit listings leave out job instances, because a job can create and remove thousands of these
+ * units.
  */
 import type { TableArguments } from '../output.ts'
 

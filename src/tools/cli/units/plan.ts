@@ -46,7 +46,7 @@ export const plan = defineCommand({
     if (json) printJson(environment, response)
     else printTable(args, columns, response.rows, 'no changes')
     // The response also lists units that are not on the command line and would have to wait. These do not
-    // affect the exit code. Only units named on the command line can be refused.
+    // affect the exit code. `refused` needs no name check, because only units on the command line can be refused.
     const names = new Set(units.map(({ name }) => name))
     const isBlocked = response.rows.some(
       ({ unit, change }) => change === 'refused' || (change === 'wait' && names.has(unit)),

@@ -26,12 +26,12 @@ export type Origin = Pick<LogLine, 'unit' | 'machineName'>
 
 export interface LogFormat {
   /**
-   * Returns the prefix for each line from `origin`, or undefined for no prefix. `placed` lists the machines on which
-   * the requested units are now.
+   * Returns the prefix for each line from `origin`, or undefined for no prefix. `placed` lists the current placements
+   * of the requested units.
    */
   readonly labelOf: (origin: Origin, placed: readonly Origin[]) => string | undefined
   readonly hasTimestamps?: boolean | undefined
-  /** Omits the notices that a unit has no machine or has started, for a caller that reports this itself. */
+  /** Omits the notices that a unit has no machine or has started. Set it if the caller reports these states itself. */
   readonly omitsProgress?: boolean | undefined
   /** If set, each record is printed as the JSON of the returned value, and nothing else is printed. */
   readonly toJson?: ((record: LogRecord) => unknown) | undefined

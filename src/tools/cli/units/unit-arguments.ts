@@ -29,8 +29,8 @@ export interface UnitArgument {
   /** A file or directory that the user may have meant. */
   readonly similarFile?: string
   /**
-   * The name of the unit's template file, if the word is not a file itself but the template file exists in the current
-   * directory. Used for error hints.
+   * The name of the unit's template file, for error hints. Set only if the word names no file, but the template file
+   * exists in the current directory.
    */
   readonly localTemplate?: string
 }

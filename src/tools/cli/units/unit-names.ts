@@ -44,7 +44,7 @@ const isTemplate = (name: string): boolean => {
 export const isPattern = (word: string): boolean => /[*?[]/.test(word)
 
 /**
- * The units that `words` name, in this order. Every command resolves its unit names here: `web` is
+ * Resolves `words` to unit names, and keeps their order. Every command resolves its unit names here: `web` is
  * `web.service`, `hello@{1..6}` is six instances, and `web-*` is every existing unit that matches. Patterns match
  * templates only if the option `templates` is true. Throws JGD_USAGE, or JGD_UNIT_UNKNOWN if a pattern matches no unit.
  */

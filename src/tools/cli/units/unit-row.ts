@@ -4,7 +4,7 @@ import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type { Colour } from '../colour.ts'
 
 /**
- * Whether the unit ran and ended without a failure. A container id shows that it ran, because the container is kept
+ * Whether the unit ran and ended without a failure. A container id shows that the unit ran: the container is kept
  * until the next start, unless a user removes it.
  */
 export const hasEnded = ({

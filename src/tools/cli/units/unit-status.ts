@@ -10,7 +10,7 @@ import { printJson } from '../output.ts'
 import { readLogs } from './print-logs.ts'
 import { resolveUnits } from './unit-names.ts'
 
-/** Prints the status of the units that `words` name, each with the last `lines` lines of its output. */
+/** Prints the status of the units named in `words`, each with the last `lines` lines of its output. */
 export async function printUnitStatus(
   args: GlobalArguments,
   words: readonly string[],

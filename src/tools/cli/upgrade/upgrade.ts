@@ -105,8 +105,8 @@ const start = defineCommand({
 })
 
 /**
- * Returns a warning if the last image upgrade missed machines that were down. They would be upgraded when they come
- * back, but upgrading another `image` or the binary (`image` undefined) cancels that.
+ * Returns a warning if the last image upgrade missed machines that were down. Normally they are upgraded when they
+ * come back. A new upgrade of a different image, or of the binary (`image` is undefined), cancels that.
  */
 function describeMissedMachines(
   { upgrade, machines }: UpgradeResponse,
@@ -127,7 +127,7 @@ interface NewImage {
   /** The name of the existing image to replace. */
   readonly name: string
   readonly version: string
-  /** The digest of its root image. */
+  /** The digest of the new root image. */
   readonly root: string
   /** See `imageContentOf`. */
   readonly content: string
@@ -275,7 +275,7 @@ const operationsByCommand = {
   back: 'revertUpgrade',
 } as const
 
-/** A command that changes the upgrade. */
+/** Defines a subcommand that controls an existing upgrade, such as `pause`. */
 const defineChange = (name: keyof typeof operationsByCommand, describe: string, epilogue: string) =>
   defineCommand({
     command: name,

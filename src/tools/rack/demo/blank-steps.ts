@@ -18,13 +18,13 @@ import { statusOf } from './view.ts'
 
 const pollMs = 500
 
-/** Imports the system image on `host`, which then boots blank machines with it. */
+/** Imports the system image on `host`. The host then boots blank machines with this image. */
 export async function importImage(rack: Rack, host: string, file = imageFile): Promise<void> {
   const { sha256 } = await digestOfFile(file)
   await retryJangada(rack, host, 'image', 'import', file, '--sha256', sha256)
 }
 
-/** Switches on the machine named `blank`. Resolves with its entry in the cluster status when it is ready. */
+/** Switches on the machine named `blank`. When the machine is ready, resolves with its cluster status entry. */
 export async function bootBlank(steps: Steps, rack: Rack, blank: string): Promise<MachineRow> {
   const [bootHost = ''] = hostNames(rack)
   const known = new Set(readyMachines(await waitForResponse(rack, bootHost)))
@@ -44,13 +44,13 @@ export async function bootBlank(steps: Steps, rack: Rack, blank: string): Promis
   })
 }
 
-/** The status of a node that may be too busy to answer the first request. */
+/** Polls a node until it returns its status. The node may be too busy to answer the first request. */
 const waitForResponse = (rack: Rack, host: string): Promise<StatusReport> =>
   until(rack.clock, { what: `${host} answers`, timeoutMs: stallMs, pollMs }, () =>
     statusOf(rack, host),
   )
 
-/** Writes the progress of one boot, from the boot node and the serial line, to the demo's log file. */
+/** Writes the progress of one boot to the demo's log file. The sources are the boot node and the serial line. */
 class BootLog {
   readonly #steps: Steps
   readonly #serialFile: string

@@ -201,7 +201,7 @@ export async function cutPower(
   )
 }
 
-/** Switches `victim` on again, and checks that this disturbs no container. */
+/** Switches `victim` on again, and checks that no container on the other hosts stops or restarts. */
 export async function restorePower(expected: ExpectedUnits, victim: string): Promise<string> {
   const { rack } = expected
   const names = hostNames(rack)
@@ -235,7 +235,7 @@ export async function containerStarts(
   return new Map(await Promise.all(entries))
 }
 
-/** Waits until `host` has no container of a unit that is placed elsewhere, not even a stopped container. */
+/** Waits until `host` has removed all containers, even stopped ones, of units that are placed elsewhere. */
 function waitForOldContainersRemoved(
   rack: Rack,
   host: string,

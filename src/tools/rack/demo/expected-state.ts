@@ -40,7 +40,7 @@ export function retryJangada(rack: Rack, host: string, ...args: string[]): Promi
   )
 }
 
-/** Maps the file name of each example to its full path. Templates to fill in (`.in`) are left out. */
+/** Maps the file name of each example to its full path. Files with placeholders (`.in`) are left out. */
 export async function exampleFiles(): Promise<Map<string, string>> {
   const names = (await readdir(examplesDirectory)).filter((name) => name.endsWith('.service'))
   return new Map(names.toSorted().map((name) => [name, path.join(examplesDirectory, name)]))
@@ -63,8 +63,8 @@ export interface RunningUnits {
 }
 
 /**
- * Resolves when the engines of `hosts` run what the unit files require. Rejects immediately when the engines
- * run something that a rule forbids, even for a moment.
+ * Resolves when the engines of `hosts` run what the unit files require. Rejects immediately if a placement
+ * rule is violated, even for a moment.
  */
 export async function waitForUnits(
   expected: ExpectedUnits,
@@ -95,7 +95,8 @@ export async function waitForUnits(
 }
 
 /**
- * Resolves with the first status of `host` that `fits` accepts. Retries while the node does not respond.
+ * Polls `host` until its status satisfies `fits`, and resolves with that status. Retries while the node does not
+ * respond.
  */
 export function waitForStatus(
   rack: Rack,
@@ -113,8 +114,8 @@ export function waitForStatus(
 }
 
 /**
- * The state of each member, machine and unit. Waits use this list to detect progress: each new entry restarts their
- * time limit (see `Wait.progress`). `conditions` may be missing: benchmarks also run earlier builds, which do not
+ * The state of each member, machine and unit. `until` uses this list to detect progress: each new entry restarts its
+ * timeout (see `Wait.progress`). `conditions` may be missing: benchmarks also run earlier builds, which do not
  * report them.
  */
 export const statesIn = ({ members, machines, units }: StatusReport): string[] => [

@@ -57,8 +57,8 @@ export class Steps {
   }
 
   /**
-   * Runs `work`, which prints its results. `purpose` says what the step does, as in `form a cluster`. Throws
-   * `StepFailed` after it has reported a failure.
+   * Runs `work`, which prints its results. `purpose` says what the step does, as in `form a cluster`. If `work`
+   * fails, reports the failure and throws `StepFailed`.
    */
   async run<T>(name: string, purpose: string, work: () => Promise<T>): Promise<T> {
     const { clock, errorDetails } = this.#options

@@ -1,5 +1,5 @@
 /**
- * Checks the rules of unit files from outside: it compares the files with what the engines run. It shares no
+ * Checks placement rules from outside, by comparing the unit files with what the engines run. This module shares no
  * code with the scheduler or the scheduler's verifier, so that it can find bugs in them.
  */
 import { matchesGlob } from 'node:path'
@@ -10,7 +10,7 @@ export interface FileRules {
   readonly machineOf: readonly string[]
   readonly conflicts: readonly string[]
   readonly global: boolean
-  /** Entries of the form `key=value`. For each key, one of its values must match. */
+  /** Entries of the form `key=value`. For each key, the machine's label must match one of the listed values. */
   readonly metadata: readonly string[]
   /** The unit has a named volume, which is on one machine. If that machine is lost, the unit waits for it. */
   readonly hasVolume: boolean

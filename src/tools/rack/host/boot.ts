@@ -1,10 +1,10 @@
 /**
  * The script that boots a host, a machine that the test cluster simulates with namespaces. "The computer" is the real
  * machine that runs all hosts. Like an initramfs, the script mounts the root file system and then executes systemd as
- * PID 1. It is text in a module, so that the single binary contains it.
+ * PID 1. The script is a string in this module, so that it is bundled into the `jangada` binary.
  *
- * Its working directory is the host's directory on the computer, which `disk.ts` fills. Paths without a
- * leading `/` are in that directory.
+ * The script runs in the host's directory on the computer, and relative paths refer to that directory. `disk.ts`
+ * creates its contents.
  */
 export const hostBootScript = String.raw`#!/bin/sh
 # Arguments: "v2", or one DIRECTORY:OPTIONS for each cgroup hierarchy.

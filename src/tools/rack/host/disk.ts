@@ -27,8 +27,8 @@ type Files = Readonly<Record<string, string | Uint8Array>>
 
 export const bootScriptFile = 'boot.sh'
 /**
- * A file in a host's directory with extra settings for the host's Docker engine, in the format of `daemon.json`. They
- * are added to the settings that all engines have.
+ * A file in a host's directory with extra settings for the host's Docker engine, in the format of `daemon.json`.
+ * These settings are added to the ones that all engines share.
  */
 export const extraDaemonSettingsFile = 'own-daemon.json'
 
@@ -77,7 +77,7 @@ export const canShare = (directory: string): boolean =>
   !/^\/(|opt|tmp|usr|usr\/(lib|local|local\/bin)|var|var\/(lib|lib\/dbus|log))$/.test(directory)
 
 /**
- * systemd 252 loads these kernel modules at its start, even in a container, unless they are on a blacklist. Other
+ * systemd 252 loads these kernel modules at startup, even in a container, unless they are blacklisted. Other
  * programs can still load them by name.
  */
 const systemdModules = [
@@ -160,7 +160,7 @@ async function readPackagedUnits(): Promise<Files> {
 const rackUnits = (): Files => ({
   'jangada.service': embeddedAsset('systemd/jangada.service'),
   // The unit's hardening options give the node a new /proc, which would show the computer's boot id. Newer versions of
-  // systemd also mount a new /sys. So bind the host's own versions again.
+  // systemd also mount a new /sys. So bind-mount the host's own boot id and /sys/class again.
   'jangada.service.d/rack.conf': `[Service]
 BindReadOnlyPaths=/run/rack/boot_id:/proc/sys/kernel/random/boot_id /sys/class
 `,
@@ -173,7 +173,7 @@ BindReadOnlyPaths=/run/rack/boot_id:/proc/sys/kernel/random/boot_id /sys/class
   'multi-user.target.d/rack.conf': '[Unit]\nWants=dbus.service containerd.service docker.service\n',
   // The watchdog would kill journald when a frozen host resumes.
   'systemd-journald.service.d/rack.conf': '[Service]\nWatchdogSec=0\n',
-  // The packaged unit loads a kernel module first. On a busy computer, the start could time out.
+  // Drop the packaged unit's modprobe step. Disable the start timeout, which a busy computer could exceed.
   'containerd.service.d/rack.conf': `${restartAlways}ExecStartPre=\nTimeoutStartSec=infinity\n`,
   // A killed dockerd leaves its pid file. If another process gets the same pid, a new dockerd concludes that dockerd is
   // already running, and refuses to start.

@@ -1,6 +1,6 @@
 /**
- * Talks to the Docker engine of a simulated host from outside the host's namespaces, through /proc/PID/root. It starts
- * no client program and enters no namespace.
+ * Talks to the Docker engine of a simulated host from outside the host's namespaces, through /proc/PID/root. This
+ * module starts no client program and enters no namespace.
  */
 import { requestSocket, requestStream, requestTimeoutMs } from './socket.ts'
 import { rackError } from '../until.ts'
@@ -38,7 +38,7 @@ export async function loadImage(initPid: number, tarFile: string): Promise<void>
 export interface UnitContainer {
   readonly id: string
   readonly unit: string
-  /** The state in the engine's words: `running`, `exited`, … */
+  /** Docker's name for the state: `running`, `exited`, … */
   readonly state: string
 }
 
@@ -73,7 +73,7 @@ export async function onUnitStart(
 }
 
 /**
- * When the container was created and last started, in the engine's time format, and the pid of its process on
+ * Returns the container's creation time and last start time, in the engine's format, and the pid of its process on
  * the host.
  */
 export async function inspectContainerStart(

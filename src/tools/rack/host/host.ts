@@ -32,7 +32,7 @@ const engineTimeoutMs = 180_000
 const logLinesShown = 15
 
 /**
- * The private namespaces of each host besides its pid namespace, as options of `unshare` and `nsenter`. The hosts
+ * The `unshare` and `nsenter` options for each host's private namespaces, except the pid namespace. The hosts
  * share the user namespace of the computer.
  */
 const namespaceFlags = ['--mount', '--uts', '--ipc', '--net', '--cgroup']
@@ -85,7 +85,7 @@ async function findInit(layout: CgroupLayout, cgroup: string): Promise<ProcessRe
 const bootLog = (directory: string): Promise<string> =>
   tail(path.join(directory, 'boot.log'), logLinesShown)
 
-/** Resolves when the host's own engine answers. Throws `JGD_RACK` when the host died first. */
+/** Resolves when the host's own engine answers. Throws `JGD_RACK` if the host goes down before that. */
 export async function waitForEngine(
   deps: RackDependencies,
   rack: RackSpec,
@@ -106,7 +106,7 @@ export async function waitForEngine(
     if (!(await isAlive(init))) {
       throw rackError(`${host.name} went down while it started\n${await wait.errorDetails()}`)
     }
-    // Until systemd runs, the socket may be that of the computer's own engine.
+    // Until systemd runs, the socket may belong to the computer's own engine.
     const program = await readFile(`/proc/${init.pid}/comm`, 'utf8')
     return program === 'systemd\n' ? engineInfo(init.pid) : undefined
   })

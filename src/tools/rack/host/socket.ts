@@ -42,8 +42,8 @@ export async function requestSocket(socketPath: string, options: SocketRequest):
   }
   const text = Buffer.concat(parts).toString()
   const status = response.statusCode ?? 0
-  // A server may refuse requests while it starts. Throw a plain `Error`, because `until` retries after it, but not
-  // after a `rackError`.
+  // A server may refuse requests while it starts. `until` retries after a plain `Error` but not after a `rackError`,
+  // so throw a plain one.
   if (status >= 300) throw new Error(`${what}: ${status} ${text.trim().slice(0, 500)}`)
   return text
 }

@@ -19,8 +19,8 @@ export type ServiceSignal = 'TERM' | 'KILL' | 'INT' | 'HUP' | 'STOP' | 'CONT' | 
 const servicePattern = /^[a-z][a-z0-9-]{0,31}$/
 
 /**
- * Settings that restart a service however often a test ends it. The last section is `[Service]`, so callers can append
- * more service settings.
+ * Settings that always restart a service, no matter how often a test kills it. The last section is `[Service]`, so
+ * callers can append more service settings.
  */
 export const restartAlways = `[Unit]
 StartLimitIntervalSec=0
@@ -65,7 +65,7 @@ const isPackaged = (directory: string, unit: string): boolean =>
 
 /**
  * Enables and starts a service. systemd restarts it whenever it ends, until `stopService`. `jangada`, `docker` and
- * `containerd` have the unit files that users run, and `argv` replaces only their command. A service that is already
+ * `containerd` use their production unit files, and `argv` replaces only their command. A service that is already
  * running is not restarted.
  */
 export async function startService(
@@ -131,9 +131,9 @@ export const readJournal = (directory: string, lines: number): Promise<string> =
   journalctl(directory, '--output=short', `--lines=${lines}`)
 
 /**
- * The last `lines` messages of a unit, and of systemd about it, from all boots. `lines` may be `Infinity`. A name
- * without a suffix means a service. Throws `JGD_RACK` if the unit has no messages and is not one of the host's
- * preinstalled units.
+ * A unit's last `lines` messages from all boots, including systemd's messages about the unit. `lines` may be
+ * `Infinity`. A name without a suffix means a service. Throws `JGD_RACK` if the unit has no messages and is not one of
+ * the host's preinstalled units.
  */
 export async function readUnitLog(directory: string, name: string, lines: number): Promise<string> {
   const count = Number.isFinite(lines) ? lines : 'all'

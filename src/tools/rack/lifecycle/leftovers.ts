@@ -1,6 +1,6 @@
 /**
- * Finds what a rack (a test cluster) has left behind on this computer, by comparing a snapshot from before its start
- * with one from after its removal.
+ * Finds what a rack (a test cluster) has left behind on this computer, by comparing snapshots taken before the rack
+ * starts and after it is removed.
  */
 import { readFile, readdir, readlink } from 'node:fs/promises'
 import path from 'node:path'
@@ -16,7 +16,7 @@ export interface SystemResource {
   readonly id: string
   /** A readable description. */
   readonly label: string
-  /** The rack creates items of this name or path, or a process in the rack's cgroups holds the item. */
+  /** True if the item has a name or path that the rack uses, or if a process of the rack holds the item. */
   readonly belongsToRack: boolean
 }
 
@@ -24,7 +24,7 @@ export type SystemSnapshot = readonly SystemResource[]
 
 /**
  * Records everything that a rack could leave behind: the namespaces that this process is not in, with their processes;
- * the mounts and interfaces that this process sees; and all cgroups. It only reads /proc and /sys.
+ * the mounts and interfaces that this process sees; and all cgroups. This function only reads /proc and /sys.
  */
 export async function snapshotSystem(options: RackLocation = {}): Promise<SystemSnapshot> {
   const name = checkRackName(options.name ?? defaultRackName)
@@ -61,8 +61,8 @@ interface ResolvedRack {
 const namespaceKinds = ['net', 'mnt', 'pid', 'uts', 'ipc', 'cgroup'] as const
 
 /**
- * The processes in the rack's cgroups, the processes in namespaces that this process is not in, and those namespaces
- * themselves.
+ * Lists the foreign namespaces (those that this process is not in), the processes in them, and the processes in the
+ * rack's cgroups.
  */
 async function processItems(rack: ResolvedRack): Promise<SystemResource[]> {
   const pids = (await readdir('/proc')).filter((entry) => /^\d+$/.test(entry))

@@ -37,8 +37,8 @@ import { readJson, readSpec, writeJson } from '../spec.ts'
 import { type RackDependencies, orUndefined } from '../until.ts'
 
 /**
- * The default memory of a blank machine (a virtual machine without an operating system). It fits the root file system
- * of the system image, and is the smallest size with which machines booted quickly.
+ * The default memory of a blank machine (a virtual machine without an operating system). The system image's root file
+ * system fits in this amount, which is also the smallest with which machines booted quickly.
  */
 const blankMemoryMbDefault = 1024
 const blankCpusDefault = 1
@@ -59,8 +59,8 @@ export interface RackOptions {
   /** How many hosts (`n1`, `n2`, …), or their names. */
   readonly hosts: number | readonly string[]
   /**
-   * The number of blank machines (`b1`, …), or the options of each. `rackUp` leaves them off. Call `powerOnBlank` to switch
-   * them on.
+   * The number of blank machines (`b1`, …), or the options for each one. `rackUp` does not switch them on; call
+   * `powerOnBlank` for that.
    */
   readonly blanks?: number | readonly BlankOptions[]
   /** The path of the `jangada` binary. */
@@ -70,8 +70,8 @@ export interface RackOptions {
    */
   readonly imageTars?: readonly string[]
   /**
-   * The factor by which the rack's clocks run slower than real time (see `SlowClock`). It needs Debian's package
-   * `libfaketime`.
+   * The factor by which the rack's clocks run slower than real time (see `SlowClock`). This option needs Debian's
+   * package `libfaketime`.
    */
   readonly slowdown?: number
 }
@@ -170,8 +170,8 @@ export async function rackIsUp(options: RackLocation = {}): Promise<boolean> {
 
 /**
  * Takes down everything that has the rack's name: processes, with their namespaces and mounts; cgroups; and,
- * unless `keepState`, the state directory. It also works on a damaged or missing rack, because it finds the machines
- * by their cgroup names, not in a state file. Resolves with true if anything existed.
+ * unless `keepState`, the state directory. This function also works on a damaged or missing rack, because it finds the
+ * machines by their cgroup names, not in a state file. Resolves with true if anything existed.
  */
 export async function rackDown(
   deps: RackDependencies,

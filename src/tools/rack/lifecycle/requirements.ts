@@ -79,7 +79,7 @@ export function checkSystem(platform: string, uid: number | undefined): void {
   }
 }
 
-/** The full path of `program`; throws `JGD_RACK` when it is in no system directory. */
+/** The full path of `program`; throws `JGD_RACK` if it is not in any directory of `searchPath`. */
 export async function findProgram(program: string): Promise<string> {
   const found = await lookUp(program)
   if (found !== undefined) return found

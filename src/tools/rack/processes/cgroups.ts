@@ -1,6 +1,6 @@
 /**
- * The cgroups of one machine of the rack (a test cluster on one computer): a directory of the same name in every cgroup
- * v1 hierarchy, or a single cgroup v2 directory. The rack uses them to find, freeze and kill all processes of a
+ * Manages the cgroups of a rack (a test cluster on one computer). Each machine has one directory in every cgroup v1
+ * hierarchy, or a single cgroup v2 directory. The rack uses these cgroups to find, freeze and kill all processes of a
  * machine, even after the rack's own process has crashed.
  */
 import { mkdir, readFile, readdir, rmdir, writeFile } from 'node:fs/promises'
@@ -19,7 +19,7 @@ export type CgroupLayout =
   | {
       readonly version: 1
       readonly hierarchies: readonly Hierarchy[]
-      /** The mount point of version 2 in the hybrid layout. systemd tracks the processes of its units there. */
+      /** The cgroup v2 mount point in the hybrid layout. systemd tracks the processes of its units there. */
       readonly unified?: string
     }
   | { readonly version: 2; readonly root: string }
@@ -145,8 +145,8 @@ async function prepareCgroup({ root, options }: Hierarchy, name: string): Promis
 }
 
 /**
- * Wraps `argv` so that it runs in the cgroups `dirs`. nsenter does not join cgroups. Without this, a program
- * that was started from outside would continue to run in a frozen host.
+ * Wraps `argv` so that it runs in the cgroups `dirs`. nsenter does not join cgroups. Without this wrapper, a
+ * program that was started from outside would continue to run in a frozen host.
  */
 export function withCgroups(dirs: readonly string[], argv: readonly string[]): string[] {
   const script =
@@ -201,7 +201,7 @@ export async function setFrozen(
     { what: `${name} is ${frozen ? 'frozen' : 'thawed'}`, timeoutMs: 10_000, pollMs: 5 },
     async () => {
       if ((await isFrozen(layout, name)) === frozen) return true
-      // Version 1 may stay in the state FREEZING when a process forks meanwhile. Another write completes it.
+      // Version 1 may stay in the state FREEZING when a process forks meanwhile. Writing again completes the freeze.
       await writeFile(file, word)
       return undefined
     },
@@ -225,7 +225,7 @@ export async function isFrozen(layout: CgroupLayout, name: string): Promise<bool
 
 /**
  * Kills all processes in the cgroups and resolves when none is left. `first` is killed before all others. For
- * a host, this is its init, whose exit kills the whole pid namespace in one step.
+ * a host, `first` is its init process, whose exit kills the whole pid namespace in one step.
  */
 export async function killAll(
   deps: RackDependencies,
@@ -246,7 +246,7 @@ export async function killAll(
       if (!killed.has(pid)) killed.set(pid, await processRef(pid))
     }
     for (const pid of pids) killNow(pid)
-    // In version 1 a frozen process dies only when it is thawed. SIGKILL is already pending, so it does not run again.
+    // In version 1 a frozen process dies only when it is thawed. SIGKILL is pending, so the process runs no more code.
     if (layout.version === 1 && (await isFrozen(layout, name))) {
       await orUndefined(writeFile(freezerFile(layout, name), 'THAWED'))
     }
@@ -260,7 +260,7 @@ export async function killAll(
 }
 
 /**
- * Removes the cgroups, which must have no processes. They may still be busy for a moment, so the removal is
+ * Removes the cgroups, which must have no processes. A cgroup may stay busy for a moment, so the removal is
  * retried.
  */
 export async function removeCgroups(

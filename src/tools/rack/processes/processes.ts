@@ -59,7 +59,7 @@ export function run(argv: readonly string[], options: RunOptions = {}): Promise<
     const expire = (): void => {
       timedOut = true
       child.kill('SIGKILL')
-      // Do not wait for the end: a process in a frozen cgroup dies only when it is thawed.
+      // Do not wait for the exit: a process in a frozen cgroup dies only when it is thawed.
       child.unref()
       finish(killedCode)
     }
@@ -107,7 +107,7 @@ export const exitText = ({ timedOut, code }: RunResult): string =>
   timedOut ? 'killed after its time limit' : `exit code ${code}`
 
 /**
- * Starts a process in its own session. It continues after the current process ends. Its output is appended to
+ * Starts a process in its own session, so that it outlives the current process. The new process's output is appended to
  * `logFile`.
  */
 export async function startDetached(argv: readonly string[], logFile: string): Promise<ProcessRef> {

@@ -32,7 +32,7 @@ const graphDefinitions: readonly GraphDefinition[] = [
 /** Memoised per response, so that the diff of two views can skip unchanged graphs by reference. */
 const graphsOfHistory = memoize(buildGraphs)
 
-/** Undefined without a history, or without the permission to read it. */
+/** Undefined if there is no history, or if the viewer may not read it. */
 export function graphsOf(
   source: PageSource,
   url: '/v1' | '/v1/machines/:machine' | '/v1/units/:name',

@@ -8,7 +8,7 @@ type Sample = JobHistoryRecord['samples'][number]
 export const roundRate = (rate: number | null): number | null => rate && Number(rate.toPrecision(3))
 
 /**
- * For a running job, the last point comes from its current status, because the samples of a long job are minutes apart.
+ * For a running job, the last point is the job's current status, because the samples of a long job are minutes apart.
  */
 export function progressGraphs(
   status: JobStatusRecord,
@@ -17,7 +17,7 @@ export function progressGraphs(
 ): Graph[] {
   if (history?.round !== status.round) return []
   const { endedMs, running, done, failed, ...others } = status
-  // The clock of this node may be behind the leader's, so never place this point before the last sample.
+  // The clock of this node may be behind the leader's, so never place the latest point before the last sample.
   const latest = { atMs: Math.max(nowMs, history.samples.at(-1)?.atMs ?? 0), running, done, failed }
   const samples = ascending([...history.samples, ...(endedMs === undefined ? [latest] : [])])
   // Each point is the rate as `speedOf` would have reported it at that time.

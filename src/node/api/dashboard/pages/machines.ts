@@ -42,7 +42,7 @@ function rolesOf({ overview, member }: PageSource): ReadonlyMap<string, MachineT
 const percentOf = (part: number | undefined, whole: number): number | null =>
   part === undefined || whole === 0 ? null : Math.min(100, Math.round((100 * part) / whole))
 
-/** Returns a function, because the roles and loads are looked up once for all machines. */
+/** Returns a builder function, so that the roles and loads are looked up only once for all machines. */
 export function machineTileBuilder(source: PageSource): (machine: MachineRecord) => MachineTile {
   const [roles, loads] = [rolesOf(source), loadsOf(source)]
   return (machine) => {

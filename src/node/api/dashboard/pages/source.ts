@@ -20,7 +20,7 @@ export interface PageSource {
   /** Contains all records, including those that the viewer is not allowed to see. */
   readonly live: LiveCluster
   readonly member: MemberView
-  /** On the wall clock, in whole seconds, so that the time alone changes a view only once a second. */
+  /** Wall-clock time, rounded to whole seconds, so that the passage of time changes a view at most once a second. */
   readonly nowMs: number
   /** Returns the API's cached response for this viewer, and refreshes it in the background if it is stale; see `ApiCache`. */
   getCached<T>(request: CachedRequest): CachedResponse<T>
@@ -77,7 +77,7 @@ export function getCachedOrThrow<T>(
   return response
 }
 
-/** Returns the page `wanted` of `all`. A number beyond the end gives the last page. */
+/** Splits `all` into pages, and returns page number `wanted`. A number beyond the end gives the last page. */
 export function pageOf<From, Item>(
   all: readonly From[],
   wanted: number | undefined,

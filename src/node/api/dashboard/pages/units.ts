@@ -17,8 +17,8 @@ import { graphsOf } from './graphs.ts'
 import { instancesOf, latestEvents, matches, mayRead, pageOf, type PageSource } from './source.ts'
 
 /**
- * The maximum number of units that one dashboard action, such as stop, may change. The browser sends a request for each
- * of them.
+ * The maximum number of units that one dashboard action, such as stop, may change. The browser sends one request per
+ * unit.
  */
 const targetsMax = 500
 const refusalsMax = 3
@@ -43,7 +43,7 @@ export function serviceItem(service: Service): ServiceItem {
   return { name, health, counts, state, image: imageOf(service) }
 }
 
-/** Sorted by name, with the problems first. All viewers share the result. */
+/** Services with problems come first; otherwise sorted by name. All viewers share the result. */
 export const servicesOf = memoize(({ unitIndex }: Overview): readonly Service[] => {
   const all = Array.from(unitIndex.services, ([name, units]) => ({
     name,
@@ -123,8 +123,8 @@ export function whyOf(source: PageSource, { name, machine, sub }: UnitRow): Unit
 const reasonsOf = memoize(groupReasons)
 
 /**
- * Groups the machines by reason. All machines that may run the unit form one group, whatever their rank. The least
- * common reasons for a refusal are merged into the last group.
+ * Groups the machines by reason. All machines that may run the unit form one group, whatever their rank. The rarest
+ * refusal reasons are merged into the last group.
  */
 function groupReasons({ machines, isPlaced, unit }: WhyResponse): PlacementReason[] {
   type Machines = WhyResponse['machines']

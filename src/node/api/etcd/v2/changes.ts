@@ -34,8 +34,8 @@ export interface Write extends Guarded {
   readonly value: Uint8Array
   readonly previous: StoredNode | undefined
   /**
-   * The topmost node that the write creates, if any. A guard ensures that the store no longer has the contents of a
-   * deleted directory at that path.
+   * The topmost node that the write creates, if any. A directory at that path may have been deleted earlier. A guard
+   * ensures that none of its contents remain in the store.
    */
   readonly created: Path | undefined
 }
@@ -157,8 +157,8 @@ function requireCondition(
 }
 
 /**
- * Returns the guards which check that the parents are still the same directories (their TTLs may change), and that the
- * node is unchanged or still missing.
+ * Returns guards for two conditions: the parents are still the same directories (their TTLs may change), and the node
+ * is unchanged or still missing.
  */
 const guardsOf = (lookup: Lookup): Compare[] => [
   ...lookup.directories.map(

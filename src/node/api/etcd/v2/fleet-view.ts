@@ -29,8 +29,8 @@ type Entry = readonly [path: Path, value?: string]
 export const isInFleetView = (path: Path): boolean => isWithin(path, viewRoot)
 
 /**
- * An anonymous caller sees no more than the public status shows, because it can be any process on any machine. Unit
- * files may hold secrets, so only callers with a credential see them. Rejects with `V2Error`.
+ * An anonymous caller can be any process on any machine, so it sees only what the public status shows. Unit files may
+ * hold secrets, so only callers with a credential see them. Rejects with `V2Error`.
  */
 export async function readFleetView(
   context: StoreContext,

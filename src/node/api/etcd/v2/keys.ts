@@ -27,7 +27,7 @@ export class Keys {
   async respond(http: AuthorizedRequest, method: KeysRequest['method']): Promise<HttpResponse> {
     try {
       const request = parseKeysRequest(http, method)
-      // Read the term before the write. If this read failed afterwards, a committed write would be reported as failed.
+      // Read the term before the write. Otherwise a failure of this read would make a committed write look failed.
       const { term } = await this.#context.store.view()
       const { status, revision, body } = await this.#run(request, http)
       const raft = { 'X-Raft-Index': String(revision), 'X-Raft-Term': String(term) }

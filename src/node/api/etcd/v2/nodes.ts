@@ -55,7 +55,7 @@ export const root: TreeNode = { path: [], createdIndex: 0, modifiedIndex: 0 }
 
 export const isDirectory = ({ value }: TreeNode): boolean => value === undefined
 
-/** Lists and waits skip a hidden node, unless the request's path is that node or below it. */
+/** Listings and `wait=true` requests skip a hidden node, unless the request's path is that node or below it. */
 export const isHidden = (name: string): boolean => name.startsWith('_')
 
 /** Throws JGD_FEATURE_LEVEL if a newer release wrote the record, and this release cannot read it. */

@@ -19,7 +19,7 @@ const unsupported = [
   ['/v2/stats/leader', 'Jangada has no statistics of etcd: use /metrics on port 7380'],
   ['/v2/stats/store', 'Jangada has no statistics of etcd: use /metrics on port 7380'],
 ] as const
-/** This message is sent with status 409, because `etcdctl member add` prints the message of no other status. */
+/** This message is sent with status 409, because `etcdctl member add` prints the message only for that status. */
 const membersReason = 'Jangada manages its members itself: use "jangada members"'
 
 export function createV2(

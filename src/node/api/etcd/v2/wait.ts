@@ -41,7 +41,7 @@ export async function firstRevisionOfWait(
   // events, so its wait starts at the next revision and needs no history.
   const { node } = await latest.lookUp(path)
   if (node !== undefined && !isDirectory(node) && node.modifiedIndex < waitIndex) return next
-  // The watch may read the whole history at once, so many new waits must not begin in the same turn of the event loop.
+  // The watch may read the whole history at once, so keep a burst of new waits out of a single event loop turn.
   await new TimeSlices(clock).yieldToEventLoop()
   try {
     // The `prevNode` of an event is read at the revision before it. Probe that revision with a watch, which is the only
@@ -73,9 +73,9 @@ export class Waits {
   }
 
   /**
-   * Yields the first event as a line of JSON, or with `stream` every event. It ends early if the store fails, or if the
-   * client reads so slowly that its next revision is compacted. Clients then repeat the request, as they do when etcd
-   * drops a slow watcher.
+   * Yields events as lines of JSON: all events with `stream`, otherwise only the first. Ends early if the store fails,
+   * or if the client reads so slowly that its next revision is compacted. Clients then repeat the request, as they do
+   * when etcd drops a slow watcher.
    */
   async *lines(
     request: KeysRequest,
@@ -127,8 +127,8 @@ async function eventOf(
 }
 
 /**
- * Returns the change of the node that the request addressed. It has the longest key, because the other changes of a
- * write only create missing parents.
+ * Returns the change to the node that the client wrote or deleted. That change has the longest key, because the other
+ * changes of a write only create missing parents.
  */
 function deepestChange({ events }: EventBatch): StoreEvent | undefined {
   const changes = events.filter((event) => isNodeKey(keyOfEvent(event)))

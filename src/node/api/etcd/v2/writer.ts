@@ -27,8 +27,8 @@ import { Tree } from './tree.ts'
 /** No new attempt begins once the request is this old. etcd gives up after the same time. */
 const requestTimeoutMs = 7000
 /**
- * The lease of `ttl=0` must last until its key is written. The value is the interval at which etcd looks for expired
- * keys.
+ * Even with `ttl=0`, a lease must last until its key is written. This minimum is the interval at which etcd looks for
+ * expired keys.
  */
 const leaseTtlMsMin = 500
 
@@ -39,7 +39,7 @@ export interface Outcome {
 
 export class Writer {
   readonly #context: StoreContext
-  /** Requests for one path run one at a time. Run concurrently, all but one would conflict and retry. */
+  /** Requests for one path run one at a time. Otherwise all but one would conflict and retry. */
   readonly #turns = new KeyedQueues()
 
   constructor(context: StoreContext) {

@@ -42,8 +42,8 @@ export class V3Node {
   buildingBytes = 0
   readonly #clusterId: bigint
   /**
-   * Caches the etcd member id of the machine to which the latest client connected. That is this machine, unless a
-   * worker has forwarded the call.
+   * Caches the etcd member id for the latest call. It identifies the machine that the client connected to: this
+   * machine, or the worker that forwarded the call.
    */
   #member = { machineId: '', id: 0n }
   #term = 0n
@@ -80,7 +80,7 @@ export class V3Node {
     this.#termReadAtMs = clock.monotonicMs()
   }
 
-  /** Builds the large responses of all streams one at a time. Otherwise a change would be in memory once for each watch. */
+  /** Builds the large responses of all streams one at a time. Otherwise each watch would hold a copy of a change. */
   inTurn<T>(build: () => Promise<T>): Promise<T> {
     return this.#largeResponses.run('', build)
   }
@@ -156,7 +156,7 @@ export interface StreamCall<Response> extends Omit<Call, 'responseBudget'> {
   readonly send: (response: Response) => Promise<void>
   /**
    * Like `send`, but calls `build` only when the client is ready for the response. Nothing is sent if it resolves with
-   * undefined. With `isLarge`, the response is built only while no other large response is (`V3Node.inTurn`).
+   * undefined. With `isLarge`, `build` waits until no other large response is being built (`V3Node.inTurn`).
    */
   readonly sendLazily: (
     build: (responseBudget: ResponseBudget) => Promise<Response | undefined>,

@@ -33,8 +33,8 @@ export interface Codec<Output> {
 }
 
 /**
- * The limit on the fields of a request. It is higher than the largest valid transaction needs. A request of 2 MiB could
- * have a million empty fields, and decoding them would block the event loop.
+ * The maximum number of fields in a request. Every valid transaction has fewer. Without a limit, a request of 2 MiB
+ * could have a million empty fields, and decoding them would block the event loop.
  */
 const fieldsMax = 16_384
 /** A list with more items than this is encoded in time slices. */
@@ -52,7 +52,7 @@ export const binaryCodec: Codec<Uint8Array> = {
     return fromBinary(message, input, { readUnknownFields: false })
   },
   encode: (message, fields) => toBinary(message, create(message, fields)),
-  // Protocol Buffers merges messages that are concatenated.
+  // A Protocol Buffers decoder merges concatenated messages.
   prepend: (items, _list, message) => concat([...items, message]),
 }
 

@@ -18,7 +18,7 @@ export interface Condition {
 const signs = { EQUAL: '=', GREATER: '>', LESS: '<', NOT_EQUAL: '!=' } as const
 const numberFields = { VERSION: 'version', CREATE: 'createRevision', MOD: 'modRevision' } as const
 
-/** Throws for an invalid or unsupported compare, and for a system key, because a compare would reveal its value. */
+/** Throws for an invalid or unsupported compare. Also throws for a system key, whose value a compare would reveal. */
 export function conditionOf(compare: Decoded<typeof messages.Compare>): Condition {
   const key = keyOf(compare.key)
   rejectSystemKeys({ key })
@@ -29,7 +29,7 @@ export function conditionOf(compare: Decoded<typeof messages.Compare>): Conditio
   const name = nameOf(messages.CompareTarget, compare.target)
   if (name === 'VALUE') {
     const to = compare.value
-    // In etcd, every compare with the value of an absent key fails.
+    // In etcd, a value compare always fails if the key does not exist.
     const exists: Compare = { target: 'version', key, is: '>', to: 0 }
     return {
       key,

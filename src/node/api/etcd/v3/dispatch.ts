@@ -11,12 +11,12 @@ import { type Codec, decode, encode } from './codecs.ts'
 import { etcdError, toGrpcError } from './errors.ts'
 import { auditUrl, type Method, type StreamMethod, type UnaryMethod } from './methods.ts'
 
-/** Anyone may call a method with the scope `open`, so its request must be cheap to decode. */
+/** Methods with the scope `open` need no credentials, so their requests must be cheap to decode. */
 const openRequestBytesMax = 4096
 const leaderCheckMs = 500
 /**
- * A stream that requires a leader (gRPC metadata `hasleader`) ends when there has been no leader for this time. It is
- * longer than an election takes.
+ * A stream that requires a leader (gRPC metadata `hasleader`) ends when there has been no leader for this long. An
+ * election takes less time.
  */
 const leaderSilentMs = 2000
 

@@ -1,4 +1,4 @@
-/** The errors of the v3 API. Clients recognise etcd's errors by their texts, so these must stay exact. */
+/** The errors of the v3 API. Clients recognise etcd's errors by their texts, so the texts must match etcd's exactly. */
 import { describeError, type ErrorCode, isJangadaError } from '../../../../base/errors.ts'
 import { grpcCodes, GrpcError } from '../../../../base/protocols/grpc.ts'
 import type { Log } from '../../../../ports/log.ts'
@@ -37,7 +37,7 @@ export function etcdError(name: keyof typeof etcdErrors): GrpcError {
   return new GrpcError(code, `etcdserver: ${text}`)
 }
 
-/** The error for an invalid request that etcd would accept, or for which etcd has no error of its own. */
+/** The error for an invalid request, in cases where etcd accepts the request or has no matching error. */
 export const invalidError = (reason: string): GrpcError =>
   new GrpcError(invalidArgument, `jangada: ${reason}`)
 

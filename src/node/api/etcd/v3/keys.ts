@@ -25,7 +25,7 @@ export function keyOf(bytes: Uint8Array): string {
   return key
 }
 
-/** An empty `rangeEnd` selects one key, and the byte 0 selects all keys from `key` on. Throws like `keyOf`. */
+/** An empty `rangeEnd` selects one key. A `rangeEnd` of `\0` selects all keys from `key` on. Throws like `keyOf`. */
 export function selectionOf(request: {
   readonly key: Uint8Array
   readonly rangeEnd: Uint8Array

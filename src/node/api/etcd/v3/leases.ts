@@ -13,10 +13,10 @@ import type { Decoded, Init } from './schema.ts'
 type LeaseRequest = Decoded<typeof messages.LeaseStatus>
 type LeaseResponse = Init<Decoded<typeof messages.LeaseResponse>>
 
-/** The same as in etcd with its default timeouts. A shorter TTL is raised to it. */
+/** A shorter TTL is raised to this minimum. etcd has the same minimum with its default timeouts. */
 const ttlSecondsMin = 2n
 /**
- * Only the leader knows the time that a lease has left. While there is no leader, a request waits this long for one.
+ * Only the leader knows a lease's remaining time. Without a leader, a request waits this long for an election.
  */
 const leaderWaitMs = 3000
 const retryMs = 50
@@ -92,7 +92,7 @@ const transientCodes: ReadonlySet<string> = new Set([
   'JGD_SHUTTING_DOWN',
 ])
 
-/** Repeats the query during a change of the leader, so that a client does not conclude that its lease is lost. */
+/** Repeats the query during a leader change, so that a client does not conclude that its lease is lost. */
 async function askLeader(
   { node }: Pick<Call, 'node'>,
   query: LeaseQuery,

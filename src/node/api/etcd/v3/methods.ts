@@ -199,7 +199,7 @@ export function auditUrl(
   return fields.length === 0 ? `/v3/${path}` : `/v3/${path}?${fields.join('&')}`
 }
 
-/** The patterns match both the path of a gRPC method and that of the gateway. */
+/** The patterns match both gRPC paths and gateway paths. */
 const unsupported: readonly (readonly [RegExp, string])[] = [
   [/\bcluster\//i, 'the cluster chooses its members itself; see "jangada members"'],
   [/MoveLeader|transfer-leadership/, 'to move the leader, use "jangada leader transfer"'],

@@ -38,8 +38,8 @@ export async function compact(
   const isAllowed = client.mode === 'tls' || node.compactions.take(clock.monotonicMs())
   if (!isAllowed) throw etcdError('tooManyRequests')
   await store.compact(oldestKept)
-  // Wait until this node has applied the compaction, so that even a follower refuses the next local read of a compacted
-  // revision.
+  // Wait until this node has applied the compaction, so that it refuses local reads of compacted revisions from now on,
+  // even as a follower.
   await node.revision('linearizable')
   return { header: await currentHeader(call) }
 }
@@ -66,7 +66,7 @@ export async function scan(
 ): Promise<Revision> {
   let { revision: at, consistency } = options
   let latest = revision(0)
-  // Without ranges, read an empty one, so that the store still validates the revision and reports its latest one.
+  // Without ranges, read an empty range, so that the store still validates `at` and reports its latest revision.
   for (const each of ranges.length > 0 ? ranges : [{ key: '\0', rangeEnd: '\0' }]) {
     for (let key: string | undefined = each.key; key !== undefined;) {
       const page = await store.range(
@@ -110,7 +110,7 @@ export class RangeRows implements RowSink {
   readonly #request: RangeRequest
   readonly #responseBudget: ResponseBudget
   readonly #limit: number
-  /** Undefined for the order in which the keys are added. */
+  /** Undefined if the rows stay in the order in which they are added. */
   readonly #order: Order | undefined
   readonly #sortsByValue: boolean
   /**

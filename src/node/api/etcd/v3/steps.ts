@@ -110,7 +110,7 @@ function collectRows({ responseBudget }: Call): RowSink & { readonly rows: reado
   return { rows, needsValues: true, add }
 }
 
-/** The operations of the store for each step: its reads, then its writes. */
+/** Returns the store operations for each step: first the step's reads, then its writes. */
 export const operationsOf = (
   steps: readonly Step[],
   items?: ReadonlyMap<string, KeyValue>,
@@ -153,9 +153,9 @@ const isChange = (result: OperationResult): boolean =>
   result.kind === 'put' || (result.kind === 'delete' && result.deleted > 0)
 
 /**
- * Reads a range from the history, because it has more rows than a transaction of the store returns. A transaction
+ * Reads a step's ranges from the history when they have more rows than a store transaction can return. A transaction
  * changes a key at most once. So if an earlier step has written a key, this step sees the key as it is after the
- * transaction. It sees any other key as it was before the transaction.
+ * transaction. The step sees any other key as it was before the transaction.
  */
 async function readAgain(
   call: Call,

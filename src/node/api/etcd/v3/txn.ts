@@ -34,7 +34,7 @@ import {
 type TxnRequest = Decoded<typeof messages.TxnRequest>
 type DeleteResponse = Init<Decoded<typeof messages.DeleteRangeResponse>>
 
-/** etcd's default for `--max-txn-ops`. It limits the compares of a transaction, and the operations of each branch. */
+/** etcd's default for `--max-txn-ops`. It limits the number of compares, and of operations in each branch. */
 const operationsMax = 128
 /** The maximum number of attempts when other clients keep changing the transaction's keys. */
 const attemptsMax = 32
@@ -95,7 +95,7 @@ export async function put(
   return { ...responses[0]?.responsePut, header: call.node.header(call.client, revision) }
 }
 
-/** A range with more keys than the store deletes at once is deleted in batches, each at a revision of its own. */
+/** If the store cannot delete all keys of the range at once, this deletes them in batches, one revision per batch. */
 export async function deleteRange(
   call: Call,
   request: Decoded<typeof messages.DeleteRangeRequest>,
@@ -136,7 +136,7 @@ async function splitForDeletion({ node }: Call, selection: Selection): Promise<S
   return [...batches, { ...selection, key: start }]
 }
 
-/** Runs a transaction without writes at one revision. It does not go through the Raft log. */
+/** Runs a read-only transaction at one revision, without going through the Raft log. */
 async function read(
   call: Call,
   conditions: readonly Condition[],

@@ -72,7 +72,7 @@ async function answerGateway(node: V3Node, request: HttpRequest): Promise<HttpRe
 
 const openingBrace = 0x7b
 const closingBrace = 0x7d
-/** All white space of JSON is at or below this byte. */
+/** No JSON whitespace character has a higher byte value. */
 const space = 0x20
 
 /**

@@ -28,7 +28,7 @@ type WatchCall = StreamCall<WatchResponse>
  * ends in a slash.
  */
 const watchesPerNodeMax = 16_384
-/** This limit keeps a single client from taking all watches of a node. */
+/** This limit keeps a single client from using up `watchesPerNodeMax`. */
 const watchesPerStreamMax = 4096
 /** A response with more events counts as large. */
 const eventsOfSmallResponseMax = 16
@@ -79,8 +79,8 @@ export class WatchStream {
     const from = revisionOf(request.startRevision) ?? revision(now + 1)
     const watch = new Watch(this.#call, id, request, selection, from)
     await this.#send({ ...created, watchId: id })
-    // A new watch may read the whole history at once, so the watches of many streams must not begin in the same turn of
-    // the event loop.
+    // A new watch may read the whole history at once, so keep a burst of new watches out of a single event loop
+    // turn.
     await node.slices.yieldToEventLoop()
     if (signal.aborted) return
     this.#watches.set(id, watch)
@@ -159,7 +159,7 @@ class Watch {
   /** Invariant: all events before this revision have been sent, or are being sent. */
   #next: Revision
   #isStopped = false
-  /** Ends the current watch of the store. */
+  /** Aborts the underlying `store.watch` call. */
   #storeWatch = new AbortController()
   /** Settles when `#next` changes or the watch ends. Undefined while nothing waits for that. */
   #advanced: PromiseWithResolvers<void> | undefined
@@ -269,7 +269,7 @@ class Watch {
     }
   }
 
-  /** Cancels this watch after a compaction. Any other error ends the stream, and the client resumes its watches. */
+  /** JGD_COMPACTED cancels only this watch. Any other error ends the stream, and the client resumes its watches. */
   async #fail(error: unknown): Promise<void> {
     if (!isJangadaError(error, 'JGD_COMPACTED')) throw error
     const { node, client, send } = this.#call

@@ -102,15 +102,15 @@ function deleteRecords(records: Records, events: readonly Operation[] = []): Wri
 }
 
 /**
- * The revision that most of the unfinished units had before the update; of two such revisions, the older. So the file
- * of an earlier canary is restored only if most of these units were canaries.
+ * The revision that most of the unfinished units had before the update. In a tie, the older revision wins. So an
+ * earlier canary's file is restored only if most of these units were canaries.
  */
 function mostCommonEarlierRevision(records: Records): number | undefined {
   const groups = [...Map.groupBy(records, ({ value }) => value.earlierRevision)]
   return groups.toSorted(([a, ofA], [b, ofB]) => ofB.length - ofA.length || a - b)[0]?.[0]
 }
 
-/** The rollback has the permissions of the caller who has replaced the file of the failed unit. */
+/** The rollback has the permissions of the caller who replaced the failed unit's file. */
 async function decideAutomaticRollback(
   context: StoreContext,
   found: Stored<UnitRecord>,

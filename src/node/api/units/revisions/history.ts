@@ -1,6 +1,6 @@
 /**
- * The revisions of a template or a single unit: its current file, and a few earlier ones. An instance has none of its
- * own. It is at the revision of its template that has the same content.
+ * The revisions of a template or a single unit: its current file, and a few earlier ones. An instance has no revisions
+ * of its own. It counts as being at the template revision whose file has the same content.
  */
 import { unitRevisions, units } from '../../../../core/records/keyspace.ts'
 import { prefixEnd, type Stored } from '../../../../core/records/record.ts'
@@ -33,7 +33,7 @@ export interface Instance {
 
 export const revisionOf = ({ revision = 1 }: UnitRecord): number => revision
 
-/** Unlike the hash in a unit's record, it does not change with a secret. */
+/** Unlike the hash in a unit's record, this hash stays the same when a secret changes. */
 export const fileHashOf = (file: string): string => unitHash(parseOptions(file).options)
 
 function toRevisionRecord(unit: UnitRecord): UnitRevisionRecord {
@@ -48,7 +48,7 @@ function toRevisionRecord(unit: UnitRecord): UnitRevisionRecord {
   }
 }
 
-/** Like `decideNew` for an existing unit. The same transaction keeps the replaced file. */
+/** Like `decideNew` for an existing unit. The same transaction saves the replaced file as a revision. */
 export async function decideNextRevision(
   context: StoreContext,
   permissions: Permissions,

@@ -1,7 +1,7 @@
 /**
- * Runs on the leader, and gives the file of a rolled-back template to its instances. The machines then replace the
- * containers as in any update. The template's record has `pendingRollback` until all instances are written, so the next
- * leader resumes the work.
+ * Runs on the leader, and copies the file of a rolled-back template to its instances. The machines then replace the
+ * containers as in any update. The template's record keeps `pendingRollback` until all instances are written, so a new
+ * leader can resume the work.
  */
 import { CoalescedTask } from '../../../../base/concurrency/coalesced-task.ts'
 import { describeError, isJangadaError } from '../../../../base/errors.ts'

@@ -52,7 +52,10 @@ export async function decideReplacement(
   }
 }
 
-/** Undefined unless a launched unit gets a file with `UpdateFailureAction=rollback`, and has a revision to go back to. */
+/**
+ * Returns an update record only if the unit is launched, its new file has `UpdateFailureAction=rollback`, and there is
+ * an earlier revision to restore.
+ */
 async function findUpdateToMonitor(
   context: StoreContext,
   permissions: Permissions,
@@ -97,7 +100,7 @@ function alwaysRestarts({ name, file }: UnitRecord): boolean {
   return parsed.ok && parsed.spec.restart === 'always'
 }
 
-/** Also true while an old container runs, and an earlier update waits. */
+/** Whether the unit runs on any machine. An old container that still waits for an earlier update counts too. */
 async function isRunning(context: StoreContext, unit: string): Promise<boolean> {
   const reader = timeSlicedReader(context)
   const { items } = await listAll(reader, machines.range, 'local', { keysOnly: true })
@@ -111,7 +114,7 @@ async function isRunning(context: StoreContext, unit: string): Promise<boolean> 
   return false
 }
 
-/** Undefined unless the instance goes from a kept revision of its template to the current one. */
+/** Returns the revision numbers only if the instance changes from a kept template revision to the current one. */
 async function findTemplateRevisions(
   context: StoreContext,
   permissions: Permissions,
@@ -120,7 +123,7 @@ async function findTemplateRevisions(
   newFileHash: string,
 ): Promise<Pick<UnitUpdateRecord, 'revision' | 'earlierRevision'> | undefined> {
   if (template === undefined || !hasContent(template, newFileHash)) return undefined
-  // A failure would restore the revision that the leader has just rolled back.
+  // Do not monitor after an automatic rollback. Another rollback would restore the revision that has just failed.
   if (template.rollbackCause !== undefined) return undefined
   const revisions = await readRevisions(context, permissions, template)
   const earlier = revisions.findLast(({ fileHash }) => fileHash === oldFileHash)

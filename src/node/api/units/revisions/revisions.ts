@@ -1,4 +1,4 @@
-/** Lists the revisions of a template or a single unit, and rolls it back to one. */
+/** Lists the revisions of a template or a single unit, and rolls back to one of them. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../../base/errors.ts'
 import { unitUpdates } from '../../../../core/records/keyspace.ts'
@@ -76,7 +76,7 @@ export const unitRevisionRoutes = (context: ApiContext): Route[] => [
   }),
 ]
 
-/** Rejects like `findUnit`, with JGD_UNIT_UNKNOWN, and with JGD_CONFLICT for an instance. */
+/** Rejects like `findUnit`. Also rejects with JGD_UNIT_UNKNOWN for a missing unit, and JGD_CONFLICT for an instance. */
 async function requireUnitWithRevisions(
   context: StoreContext,
   permissions: Permissions,
@@ -96,8 +96,8 @@ async function listRevisions(
   name: ParsedUnitName,
 ): Promise<UnitRevisionsResponse> {
   requireAccess(permissions, name.name)
-  // Read the update records first. A rollback writes its revision before it deletes them, so the client always sees the
-  // pending update or the rollback.
+  // Read the update records first. A rollback writes its revision before these records are deleted, so the client
+  // always sees either the pending update or the rollback.
   const updates = await listRecords(timeSlicedReader(context), unitUpdates, 'linearizable', {
     under: [name.name],
   })
@@ -157,7 +157,7 @@ async function decideRequestedRollback(
   const found = await requireUnitWithRevisions(context, permissions, name)
   const revisions = await readRevisions(context, permissions, found.value)
   const target = chooseTarget(found.value, revisions, request)
-  // Without `to`, only the last update is undone. The instances that it has not reached may have an even older file.
+  // Without `to`, only the last update is undone. Instances that the update did not reach may have an even older file.
   const undone = request.to === undefined ? revisions.slice(-1) : revisions
   const fileHashes = undone.map(({ fileHash }) => fileHash)
   const decision = await decideRollback(context, permissions, { found, target, fileHashes })

@@ -24,8 +24,8 @@ export interface Rollback {
 }
 
 /**
- * Both the caller and the earlier submitter must be allowed to submit the file. The value is undefined if the unit has
- * that file already. Rejects like `decideNew`.
+ * Both the caller and the file's original submitter must be allowed to submit the file. The decision's value is
+ * undefined if the unit already has that file. Rejects like `decideNew`.
  */
 export async function decideRollback(
   context: StoreContext,
@@ -94,6 +94,6 @@ const refusals = [
   'JGD_TOO_MANY',
 ] as const
 
-/** Whether another attempt of the rollback would fail in the same way. */
+/** Whether retrying the rollback would fail in the same way. */
 export const isRollbackRefusal = (error: unknown): boolean =>
   refusals.some((code) => isJangadaError(error, code))
