@@ -53,7 +53,7 @@ t.test('imports follow the import rules', (t) => {
 })
 
 /**
- * Returns which files or folders import which others. `groupOf` returns the file itself, or its
+ * Returns the import graph of files or of folders. `groupOf` maps a file to its graph node: the file itself, or its
  * folder.
  */
 function importGraph(groupOf: (file: string) => string): Map<string, Set<string>> {
@@ -194,5 +194,5 @@ t.test('the helpers behind these checks find imports, calls, long functions and 
 t.test("the lock file has no unmet dependency, which Debian's npm would refuse", async (t) => {
   const options = { cwd: root, encoding: 'utf8' } as const
   const { status, stderr } = spawnSync('npm', ['ls', '--all', '--package-lock-only'], options)
-  t.equal(status, 0, `npm ls accepts it ${stderr}`)
+  t.equal(status, 0, `npm ls accepts the lock file ${stderr}`)
 })

@@ -3,13 +3,13 @@ import { describeError, JangadaError } from '../../src/base/errors.ts'
 
 const errorOf = (message: string, cause?: unknown): Error => new Error(message, { cause })
 
-t.test('the description of an error has its causes', async (t) => {
+t.test('the description of an error includes its causes', async (t) => {
   const error = new JangadaError('JGD_DISK_FAILED', 'no log', { cause: errorOf('no sync', 'EIO') })
   t.equal(describeError(error), 'JGD_DISK_FAILED: no log (no sync (EIO))')
   t.equal(describeError(undefined), 'undefined')
 })
 
-t.test('a cause is left out if the description already has its message', async (t) => {
+t.test('a cause is left out if its message is already in the description', async (t) => {
   const down = new JangadaError('JGD_ENGINE_DOWN', 'no answer: hang up', {
     cause: errorOf('hang up'),
   })

@@ -1,6 +1,7 @@
 /**
- * Measures the time from `jangada compose up` until 10 services with 60 containers are healthy. It compares that with
- * the same containers from `docker run` on three engines, and from `docker stack deploy`. No image has to be pulled.
+ * Measures the time from `jangada compose up` until 10 services with 60 containers are healthy. For comparison, the
+ * same containers are started with `docker run` on three engines, and with `docker stack deploy`. No image has to be
+ * pulled.
  */
 import { jangadaPath } from '../../src/tools/rack/cluster.ts'
 import { hostNames } from '../../src/tools/rack/demo/expected-state.ts'
@@ -20,7 +21,7 @@ const containerCount = serviceCount * replicas
  * dominate.
  */
 const checkInterval = '10s'
-/** The numbers of concurrent `docker run` calls per engine to measure. */
+/** `docker run` is measured with each of these numbers of concurrent calls per engine. */
 const parallelisms = [1, 4, 20]
 const timeoutMs = 600_000
 const file = '/run/bench.yaml'

@@ -1,4 +1,4 @@
-/** Unpacks Debian packages without installing them, because installing many of them would start a service. */
+/** Unpacks Debian packages without installing them, because many packages start a service when they are installed. */
 import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, readdir, rename, rm } from 'node:fs/promises'
 import path from 'node:path'
@@ -38,7 +38,7 @@ export async function debianPrograms(
   return directory
 }
 
-/** The directory with `etcd` and `etcdctl` 3.4 of Debian 12. Jangada's etcd API imitates this version. */
+/** The directory with Debian 12's `etcd` and `etcdctl`, version 3.4. Jangada's etcd API imitates this version. */
 export const etcdPrograms = async (): Promise<string> =>
   path.join(await debianPrograms(['etcd-server', 'etcd-client'], 'bookworm'), 'usr/bin')
 

@@ -1,6 +1,6 @@
 /**
- * Measures how long Docker takes to start containers without a cluster: the part of every
- * failover that Jangada cannot reduce. It depends mostly on the machine.
+ * Measures how long Docker takes to start containers without a cluster. Every failover includes
+ * this time, and Jangada cannot reduce it. It depends mostly on the machine.
  */
 import type { Rack } from '../../src/tools/rack/rack.ts'
 import { engineSocket } from '../../src/tools/rack/host/engine.ts'

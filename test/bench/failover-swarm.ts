@@ -16,14 +16,14 @@ export interface SwarmCut {
   readonly role: 'leader' | 'follower'
   /** The number of containers that ran on the victim. */
   readonly lost: number
-  /** The time from the cut until the last of them ran on another host. */
+  /** The time from the cut until the last of the lost containers ran on another host. */
   readonly lastStartedMs: number
 }
 
 const serviceCount = 12
 /** After the first cut, two hosts run six containers each. Each later cut hits one of these hosts. */
 const lostCount = 6
-/** Longer than Swarm's failover after a power cut of its leader, which was measured at 44 to 54 s. */
+/** Must exceed Swarm's failover time after its leader loses power. That failover was measured at 44 to 54 s. */
 const replacedTimeoutMs = 180_000
 const readyTimeoutMs = 180_000
 /**
@@ -79,8 +79,8 @@ export async function startSwarm(rack: Rack): Promise<void> {
 }
 
 /**
- * The container gets the label by which the test cluster (the rack) identifies units, so that the same code observes
- * both systems.
+ * The test cluster (the rack) identifies units by a container label. Swarm's containers get that label too, so that the
+ * same code observes both systems.
  */
 const createService = (rack: Rack, host: string, service: string): Promise<string> =>
   rack.sh(host, [

@@ -31,7 +31,7 @@ import { type Figure, median, medianAndWorst } from './figures.ts'
 import { swarmCuts } from './failover-swarm.ts'
 import { withRack } from './rack.ts'
 
-/** How many times to measure Docker starting the containers without Jangada, before the first cut. */
+/** Before the first cut, Docker's container start time without Jangada is measured this many times. */
 const dockerOnlyRounds = 5
 const unitCount = 12
 const unitsPerFailover = 6
@@ -50,7 +50,7 @@ const failoverGoalSeconds = { median: 3, worst: 5 }
 const writeRecoveryGoalMs = { median: 350, worst: 600 }
 const noGoal = { median: Infinity, worst: Infinity }
 
-/** The template of the units that `WriteProber` creates, one for each write. They are never started. */
+/** `WriteProber` creates one unit from this template for each write. These units are never started. */
 const writeTemplate = `[Service]
 ExecStart=/usr/bin/docker run busybox:jangada true
 `
@@ -338,7 +338,7 @@ async function countContainers(rack: Rack, names: readonly string[]): Promise<Ma
 
 /**
  * Sends a write to one node every few milliseconds, without waiting for the earlier ones. It stops when a
- * write that began after the cut is committed, so that the requests do not delay the starts of containers.
+ * write that began after the cut is committed, so that the requests do not delay container starts.
  */
 class WriteProber {
   readonly #rack: Rack

@@ -40,7 +40,7 @@ export function median(samples: readonly number[]): number {
   return sorted[Math.floor((sorted.length - 1) / 2)] ?? NaN
 }
 
-/** The smallest sample that is at least as large as this share (0 to 1) of all samples. */
+/** The nearest-rank quantile. `share` is between 0 and 1: for example, 0.99 gives the 99th percentile. */
 export function quantile(samples: readonly number[], share: number): number {
   const sorted = samples.toSorted((a, b) => a - b)
   return sorted[Math.max(0, Math.ceil(sorted.length * share) - 1)] ?? NaN

@@ -1,6 +1,5 @@
 /**
- * Measures the memory of a worker's agent and of a voter, the size of the binary, and its start
- * time.
+ * Measures the memory use of a worker and of a voter, and the binary's size and start time.
  */
 import { spawnSync } from 'node:child_process'
 import { mkdtemp, rm, stat, writeFile } from 'node:fs/promises'

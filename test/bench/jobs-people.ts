@@ -35,7 +35,7 @@ const cgroupNames = {
 export interface PeopleOptions {
   /** The number of rows to take from the start of `people.csv`; at most 100, which is the default. */
   readonly people?: number
-  /** The number of people in each browser. The default is that of docs/load-testing.md. */
+  /** The number of people in each browser. The default is the batch size that docs/load-testing.md uses. */
   readonly batch?: number
   readonly onProgress: (line: string) => void
 }
@@ -81,8 +81,8 @@ export async function benchPeople(options: PeopleOptions): Promise<Figure[]> {
 async function measure(stage: BenchEnvironment, options: PeopleOptions): Promise<Figure[]> {
   const { people = 100, batch = 25, onProgress } = options
   const rows = (await readRows()).slice(0, people)
-  // The page cache of a file is charged to the cgroup that read it first. In a cluster, that is the cgroup of Docker,
-  // which has unpacked the image. So load Chromium's files from another cgroup first, to keep them out of the browsers'
+  // The page cache of a file is charged to the cgroup that read it first. In a cluster, that is Docker's cgroup,
+  // because Docker unpacked the image. So run Chromium in another cgroup first, to keep its files out of the browsers'
   // memory figure.
   onProgress('one person loads the files of Chromium into the page cache')
   await drive(stage, [{ row: 0, values: { ...rows[0]?.values, staySeconds: '0' } }], 'others')
@@ -108,7 +108,7 @@ async function measure(stage: BenchEnvironment, options: PeopleOptions): Promise
   const cpuMs =
     (await usedCpuMs(stage.layout, cgroupNames.browsers)) +
     (await usedCpuMs(stage.layout, cgroupNames.drivers))
-  const visitsMs = sumOf(events.flat(), (own) => own.at(-1)!.atMs - own[0]!.atMs)
+  const visitsMs = sumOf(events.flat(), (visit) => visit.at(-1)!.atMs - visit[0]!.atMs)
   return [
     figure('people per GB of the browsers, at their peak', '', Math.floor(1000 / eachMb)),
     figure('memory of the browsers for each person', 'MB', eachMb, 1000 / peoplePerGbGoal),

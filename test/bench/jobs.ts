@@ -20,7 +20,7 @@ const parallelisms = [6, 16, 48]
 const trialRows = 96
 const timeoutMs = 1_800_000
 
-/** Runs this many rows, `parallel` at a time. Throws unless all succeed. */
+/** Runs `rows` containers, `parallel` at a time. Throws unless all succeed. */
 type Runner = (rows: number, parallel: number) => Promise<unknown>
 
 export function benchJobRows(rows: number, progress: (line: string) => void): Promise<Figure[]> {

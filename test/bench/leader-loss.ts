@@ -1,7 +1,7 @@
 /**
  * Cuts the leader's network link (no peer receives a FIN), and measures the time
- * until a write on another machine is committed. No container moves; the bench `failover` measures
- * that.
+ * until a write on another machine is committed. No container moves here; the bench `failover`
+ * measures container moves.
  */
 import { performance } from 'node:perf_hooks'
 import { setTimeout as pause } from 'node:timers/promises'
@@ -12,10 +12,10 @@ import { openHttp } from './consensus/http-connection.ts'
 import { type Figure, median, quantile } from './figures.ts'
 import { withRack } from './rack.ts'
 
-/** The interval between writes, whether or not the earlier ones have ended. */
+/** The interval between writes, whether or not the earlier writes have finished. */
 const tryEveryMs = 5
 const timeoutMs = 10_000
-/** The pause before each cut, after all three are voters again. */
+/** The pause before each cut, after all three machines are voters again. */
 const settleMs = 1000
 
 export function benchLeaderLoss(
@@ -49,7 +49,7 @@ export function benchLeaderLoss(
   })
 }
 
-/** The time from the cut to the first acknowledgement of a write that began after it. */
+/** The time from the cut to the first acknowledgement of a write that began after the cut. */
 async function cutAndWrite(rack: Rack, leader: string, host: string, cut: number): Promise<number> {
   const socket = `/proc/${await rack.initPid(host)}/root/run/jangada/jangada.sock`
   await rack.cut(leader)

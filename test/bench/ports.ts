@@ -161,7 +161,7 @@ async function measurePowerCuts(rack: Rack, runs: number, progress: Progress): P
     progress(`${victim}: ${failures.length} requests failed${last}`)
     await rack.powerOn(victim)
     await waitForNode(rack, victim)
-    // Write the file again: n1 keeps it in memory, and loses it in a power cut.
+    // Write the file again. It is in memory on n1, so a power cut of n1 erases it.
     await project.write('compose.yaml', file)
   }
   return {

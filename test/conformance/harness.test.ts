@@ -1,6 +1,6 @@
 /**
  * Tests the code that runs the conformance scripts, which are the test scripts of etcd's Raft library. That code must
- * support all their commands, and report every difference from the expected output.
+ * support every command in those scripts, and report every difference from the expected output.
  */
 import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
@@ -203,20 +203,24 @@ t.test('one changed character in an expected output fails the run', { skip }, as
   t.match(result, { code: 1, output: /[1-9]\d* failed/ })
 })
 
-t.test('what a command prints does not depend on the expected output', { skip }, async (t) => {
-  for (const { path, text } of await etcdScripts()) {
-    const commands = parseScript(text)
-    const commandsOnly = commands.map(({ line, input }) => {
-      const head = text.split('\n')[line - 1] as string
-      return `${head}\n${input === '' ? '' : `${input}\n`}----\nanother output\n`
-    })
-    const { passed, failures } = runFile(path, commandsOnly.join('\n'))
-    t.equal(passed, 0)
-    const responses = failures.map((failure) => failure.split('\nactual:\n')[1]?.trimEnd())
-    t.same(
-      responses,
-      commands.map(({ expected }) => expected.trimEnd()),
-      path,
-    )
-  }
-})
+t.test(
+  'the actual output of a command does not depend on its expected output',
+  { skip },
+  async (t) => {
+    for (const { path, text } of await etcdScripts()) {
+      const commands = parseScript(text)
+      const commandsOnly = commands.map(({ line, input }) => {
+        const head = text.split('\n')[line - 1] as string
+        return `${head}\n${input === '' ? '' : `${input}\n`}----\nanother output\n`
+      })
+      const { passed, failures } = runFile(path, commandsOnly.join('\n'))
+      t.equal(passed, 0)
+      const responses = failures.map((failure) => failure.split('\nactual:\n')[1]?.trimEnd())
+      t.same(
+        responses,
+        commands.map(({ expected }) => expected.trimEnd()),
+        path,
+      )
+    }
+  },
+)

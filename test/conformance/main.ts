@@ -1,7 +1,7 @@
 /**
  * `node test/conformance/main.ts raft DIR` runs the scripts of etcd-io/raft in DIR. It prints the
  * differences, then the number of passed and failed commands. The exit code is 0 when all commands
- * passed, 1 when one failed or there are none, and 2 for wrong arguments.
+ * passed, 1 when a command failed or no command was found, and 2 for wrong arguments.
  */
 import { describeError } from '../../src/base/errors.ts'
 import { runRaftSuite } from './raft.ts'

@@ -12,7 +12,7 @@ import type { MemberChange, MemberStep } from '../../src/core/raft/types.ts'
 import { raftOptions } from '../core/raft/options.ts'
 import { flagOf, UnknownCommand, type Command } from './script.ts'
 
-/** Runs one script. Each command changes the state for the next one. */
+/** Runs one script. Each command starts from the state that the previous command left. */
 export class ConfchangeSuite {
   /** This leader's id never appears in a configuration, so the leader tracks every added member as a new peer. */
   readonly #state = new RaftState(
@@ -33,8 +33,8 @@ export class ConfchangeSuite {
     const term = 0 as Term
     if (result.ok) applyChanges(state, [{ kind: 'config', index, term, change }])
     const shown = result.ok ? this.#show() : result.reason
-    // The log gets one entry for each command, so that `next` of a new member shows when it was
-    // added.
+    // The log gets one entry for each command, so that a new member's `next` index shows which
+    // command added that member.
     state.log.append([{ kind: 'normal', index, term, data: new Uint8Array(0) }])
     return shown
   }

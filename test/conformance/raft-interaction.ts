@@ -122,7 +122,7 @@ export class InteractionSuite {
     return this.#node(Number(assertPresent(command.args[0], 'a node').key))
   }
 
-  /** The nodes whose numbers are in the command; all nodes if it has none. */
+  /** The nodes whose numbers are in the command; all nodes if the command has no numbers. */
   #namedNodes(command: Command): readonly ScriptNode[] {
     const ids = command.args.filter((arg) => /^\d+$/.test(arg.key)).map((arg) => Number(arg.key))
     return ids.length === 0 ? this.#nodes : ids.map((id) => this.#node(id))
@@ -169,7 +169,7 @@ export class InteractionSuite {
 
   #setTimeout(command: Command): void {
     const node = this.#nodeOfFirstArg(command)
-    // The core chooses a new election timeout only when the timers change, so change them twice.
+    // The core chooses a new election timeout only when the timers change. So change them, and then change them back.
     node.raft.step({ kind: 'setTimers', ...timers, electionTimeoutMs: 4 })
     node.timeout.next = Number(valueOf(command, 'timeout'))
     node.raft.step({ kind: 'setTimers', ...timers })
@@ -249,9 +249,9 @@ export class InteractionSuite {
   }
 
   /**
-   * Forwards a proposal to the leader. etcd's Raft core does this itself, but Jangada's core leaves it to the caller,
-   * so this class does it. `propose` is called with the leader's node when the message arrives. Returns
-   * false when `node` is not a follower of a leader.
+   * Forwards a proposal to the leader. etcd's Raft core forwards proposals itself, but Jangada's core leaves that to
+   * its caller. `propose` is called with the leader's node when the message arrives. Returns false unless `node` is a
+   * follower that knows its leader.
    */
   #forwardToLeader(node: ScriptNode, entry: Entry, propose: (to: ScriptNode) => void): boolean {
     const { role, leader } = node.raft.status()
@@ -324,8 +324,8 @@ export class InteractionSuite {
       if (all && queue.length === 0) continue
       hasProgress = true
       const process = (): void => {
-        const works = all ? queue.length : 1
-        for (let done = 0; done < works; done += 1) this.#processWork(queue.shift(), thread)
+        const itemCount = all ? queue.length : 1
+        for (let done = 0; done < itemCount; done += 1) this.#processWork(queue.shift(), thread)
       }
       if (!all && nodes.length === 1) process()
       else this.#output.section(`> ${node.id} processing ${thread} thread`, process)
@@ -377,7 +377,7 @@ export class InteractionSuite {
     if (delivered === 0) this.#print('no messages')
   }
 
-  /** Returns the number of messages that it delivered or dropped. */
+  /** Returns the number of delivered or dropped messages. */
   #deliver(to: MemberId, drop: boolean, type?: string): number {
     const packets = this.#wire.remove(to, drop, type)
     for (const { text, message, onArrival } of packets) {

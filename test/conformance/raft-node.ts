@@ -1,7 +1,7 @@
 /**
  * One member for the interaction scripts of etcd-io/raft. It has the interface of etcd's raw node, with
- * `Ready` batches. In asynchronous mode, a node has two threads, one that writes entries and one that applies
- * them, and exchanges messages with them: see `raft-threads.ts`.
+ * `Ready` batches. In asynchronous mode, a node exchanges messages with two threads. One thread writes
+ * entries, and the other applies them: see `raft-threads.ts`.
  */
 import { assert, assertPresent } from '../../src/base/assert.ts'
 import type { Index, MemberId } from '../../src/base/ids.ts'
@@ -19,7 +19,7 @@ import type {
 
 type EntryText = (entry: Entry) => string
 
-/** A message to another node, or from the threads of a node to the node itself. */
+/** A message between two nodes, or a response from one of a node's threads to that node. */
 export interface Packet {
   readonly to: number
   readonly text: string
@@ -144,8 +144,8 @@ export class ScriptNode {
   }
 
   /**
-   * Writes and applies entries, and reports both to the core, in the order of etcd's synchronous
-   * mode.
+   * Writes and applies entries, and reports both steps to the core. The order is the same as in
+   * etcd's synchronous mode.
    */
   execute(ready: Ready): void {
     const { append, committed } = ready

@@ -1,7 +1,7 @@
 /**
- * The asynchronous mode of the test scripts of etcd-io/raft. In this mode, etcd's node passes entries as messages to
+ * The asynchronous mode of etcd-io/raft's test scripts. In this mode, etcd's node passes entries as messages to
  * an append thread and an apply thread. Each message contains the responses that the thread sends when
- * it has finished.
+ * it has finished the work.
  */
 import { assertPresent } from '../../src/base/assert.ts'
 import type { Index, Term } from '../../src/base/ids.ts'
@@ -112,8 +112,8 @@ export class Threads {
   }
 
   /**
-   * The messages that etcd's node sends to itself after the write. Jangada's core has no such
-   * messages, so they are derived from the written data.
+   * The messages that etcd's node sends to itself after the write. Jangada's core sends no
+   * messages to itself, so this method derives them from the written data.
    */
   #selfAddressedResponses({ token, entries, hardState }: AppendEffect): readonly Packet[] {
     const { id, raft } = this.#node
@@ -159,8 +159,8 @@ export class Threads {
 
   /**
    * Returns the line that etcd logs when a write of (`index`, `term`) is reported. etcd ignores
-   * reports from earlier terms. Jangada's core handles them differently, so this affects only the
-   * printed output.
+   * reports from earlier terms. Jangada's core handles reports differently, so this method affects only
+   * the printed output.
    */
   #describeStorageResponse(termAtWrite: Term, index: Index, term: Term): string | undefined {
     const { id, raft } = this.#node

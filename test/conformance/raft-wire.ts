@@ -17,7 +17,8 @@ export class ScriptWire {
   #packets: Packet[] = []
   /**
    * The latest session of each pair `from>to`. A session identifies one period in which a leader replicates to one
-   * member. Jangada's replication messages contain it; etcd's do not. A message that the script creates needs one too.
+   * member. Jangada's replication messages contain a session; etcd's do not. So a message that the script creates
+   * takes its session from this map.
    */
   readonly #sessions = new Map<string, Session>()
 

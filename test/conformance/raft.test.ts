@@ -1,6 +1,6 @@
 /**
- * Runs the scripts of etcd-io/raft. They are not part of this repository. Without them the tests
- * are skipped; in CI, their absence is a failure.
+ * Runs the scripts of etcd-io/raft. They are not part of this repository. If the scripts are
+ * missing, the tests are skipped. In CI, missing scripts are a failure.
  */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'

@@ -1,7 +1,7 @@
 /**
  * Parses the scripts of etcd-io/raft. A command has a command line, optional input lines, a line
- * `----`, and the expected output. The output ends at a blank line. If it contains blank lines, it
- * is between doubled `----` lines. A `#` begins a comment line between commands.
+ * `----`, and the expected output. The output ends at a blank line. An output that contains blank
+ * lines has two `----` lines before it and two after it. A `#` begins a comment line between commands.
  */
 import { assert } from '../../src/base/assert.ts'
 

@@ -5,7 +5,7 @@ import type { Clock } from '../../src/ports/clock.ts'
 
 export interface ClockFixture {
   readonly clock: Clock
-  /** Lets time pass until `promise` settles. A real clock only needs to wait. */
+  /** Lets time pass until `promise` settles. With a real clock, this just waits. */
   readonly run: <T>(promise: Promise<T>) => Promise<T>
 }
 
@@ -80,7 +80,7 @@ function runsAtEndOfTurn(t: Test, makeFixture: () => ClockFixture): void {
           clock.after(1, () => {
             clock.atEndOfLoopTurn(() => {
               order.push('first')
-              // A callback that another callback adds runs at the end of the same turn.
+              // This callback is added by another callback. It still runs at the end of the same turn.
               clock.atEndOfLoopTurn(() => {
                 order.push('third')
                 resolve()

@@ -16,12 +16,12 @@ export interface ContainersFixture {
   readonly engine: Containers
   /** The clock that `engine` uses to measure grace periods. */
   readonly clock: Clock
-  /** Lets time pass until `promise` settles. A real engine only needs to wait. */
+  /** Lets time pass until `promise` settles. With a real engine, this just waits. */
   readonly run: <T>(promise: Promise<T>) => Promise<T>
   /** Kills the process of the engine. Its containers keep running. */
   readonly crash: () => Promise<void>
   readonly restart: () => Promise<void>
-  /** Creates an image with its own layers, and gives it this name even if another image has the name. */
+  /** Creates an image with its own layers, and tags it as `name`, even if another image already has that name. */
   readonly makeImage: (name: string) => Promise<void>
 }
 
@@ -121,7 +121,7 @@ function reportsLifecycle(t: Test, tester: EngineTester): void {
       await tester.run(tester.engine.sendSignal(id, 'SIGKILL'))
       t.equal(await tester.run(listener.until(id, 'die')), 'die')
       const { startedAtMs = Infinity, finishedAtMs = 0 } = (await tester.facts('life', id)) ?? {}
-      t.ok(finishedAtMs - startedAtMs >= 250, 'it ran at least as long as the pause')
+      t.ok(finishedAtMs - startedAtMs >= 250, 'the container ran during the pause')
       await tester.run(tester.engine.remove(id))
       t.equal(await tester.run(listener.until(id, 'destroy')), 'destroy')
       t.equal(await tester.facts('life', id), undefined)
@@ -207,11 +207,11 @@ function stops(t: Test, tester: EngineTester): void {
     const cancel = new AbortController()
     const stopping = tester.engine.stop(id, undefined, 300, cancel.signal)
     stopping.catch(() => undefined)
-    // The grace period is a timer of this process, so this shorter pause always ends before it.
+    // The grace period is a timer in this process, so the shorter pause always ends first.
     await tester.pause(200)
     cancel.abort()
     await t.rejects(tester.run(stopping))
-    // Stopping another container takes longer than the cancelled grace period.
+    // Stop another container, to wait until the cancelled grace period would have expired.
     const other = await tester.startContainer('grace', ['sleep', '1000'])
     await tester.run(tester.engine.stop(other, undefined, 600))
     t.match(await tester.facts('grace', id), { state: 'running' })
@@ -336,7 +336,7 @@ function removesImages(t: Test, tester: EngineTester): void {
     t.ok(((await find(imageId))?.sizeBytes ?? 0) > 0)
     const spec = { ...tester.specOf('image', ['sh', '-c', 'sleep 1000']), Image: 'contract:1' }
     const id = await run(engine.create('contract-image', spec))
-    t.match(await find(imageId), { isInUse: true }, 'even an unstarted container uses it')
+    t.match(await find(imageId), { isInUse: true }, 'an unstarted container counts as a use')
     const refused = { code: 'JGD_CONFLICT' }
     await t.rejects(run(engine.removeImage(imageId, ['contract:1'])), refused)
     await run(engine.start(id))
@@ -354,7 +354,7 @@ function removesImages(t: Test, tester: EngineTester): void {
     await run(engine.removeImage(imageId, ['contract:1']))
   })
   t.test(
-    'an image whose name was given to another image is kept, and can be removed by its id',
+    'when a name moves to a new image, the old image is kept and can be removed by its id',
     async (t) => {
       await run(tester.fixture.makeImage('contract:moving'))
       const oldId = (await run(engine.imageId('contract:moving'))) ?? ''

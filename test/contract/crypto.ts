@@ -42,7 +42,7 @@ export function cryptoContract(t: Test, makeFixture: () => Crypto): void {
   t.test('the CA certificate is enough to verify a certificate and read its owner', (t) =>
     readsCertificates(t, makeFixture()),
   )
-  t.test('a certificate of another CA with the same name is refused', (t) =>
+  t.test('a certificate issued by another CA with the same name is refused', (t) =>
     refusesImpostors(t, makeFixture()),
   )
   t.test(
@@ -52,11 +52,10 @@ export function cryptoContract(t: Test, makeFixture: () => Crypto): void {
   t.test('a user certificate is not accepted as a machine certificate', (t) =>
     tellsUsersFromMachines(t, makeFixture()),
   )
-  t.test(
-    'with the certificate of an earlier CA, certificates of the current CA can be verified',
-    (t) => followsLinks(t, makeFixture()),
+  t.test('an earlier CA certificate can verify certificates issued by the current CA', (t) =>
+    followsLinks(t, makeFixture()),
   )
-  t.test('with the current CA certificate, certificates of earlier CAs are refused', (t) =>
+  t.test('the current CA certificate does not verify certificates issued by earlier CAs', (t) =>
     refusesEarlierCas(t, makeFixture()),
   )
   t.test('data sealed for a key opens only with that key', (t) => seals(t, makeFixture()))
@@ -140,8 +139,8 @@ async function tellsUsersFromMachines(t: Test, crypto: Crypto): Promise<void> {
 }
 
 /**
- * Three successive CAs of one cluster. Each CA signed a link certificate for its successor. `chain` is the issuer chain
- * that a machine sends along with a certificate that the last CA has issued.
+ * Three successive CAs of one cluster. Each CA signed a link certificate for its successor. `chain` is the last CA's
+ * issuer chain. A machine sends it along with its own certificate.
  */
 async function rotatedTwice(crypto: Crypto) {
   const first = await createCa(crypto)

@@ -13,7 +13,7 @@ export interface DatagramsFixture {
   readonly datagrams: Datagrams
   /** A link on which the sockets of this implementation reach each other. */
   readonly link: Link
-  /** Lets time pass until `promise` settles. A real network only needs to wait. */
+  /** Waits until `promise` settles. On a simulated network, it also advances the simulated time. */
   readonly run: <T>(promise: Promise<T>) => Promise<T>
 }
 
@@ -101,7 +101,7 @@ export function datagramsContract(t: Test, makeFixture: () => DatagramsFixture):
   })
 }
 
-/** Opens a connection to a new mailbox. `reply` sends a text from a socket to the connection. */
+/** Opens a connection to a new mailbox. `reply` sends a text to the connection, by default from the mailbox. */
 async function connect(t: Test, fixture: DatagramsFixture, onText: (text: string) => void) {
   const { datagrams, link, run } = fixture
   const mailbox = await open(fixture)

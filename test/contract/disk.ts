@@ -16,7 +16,7 @@ export function diskContract(t: Test, makeDisk: () => Promise<Disk>): void {
     renamesAndRemoves(t, makeDisk),
   )
   t.test('a file is replaced as a whole', (t) => replaces(t, makeDisk))
-  t.test('a path that leaves the directory fails an assertion', (t) => staysInside(t, makeDisk))
+  t.test('a path outside the root directory fails an assertion', (t) => staysInside(t, makeDisk))
   t.end()
 }
 

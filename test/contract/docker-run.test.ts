@@ -1,6 +1,6 @@
 /**
- * Compares the parser of `docker run` lines with the Docker 20.10 CLI. The CLI talks to a fake engine in this test,
- * which records its requests to create containers. The parser in `core/units` must give the same result.
+ * Compares the parser of `docker run` lines with the Docker 20.10 CLI. The CLI talks to a fake engine, which records
+ * the CLI's requests to create containers. The parser in `core/units` must give the same result.
  */
 import { execFile } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -49,12 +49,12 @@ function serveEngine(bodies: unknown[]): Server {
 
 type Json = Readonly<Record<string, unknown>>
 
-/** Fields whose empty value differs in meaning from their absence. */
+/** For these fields, an empty value does not mean the same as a missing field. */
 const meaningWhenEmpty = new Set(['Init', 'StopTimeout', 'MaskedPaths', 'ReadonlyPaths', 'HostIp'])
 /** Fields that are kept even if they are null. */
 const alwaysKept = new Set(['HostPort', 'Count', 'Options', 'Driver', 'Hard', 'Soft', 'Rate'])
 
-/** Removes the values that equal the engine's defaults, which the CLI sends explicitly. */
+/** Removes the values that equal the engine's defaults, because the CLI sends such values explicitly. */
 function withoutDefaults(value: Json, isUserMap = false): Json {
   const result: Record<string, unknown> = {}
   for (const [key, field] of Object.entries(value)) {
@@ -81,7 +81,7 @@ function withoutDefaults(value: Json, isUserMap = false): Json {
   return result
 }
 
-/** Records whose keys come from the user, and whose empty values are kept. */
+/** Maps with user-defined keys. Their empty values are kept. */
 const userMaps = new Set([
   ...['Labels', 'Volumes', 'ExposedPorts', 'PortBindings', 'Tmpfs', 'Sysctls', 'StorageOpt'],
   ...['Config', 'DriverOpts', 'Options'],
@@ -105,8 +105,10 @@ function sorted(key: string, list: readonly unknown[]): readonly unknown[] {
 }
 
 /**
- * Later versions of the Docker CLI send these flags differently: 25 sends the MAC address for each network, 25.0 to 27.1
- * drop the device limits (findings/docker-26-ignores-device-limits.sh), and 28 sorts capabilities and adds `CAP_`.
+ * Later versions of the Docker CLI send these flags differently:
+ * - Version 25 sends the MAC address for each network.
+ * - Versions 25.0 to 27.1 drop the device limits (findings/docker-26-ignores-device-limits.sh).
+ * - Version 28 sorts capabilities and adds `CAP_`.
  */
 const flagsChangedLater = [
   '--cap-add',

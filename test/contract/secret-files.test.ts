@@ -33,7 +33,7 @@ async function contract(t: Test, files: SecretFiles): Promise<void> {
   t.same(await files.units(), [long])
 }
 
-/** This is a tmpfs on every Linux system, even where `/run` is on a disk. */
+/** This directory is a tmpfs on every Linux system, even where `/run` is on a disk. */
 const tmpfsDirectory = '/dev/shm'
 
 function makeDirectory(t: Test): string {

@@ -12,7 +12,7 @@ import { makeTestCluster, type TestIdentity } from '../platform/crypto/test-iden
 import { silentServer } from '../platform/silent-server.ts'
 import { streamsContract, type StreamsMachine, type StreamsFixture } from './streams.ts'
 
-/** Returns a function that creates identities, of our cluster or of a foreign one with the same id. */
+/** Returns a function that creates an identity in our cluster, or in a foreign cluster with the same cluster id. */
 function identities(crypto: Crypto): (kind: 'ours' | 'foreign') => Promise<TestIdentity> {
   const ownCluster = makeTestCluster(crypto, 'c'.repeat(32))
   const foreignCluster = makeTestCluster(crypto, 'c'.repeat(32))

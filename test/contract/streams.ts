@@ -6,7 +6,7 @@ import type { PeerStreams, Stream, StreamHandlers } from '../../src/ports/networ
 /** One machine with an identity. `streams` is the implementation under test: real or simulated. */
 export interface StreamsMachine {
   readonly streams: PeerStreams
-  /** The address at which other machines reach it. */
+  /** The address at which other machines reach this machine. */
   readonly host: string
   readonly machineId: string
   readonly keyHash: string
@@ -128,14 +128,14 @@ export function streamsContract(t: Test, makeFixture: (t: Test) => StreamsFixtur
   t.test('a connection without a certificate of the cluster is refused', (t) =>
     refusesForeignCertificates(t, makeFixture(t)),
   )
-  t.test('streams of a refused key are closed, and new ones are refused', (t) =>
+  t.test('when the key of a peer is refused, its streams are closed and it cannot reconnect', (t) =>
     closesStreamsOfRefusedKeys(t, makeFixture(t)),
   )
   t.test('streams end when this machine loses their local address', (t) =>
     closesStreamsOfLostAddresses(t, makeFixture(t)),
   )
   t.test('a renewed identity is used from the next handshake on', (t) => renews(t, makeFixture(t)))
-  t.test('a refused connection and a timeout have different errors', (t) =>
+  t.test('a refused connection and a timeout give different errors', (t) =>
     testUnreachable(t, makeFixture(t)),
   )
   t.test('`answersTcp` succeeds with or without a listener', (t) => answersTcp(t, makeFixture(t)))
@@ -250,7 +250,7 @@ async function closesStreamsOfRefusedKeys(t: Test, fixture: StreamsFixture): Pro
   t.same(
     [clientStream.endedByPeer, serverStream.endedByPeer],
     [true, false],
-    'the listener has closed it',
+    'the server has closed the stream',
   )
   clientStream.close()
   const listener = await server.streams.listen({ host: server.host, port: 0 }, () => {

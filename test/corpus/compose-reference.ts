@@ -1,4 +1,4 @@
-/** Reads a Compose file with Docker Compose itself, which needs no engine for that. */
+/** Reads a Compose file with Docker Compose itself. This needs no engine. */
 import { spawnSync } from 'node:child_process'
 import path from 'node:path'
 

@@ -3,8 +3,8 @@
  * each file: names resolve only on shared networks, ports answer on every machine, services start in order, and volumes
  * survive `down` and `up`.
  *
- * The images of the files are not available. So an override file gives each service a stub, which answers with the
- * name of its service on each of its ports. The override also removes settings that depend on the author's images and
+ * The files' images are not available, so an override file replaces each service with a stub. A stub answers on every
+ * port of its service with the service name. The override also removes settings that depend on the author's images and
  * machines: health commands, names of users and groups, placement constraints, and volume drivers with their options.
  * Host paths are moved below `/run`, because a host of the test cluster (the rack) shares most other directories with
  * this computer.
@@ -25,10 +25,10 @@ import {
   variables,
 } from './compose-reference.ts'
 
-/** The host on which the commands of `jangada` run. */
+/** The host that runs the `jangada` commands. */
 const host = 'n1'
 const copyDirectory = '/run/corpus'
-/** Each stub also answers on this port plus the position of its service, even if the service publishes none. */
+/** Each stub also answers on port `firstStubPort` + the index of its service, even if the service publishes no port. */
 const firstStubPort = 61_000
 
 /** Resolves with one line for each file that misbehaves, and a summary. `program` is the path of Docker Compose. */
@@ -84,7 +84,7 @@ class StubRun {
     return new Set(this.#containers.values().map((container) => container.host)).size
   }
 
-  /** Rejects with the first difference from the file. */
+  /** Rejects with the first difference between the observed behaviour and the Compose file. */
   async check(directory: string, file: string): Promise<void> {
     const [repository = ''] = file.split('/')
     const copy = `/proc/${await this.#rack.initPid(host)}/root${copyDirectory}`
@@ -153,15 +153,15 @@ class StubRun {
   }
 
   #execInContainer(service: string, script: string): Promise<string> {
-    const { host: own, id } = this.#containerOf(service)
-    return this.#rack.sh(own, ['docker', 'exec', '-u', '0', id, '/bin/sh', '-c', script])
+    const { host: containerHost, id } = this.#containerOf(service)
+    return this.#rack.sh(containerHost, ['docker', 'exec', '-u', '0', id, '/bin/sh', '-c', script])
   }
 
   async #checkOrder(): Promise<void> {
     const timeOf = async (service: string, field: string): Promise<number> => {
-      const { host: own, id } = this.#containerOf(service)
+      const { host: containerHost, id } = this.#containerOf(service)
       const words = ['docker', 'inspect', '-f', `{{.State.${field}}}`, id]
-      return Date.parse((await this.#rack.sh(own, words)).trim())
+      return Date.parse((await this.#rack.sh(containerHost, words)).trim())
     }
     for (const [name, { depends_on: dependencies = {} }] of this.#running()) {
       for (const other of Object.keys(dependencies).filter((each) => this.#containers.has(each))) {
@@ -182,8 +182,8 @@ class StubRun {
         const shared = Object.entries(service.networks ?? {}).filter(([key]) => key in networks)
         const aliases = shared.flatMap(([, settings]) => settings?.aliases ?? [])
         // Several services may have the same alias, but only one of them answers on this port.
-        const own = aliases.filter((alias) => isUniqueAlias(this.#reference, alias))
-        return [other, service.container_name ?? other, ...own].map((each) => ({
+        const uniqueAliases = aliases.filter((alias) => isUniqueAlias(this.#reference, alias))
+        return [other, service.container_name ?? other, ...uniqueAliases].map((each) => ({
           command: `echo "${each}=$(/bin/timeout 5 /bin/nc ${each} ${port} 2>/dev/null)" &`,
           expected: `${each}=${shared.length > 0 ? other : ''}`,
         }))

@@ -1,10 +1,10 @@
 /**
  * Plans public Compose files as `jangada compose up` would, and counts the reasons for refusals. `DIR/files.txt` lists
- * the files, and the first part of each path is its repository. In the percentages, all repositories have equal weight.
+ * the files, and each path starts with the file's repository. In the percentages, all repositories have equal weight.
  *
  * With `JANGADA_COMPOSE` set to the binary of Docker Compose, files that Compose itself refuses are skipped. For the
  * remaining files, the image, command, variables, labels and health check of each container are compared with
- * Compose's.
+ * the output of Docker Compose.
  */
 import { hash } from 'node:crypto'
 import { readFileSync } from 'node:fs'

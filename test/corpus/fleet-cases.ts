@@ -8,17 +8,17 @@ import { type CorpusFile, type Unit, unitOf } from './fleet.ts'
 
 export interface Case {
   readonly file: CorpusFile
-  /** The units in the order of their start. The last stage contains `file`. Units in a cycle share a stage. */
+  /** The units in start order. The last stage contains `file`. Units in a cycle share a stage. */
   readonly stages: readonly (readonly Unit[])[]
   readonly units: readonly Unit[]
-  /** The services of CoreOS and the mounts that the units expect of their machine. */
+  /** The CoreOS services and the mounts that the units expect to find on their machine. */
   readonly machineUnits: readonly string[]
-  /** The absolute paths in the commands. Those that the host lacks become stub programs. */
+  /** The absolute paths in the commands. A path that the host lacks becomes a stub program. */
   readonly programs: readonly string[]
-  /** The services' own programs that run as their main process. Their stubs do not exit. */
+  /** The main programs of long-running services, except those in system directories. Their stubs do not exit. */
   readonly daemons: readonly string[]
   readonly environmentFiles: readonly string[]
-  /** The text of each environment file. */
+  /** The text that is written to every environment file. */
   readonly variables: string
   /** The labels that placement asks for, as `key=value`. */
   readonly labels: readonly string[]
@@ -74,8 +74,8 @@ function startOrder(
     for (const name of needed) {
       if (visited.has(name) || servicesOnEveryMachine.has(name)) continue
       const sibling = findSibling(name, siblings)
-      const isOfMachine = coreosServices.has(name) || !name.endsWith('.service')
-      if (sibling === undefined && isOfMachine) machineUnits.add(name)
+      const isMachineUnit = coreosServices.has(name) || !name.endsWith('.service')
+      if (sibling === undefined && isMachineUnit) machineUnits.add(name)
       else visit(sibling ?? stubUnit(name, unit), [...dependents, unit.name])
     }
     cycle.push(unit)

@@ -2,8 +2,8 @@
  * Prepares a simulated machine (a host of the rack) with stub programs and stub images, and collects what a user can
  * observe on it.
  *
- * A host is no sandbox. The units lose the capabilities that reach the computer's disks and kernel, the programs that
- * could do harm are stubs, and containers run only the stub image. Still, read the units before you run them.
+ * A host is not a sandbox, so read the units before you run them. The test takes some precautions: units have no
+ * capabilities for the computer's disks and kernel, harmful programs are stubs, and containers run only the stub image.
  */
 import path from 'node:path'
 import { engineSocket } from '../../src/tools/rack/host/engine.ts'
@@ -16,7 +16,7 @@ import type { Case } from './fleet-cases.ts'
 export const host = 'n1'
 const registryPort = '5999'
 const engineSettingsFile = '/etc/docker/daemon.json'
-/** A longer `sleep` is the pause of an endless loop, and not a step of the start. */
+/** A `sleep` longer than this counts as the pause in an endless loop, not as a startup step. */
 const shortSleepSecondsMax = 15
 
 /** These programs are stubs even if the computer has them. */
@@ -48,8 +48,8 @@ if grep -qxF "$0" /run/corpus/daemons; then exec busybox sleep 100000; fi
 `
 
 /**
- * Drops all capabilities of every container. The stub image needs none, and `--privileged` then also works on a
- * computer that lacks some of them.
+ * Drops all capabilities of every container. The stub image needs none. This also makes `--privileged` work on a
+ * computer that lacks some capabilities.
  */
 const runcWrapper = `#!/bin/sh
 for word; do
@@ -142,7 +142,7 @@ export async function prepareCase(rack: Rack, given: Case, environment: string):
 
 export interface HostView {
   /**
-   * The unit's distinct calls of stubs, its stub processes that still run, and the settings of each running container.
+   * The unit's distinct stub calls, the unit's running stub processes, and the settings of each running container.
    */
   readonly facts: readonly string[]
   /** A command of the case has not finished yet, or its container has not started. */
@@ -210,8 +210,8 @@ const configKeys = ['Cmd', 'Entrypoint', 'User', 'WorkingDir', 'Tty', 'OpenStdin
 const hostConfigKeys = ['Privileged', 'PublishAllPorts', 'CapAdd', 'Dns', 'Memory', 'PidMode']
 
 /**
- * The name and the labels are left out, because the agent chooses them. The variables that the agent adds are left out
- * too.
+ * Describes a container's settings. Omits the name and the labels, because the agent chooses them. Also omits the
+ * variables that the agent adds.
  */
 function factsOf({ Id, Config, HostConfig, Mounts }: Container): readonly string[] {
   const settings = [

@@ -27,9 +27,9 @@ import { type CorpusFile, outcomeOf } from './fleet.ts'
 
 const binary = path.join(import.meta.dirname, '../../dist/jangada')
 const pollMs = 400
-/** A difference between the two idle hosts is final once neither has changed for this long. */
+/** If both hosts are idle and unchanged for this long, a difference between them counts as final. */
 const differenceTimeoutMs = 6000
-/** A unit that restarts forever is never idle. */
+/** Limits the wait for idle hosts, because a unit that restarts forever is never idle. */
 const settleMsMax = 45_000
 
 /** One of the two ways to run units. */
@@ -40,13 +40,13 @@ interface Side {
   install(given: Case): Promise<unknown>
   start(names: readonly string[]): Promise<unknown>
   stop(name: string): Promise<unknown>
-  /** As in systemd: `active/running`. */
+  /** Resolves with the unit's state in systemd's terms, such as `active/running`. */
   stateOf(name: string): Promise<string>
   remove(given: Case): Promise<unknown>
 }
 
 interface Result {
-  /** In the reference, the unit became active or ended successfully. */
+  /** Whether, on the reference host, the unit became active or ended successfully. */
   readonly hasRun: boolean
   readonly differences: readonly string[]
 }
@@ -69,7 +69,7 @@ export async function compareStarts(
       return rack
     }
     const starting = [hostFor(names[0]).then(systemdSide), hostFor(names[1]).then(clusterSide)]
-    // If one side fails, the other must have finished before its rack is removed.
+    // Wait for both sides even if one fails, so that no rack is removed while it is still being set up.
     await Promise.allSettled(starting)
     const sides = await Promise.all(starting)
     for (const given of cases) results.push(await compare(sides, given, print))
@@ -140,7 +140,7 @@ function differencesOf([reference, subject]: readonly HostView[]): readonly stri
   ]
 }
 
-/** Resolves with both views once they are idle and equal twice in a row, or have stopped changing. */
+/** Polls both hosts until they are idle and unchanged, and resolves with their views. Waits longer if they differ. */
 async function settle(
   sides: readonly Side[],
   given: Case,
@@ -186,7 +186,7 @@ async function observe(
 }
 
 const unitDirectory = '/run/systemd/system'
-/** Only the reference has the services of CoreOS, such as `etcd2.service`. */
+/** A stub for CoreOS services such as `etcd2.service`. It is installed only on the reference host. */
 const emptyService = '[Service]\nType=oneshot\nRemainAfterExit=yes\nExecStart=/bin/true\n'
 
 async function systemdSide(rack: Rack): Promise<Side> {
@@ -264,7 +264,7 @@ async function clusterSide(rack: Rack): Promise<Side> {
     stop: (name) => run('stop', '--no-block', name),
     async stateOf(name) {
       const row = (await listUnits()).find((unit) => unit.name === name)
-      // The agent does the `sleep` of a container unit itself, so no stub records it. Record the call here instead.
+      // For a container unit, the agent waits instead of running `sleep`. No stub sees that call, so record it here.
       const seconds = /^sleeps for (\d+) s$/.exec(row?.message ?? '')?.[1]
       if (seconds !== undefined)
         await rack.sh(host, ['sh', '-c', `echo '${name} sleep ${seconds}' >>/run/corpus/calls`])

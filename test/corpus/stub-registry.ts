@@ -1,7 +1,7 @@
 /**
  * `node stub-registry.ts PORT DIRECTORY` serves the same image under every name, as a registry and as an HTTP proxy. The
  * image ignores its command and runs until it is stopped. It exits at once if its command is `true` or `echo`, or if
- * /opt/bin or /target is mounted, like the images that only install a program there.
+ * /opt/bin or /target is mounted. The latter imitates images that only install a program there.
  */
 import { execFileSync } from 'node:child_process'
 import { hash } from 'node:crypto'

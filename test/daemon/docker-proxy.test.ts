@@ -126,21 +126,18 @@ t.test('a process that belongs to no host unit cannot create a container', async
   t.match(await post('/containers/create', '{}'), /^502 .*belongs to no host unit/)
 })
 
-t.test(
-  'a response is passed on if the engine sends it before the end of the request',
-  async (t) => {
-    const socketPath = await listen(t, owner, ({ socket, headers }) => {
-      // dockerd responds as soon as the JSON is complete.
-      // The last byte of the body, a newline, reaches the proxy before that response does.
-      client.write('\n', () => {
-        socket.write('HTTP/1.1 201 Created\r\nContent-Length: 2\r\n\r\n{}')
-        if (headers.connection === 'close') socket.destroy()
-      })
+t.test('the proxy forwards a response that the engine sends before the request ends', async (t) => {
+  const socketPath = await listen(t, owner, ({ socket, headers }) => {
+    // dockerd responds as soon as the JSON is complete.
+    // The last byte of the body, a newline, reaches the proxy before that response does.
+    client.write('\n', () => {
+      socket.write('HTTP/1.1 201 Created\r\nContent-Length: 2\r\n\r\n{}')
+      if (headers.connection === 'close') socket.destroy()
     })
-    // Docker's client sends no `Connection` header.
-    const client = net.connect(socketPath).setEncoding('utf8')
-    t.teardown(() => void client.destroy())
-    client.write('POST /exec/1/start HTTP/1.1\r\nHost: docker\r\nContent-Length: 3\r\n\r\n{}')
-    t.match(await once(client, 'data'), [/^HTTP\/1.1 201 /])
-  },
-)
+  })
+  // Docker's client sends no `Connection` header.
+  const client = net.connect(socketPath).setEncoding('utf8')
+  t.teardown(() => void client.destroy())
+  client.write('POST /exec/1/start HTTP/1.1\r\nHost: docker\r\nContent-Length: 3\r\n\r\n{}')
+  t.match(await once(client, 'data'), [/^HTTP\/1.1 201 /])
+})

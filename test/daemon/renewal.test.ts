@@ -139,7 +139,7 @@ t.test('a new address is soon added to the certificate', async (t) => {
   t.equal(renewed.length, 2)
 })
 
-t.test('a certificate from a wrong clock is replaced once the clock is right', async (t) => {
+t.test('a certificate issued at a wrong time is replaced once the clock is right', async (t) => {
   const { time, clock, renewed, startRenewal } = await machine()
   startRenewal()
   clock.stepWallClock(-400 * dayMs)

@@ -69,7 +69,7 @@ const pages = {
   settings: ['/settings', 'admission'],
 } as const
 
-/** Opens a tab that is closed after the test. With `token`, it signs in; without, it uses the public port. */
+/** Opens a tab that is closed after the test. The tab signs in with `token` if given, or uses the public port. */
 async function tabFor(t: Test, token?: string): Promise<Tab> {
   const tab = await openTab(browser, token === undefined ? publicOrigin : origin)
   t.teardown(() => tab.page.browserContext().close())
@@ -99,7 +99,7 @@ t.test(
         await saveScreenshot(page, `dashboard-${name}-${screen}`)
         t.same(await accessibilityViolations(page), [], `${name} on a ${screen}`)
         const width = await page.evaluate('document.documentElement.scrollWidth')
-        t.equal(width, screens[screen].width, 'it does not scroll sideways')
+        t.equal(width, screens[screen].width, 'the page does not scroll sideways')
       }
     }
     t.same(problems, [])
@@ -329,7 +329,7 @@ t.test('an administrator admits a machine, and reads why an action has failed', 
   t.same(problems, [])
 })
 
-t.test('a page of another site cannot act with the password of a signed-in browser', async (t) => {
+t.test('another site cannot use a signed-in browser to send an action request', async (t) => {
   const action = `${origin}/v1/machines/n4/undrain`
   await node.ask('POST', '/v1/machines/n4/drain', {})
   const other = createServer((_, response) => response.end()).listen(0, host)

@@ -2,12 +2,13 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Page } from 'puppeteer-core'
 
-/** Only a job or a page that hangs takes this long. */
+/** This timeout expires only if the job or the page hangs. */
 const timeoutMs = 120_000
 
 /**
- * Returns the numbers by title, the progress bar as `percent`, and each graph as `graph TITLE`. A graph has the value in
- * its caption, its summary, and whether its canvas has a line. The axes and the grid are grey, and a line is not.
+ * Returns the numbers by title, the progress bar as `percent`, and each graph as `graph TITLE`. A graph's entry lists
+ * the value in its caption, its summary, and whether a line is drawn. Any coloured pixel counts as a line, because the
+ * axes and the grid are grey.
  */
 const readProgress = `(() => {
   const all = (selector) => [...document.querySelectorAll('.summary ' + selector)]
@@ -50,7 +51,7 @@ export async function seeProgress(
   }
 }
 
-/** Moves the mouse to the first point of a graph. Its caption then shows the value of that point. */
+/** Moves the mouse to the first point of a graph. The graph's caption then shows the value of that point. */
 export async function pointAtGraphStart(page: Page, title: string): Promise<void> {
   const area = await page.waitForSelector(`.summary .plot[aria-label^="${title}:"] .u-over`)
   await area!.scrollIntoView()

@@ -1,10 +1,10 @@
 /** Helpers that act in the dashboard as a user does: sign in, read, click and type. */
 import type { Page } from 'puppeteer-core'
 
-/** Only a page that hangs takes this long. */
+/** This timeout expires only if the page hangs. */
 const timeout = 120_000
 
-/** Answers the browser's password prompt once. The browser must remember it from then on. */
+/** Answers the browser's password prompt once. The browser must remember the password from then on. */
 export async function signIn(page: Page, origin: string, token: string): Promise<void> {
   await page.authenticate({ username: '', password: token })
   await page.goto(`${origin}/members`)
@@ -20,7 +20,7 @@ export async function seeText(page: Page, text: string): Promise<void> {
   })
 }
 
-/** Presses the button that a screen reader knows by this name. */
+/** Presses the button with this accessible name. */
 export const press = (page: Page, name: string): Promise<void> =>
   page.locator(`::-p-aria([name="${name}"][role="button"])`).setTimeout(timeout).click()
 

@@ -65,7 +65,7 @@ t.test('a story runs each jangada command in inline code', async (t) => {
   )
 })
 
-t.test('a test runs each command of another program in inline code', async (t) => {
+t.test('a test runs each non-jangada command in inline code', async (t) => {
   const inline = pages.flatMap((page) => page.otherCommands)
   const inStories = new Set(
     slowStories.flatMap(commandsOf).map(({ text }) => text.replace(/ +# .*/, '')),
@@ -148,7 +148,7 @@ t.test('the parser finds mistakes, even in a command without its arguments', asy
   }
 })
 
-t.test('the commands, files and exit codes of a page are found', async (t) => {
+t.test('parsePage finds the commands, files and exit codes of a page', async (t) => {
   const page = parsePage(
     'a.md',
     [
@@ -185,7 +185,7 @@ t.test(
   },
 )
 
-t.test('only commands that run the tests of this repository need no story', async (t) => {
+t.test('a command is exempt from stories only if it runs tests or benchmarks', async (t) => {
   const tests = [
     'npm test   # runs all tests',
     'npm run test:long -- reproducible DIR',

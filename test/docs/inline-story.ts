@@ -1,6 +1,6 @@
 /**
  * Runs each distinct `jangada` command that appears as inline code in the documentation, on a cluster of four hosts.
- * Unlike a page's code blocks, these commands do not build on each other, so `steps` sets up the prerequisites of each.
+ * Unlike a page's code blocks, these commands do not build on each other, so `steps` sets up what each one needs.
  */
 import { type Command, readPage, userPages } from './pages.ts'
 import { parseJangada } from './parse.ts'

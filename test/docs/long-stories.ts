@@ -100,7 +100,7 @@ const installation: readonly Story[] = [
 const loopDisk = (commands: string): string =>
   `truncate -s 1G /run/disk.img; disk=$(losetup --find --show /run/disk.img); ${commands}`
 
-/** A virtual machine boots from that cluster. */
+/** A virtual machine boots from the cluster that the `installation` stories set up. */
 const blankMachine: readonly Story[] = [
   {
     page: 'docs/boot.md',
@@ -140,7 +140,7 @@ const images: readonly Story[] = [
       'jangada image build': { on: 'computer', before: 'PATH=$PWD/dist:$PATH' },
       'jangada image import image': { replace: hashOf('image.tar.zst') },
       'jangada image import debian': { replace: hashOf('debian.tar.zst') },
-      // A file system with the kernel and the root of our own image stands in for Debian's live system.
+      // Fake Debian's live ISO with a file system that holds our own image's kernel and root image.
       mount: {
         before: `mkdir -p iso/live; tar -x -C iso/live -f image.tar.zst
           mv iso/live/{root,filesystem}.squashfs
@@ -220,8 +220,8 @@ const loadTest: readonly Story[] = [
   {
     page: 'docs/load-testing.md',
     selects: inSections('Run it'),
-    // Two simulated people with short visits are enough to test the commands. `npm run test:long -- load-test` runs all
-    // of them.
+    // Two simulated people with short visits are enough to test the commands. `npm run test:long -- load-test` runs the
+    // full load test.
     prepare: `cd examples/load-test; sed -i '4,$d; s/,100$/,1/' people.csv; PATH=${path.dirname(process.execPath)}:$PATH`,
     steps: { 'node report/main.js': { prints: /all +2 +2 /, after: 'test -s people.svg' } },
   },
@@ -231,7 +231,7 @@ const kernelLimits: readonly Story[] = [
   {
     page: 'docs/load-testing.md',
     selects: inSections('Limits of one machine'),
-    // The system image has these limits already, so the machine first gets the kernel's defaults back.
+    // The system image has these limits already, so first restore the kernel's defaults.
     prepare: `jangada settings host-units=on; ${sudoOnBlank}
       sudo "echo '$(cat 60-load-test.conf)' >60-load-test.conf; rm /etc/sysctl.d/50-jangada.conf
         sysctl fs.inotify.max_user_instances=128 kernel.pid_max=32768

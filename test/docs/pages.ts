@@ -31,13 +31,13 @@ export interface Page {
   readonly inlineCommands: Command[]
   /** The commands of other programs within sentences and tables. */
   readonly otherCommands: OtherCommand[]
-  /** The blocks that have a name, as `# NAME` in their first line or as `title=NAME` after their language. */
+  /** The named code blocks. A block is named by `# NAME` in its first line, or by `title=NAME` after its language. */
   readonly files: Map<string, string>
   /** One message for each code block that might contain a command, but is not marked `sh` or `console`. */
   readonly problems: string[]
 }
 
-/** The pages for users. The tests run their commands. The other pages record decisions and measurements. */
+/** The pages for users, whose commands the tests run. The other pages record decisions and measurements. */
 export const userPages = ['README.md', ...globSync('docs/*.md', { cwd: repository }).toSorted()]
 
 /**
@@ -56,7 +56,7 @@ export function isTestOrBenchmark({ text }: Command): boolean {
 const markdown = new MarkdownIt({ html: true })
 const jangadaCommand = /^(\$ )?(dist\/)?jangada [\w-]/m
 
-/** Most inline code is a key, a value or a message. It is a command if it begins with one of these programs. */
+/** Most inline code is a key, a value or a message. Code that begins with one of these programs is a command. */
 const otherPrograms = new Set(
   `apt apt-get bash blkdiscard chmod conntrack cp curl date dd df dmesg docker du e2fsck env etcdctl ethtool fleetctl
   fsck git grep head ip iptables iptables-restore journalctl jq kubectl modprobe mount nft npm npx openssl ping podman
@@ -66,7 +66,7 @@ const otherPrograms = new Set(
 const programOf = (code: string): string => /^(?:(?:\/usr)?\/s?bin\/)?(\S*)/.exec(code)?.[1] ?? ''
 
 /**
- * Whether inline code only mentions a command. It does if it is a single word, has an ellipsis, or is a container
+ * Whether inline code only mentions a command. A mention is a single word, code with an ellipsis, or a container
  * tool's subcommand without an operand. Code that follows "run", "use" or "check" is an instruction, whatever its form.
  */
 const isName = (code: string, textBefore: string): boolean =>

@@ -1,8 +1,8 @@
-/** Checks a command with the real parser of `jangada`, and stops before its handler. */
+/** Checks a command with the real parser of `jangada`, without running the command's handler. */
 import { isJangadaError } from '../../src/base/errors.ts'
 import { createParser, normalizeArguments } from '../../src/tools/cli/main.ts'
 
-/** Values for the placeholders whose form the parser checks. */
+/** Example values for the placeholders that the parser would reject as written. */
 const examples: Readonly<Record<string, string>> = {
   COMMAND: 'start',
   N: '1',

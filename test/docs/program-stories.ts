@@ -8,7 +8,7 @@ import type { Story } from './story.ts'
 const page = 'docs/operations.md'
 const image = 'busybox:jangada'
 
-/** A script that writes a unit for the host on which it runs. */
+/** Returns a script that writes a unit file. The unit is pinned to the host that runs the script. */
 const writeUnit = (name: string, command: string, fleetKey = ''): string =>
   `printf '%s\\n' '[Service]' 'ExecStart=${command}' '[X-Fleet]' MachineID=$(cat /etc/machine-id) ${fleetKey} >${name}.service`
 const sleeper = (flags = ''): string => `/usr/bin/docker run --init ${flags} ${image} sleep 1d`
@@ -46,7 +46,7 @@ const inspection: Story = {
   cleanUp: 'jangada destroy idle shop',
 }
 
-/** The pages show these as parts of unit files. */
+/** The pages show these commands as parts of unit files. */
 const shell: Story = {
   page,
   commands: findDocumentedCommands(
@@ -200,7 +200,7 @@ const onBlank: readonly Story[] = [
     steps: {
       journalctl: { prints: /: 42$/m, retriesUntilSuccess: true },
       timedatectl: {
-        // An emulated machine may need longer to start systemd-timedated than D-Bus waits for it.
+        // On an emulated machine, D-Bus may time out before systemd-timedated has started.
         before: 'eventually timedatectl set-ntp false',
         retriesUntilSuccess: true,
         after: 'timedatectl show | grep -w NTP=yes',
@@ -210,7 +210,7 @@ const onBlank: readonly Story[] = [
   },
 ]
 
-/** These start the rack themselves. */
+/** These stories start the rack themselves. */
 const npmScripts: readonly Story[] = [
   {
     page,

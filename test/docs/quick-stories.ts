@@ -1,6 +1,6 @@
 /**
- * The stories that `npm test -- --all` runs, one after the other, on one cluster of three hosts. A story runs the commands of a
- * documentation page (see `story.ts`).
+ * The stories that `npm test -- --all` runs, one after the other, on one cluster of three hosts. A story runs the
+ * commands of a documentation page (see `story.ts`).
  */
 import type { Command } from './pages.ts'
 import { inSections, type Story } from './story.ts'
@@ -14,7 +14,7 @@ const outsideSections =
 const readme: Story = {
   page: 'README.md',
   selects: (command) => command.section === 'Every day' && isJangadaCommand(command),
-  // The units of this story keep running for the following ones.
+  // The units of this story keep running for the later stories.
   prepare: `jangada metadata n1 disk=hdd; jangada metadata n2 disk=ssd
     jangada start examples/{fast-disk,db-a,node-agent}.service`,
   cleanUp: 'jangada destroy --no-block hello@{3..6} fast-disk',

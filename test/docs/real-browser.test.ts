@@ -1,4 +1,4 @@
-/** Opens the documentation site that a node serves in Chromium. The screenshots are in `.cache/screenshots`. */
+/** Uses Chromium to open a node's documentation site. The screenshots are in `.cache/screenshots`. */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync } from 'node:fs'
 import path from 'node:path'
@@ -37,7 +37,7 @@ const textOf = (page: Page, selector: string): Promise<unknown> =>
 const follow = (page: Page, selector: string): Promise<unknown> =>
   Promise.all([page.waitForNavigation(), page.click(selector)])
 
-/** Saves the visible part, because some pages are fifty screens long. */
+/** Takes a screenshot of only the viewport, because some pages are fifty screens long. */
 async function saveScreen(page: Page, name: string): Promise<void> {
   mkdirSync(screenshotDirectory, { recursive: true })
   await page.screenshot({ path: path.join(screenshotDirectory, `docs-${name}.png`) })

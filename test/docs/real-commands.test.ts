@@ -1,4 +1,4 @@
-/** The commands of the documentation work on a real cluster. `test/long/docs.ts` runs those that take long. */
+/** Runs the documented commands on a real cluster. `test/long/docs.ts` runs the slow ones. */
 import path from 'node:path'
 import t from 'tap'
 import { votersOf, waitForStatus } from '../../src/tools/rack/demo/expected-state.ts'

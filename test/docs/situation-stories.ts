@@ -9,7 +9,7 @@ const inlineCommands = userPages
   .map(readPage)
   .flatMap((each) => [...each.inlineCommands, ...each.otherCommands])
 
-/** The commands with exactly these texts, in this order. Throws if no page shows one of them any more. */
+/** The commands with exactly these texts, in this order. Throws if a text is no longer on any page. */
 export const findDocumentedCommands = (...texts: readonly string[]): Command[] =>
   texts.map((text) => {
     const command = inlineCommands.find((each) => each.text === text)
@@ -67,7 +67,7 @@ const firstMachine: Story = {
     jangada token --voter --uses 9 | grep -om1 '${joinTokenPattern}' >token`,
 }
 
-/** A script that makes a host a new machine of the cluster. */
+/** A script that joins a host to the cluster as a new machine. */
 const join = `systemctl stop jangada || true; ${wipeStateDirectory}; ${install}; systemctl daemon-reload
   jangada join 10.77.0.1 --token-file token; systemctl start jangada
   eventually sh -c 'jangada machines | grep "$(hostname).* ready"'`
@@ -85,7 +85,7 @@ const secondMachine: Story = {
     'jangada leave n2 --force',
     'jangada admit MACHINE',
   ),
-  // The machine is on and admitted already. `long-stories.ts` admits a pending machine.
+  // Here the machine is already powered on and admitted. `long-stories.ts` tests admitting a pending machine.
   replace: { ID: '$(cat n2.id)', MACHINE: '$(cat n2.id)' },
   steps: {
     'jangada power': { ...onNewMachine, prints: /is on/ },
@@ -173,7 +173,7 @@ const disasters: Story = {
 /** Needs three hosts without Jangada installed. */
 const lifecycle = [firstMachine, secondMachine, upgrade, imagesAndVolumes, disasters]
 
-/** These start the rack themselves. */
+/** These stories start the rack themselves. */
 const ownRack: readonly Story[] = [
   {
     page,
@@ -197,7 +197,7 @@ const ownRack: readonly Story[] = [
   },
 ]
 
-/** Needs a rack with the default name, whose n4 is a worker. */
+/** Needs a rack that has the default name, and in which n4 is a worker. */
 const power: readonly Story[] = [
   {
     page,
@@ -292,7 +292,7 @@ const emptyDisk: readonly Story[] = [
   {
     page,
     commands: findDocumentedCommands('jangada admit ID --disk'),
-    // The machine applies the cloud-config when it joins. `program-stories.ts` reads its output.
+    // The machine applies the cloud-config when it joins. `program-stories.ts` reads the `runcmd` output.
     prepare: `printf '%s\\n' '#cloud-config' 'runcmd: [expr 40 + 2]' >site.yaml
       jangada profiles set default --cloud-config site.yaml; ${waitForPendingMachineWithDisk('empty')}`,
     replace: { ID: blankId },

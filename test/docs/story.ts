@@ -1,6 +1,6 @@
 /**
- * Types the commands of a page into a shell, in their order, as a reader would. A story adds only what the page takes for
- * granted: a unit that runs, the value of a placeholder, the answer to a question.
+ * A *story* types the commands of a page into a shell, in order, as a reader would. It adds only what the page takes
+ * for granted: a running unit, the value of a placeholder, the answer to a prompt.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -25,7 +25,7 @@ import { type Command, isTestOrBenchmark, readPage, repository } from './pages.t
 export interface Step {
   /**
    * Where the command runs: on a host of the rack (the test cluster), or on the `computer` that runs the rack. The
-   * default is the story's host, and `computer` for `npm` and `dist/jangada`.
+   * default is `computer` for `npm` and `dist/jangada` commands, and the story's host for all others.
    */
   readonly on?: string
   /** Runs first, in the command's shell. */
@@ -41,7 +41,7 @@ export interface Step {
   readonly interruptsAfterOutput?: true
   /** Like `interruptsAfterOutput`, but the test repeats this script to make the command print. */
   readonly outputTrigger?: string
-  /** Retries the command until it gives the expected result, because a human reader would be slower or told to wait. */
+  /** Retries the command until it gives the expected result. For commands that a human reader would run later. */
   readonly retriesUntilSuccess?: true
   /** The expected exit code of an inline command, which cannot have an `exits with N` comment. */
   readonly exitCode?: number
@@ -90,7 +90,7 @@ export const directoryOf = (page: string): string =>
   path.join(workDirectory, path.basename(page, '.md'))
 export const removeDirectories = (): void => rmSync(workDirectory, { recursive: true, force: true })
 
-/** The directory looks like the repository, and has the files that the page shows. */
+/** Creates the page's working directory, which resembles the repository and has the files that the page shows. */
 export function prepareDirectory(page: string): string {
   const directory = directoryOf(page)
   if (existsSync(directory)) return directory
@@ -140,7 +140,7 @@ async function runScript(
   return { code, timedOut, output }
 }
 
-/** Unlike programs run in the rack, this one inherits the user's environment, which npm and apt may need. */
+/** Runs a program outside the rack. Only here does it inherit the user's environment, which npm and apt may need. */
 async function runOnComputer([program = '', ...args]: readonly string[], timeoutMs: number) {
   const child = spawn(program, args, { stdio: 'ignore', timeout: timeLimit(timeoutMs) })
   await once(child, 'exit')
@@ -176,7 +176,7 @@ function scriptOf(
 const headersOf = (lines: readonly string[]): string[] =>
   lines.filter((line) => /^[A-Z]+  [A-Z0-9 ]+$/.test(line)).map((line) => line.replace(/ +/g, ' '))
 
-/** The difference between the result and what the page says. */
+/** Describes how the result differs from what the page and the step expect. Undefined if it matches. */
 function mismatchOf(command: Command, step: Step, result: Result): string | undefined {
   const { exitCode = command.exitCode, prints } = step
   if (result.timedOut) return 'it did not end'

@@ -13,7 +13,7 @@ const cache = '/var/cache/jangada-build'
 /** The highest allowed start time, as a multiple of the start time of an empty Node program. */
 const startFactorMax = 2
 /**
- * The limit for the binary after `zstd -3`, which is fast. `npm run bench -- footprint` measures the size
+ * The size limit for the binary after `zstd -3`, which is fast. `npm run bench -- footprint` measures the size
  * after `zstd -19`. The signed UEFI boot loaders, the documentation with its site, and the dashboard account for 3 MB.
  */
 const compressedBytesMax = 44.5e6
@@ -100,8 +100,8 @@ t.test('an unknown command exits with 2', (t) => {
 })
 
 /**
- * Alternately starts the binary and an empty Node program, and compares their times, because a busy machine slows
- * down both. `npm run bench -- footprint` reports milliseconds.
+ * Alternately starts the binary and an empty Node program, and compares their times, so that a busy machine affects
+ * both equally. `npm run bench -- footprint` reports the absolute time in milliseconds.
  */
 t.test('`jangada --version` starts fast, because it loads no other command', (t) => {
   const measureMs = (file: string, ...args: readonly string[]): number => {
@@ -109,13 +109,13 @@ t.test('`jangada --version` starts fast, because it loads no other command', (t)
     execFileSync(file, args)
     return performance.now() - startMs
   }
-  const own: number[] = []
+  const binaryMs: number[] = []
   const emptyProgramMs: number[] = []
   for (let start = 0; start < startCount; start += 1) {
-    own.push(measureMs(binary, '--version'))
+    binaryMs.push(measureMs(binary, '--version'))
     emptyProgramMs.push(measureMs(process.execPath, '-e', '0'))
   }
-  const [ownMs, bareMs] = [Math.min(...own), Math.min(...emptyProgramMs)]
+  const [ownMs, bareMs] = [Math.min(...binaryMs), Math.min(...emptyProgramMs)]
   t.comment(
     `fastest of ${startCount}: ${ownMs.toFixed(1)} ms, and Node itself ${bareMs.toFixed(1)} ms`,
   )

@@ -1,4 +1,4 @@
-/** Debian's etcdctl and curl against three voters and a worker. The tests share the cluster and run in order. */
+/** Runs Debian's etcdctl and curl against three voters and a worker. The tests share the cluster and run in order. */
 import t from 'tap'
 import type { MembersResponse, TokenCreated } from '../../src/node/api/response-schemas.ts'
 import { eventually, type NodeHost, setEtcd, startNodes } from '../support/etcd-hosts.ts'
@@ -9,7 +9,7 @@ const hosts = await startNodes(t, { voters: 3, workers: 1 })
 const [n1, n2, n3, worker] = hosts as readonly [NodeHost, NodeHost, NodeHost, NodeHost]
 const voters = [n1, n2, n3]
 
-/** The leader, and then the followers. */
+/** Resolves with the three voters, the leader first. */
 const byRole = (): Promise<readonly [NodeHost, NodeHost, NodeHost]> =>
   eventually('all voters know the same leader', async () => {
     const responses = await Promise.all(
@@ -91,7 +91,7 @@ t.test(
       host.start('etcdctl', 'watch', '--prefix', 'l/', '--rev', start),
     )
     await Promise.all(watches.map((each) => each.waitFor(/start/)))
-    // A lock has a lease, which its client renews through its own node.
+    // Each lock has a lease, which etcdctl renews through the node on the same host.
     const renewed = follower.start('etcdctl', 'lock', '--ttl', '30', 'l/renewed')
     await renewed.waitFor(/l\/renewed\/\w+\n/)
     const abandoned = leader.start('etcdctl', 'lock', '--ttl', '8', 'l/abandoned')
@@ -164,7 +164,7 @@ t.test('without a quorum, only serializable reads succeed', async (t) => {
   await watch.waitFor(/PUT/)
   for (const { node } of [leader, follower]) node.signal('SIGSTOP')
   await watch.exited
-  t.pass('losing the leader cancels a watch that requires one')
+  t.pass('losing the leader cancels a watch that requires a leader')
   const gateway = (path: string, body: string) =>
     survivor.output(`curl -s -w ' %{http_code}' 127.0.0.1:2379/${path} ${body && `-d '${body}'`}`)
   const [written, read, renewed, health] = await Promise.all([
@@ -183,7 +183,7 @@ t.test('without a quorum, only serializable reads succeed', async (t) => {
 })
 
 t.test(
-  'with etcd=tls, clients need a token or a certificate, and revoking it ends their access',
+  'with etcd=tls, clients need a token or a certificate, and revocation ends their access',
   async (t) => {
     await byRole()
     const localWatch = worker.start(
@@ -233,7 +233,7 @@ t.test(
   },
 )
 
-t.test('if the port is in use, the node warns, and binds it once it is free', async (t) => {
+t.test('if the port is in use, the node warns, and binds the port once it is free', async (t) => {
   await n1.api('PATCH', '/v1/settings', { settings: { etcd: 'off' } })
   await retryUntilSuccess(n1, '! ss -Hltn | grep -E ":(2379|4001) "')
   const other = n1.start('etcd')

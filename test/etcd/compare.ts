@@ -12,7 +12,7 @@ export interface Comparison {
   readonly heading: string
   /** Bash that runs before each command, for variables and functions. */
   readonly prelude: string
-  /** Lines of bash. They run in order, each in a new shell, in one directory for each side. */
+  /** Lines of bash. They run in order, each in a new shell, on both etcd and the node. Each has its own directory. */
   readonly commands: readonly string[]
   /** Replaces the parts of an output that differ even between two runs of etcd, such as ids and times. */
   readonly normalize: (output: string) => string

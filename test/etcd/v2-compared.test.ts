@@ -5,8 +5,10 @@ t.setTimeout(300_000)
 
 /**
  * - `v2 METHOD KEY [FIELD…]` prints the body and the status.
- * - `written FILE` and `index KEY` print the `modifiedIndex` of a saved response, and of a key.
- * - `after FILE KEY` prints the first event after a saved response, and `next KEY [QUERY]` the first after `mark`.
+ * - `written FILE` prints the `modifiedIndex` of a saved response.
+ * - `index KEY` prints the `modifiedIndex` of a key.
+ * - `after FILE KEY` prints the first event after a saved response.
+ * - `next KEY [QUERY]` prints the first event since the last call of `mark`.
  */
 const prelude = `export ETCDCTL_API=2
 keys=http://127.0.0.1:2379/v2/keys
@@ -102,7 +104,7 @@ const etcdctlCommands = [
   'watch --after-index $(index /services/web | xargs expr -1 +) /services/web',
   '-o extended watch --recursive --after-index $(index /lock | xargs expr -1 +) /',
   '-o json set /short lived --ttl 1 >put; etcdctl watch -r --after-index $(written put) /short; etcdctl get /short',
-  // The endpoint is given, because the output includes its port, which etcdctl would otherwise choose at random.
+  // The output includes the endpoint's port. Without `--endpoints`, etcdctl would pick an endpoint at random.
   '--endpoints http://127.0.0.1:2379 cluster-health',
   'member list',
 ].map((command) => `etcdctl ${command}`)
@@ -179,7 +181,7 @@ const httpCommands = [
 ]
 
 /**
- * Writes of the cluster's own records advance the index too. So indexes are replaced by their order within one output.
+ * Replaces each index with its rank within the output, because the cluster's own writes also advance the index.
  * TTLs are rounded, because time passes.
  */
 function normalize(output: string): string {

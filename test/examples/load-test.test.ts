@@ -1,4 +1,4 @@
-/** The report of `examples/load-test`, and its guide. `npm run test:long -- load-test` runs the example itself. */
+/** Tests the report and the guide of `examples/load-test`. `npm run test:long -- load-test` runs the example itself. */
 import { readFileSync } from 'node:fs'
 import t from 'tap'
 import { graph } from '../../examples/load-test/report/graph.js'
@@ -41,7 +41,7 @@ t.test(
   },
 )
 
-t.test('the percentiles of the run come from all messages, not from its steps', async (t) => {
+t.test('the overall percentiles come from all messages, not from the time steps', async (t) => {
   const { steps, total } = summarize([
     [latency(0, 1), latency(1, 2), latency(10, 900)],
     [latency(9.999, 3), at(25, { type: 'error', message: 'no response' })],

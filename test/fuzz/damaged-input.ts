@@ -12,8 +12,8 @@ export interface DamagedInputResult {
 }
 
 /**
- * An input that seems to be slow is repeated, because the garbage collector or other programs may have run meanwhile. The
- * shortest time counts.
+ * An input that seems slow is repeated up to this many times, and the shortest time counts. The garbage collector or
+ * other programs may have caused the delay.
  */
 const repeats = 20
 

@@ -1,6 +1,6 @@
 /**
- * Sends random and damaged input to etcd's v3 API. No request may fail with an internal error, change a key of the
- * system, or reveal one.
+ * Sends random and damaged input to etcd's v3 API. No request may fail with an internal error, change a system key,
+ * or reveal one.
  */
 import t from 'tap'
 import { compareBytes, concat, toBase64, toLatin1, utf8 } from '../../src/base/encoding/bytes.ts'
@@ -127,8 +127,8 @@ t.test('requests succeed or are refused, and never touch system keys', async (t)
       },
     )
     const gatewayResponse = await viaGateway(method.paths[0], damaged(json, changes))
-    // No request contains this prefix of system keys, so a response that contains it has leaked one. `L2ph…` is the
-    // prefix in base64.
+    // No request contains the prefix `/jangada/adm`, so a response with this prefix has leaked a system key. `L2ph…`
+    // is the prefix in base64.
     const revealsSystem = /\/jangada\/adm|"L2phbmdhZGEvYWRt/.test(grpcResponse + gatewayResponse)
     return !revealsSystem && !gatewayResponse.includes('code":13')
   })
@@ -137,7 +137,7 @@ t.test('requests succeed or are refused, and never touch system keys', async (t)
 })
 
 t.test(
-  'the end of a range selects the same keys as its bytes, even if they are not UTF-8',
+  'a range end selects the same keys as a bytewise comparison, even if it is not UTF-8',
   async (t) => {
     // UTF-8 and UTF-16 sort differently only where a character beyond U+FFFF is compared with one from U+E000 to
     // U+FFFF.
@@ -163,7 +163,7 @@ t.test(
   },
 )
 
-t.test('gRPC frames are read however they are split, and other bytes are refused', async (t) => {
+t.test('gRPC frames may be split anywhere, and invalid bytes are refused', async (t) => {
   const messages = fc.array(fc.uint8Array({ maxLength: 300 }))
   const isReadBack = fc.property(messages, fc.integer({ min: 1, max: 400 }), (sent, chunkBytes) => {
     const bytes = concat(sent.map(grpcFrame))

@@ -108,7 +108,7 @@ const request = fc.record({
   body,
 })
 
-/** Converts a value as a real request does: JSON drops undefined fields. */
+/** Round-trips a value through JSON, as a real request would. This drops undefined fields. */
 const toJson = (input: unknown): unknown =>
   input === undefined ? undefined : JSON.parse(JSON.stringify(input))
 

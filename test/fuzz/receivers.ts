@@ -1,6 +1,6 @@
 /**
- * All code that parses untrusted input from the boot network, with valid sample inputs. The code
- * runs as in a node, but without a network.
+ * A *receiver* is code that parses untrusted input from the boot network. This file lists all receivers, with valid
+ * sample inputs. They run as in a node, but without a network.
  */
 import { timingSafeEqual } from 'node:crypto'
 import { fromHex, fromUtf8, utf8 } from '../../src/base/encoding/bytes.ts'
@@ -36,13 +36,13 @@ import { unconfigured } from '../node/boot/simulated-link.ts'
 import { SimulatedClock, SimulatedTime } from '../sim/ports/clock.ts'
 import { dhcpSamples, tftpSamples } from './netboot.ts'
 
-/** Passes one input to the code. Returns a short label for the outcome. */
+/** Passes one input to the receiver. Returns a short label for the outcome. */
 export type Receive = (input: Uint8Array) => string | Promise<string>
 
 export interface Receiver {
   readonly name: string
   readonly samples: readonly Uint8Array[]
-  /** The code runs until `signal` aborts. */
+  /** Starts the receiver, which runs until `signal` aborts. */
   readonly open: (random: SeededRandom, signal: AbortSignal) => Promise<Receive>
 }
 
@@ -102,7 +102,7 @@ const tftp: Receiver = {
   samples: tftpSamples,
   open: async (random, signal) => {
     const time = new SimulatedTime(random)
-    /** The first socket receives the requests, and each other one belongs to a transfer. */
+    /** The first socket receives the requests, and every further socket belongs to a transfer. */
     const sockets = new Set<DatagramOptions['onMessage']>()
     let sent = 0
     const tftpServer = await openTftpServer({

@@ -1,6 +1,6 @@
 /**
  * Many clients that send requests to all nodes and record the responses. They use only a few keys at
- * a time, so that their operations overlap. Each key is replaced after some time, so that its
+ * a time, so that their operations overlap. Each key is soon replaced with a new one, so that its
  * history stays short enough for the checker.
  */
 import { setTimeout as pause } from 'node:timers/promises'
@@ -33,7 +33,7 @@ interface Key {
   readonly name: string
   operations: number
   unknowns: number
-  /** The last value that a client has read or written. Compare-and-swaps expect it. */
+  /** The last value that a client has read or written. Compare-and-swaps use it as the expected value. */
   lastValue: string | null
 }
 

@@ -1,12 +1,12 @@
 /**
- * Generates histories to test the checker, and contains a slow, simple checker to compare it with.
+ * Generates histories to test the linearizability checker. Also contains a slow, simple reference checker.
  */
 import type { SeededRandom } from '../../src/base/random.ts'
 import type { Operation } from './operation.ts'
 
 /**
- * Tries every ordering of the operations on one key that is consistent with their start and end times. Use it for up
- * to about eight operations.
+ * Checks the operations on one key by trying every order that their start and end times allow. Use it for up to
+ * about eight operations.
  */
 export function isLinearizableByBruteForce(operations: readonly Operation[]): boolean {
   const informative = operations.filter(({ op, ok }) => {
@@ -85,8 +85,8 @@ function planOperations(random: SeededRandom, count: number, clients: number): P
 }
 
 /**
- * Changes one read so that it returns an overwritten value, so that the history is no longer linearizable. Returns
- * the line number of this read, from 1.
+ * Changes one read to return an overwritten value, so that the history is no longer linearizable. Returns the
+ * altered history and the 1-based line number of that read.
  */
 export function withStaleRead(history: readonly Operation[]): {
   readonly altered: Operation[]

@@ -1,4 +1,4 @@
-/** Injects faults into the five machines of a cluster, one at a time, usually on the leader's machine. */
+/** Injects one fault at a time into a cluster of five machines, usually on the leader's machine. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { SeededRandom } from '../../src/base/random.ts'
 import { nodeService } from '../../src/tools/rack/cluster.ts'

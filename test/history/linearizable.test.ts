@@ -50,7 +50,7 @@ const examples: readonly (readonly [string, boolean, readonly Operation[]])[] = 
     [...[put('a', 0, 9), put('b', 0, 9)], ...[get('a', 1, 2), get('b', 3, 4), get('a', 5, 6)]],
   ],
   [
-    'a swap of the current value',
+    'a swap of the current value succeeds',
     true,
     [put('a', 0, 1), cas('a', 'b', true, [2, 3]), get('b', 4, 5)],
   ],
@@ -138,11 +138,14 @@ const anyOperation = fc
     expected: anyValue,
     ok: fc.constantFrom(true, true, true, false, null),
     start: fc.integer({ min: 0, max: 12 }),
-    lasts: fc.integer({ min: 0, max: 6 }),
+    duration: fc.integer({ min: 0, max: 6 }),
   })
-  .map(({ op, value, expected, ok, start, lasts }) => {
+  .map(({ op, value, expected, ok, start, duration }) => {
     const expectedByCas = op === 'cas' ? expected : null
-    return operationOf(op, [value, expectedByCas], ok, [start, ok === null ? null : start + lasts])
+    return operationOf(op, [value, expectedByCas], ok, [
+      start,
+      ok === null ? null : start + duration,
+    ])
   })
 
 t.test('random short histories get the same verdict from both checkers', (t) => {

@@ -1,11 +1,11 @@
 /**
- * Checks whether a history is linearizable: for each key there must be an order of all operations
- * that explains every response, and in which each operation takes effect between its start and its
+ * Checks whether a history is linearizable. For each key, some order of the operations must explain
+ * every response. In that order, each operation must take effect between its start and its
  * end. Keys can be checked separately (Herlihy and Wing 1990, locality).
  *
  * The algorithm is the just-in-time variant of Wing and Gong's (G. Lowe, "Testing for
  * linearizability", 2017). It goes through the starts and ends of operations in chronological order,
- * and keeps the set of all states in which the key may be. It applies pending operations only when an operation ends,
+ * and tracks all possible states of the key. It applies pending operations only when an operation ends,
  * because that operation must have taken effect by then. A state is dropped if another state covers it (`KeyStates`).
  */
 import { assert } from '../../src/base/assert.ts'
@@ -33,8 +33,8 @@ export function checkHistory(
   statesPerKeyMax = statesPerKeyMaxDefault,
 ): Verdict {
   let undecided: Verdict | undefined
-  for (const [, ofKey] of Map.groupBy(operations, ({ key }) => key)) {
-    const verdict = new KeySearch(ofKey, statesPerKeyMax).run()
+  for (const [, keyOperations] of Map.groupBy(operations, ({ key }) => key)) {
+    const verdict = new KeySearch(keyOperations, statesPerKeyMax).run()
     if (verdict.kind === 'broken') return verdict
     if (verdict.kind === 'undecided') undecided = verdict
   }
@@ -57,7 +57,7 @@ interface Step {
   readonly isRefused: boolean
   /** Null if the outcome is unknown. Such a step is optional: it might never take effect. */
   readonly end: number | null
-  /** Equal for steps that make the same change. Of such steps, only the one that ends first is tried. */
+  /** Identifies the step's change. Among steps with the same effect, only the one that ends first is tried. */
   readonly effect: string
   /** True for steps that change nothing: reads, and refused compare-and-swaps. */
   readonly isRead: boolean
@@ -116,7 +116,7 @@ class PendingSteps {
     return { value, completed: more }
   }
 
-  /** Returns the states after one more step. */
+  /** Yields the states that one more pending step can lead to. */
   *next({ value, completed }: KeyState): Generator<KeyState> {
     const first = new Map<string, bigint>()
     for (const [bit, step] of this.steps) {
@@ -126,10 +126,10 @@ class PendingSteps {
     }
     for (const bit of first.values()) {
       const step = this.steps.get(bit) as Step
-      const then = stateAfter(value, step)
+      const nextValue = stateAfter(value, step)
       // Skip an optional step if it would not change the value.
-      if (then === undefined || (then === value && step.end === null)) continue
-      yield this.withReads({ value: then, completed: completed | bit })
+      if (nextValue === undefined || (nextValue === value && step.end === null)) continue
+      yield this.withReads({ value: nextValue, completed: completed | bit })
     }
   }
 }
@@ -137,9 +137,10 @@ class PendingSteps {
 const endOf = ({ end }: Step): number => end ?? Infinity
 
 /**
- * A set of states in which no state covers another. A state covers another if both have the same
- * value and the same completed mandatory changes, and the first has completed at least the same
- * reads and at most the same optional steps.
+ * A set of states in which no state covers another. State A covers state B if all of these hold:
+ * - They have the same value, and have completed the same mandatory changes.
+ * - A has completed every read that B has.
+ * - B has completed every optional step that A has.
  */
 class KeyStates {
   readonly #pending: PendingSteps

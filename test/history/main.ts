@@ -2,7 +2,7 @@
  * `npm run history -- --seconds N --faults kill,partition,pause --out FILE` records the client history of a real
  * cluster while its machines fail, and checks whether it is linearizable.
  * `--check FILE` checks a recorded file. The exit code is 1 when the history is not linearizable,
- * when the checker cannot decide it, or when too little happened.
+ * when the checker cannot decide it, or when a long run has too few operations or leaders.
  */
 import { readFile, writeFile } from 'node:fs/promises'
 import { parseArgs } from 'node:util'

@@ -14,7 +14,7 @@ const pollMs = 250
 /** The time before the first fault, in which clients write some keys. */
 const firstFaultMs = 1000
 const requestTimeoutMs = 1000
-/** After this time, the run stops waiting for every kind of fault to occur. */
+/** The longest time that the run waits until each kind of fault has occurred. */
 const faultsMsMax = 120_000
 
 export interface RunOptions {

@@ -12,7 +12,7 @@ import { receivers } from '../fuzz/receivers.ts'
 
 const [count = 1_000_000, seed = 1] = process.argv.slice(2).map(Number)
 /**
- * The time limit for one input. It is short, because a node handles the input on its main thread, which has other work.
+ * The time limit for one input. It is short, because a node's main thread is blocked while it handles the input.
  */
 const inputMsMax = 5
 

@@ -43,7 +43,7 @@ async function addUser(name: string, scope: string): Promise<string> {
   return p12
 }
 
-/** Opens the page of the unit in a new browser that has imported `file`. The browser closes after `t`. */
+/** Opens the unit's page in a new browser that has imported `file`. The browser closes when the test `t` ends. */
 async function openWith(t: Test, file: string): Promise<Tab> {
   const browser = await launchChromium({
     programs,
@@ -63,7 +63,7 @@ async function openWith(t: Test, file: string): Promise<Tab> {
 const sessionOf = (page: Page) => page.evaluate('document.querySelector(".session [title]").title')
 const isRunning = async (): Promise<boolean> => (await unitsOn(rack, 'n1')).includes(unit)
 
-/** Sends the request of the button "Stop" from the page, and resolves with its HTTP status. */
+/** Makes the page send the same request as the "Stop" button, and resolves with the HTTP status. */
 const requestStop = (page: Page) =>
   page.evaluate(`fetch('/v1/units/${unit}/state', {
     method: 'POST',
@@ -71,7 +71,7 @@ const requestStop = (page: Page) =>
     body: '{"desired":"loaded"}',
   }).then(({ status }) => status)`)
 
-await t.test('a user with the scope read sees logs, and cannot stop a unit', async (t) => {
+await t.test('a user with read scope sees logs, but cannot stop a unit', async (t) => {
   const { page, problems } = await openWith(t, await addUser('bob', 'read'))
   t.equal(await sessionOf(page), 'Signed in as bob')
   await seeText(page, `hello 1: ${unit} on n1`)
@@ -81,7 +81,7 @@ await t.test('a user with the scope read sees logs, and cannot stop a unit', asy
   t.ok(await isRunning())
 })
 
-await t.test('a user with the scope deploy stops a unit, until the user is removed', async (t) => {
+await t.test('a user with deploy scope can stop a unit, until the user is removed', async (t) => {
   const { page, problems } = await openWith(t, await addUser('alice', 'deploy'))
   t.equal(await sessionOf(page), 'Signed in as alice')
   await press(page, 'Stop')

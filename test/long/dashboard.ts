@@ -1,7 +1,7 @@
 /**
  * Operates a real cluster through the dashboard in Chromium: six hosts in three failure domains. One host loses power.
- * Every action must have its effect on real containers. The screenshots in `.cache/screenshots` are those of the
- * documentation.
+ * Every action must have its effect on real containers. The test saves the documentation's screenshots in
+ * `.cache/screenshots`.
  */
 import type { AddressInfo } from 'node:net'
 import path from 'node:path'

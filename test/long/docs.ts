@@ -1,5 +1,5 @@
 /**
- * Runs the commands of the documentation that need a virtual machine, change the installation or take long.
+ * Runs those documented commands that need a virtual machine, change the installation, or take a long time.
  * `test/docs/real-commands.test.ts` runs the others.
  *
  *     npm run test:long -- docs [PART…]     (as root; the results are in docs/bench/docs.md)
@@ -41,8 +41,8 @@ async function runStories(
 }
 
 /**
- * The pages use the rack (test cluster) with the default name. Throws if that rack exists, because it might be the
- * user's own. Otherwise the rack is removed after the test.
+ * Reserves the rack (test cluster) with the default name, which the documentation uses, and removes it after the test.
+ * Throws if that rack already exists, because it might be the user's own.
  */
 function reserveDefaultRack(t: Test): void {
   if (existsSync(defaultStateDir(defaultRackName))) {
@@ -152,7 +152,7 @@ async function leave(t: Test): Promise<void> {
   await runStories(t, longStories.leave, rack, shortCommandMsMax)
 }
 
-/** Writes the image of a disk that a machine of another cluster has prepared. */
+/** Writes a disk image that looks as if a machine in another cluster had prepared it. */
 async function writeForeignDisk(t: Test, file: string): Promise<void> {
   const disk = makeEmptyDisk(t)
   const devices = systemBlockDevices()

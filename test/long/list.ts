@@ -6,7 +6,7 @@ import { assert } from '../../src/base/assert.ts'
 const helpers = ['list.ts', 'main.ts', 'machines/**']
 const files = globSync('**/*.ts', { cwd: import.meta.dirname, exclude: helpers })
 
-/** The path of each test by its name, which is the name of its file without the folder. */
+/** Maps each test's name to its path. The name is the file name without folder and extension. */
 export const longTests: ReadonlyMap<string, string> = new Map(
   files.map((file) => [path.basename(file, '.ts'), path.join(import.meta.dirname, file)]),
 )

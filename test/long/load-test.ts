@@ -1,6 +1,6 @@
 /**
- * Follows the guide docs/load-testing.md on a local test cluster: 100 simulated people use a chat, and one host loses
- * power while they do.
+ * Follows the guide docs/load-testing.md on a local test cluster: 100 simulated people use a chat server, and one host
+ * loses power during the test.
  *
  *     npm run example -- load-test [--people N]
  *     npm run test:long -- load-test [--people N]     (as root; the results are in docs/bench/load-test.md)
@@ -89,7 +89,7 @@ async function runExample(people: number): Promise<void> {
   await show('remove everything', () => removeRack(deps, rackName, { before, takeSnapshot }))
 }
 
-/** Resolves with the host of the chat. That host is never powered off, so the other commands run there. */
+/** Resolves with the chat server's host. The test never powers that host off, so later commands run there. */
 async function start(rack: Rack, people: number): Promise<string> {
   await jangada(rack, 'n1', 'start', `${example}/chat.service`)
   const host = await until(

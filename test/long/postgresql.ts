@@ -67,7 +67,7 @@ const query = (rack: Rack, sql: string, host?: string): Promise<string[]> => {
   return inClient(rack, `${psql}${only ?? ''}`, sql)
 }
 
-/** Four sessions insert a row every 10 ms each, and connect again after an error. `psql` prints a row after its commit. */
+/** Each of four sessions inserts a row every 10 ms, and reconnects after an error. `psql` prints committed rows. */
 const startWriters = `for writer in 1 2 3 4; do
   while :; do
     echo 'INSERT INTO written DEFAULT VALUES RETURNING * \\watch 0.01' | ${psql} >>/tmp/committed
@@ -75,7 +75,7 @@ const startWriters = `for writer in 1 2 3 4; do
   done >/dev/null 2>&1 &
 done`
 
-/** The rows whose commit a client has seen, as `ID|ADDRESS OF THE SERVER|SECONDS SINCE 1970`. */
+/** The rows that a client knows to be committed. The format is `ID|ADDRESS OF THE SERVER|SECONDS SINCE 1970`. */
 const committedRows = (rack: Rack): Promise<string[]> => inClient(rack, 'cat /tmp/committed')
 
 const rowsFrom = (rack: Rack, rows: readonly string[], host: string): string[] =>
@@ -90,7 +90,7 @@ const waitForCommits = (rack: Rack, host: string): Promise<string[]> =>
     return rows.length >= rowsMin ? rows : undefined
   })
 
-/** Waits for a synchronous standby, and returns its host. A failover needs one: Patroni promotes no other standby. */
+/** Waits for a synchronous standby, and returns its host. Patroni fails over only to a synchronous standby. */
 const waitForSynchronousStandby = (rack: Rack): Promise<string> =>
   waitFor(rack, 'a standby is synchronous', async () => {
     for (const host of servers) {

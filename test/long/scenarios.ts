@@ -1,6 +1,6 @@
 /**
- * Runs the scenarios on the rack that `npm test` leaves out (`longScenarios` in scripts/lib/test-groups.mjs). `.ci/run` runs most
- * of them too.
+ * Runs the rack scenarios that `npm test` leaves out (`longScenarios` in scripts/lib/test-groups.mjs). `.ci/run` runs
+ * most of them too.
  *
  *     npm run test:long -- scenarios [FILTER…]
  */

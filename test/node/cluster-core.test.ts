@@ -85,22 +85,25 @@ async function oneMachine(onFatal: (reason: string) => void) {
   return { time, boot }
 }
 
-t.test('one machine leads its cluster, writes and reads, even after a restart', async (t) => {
-  const { time, boot } = await oneMachine((reason) => t.fail(reason))
-  const settle = <T>(promise: Promise<T>): Promise<T> => time.runUntilSettled(promise, 5000)
-  const core = await settle(boot())
-  const then = [{ kind: 'put', key: 'k', value: utf8('v') }] as const
-  const write = await settle(core.store.transact({ compare: [], then, otherwise: [] }))
-  t.equal(write.succeeded, true)
-  const read = await settle(core.store.range({ key: 'k' }, 'linearizable'))
-  t.equal(read.items.length, 1)
-  t.match(await core.store.view(), { role: 'leader', hasQuorum: true, memberId: 1 })
-  await settle(core.stop())
-  const restarted = await settle(boot())
-  const reread = await settle(restarted.store.range({ key: 'k' }, 'linearizable'))
-  t.equal(reread.items[0]?.modRevision, read.items[0]?.modRevision)
-  await settle(restarted.stop())
-})
+t.test(
+  'a single machine becomes leader, serves writes and reads, and survives a restart',
+  async (t) => {
+    const { time, boot } = await oneMachine((reason) => t.fail(reason))
+    const settle = <T>(promise: Promise<T>): Promise<T> => time.runUntilSettled(promise, 5000)
+    const core = await settle(boot())
+    const then = [{ kind: 'put', key: 'k', value: utf8('v') }] as const
+    const write = await settle(core.store.transact({ compare: [], then, otherwise: [] }))
+    t.equal(write.succeeded, true)
+    const read = await settle(core.store.range({ key: 'k' }, 'linearizable'))
+    t.equal(read.items.length, 1)
+    t.match(await core.store.view(), { role: 'leader', hasQuorum: true, memberId: 1 })
+    await settle(core.stop())
+    const restarted = await settle(boot())
+    const reread = await settle(restarted.store.range({ key: 'k' }, 'linearizable'))
+    t.equal(reread.items[0]?.modRevision, read.items[0]?.modRevision)
+    await settle(restarted.stop())
+  },
+)
 
 t.test('a command that no member could apply never enters the log', async (t) => {
   const { time, boot } = await oneMachine((reason) => t.fail(reason))

@@ -123,7 +123,7 @@ export class CheckedApi {
   }
 }
 
-/** The same schema, but no object may have undeclared fields, and the data of events is parsed JSON. */
+/** Returns a copy of the schema that forbids undeclared fields, and that expects event data as parsed JSON. */
 const toStrict = (schema: JsonSchema): object =>
   JSON.parse(JSON.stringify(schema), (key, value: Value) => {
     if (key === '$ref') return value.replace('#/components/schemas/', '')

@@ -114,7 +114,7 @@ t.test("the CLI's client is up to date", async (t) => {
   t.ok(source === readFileSync(clientFile, 'utf8'), 'if this fails, run "npm run generate"')
 })
 
-t.test('the CLI contains no path of the API outside of its generated client', async (t) => {
+t.test('in the CLI, only the generated client contains API paths', async (t) => {
   const found = readSources('src/tools/cli', '.ts').filter(
     ({ path, text }) =>
       !path.includes('/generated/') && /[(=?:,]\s*['`]\/(v1\/|status\b)/.test(text),

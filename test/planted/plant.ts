@@ -1,7 +1,7 @@
 /**
- * Checks that the tests catch known bugs. Each patch in this directory plants a bug known from another system in the
- * code that a test loads (`runner.ts`). The test named in the patch header must then fail, with the expected failure in its
- * output.
+ * Checks that the tests catch known bugs. Each patch in this directory reproduces a bug from another system.
+ * `runner.ts` loads the patched code and runs the test named in the patch header. That test must fail, with the
+ * expected failure in its output.
  *
  * The header has these lines, before the first `--- a/…`:
  *
@@ -19,7 +19,7 @@ import type { BugOutput, BugRun } from './runner.ts'
 
 const root = path.resolve(import.meta.dirname, '../..')
 
-/** A test that takes longer is reported as hanging. It has then not caught the bug. */
+/** A test that takes longer is reported as hanging, and the bug counts as missed. */
 const timeoutMs = 60_000
 
 export interface Plant {
@@ -40,7 +40,7 @@ export type Verdict =
 
 const missedVerdict = (why: string, output = ''): Verdict => ({ kind: 'missed', why, output })
 
-/** Throws an error that names the missing line when the header is incomplete. */
+/** If the header is incomplete, throws an error that names the missing line. */
 export function parsePlant(name: string, patch: string): Plant {
   const header = patch.slice(0, Math.max(0, patch.search(/^(?:diff|---) /m)))
   const field = (word: string): string => {
@@ -174,7 +174,7 @@ export function failuresIn(output: string): string {
     .join('\n')
 }
 
-/** Runs the test of a bug while the bug is planted. */
+/** Plants a bug, and runs the test that should catch it. */
 export async function runWithBug(runner: BugRunner, plant: Plant): Promise<Verdict> {
   const { name, file, test, failure } = plant
   const patched = await applyPatch(plant.patch)

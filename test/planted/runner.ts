@@ -1,7 +1,7 @@
 /**
- * The process of `BugRunner`: runs tests with planted bugs, one after another. Each bug gets fresh instances of the
- * modules that it affects, because their URLs end in `?bug=N`. Patched files are substituted at load time. All bugs
- * share the other modules, because loading takes longer than most of the tests.
+ * The child process of `BugRunner`. It runs tests with planted bugs, one after another. The modules that a bug affects
+ * are imported with `?bug=N` in their URLs, so each bug gets fresh instances. Patched files are substituted at load
+ * time. All bugs share the other modules, because loading takes longer than most of the tests.
  */
 import { readFileSync } from 'node:fs'
 import { flushCompileCache, registerHooks, stripTypeScriptTypes } from 'node:module'
@@ -57,8 +57,8 @@ function runtimeImportsOf(file: string): readonly string[] {
 }
 
 /**
- * Returns the patched files, and each file that the test loads if it imports a patched file or the package `tap`,
- * directly or indirectly.
+ * Returns the patched files, and the direct and indirect importers of those files or of the package `tap`. An importer
+ * counts only if the test loads it.
  */
 function findAffected(bugRun: BugRun): ReadonlySet<string> {
   const importers = new Map<string, string[]>([[bugRun.file, []]])

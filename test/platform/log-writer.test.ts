@@ -61,7 +61,7 @@ t.test('`flush` also writes the lines that a full pipe has refused', async (t) =
   const line = `${'x'.repeat(99_999)}\n`
   const received = Buffer.alloc(2 * line.length)
   writer.write(line)
-  // The pipe holds 64 KiB. The writer learns that it is full, and then waits for its timer.
+  // The pipe holds 64 KiB. The writer finds the pipe full, and then waits for its retry timer.
   while (process.getActiveResourcesInfo().includes('FSReqCallback')) await pause(5)
   const firstBytes = readSync(reader, received)
   writer.write('the last line\n')
@@ -75,7 +75,7 @@ t.test('lines are dropped while the queue is full', async (t) => {
   const writer = new LogWriter(open(t, file, 'a'))
   const line = 'x'.repeat(2 ** 20)
   for (let count = 0; count < 40; count += 1) writer.write(line)
-  // The first line is being written, and the last one that is kept exceeds the limit.
+  // Two extra lines are kept: the first, which is already being written, and the line that exceeds the limit.
   const keptBytes = pendingBytesMax + 2 * line.length
   while (statSync(file).size < keptBytes) await pause(20)
   writer.flush()

@@ -6,7 +6,7 @@ t.test('counters, gauges and histograms have the format of Prometheus', async (t
   metrics.count('jangada_tftp_transfers_total', { outcome: 'dropped' })
   metrics.count('jangada_tftp_transfers_total', { outcome: 'dropped' }, 2)
   metrics.gauge('jangada_store_revision', 7)
-  // 3 ms. Prometheus gets seconds.
+  // `observe` takes milliseconds, and Prometheus gets seconds.
   metrics.observe('jangada_heartbeat_duration_seconds', 3)
   const text = await render()
   close()

@@ -1,4 +1,4 @@
-/** Checks the metrics and the files of `docs/monitoring` with promtool. `scenarios/untrusted` checks running nodes. */
+/** Runs promtool on the metrics, and on the files in `docs/monitoring`. `scenarios/untrusted` checks running nodes. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'

@@ -1,7 +1,7 @@
 /**
  * A revocation deletes a limited number of keys in each step. After the first step the leader considered the
- * lease gone, so the remaining keys outlived it. They stayed forever when the lease expired, or when the
- * client that revoked it disconnected between two steps.
+ * lease gone, so the remaining keys outlived it. These keys were never deleted if the lease had expired, or if the
+ * revoking client disconnected between two steps.
  */
 import t from 'tap'
 import { utf8 } from '../../src/base/encoding/bytes.ts'

@@ -1,6 +1,6 @@
 /**
  * A job runs one instance for each row of its table, in at most `parallel` slots at a time. An instance that ends frees
- * its slot at once. There were two bugs. The job's status counted such an instance as running until its result was
+ * its slot at once. There were two bugs. The job's status counted an ended instance as running until its result was
  * stored. And the retry of a failed instance started although another row had taken the slot.
  */
 import t from 'tap'
@@ -27,7 +27,7 @@ t.test('rows that have ended do not count as running', async (t) => {
   t.equal(mostRunning, parallel)
 })
 
-t.test('another attempt waits for a free slot', async (t) => {
+t.test('a retry waits for a free slot', async (t) => {
   const farm = new Farm(3)
   farm.runMs = () => runMs
   farm.exitCodeOf = (row) => row % 2

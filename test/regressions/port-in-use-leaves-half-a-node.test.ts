@@ -21,7 +21,7 @@ const namespaceOptions = ['--net', '--pid', '--fork', '--kill-child']
 
 /**
  * If a port or socket could not be opened, `jangada up` reported the error but did not exit, because the
- * member and the agent already ran. Such a node voted and started containers, but could not be queried.
+ * member and the agent were already running. The node voted and started containers, but could not be queried.
  */
 t.test('`jangada up` exits with an error if a port is in use', { timeout: 2 * waitMs }, (t) => {
   const directory = t.testdir()
@@ -31,7 +31,7 @@ t.test('`jangada up` exits with an error if a port is in use', { timeout: 2 * wa
   const up = ['up', ...state, '--address', '127.0.0.1', '--socket', path.join(directory, 'socket')]
   const command = [process.execPath, '-e', nodeWithPortInUse, binary, ...up]
   const node = spawnSync('unshare', [...namespaceOptions, '--', ...command], { timeout: waitMs })
-  t.equal(node.status, 1, 'it exits by itself')
+  t.equal(node.status, 1, 'the node exits by itself')
   t.match(node.stderr.toString(), /cannot listen on .*7380/)
   t.end()
 })

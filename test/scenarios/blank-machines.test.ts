@@ -40,7 +40,7 @@ const [blank, ...blanksWithUefi] = rack.spec.blanks
 if (blank === undefined) throw new Error('the rack has no blank machine')
 const switchPid = rack.spec.switch.pid
 
-/** Records all traffic through the switch, from before the cluster exists. */
+/** Holds all traffic through the switch. The recording starts before the cluster exists. */
 const captureFile = path.join(rack.spec.stateDir, 'lan.pcap')
 const [program = '', ...args] = [
   ...inNetwork(switchPid),
@@ -64,7 +64,7 @@ await bringUpCluster(rack, {
 await importImage(rack, bootHost)
 const apiToken = (await jangada(rack, 'n1', 'token', '--scope', 'admin')).trim()
 const endpoint = `https://${nodeAddress}:7381`
-// Sends the admin token from n2 to n1, so that the recording would contain it if it were not encrypted.
+// Sends the admin token from n2 to n1, so that the recording would contain the token if it were sent unencrypted.
 const units = [jangadaPath, 'units', '--endpoint', endpoint, '--token-file', '-']
 await rack.sh('n2', units, { input: apiToken })
 
@@ -129,10 +129,10 @@ await t.test('after its admission the machine gets units, and is not a voter', a
     { what: 'the machine tries to run the global unit', ...boot },
     async () => {
       const status = await statusOf(rack, bootHost)
-      const isTried = status.units.some(
+      const hasTried = status.units.some(
         ({ machine, message }) => machine === blankId && /JGD_IMAGE_MISSING/.test(message),
       )
-      return isTried ? status : undefined
+      return hasTried ? status : undefined
     },
   )
   // The machine's EngineReady=false condition clears shortly after the engine first responds.
@@ -164,7 +164,7 @@ async function search(needles: ReadonlyMap<string, Buffer>, pattern: RegExp) {
     const bytes = Buffer.concat([rest, chunk as Buffer])
     for (const [name, needle] of needles) if (bytes.includes(needle)) found.add(name)
     match ??= pattern.exec(bytes.toString('latin1'))
-    // Long enough for a needle or a match that spans two chunks.
+    // Keep the end of this chunk, because a needle or a match may span two chunks.
     rest = bytes.subarray(-4096)
   }
   return { found: [...found], match }
@@ -218,7 +218,7 @@ const replay = async (address: string): Promise<unknown> => {
   const script = path.join(import.meta.dirname, 'replay-nonce.ts')
   const { mac, uuid } = blank
   const argv = [process.execPath, script, nodeAddress, nonce, pin, mac, uuid, address]
-  // The program repeats its request until a node answers. On a busy computer, that takes long.
+  // The program repeats its request until a node answers. On a busy computer, that can take a long time.
   const options = { timeoutMs: 120_000 }
   return JSON.parse(await runOrThrow([...inNetwork(switchPid), ...argv], options))
 }
@@ -227,13 +227,13 @@ const addressOfBlank = async (): Promise<string> => {
   return machines.find(({ id }) => id === blankId)?.address ?? ''
 }
 
-await t.test('an attacker with the nonce is refused from another address', async (t) => {
+await t.test('an attacker who sends the nonce from another address is refused', async (t) => {
   t.same(await replay(await addressOfBlank()), { state: 'refused', code: 'JGD_NONCE_INVALID' })
   t.match(await waitForEvent(rack, 'n1', 'JGD_NONCE_INVALID'), { kind: 'access.refused' })
 })
 
 await t.test(
-  'an attacker with the nonce and another key is refused from the machine’s own address',
+  'an attacker with the nonce and another key is refused, even at the machine’s own address',
   async (t) => {
     const address = await addressOfBlank()
     await rack.powerOff(blank.name)

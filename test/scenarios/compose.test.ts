@@ -263,7 +263,7 @@ t.test('"compose restart" leaves no service stopped if the command gets SIGHUP',
 t.test('"up" says what has failed', async (t) => {
   const broken = project('broken')
   // Without a health check, "up" succeeds once a container has run for a second, so it could miss an exit that is
-  // reported late. This check never passes, so "up" waits for the exit.
+  // reported late. The health check below never passes, so "up" waits for the exit.
   await broken.write(
     'compose.yaml',
     `services:

@@ -38,7 +38,7 @@ const expected = await startExamples(rack)
 t.pass('the examples run only where their rules allow it')
 
 /**
- * Makes the unit's container print output. Waits until that output must have been copied to other machines, and
+ * Makes the unit's container print output. Waits long enough for that output to be copied to other machines, and
  * resolves with the last 100 lines.
  */
 async function printLastWords(host: string, unit: string): Promise<string> {
@@ -70,8 +70,8 @@ async function cutAndRestorePower(t: Test, victim: string): Promise<void> {
   })
   t.ok(lost.length > 0, `${victim} has units that can move: ${lost.join(', ')}`)
   const containersBefore = await containerStarts(rack, others)
-  const [speaker = ''] = lost
-  const lastWords = await printLastWords(victim, speaker)
+  const [loggingUnit = ''] = lost
+  const lastWords = await printLastWords(victim, loggingUnit)
 
   const { replacements } = await cutPowerAndWait(rack, victim, others, lost)
   const seconds = ((replacements.at(-1)?.afterMs ?? 0) / 1000).toFixed(2)
@@ -89,9 +89,9 @@ async function cutAndRestorePower(t: Test, victim: string): Promise<void> {
     await waitForStatus(rack, host, `${host} knows that ${victim} is lost`, (report) => {
       return !readyMachines(report).includes(victim)
     })
-    const { stdout, stderr } = await rack.exec(host, ['jangada', 'logs', speaker, '-n', '500'])
+    const { stdout, stderr } = await rack.exec(host, ['jangada', 'logs', loggingUnit, '-n', '500'])
     t.match(stdout, lastWords, `${host} shows the last 100 lines from ${victim}`)
-    t.match(stderr, `${victim} is lost: only a copy of the last lines of ${speaker}`)
+    t.match(stderr, `${victim} is lost: only a copy of the last lines of ${loggingUnit}`)
   }
   await waitForUnits(expected, others)
   t.pass('every rule holds on the two other hosts')
@@ -199,13 +199,13 @@ await t.test('a member whose disk fails exits, and its containers keep running',
   const firstPid = await rack.servicePid('n3', 'jangada')
   await rack.sh('n3', ['xfs_io', '-x', '-c', 'shutdown', clusterStateDir])
   // An idle cluster writes nothing, and a failed disk is noticed only when it is written to.
-  // If n3 is the leader, the first attempt fails when its disk does.
+  // Retry, because the first write fails if n3 is the leader.
   await retryJangada(rack, 'n1', 'kv', 'put', 'disk', 'written')
   const wait = { what: 'the member has exited', timeoutMs: 60_000 }
   await until(rack.clock, wait, async () =>
     (await rack.servicePid('n3', 'jangada')) === firstPid ? undefined : true,
   )
-  // The node cannot start again. The leader gives it ten seconds to restart, and then declares n3 lost.
+  // The node cannot start again. The leader waits ten seconds for it, and then declares n3 lost.
   await waitForStatus(rack, 'n1', 'n3 is lost', (report) => !readyMachines(report).includes('n3'))
   t.same(await containerStarts(rack, ['n3']), running, 'its containers keep running')
 
@@ -217,7 +217,7 @@ await t.test('a member whose disk fails exits, and its containers keep running',
   const after = await waitForStatus(rack, 'n1', 'n3 votes again', isMember)
   t.equal(memberOf(after), memberOf(before), 'n3 has kept its member id')
   await waitForSameStatus(rack, hosts)
-  // Units that had been moved away still ran on n3, and are stopped now.
+  // The moved units still had their old containers on n3. Those containers now stop.
   await waitForNoDuplicates()
   await waitForUnits(expected, hosts)
   return t.pass('acknowledged writes were on the disk, and every rule holds')

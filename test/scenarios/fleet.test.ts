@@ -216,7 +216,7 @@ await t.test(
 )
 
 await t.test(
-  'instances spread over zones, only one unit per host gets a port, and a removed label moves a unit',
+  'instances spread over zones, only one unit per host gets a port, and removing a label moves a unit',
   async (t) => {
     await client.submit('wide@.service', unitFile('Spread=zone'))
     const spreadUnits = [1, 2, 3, 4].map((number) => `wide@${number}.service`)
@@ -294,7 +294,7 @@ await t.test(
   },
 )
 
-/** Resolves when a heartbeat of the new agent on n3 was acknowledged. Without one, n3 is lost after 10 s. */
+/** Resolves when a heartbeat of the new agent on n3 was acknowledged. Without heartbeats, n3 is lost after 10 s. */
 async function waitForHeartbeat(): Promise<void> {
   const wait = {
     what: 'a heartbeat of the new agent on n3 is acknowledged',
@@ -372,7 +372,7 @@ await t.test(
 )
 
 await t.test(
-  'the units of a host that is cut off are replaced, and the older copies stop when it returns',
+  'the units of a partitioned host are replaced, and the older copies stop when the host returns',
   async (t) => {
     if ((await waitForLeader(rack, 'n1')) === 'n3') await makeLeader(rack, 'n1', 'n1')
     const slowRestart = { service: 'Restart=always\nRestartSec=60', command: `sh -c 'exit 1'` }
@@ -400,8 +400,8 @@ await t.test(
     }
     t.same(await onN3(), containersOnN3, 'the older copies keep running')
 
-    // The agent waits for the cluster, and one of its units waits for a restart. Neither delays the exit of
-    // the node.
+    // The agent on n3 is waiting for the cluster, and fails.service is waiting to restart. Neither wait delays the
+    // node's exit.
     await restartNodeOnN3('TERM')
     t.match(await rack.logs('n3', 'jangada', 200), /jangada.service: Deactivated successfully/)
     t.same(await onN3(), containersOnN3)
@@ -441,7 +441,7 @@ await t.test(
     const fill = `dd if=/dev/zero of=${clusterStateDir}/filler bs=1M || true; sync`
     await rack.sh('n3', ['sh', '-c', fill])
     const wait = { what: 'n3 reports that its disk is full', timeoutMs: 60_000, pollMs: 0 }
-    // The log has reserved space, which is used up first.
+    // The log has preallocated disk space, so the writes must use up that space first.
     const body = { value: 'x'.repeat(900_000) }
     await until(rack.clock, wait, async () => {
       await requestNode(rack, 'n1', 'PUT', '/v1/kv?key=grows', body)

@@ -1,5 +1,5 @@
 /**
- * Starts a rack for a test, and has helpers to check its cluster. A rack is a test cluster on one computer: its hosts
+ * Helpers that start a rack for a test and check its cluster. A rack is a test cluster on one computer: its hosts
  * are simulated with namespaces, and its blank machines are virtual machines that boot over the network.
  */
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
@@ -129,12 +129,12 @@ export function waitForEvent(
   })
 }
 
-/** Resolves with the leader's host, once the node on `host` knows one. An election can begin at any time. */
+/** Resolves with the leader's host, once the node on `host` knows a leader. An election can begin at any time. */
 export const waitForLeader = (rack: Rack, host: string): Promise<string> =>
   waitFor(rack, `${host} knows a leader`, async () => leaderOf(await statusOf(rack, host)))
 
 /**
- * Resolves when the node on `host` no longer knows a leader. Until then it sends writes to that leader, and
+ * Resolves when the node on `host` no longer knows a leader. Until then the node sends writes to the old leader, and
  * their outcome is unknown.
  */
 export const waitForNoLeader = (rack: Rack, host: string): Promise<StatusReport> =>
@@ -214,7 +214,7 @@ kill -KILL $pid
 
 /**
  * Moves the state directory to its own file system, which can be made to fail. Resolves when the restarted node runs
- * exactly the units that are placed on `host`: some have moved away if the machine was lost meanwhile.
+ * exactly the units that are placed on `host`. If the machine was lost meanwhile, some units have moved away.
  */
 export async function moveToOwnDisk(rack: Rack, host: string): Promise<void> {
   await replaceProcess(rack, host, nodeService, () =>
@@ -230,8 +230,8 @@ export async function moveToOwnDisk(rack: Rack, host: string): Promise<void> {
 }
 
 /**
- * A shell script that mounts this file system again after it has failed. Each start of the node copies the mount into
- * its own namespace. While such a copy exists, `mount` would reuse the failed file system.
+ * A shell script that mounts the file system of `moveToOwnDisk` again after it has failed. Each node process gets a
+ * copy of the mount in its own namespace. While any copy exists, `mount` would reuse the failed file system.
  */
 export const repairDisk = `
 systemctl stop ${nodeService}

@@ -53,7 +53,7 @@ volumes: {data: }`,
     const output = await shop.run('jangada compose up')
     t.match(output, /db-1: running \(healthy\)[^]*app-1: running/)
     t.match(output, /db-1 +n1 +\*:8070->9000\/tcp[^]*every machine/)
-    // The result depends on this computer's kernel. `npm run test:long -- wireguard` tests the tunnel.
+    // Overlay encryption depends on this computer's kernel. `npm run test:long -- wireguard` tests the tunnel.
     const [, overlay = ''] = /^overlay +(.*)$/m.exec(await jangada('status')) ?? []
     t.match(overlay, /^(encrypted by WireGuard|not encrypted to and from n1, n2, n3 \()/)
     t.equal(/^warning: .* not encrypted/m.test(output), overlay.startsWith('not'))
@@ -115,7 +115,7 @@ volumes: {data: }`,
         t.match(
           await request('app', 20),
           /root[^]*code 0/,
-          'a service with a non-internal network gets out',
+          'a service with a non-internal network reaches the outside host',
         )
       },
     )
@@ -139,7 +139,7 @@ volumes: {data: }`,
           t.equal(
             (await rack.exec('n4', ['curl', '-s', urlOf(host, 8071, 'n')])).code,
             7,
-            'a loopback port is closed',
+            'a loopback port is closed to other hosts',
           )
         }
       },
@@ -182,7 +182,7 @@ volumes: {data: }`,
 )
 
 await t.test(
-  'the other machines forward the port of a project that runs on one machine',
+  'when a project runs on one machine, the other machines forward its port',
   async (t) => {
     const blog = projectOn(rack, 'blog')
     await blog.write('www/cgi-bin/whoami', whoami)
@@ -196,9 +196,9 @@ await t.test(
     }
     const own =
       'mkdir -p /run/own && echo own >/run/own/index.html && exec busybox httpd -fp 8080 -h /run/own'
-    const free = (await blog.host()) === 'n2' ? 'n3' : 'n2'
-    await rack.startService(free, 'own-server', ['sh', '-c', own])
-    t.equal(await page(free, 8080, /own/), 'own\n', 'a program on the host keeps its port')
+    const otherHost = (await blog.host()) === 'n2' ? 'n3' : 'n2'
+    await rack.startService(otherHost, 'own-server', ['sh', '-c', own])
+    t.equal(await page(otherHost, 8080, /own/), 'own\n', 'a program on the host keeps its port')
     await blog.run('jangada compose down')
   },
 )

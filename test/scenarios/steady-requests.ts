@@ -1,7 +1,7 @@
 /**
- * `node steady-requests.ts RATE STOP_FILE URL…` sends RATE requests per second, to the URLs in turn and each on a new
- * connection, until the file exists. It prints a `RequestsReport` as JSON. Meanwhile, `STOP_FILE.responses`
- * holds the number of distinct response bodies.
+ * `node steady-requests.ts RATE STOP_FILE URL…` sends RATE requests per second until STOP_FILE exists. It uses the
+ * URLs in turn, and a new connection for each request. While it runs, `STOP_FILE.responses` holds the number of
+ * distinct response bodies. At the end it prints a `RequestsReport` as JSON.
  */
 import { existsSync, writeFileSync } from 'node:fs'
 import { get } from 'node:http'

@@ -60,7 +60,7 @@ export class UnitClient {
     await this.#request('PUT', `/v1/units/${name}`, { file })
   }
 
-  /** Starts a unit with a file, or an instance of a template that was submitted before. */
+  /** Starts a unit from `file`. Without `file`, starts an instance of an already submitted template. */
   async start(name: string, file?: string): Promise<void> {
     await this.#request('PUT', `/v1/units/${name}`, { ...(file && { file }), desired: 'launched' })
   }
@@ -70,7 +70,7 @@ export class UnitClient {
     await this.waitForHosts('the units are gone', (hostsOf) =>
       names.every((name) => hostsOf(name) === ''),
     )
-    // Until its machine has reported the stop, a unit still affects the placement of other units.
+    // A destroyed unit affects the placement of other units until its machine reports that it has stopped.
     await this.#waitFor('the cluster has forgotten the units', async () =>
       (await this.#unitRows()).some(({ name }) => names.includes(name)) ? undefined : true,
     )

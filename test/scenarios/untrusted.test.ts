@@ -43,7 +43,7 @@ await t.test('a token with a wrong secret is refused', async (t) => {
   t.match(await waitForEvent(rack, 'n1', 'JGD_TOKEN_INVALID'), { kind: 'access.refused' })
 })
 
-await t.test('a token that pins the CA of another cluster is not sent', async (t) => {
+await t.test("a token is not sent if it pins another cluster's CA", async (t) => {
   // J1.<cluster>.<pin>.<id>.<secret>
   const pinAt = 'J1.'.length + 32 + 1
   const { code, stderr } = await join('wrong-pin', withOtherDigit(token, pinAt))
@@ -59,7 +59,7 @@ await t.test('a used-up token is refused', async (t) => {
   t.match(stderr, /JGD_TOKEN_USED_UP/)
 })
 
-/** Connects to the peer port with this certificate. Resolves when the node closes the connection. */
+/** A script that connects to the peer port with the given certificate, and waits for the node to disconnect. */
 const connectToPeerPort = `
   import { connect } from 'node:tls'
   const [host, cert, key] = process.argv.slice(1)
@@ -99,7 +99,7 @@ await t.test(
     const asAdmin = (words: readonly string[], input?: string) =>
       onWorker([...words, '--token-file', '/tmp/token'], input)
     t.match(await asAdmin(['start', 'everywhere']), { code: 0 })
-    // The command does not wait for a global unit.
+    // `jangada start` does not wait for a global unit.
     await waitForStatus(rack, 'n1', 'the unit runs on both machines', ({ units }) => {
       return units.filter(({ active }) => active === 'active').length === 2
     })
@@ -142,7 +142,7 @@ await t.test(
       t.ok(await connects(machine, 7380), machine)
       t.notOk(await connects(machine, 7382), machine)
     }
-    // The node restores the deleted rule, possibly before the container connects, so the test retries.
+    // Without the firewall rule, the container can connect. Retry, because the node may restore the rule first.
     const what = 'the container connects without the rules'
     await until(rack.clock, { what, timeoutMs: 60_000, pollMs: 100 }, async () => {
       await rack.exec('n1', ['iptables', '-D', 'INPUT', '-j', 'JANGADA-INPUT'])
@@ -163,19 +163,23 @@ await t.test('metrics are public and valid, and include unit names with status=f
   await jangada(rack, 'n1', 'exec', '--machine', 'n3', 'everywhere', '--', ...download)
   const valueOf = (text: string, name: string): number =>
     Number(new RegExp(`^jangada_${name}(?:{unit="everywhere.*})? (.*)`, 'm').exec(text)?.[1])
-  // A node reuses a measurement for a second.
-  const ofWorker = await waitFor(rack, 'the download of the container is counted', async () => {
-    const text = await scrape('n3')
-    return valueOf(text, 'container_network_receive_bytes_total') > 10_000 && text
-  })
-  t.ok(valueOf(ofWorker, 'container_cpu_usage_seconds_total') > 0)
-  t.ok(valueOf(ofWorker, 'container_memory_working_set_bytes') > 0)
-  t.ok(valueOf(ofWorker, 'container_disk_written_bytes_total') >= 4 * 2 ** 20)
-  t.ok(valueOf(ofWorker, 'machine_cpu_usage_seconds_total') > 0)
-  const ofLeader = await scrape('n1')
-  t.ok(valueOf(ofLeader, 'wal_sync_duration_seconds_count') > 0)
-  t.match(ofLeader, /^jangada_placement_decisions_total{kind="place"} 2$/m)
-  for (const text of [ofWorker, ofLeader]) {
+  // Poll, because a node caches its measurements for a second.
+  const workerMetrics = await waitFor(
+    rack,
+    'the download of the container is counted',
+    async () => {
+      const text = await scrape('n3')
+      return valueOf(text, 'container_network_receive_bytes_total') > 10_000 && text
+    },
+  )
+  t.ok(valueOf(workerMetrics, 'container_cpu_usage_seconds_total') > 0)
+  t.ok(valueOf(workerMetrics, 'container_memory_working_set_bytes') > 0)
+  t.ok(valueOf(workerMetrics, 'container_disk_written_bytes_total') >= 4 * 2 ** 20)
+  t.ok(valueOf(workerMetrics, 'machine_cpu_usage_seconds_total') > 0)
+  const leaderMetrics = await scrape('n1')
+  t.ok(valueOf(leaderMetrics, 'wal_sync_duration_seconds_count') > 0)
+  t.match(leaderMetrics, /^jangada_placement_decisions_total{kind="place"} 2$/m)
+  for (const text of [workerMetrics, leaderMetrics]) {
     t.equal(await promtoolComplaints(['check', 'metrics'], text), '')
   }
   await jangada(rack, 'n1', 'settings', 'status=counts')

@@ -1,6 +1,6 @@
 /**
  * Maintenance of machines and failures of units, on three hosts with real engines: a host is drained and
- * filled again, a unit fails on every machine, a unit is slow to stop, and a unit waits for its volume.
+ * gets units back, a unit fails on every machine, a unit is slow to stop, and a unit waits for its volume.
  */
 import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -123,7 +123,7 @@ const crashLoopTest = t.test(
       return failures.length >= 3 ? failures.slice(0, 3) : undefined
     })
     t.equal(new Set(firstFailures.map(({ machine }) => machine)).size, 3, 'no host is retried')
-    // The time between two failures also includes the starts, whose duration varies, so compare the announced delays.
+    // Compare the delays that the events announce. The time between two failures also includes a varying start time.
     const [first = 0, second = 0, third = 0] = firstFailures.map(
       ({ message }) => 1000 * Number(/the next start is in ([\d.]+) s/.exec(message)?.[1]),
     )
@@ -161,7 +161,7 @@ await t.test(
     await waitFor(rack, 'the leader knows that the old unit stops', async () =>
       (await client.why('next.service')).join().includes('being stopped'),
     )
-    // Gives next.service time to start prematurely, if it were going to.
+    // If a bug let next.service start too early, it would start during this sleep.
     await sleep(rack.clock, 3000)
     const hostsOf = await client.runningHosts()
     t.same(

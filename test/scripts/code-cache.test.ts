@@ -27,13 +27,16 @@ t.test('the environment of a build does not change the code cache in the binary'
   }
   const plain = await cacheWith('')
   t.ok(plain.length > 100)
-  t.ok(plain.equals(await cacheWith('--stack-trace-limit=50')), 'with another V8 flag')
+  t.ok(
+    plain.equals(await cacheWith('--stack-trace-limit=50')),
+    'the same cache with another V8 flag',
+  )
   const preload = `--require=${path.join(directory, 'other.cjs')}`
-  t.ok(plain.equals(await cacheWith(preload)), 'after another script')
+  t.ok(plain.equals(await cacheWith(preload)), 'the same cache with a preloaded script')
 })
 
 t.test(
-  'the flags of the binary keep the code cache of Node’s built-in modules valid',
+  'the binary’s V8 flags do not invalidate the code cache of Node’s built-in modules',
   async (t) => {
     const tagWith = (flags: readonly string[]): string =>
       execFileSync(process.execPath, [...flags, '-p', 'v8.cachedDataVersionTag()']).toString()

@@ -52,7 +52,7 @@ t.test('the documented commands verify a release, and refuse a changed one', asy
   t.not(verify(signatureCommand).status, 0, 'a modified SHA256SUMS fails the signature check')
 })
 
-t.test('a missing key is an error, and is not generated automatically', (t) => {
+t.test('a missing key is an error, and no key is generated automatically', (t) => {
   const key = path.join(t.testdir(), 'no-key')
   t.throws(() => checkKey(key), { message: /there is no key .*ssh-keygen -t ed25519/ })
   t.end()

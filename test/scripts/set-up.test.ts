@@ -64,7 +64,7 @@ for (const name of ['start', 'test'] as const) {
   })
 
   t.test(
-    `npm ${name} with an npm that drops root privileges prints a command that works`,
+    `if npm drops root privileges, npm ${name} suggests running the script with node`,
     async (t) => {
       const { stderr, script } = runScript(t, name, { pretend: notRoot, npm: '8.19.4' })
       t.ok(stderr.endsWith(`for example: sudo node ${script}\n`), stderr)

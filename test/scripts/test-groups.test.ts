@@ -50,7 +50,7 @@ t.test('no group lists a path that has been renamed or removed', async (t) => {
   )
 })
 
-t.test('an unknown option and two options are refused', async (t) => {
+t.test('an unknown option is refused, and so are two options at once', async (t) => {
   t.throws(() => select('--fast'), /Give at most one of these options: --unit, /)
   t.throws(() => select('--unit', '--ci'), /Give at most one/)
 })

@@ -1,5 +1,5 @@
 /**
- * Reads and extends `campaign.json` in this directory: the record of which ranges of simulation seeds were run, with
+ * Reads and extends `campaign.json` in this directory. That file lists the seed ranges that have been simulated, with
  * their results.
  */
 import { execFileSync } from 'node:child_process'

@@ -39,13 +39,13 @@ const tokenLifetimeMs = 30 * 86_400_000
 /** The maximum clock drift of a healthy machine, as a fraction. Jangada tolerates ten times as much. */
 const clockErrorMax = 0.001
 /**
- * The maximum number of other machines' addresses that a joining machine is given. It tries all of them, and then backs
+ * A joining machine gets the addresses of at most this many other machines. It tries all of them, and then backs
  * off.
  */
 const joinAddressesMax = 3
 const settleLimitMs = 20_000
 /**
- * `start` waits this much longer than `settleLimitMs` for each machine. Machines that join at the same time are
+ * `start` waits for `settleLimitMs`, plus this long per machine. Machines that join at the same time are
  * admitted one after another, and a refused machine waits before it tries again.
  */
 const settleLimitMsPerMachine = 1000
@@ -114,7 +114,7 @@ export class SimulatedCluster {
   adminToken = ''
   /** The members at the last scan; see `eventsPerScan`. */
   #members: readonly MemberOfMachine[] = []
-  /** Members whose processes ended during the current event, in their last state. */
+  /** The last state of each member whose process ended during the current event. */
   #endedMembers: MemberOfMachine[] = []
   #containerStops: Parameters<MachineEnvironment['onContainerStop']>[0][] = []
   #failure: { readonly reason: unknown } | undefined
@@ -162,8 +162,8 @@ export class SimulatedCluster {
   }
 
   /**
-   * Among the leaders whose controllers run, the leader with the highest term. After a partition, an older leader may
-   * still run.
+   * The leader whose controllers are running. After a partition an older leader may still be running too, so this
+   * returns the one with the highest term.
    */
   get leader(): { machine: SimulatedMachine; store: MemberStore } | undefined {
     let newest: SimulatedCluster['leader']
@@ -221,7 +221,7 @@ export class SimulatedCluster {
     await this.runUntil(() => this.time.nowMs >= endMs, ms)
   }
 
-  /** Runs the cluster until `condition` holds. Resolves to false when `limitMs` pass first. */
+  /** Runs the cluster until `condition` holds. Resolves to false if it does not hold within `limitMs`. */
   runUntil(condition: () => boolean, limitMs: number): Promise<boolean> {
     return this.time.runUntil(() => {
       this.#observe()
@@ -298,7 +298,7 @@ export class SimulatedCluster {
 
   /**
    * A member may commit an entry, notify a watch, stop a container and crash during one event, before any
-   * other member has the entry. So its last state is checked after the event.
+   * other member has the entry. So the crashed member's last state is checked after the event.
    */
   #recordProcessEnd(machine: SimulatedMachine): void {
     const at = this.machines.indexOf(machine)

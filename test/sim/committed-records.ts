@@ -74,7 +74,7 @@ export class CommittedRecords {
   readonly #listeners: ((batch: EventBatch) => void)[] = []
   #newestRevision = 0
 
-  /** Calls `listener` with each new revision, after that revision has been applied to all collections of this object. */
+  /** Calls `listener` with each new revision, after this object has applied the revision to all its collections. */
   onRevision(listener: (batch: EventBatch) => void): void {
     this.#listeners.push(listener)
   }
@@ -126,8 +126,8 @@ export class CommittedRecords {
     while (from <= store.revision) {
       const response = store.history(revision(from), '', afterAllKeys)
       if (response.kind === 'compacted') {
-        // The store was restored from a snapshot and lacks the revisions below its compact revision. These were
-        // already read from the stores of other members.
+        // The store was restored from a snapshot and lacks the revisions below its compact revision. Those
+        // revisions were already read from other members' stores.
         assert(response.compactRevision > from, 'compaction removes only earlier revisions')
         from = response.compactRevision
         continue

@@ -1,6 +1,6 @@
 /**
- * Counts the effects of faults and of time in a simulation. A test checks that every effect occurred in at least one
- * of its seeds.
+ * Counts what happens in a simulation as faults are injected and time passes: restarts, elections, expired leases and
+ * so on. A test checks that every effect occurred in at least one of the seeds that it ran.
  */
 import type { Member } from '../../src/node/replica/member/member.ts'
 import type { SimulatedCluster } from './cluster.ts'
@@ -35,7 +35,7 @@ export class Effects {
     this.#counts.set(kind, (this.#counts.get(kind) ?? 0) + by)
   }
 
-  /** Records the id of a running member, and its term if it leads, to count distinct members and elections. */
+  /** Counts distinct members and elections: records a running member's id and, if it is the leader, its term. */
   countMember({ id, leadership }: Member): void {
     if (leadership.role === 'leader') this.#terms.add(leadership.term)
     this.#members.add(id)

@@ -98,7 +98,7 @@ export class SimulatedMachine {
   readonly overlay = new SimulatedOverlay()
   readonly socketServer = new SimulatedSocketServer()
   readonly secretFiles = new SimulatedSecretFiles()
-  /** The server in the setting `syslog`, as this machine reaches it. */
+  /** This machine's view of the server that the `syslog` setting names. */
   readonly syslog = new SimulatedSyslog()
   /** The counters of all agents that have run on this machine. */
   readonly counters = new Counters()
@@ -128,7 +128,7 @@ export class SimulatedMachine {
   /** Whether the firewall has the rules of the container engine. */
   hasEngineRules = true
   /**
-   * The event loop delay that the machine's processes measure. Their timeouts for other machines grow with it.
+   * The event loop delay that the machine's processes measure. A longer delay makes them wait longer for peers.
    */
   loopDelayMs = 0
   readonly #environment: MachineEnvironment

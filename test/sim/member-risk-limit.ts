@@ -1,6 +1,6 @@
 /**
- * Decides whether a fault may destroy a member's data. The cluster survives this for one voter at a time: a fault may
- * hit the next voter only after the previous one has recovered or was replaced.
+ * Decides whether a fault may destroy a member's data. The cluster survives the loss of one voter at a time, so a
+ * fault may hit the next voter only after the previous one has recovered or was replaced.
  */
 import type { MemberId } from '../../src/base/ids.ts'
 import type { SimulatedMachine } from './machine.ts'

@@ -23,6 +23,6 @@ t.test('a machine gets no units until its engine has worked for a while', async 
   t.ok(await cluster.runUntil(getsNoUnits, 60_000))
   follower.engine.resume()
   await cluster.runFor(3000)
-  t.ok(getsNoUnits(), 'it still gets no units just after the engine has recovered')
+  t.ok(getsNoUnits(), 'the machine still gets no units just after its engine has recovered')
   t.ok(await cluster.runUntil(() => !getsNoUnits(), 30_000))
 })

@@ -10,7 +10,7 @@ import { snapshotOf } from './invariants/placement-rules.ts'
 import type { SimulatedMachine } from './machine.ts'
 import type { SimulatedCluster } from './cluster.ts'
 
-/** Lists the differences from that state. The list is empty when the cluster has recovered. */
+/** Lists how the cluster differs from the recovered state. The list is empty when the cluster has recovered. */
 export function findProblems(cluster: SimulatedCluster): string[] {
   return [...memberProblems(cluster), ...placementProblems(cluster), ...containerProblems(cluster)]
 }
@@ -100,7 +100,7 @@ function containerProblems({ records, machines }: SimulatedCluster): string[] {
   return [...problems, ...[...expected.keys()].map((key) => `no container runs for ${key}`)]
 }
 
-/** Containers that should not exist. Removes each unit that runs correctly from `expected`. */
+/** Lists the containers that should not exist. Deletes a unit's entry from `expected` if the unit runs correctly. */
 function unexpectedContainers(
   { engine, name, id }: SimulatedMachine,
   expected: Map<string, string>,

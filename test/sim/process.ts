@@ -1,6 +1,6 @@
 /**
- * Simulates one process of `jangada up` on a machine: the cluster core, the agent and the API, connected as
- * in the daemon. After `kill`, none of its code runs.
+ * Simulates one process of `jangada up` on a machine: the cluster core, the agent and the API, wired together as
+ * in the daemon. After `kill`, none of the process's code runs.
  */
 import { assert } from '../../src/base/assert.ts'
 import { describeError } from '../../src/base/errors.ts'
@@ -358,8 +358,8 @@ export class SimulatedProcess {
   }
 
   /**
-   * Periodically updates the member's timeouts, as the daemon does. They depend on the delay of this event
-   * loop, which is 0 unless a test sets it, and on the delays of other members.
+   * Periodically updates the member's timeouts, as the daemon does. The timeouts depend on the event loop delays of
+   * this member and of the other members. A delay is 0 unless a test sets it.
    */
   #updateLoopDelay(core: ClusterCore): void {
     this.clock.after(loopDelayIntervalMs, () => {

@@ -32,12 +32,12 @@ interface ObservedLog {
 export class RaftLogs {
   readonly #logs = new Map<MemberId, ObservedLog>()
 
-  /** The term of the entry at index `at` in this member's log when it was last read. */
+  /** The term of the entry at index `at`, as of the last read of this member's log. */
   termOf(id: MemberId, at: number): number | undefined {
     return this.#logs.get(id)?.entries.get(at)?.term
   }
 
-  /** Whether this member's log had this entry, or a snapshot that includes it, when it was last read. */
+  /** Whether this member had the entry in its log or in a snapshot, as of the last read. */
   contains(id: MemberId, at: number, term: number): boolean {
     const log = this.#logs.get(id)
     return log !== undefined && (at < log.firstIndex || log.entries.get(at)?.term === term)
@@ -53,7 +53,7 @@ export class RaftLogs {
     log.firstIndex = firstIndex
     let from = Math.max(firstIndex, Math.min(log.lastIndex, lastIndex))
     let entries = member.raft.entriesFrom(index(from))
-    // A log changes only at its end, so read backwards until the entries are the same.
+    // A log changes only at its end, so read backwards until an entry matches the copy.
     while (entries[0] !== undefined && from > firstIndex && !hasEntry(log, entries[0])) {
       from -= 1
       entries = member.raft.entriesFrom(index(from))

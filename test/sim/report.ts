@@ -38,7 +38,7 @@ export class Totals {
     }
   }
 
-  /** The kinds of faults, and of their effects such as `lost write`, that happened in no seed. */
+  /** The fault kinds and effect kinds (such as `lost write`) that did not occur in any seed. */
   get missing(): string[] {
     return [...faultKinds, ...effectKinds].filter((kind) => !this.#occurrences.get(kind))
   }

@@ -59,7 +59,7 @@ export function startRunner({ untilMs }: SeedOptions = {}): SeedRunner {
 
 /**
  * Calls `onResult` as soon as each seed ends, so the results are not in order. The next seed is taken from
- * `seeds` only when a runner is free, so a generator can stop as soon as the results are sufficient.
+ * `seeds` only when a runner is free, which lets a generator stop once there are enough results.
  */
 export async function distributeSeeds(
   runners: readonly SeedRunner[],

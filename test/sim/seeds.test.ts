@@ -14,9 +14,9 @@ const isLong = process.env['JANGADA_TEST_LONG'] === '1'
 /** To run more by hand: `npm run sim -- --seed 1000 --seeds 2000`. */
 const seedsMax = 120
 const seedsMin = isLong ? Infinity : scaled(20)
-/** The seeds are split between two processes. This many from each are repeated in the other, to check determinism. */
+/** Two processes share the seeds. To check determinism, each process repeats this many of the other's seeds. */
 const repeatedSeeds = isLong ? 10 : 1
-/** A second process uses the second core of a small computer, but its warm-up is too slow for a quick run. */
+/** A second process uses the second core of a small computer, but takes too long to warm up for a quick run. */
 const runners = isQuick ? [runnerInThisProcess()] : [runnerInThisProcess(), startRunner()]
 t.teardown(() => Promise.all(runners.map((runner) => runner.stop())))
 /** Allows for slow computers, on which a seed takes ten seconds. */

@@ -24,7 +24,7 @@ export const memberSizesOf = ({ memberSizes }: Shape): MemberSizes => ({
 /** Most simulated clusters are small, because they run quickly and fail in the same ways as large ones. */
 const largeClusterShare = 0.03
 const mediumClusterShare = 0.12
-/** The share of clusters with workers, if they have enough machines. */
+/** The share of clusters that have workers, among the clusters with enough machines. */
 const workersShare = 0.3
 
 /**
@@ -44,8 +44,7 @@ export function chooseShape(random: SeededRandom): Shape {
       entriesBetweenSnapshots: Math.round(20 * 60 ** random.fraction()),
       segmentBytes: 2 ** random.integer(13, 18),
     },
-    // One machine besides the voters is allowed to become a voter, so that it can replace a lost one. The rest are
-    // workers.
+    // One spare machine may become a voter, so that it can replace a lost voter. All other non-voters are workers.
     workers: random.chance(workersShare) ? Math.max(0, machines - target - 1) : 0,
   }
 }

@@ -33,16 +33,16 @@ t.test('a seed has the same history in this process and in a worker process', as
 t.test(
   '`campaign.json`, the list of past runs, has each seed at most once for each commit',
   async (t) => {
-    const ran = new Set<string>()
+    const seenRuns = new Set<string>()
     for (const { range, commit, seeds } of campaign()) {
       const [first, last] = range
       t.equal(last - first + 1, seeds, `${first} to ${last}`)
       const newRuns = Array.from({ length: seeds }, (_, at) => `${commit} ${first + at}`)
       t.same(
-        newRuns.filter((each) => ran.has(each)),
+        newRuns.filter((each) => seenRuns.has(each)),
         [],
       )
-      for (const each of newRuns) ran.add(each)
+      for (const each of newRuns) seenRuns.add(each)
     }
   },
 )

@@ -39,9 +39,9 @@ export interface SeedResult {
   readonly seed: number
   /** The violated invariant or the error; undefined when the seed passed. */
   readonly failure: string | undefined
-  /** True when the seed was stopped at `untilMs`, so that it neither passed nor failed. */
+  /** True when the run was stopped at `untilMs`. A stopped run has neither passed nor failed. */
   readonly isStopped: boolean
-  /** How often each kind of fault was injected, and how often each effect was seen, such as a lost write. */
+  /** How often each kind of fault was injected, and how often each effect (such as a lost write) was seen. */
   readonly faults: Readonly<Record<FaultKind, number>>
   readonly effects: Readonly<Record<EffectKind, number>>
   /** A hash of the history. Every run of the seed has the same hash. */
@@ -128,7 +128,7 @@ function createSimulation(
   })
   if (clients === undefined || holders === undefined)
     throw new Error('an invariant was not created')
-  // With every third seed, agents get stale container lists, which may lack their own latest starts and stops.
+  // With every third seed, agents get stale container lists, which may not show an agent's latest starts and stops.
   if (seed % 3 === 0) for (const { engine } of cluster.machines) engine.listDelayMsMax = 700
   options.onCluster?.(cluster)
   const faults = new Faults(cluster)
@@ -146,7 +146,7 @@ async function runToVerdict(
   // On a real machine, an unhandled rejection ends the process.
   const onUnhandled = (reason: unknown): void => cluster.failWith(reason)
   process.on('unhandledRejection', onUnhandled)
-  // Each simulation creates thousands of expected errors. Stack traces would make it slow.
+  // Each simulation creates thousands of expected errors. Capturing their stack traces would be slow.
   const { stackTraceLimit } = Error
   if (!isVerbose) Error.stackTraceLimit = 0
   try {

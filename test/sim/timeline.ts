@@ -1,6 +1,6 @@
 /**
- * The events of a simulation in order, with their times. It is printed when a seed fails. Its hash shows
- * whether two runs of one seed were the same.
+ * The events of a simulation in order, with their times. The timeline is printed when a seed fails. Its hash
+ * shows whether two runs of one seed were the same.
  */
 import { createHash } from 'node:crypto'
 

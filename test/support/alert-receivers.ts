@@ -7,7 +7,7 @@ import { SMTPServer } from 'smtp-server'
 import type { Test } from 'tap'
 
 export interface Webhook {
-  /** Its path is `/hook/s3cr3t-path`. */
+  /** The URL's path is `/hook/s3cr3t-path`. */
   readonly url: string
   /** All requests, including those that have failed. */
   readonly requests: { readonly headers: IncomingHttpHeaders; readonly body: string }[]
@@ -44,8 +44,8 @@ export interface MailServer {
 export const mailPassword = 's3cr3t-p@ss/word'
 
 /**
- * Answers the first messages with the reply codes `failures`, and accepts all others. It accepts clients without a
- * login, and logins with `mailPassword`. `options` are those of the package `smtp-server`.
+ * Answers the first messages with the reply codes `failures`, and accepts all others. A client may skip the login, or
+ * log in with `mailPassword`. `options` are passed to the `smtp-server` package.
  */
 export async function startMailServer(
   t: Test,

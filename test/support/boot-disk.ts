@@ -29,7 +29,7 @@ export interface BootDiskOptions {
   readonly megabytes: number
   /** A directory whose files are copied into the file system JANGADA. */
   readonly content: string
-  /** The directory into which `buildLoaders` wrote the boot loaders. Without it, the disk has no GRUB yet. */
+  /** The directory into which `buildLoaders` wrote the boot loaders. If omitted, the disk has no GRUB yet. */
   readonly loaders?: string
 }
 

@@ -34,7 +34,7 @@ export async function launchBrowser(prefix: readonly string[] = []): Promise<Bro
 
 export interface Tab {
   readonly page: Page
-  /** The errors of the console and of scripts, and the requests to other origins, in the order of their arrival. */
+  /** Console errors, script errors and requests to other origins, in the order in which they occurred. */
   readonly problems: string[]
 }
 

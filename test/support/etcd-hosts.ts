@@ -83,12 +83,12 @@ export class Host {
     })
   }
 
-  /** Runs a line of bash to its end. Its standard error is part of `stdout`. */
+  /** Runs a bash command line to completion. Its standard error is merged into `stdout`. */
   sh(script: string): Promise<RunResult> {
     return run([...this.commandPrefix, 'bash', '-c', `exec 2>&1; ${script}`])
   }
 
-  /** Resolves with the output of a line of bash. Rejects if it fails. */
+  /** Resolves with the output of a bash command line. Rejects if the command fails. */
   async output(script: string): Promise<string> {
     const { code, stdout } = await this.sh(script)
     if (code !== 0) throw new Error(`${script}: exit code ${code}: ${stdout}`)
@@ -145,7 +145,7 @@ export class NodeHost extends Host {
     return JSON.parse(responseText) as T
   }
 
-  /** Runs a command of `jangada` against this node, and resolves with its output. */
+  /** Runs a `jangada` command against this node, and resolves with its output. */
   jangada(command: string): Promise<string> {
     return this.output(`JANGADA_ENDPOINT=unix://${this.#socketPath} ${binaryFile} ${command}`)
   }
@@ -222,7 +222,7 @@ export async function connectHosts(t: Scope, count: number): Promise<NodeHost[]>
   return Array.from({ length: count }, (_, at) => {
     const namespace = connectClient(t, lan, `port${at}`)
     ip('link', 'set', `port${at}`, 'master', 'switch')
-    // Set a fixed MAC address: the node derives its machine id from it, and ignores randomly generated ones.
+    // Set a fixed MAC address: the node derives its machine id from the MAC address, but ignores random addresses.
     execFileSync('ip', ['-n', namespace, 'link', 'set', 'eth0', 'address', `52:54:00:00:00:1${at}`])
     const host = new NodeHost(t, namespace, programs, at + 1)
     addAddress(namespace, 'eth0', `${host.address}/24`)

@@ -44,7 +44,7 @@ export class V2Client {
     return { ...(JSON.parse(json) as object), status, index: Number(headers['X-Etcd-Index']) }
   }
 
-  /** Starts a watch. Resolves with a list to which `ACTION KEY` is appended for each event. */
+  /** Starts a watch. Resolves with a list that grows by one `ACTION KEY` entry for each event. */
   async follow(keyAndQuery: string): Promise<string[]> {
     const { body } = await this.#call(`GET ${keyAndQuery}&wait=true&stream=true`)
     const events: string[] = []

@@ -13,11 +13,11 @@ const surrogateCount = 0x800
 
 /**
  * Any code point but a surrogate, for `fc.string({ unit: anyCodePoint })`. The built-in `unit: 'binary'` generates the
- * same values, but fast-check then takes a second to build a map of them, which then stays in memory.
+ * same values, but makes fast-check spend a second on building a map of them. That map stays in memory.
  */
 export const anyCodePoint = fc.nat(0x10ffff - surrogateCount).map(
   (index) => String.fromCodePoint(index < firstSurrogate ? index : index + surrogateCount),
-  // With this inverse, fast-check also tries its dangerous strings, such as `__proto__`.
+  // Given this inverse mapping, fast-check also tries its dangerous strings, such as `__proto__`.
   (value) => {
     if (typeof value !== 'string' || !/^\P{Surrogate}$/u.test(value))
       throw new Error('not a code point')

@@ -2,7 +2,7 @@
 import type { OutputLine } from '../../src/base/logs/output-lines.ts'
 import type { LogAccess, LogBatch } from '../../src/node/logs/messages.ts'
 
-/** Returns a line for each text. `firstUs` is the time of the first one in µs, and each further one is 1 µs later. */
+/** Returns a line for each text. The first line has the time `firstUs`, and the lines are 1 µs apart. */
 export const linesOf = (texts: readonly string[], firstUs = 1): OutputLine[] =>
   texts.map((text, at) => ({ timeUs: firstUs + at, serial: 0, stream: 'stdout', text }))
 

@@ -53,7 +53,7 @@ export function forgeCertificate(subject: Partial<Record<keyof typeof attributeT
   }
 }
 
-/** The certificate of a CA whose key has an algorithm that does not exist. */
+/** Returns a CA certificate with a nonexistent key algorithm. */
 export function forgeCaWithUnknownKey(): string {
   const keyInfo = sequence(sequence(oid('2b0607')), der(0x03, new Uint8Array(33)))
   const isCa = sequence(oid('551d13'), der(0x04, sequence(der(0x01, fromHex('ff')))))

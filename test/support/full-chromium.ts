@@ -6,7 +6,7 @@ import { runOrThrow } from '../../src/tools/rack/processes/processes.ts'
 import { screens } from './browser.ts'
 import { unpackPackages } from './debian-packages.ts'
 
-/** Unpacks Chromium and the tools of NSS into `directory`, with the libraries that this computer lacks. */
+/** Unpacks Chromium, the NSS tools and any required libraries that are not installed into `directory`. */
 export async function unpackChromium(directory: string): Promise<void> {
   const install = ['apt-get', 'install', '--simulate', '--no-install-recommends', 'chromium']
   const missing = (await runOrThrow(install)).match(/(?<=^Inst )\S+/gm) ?? []
@@ -21,7 +21,7 @@ export interface ChromiumOptions {
   readonly home: string
   /** The PEM file of a CA that the browser trusts when it verifies server certificates. */
   readonly authority: string
-  /** A PKCS#12 file. The browser presents its certificate to `origin` without asking. */
+  /** A PKCS#12 file. The browser presents the file's certificate to `origin` without a prompt. */
   readonly identity: { readonly file: string; readonly password: string; readonly origin: string }
   /** A wrapper command, for example to run the browser in the network namespace of a test cluster. */
   readonly prefix: readonly string[]

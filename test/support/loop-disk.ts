@@ -1,6 +1,6 @@
 /**
- * Real ext4 file systems whose disks can fail: each is in a file that is mounted through a loop device, in a
- * mount namespace of the test. The kernel removes the mounts and loop devices when the last process of the
+ * Real ext4 file systems whose disks can fail. Each file system is stored in a file, and mounted through a loop device
+ * in the test's own mount namespace. The kernel removes the mounts and loop devices when the last process of the
  * namespace ends.
  */
 import { spawnSync } from 'node:child_process'
@@ -24,7 +24,7 @@ export function restartInOwnMountNamespace(file: string): void {
   process.exit(status ?? 1)
 }
 
-/** Mounting needs root. Without it these tests are skipped with this reason. */
+/** The reason to skip tests that mount a file system, or false if this process runs as root. */
 export const mountSkipReason: string | false =
   process.getuid?.() === 0 ? false : 'mounting a file system needs root'
 
@@ -37,7 +37,7 @@ export function run(command: string, ...args: readonly string[]): string {
 export interface LoopDiskOptions {
   readonly megabytes: number
   /**
-   * The space for the file that contains the file system. If this is less than `megabytes`, writes fail
+   * The space available to the backing file. If this is less than `megabytes`, writes fail
    * although the file system has free space.
    */
   readonly backingMegabytes?: number

@@ -75,18 +75,18 @@ export class MemberProcess {
     return this.events.filter((event) => event.kind === 'log')
   }
 
-  /** Limits the number of open files of the process from now on. */
+  /** Sets the open file limit of the running process. */
   limitFiles(max: number): void {
     this.#hasFileLimit = true
     execFileSync('prlimit', [`--pid=${this.#child.pid}`, `--nofile=${max}`])
   }
 
   async waitForWrites(count: number): Promise<void> {
-    const until = this.acknowledgements + count
-    await this.until(() => this.acknowledgements >= until)
+    const targetCount = this.acknowledgements + count
+    await this.until(() => this.acknowledgements >= targetCount)
   }
 
-  /** Ends the pause after `writesBeforePause`. */
+  /** Resumes the clients, which pause after `writesBeforePause` writes. */
   resume(): void {
     this.#child.stdin.write('resume\n')
   }

@@ -1,6 +1,6 @@
 /**
- * Keys and certificates take most of the time that a test needs to create a cluster. So clusters with the same name
- * share them within a process.
+ * Generating keys and certificates is the slowest part of creating a test cluster. So within a process, clusters with
+ * the same name share their keys and certificates.
  */
 import { crc32 } from 'node:zlib'
 import { SeededRandom } from '../../src/base/random.ts'
@@ -9,7 +9,7 @@ import type { Crypto } from '../../src/ports/crypto.ts'
 import type { Entropy } from '../../src/ports/entropy.ts'
 
 const real = nodeCrypto()
-/** For each name, the results of the first cluster's calls, in the order of the calls. */
+/** For each cluster name, the results of the first cluster's `Crypto` calls, in call order. */
 const resultsByName = new Map<string, Promise<unknown>[]>()
 
 /**

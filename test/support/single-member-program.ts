@@ -1,6 +1,6 @@
 /**
- * A program that runs the only member of a cluster on a real disk. Clients in the same process write continuously. It
- * prints events as JSON, one on each line. It reads the commands "resume" and "stop" from its standard input.
+ * A program that runs the only member of a cluster on a real disk. Clients in the same process write continuously. The
+ * program prints events as JSON, one on each line, and reads the commands "resume" and "stop" from its standard input.
  *
  *     node test/support/single-member-program.ts OPTIONS      (JSON: SingleMemberOptions)
  */

@@ -27,10 +27,10 @@ export const systemdHost = { hostname: 'alpha', machineId: '0123456789abcdef0123
 const timeoutMsDefault = 60_000
 
 /**
- * The script that starts systemd in the new namespaces. $1 is the directory of this run, and $2 the
- * repository or empty. The other arguments are the cgroup v1 hierarchies to mount: a directory and
- * the mount options for each. The root is a tmpfs, so that systemd neither finds the machine's units nor can
- * change its files.
+ * The script that starts systemd in the new namespaces. $1 is the directory of this run, and $2 is the
+ * repository's path or an empty string. The other arguments are the cgroup v1 hierarchies to mount: a directory and
+ * the mount options for each. The root is a tmpfs, so that systemd cannot find the machine's units or change the
+ * machine's files.
  */
 const bootScript = String.raw`
 set -e
@@ -95,7 +95,7 @@ StandardError=file:/out/errors
 `
 
 export interface SystemdRun {
-  /** Files in /units by name: unit files, drop-ins, and files to which they refer. */
+  /** Files in /units by name: unit files, drop-ins, and other files that the units refer to. */
   readonly files: ReadonlyMap<string, string>
   /** A shell script that systemd runs. It writes results to files in /out; its output goes to /out/main. */
   readonly script: string
@@ -104,8 +104,8 @@ export interface SystemdRun {
   /** Units see this directory as /jangada. */
   readonly repository?: string
   /**
-   * Whether systemd gets the controllers of cgroup version 1, which limit memory and processors. Without them it only
-   * tracks which processes belong to which unit. This has no effect with cgroup version 2.
+   * Whether systemd gets the cgroup v1 controllers, which limit memory and processors. Without them, systemd only
+   * tracks which processes belong to which unit. This option has no effect with cgroup version 2.
    */
   readonly hasControllers?: boolean
   readonly timeoutMs?: number

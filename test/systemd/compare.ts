@@ -35,7 +35,7 @@ const unitsPerRunMax = 250
 export async function compareMany(seed: number, count: number): Promise<readonly Comparison[]> {
   const random = new SeededRandom(seed)
   // Since systemd 254, a backslash no longer continues a comment in an environment file. Our parser keeps the older
-  // rule, which fleet's users had.
+  // rule, which applied to fleet's users.
   const continuesComments = Number.parseInt(await systemdVersion(), 10) < 254
   const forThisSystemd = (given: CommandCase): CommandCase =>
     continuesComments
@@ -134,7 +134,8 @@ function outcomeOf(text: string, theirs: unknown, ours: OurResult): Outcome {
 }
 
 /**
- * The arguments after the image, and the requested variables. Undefined when systemd did not start the unit.
+ * The arguments that systemd passed after the image name, and the environment variables listed in `variableNames`.
+ * Undefined when systemd did not start the unit.
  */
 function theirCommand(results: ReadonlyMap<string, string>, name: string): unknown {
   const output = results.get(name.replace(/\.service$/, ''))

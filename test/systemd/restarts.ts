@@ -15,7 +15,7 @@ const exitCodes = [0, 1, 125, 127, 129, 130, 137, 139, 141, 143, 255]
 interface ExitCase {
   /** Becomes part of the unit name. Letters and digits only. */
   readonly name: string
-  /** Lines of `[Service]`. In them, `docker` is the stub script below. */
+  /** The lines of the `[Service]` section. The `docker` command in these lines is the stub script below. */
   readonly lines: readonly string[]
   readonly result: RunResult
   readonly ignoreFailure?: boolean
@@ -72,8 +72,8 @@ const docker = '#!/bin/sh\n[ "$1" = wait ] && exec sleep infinity\nexit "$2"\n'
 const dropIn = '[Unit]\nDefaultDependencies=no\n[Service]\nRestartSec=1h\n'
 
 /**
- * systemd unloads units that exited successfully. `systemctl show` loads them again as unstarted units, which reads
- * correctly as "no restart, no failure".
+ * systemd unloads units that exited successfully. `systemctl show` loads them again as unstarted units. That state
+ * gives the correct result: no restart and no failure.
  */
 const scriptFor = (names: string): string => `systemctl start all.target
 while systemctl list-units --plain --no-legend --state=running 'exit-*' | grep -q .; do sleep 0.05; done

@@ -1,6 +1,6 @@
 /**
  * The node works as a service with the hardening of `jangada.service`: real systemd starts it beside a real
- * engine. A second service, `probe`, has the same hardening and checks which operations it allows.
+ * engine. A second service, `probe`, has the same hardening and checks which operations the hardening allows.
  */
 import { readFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -15,7 +15,7 @@ const service = await readFile(path.join(repository, 'systemd/jangada.service'),
 const timeoutMs = 240_000
 t.setTimeout(2 * timeoutMs)
 
-/** A port that the kernel may use for outgoing connections, so the agent must reserve it. */
+/** This port is in the kernel's ephemeral range, so the agent must reserve it. */
 const publishedPort = 45_123
 
 const dockerd =
@@ -129,7 +129,7 @@ ExecStart=/usr/bin/docker run --pull never busybox:jangada sleep 1000
 Fencing=stop
 `
 
-/** Changes a service for this test: no other units exist, and there is no journal. */
+/** Adapts a service to the test environment, which has no other units and no journal. */
 const dropIn = (settings: string): string => `[Unit]
 DefaultDependencies=no
 [Service]

@@ -77,7 +77,7 @@ export const importRules: Readonly<Record<string, Rule>> = {
 
 /**
  * `src/core/raft/log.ts` → `core/raft`; all of `src/platform` counts as one folder, and `main.ts` counts as a
- * folder.
+ * folder of its own.
  */
 export function folderOf(file: string): string {
   const [first = '', second = '', third] = file.replace(/^src\//, '').split('/')

@@ -58,8 +58,8 @@ export function importsOf(text: string): Import[] {
 }
 
 /**
- * One token that is not code: a comment, a string, a regular expression (which can only appear where a value may
- * begin), or a template, whose expressions stay code.
+ * Matches a comment, a string, a regular expression or a template literal. A slash starts a regular expression only
+ * where a value may begin. The expressions inside a template literal count as code.
  */
 const token =
   /\/\/[^\n]*|\/\*[\s\S]*?\*\/|'(?:[^'\\\n]|\\.)*'|"(?:[^"\\\n]|\\.)*"|(?<=(?:^|[(,=:[!&|?{};\n]|=>|\breturn)\s*)\/(?![/*])(?:[^/\\[\n]|\\.|\[(?:[^\]\\\n]|\\.)*\])+\/[a-z]*|`(?:[^`\\$]|\\[\s\S]|\$(?!\{))*(?:`|\$\{)/g
@@ -88,9 +88,9 @@ const typeDeclaration = /^(?:export )?(?:default )?(?:abstract )?(?:class|interf
 const functionHead = /\bfunction\b|=> \{$|\)(?:: .+)? \{$/
 
 /**
- * Finds functions of more than `max` lines. In prettier's format a block ends at the first line
- * that is indented like its beginning and starts with a brace, and a parameter list over several
- * lines ends in a line that starts with a parenthesis.
+ * Finds functions of more than `max` lines. Relies on two rules of prettier's format:
+ * - A block ends at the first closing brace that is indented like the block's first line.
+ * - The last line of a multi-line parameter list starts with a parenthesis.
  */
 export function longFunctions(code: string, max: number): LongFunction[] {
   const lines = code.split('\n').map((line) => line.trimEnd())

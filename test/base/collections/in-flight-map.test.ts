@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process'
 import t from 'tap'
 import { InFlightMap } from '../../../src/base/collections/in-flight-map.ts'
 
-t.test('entries keep their order, and may be deleted while they are listed', async (t) => {
+t.test('entries keep their order, and may be deleted during iteration', async (t) => {
   const map = new InFlightMap<number, { readonly name: string }>()
   for (const key of [3, 1, 2]) map.set(key, { name: `request ${key}` })
   const listed: string[] = []

@@ -4,7 +4,7 @@ import { toHex } from '../../../src/base/encoding/bytes.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { sha1 } from '../../../src/base/encoding/sha1.ts'
 
-t.test('the digest equals that of Node for every length up to several blocks', async (t) => {
+t.test('the digest matches node:crypto for every length up to several blocks', async (t) => {
   const random = new SeededRandom(1)
   for (let length = 0; length <= 200; length += 1) {
     const input = random.bytes(length)

@@ -30,7 +30,7 @@ const prefixLength = 18
 /** The addresses that DHCP gives to clients. */
 export const range = { first: '10.90.32.0', last: '10.90.63.254' }
 
-/** While the servers are measured, they and their clients get this many times the processor time of other programs. */
+/** The CPU weight of the servers and their clients during a measurement, relative to other programs. */
 const processorShare = 20
 
 export interface BootLan {
@@ -73,7 +73,7 @@ export async function connectClients(
 
 const addressOf = (at: number): string => `10.90.0.${at + 1}`
 
-/** The namespace exists until the rack is taken down, which ends the process in it. */
+/** A sleeping process keeps the namespace alive until the rack is taken down. */
 async function startClientsNamespace(rack: Rack, name: string): Promise<number> {
   const argv = ['unshare', '--net', '--', 'sleep', 'infinity']
   const log = path.join(rack.spec.stateDir, `${name}-clients.log`)
@@ -137,7 +137,7 @@ export async function measureServers(
   }
 }
 
-/** The processor time of all programs in these cgroups so far, including programs that have exited. */
+/** The processor time that these cgroups have used so far. It includes programs that have exited. */
 async function processorSeconds(layout: CgroupLayout, groups: readonly string[]): Promise<number> {
   const root =
     layout.version === 2

@@ -30,7 +30,7 @@ const compressionMsMax = 600_000
 
 /** This many machines are switched on together. Each machine retries at the same intervals as iPXE. */
 const simultaneousMachines = 200
-/** The storm is the DHCP load test: `stormMachines` new clients, at most `stormConcurrency` at a time. */
+/** A storm is one run of the DHCP load test: `stormMachines` new clients, at most `stormConcurrency` at a time. */
 const stormMachines = 600
 const stormConcurrency = 256
 /** More storms would exceed the server's limit of 3,584 addresses for machines that are not admitted yet. */
@@ -171,7 +171,7 @@ async function prepareFiles(
   return { path: file, sha256 }
 }
 
-/** Waits until each node has compressed its binary, which it does once, after its first start. */
+/** Waits until each node has compressed its binary. A node does this once, after its first start. */
 async function untilCompressed(rack: Rack): Promise<void> {
   const wait = 'until ls /var/lib/jangada/compressed-binary/*.zst; do sleep 0.5; done'
   for (const host of members) {
@@ -185,7 +185,7 @@ interface ClientLoad {
    * The index of the first simulated machine. Each run uses a different range, so its machines are new to the server.
    */
   readonly firstIndex: number
-  /** The most machines that wait for DHCP at a time. By default, all are switched on within a second. */
+  /** At most this many machines wait for DHCP at a time. By default, all are switched on within a second. */
   readonly concurrency?: number
 }
 
@@ -276,7 +276,7 @@ const http = (
       ...['--next', '--fail', '--silent', '--show-error', '--interface', address],
       ...['--output', '/dev/null', '--write-out', '%{size_download}\\n', url],
     ])
-    // `--next` separates the downloads, so the first one does not have it.
+    // `--next` separates the downloads, so it is dropped before the first download.
     const argv = ['curl', '--parallel', '--parallel-immediate', ...perClientArgs.slice(1)]
     const measured = await measureServers(rack, lan, argv)
     if (measured.output !== `${fileBytes}\n`.repeat(httpClients)) {

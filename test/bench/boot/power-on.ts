@@ -1,8 +1,8 @@
 /**
- * `npm run bench -- power-on`: the time from the power-on of a blank machine (one without an operating system) until it
- * is ready, and the bytes that it receives meanwhile. Each boot gets a new cluster. `--baseline` selects another build
- * to compare with. The two builds take turns on identical simulated test clusters (racks), so both have the same
- * virtual hardware and the same network.
+ * `npm run bench -- power-on`: powers on a blank machine (one without an operating system). It measures the time until
+ * the machine is ready, and the bytes that the machine receives meanwhile. Each boot gets a new cluster. `--baseline`
+ * selects another build to compare with. The two builds take turns on identical simulated test clusters (racks), so
+ * both have the same virtual hardware and the same network.
  */
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
@@ -95,8 +95,8 @@ function findBuild(name: string, directory: string): Build {
 
 /**
  * Resolves when every host has the image and is no longer compressing its binary. An older baseline does not replicate
- * images between hosts, so the image is imported on each host. It does not compress its binary either, so this waits
- * for unfinished files to disappear instead of for a compressed file to appear.
+ * images between hosts, so the image is imported on each host. That baseline does not compress its binary either, so
+ * this function waits for unfinished files to disappear, not for a compressed file to appear.
  */
 async function prepareBootFiles(rack: Rack, image: string): Promise<void> {
   const { sha256 } = await digestOfFile(image)
@@ -137,7 +137,7 @@ async function qemuProcessorSeconds(rack: Rack): Promise<number> {
 }
 
 /**
- * The bytes that the switch has sent to the machine. Its port is recreated at each power-on, so this covers one boot.
+ * The bytes that the switch has sent to the machine in this boot. Each power-on creates a new switch port.
  */
 async function receivedBytes(rack: Rack): Promise<number> {
   const show = ['ip', '-json', '-statistics', 'link', 'show', portName(blankMachine)]

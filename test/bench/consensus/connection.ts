@@ -11,8 +11,8 @@ export type Endpoint =
     }
 
 /**
- * A put of `value` to each key, in one transaction if there are several keys. Without a value, a
- * linearizable read of the only key.
+ * With a `value`, the operation puts that value to each key, in one transaction if there are several keys.
+ * Without a `value`, it is a linearizable read of a single key.
  */
 export interface Operation {
   readonly keys: readonly [string, ...string[]]

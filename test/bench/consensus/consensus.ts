@@ -31,8 +31,8 @@ export interface ConsensusOptions {
 export interface ConsensusReport {
   readonly rows: readonly ConsensusRow[]
   /**
-   * By store: the number of keys whose write was acknowledged, but which could not be read after all
-   * three members were killed.
+   * Keyed by store: the number of acknowledged keys that were missing after all three members were
+   * killed and restarted.
    */
   readonly lost: Readonly<Record<StoreName, number>>
   /** Keyed by store: the number of keys whose write was acknowledged. */

@@ -1,6 +1,6 @@
 /**
- * The load generator. It runs as a separate process in the network namespace of a host that runs no member of the
- * store: `node generator.ts REQUEST`, with a `LoadRequest` as JSON. It prints a `LoadReport` as JSON.
+ * The load generator. It runs as a separate process in the network namespace of a host that runs no store member.
+ * Usage: `node generator.ts REQUEST`, where REQUEST is a `LoadRequest` as JSON. It prints a `LoadReport` as JSON.
  */
 import { SeededRandom } from '../../../src/base/random.ts'
 import type { Connection, Operation } from './connection.ts'

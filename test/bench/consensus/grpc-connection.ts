@@ -159,7 +159,7 @@ function requestHeaders(scheme: 'http' | 'https', path: string, token: string | 
   const schemeField = scheme === 'http' ? 0x86 : 0x87
   const pathName = 0x04
   const authorityName = 0x01
-  // Index 31 of the static table. The first byte holds at most 15, the second one the rest.
+  // Index 31 of the static table. The first byte holds at most 15, and the second byte holds the remainder.
   const contentTypeName = [0x0f, 31 - 15]
   const newName = 0x00
   return Buffer.concat([

@@ -1,4 +1,4 @@
-/** Closed-loop load: each client sends its next operation when the last one was answered. */
+/** Closed-loop load: each client sends its next operation as soon as the previous one is answered. */
 import { performance } from 'node:perf_hooks'
 import type { Connection, Operation } from './connection.ts'
 

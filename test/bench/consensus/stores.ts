@@ -20,7 +20,7 @@ export const members = ['n1', 'n2', 'n3'] as const
 export const loadHost = 'n4'
 export type Security = 'plain' | 'tls'
 
-/** On the same file system as Jangada's log, and not on the host's overlay file system. */
+/** This directory is on the same file system as Jangada's log, not on the host's overlay file system. */
 const etcdDirectory = '/var/lib/containerd/etcd'
 const etcdService = 'etcd'
 /**
@@ -172,8 +172,8 @@ async function endpointsOf(
 }
 
 /**
- * Runs the load generator in the network namespace of its host. It reaches the sockets of the
- * members through `/proc`.
+ * Runs the load generator in the network namespace of `loadHost`. The generator reaches the members'
+ * Unix sockets through `/proc`.
  */
 async function runLoadGenerator(rack: Rack, request: LoadRequest): Promise<LoadReport> {
   const generator = path.join(import.meta.dirname, 'generator.ts')
@@ -184,7 +184,7 @@ async function runLoadGenerator(rack: Rack, request: LoadRequest): Promise<LoadR
 
 async function killAll(rack: Rack, service: string): Promise<void> {
   await Promise.all(members.map((name) => rack.signalService(name, service, 'KILL')))
-  // systemd restarts the service during this pause, so the caller's `start` only has to wait until it is ready.
+  // systemd restarts the service during this pause, so the caller's `start` only has to wait for readiness.
   await sleep(rack.clock, settleMs)
 }
 

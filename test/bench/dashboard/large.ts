@@ -1,6 +1,6 @@
 /**
- * Measures the dashboard with 2,000 machines and 50,000 units. No computer can run that many, so this process is one
- * node with its real store, API and listener, and writes the records of the other machines itself.
+ * Measures the dashboard with 2,000 machines and 50,000 units. No computer can run that many, so this process acts as
+ * one node, with a real store, API and listener. It writes the records of the other machines itself.
  */
 import { monitorEventLoopDelay } from 'node:perf_hooks'
 import type { Browser, Page } from 'puppeteer-core'
@@ -90,7 +90,7 @@ const longestFrame = `new Promise((resolve) => {
   requestAnimationFrame(frame)
 })`
 
-/** Each round has a new API, which has not read the records yet, like a node whose dashboard was never opened. */
+/** Each round creates a new API server that has not read the records yet, as if the dashboard was never opened. */
 async function timeFirstViews(node: Node, browser: Browser): Promise<Figure[]> {
   const [cold, counted, warm]: [number[], number[], number[]] = [[], [], []]
   for (let round = 0; round < rounds; round += 1) {

@@ -1,6 +1,6 @@
 /**
  * Compares `jangada logs -f` with one `docker logs -f` for each container. 50 containers on one engine print 1,000,000
- * lines together, without a pause. The time is measured from the signal that starts the output until the last line is
+ * lines in total, without a pause. The time is measured from the signal that starts the output until the last line is
  * in a file.
  */
 import { jangada, waitForStatus } from '../../../src/tools/rack/demo/expected-state.ts'
@@ -15,7 +15,7 @@ const linesEach = 20_000
 const padding = 'x'.repeat(70)
 const lineBytes = 80
 const timeoutMs = 300_000
-/** The goal is 0.8 of Docker's lines per second. */
+/** The goal is at least 80% of Docker's throughput, in lines per second. */
 const timeRatioGoal = 1 / 0.8
 
 /** Each container prints `ready` whenever it waits for the next signal. */
@@ -49,11 +49,11 @@ const readers: readonly Reader[] = [
   { name: 'jangada logs -f on another machine', host: 'n2', command: jangadaCommand },
 ]
 
-/** Each run measures all readers, one after the other, so that its ratios compare the same conditions. */
+/** Each run measures all readers, one after the other, so that they are compared under the same conditions. */
 export function benchLogs(runs: number, progress: (line: string) => void): Promise<Figure[]> {
   return withRack({ hosts: 2, metadata: { n1: { engine: 'flood' } } }, async (rack) => {
     const pids = await startContainers(rack)
-    // The first flood is not counted, so that the first reader is not the only one with a cold start.
+    // This warm-up is not counted. Without it, only the first reader would have a cold start.
     await measure(rack, readers[0] as Reader, pids)
     const seconds = readers.map((): number[] => [])
     for (let run = 1; run <= runs; run += 1) {
@@ -62,11 +62,11 @@ export function benchLogs(runs: number, progress: (line: string) => void): Promi
         progress(`run ${run}: ${reader.name}: ${seconds[at]?.at(-1)?.toFixed(2)} s`)
       }
     }
-    const [ofDocker = []] = seconds
+    const [dockerSeconds = []] = seconds
     return readers.flatMap(({ name }, at): Figure[] => {
       const samples = seconds[at] ?? []
       const rates = samples.map((each) => (containers * linesEach) / each)
-      const ratios = samples.map((each, run) => each / (ofDocker[run] ?? NaN))
+      const ratios = samples.map((each, run) => each / (dockerSeconds[run] ?? NaN))
       const rate = { name: `${name}: lines/s`, value: median(rates), samples: rates }
       const ratio = {
         name: `${name}: time / Docker's time`,

@@ -1,4 +1,4 @@
-/** `npm run bench -- dashboard` measures how fast the cluster shows what happens in it. */
+/** `npm run bench -- dashboard` measures how fast the dashboard and the logs show what happens in the cluster. */
 import type { Figure } from '../figures.ts'
 import { benchLargeDashboard } from './large.ts'
 import { benchLogs } from './logs.ts'

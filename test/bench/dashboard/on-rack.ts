@@ -120,7 +120,7 @@ async function timeCommands(rack: Rack, page: Page): Promise<number[]> {
   return samples
 }
 
-/** Measures from the kill of a container's process, and from the time of the engine's `die` event. */
+/** Measures the time until the page shows a killed container: from the kill, and from the engine's `die` event. */
 async function timeKills(
   rack: Rack,
   page: Page,

@@ -95,8 +95,7 @@ async function startNodes(hosts: readonly NodeHost[], mode: Mode): Promise<{ tok
 }
 
 /**
- * The members of etcd use TLS among themselves only if their clients do. Jangada's nodes always use TLS among
- * themselves.
+ * The etcd members use peer TLS only in the mode `tls`. Jangada's nodes use peer TLS in both modes.
  */
 async function startMembers(hosts: readonly NodeHost[], mode: Mode): Promise<{ token?: string }> {
   const peerUrl = ({ address }: NodeHost): string =>

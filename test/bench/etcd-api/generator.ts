@@ -12,7 +12,7 @@ import { load, type LoadResult } from '../consensus/load.ts'
 import { keyCount, valueBytes } from '../consensus/load-request.ts'
 
 export interface GeneratorRequest {
-  /** For each member: its address for TLS, or the start of a command line that runs a program on its host. */
+  /** For each member: its address (with TLS), or a command prefix that runs a program on its host (without TLS). */
   readonly members: readonly (string | readonly string[])[]
   readonly token?: string
   readonly clients: number
@@ -22,7 +22,7 @@ export interface GeneratorRequest {
 export type GeneratorReport = Readonly<Record<'put' | 'read', LoadResult>>
 
 const port = 2379
-/** Each key is written or read this often before a measurement, so that V8 has compiled the code. */
+/** Each key is written or read this many times before a measurement, so that V8 has compiled the code. */
 const warmUpRounds = 3
 const keyOf = (number: number): string => `bench-${String(number).padStart(5, '0')}`
 

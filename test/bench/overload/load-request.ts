@@ -1,4 +1,4 @@
-/** The request to `load.ts`, which gets it as JSON in its first argument. */
+/** The request that `load.ts` receives as JSON in its first argument. */
 
 /**
  * What the clients do while the benchmark measures `/health`. `none`: nothing. `idle`: they open connections

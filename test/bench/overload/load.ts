@@ -1,7 +1,7 @@
 /**
- * The clients that overload a node. This runs as a process of its own in the network namespace of a host that
- * is not in the cluster: `node load.ts REQUEST`. The number of connections and the time are bounded. A
- * connection that the node closes is opened again after a pause. Prints the number of responses as JSON.
+ * The clients that overload a node. `node load.ts REQUEST` runs as a separate process, in the network namespace of a
+ * host outside the cluster. The number of connections and the duration are bounded. If the node closes a connection,
+ * the client opens it again after a pause. The script prints the number of responses as JSON.
  */
 import { connect as connectPlain, type Socket } from 'node:net'
 import { setTimeout as pause } from 'node:timers/promises'
@@ -40,7 +40,7 @@ const loads: Readonly<Record<LoadKind, () => Promise<number>>> = {
   },
 }
 
-/** Keeps `count` connections open until the end. */
+/** Keeps `count` connections open until `endMs`. */
 async function keepConnections(count: number, openOne: () => Socket): Promise<void> {
   const keepOpen = async (): Promise<void> => {
     while (performance.now() < endMs) {

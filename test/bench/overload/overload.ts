@@ -21,12 +21,12 @@ import { withRack } from '../rack.ts'
 import { type LoadKind, type LoadRequest, pagePrefix, watchedKey } from './load-request.ts'
 
 const members = ['n1', 'n2', 'n3']
-/** The node under load, and the one that observes the cluster. */
+/** The node under load, and the node through which the bench observes the cluster. */
 const [leader, observer] = ['n1', 'n2']
 const loadHost = 'n4'
 /**
- * `/health` is requested from a separate address, so that it is not affected by the per-address limits that the load
- * clients hit.
+ * `/health` is requested from a separate address, because the load clients hit the per-address limits of their own
+ * address.
  */
 const healthAddressSuffix = '.250'
 const unitCount = 1000
@@ -37,7 +37,7 @@ const pageValue = 'v'.repeat(100_000)
 const watchedValue = 'w'.repeat(200_000)
 const watchedWriteEveryMs = 1000
 const observeEveryMs = 500
-/** The pause before each load, in which connections end and memory is released. */
+/** The pause before each load. It lets the previous load's connections close, and the node release memory. */
 const settleMs = 5000
 /** The latency target for `/health`. */
 const healthLatencyGoalMs = 100
@@ -168,7 +168,7 @@ async function runInLoadHost(
   return runOrThrow(argv, { timeoutMs: seconds * 1000 + 60_000 })
 }
 
-/** Follows the memory of the node under load, and the machines that the observer does not report as ready. */
+/** Records the peak memory of the node under load, and every machine that the observer ever shows as not ready. */
 async function observe(
   rack: Rack,
   untilMs: number,

@@ -39,9 +39,9 @@ export interface DeliveryFigures {
   readonly stretchMs: {
     /** A new leader places all units. */
     readonly cold: number
-    /** One machine after the other is lost. */
+    /** Machines are lost, one after another. */
     readonly lost: number
-    /** A new leader finds all units placed. */
+    /** A new leader takes over, and all units are already placed. */
     readonly elected: number
     /** All units are stopped. */
     readonly stopped: number
@@ -52,7 +52,7 @@ const recordsPerTransaction = 100
 const losses = 20
 /** The process counts as idle when its event loop is busy for less than `idleShare` of `idleMs`. */
 const idleMs = 2000
-/** Planning keeps the event loop fully busy. Even an idle process appears busy while it waits for a processor. */
+/** Planning keeps the event loop fully busy. An idle process also appears busy while it waits for a processor. */
 const idleShare = 0.9
 const clock = systemClock()
 const cluster = clusterId('c'.repeat(32))
@@ -89,7 +89,7 @@ class Agents {
   async untilIdle(): Promise<void> {
     for (;;) {
       const received = this.#received
-      // Processor time would be misleading: a busy process may be starved of processor time.
+      // Use the event loop's utilization, not processor time: a busy process may get very little processor time.
       const before = performance.eventLoopUtilization()
       await sleep(clock, idleMs)
       const { utilization } = performance.eventLoopUtilization(before)
@@ -121,8 +121,8 @@ function startLeaderTerm({ store, log }: SingleMember): () => void {
 }
 
 /**
- * Writes a record for each item. The operations are created batch by batch. If all were created in advance, collecting
- * them as garbage would slow down the leader, which runs in this process.
+ * Writes a record for each item. The operations are created batch by batch. If all were created in advance, their
+ * garbage collection would slow down the leader, which runs in this process.
  */
 async function write<T>(
   { store }: SingleMember,

@@ -25,10 +25,10 @@ export interface SizeFigures {
   /** Processor time of the plan after the loss of one machine, for several machines in turn. */
   readonly lostMs: readonly number[]
   readonly movedPerMachine: number
-  /** The number of broken rules that the plan checker found in all plans. */
+  /** The number of rule violations that the plan checker found in all plans. */
   readonly violations: number
   readonly checkMs: number
-  /** The memory of the scheduler between plans, which includes the state of the cluster. */
+  /** The memory that the scheduler keeps between plans, including its cluster state. */
   readonly keptMb: number
   readonly residentMb: number
 }
@@ -99,8 +99,8 @@ function loseOneByOne(scheduler: Scheduler, start: Snapshot) {
       const withLoss = { ...snapshot, machines }
       const violations = checkPlan(withLoss, result.decisions).length
       const moves = result.decisions.filter(({ kind }) => kind === 'move')
-      // Report the moved units as running, so that the next plan removes their old placements. Then the machine
-      // returns, with the units that could not move.
+      // Report the moved units as running, so that the next plan removes their old placements. Then the lost
+      // machine comes back. It still has the units that could not move.
       const runStates = new Map(moves.map(({ unit, machine: to }) => [`${to}/${unit}`, true]))
       snapshot = afterPlan(withLoss, result.decisions)
       snapshot = afterPlan(snapshot, scheduler.plan({ ...planOptions, runStates }).decisions)

@@ -1,6 +1,6 @@
 /**
- * Draws how the time that the scheduler needs for a plan grows with the number of units. A cold plan places
- * all units of a cluster that has no placements yet. The other line is for the plan after one machine is
+ * Plots the scheduler's planning time against the number of units. One line shows the cold plan, which places
+ * all units of a cluster that has no placements yet. The other line shows the plan after one machine is
  * lost. The picture is an SVG with logarithmic axes, readable on light and dark backgrounds.
  */
 import { median } from '../figures.ts'

@@ -1,4 +1,4 @@
-/** Counts the reconciliations of each agent and its requests to its engine, from its `/metrics`. */
+/** Reads each agent's `/metrics` to count its reconciliations and engine requests. */
 import { sleep } from '../../../src/ports/clock.ts'
 import { hostNames } from '../../../src/tools/rack/demo/expected-state.ts'
 import { requestNode } from '../../../src/tools/rack/demo/view.ts'
@@ -14,9 +14,9 @@ const responseTimeoutMs = 30_000
 interface Counters {
   /** Reconciliations, without the periodic ones. */
   readonly reconciliations: number
-  /** Requests to the engine, without the periodic lists. */
+  /** Requests to the engine, without the periodic list requests. */
   readonly requests: number
-  /** Requests to the engine other than lists. */
+  /** Requests to the engine other than list requests. */
   readonly otherRequests: number
   readonly revision: number
   /** Writes to the Raft log, each with a sync. */
@@ -101,7 +101,7 @@ export function activityBetween(
   return [...after].flatMap(([host, now]): AgentActivity[] => {
     const previous = before.get(host)
     const reconciliations = now.reconciliations - (previous?.reconciliations ?? 0)
-    // A periodic list may be counted before its reconciliation, so a list alone does not count as activity.
+    // A periodic list request may be counted before its reconciliation, so a list request alone is not activity.
     const isActive = reconciliations > 0 || now.otherRequests !== (previous?.otherRequests ?? 0)
     return isActive
       ? [{ host, reconciliations, requests: now.requests - (previous?.requests ?? 0) }]

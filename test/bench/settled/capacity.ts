@@ -10,11 +10,11 @@ export const unitsMax = 1000
 export const unitsMin = 10
 
 const mebibyte = 2 ** 20
-/** The shim of a container needs 12 MB, and the processes need very little. */
+/** The shim of a container needs 12 MB, and the container's own processes need very little. */
 const bytesPerUnit = 16 * mebibyte
 /** For the engines, the agents and the bench itself. */
 const bytesForOthers = 2560 * mebibyte
-/** A shim has about a dozen threads, and the container two processes. */
+/** A shim has about a dozen threads, and its container has two processes. */
 const threadsPerUnit = 18
 const threadsForOthers = 2000
 /**

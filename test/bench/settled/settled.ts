@@ -1,6 +1,6 @@
 /**
- * Measures an idle cluster: five hosts with many units. It compares the resources that the nodes
- * use with those that the engines use for the same containers, and counts the agents that act when
+ * Measures an idle cluster: five hosts with many units. It compares the resource use of the Jangada nodes
+ * with that of the Docker engines, for the same containers. It also counts the agents that act when
  * one unit is changed.
  */
 import { sleep } from '../../../src/ports/clock.ts'
@@ -29,8 +29,8 @@ import {
 const hostCount = 5
 const voterCount = 3
 /**
- * The pause after the last start, so that neither the starts nor their garbage collection affect
- * the figures.
+ * The pause after the last unit has started. It keeps the start-up work, and the garbage collection
+ * after it, out of the figures.
  */
 const settleMs = 30_000
 
@@ -54,7 +54,7 @@ export interface HostRow {
   readonly receivedKb: number
   /** Kilobytes written to the Raft log per second. */
   readonly walKb: number
-  /** Syncs of the log per second. Each write to the log has one. */
+  /** Syncs of the log per second. Each write to the log causes one sync. */
   readonly syncs: number
 }
 
@@ -123,9 +123,9 @@ async function measureIdle(
   const unitsOn = (host: string): number => [...running.values()].filter((on) => on === host).length
   const hosts = hostNames(rack).map((host): HostRow => {
     const role = roles.get(host) ?? '?'
-    const [countersThen, countersLater] = [countersBefore.get(host), countersAfter.get(host)]
+    const [hostBefore, hostAfter] = [countersBefore.get(host), countersAfter.get(host)]
     const perSecond = (counter: 'walBytes' | 'walWrites'): number =>
-      (((countersLater?.[counter] ?? NaN) - (countersThen?.[counter] ?? NaN)) * 1000) / tookMs
+      (((hostAfter?.[counter] ?? NaN) - (hostBefore?.[counter] ?? NaN)) * 1000) / tookMs
     const log = { walKb: perSecond('walBytes') / 1000, syncs: perSecond('walWrites') }
     return {
       host,
@@ -192,7 +192,7 @@ async function changeOneByOne(
   let before = await waitUntilIdle(rack)
   for (let at = 0; at < count; at += 1) {
     const pair = Math.floor(at / 2)
-    // Neighbouring names are on different hosts, so each pair also uses another host.
+    // Neighbouring names are on different hosts, so `+ pair` also moves each stop and start to another host.
     const name = names[(Math.floor((pair * names.length) / pairs) + pair) % names.length] ?? ''
     const newState = at % 2 === 0 ? 'stopped' : 'started'
     await changeUnitState(rack, name, newState)

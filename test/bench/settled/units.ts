@@ -11,7 +11,7 @@ import { jangadaPath } from '../../../src/tools/rack/cluster.ts'
 import { rackError, until } from '../../../src/tools/rack/until.ts'
 
 /**
- * The number of units that one command starts. The next command waits until they run. If five engines started
+ * The number of units that one command starts. The next batch starts only when they run. If five engines started
  * two hundred containers each at the same time on two cores, no engine would answer in time.
  */
 const batchSize = 25
@@ -19,7 +19,7 @@ const batchTimeoutMs = 300_000
 const batchAttemptsMax = 3
 const pollMs = 500
 const reportEvery = 100
-/** The bench fails if this much time passes without another unit starting. */
+/** The bench fails if no further unit starts for this long. */
 const stallMs = 180_000
 const missingShown = 10
 /** An engine that has just started hundreds of containers is slow to list them. */
@@ -27,9 +27,9 @@ const listTimeoutMs = 60_000
 const changeTimeoutMs = 60_000
 
 /**
- * Two idle processes that end immediately on SIGTERM. The containers have no network, because one kernel
- * needs most of an hour to create a thousand network namespaces. This does not affect the measurements: an idle network
- * namespace uses no processor time.
+ * Each container runs two idle processes that end immediately on SIGTERM. The containers have no network, because one
+ * kernel needs most of an hour to create a thousand network namespaces. This does not affect the measurements: an idle
+ * network namespace uses no processor time.
  */
 const unitFile = `[Service]
 Restart=always

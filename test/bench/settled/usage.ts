@@ -1,6 +1,6 @@
 /**
- * Reads from the kernel's counters the resources that the hosts of a test cluster (a rack) have used so far: processor
- * time by kind of process, and bytes through their network cards. Disk writes are left out, because the kernel counts
+ * Reads the kernel's resource counters for each host of a test cluster (a rack): the processor time so far
+ * by kind of process, and the bytes through the network card. Disk writes are left out, because the kernel counts
  * them in large blocks of its page cache: writing a few bytes to the log counts as a megabyte.
  */
 import { readdir, readFile } from 'node:fs/promises'
@@ -15,7 +15,7 @@ export const kinds = ['jangada', 'dockerd', 'containerd', 'shims', 'containers',
 export type Kind = (typeof kinds)[number]
 
 export interface HostUsage {
-  /** Processor time of the running processes and of their ended children. */
+  /** Processor time of the running processes and of their children that have exited. */
   readonly cpuMs: Readonly<Record<Kind, number>>
   readonly processes: Readonly<Record<Kind, number>>
   /** Resident memory of the host's `jangada` processes: the node, and its fencer if one runs. */
@@ -81,10 +81,10 @@ async function readProcess(
   }
 }
 
-function kindOf(program: string, cgroupBelow: string): Kind {
+function kindOf(program: string, subgroup: string): Kind {
   const name = path.basename(program)
   if (name.startsWith('containerd-shim')) return 'shims'
-  if (/\/docker[/-]/.test(cgroupBelow)) return 'containers'
+  if (/\/docker[/-]/.test(subgroup)) return 'containers'
   if (name === 'jangada' || name === 'dockerd' || name === 'containerd') return name
   return 'rest'
 }

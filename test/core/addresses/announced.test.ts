@@ -17,18 +17,22 @@ const choose = (input: Partial<AddressInput>): string | undefined =>
   })
 
 t.test('a machine announces the address by which it reaches its cluster', (t) => {
-  t.equal(choose({ inUse: [lan] }), lan, 'the address in use is preferred to the first one')
+  t.equal(
+    choose({ inUse: [lan] }),
+    lan,
+    'the address in use is preferred to the first local address',
+  )
   t.equal(choose({ inUse: [lan], current: other }), lan)
   t.equal(
     choose({ inUse: [lan, other], current: other }),
     other,
-    'both are in use, so it keeps the current address',
+    'both are in use, so the current address is kept',
   )
   t.equal(choose({ inUse: ['127.0.0.1'] }), other, 'other machines cannot reach loopback')
   t.end()
 })
 
-t.test('a machine keeps its address while one of its interfaces has it', (t) => {
+t.test('a machine keeps its address as long as an interface has that address', (t) => {
   t.equal(choose({ current: lan }), lan)
   t.equal(choose({ current: '10.77.0.99' }), other)
   t.equal(choose({ current: '10.77.0.99', inUse: ['10.77.0.99', lan] }), lan)

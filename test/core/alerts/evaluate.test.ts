@@ -65,7 +65,7 @@ const names = (count: number): string[] => Array.from({ length: count }, (_, at)
 
 t.test('a lasting problem fires once, and is resolved once', async (t) => {
   const leader = new Leader()
-  t.same(leader.run(65, ['a']), [], 'it waits for the hold time and the group wait')
+  t.same(leader.run(65, ['a']), [], 'the hold time and the group wait must pass first')
   t.same(leader.run(3600, ['a']), ['firing: a'])
   t.equal(leader.firing.get('a')?.sinceMs, 0, 'the alert says when the problem began')
   t.same(leader.run(3600, []), ['resolved: a'])
@@ -75,9 +75,9 @@ t.test('a flapping problem does not cause a notification for each change', async
   const leader = new Leader()
   const flap = (): string[] =>
     names(20).flatMap(() => [...leader.run(40, ['a']), ...leader.run(40, [])])
-  t.same(flap(), [], 'it never lasts long enough to fire')
+  t.same(flap(), [], 'the problem never lasts long enough to fire')
   t.same(leader.run(80, ['a']), ['firing: a'])
-  t.same(flap(), [], 'it is never gone long enough to be resolved')
+  t.same(flap(), [], 'the problem is never gone long enough to be resolved')
 })
 
 t.test('problems that begin within seconds of each other share a notification', async (t) => {
@@ -97,7 +97,7 @@ t.test('problems that keep arriving cause one notification a minute', async (t) 
   t.equal(leader.notifications.length, 11)
 })
 
-t.test('ten thousand problems that end slowly cause a few notifications', async (t) => {
+t.test('ten thousand problems that end gradually cause only a few notifications', async (t) => {
   const leader = new Leader()
   const all = names(10_000)
   t.same(leader.run(80, all), ['firing: 10000 units are not placed'])
@@ -153,7 +153,7 @@ t.test(
         return leader.run(15, term % 2 === 0 ? subjects : subjects.toReversed())
       })
     t.same(runTerms(names(1000)), ['firing: more than 255 units are not placed'])
-    t.equal(leader.saved, undefined, 'problems beyond the overflow cause no writes')
+    t.equal(leader.saved, undefined, 'no timers are saved while the overflow alert fires')
     t.same(runTerms([]), ['resolved: more than 255 units are not placed'])
     t.equal(leader.saved, undefined)
   },

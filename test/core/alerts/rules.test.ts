@@ -50,7 +50,7 @@ const machine = (changes: Partial<MachineRecord>): MachineRecord =>
   }) as MachineRecord
 
 t.test(
-  'the alert for a lost machine is delayed if it was drained, and not raised if it has left',
+  'the lost-machine alert is delayed for a drained machine, and not raised for a machine that has left',
   async (t) => {
     const lossOf = (changes: Partial<MachineRecord>) =>
       problemsOf(machineLost, { machines: [machine(changes)] })[0]
@@ -117,7 +117,7 @@ t.test('a certificate is reported two weeks before it expires', async (t) => {
   t.equal(
     problemsOf(certificateExpiring, aYearAhead).length,
     2,
-    'expiry is judged by the majority of clocks, even if the leader is a year ahead',
+    'expiry is judged by the majority of clocks, even if the clock of the leader is a year ahead',
   )
 })
 
@@ -170,7 +170,7 @@ t.test('a schedule is stalled after one failed run, or three skipped ones', asyn
   t.same([countAfter('failed', 0), countAfter('skipped', 2), countAfter('skipped', 3)], [1, 0, 1])
 })
 
-t.test('unplaced instances raise no alert while others of their job run', async (t) => {
+t.test('unplaced instances raise no alert while other instances of their job run', async (t) => {
   const jobs = [job('busy', { running: 1 }), job('stuck', {})]
   const unplacedInstances = ['busy', 'stuck', 'stuck'].map((name) => ({
     job: name,

@@ -28,7 +28,7 @@ t.test('a usage within 10 % of the target changes nothing', async (t) => {
 })
 
 t.test('instances without a measurement are assumed idle when scaling up', async (t) => {
-  t.equal(needed(1, 1, 'pending', 'missing'), 4, 'the new instances will take the load')
+  t.equal(needed(1, 1, 'pending', 'missing'), 4, 'the new instances will share the load')
   t.equal(needed(2, 2, 'pending', 'missing'), 8)
   t.equal(
     needed(0.7, 'pending', 'pending', 'pending'),

@@ -25,19 +25,25 @@ t.test('a gap in the history removes no instances', async (t) => {
   t.equal(replayOf(minutes(60, null)), undefined)
 })
 
-t.test('a URL counts from its first value on, and a later gap removes no instances', async (t) => {
-  const cpu = [minutes(1, 2), minutes(59, 0.5)].flat()
-  const usage = { startMs: 0, stepMs: 10_000, metrics: [{ goal, totals: cpu }] }
-  const totals = [minutes(10, null), minutes(10, 30), minutes(20, null), minutes(20, 0)].flat()
-  t.same(
-    replay(rules, usage, { target: 10, totals })?.changes.map(({ atMs, to }) => [atMs / 1000, to]),
-    [
-      [360, 1],
-      [600, 3],
-      [2700, 1],
-    ],
-  )
-})
+t.test(
+  'a URL metric is ignored until its first value, and a later gap removes no instances',
+  async (t) => {
+    const cpu = [minutes(1, 2), minutes(59, 0.5)].flat()
+    const usage = { startMs: 0, stepMs: 10_000, metrics: [{ goal, totals: cpu }] }
+    const totals = [minutes(10, null), minutes(10, 30), minutes(20, null), minutes(20, 0)].flat()
+    t.same(
+      replay(rules, usage, { target: 10, totals })?.changes.map(({ atMs, to }) => [
+        atMs / 1000,
+        to,
+      ]),
+      [
+        [360, 1],
+        [600, 3],
+        [2700, 1],
+      ],
+    )
+  },
+)
 
 t.test(
   'the first autoscaler round adds instances at once, but waits for the scale-down window to remove any',

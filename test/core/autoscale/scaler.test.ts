@@ -40,7 +40,7 @@ class Service {
 }
 
 t.test(
-  'one autoscaler round at most doubles the instances or adds four, up to the maximum',
+  'one autoscaler round can double the instance count or add four instances, but never exceeds the maximum',
   async (t) => {
     const service = new Service(1, { max: 30 })
     t.equal(service.round([50]), 5)
@@ -104,8 +104,11 @@ t.test('scaling down never leaves only the instances that are not ready', async 
   t.equal(countAfter(true, false, false, false), 2)
 })
 
-t.test('a bound from the service, such as for canaries, overrides the maximum', async (t) => {
-  const service = new Service(8, { max: 2 })
-  t.equal(service.round([1], { bounds: [{ min: 4, reason: 'canaries run' }] }), 4)
-  t.match(service.reason, /but canaries run$/)
-})
+t.test(
+  'a lower bound that the service sets (for example for canaries) overrides the maximum',
+  async (t) => {
+    const service = new Service(8, { max: 2 })
+    t.equal(service.round([1], { bounds: [{ min: 4, reason: 'canaries run' }] }), 4)
+    t.match(service.reason, /but canaries run$/)
+  },
+)

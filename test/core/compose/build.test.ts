@@ -49,7 +49,7 @@ t.test('a build that cannot run is refused', (t) => {
   t.end()
 })
 
-t.test('a build warns if it names the image that another service builds', (t) => {
+t.test('a build gets a warning if another service builds its base image', (t) => {
   const warningsWith = (dockerfile: string) =>
     compose('services: {base: {image: shop/base, build: base}, web: {build: web}}', {
       files: { 'base/Dockerfile': 'FROM shop/base', 'web/Dockerfile': dockerfile },
@@ -74,21 +74,24 @@ t.test('an extended build without a context uses the directory of the project', 
   t.end()
 })
 
-t.test('a build without a context uses the directory of the project that has the build', (t) => {
-  for (const [included, own, expected] of [
-    ['web: {image: a}', 'web: {build: {target: a}}', 'own'],
-    ['web: {build: {target: a}}', 'web: {build: {target: b}}', 'lib'],
-    ['base: {build: {target: a}}', 'web: {extends: base}', 'lib'],
-    ['web: {extends: {file: deep/base.yaml, service: base}}', '', 'lib'],
-  ]) {
-    const files = {
-      'lib/compose.yaml': `services: {${included}}`,
-      'lib/deep/base.yaml': 'services: {base: {build: {target: a}}}',
-      'lib/Dockerfile': 'FROM lib',
-      Dockerfile: 'FROM own',
+t.test(
+  'a build without a context uses the directory of the project that first defines the build',
+  (t) => {
+    for (const [included, own, expected] of [
+      ['web: {image: a}', 'web: {build: {target: a}}', 'own'],
+      ['web: {build: {target: a}}', 'web: {build: {target: b}}', 'lib'],
+      ['base: {build: {target: a}}', 'web: {extends: base}', 'lib'],
+      ['web: {extends: {file: deep/base.yaml, service: base}}', '', 'lib'],
+    ]) {
+      const files = {
+        'lib/compose.yaml': `services: {${included}}`,
+        'lib/deep/base.yaml': 'services: {base: {build: {target: a}}}',
+        'lib/Dockerfile': 'FROM lib',
+        Dockerfile: 'FROM own',
+      }
+      const { service } = compose(`include: [lib/compose.yaml]\nservices: {${own}}`, { files })
+      t.match(service().image, { baseImages: [`${expected}:latest`] }, `${included}; ${own}`)
     }
-    const { service } = compose(`include: [lib/compose.yaml]\nservices: {${own}}`, { files })
-    t.match(service().image, { baseImages: [`${expected}:latest`] }, `${included}; ${own}`)
-  }
-  t.end()
-})
+    t.end()
+  },
+)

@@ -15,30 +15,37 @@ const file = `services:
 t.test('x-fencing of a service applies to its whole group', async (t) => {
   t.same(fenced(compose(file)), ['db', 'backup', 'web'])
   t.same(fenced(compose(file, { spread: true })), ['db', 'backup'])
-  t.same(fenced(compose(file, { services: ['web'] })), ['web'], 'whichever services are chosen')
+  t.same(
+    fenced(compose(file, { services: ['web'] })),
+    ['web'],
+    'web is fenced even if db is not selected',
+  )
   t.same(fenced(compose(file, { services: ['backup'], spread: true })), ['backup'])
   t.same(fenced(composeWeb('')), [])
 })
 
-t.test('x-fencing at the top level is the default of all but global services', async (t) => {
-  const text = `x-fencing: stop\nservices:
+t.test(
+  'x-fencing at the top level is the default for all services except global ones',
+  async (t) => {
+    const text = `x-fencing: stop\nservices:
     db: {image: a, restart: always}
     web: {image: a, restart: always, x-fencing: keep}
     agent: {image: a, restart: always, network_mode: host, deploy: {mode: global}}`
-  t.same([fenced(compose(text)), compose(text).warnings], [['db'], []])
-  const grouped = compose(text, { spread: false })
-  t.same(fenced(grouped), ['db', 'web'])
-  t.match(grouped.warnings, [/web.x-fencing: this has no effect: .* together with db/])
-})
+    t.same([fenced(compose(text)), compose(text).warnings], [['db'], []])
+    const grouped = compose(text, { spread: false })
+    t.same(fenced(grouped), ['db', 'web'])
+    t.match(grouped.warnings, [/web.x-fencing: this has no effect: .* together with db/])
+  },
+)
 
-t.test('x-fencing is refused where two containers must run', async (t) => {
+t.test('x-fencing is refused if the service must run two containers at once', async (t) => {
   t.match(composeWeb('x-fencing: true').errors, [/expected one of keep, stop/])
   t.match(composeWeb('x-fencing: stop, deploy: {mode: global}').errors, [/on every machine/])
   const startsFirst = 'deploy: {update_config: {order: start-first}}'
   t.match(composeWeb(startsFirst, {}, 'x-fencing: stop').errors, [/order: .* Use stop-first/])
 })
 
-t.test('the containers of run and job are fenced like their service', async (t) => {
+t.test('one-off containers and job containers are fenced like their service', async (t) => {
   const { plan, service } = composeWeb('x-fencing: stop')
   const options = { command: [], flags: [], skipsDependencies: false }
   for (const copy of [

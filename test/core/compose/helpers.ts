@@ -51,7 +51,7 @@ function computerOf({ files = {}, shell = {}, unreadable }: Setup): LocalCompute
 }
 
 export interface Outcome {
-  /** Each as `file:line: reason`. */
+  /** Each error has the form `file:line: reason`. */
   readonly errors: readonly string[]
   readonly warnings: readonly string[]
   /** The services after all merges, as plain data. */
@@ -110,7 +110,7 @@ export function compose(text: string, setup: Setup = {}): Outcome {
   }
 }
 
-/** A project whose only service is `web`. `keys` are its keys besides `image`, in YAML's flow style. */
+/** A project whose only service is `web`. `keys` are the service's keys besides `image`, in YAML's flow style. */
 export const composeWeb = (keys: string, setup?: Setup, topLevel = ''): Outcome =>
   compose(`services: {web: {image: nginx, ${keys}}}\n${topLevel}`, setup)
 
@@ -127,5 +127,5 @@ function containerOf(unit: string, file: string): ContainerSpec {
   throw new Error(JSON.stringify(result))
 }
 
-/** All messages in one text, for a regular expression. */
+/** Joins the messages, so that one regular expression can search them all. */
 export const joinLines = (messages: readonly string[]): string => messages.join('\n')

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { compose, joinLines, composeWeb } from './helpers.ts'
 
-t.test('COMPOSE_PROJECT_NAME expands to the project name, whatever its source', (t) => {
+t.test('COMPOSE_PROJECT_NAME expands to the project name, wherever that name is set', (t) => {
   const shell = { COMPOSE_PROJECT_NAME: 'shell' }
   for (const [topLevel, setup, name] of [
     ['', {}, 'shop'],
@@ -37,7 +37,7 @@ t.test('variables come from the shell, and then from .env or --env-file', (t) =>
   t.end()
 })
 
-t.test('COMPOSE_FILE in .env chooses the files, unless --file does', (t) => {
+t.test('COMPOSE_FILE in .env chooses the files, unless --file is given', (t) => {
   const files = {
     '.env': 'COMPOSE_FILE=compose.yaml:production.yaml',
     'production.yaml': 'services: {web: {user: production}}',
@@ -49,7 +49,7 @@ t.test('COMPOSE_FILE in .env chooses the files, unless --file does', (t) => {
 })
 
 t.test(
-  'an included file has its own directory and .env, and the including file overrides it',
+  'an included file has its own directory and .env, and the including file overrides its services',
   (t) => {
     const { service, flags, plan } = compose(
       'include: [db/compose.yaml]\nservices: {db: {user: outer}}',
@@ -112,7 +112,7 @@ t.test('a chain of includes that grows exponentially is refused', (t) => {
   t.end()
 })
 
-t.test('the .env of an included file fills its environment, env_file and secrets', (t) => {
+t.test('an included file uses its own .env in environment, env_file and secrets', (t) => {
   const { flags, service } = compose(
     'include: [db/compose.yaml]\nservices: {db: {environment: [OUTER]}}',
     {
@@ -164,7 +164,7 @@ t.test('a service extends a service of an included file', (t) => {
   t.end()
 })
 
-t.test('variables of the shell choose the env files and the separator of COMPOSE_FILE', (t) => {
+t.test('shell variables choose the env files and the separator of COMPOSE_FILE', (t) => {
   const files = {
     '.env': 'A=default',
     one: 'A=one',

@@ -72,27 +72,30 @@ t.test(
   },
 )
 
-t.test('the same relative path in a service and in its base names two files', (t) => {
-  const { service } = compose(
-    'services: {web: {extends: {file: lib/base.yaml, service: app}, env_file: app.env, volumes: ["./conf:/conf:ro"]}}',
-    {
-      files: {
-        'lib/base.yaml':
-          'services: {app: {image: a, env_file: app.env, volumes: ["./conf:/conf:ro"]}}',
-        'lib/app.env': 'A=base\nB=base',
-        'app.env': 'A=own',
-        'lib/conf': '',
-        conf: '',
+t.test(
+  'the same relative path in a service and in the service that it extends refers to different files',
+  (t) => {
+    const { service } = compose(
+      'services: {web: {extends: {file: lib/base.yaml, service: app}, env_file: app.env, volumes: ["./conf:/conf:ro"]}}',
+      {
+        files: {
+          'lib/base.yaml':
+            'services: {app: {image: a, env_file: app.env, volumes: ["./conf:/conf:ro"]}}',
+          'lib/app.env': 'A=base\nB=base',
+          'app.env': 'A=own',
+          'lib/conf': '',
+          conf: '',
+        },
       },
-    },
-  )
-  t.equal(new TextDecoder().decode(service().secrets[0]?.value), 'A="own"\nB="base"\n')
-  t.same(
-    service().blobMounts.map(({ displayName: label }) => label),
-    ['./conf'],
-  )
-  t.end()
-})
+    )
+    t.equal(new TextDecoder().decode(service().secrets[0]?.value), 'A="own"\nB="base"\n')
+    t.same(
+      service().blobMounts.map(({ displayName }) => displayName),
+      ['./conf'],
+    )
+    t.end()
+  },
+)
 
 t.test('a third file restores a mount that the second file has replaced', (t) => {
   const files = {
@@ -115,7 +118,7 @@ t.test('an override file replaces the subnets of a network', (t) => {
   t.end()
 })
 
-t.test('a bare name in an override file replaces a condition or the value of a label', (t) => {
+t.test('a bare name in an override file resets a depends_on condition or a label value', (t) => {
   const files = {
     'compose.override.yaml': 'services: {web: {depends_on: [db], deploy: {labels: [a]}}}',
   }
@@ -130,7 +133,7 @@ t.test('a bare name in an override file replaces a condition or the value of a l
   t.end()
 })
 
-t.test('a subnet that an override file repeats keeps its other settings', (t) => {
+t.test('if an override file repeats a subnet, the settings from both files are merged', (t) => {
   const network = (setting: string): string =>
     `networks: {default: {ipam: {config: [{subnet: 10.1.0.0/24, ${setting}}]}}}`
   const files = { 'compose.override.yaml': network('ip_range: 10.1.0.128/25') }

@@ -65,7 +65,7 @@ t.test(
   },
 )
 
-t.test('a path that has become a volume stays one when files appear in it', (t) => {
+t.test('a path that has become a volume remains a volume when files appear at that path', (t) => {
   const setup = { files: { 'data/a': '' }, existingVolumes: new Set([dataVolume]) }
   const { flags, warnings } = mount('"./data:/d"', setup)
   t.same(flags('volume'), [`${dataVolume}:/d`])
@@ -73,7 +73,7 @@ t.test('a path that has become a volume stays one when files appear in it', (t) 
   t.end()
 })
 
-t.test('--volume makes a volume of a directory that the user cannot read', (t) => {
+t.test('--volume turns an unreadable directory into a volume', (t) => {
   const setup = { files: { 'data/a': '' }, unreadable: 'data' }
   t.same(mount('"./data:/d"', { ...setup, volumePaths: ['data'] }).flags('volume'), [
     `${dataVolume}:/d`,
@@ -182,14 +182,14 @@ t.test('a config is uploaded, and a secret is stored outside the unit file', (t)
   t.end()
 })
 
-t.test('a fractional tmpfs size becomes bytes, because the kernel reads no fractions', (t) => {
+t.test('a fractional tmpfs size becomes bytes, because the kernel accepts no fractions', (t) => {
   t.same(mount('{type: tmpfs, target: /x, tmpfs: {size: 1.5g}}').flags('tmpfs'), [
     '/x:size=1610612736',
   ])
   t.end()
 })
 
-t.test('bind options that the cluster cannot follow are reported', (t) => {
+t.test('bind options that the cluster cannot apply are reported', (t) => {
   const bind = (keys: string): Outcome =>
     mount(`{type: bind, source: /dev/x, target: /x, bind: {${keys}}}`)
   t.match(

@@ -46,14 +46,17 @@ t.test('a network named in network_mode is created on first use', (t) => {
   t.end()
 })
 
-t.test('a service in the network namespace of another one restarts with it', (t) => {
-  const { container, unitFile } = compose(
-    'services: {web: {image: a, network_mode: "service:vpn"}, vpn: {image: a}}',
-  )
-  t.equal(container().HostConfig?.NetworkMode, 'container:shop-vpn-1')
-  t.match(unitFile(), /^BindsTo=shop-vpn@1.service$/m)
-  t.end()
-})
+t.test(
+  'a service that joins the network namespace of another service restarts with that service',
+  (t) => {
+    const { container, unitFile } = compose(
+      'services: {web: {image: a, network_mode: "service:vpn"}, vpn: {image: a}}',
+    )
+    t.equal(container().HostConfig?.NetworkMode, 'container:shop-vpn-1')
+    t.match(unitFile(), /^BindsTo=shop-vpn@1.service$/m)
+    t.end()
+  },
+)
 
 t.test('each form of a port is published', (t) => {
   for (const [text, shown] of [
@@ -106,7 +109,7 @@ t.test('an IPv6 address of a port needs no brackets', (t) => {
   t.end()
 })
 
-t.test('network_mode may stand beside an empty list of networks', (t) => {
+t.test('network_mode may be combined with an empty list of networks', (t) => {
   t.same(composeWeb('network_mode: host, networks: []').flags('network'), ['host'])
   t.end()
 })
@@ -125,5 +128,9 @@ t.test('a spread project gets one warning if its networks separate two services'
   t.match(joinLines(warningsOf('[back]')), /^.* proxy and db share no network, .* --no-spread$/)
   t.same(warningsOf('[front, back]'), [])
   t.same(warningsOf('[back]', false), [])
-  t.equal(warningsOf('[back]', true, 'internal: true').length, 1, 'internal has its own warning')
+  t.equal(
+    warningsOf('[back]', true, 'internal: true').length,
+    1,
+    'an internal network gets a separate warning instead',
+  )
 })

@@ -27,7 +27,7 @@ t.test('a one-off container has the description that "compose down" looks for', 
   t.match(fileWith({}), `Description=${oneOffDescription(plan.name)}\n`)
 })
 
-t.test('a variable of the command line replaces that of an env_file', async (t) => {
+t.test('a variable on the command line overrides the same variable in an env_file', async (t) => {
   const { service: web } = compose('services: {web: {image: web, env_file: app.env}}', {
     files: { 'app.env': 'DATABASE=production\nKEY=\'a "$b"\'' },
   })

@@ -27,25 +27,32 @@ t.test(
   },
 )
 
-t.test('a service starts and awaits the services that it refers to', async (t) => {
-  const planWeb = (keys: string) =>
-    compose(`services: {web: {image: a, ${keys}}, db: {image: a}}`, { services: ['web'] })
-  for (const keys of [
-    'links: ["db:alias"]',
-    ...['network_mode', 'pid', 'ipc'].map((key) => `${key}: "service:db"`),
-    ...['db', 'db:ro', 'service:db:ro'].map((source) => `volumes_from: ["${source}"]`),
-  ]) {
-    const { plan, unitFile } = planWeb(keys)
-    t.equal(plan.services[0]?.name, 'db', keys)
-    t.match(unitFile(), 'DependsOn=shop-db@.service:started', keys)
-  }
-  const both = planWeb('volumes_from: [db], depends_on: {db: {condition: service_healthy}}')
-  t.same(both.service().dependencies, [{ service: 'db', kind: 'healthy' }], 'depends_on decides')
-  t.match(planWeb('volumes_from: ["container:db"]').errors, {
-    length: 1,
-    0: /name another service/,
-  })
-})
+t.test(
+  'selecting a service also starts the services that it refers to, and it waits for them',
+  async (t) => {
+    const planWeb = (keys: string) =>
+      compose(`services: {web: {image: a, ${keys}}, db: {image: a}}`, { services: ['web'] })
+    for (const keys of [
+      'links: ["db:alias"]',
+      ...['network_mode', 'pid', 'ipc'].map((key) => `${key}: "service:db"`),
+      ...['db', 'db:ro', 'service:db:ro'].map((source) => `volumes_from: ["${source}"]`),
+    ]) {
+      const { plan, unitFile } = planWeb(keys)
+      t.equal(plan.services[0]?.name, 'db', keys)
+      t.match(unitFile(), 'DependsOn=shop-db@.service:started', keys)
+    }
+    const both = planWeb('volumes_from: [db], depends_on: {db: {condition: service_healthy}}')
+    t.same(
+      both.service().dependencies,
+      [{ service: 'db', kind: 'healthy' }],
+      'depends_on takes precedence',
+    )
+    t.match(planWeb('volumes_from: ["container:db"]').errors, {
+      length: 1,
+      0: /name another service/,
+    })
+  },
+)
 
 t.test('all problems are reported together, each with its line and a remedy', (t) => {
   const { errors, warnings } = compose(`services:

@@ -32,7 +32,7 @@ services:
 )
 
 t.test(
-  'the single file gives the same units, files and builds without any variables',
+  'the file that "compose config" prints gives the same units, files and builds, and needs no variables',
   async (t) => {
     const printed = compose(JSON.stringify(original.singleFile()), {
       files: { ...files, '.env': '', 'more/.env': '' },

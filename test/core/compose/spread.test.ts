@@ -45,7 +45,7 @@ t.test(
 )
 
 t.test(
-  'by default, a project is spread only if the other projects on its shared network are',
+  'by default, a project is spread only if the other projects on its shared network are spread',
   async (t) => {
     const plan = (
       keys: string,
@@ -104,38 +104,44 @@ t.test('a proxy that reads container labels gets the cluster-wide Docker socket'
   t.same(stack.warnings, [])
 })
 
-t.test("a stack is spread although a service on Swarm's managers mounts docker.sock", async (t) => {
-  const planOf = (image: string, constraint: string) =>
-    compose(`services:
+t.test(
+  'a stack is spread even if docker.sock is mounted by a service that is restricted to Swarm managers',
+  async (t) => {
+    const planOf = (image: string, constraint: string) =>
+      compose(`services:
   web: {image: a, ports: ["80:80"], deploy: {replicas: 5}}
   monitor: {image: ${image}, volumes: ["/var/run/docker.sock:/var/run/docker.sock"],
     deploy: {placement: {constraints: [${constraint}]}}}`)
-  const stack = planOf('dockersamples/visualizer', 'node.role == manager')
-  t.ok(stack.plan.isSpread)
-  t.equal(stack.service('web').replicas, 5)
-  t.match(joinLines(stack.warnings), /monitor sees only the containers of its own machine/)
-  t.notOk(planOf('nginxproxy/nginx-proxy', 'node.hostname == n1').plan.isSpread)
-  t.notOk(planOf('tecnativa/docker-socket-proxy', 'node.role == manager').plan.isSpread)
-})
+    const stack = planOf('dockersamples/visualizer', 'node.role == manager')
+    t.ok(stack.plan.isSpread)
+    t.equal(stack.service('web').replicas, 5)
+    t.match(joinLines(stack.warnings), /monitor sees only the containers of its own machine/)
+    t.notOk(planOf('nginxproxy/nginx-proxy', 'node.hostname == n1').plan.isSpread)
+    t.notOk(planOf('tecnativa/docker-socket-proxy', 'node.role == manager').plan.isSpread)
+  },
+)
 
-t.test('an error about conflicting constraints names --spread if that solves it', async (t) => {
-  const errorsOf = (constraint: string, volume = 'other', topLevel = '') =>
-    compose(`services:
+t.test(
+  'an error about conflicting constraints suggests --spread only if spreading resolves the conflict',
+  async (t) => {
+    const errorsOf = (constraint: string, volume = 'other', topLevel = '') =>
+      compose(`services:
   proxy: {image: a/docker-socket-proxy, volumes: ["/var/run/docker.sock:/var/run/docker.sock", "data:/d"],
     deploy: {placement: {constraints: [node.hostname == n1]}}}
   web: {image: a, volumes: ["${volume}:/d"], deploy: {placement: {constraints: [${constraint}]}}}
 volumes: {data: {}, other: {}}
 ${topLevel}`).errors
-  for (const constraint of ['node.hostname == n2', 'node.hostname != n1']) {
-    t.match(errorsOf(constraint), [/\. To run them on different machines, use --spread$/])
-    const sharingVolume = errorsOf(constraint, 'data')
-    const withIpv6 = errorsOf(constraint, 'other', 'networks: {default: {enable_ipv6: true}}')
-    for (const errors of [sharingVolume, withIpv6]) {
-      t.equal(errors.length, 1)
-      t.notMatch(joinLines(errors), '--spread')
+    for (const constraint of ['node.hostname == n2', 'node.hostname != n1']) {
+      t.match(errorsOf(constraint), [/\. To run them on different machines, use --spread$/])
+      const sharingVolume = errorsOf(constraint, 'data')
+      const withIpv6 = errorsOf(constraint, 'other', 'networks: {default: {enable_ipv6: true}}')
+      for (const errors of [sharingVolume, withIpv6]) {
+        t.equal(errors.length, 1)
+        t.notMatch(joinLines(errors), '--spread')
+      }
     }
-  }
-})
+  },
+)
 
 t.test('a stack whose proxy would miss containers stays on one machine', async (t) => {
   const socket = 'volumes: ["/var/run/docker.sock:/var/run/docker.sock"]'
@@ -151,7 +157,7 @@ t.test('a stack whose proxy would miss containers stays on one machine', async (
   t.equal(
     onHost.service().clusterSocket,
     undefined,
-    'outside the overlay, it gets the socket of its engine',
+    'a proxy outside the overlay gets the socket of the local engine',
   )
 })
 

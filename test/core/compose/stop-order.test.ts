@@ -19,14 +19,20 @@ t.test('a service stops after all services that depend on it', async (t) => {
   t.same(namesInOrder(services), ['web cron', 'api', 'db'])
 })
 
-t.test('the dependencies of both versions count while a service has canaries', async (t) => {
-  const [db, old] = servicesOf('db: {image: a}, web: {image: a, depends_on: [db]}')
-  const [web] = servicesOf('web: {image: b}')
-  t.same(namesInOrder([db!, { ...web!, canary: { otherFile: old!.file } }]), ['web', 'db'])
-})
+t.test(
+  'while a service has canaries, the dependencies of both its versions determine the stop order',
+  async (t) => {
+    const [db, old] = servicesOf('db: {image: a}, web: {image: a, depends_on: [db]}')
+    const [web] = servicesOf('web: {image: b}')
+    t.same(namesInOrder([db!, { ...web!, canary: { otherFile: old!.file } }]), ['web', 'db'])
+  },
+)
 
-t.test('services that depend on each other after separate updates stop together', async (t) => {
-  const [, a] = servicesOf('b: {image: a}, a: {image: a, depends_on: [b]}')
-  const [, b] = servicesOf('a: {image: a}, b: {image: a, depends_on: [a]}')
-  t.same(namesInOrder([a!, b!]), ['a b'])
-})
+t.test(
+  'if separate updates have made two services depend on each other, they stop together',
+  async (t) => {
+    const [, a] = servicesOf('b: {image: a}, a: {image: a, depends_on: [b]}')
+    const [, b] = servicesOf('a: {image: a}, b: {image: a, depends_on: [a]}')
+    t.same(namesInOrder([a!, b!]), ['a b'])
+  },
+)

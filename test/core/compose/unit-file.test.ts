@@ -114,7 +114,7 @@ t.test(
 )
 
 t.test(
-  'the unit file names a job mode, so that a changed secret restarts no replica',
+  'the unit file of a job service has Mode=job, so that a changed secret restarts no replica',
   async (t) => {
     for (const mode of ['replicated-job', 'global-job'])
       t.match(composeWeb(`deploy: {mode: ${mode}}`).unitFile(), /\nMode=job\n$/)

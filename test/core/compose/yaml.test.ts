@@ -74,44 +74,50 @@ t.test('a printed file has the same values when it is read again', (t) => {
   t.end()
 })
 
-t.test('a block at the end of a file ends with a newline only if the file does', async (t) => {
-  for (const [written, expected] of [
-    ['|\n      one', 'one'],
-    ['>\n      one\n      two', 'one two'],
-    ['|+\n      one\n\n      two  ', 'one\n\ntwo  '],
-    ['|\n      one\n', 'one\n'],
-    ['|\n      one\n    ', 'one\n'],
-    ['|\n      one\n# comment', 'one\n'],
-  ]) {
-    const { merged } = compose(`services:\n  web:\n    image: a\n    x-a: ${written}`)
-    t.strictSame(merged?.['web'], { image: 'a', 'x-a': expected }, JSON.stringify(written))
-  }
-})
+t.test(
+  'a block scalar at the end of a file ends with a newline only if the file has one there',
+  async (t) => {
+    for (const [written, expected] of [
+      ['|\n      one', 'one'],
+      ['>\n      one\n      two', 'one two'],
+      ['|+\n      one\n\n      two  ', 'one\n\ntwo  '],
+      ['|\n      one\n', 'one\n'],
+      ['|\n      one\n    ', 'one\n'],
+      ['|\n      one\n# comment', 'one\n'],
+    ]) {
+      const { merged } = compose(`services:\n  web:\n    image: a\n    x-a: ${written}`)
+      t.strictSame(merged?.['web'], { image: 'a', 'x-a': expected }, JSON.stringify(written))
+    }
+  },
+)
 
-t.test('the later lines of a list, a mapping or a quoted string need no indentation', (t) => {
-  for (const [written, expected] of [
-    ['["a",\n    "b"]', ['a', 'b']],
-    ['[\n    a, # one\n\n# two\n    b\n  ]', ['a', 'b']],
-    ['{\n    a: [b,\n    c],\nd: e}', { a: ['b', 'c'], d: 'e' }],
-    ['"a\n    b\n\n  # c\nd"', 'a b\n# c d'],
-    ["'a\r\n    b'", 'a b'],
-    ['\n    - "a\n    b"\n    - c', ['a b', 'c']],
-  ] as const) {
-    const { merged, errors } = compose(
-      `services:\n  web:\n    x-a: ${written}\n    image: a\n    lost: 1\n`,
-    )
-    t.strictSame(merged?.['web'], { 'x-a': expected, image: 'a', lost: 1 }, written)
-    t.match(errors, [`compose.yaml:${written.split('\n').length + 4}: services.web.lost`])
-  }
-  for (const open of ['[a,', '"a'])
-    t.match(
-      joinLines(compose(`services:\n  web:\n    x-a: ${open}\n    image: a\n`).errors),
-      /^compose.yaml:[45]: this is not valid YAML/,
-    )
-  t.end()
-})
+t.test(
+  'the continuation lines of a list, a mapping or a quoted string need no indentation',
+  (t) => {
+    for (const [written, expected] of [
+      ['["a",\n    "b"]', ['a', 'b']],
+      ['[\n    a, # one\n\n# two\n    b\n  ]', ['a', 'b']],
+      ['{\n    a: [b,\n    c],\nd: e}', { a: ['b', 'c'], d: 'e' }],
+      ['"a\n    b\n\n  # c\nd"', 'a b\n# c d'],
+      ["'a\r\n    b'", 'a b'],
+      ['\n    - "a\n    b"\n    - c', ['a b', 'c']],
+    ] as const) {
+      const { merged, errors } = compose(
+        `services:\n  web:\n    x-a: ${written}\n    image: a\n    lost: 1\n`,
+      )
+      t.strictSame(merged?.['web'], { 'x-a': expected, image: 'a', lost: 1 }, written)
+      t.match(errors, [`compose.yaml:${written.split('\n').length + 4}: services.web.lost`])
+    }
+    for (const open of ['[a,', '"a'])
+      t.match(
+        joinLines(compose(`services:\n  web:\n    x-a: ${open}\n    image: a\n`).errors),
+        /^compose.yaml:[45]: this is not valid YAML/,
+      )
+    t.end()
+  },
+)
 
-t.test('unindented lines are not repaired if each attempt finds very many errors', (t) => {
+t.test('unindented lines are not repaired if each repair attempt finds very many errors', (t) => {
   const unindented = (lines: number): string =>
     `services: {web: {image: a}}\nx-a: ${'['.repeat(90)}${'\na'.repeat(lines)}${']'.repeat(90)}`
   t.same(compose(unindented(5)).errors, [])

@@ -9,14 +9,14 @@ import {
 } from '../../../src/core/conditions/clock-in-sync.ts'
 
 const yearMs = 365 * 86_400_000
-/** How far the clocks of `m1`, `m2` and so on are ahead of the clock of the leader, which is `m1`. */
+/** The arguments say how far the clocks of `m1`, `m2` and so on are ahead of the leader's clock. `m1` leads. */
 const offsetsOfMachines = (...all: number[]): Map<MachineId, number> =>
   new Map(all.map((each, at) => [`m${at + 1}` as MachineId, each]))
 
 t.test(
   "the majority of clocks determines the time, and the leader's clock has no extra weight",
   async (t) => {
-    t.equal(commonOffsetMs([0, -yearMs, -yearMs - 100]), -yearMs, 'the leader is ahead')
+    t.equal(commonOffsetMs([0, -yearMs, -yearMs - 100]), -yearMs, "the leader's clock is ahead")
     t.equal(commonOffsetMs([0, 20, yearMs]), 20)
     t.equal(commonOffsetMs([0]), 0)
     t.equal(commonOffsetMs([0, yearMs]), undefined, 'of two clocks, neither is known to be right')

@@ -55,7 +55,10 @@ t.test('an engine that restarts stays ready; an engine that hangs does not', asy
     reason: 'EngineUnresponsive',
     message: /"docker version".*restart docker/,
   })
-  t.notOk(engine.isReadyAfterAnswering(engineRecoveryMs / 2), 'it has not answered for long enough')
+  t.notOk(
+    engine.isReadyAfterAnswering(engineRecoveryMs / 2),
+    'the engine must keep answering for longer',
+  )
   t.ok(engine.isReadyAfterAnswering(engineRecoveryMs))
   t.equal(engine.state.condition, undefined)
 })

@@ -11,11 +11,11 @@ t.test('a path belongs to the mount point that is its longest prefix', async (t)
   t.equal(mountPointOf('/data/db', points), '/data')
   t.equal(mountPointOf('/data', points), '/data')
   t.equal(mountPointOf('/data/fast/db', points), '/data/fast')
-  t.equal(mountPointOf('/database', points), undefined, 'it is on the root file system')
+  t.equal(mountPointOf('/database', points), undefined, 'the path is on the root file system')
 })
 
 t.test(
-  'data is missing while its file system is not mounted, unless it moved to another file system',
+  'data is missing while its file system is not mounted, unless the data has moved to another file system',
   async (t) => {
     t.equal(
       findMissingMount('/data/db', { previouslyMounted: ['/data'], mountedNow: ['/'] }),

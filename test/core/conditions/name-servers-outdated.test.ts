@@ -5,7 +5,7 @@ import {
   nameServersOf,
 } from '../../../src/core/conditions/name-servers-outdated.ts'
 
-t.test('only name servers that a container can reach are read', async (t) => {
+t.test('name servers that a container cannot reach are ignored', async (t) => {
   const text =
     '# nameserver 1.1.1.1\nnameserver 127.0.0.53\nnameserver 10.0.0.1\n nameserver fe80::1%eth0\n'
   t.same(nameServersOf(text), ['10.0.0.1'])
@@ -21,7 +21,7 @@ t.test(
       false,
       'one of them is still in use',
     )
-    t.equal(isOutdated([], ['10.0.0.2']), false, "it uses the engine's own name server")
+    t.equal(isOutdated([], ['10.0.0.2']), false, "the container uses the engine's own name server")
     t.equal(
       isOutdated(['10.0.0.1'], []),
       false,

@@ -31,21 +31,28 @@ t.test(
   },
 )
 
-t.test('memory is short when little is available, or when processes stall on it', async (t) => {
-  let memory = initialMemoryState
-  const update = (availablePercent: number, stalledPercent: number | undefined, atMs: number) => {
-    const use = { totalBytes: 100, availableBytes: availablePercent, stalledPercent }
-    memory = updateMemoryPressure(memory, use, atMs, 'n1')
-    return memory.condition?.reason
-  }
-  const { beginsAfterMs, endsAfterMs } = memoryThreshold
-  t.equal(update(3, undefined, 0), undefined)
-  t.equal(update(20, undefined, beginsAfterMs - 1), undefined, 'memory was short only for a moment')
-  t.equal(update(3, undefined, 100_000), undefined)
-  t.equal(update(3, undefined, 100_000 + beginsAfterMs), 'LowMemory')
-  t.equal(update(7, undefined, 200_000), 'LowMemory', 'between the limits nothing changes')
-  t.equal(update(20, undefined, 300_000), 'LowMemory')
-  t.equal(update(20, undefined, 300_000 + endsAfterMs), undefined)
-  t.equal(update(40, 60, 500_000), undefined)
-  t.equal(update(40, 60, 500_000 + stallThreshold.beginsAfterMs), 'MemoryStalls')
-})
+t.test(
+  'memory pressure is reported when little memory is available, or when processes stall on memory',
+  async (t) => {
+    let memory = initialMemoryState
+    const update = (availablePercent: number, stalledPercent: number | undefined, atMs: number) => {
+      const use = { totalBytes: 100, availableBytes: availablePercent, stalledPercent }
+      memory = updateMemoryPressure(memory, use, atMs, 'n1')
+      return memory.condition?.reason
+    }
+    const { beginsAfterMs, endsAfterMs } = memoryThreshold
+    t.equal(update(3, undefined, 0), undefined)
+    t.equal(
+      update(20, undefined, beginsAfterMs - 1),
+      undefined,
+      'memory was short only for a moment',
+    )
+    t.equal(update(3, undefined, 100_000), undefined)
+    t.equal(update(3, undefined, 100_000 + beginsAfterMs), 'LowMemory')
+    t.equal(update(7, undefined, 200_000), 'LowMemory', 'between the limits nothing changes')
+    t.equal(update(20, undefined, 300_000), 'LowMemory')
+    t.equal(update(20, undefined, 300_000 + endsAfterMs), undefined)
+    t.equal(update(40, 60, 500_000), undefined)
+    t.equal(update(40, 60, 500_000 + stallThreshold.beginsAfterMs), 'MemoryStalls')
+  },
+)

@@ -151,14 +151,17 @@ t.test('a boot from disk does not reuse the kernel arguments of the running imag
   t.same(
     reusedKernelArguments(`${earlier} ${own.join(' ')}\n`),
     own,
-    'an earlier release booted it',
+    'the same holds if an earlier release booted the machine',
   )
   t.end()
 })
 
-t.test('a slot of an earlier release has the same image, although it lacks the id', (t) => {
-  const withId = { ...version, kernelArguments: [...version.kernelArguments, 'jangada.image=a1'] }
-  t.ok(hasSameImage(slotConfig(version), withId))
-  t.notOk(hasSameImage(slotConfig(version), { ...withId, kernel: version.root }))
-  t.end()
-})
+t.test(
+  'the image in a slot is recognized even if an earlier release wrote the slot without an image id',
+  (t) => {
+    const withId = { ...version, kernelArguments: [...version.kernelArguments, 'jangada.image=a1'] }
+    t.ok(hasSameImage(slotConfig(version), withId))
+    t.notOk(hasSameImage(slotConfig(version), { ...withId, kernel: version.root }))
+    t.end()
+  },
+)

@@ -11,7 +11,7 @@ const diskWith = (status: DiskRecord['status'], bytes = 1e12): DiskRecord => ({
 const voter = { durable: true, roleCeiling: 'voter' } as const
 
 t.test(
-  'a machine that is allowed to vote tries to boot from all its disks, unless one might hold an old operating system',
+  'a machine that may vote tries all its disks at boot, unless a disk might hold an old operating system',
   async (t) => {
     t.equal(countBootDrives(voter), 1, 'a machine with an installed system reports no disks')
     t.equal(countBootDrives({ ...voter, disks: [diskWith('empty'), diskWith('used')] }), 2)

@@ -77,7 +77,7 @@ t.test('a disk that may contain data is never written', async (t) => {
   }
 })
 
-t.test('of several empty disks, the fastest and then the largest is used', async (t) => {
+t.test('the fastest empty disk is used, and the largest one breaks a tie', async (t) => {
   const slowDisk = { ...empty, name: 'sdb', bytes: 8e12, isRotational: true }
   const smallDisk = { ...empty, name: 'sdc', bytes: 5e9 }
   t.same(decideDisk(diskInput([slowDisk, smallDisk, empty])), { kind: 'prepare', name: 'sda' })
@@ -161,21 +161,24 @@ t.test('a damaged disk is not used again, and an empty one can replace it', asyn
   t.same(decideDisk(diskInput([labelled('sda')], { permission })), { kind: 'prepare', name: 'sda' })
 })
 
-t.test('the advice never suggests erasing a disk with the state of this machine', async (t) => {
-  const foreign = labelled('sda', { clusterId: other, diskId: 'f0'.repeat(16) })
-  const failures = new Map([['sdb', `cannot be used: e2fsck ended with 4: ${'x'.repeat(2000)}`]])
-  const reports = describeDisks(diskInput([foreign, labelled('sdb')], { failures }), undefined)
-  t.match(reports[1]?.reason, /^has the data of this machine, but cannot be used: e2fsck/)
-  t.ok((reports[1]?.reason.length ?? 0) < 1024, 'the reason is truncated')
-  t.match(adviseOnDisks(reports, machineId), /^keep sdb: .*e2fsck -f/)
-  t.notMatch(adviseOnDisks(reports, machineId), /erase/)
-  const erase = 'jangada admit a1a1a1a1 --erase-disk f0f0f0f0'
-  t.match(
-    adviseOnDisks(reports.slice(0, 1), machineId),
-    `if nobody needs the data on sda: ${erase}`,
-  )
-  t.equal(adviseOnDisks(describeDisks(diskInput([empty]), undefined), machineId), undefined)
-})
+t.test(
+  'the advice never suggests erasing a disk that holds the state of this machine',
+  async (t) => {
+    const foreign = labelled('sda', { clusterId: other, diskId: 'f0'.repeat(16) })
+    const failures = new Map([['sdb', `cannot be used: e2fsck ended with 4: ${'x'.repeat(2000)}`]])
+    const reports = describeDisks(diskInput([foreign, labelled('sdb')], { failures }), undefined)
+    t.match(reports[1]?.reason, /^has the data of this machine, but cannot be used: e2fsck/)
+    t.ok((reports[1]?.reason.length ?? 0) < 1024, 'the reason is truncated')
+    t.match(adviseOnDisks(reports, machineId), /^keep sdb: .*e2fsck -f/)
+    t.notMatch(adviseOnDisks(reports, machineId), /erase/)
+    const erase = 'jangada admit a1a1a1a1 --erase-disk f0f0f0f0'
+    t.match(
+      adviseOnDisks(reports.slice(0, 1), machineId),
+      `if nobody needs the data on sda: ${erase}`,
+    )
+    t.equal(adviseOnDisks(describeDisks(diskInput([empty]), undefined), machineId), undefined)
+  },
+)
 
 t.test('with ownDiskOnly, a machine uses its own disk but prepares no empty one', async (t) => {
   const permission = { ownDiskOnly: true } as const
@@ -209,21 +212,24 @@ t.test('an operator cannot allow a disk that the machine does not have', async (
   t.match(permissionFor(describeDisks(diskInput([empty]), undefined), 'abc'), /no disk with the id/)
 })
 
-t.test('a machine with many disks reports those that it can use', async (t) => {
-  const full = Array.from({ length: 24 }, (_, at) => ({
-    ...empty,
-    name: `sd${at}`,
-    signatures: ['zfs_member'],
-  }))
-  const last = { ...empty, name: 'sdy' }
-  const before = describeDisks(diskInput([...full, last]), undefined)
-  t.same(
-    before.map(({ name }) => name),
-    [...full.slice(0, 15), last].map(({ name }) => name),
-  )
-  t.same(permissionFor(before, undefined), {})
-  const prepared = diskInput([...full, labelled('sdx', { machineId: other }), labelled('sdy')])
-  t.match(describeDisks(prepared, 'sdy').at(-1), { name: 'sdy', status: 'used' })
-  const damaged = { ...prepared, failures: new Map([['sdy', 'cannot be used']]) }
-  t.match(adviseOnDisks(describeDisks(damaged, undefined), machineId), /^keep sdy/)
-})
+t.test(
+  'if a machine has too many disks to report, the report still includes the usable ones',
+  async (t) => {
+    const full = Array.from({ length: 24 }, (_, at) => ({
+      ...empty,
+      name: `sd${at}`,
+      signatures: ['zfs_member'],
+    }))
+    const last = { ...empty, name: 'sdy' }
+    const before = describeDisks(diskInput([...full, last]), undefined)
+    t.same(
+      before.map(({ name }) => name),
+      [...full.slice(0, 15), last].map(({ name }) => name),
+    )
+    t.same(permissionFor(before, undefined), {})
+    const prepared = diskInput([...full, labelled('sdx', { machineId: other }), labelled('sdy')])
+    t.match(describeDisks(prepared, 'sdy').at(-1), { name: 'sdy', status: 'used' })
+    const damaged = { ...prepared, failures: new Map([['sdy', 'cannot be used']]) }
+    t.match(adviseOnDisks(describeDisks(damaged, undefined), machineId), /^keep sdy/)
+  },
+)

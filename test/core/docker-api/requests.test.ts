@@ -77,7 +77,7 @@ t.test('filters select containers', async (t) => {
   t.equal(count('/tasks', { service: ['shop_db', 'shop_web'] }), 3)
 })
 
-t.test('other requests are refused with a reason', async (t) => {
+t.test('unsupported or invalid requests are refused with a reason', async (t) => {
   const stop = { method: 'POST', path: '/containers/shop-web-1/stop', filters: undefined }
   t.match(answerRequest(stop, view), { status: 403, body: { message: /read-only/ } })
   t.match(get('/containers/shop-web-1/logs'), { status: 501 })

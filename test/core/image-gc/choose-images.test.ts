@@ -17,7 +17,7 @@ const pulledImage = (id: string, unusedMs: number, names = [`app:${id}`]) => {
   return { id, names, lastUsedMs: nowMs - unusedMs }
 }
 
-/** A disk of 100 bytes with three images, of which `a` is the least recently used. */
+/** A disk of 100 bytes with three images. Image `a` is the least recently used. */
 const inputFor = (usedBytes: number, more: Partial<ImageGcInput> = {}): ImageGcInput => ({
   nowMs,
   disk: { totalBytes: 100, freeBytes: 100 - usedBytes, totalInodes: 0, freeInodes: 0 },
@@ -40,7 +40,7 @@ const decisionFor = (input: ImageGcInput): readonly string[] | string => {
 }
 
 t.test(
-  'images are removed above the ceiling, least recently used first, until usage is below the floor',
+  'when disk usage exceeds the ceiling, the least recently used images are removed until usage reaches the floor',
   async (t) => {
     t.same(decisionFor(inputFor(85)), 'enough-space')
     t.same(decisionFor(inputFor(86)), ['a', 'b'], '11 bytes must be freed')

@@ -26,12 +26,15 @@ t.test('the history of a long job stays small, and keeps its beginning', async (
   t.equal(history.samples[0]?.atMs, 0)
 })
 
-t.test('the rate is the recent one while the job runs, and the average afterwards', async (t) => {
-  const run = runFor(100, (seconds) => (seconds < 50 ? seconds : 50 + 10 * (seconds - 50)))
-  t.same(speedOf(run.status, run.history, 100_000), { rowsPerSecond: 10, leftMs: 945_000 })
-  const ended = { ...run.status, state: 'stopped', endedMs: 100_000 } as const
-  t.same(speedOf(ended, run.history, 999_000), { rowsPerSecond: 5.5, leftMs: null })
-})
+t.test(
+  'a running job reports its recent rate, and an ended job reports its average rate',
+  async (t) => {
+    const run = runFor(100, (seconds) => (seconds < 50 ? seconds : 50 + 10 * (seconds - 50)))
+    t.same(speedOf(run.status, run.history, 100_000), { rowsPerSecond: 10, leftMs: 945_000 })
+    const ended = { ...run.status, state: 'stopped', endedMs: 100_000 } as const
+    t.same(speedOf(ended, run.history, 999_000), { rowsPerSecond: 5.5, leftMs: null })
+  },
+)
 
 t.test(
   'the remaining time is unknown before the first result, and while the job is blocked',

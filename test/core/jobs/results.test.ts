@@ -2,7 +2,7 @@ import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { outcomeOf } from '../../../src/core/jobs/results.ts'
 
-/** The results of the first attempt of a batch with the rows 1 and 2. */
+/** Returns the results of a batch's first attempt. The batch has the rows 1 and 2. */
 function resultsOf(texts: Record<string, string>, { exitCode = 0, attempts = 1 } = {}) {
   const rows = [1, 2].map((row) => ({ row, values: {} }))
   const report = {
@@ -22,7 +22,11 @@ t.test('a row of a batch fails if its exit code cannot be read', async (t) => {
     ])
   }
   const [killed] = resultsOf({ '1/exit-code': '' }, { exitCode: 137 })
-  t.equal(killed?.message, 'exit code 137', 'a failure of the container says more')
+  t.equal(
+    killed?.message,
+    'exit code 137',
+    'if the container failed, that failure is reported instead',
+  )
 })
 
 t.test('the shared files of a batch go to a row whose result is final', async (t) => {
@@ -36,7 +40,7 @@ t.test('the shared files of a batch go to a row whose result is final', async (t
   t.same(namesOf({ '1/exit-code': '1', '2/exit-code': '1' }, 1), ['1: batch/summary'])
 })
 
-t.test('the failed attempt of a batch is that of its first retried row', async (t) => {
+t.test('a batch reports the failed attempt of the first row that will be retried', async (t) => {
   const rows = [1, 2, 3].map((row) => ({ row, values: {} }))
   const report = {
     ...{ unit: 'load@1.service', hash: '', startedMs: 0, finishedMs: 0, output: 'oh' },

@@ -8,7 +8,7 @@ const machine = (id: string, changes: Partial<Machine> = {}): Machine => ({
 })
 
 t.test(
-  'the second copy of job results prefers machines with a disk, and rotates among the rest',
+  'machines with a disk are preferred for the second copy of job results, and the other machines take turns',
   async (t) => {
     const lost = machine('lost', { status: 'lost', durable: true })
     const others = [lost, machine('a'), machine('b'), machine('c'), machine('d', { durable: true })]

@@ -75,7 +75,7 @@ t.test('the timeout of a machine is three times its longest pause, capped at hun
   t.end()
 })
 
-t.test('the timeout is three times the agent’s previous silence, at most a minute', (t) => {
+t.test('the timeout is three times the agent’s previous silence, capped at one minute', (t) => {
   const lostAfterMs = (agentSilenceMs: number): number => {
     const machines = [{ ...silentMachine(1, 10_000), isProbeUnanswered: false, agentSilenceMs }]
     const view = { electedMs: 0, deadlines: deadlines(3), nowMs: 10_500, machines }
@@ -103,7 +103,7 @@ t.test(
     t.same(
       decideLost({ ...view, nowMs: 3_600_100 }).lost,
       [],
-      'it is not lost yet, because another voter might have received a later heartbeat',
+      'the machine is not lost yet, because another voter might have received a later heartbeat',
     )
     t.same(decideLost({ ...view, nowMs: 3_601_000 }).lost, [id(1)])
     t.end()
@@ -111,7 +111,7 @@ t.test(
 )
 
 t.test(
-  'right after an election, the leader delays marking many machines as lost, but marks two at once',
+  'right after an election, the leader postpones a mass loss, but marks two silent machines as lost immediately',
   (t) => {
     const many = [1, 2, 3, 4, 5].map((n) => silentMachine(n, 8000))
     const view = { electedMs: 10_000, deadlines: deadlines(5), nowMs: 10_800 }
@@ -122,7 +122,7 @@ t.test(
     const two = decideLost({ ...view, machines: [...many.slice(0, 2), silentMachine(6, 10_050)] })
     t.equal(two.lost.length, 2, 'a power cut of the leader and one more machine is not a mass loss')
     const nextDecision = decideLost({ ...view, nowMs: 11_000, machines: many })
-    t.equal(nextDecision.lost.length, 5, 'they are no longer postponed')
+    t.equal(nextDecision.lost.length, 5, 'the five losses are no longer postponed')
     t.end()
   },
 )

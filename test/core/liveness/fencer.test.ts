@@ -37,7 +37,7 @@ t.test('extending the deadline saves a container, unless the extension is too la
   fencer.handle(request(2000), 900)
   t.same(fencer.takeActions(1999), none)
   fencer.handle(request(9000, [db]), 2000)
-  t.same(fencer.takeActions(2001).kill, ['db'], 'it was fenced when the deadline passed')
+  t.same(fencer.takeActions(2001).kill, ['db'], 'db was fenced when the deadline passed')
   t.same(fencer.handle(request(9000, [slowContainer]), 2001).fenced, [
     { id: 'db', unit: 'db.service', lateMs: 0 },
   ])

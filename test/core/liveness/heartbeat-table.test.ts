@@ -46,7 +46,7 @@ t.test(
     t.equal(
       mine.silentUntilMs(id(1)),
       74_900,
-      'merging an entry without a numbered heartbeat does not end it either',
+      'merging an entry without a numbered heartbeat does not end the silence either',
     )
     t.equal(mine.lastHeartbeatMs(id(1)), 60_490)
     t.end()
@@ -61,7 +61,11 @@ t.test('a heartbeat that arrives out of order shows only that the machine is ali
   t.equal(table.silentUntilMs(id(1)), 15_000, 'a duplicate via another voter is ignored')
   table.record(id(1), 200, status(1))
   t.equal(table.lastHeartbeatMs(id(1)), 200)
-  t.equal(table.silentUntilMs(id(1)), 15_000, 'it does not cancel the planned silence')
+  t.equal(
+    table.silentUntilMs(id(1)),
+    15_000,
+    'the late heartbeat does not cancel the planned silence',
+  )
   table.record(id(1), 150, status(3))
   t.equal(table.lastHeartbeatMs(id(1)), 200)
   t.equal(
@@ -88,10 +92,14 @@ t.test('an agent restart resets the sequence, and older heartbeats are ignored',
   t.equal(
     table.silentUntilMs(id(1)),
     0,
-    'the table of a voter that received no heartbeat since the restart is ignored',
+    'an entry from before the restart is ignored when tables are merged',
   )
   table.record(id(1), 5500, { position: undefined, silentUntilMs: 20_500 })
-  t.equal(table.silentUntilMs(id(1)), 20_500, 'without sequence numbers, the last to arrive wins')
+  t.equal(
+    table.silentUntilMs(id(1)),
+    20_500,
+    'without sequence numbers, the last heartbeat to arrive wins',
+  )
   t.end()
 })
 

@@ -7,7 +7,7 @@ import {
 } from '../../../src/core/liveness/mass-loss.ts'
 
 t.test(
-  'a mass loss needs recent losses of more than two machines, and of more than a fifth of all',
+  'in a mass loss, more than two machines and more than a fifth of the cluster were lost recently',
   async (t) => {
     const lossesAt = (count: number, ms: number): number[] =>
       Array.from({ length: count }, () => ms)

@@ -15,6 +15,6 @@ t.test(
     t.equal(isSilentAt(-agentSilentMs, 2000), undefined)
     t.equal(isSilentAt(undefined, 1000 + agentSilentMs), true)
     t.equal(isSilentAt(1500, 1500 + agentSilentMs), true)
-    t.equal(isSilentAt(60_000, 60_001), false, 'it was switched on again')
+    t.equal(isSilentAt(60_000, 60_001), false, 'the machine was switched on again')
   },
 )

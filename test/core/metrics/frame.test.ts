@@ -23,7 +23,10 @@ t.test(
       [0, 1e-9, null].map((value) => stored('units', value)),
       [0, 0, null],
     )
-    t.ok(stored('units', 1e30)! > 2 ** 48, 'a larger value does not become null or small')
+    t.ok(
+      stored('units', 1e30)! > 2 ** 48,
+      'a value above the range is not stored as null or as a small number',
+    )
   },
 )
 

@@ -50,7 +50,7 @@ t.test(
   },
 )
 
-t.test('an outage is a gap, and the last minutes before it are not lost', async (t) => {
+t.test('an outage is a gap, and the last minutes before the outage are not lost', async (t) => {
   const history = new History()
   record(history, midnightMs, 5 * minuteMs)
   const nowMs = record(history, midnightMs + 3 * hourMs, 70 * minuteMs)
@@ -111,7 +111,7 @@ t.test('a malformed frame is refused', async (t) => {
   }
 })
 
-/** A history that got every frame of a day, with this number of rows. The frames share their bytes. */
+/** A history with every frame of a day. `rowCounts` gives the rows per frame. A table's frames share one buffer. */
 function filled(rowCounts: Readonly<Record<(typeof tableNames)[number], number>>): History {
   const history = new History()
   for (const table of tableNames) {
@@ -127,7 +127,7 @@ function filled(rowCounts: Readonly<Record<(typeof tableNames)[number], number>>
 }
 
 t.test(
-  '2,000 machines and 50,000 units need 184 MB, and no cluster more than 231 MB',
+  '2,000 machines and 50,000 units need 184 MB, and no cluster needs more than 231 MB',
   async (t) => {
     const large = filled({ cluster: 1, machines: 2000, units: 50_000 })
     t.equal(Math.round(large.bytes / 1e6), 184)

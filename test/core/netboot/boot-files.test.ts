@@ -41,7 +41,7 @@ t.test('a boot node needs the files of all images, and the binaries of the other
   t.end()
 })
 
-t.test('an unused file is kept until no boot can still need it', (t) => {
+t.test('an unused file is kept as long as a boot might still need it', (t) => {
   const stored = ['1', '2', '3'].map((digit) => digit.repeat(64))
   const used = new Set(stored.slice(0, 1))
   const first = partitionUnusedFiles(stored, used, [], 1000)

@@ -22,7 +22,7 @@ import { mac } from './clients.ts'
 const second = 1000
 const minute = 60 * second
 
-/** `[seconds, step]` of one machine, as one node observes them. */
+/** The boot steps of one machine as one node observes them. Each entry is `[seconds, step]`. */
 type Observed = readonly (readonly [number, BootStep])[]
 
 function bootOf(steps: Observed, known?: Boot): Boot {
@@ -114,27 +114,30 @@ t.test('a boot is a list of stages, from the first packet until the machine is r
   t.end()
 })
 
-t.test('phones and running machines also use DHCP, but do not boot', (t) => {
-  t.equal(applyBootStep(undefined, mac, { kind: 'discover', client: 'os' }, 0), undefined)
-  t.equal(applyBootStep(undefined, mac, { kind: 'ack', client: 'os' }, 0), undefined)
-  const boot = bootOf(wholeBoot)
-  const renewed = bootOf(
-    [
-      [1900, { kind: 'ack', client: 'os' }],
-      [90_000, { kind: 'discover', client: 'os' }],
-    ],
-    boot,
-  )
-  t.equal(renewed, boot, 'DHCP traffic long after a boot does not change its stages')
-  t.end()
-})
+t.test(
+  'phones and running machines also use DHCP, but their requests do not count as a boot',
+  (t) => {
+    t.equal(applyBootStep(undefined, mac, { kind: 'discover', client: 'os' }, 0), undefined)
+    t.equal(applyBootStep(undefined, mac, { kind: 'ack', client: 'os' }, 0), undefined)
+    const boot = bootOf(wholeBoot)
+    const renewed = bootOf(
+      [
+        [1900, { kind: 'ack', client: 'os' }],
+        [90_000, { kind: 'discover', client: 'os' }],
+      ],
+      boot,
+    )
+    t.equal(renewed, boot, 'DHCP traffic long after a boot does not change its stages')
+    t.end()
+  },
+)
 
 t.test('the current stage is the download that has not ended', (t) => {
   const until = (seconds: number): string =>
     stageText(currentStage(bootOf(wholeBoot.filter(([at]) => at <= seconds))))
   t.equal(until(100), 'firmware requests an address')
   t.equal(until(108), 'loads vmlinuz')
-  t.equal(until(120), 'loads root.squashfs', 'jangada has finished downloading')
+  t.equal(until(120), 'loads root.squashfs', 'the download of the jangada binary has ended')
   t.equal(until(122), 'has loaded root.squashfs')
   t.end()
 })
@@ -182,39 +185,42 @@ t.test('retrying the request for the boot script does not count as a new boot', 
   t.end()
 })
 
-/** The iPXE of QEMU's network cards checks the kernel before it loads the initramfs. Newer ones check it afterwards. */
+/** The iPXE of QEMU's network cards checks the kernel before it loads the initramfs. Newer iPXEs check afterwards. */
 const untilRefusal = (at: number, files = ['vmlinuz']): Observed => [
   ...exchange(at, 'ipxe'),
   [at + 2, { kind: 'script' }],
   ...files.flatMap((file, index) => download(at + 2 + 2 * index, file)),
 ]
 
-t.test('an iPXE that refuses the kernel under Secure Boot is not blamed on a driver', (t) => {
+t.test('if iPXE refuses the kernel, the diagnosis is Secure Boot, not a missing driver', (t) => {
   const boot = bootOf([0, 15, 30, 45, 60, 75].flatMap((at) => untilRefusal(at)))
   t.match(findProblem(boot, 80 * second), { cause: /Secure Boot is on, .* iPXE/ })
   t.match(findProblem(bootOf(untilRefusal(0)), 80 * second), { remedy: /enable PXE or HTTP boot/ })
   t.end()
 })
 
-t.test('a boot has not failed when the firmware takes over from the iPXE of the card', (t) => {
-  for (const files of [['vmlinuz'], ['vmlinuz', 'initrd.img']]) {
-    const untilShim = (at: number): Observed => [
-      ...untilRefusal(at, files),
-      ...exchange(at + 10, 'pxe'),
-      ...download(at + 12, 'shimx64.efi'),
-    ]
-    t.same(bootOf(untilShim(0)).earlierEnds, [])
-    const withoutMemory = (at: number): Observed => [
-      ...untilShim(at),
-      [at + 20, { kind: 'script' }],
-      [at + 30, { kind: 'report', word: 'no-memory' }],
-    ]
-    const loop = bootOf([...withoutMemory(0), ...withoutMemory(60), ...untilShim(120)])
-    t.equal(loop.earlierEnds.length, 2)
-    t.match(findProblem(loop, 135 * second), { remedy: /more memory/ })
-  }
-  t.end()
-})
+t.test(
+  'a boot has not failed when the firmware takes over from the iPXE in the network card',
+  (t) => {
+    for (const files of [['vmlinuz'], ['vmlinuz', 'initrd.img']]) {
+      const untilShim = (at: number): Observed => [
+        ...untilRefusal(at, files),
+        ...exchange(at + 10, 'pxe'),
+        ...download(at + 12, 'shimx64.efi'),
+      ]
+      t.same(bootOf(untilShim(0)).earlierEnds, [])
+      const withoutMemory = (at: number): Observed => [
+        ...untilShim(at),
+        [at + 20, { kind: 'script' }],
+        [at + 30, { kind: 'report', word: 'no-memory' }],
+      ]
+      const loop = bootOf([...withoutMemory(0), ...withoutMemory(60), ...untilShim(120)])
+      t.equal(loop.earlierEnds.length, 2)
+      t.match(findProblem(loop, 135 * second), { remedy: /more memory/ })
+    }
+    t.end()
+  },
+)
 
 t.test('a boot loop is diagnosed by the stage at which each boot ended', (t) => {
   let boot: Boot | undefined
@@ -237,7 +243,7 @@ t.test('a boot loop is diagnosed by the stage at which each boot ended', (t) => 
 })
 
 t.test('the stages that several boot nodes observed are merged into one timeline', (t) => {
-  // Both nodes receive the broadcasts. The second one serves the system, because the first one has stopped.
+  // Both nodes receive the broadcasts. The first node stops after the initramfs, and the second serves the rest.
   const firstNode = bootOf(untilKernel)
   const secondNode = bootOf([
     [100, { kind: 'discover', client: 'pxe' }],
@@ -388,7 +394,7 @@ t.test('each problem is detected when its stage lasts too long', (t) => {
   t.end()
 })
 
-t.test('docs/boot.md explains the same problems', (t) => {
+t.test('docs/boot.md explains every problem that the code detects', (t) => {
   const file = path.join(import.meta.dirname, '..', '..', '..', 'docs', 'boot.md')
   const documentation = readFileSync(file, 'utf8')
   const asCode = (text: string): string => text.replaceAll(/"(jangada [^"]+)"/g, '`$1`')

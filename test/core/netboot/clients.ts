@@ -66,7 +66,7 @@ export const ovmfHttp: OptionList = [
   [option.clientArchitecture, new Uint8Array([0, 16])],
   [option.clientMachineId, option97],
 ]
-/** Features as Debian's undionly.kpxe lists them, among them HTTP (19) and bzImage (24). */
+/** Lists the same features as Debian's undionly.kpxe, including HTTP (19) and bzImage (24). */
 export const ipxe: OptionList = [
   ...pxeOptions(0, 'UNDI:002001'),
   [option.userClass, utf8('iPXE')],
@@ -120,7 +120,7 @@ export const requestedIpOption = (address: string): readonly [number, Uint8Array
   option.requestedAddress,
   ipv4ToBytes(ip(address)),
 ]
-/** The option with the server whose offer the client accepts. */
+/** The option that says which server's offer the client accepts. */
 export const serverIdOption = (address: string): readonly [number, Uint8Array] => [
   option.serverIdentifier,
   ipv4ToBytes(ip(address)),

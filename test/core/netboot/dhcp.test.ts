@@ -178,7 +178,7 @@ t.test('iPXE gets the script and is told not to wait for a proxy DHCP server', (
   t.end()
 })
 
-t.test('an iPXE in ROM without HTTP support loads the iPXE of this node', (t) => {
+t.test('if the iPXE in ROM lacks HTTP support, it loads the iPXE that this node serves', (t) => {
   const client = ipxe.map(([code, value]) =>
     code === option.ipxe ? ([code, fromHex('180101')] as const) : ([code, value] as const),
   )
@@ -210,7 +210,7 @@ t.test('an operating system or a phone gets an address and no boot file', (t) =>
   t.end()
 })
 
-t.test('firmware of an architecture without a boot loader gets no reply', (t) => {
+t.test('firmware gets no reply if there is no boot loader for its architecture', (t) => {
   for (const architecture of [11, 31]) {
     const client = biosRom.map(([code, value]) =>
       code === option.clientArchitecture
@@ -282,7 +282,7 @@ t.test('the reply to a REQUEST depends on the state of the client and on its bin
       'other-server-chosen',
     ],
     [
-      'selecting this node with an address it never offered: NAK',
+      'selecting this node with an address that the node never offered: NAK',
       decisionForRequest({
         extraOptions: [requestedIpOption('10.77.0.77'), serverIdOption('10.77.0.10')],
       }),
@@ -326,7 +326,7 @@ t.test('the reply to a REQUEST depends on the state of the client and on its bin
       'nak 255.255.255.255:68',
     ],
     [
-      'after a restart, with an address of another subnet of this cluster: no reply, the boot node of that subnet answers',
+      'after a restart, with an address of another subnet of this cluster: no reply, because another boot node answers',
       decisionForRequest(
         { extraOptions: [requestedIpOption('10.79.0.120')] },
         machineWithoutBinding,
@@ -347,7 +347,7 @@ t.test('the reply to a REQUEST depends on the state of the client and on its bin
   t.end()
 })
 
-t.test('a refused renewal is also sent to the address of the client', (t) => {
+t.test('the NAK for a renewal is also sent by unicast to the client', (t) => {
   const renewal = decisionFor({ type: 'request', ciaddr: ip('10.77.0.151') })
   const client = { address: ip('10.77.0.151'), port: 68 }
   t.match(
@@ -435,7 +435,7 @@ t.test('RELEASE keeps the binding', (t) => {
   t.end()
 })
 
-t.test('a client that chose another DHCP server reveals that server', (t) => {
+t.test('another DHCP server is detected when a client selects it', (t) => {
   const decision = decisionFor({
     type: 'request',
     extraOptions: [requestedIpOption('10.77.0.40'), serverIdOption('10.77.0.254')],

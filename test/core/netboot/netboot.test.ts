@@ -15,7 +15,11 @@ import { ip, mac, uuid } from './clients.ts'
 
 t.test('IPv4 addresses and subnets are parsed, formatted and checked', (t) => {
   t.equal(formatIpv4(ip('255.255.255.255')), '255.255.255.255')
-  t.equal(parseIpv4('::ffff:10.0.0.1'), ip('10.0.0.1'), 'dual-stack sockets write it this way')
+  t.equal(
+    parseIpv4('::ffff:10.0.0.1'),
+    ip('10.0.0.1'),
+    'dual-stack sockets report IPv4 in this form',
+  )
   for (const bad of ['', '10.0.0', '10.0.0.256', '10.0.0.01', '10.0.0.1.2', 'a.b.c.d', '::1']) {
     t.equal(parseIpv4(bad), undefined)
   }
@@ -72,7 +76,7 @@ t.test('a pool gives each machine its own address', (t) => {
   t.equal(
     chooseAddress(pool, mac, (candidate) => taken.has(candidate)),
     undefined,
-    'a full pool gives none',
+    'a full pool gives no address',
   )
   t.equal(
     chooseAddress(pool, mac, () => false),
@@ -109,7 +113,7 @@ t.test('a nonce is valid for one machine, until its expiry, under our key', (t) 
   }
   const withoutUuid = makeNonce(crypto, key, { ...machine, uuid: undefined }, 1000)
   t.equal(parseNonce(withoutUuid)?.uuid, undefined)
-  t.match(nonce, /^[0-9A-Za-z.]+$/, 'fits a kernel command line')
+  t.match(nonce, /^[0-9A-Za-z.]+$/, 'a nonce is safe on a kernel command line')
   t.end()
 })
 

@@ -12,7 +12,7 @@ import {
 import type { ProfileRecord } from '../../../src/core/records/schemas/boot.ts'
 import { mac, uuid } from './clients.ts'
 
-/** A profile (the boot settings of a group of machines) with these values. Throws if a value is not allowed. */
+/** Creates a profile (the boot settings for a group of machines) from `values`. Throws if a value is not allowed. */
 function profile(name: string, values: Readonly<Record<string, string>>): ProfileRecord {
   let record: ProfileRecord = { v: 1, name }
   for (const [setting, text] of Object.entries(values)) {

@@ -98,29 +98,32 @@ t.test('the reply to a request on port 4011 goes to the source port', (t) => {
   t.end()
 })
 
-t.test('in proxy mode, a node renews the leases of its cluster, and sends no NAK', (t) => {
-  const ask = (fields: Omit<DhcpClientRequest, 'type'>, view = machineWithBinding) =>
-    summary(decide(parse(request({ type: 'request', client: udhcpc, ...fields })), proxy, view))
-  t.match(ask({ ciaddr: ip('10.77.0.150') }), { type: 'ack', yiaddr: '10.77.0.150' })
-  t.match(
-    ask({ ciaddr: ip('10.77.0.40') }),
-    { reason: 'proxy-mode' },
-    'the renewal of a lease from the other server gets no reply',
-  )
-  t.match(
-    ask({ extraOptions: [requestedIpOption('10.77.0.150')] }),
-    { reason: 'proxy-mode' },
-    'a REQUEST after a restart gets no reply',
-  )
-  const chosen = ask({
-    extraOptions: [requestedIpOption('10.77.0.40'), serverIdOption('10.77.0.1')],
-  })
-  t.match(chosen, { kind: 'foreign-server', address: ip('10.77.0.40') })
-  const extraOptions = [requestedIpOption('10.77.0.40'), serverIdOption('10.77.0.1')]
-  const fromContainer = ask({ ciaddr: ip('10.77.0.41'), extraOptions })
-  t.match(fromContainer, { address: undefined }, 'option 50 is ignored when ciaddr is set')
-  t.end()
-})
+t.test(
+  'in proxy mode, a node renews only the leases that its cluster has issued, and sends no NAK',
+  (t) => {
+    const ask = (fields: Omit<DhcpClientRequest, 'type'>, view = machineWithBinding) =>
+      summary(decide(parse(request({ type: 'request', client: udhcpc, ...fields })), proxy, view))
+    t.match(ask({ ciaddr: ip('10.77.0.150') }), { type: 'ack', yiaddr: '10.77.0.150' })
+    t.match(
+      ask({ ciaddr: ip('10.77.0.40') }),
+      { reason: 'proxy-mode' },
+      'the renewal of a lease from the other server gets no reply',
+    )
+    t.match(
+      ask({ extraOptions: [requestedIpOption('10.77.0.150')] }),
+      { reason: 'proxy-mode' },
+      'a REQUEST after a restart gets no reply',
+    )
+    const chosen = ask({
+      extraOptions: [requestedIpOption('10.77.0.40'), serverIdOption('10.77.0.1')],
+    })
+    t.match(chosen, { kind: 'foreign-server', address: ip('10.77.0.40') })
+    const extraOptions = [requestedIpOption('10.77.0.40'), serverIdOption('10.77.0.1')]
+    const fromContainer = ask({ ciaddr: ip('10.77.0.41'), extraOptions })
+    t.match(fromContainer, { address: undefined }, 'option 50 is ignored when ciaddr is set')
+    t.end()
+  },
+)
 
 t.test('a probe finds other DHCP servers, but no boot node of this cluster', (t) => {
   const probe = { mac, xid: 7 }

@@ -114,7 +114,7 @@ t.test('the kernel command line lists as many other boot nodes as fit', (t) => {
   const otherServers = [1, 2, 3, 4, 5].map((at) => `255.255.255.${at}:65535`)
   const commandLines: Readonly<Record<string, (script: string) => string>> = {
     ipxe: (script) => /vmlinuz\S+ (.*) \|\| goto/.exec(script)?.[1] ?? '',
-    // GRUB puts the name of the kernel before the arguments. The name contains the node that has sent the kernel.
+    // GRUB puts the name of the kernel before the arguments. The name includes the address of the boot node.
     grub: (script) =>
       `BOOT_IMAGE=${/if linux (.*); then/.exec(script)?.[1] ?? ''}`
         .replaceAll(/['"]/g, '')

@@ -41,7 +41,7 @@ t.test('a client without an address sends from 0.0.0.0, port 68', (t) => {
     t.equal(resultOf(fields, unspecified, 40_000), 'sender-mismatch', 'another port is refused')
   }
   const rebinding = { type: 'request', ciaddr: clientAddress } as const
-  t.equal(resultOf(rebinding), linkSubnet, 'systemd-networkd rebinds without its address')
+  t.equal(resultOf(rebinding), linkSubnet, 'systemd-networkd rebinds from 0.0.0.0')
   t.end()
 })
 
@@ -53,7 +53,7 @@ t.test(
       t.equal(
         resultOf({ type, ciaddr: clientAddress }, clientAddress, 1068),
         linkSubnet,
-        'NAT may change its port',
+        'NAT may change the source port',
       )
       t.equal(resultOf({ type, ciaddr: clientAddress }, ip('10.77.0.151')), 'sender-mismatch')
     }
@@ -70,7 +70,7 @@ t.test('a host with an address cannot pose as a client without one', (t) => {
   t.end()
 })
 
-t.test('a relay forwards packets only for the subnets that list it', (t) => {
+t.test('packets from a relay are accepted only for the subnets that list that relay', (t) => {
   const ask = (
     giaddr: string,
     from: string,

@@ -47,18 +47,21 @@ t.test('without settings, machines get the gateway and the name servers of the n
   t.end()
 })
 
-t.test('a gateway on another subnet and unreachable name servers are not handed out', (t) => {
-  const node = { router: ip('192.168.1.1'), nameServers: [ip('10.77.0.2'), ip('192.0.2.53')] }
-  t.match(effectiveTexts(undefined, node), { router: '', 'name-servers': '10.77.0.2' })
-  const record = withSettings({ router: '10.77.0.1' })
-  t.match(effectiveTexts(record, node), {
-    router: '10.77.0.1',
-    'name-servers': '10.77.0.2,192.0.2.53',
-  })
-  t.end()
-})
+t.test(
+  'machines get neither a gateway on another subnet nor name servers that they cannot reach',
+  (t) => {
+    const node = { router: ip('192.168.1.1'), nameServers: [ip('10.77.0.2'), ip('192.0.2.53')] }
+    t.match(effectiveTexts(undefined, node), { router: '', 'name-servers': '10.77.0.2' })
+    const record = withSettings({ router: '10.77.0.1' })
+    t.match(effectiveTexts(record, node), {
+      router: '10.77.0.1',
+      'name-servers': '10.77.0.2,192.0.2.53',
+    })
+    t.end()
+  },
+)
 
-t.test('the settings of an operator replace the defaults, and `none` removes them', (t) => {
+t.test('the settings of an operator replace the defaults, and `none` removes a default', (t) => {
   const node = { router: ip('10.77.0.1'), nameServers: [ip('10.77.0.2')] }
   const values = {
     range: '10.77.0.20-10.77.0.90',
@@ -119,7 +122,7 @@ t.test('settings that contradict each other are refused with the reason', (t) =>
 })
 
 t.test(
-  'on a subnet with a relay, the default router is the relay, and the default is dhcp=full',
+  'on a subnet with a relay, the router defaults to the relay, and dhcp defaults to full',
   (t) => {
     const node = { router: ip('192.168.1.1'), nameServers: [ip('192.168.1.2')] }
     const relay = '192.168.1.1,10.77.0.1'

@@ -21,7 +21,7 @@ interface ClientBehaviour {
   readonly acknowledgedCopies?: number
 }
 
-/** The sizes of undionly.kpxe, and of shimx64.efi, which only UEFI loads. */
+/** The sizes of undionly.kpxe and shimx64.efi. Only UEFI loads shimx64.efi. */
 const [loaderBytes, uefiLoaderBytes] = [70_000, 1_000_000]
 
 const clients: readonly ClientBehaviour[] = [
@@ -75,17 +75,17 @@ const loss = 0.05
 class Client {
   readonly received: Uint8Array[] = []
   isDone = false
-  /** When the client repeats its last packet or gives up. */
+  /** The time at which the client repeats its last packet or gives up. */
   deadlineMs = 0
-  readonly #habits: ClientBehaviour
+  readonly #behaviour: ClientBehaviour
   readonly #blockBytes: number
   #unacknowledged = 0
   #copies = 0
   #waits = 0
   #lastPacket: Uint8Array
 
-  constructor(habits: ClientBehaviour, blockBytes: number, request: Uint8Array) {
-    this.#habits = habits
+  constructor(behaviour: ClientBehaviour, blockBytes: number, request: Uint8Array) {
+    this.#behaviour = behaviour
     this.#blockBytes = blockBytes
     this.#lastPacket = request
     this.#restartWait(0)
@@ -97,7 +97,7 @@ class Client {
     const number = ((bytes[2] as number) << 8) | (bytes[3] as number)
     if (number !== ((this.received.length + 1) & 0xffff)) {
       this.#copies += 1
-      if (this.#copies <= (this.#habits.acknowledgedCopies ?? Infinity)) {
+      if (this.#copies <= (this.#behaviour.acknowledgedCopies ?? Infinity)) {
         return this.#acknowledge(nowMs)
       }
       this.#restartWait(nowMs)
@@ -107,14 +107,14 @@ class Client {
     this.received.push(bytes.subarray(4))
     this.#unacknowledged += 1
     this.isDone = bytes.length < 4 + this.#blockBytes
-    const isWindowFull = this.#unacknowledged === this.#habits.windowBlocks
+    const isWindowFull = this.#unacknowledged === this.#behaviour.windowBlocks
     return this.isDone || isWindowFull ? this.#acknowledge(nowMs) : undefined
   }
 
   /** Returns undefined when the client has given up. */
   repeat(nowMs: number): Uint8Array | undefined {
     this.#waits += 1
-    if (this.#waits === this.#habits.waitsMs.length) return undefined
+    if (this.#waits === this.#behaviour.waitsMs.length) return undefined
     this.#restartWait(nowMs)
     return this.#lastPacket
   }
@@ -129,7 +129,8 @@ class Client {
   }
 
   #restartWait(nowMs: number): void {
-    this.deadlineMs = nowMs + assertPresent(this.#habits.waitsMs[this.#waits], 'the present wait')
+    this.deadlineMs =
+      nowMs + assertPresent(this.#behaviour.waitsMs[this.#waits], 'the present wait')
   }
 }
 
@@ -140,16 +141,16 @@ interface Outcome {
   readonly sentPerBlock: number
 }
 
-function download(habits: ClientBehaviour, content: Uint8Array, seed: number): Outcome {
+function download(behaviour: ClientBehaviour, content: Uint8Array, seed: number): Outcome {
   const random = new SeededRandom(seed)
-  const requestBytes = concat([new Uint8Array([0, 1]), utf8(`f\0octet\0${habits.options}`)])
+  const requestBytes = concat([new Uint8Array([0, 1]), utf8(`f\0octet\0${behaviour.options}`)])
   const request = decodeTftp(requestBytes)
   if (request?.kind !== 'read-request') throw new Error('not a request')
   const options = negotiateOptions(request, content.length, 1500)
-  const client = new Client(habits, options.blockBytes, requestBytes)
+  const client = new Client(behaviour, options.blockBytes, requestBytes)
   let transfer: Transfer | undefined
   let [nowMs, dataSent] = [0, 0]
-  /** In the order of their arrival. */
+  /** The packets in flight, in the order in which they will arrive. */
   const inFlight: { readonly atMs: number; readonly deliver: () => void }[] = []
   const send = (deliver: () => void): void => {
     if (!random.chance(loss)) inFlight.push({ atMs: nowMs + oneWayMs, deliver })
@@ -186,7 +187,7 @@ function download(habits: ClientBehaviour, content: Uint8Array, seed: number): O
     else {
       const repeated = client.repeat(nowMs)
       if (repeated === undefined) break
-      if (repeated === requestBytes || habits.repeatsAcks) sendToServer(repeated)
+      if (repeated === requestBytes || behaviour.repeatsAcks) sendToServer(repeated)
     }
   }
   const isComplete = client.isDone && Buffer.compare(concat(client.received), content) === 0
@@ -197,10 +198,10 @@ function download(habits: ClientBehaviour, content: Uint8Array, seed: number): O
 const median = (values: readonly number[]): number =>
   assertPresent(values.toSorted((a, b) => a - b)[Math.floor(values.length / 2)], 'a value')
 
-for (const habits of clients) {
-  t.test(`${habits.name} loads a file although 5 % of the packets are lost each way`, (t) => {
-    const content = new SeededRandom(0).bytes(habits.fileBytes)
-    const results = Array.from({ length: 100 }, (_, seed) => download(habits, content, seed))
+for (const behaviour of clients) {
+  t.test(`${behaviour.name} loads a file although 5 % of the packets are lost each way`, (t) => {
+    const content = new SeededRandom(0).bytes(behaviour.fileBytes)
+    const results = Array.from({ length: 100 }, (_, seed) => download(behaviour, content, seed))
     t.equal(results.filter(({ isComplete }) => isComplete).length, results.length)
     const sent = median(results.map(({ sentPerBlock }) => sentPerBlock))
     const ms = median(results.map((result) => result.ms))

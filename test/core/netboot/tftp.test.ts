@@ -141,7 +141,7 @@ t.test('a lost block is retransmitted sooner to a fast client', (t) => {
   t.end()
 })
 
-t.test('a repeated ACK does not double the packets (the sorcerer’s apprentice)', (t) => {
+t.test('a repeated ACK causes no duplicate blocks (Sorcerer’s Apprentice Syndrome)', (t) => {
   const transfer = newTransfer(new Uint8Array(2000))
   transfer.start()
   t.same(blocks(receive(transfer, ack(1))), [2])
@@ -151,7 +151,7 @@ t.test('a repeated ACK does not double the packets (the sorcerer’s apprentice)
   t.end()
 })
 
-t.test('with a window, an ACK inside it shows which block was lost', (t) => {
+t.test('an ACK from inside a window shows which block was lost', (t) => {
   const transfer = newTransfer(new Uint8Array(512 * 10), 'windowsize\x004\0')
   transfer.start()
   t.same(blocks(receive(transfer, ack(0))), [1, 2, 3, 4])
@@ -185,25 +185,22 @@ t.test('block numbers wrap after 65535', (t) => {
   t.end()
 })
 
-t.test(
-  'every transfer over a link that drops and duplicates packets delivers the whole file',
-  (t) => {
-    for (let seed = 1; seed <= 60; seed += 1) {
-      const random = new SeededRandom(seed)
-      const content = random.bytes(random.integer(0, 20_000))
-      const window = random.integer(1, 6)
-      const transfer = newTransfer(content, `windowsize\x00${window}\0blksize\x00512\0`)
-      const received = lossyClient(transfer, random, window)
-      if (toHex(received) !== toHex(content)) t.fail(`seed ${seed}`)
-    }
-    t.pass('60 seeds')
-    t.end()
-  },
-)
+t.test('the whole file arrives even if the link drops and duplicates packets', (t) => {
+  for (let seed = 1; seed <= 60; seed += 1) {
+    const random = new SeededRandom(seed)
+    const content = random.bytes(random.integer(0, 20_000))
+    const window = random.integer(1, 6)
+    const transfer = newTransfer(content, `windowsize\x00${window}\0blksize\x00512\0`)
+    const received = lossyClient(transfer, random, window)
+    if (toHex(received) !== toHex(content)) t.fail(`seed ${seed}`)
+  }
+  t.pass('60 seeds')
+  t.end()
+})
 
 /**
- * A client as RFC 7440 describes it, on a line that loses a tenth of the packets each way, and delivers a
- * tenth of the client's packets twice.
+ * Simulates an RFC 7440 client on a lossy link. The link drops a tenth of the packets in each direction, and
+ * delivers a tenth of the client's packets twice.
  */
 function lossyClient(transfer: Transfer, random: SeededRandom, window: number): Uint8Array {
   const received: Uint8Array[] = []

@@ -12,8 +12,8 @@ const [first, second, third] = [keyOf(1), keyOf(2), keyOf(255)]
 const plain = { reason: 'no-wg-program' }
 
 /**
- * Returns the encryption records that are accepted, by machine. The machines have written their `reports` in the order
- * of the object's properties.
+ * Returns the accepted encryption record of each machine. The property order of `reports` is the order in which the
+ * machines wrote their reports.
  */
 function accept(
   reports: Record<string, EncryptionRecord | undefined>,
@@ -46,7 +46,7 @@ t.test('a machine cannot take the key of another one', async (t) => {
 })
 
 t.test(
-  'a machine with a key sends cleartext only to a peer that has reported no key',
+  'a machine with a key sends cleartext only to a peer that has reported having no key',
   async (t) => {
     t.strictSame(transportTo(second, first.publicKey), { kind: 'wireguard', ...second })
     t.strictSame(transportTo(plain, first.publicKey), { kind: 'plain' })

@@ -66,7 +66,7 @@ t.test(
 )
 
 t.test(
-  'the unit files decide which service owns a port, whether or not it is running',
+  'the unit files decide which service owns a port, whether or not the service is running',
   async (t) => {
     const plain = (service: string) => ({ service, settings: undefined, forwardedPorts: ports })
     t.equal(portOwners([plain('a'), plain('a')]).get('80/tcp'), 'a')

@@ -64,7 +64,7 @@ t.test('a machine gets no subnet when the range is full', async (t) => {
 })
 
 t.test(
-  'each address is given once, and a container with a host name is alone on its bridge',
+  'each address is assigned only once, and a container with a host name gets its own bridge',
   async (t) => {
     for (const [setsHostname, count, bridgeCount] of [
       [false, 509, 1],

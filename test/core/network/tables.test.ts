@@ -29,7 +29,7 @@ const backends = (endpoints: readonly EndpointRecord[], more: Partial<TablesInpu
   )
 
 t.test(
-  'a port forwards to the ready containers, unless the machine itself listens on it',
+  'a port forwards to the ready containers, unless the machine itself listens on that port',
   async (t) => {
     const endpoints = [endpoint('y'), endpoint('x'), endpoint('z', { isReady: false })]
     t.same(backends(endpoints), ['x', 'y'])
@@ -64,7 +64,7 @@ t.test(
 )
 
 t.test(
-  'a machine that reports an address inside the overlay is dropped from the peers, and no other machine is',
+  'a machine that reports an address inside the overlay is dropped from the peers, and the other peers stay',
   async (t) => {
     const subnets = [...input.subnets, { v: 1, machine: 'liar', subnet: '10.192.8.0/22' } as const]
     const addressOf = (id: string) => (id === 'liar' ? '10.192.4.9' : input.addressOf(id))

@@ -54,7 +54,7 @@ t.test('the scheduler needs the run states of instances only while a unit is wai
   const placements = instances.map(({ name }, at) => ({ unit: name, machine: id(at + 1) }))
   scheduler.update({ machines: threeMachines, units: instances, placements })
   scheduler.plan({ runStates: new Map(), movesMax: undefined })
-  t.same(scheduler.placementsToCheck(), [], 'none is requested while no unit waits')
+  t.same(scheduler.placementsToCheck(), [], 'no run state is requested if no unit waits')
   scheduler.update({ units: [unit('high.service', { priority: 90 }, true, big)] })
   t.equal(scheduler.placementsToCheck().length, 3)
   const runStates = new Map(

@@ -1,4 +1,4 @@
-/** A rolling update gives units a file that their machines may not run. The new file of `web` needs machine 2. */
+/** A rolling update gives a unit a new file that excludes its current machine. Here, `web` now needs machine 2. */
 import t from 'tap'
 import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
 import { Explainer } from '../../../src/core/placement/explain.ts'
@@ -29,7 +29,7 @@ t.test('only a rolling update displaces a placement', async (t) => {
   ])
 })
 
-t.test('a unit that another unit follows leaves at once', async (t) => {
+t.test('a unit with a follower is not displaced, but leaves at once', async (t) => {
   const follower = unit('log.service', { machineOf: [web.name] })
   const placements = [{ ...changed, isRollingUpdate: true } as const, on(1, follower)]
   t.equal(decisionsOf({ units: [web, follower], placements })[0], 'unplace web@1.service 1')
@@ -44,7 +44,7 @@ t.test(
     t.same(at('hasTurn'), ['place web@1.service 2'])
     t.same(at('hasTurn', on(2, web)), [])
     t.same(at('replaced', on(2, web)), ['unplace web@1.service 1'])
-    t.same(at('replaced'), ['place web@1.service 2'], 'the replacement has failed since')
+    t.same(at('replaced'), ['place web@1.service 2'], 'the replacement has since failed')
     t.same(at('stopped'), ['unplace web@1.service 1', 'place web@1.service 2'])
   },
 )
@@ -60,7 +60,7 @@ t.test('a displaced placement keeps the reservation of its old file', async (t) 
   t.same(decisionsOf({ units: [web, large], ...holdingMemory('waitsForTurn') }), [])
 })
 
-t.test('"why" does not call the capacity of a displaced container temporary', async (t) => {
+t.test('"why" does not report a displaced container as a temporary obstacle', async (t) => {
   const large = unit('large.service', { machineId: id(1) }, true, { memoryBytes: 2 * gib })
   const reasonAt = (displaced: Displacement) => {
     const snapshot = { machines, units: [web, large], ...holdingMemory(displaced) }
@@ -82,5 +82,5 @@ t.test('a unit preempts others instead of waiting for a displaced container', as
   }
   t.same(at('waitsForTurn'), ['unplace batch.service 2', 'place urgent.service 2'])
   t.ok(at('hasTurn').includes('place urgent.service 2'))
-  t.notOk(at('stopped').includes('place urgent.service 2'), 'this capacity is free soon')
+  t.notOk(at('stopped').includes('place urgent.service 2'), 'the capacity will soon be free')
 })

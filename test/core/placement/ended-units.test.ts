@@ -26,19 +26,16 @@ t.test('an ended unit stays, whatever happens to its machine', async (t) => {
   }
 })
 
-t.test(
-  'an ended unit without a placement gets none: after a restore, or when its machine has left',
-  (t) => {
-    t.same(applyPlan({ machines: threeMachines, units: [ended], placements: [] }).where, {})
-    const snapshot = {
-      machines: threeMachines.slice(1),
-      units: [ended],
-      placements: placementsOn(1),
-    }
-    t.same(applyPlan(snapshot).where, {})
-    t.end()
-  },
-)
+t.test('an ended unit is not placed again after a restore, or after its machine has left', (t) => {
+  t.same(applyPlan({ machines: threeMachines, units: [ended], placements: [] }).where, {})
+  const snapshot = {
+    machines: threeMachines.slice(1),
+    units: [ended],
+    placements: placementsOn(1),
+  }
+  t.same(applyPlan(snapshot).where, {})
+  t.end()
+})
 
 t.test('an ended unit with several placements keeps the one where it ended', (t) => {
   t.same(

@@ -48,8 +48,8 @@ export const unit = (
 export const threeMachines = [machine(1), machine(2), machine(3)]
 
 /**
- * Makes a plan, verifies it and applies it. `where`: the numbers of the machines that each unit is
- * on afterwards. `after`: the cluster once the containers of all removed units are gone.
+ * Makes a plan, verifies it and applies it. In the result, `where` maps each unit to the numbers of its machines.
+ * `after` is the cluster once the containers of all removed units are gone.
  */
 export function applyPlan(snapshot: Snapshot): {
   where: Record<string, number[]>

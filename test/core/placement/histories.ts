@@ -168,7 +168,7 @@ interface PlanLimits {
 }
 
 const onePlacement = fc.tuple(placementArbitrary)
-/** `units`: the units that operators submit. */
+/** Generates histories. `units` generates the units that operators submit. */
 export const histories = (units = unitArbitrary): fc.Arbitrary<Step[]> =>
   fc.array(
     fc.oneof(
@@ -341,7 +341,7 @@ class Comparison {
       cluster.placements.set(keyOf(placement), { ...(fence && { fence }), ...placement })
     }
     cluster.leaving = after.leaving ?? []
-    // This also adds the fences of placements that the plan did not change.
+    // This update also adds the fences of placements that the plan did not change.
     this.#scheduler.update({ placements: cluster.placements.values() })
   }
 

@@ -11,12 +11,12 @@ import { gib, id, machine, unit } from './fixture.ts'
 
 const machineCount = 400
 /**
- * Must exceed the number of placement rules. Otherwise a part that checks one unit on every machine would exceed
- * `readsMax`, because each rule reads the unit once per machine.
+ * This must exceed the number of placement rules, because each rule reads a unit once per machine. Otherwise, checking
+ * one unit on every machine would take more than `readsMax` reads in one part.
  */
 const unitsPerMachine = 12
 /**
- * A part must make fewer reads than this. A pass over all units makes at least as many, so no part contains a
+ * A part must make fewer reads than this. A pass over all units makes at least this many, so no part can contain a
  * whole pass.
  */
 const readsMax = machineCount * unitsPerMachine

@@ -99,7 +99,7 @@ t.test('a unit that should not run or does not exist is taken off its machine', 
 })
 
 t.test(
-  'any cluster: each prefix of a plan satisfies the rules, and a second plan is empty',
+  'in any cluster, each prefix of a plan satisfies the rules, and a second plan is empty',
   (t) => {
     fc.assert(
       fc.property(snapshotArbitrary, ({ machines, rules, wanted, placed, needs }) => {

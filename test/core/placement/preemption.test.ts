@@ -115,7 +115,7 @@ t.test('preemption keeps the required number of units available', async (t) => {
   t.equal(next.where['two.service'], undefined, 'no other instance is preempted')
 })
 
-t.test('a unit that replaced one of higher priority is not preempted', (t) => {
+t.test('a unit is not preempted if it has replaced a unit of higher priority', (t) => {
   const units = [
     unit('high.service', { priority: 90 }, true, threeGib),
     unit('mid.service', { priority: 50 }, true, threeGib),

@@ -1,4 +1,4 @@
-/** The choice among the machines that may run a unit. */
+/** How the scheduler chooses among the machines that may run a unit. */
 import t from 'tap'
 import type { PlacementRules } from '../../../src/base/units/placement-rules.ts'
 import { noNeeds } from '../../../src/base/units/resources.ts'
@@ -81,7 +81,7 @@ t.test('Prefer: the highest weight wins, and a preference excludes no machine', 
   t.end()
 })
 
-t.test('Strategy=pack: the fullest machine with capacity is chosen, others stay empty', (t) => {
+t.test('Strategy=pack: the fullest machine that fits is chosen; others stay empty', (t) => {
   const packed = instances(5, { strategy: 'pack' }).map((instance) => ({
     ...instance,
     needs: { ...noNeeds, memoryBytes: 1.5 * gib },

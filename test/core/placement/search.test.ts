@@ -20,7 +20,7 @@ import { scaled } from '../../support/run-count.ts'
 import { gib, id, unit as makeUnit } from './fixture.ts'
 import { machineArbitrary, unitArbitrary } from './histories.ts'
 
-/** More than two words of a `BitSet`, and more than the search tries one by one for `MachineOf=`. */
+/** This count exceeds two `BitSet` words, and the number of machines that a `MachineOf=` search tries one by one. */
 const machinesMax = 100
 const machineNumbers = fc.integer({ min: 1, max: machinesMax })
 
@@ -35,10 +35,10 @@ const machines = fc
 
 /** Without these rules, most machines may run a unit, so the ranking decides. */
 const unrestricted = { machineId: undefined, machineOf: [], conflicts: [], replaces: [] }
-/** A global unit that is in every cluster, as a peer that is on many machines. */
+/** Every cluster has this global unit. It serves as a `MachineOf=` target that is on many machines. */
 const everywhere = makeUnit('everywhere.service', { global: true })
 
-/** Adds the rules that `unitArbitrary` lacks, and makes the rules of the ranking more frequent. */
+/** Adds the rules that `unitArbitrary` lacks, and generates ranking rules more often. */
 const units: fc.Arbitrary<SchedulerUnit> = fc
   .record({
     unit: unitArbitrary,
@@ -90,9 +90,9 @@ const units: fc.Arbitrary<SchedulerUnit> = fc
 /** One round of changes. Machine numbers wrap around at the size of the cluster. */
 const rounds = fc.record({
   units: fc.array(units, { maxLength: 3 }),
-  /** The number of further instances of each unit that is an instance. */
+  /** The number of extra copies of each unit that is a template instance. */
   copies: fc.constantFrom(0, 0, 3, 12),
-  /** Instances without rules that appear on some machines, so that loads and zones become uneven. */
+  /** These instances have no rules. They are put on some machines to load the machines and zones unevenly. */
   load: fc.array(fc.tuple(machineNumbers, fc.constantFrom('web', 'db'), fc.nat(2)), {
     maxLength: 12,
     size: 'max',
@@ -103,7 +103,7 @@ const rounds = fc.record({
 
 const clusters = fc.record({
   size: fc.constantFrom(2, 3, 6, 40, machinesMax),
-  /** The machines repeat these models, so that many are equal in some criteria of the ranking. */
+  /** The machines repeat these models, so that many machines tie on some ranking criteria. */
   models: fc.array(machines, { minLength: 3, maxLength: 7 }),
   rounds: fc.array(rounds, { minLength: 2, maxLength: 5 }),
 })
@@ -136,7 +136,7 @@ function applyRound(cluster: SchedulerState, size: number, round: ValueOf<typeof
   })
 }
 
-/** Compares each answer of the indexes for `unit` with a scan, and returns which case it was. */
+/** Compares each index answer for `unit` with a scan. Returns whether the unit fits, is refused or lacks capacity. */
 function compareWithScan(unit: SchedulerUnit, { cluster, obstacleCache }: PlanningState) {
   const ready = [...cluster.machines.values()].filter(({ machine }) => machine.status === 'ready')
   const obstacleOn = (state: MachineState) =>
@@ -158,7 +158,7 @@ function compareWithScan(unit: SchedulerUnit, { cluster, obstacleCache }: Planni
     scanned[kind] = (scanned[kind] ?? 0) + 1
   }
   const counts = runWithoutYielding(obstacleCache.countsFor(unit))
-  // For a machine that the unit did not request, the counts name that rule, even if another one refuses it first.
+  // The counts may differ if the unit requests specific machines: the others are counted without a full check.
   if (requestedMachines(unit, cluster) === undefined) deepStrictEqual(counts, scanned)
   strictEqual(lacksCapacity(counts), lacksCapacity(scanned))
   if (!lacksCapacity(counts)) return 'refused'

@@ -27,7 +27,7 @@ const planOf = (snapshot: Partial<Snapshot>, input: Partial<WakeInput> = {}) =>
 const woken = (...args: Parameters<typeof planOf>): number[] =>
   planOf(...args).wakes.map((wake) => Number.parseInt(wake.machine, 16))
 
-t.test('only as many machines are woken as the waiting units fill', async (t) => {
+t.test('only as many machines are woken as the waiting units need', async (t) => {
   const machines = [machine(1), off(2), off(3), off(4)]
   t.same(woken({ machines, units: unitsNeedingGib(2, 2) }), [])
   t.same(woken({ machines, units: unitsNeedingGib(2, 4) }), [2])
@@ -49,7 +49,7 @@ t.test(
     t.same(
       woken({ machines, units: unitsNeedingGib(5, 1) }, { heldBack }),
       [],
-      'oversized ones wake none',
+      'oversized instances wake no machine',
     )
     t.same(woken({ machines }, { heldBack }), [], 'the instance was deleted meanwhile')
     const inGroup = unit(like!, { group: 'row-1' }, true, { memoryBytes: 4 * gib })

@@ -53,7 +53,7 @@ t.test('the last Wake-on-LAN sender and the last boot node of a link stay on', a
   t.match(
     why([{ ...neighbour, power }]),
     'no other machine',
-    'a neighbour that shuts down is no sender',
+    'a neighbour that is shutting down does not count as a sender',
   )
   const sleeper = machine('10.0.2.7', { status: 'lost', power })
   t.match(why([neighbour, sleeper]), 'no other machine on 10.0.2.0/24')

@@ -48,7 +48,7 @@ export class Cluster implements Watcher {
   readonly #options: Partial<RaftConfig>
   nowMs = 0
   wire: Packet[] = []
-  /** Pairs `from>to` whose messages are lost. */
+  /** The links that drop all messages, each written as `from>to`. */
   cutLinks = new Set<string>()
   #nextProposal = 1
   #nextRead = 1
@@ -148,8 +148,8 @@ export class Cluster implements Watcher {
   }
 
   /**
-   * Delivers all messages and writes everything, in order, until nothing is left. Time stands
-   * still.
+   * Delivers all messages and completes all disk writes, in order, until none is left. The clock does not
+   * advance.
    */
   settle(): void {
     for (let hasMoved = true; hasMoved;) {

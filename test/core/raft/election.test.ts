@@ -40,11 +40,7 @@ t.test('a candidate’s vote for itself counts only in the term in which it was 
   const subject = new MemberWithScriptedPeers()
   subject.member.step({ kind: 'campaign' })
   subject.member.step({ kind: 'campaign' })
-  t.equal(
-    subject.status.term,
-    3,
-    'it is a candidate for the second time, and neither term is on disk',
-  )
+  t.equal(subject.status.term, 3, 'the member has campaigned twice, and neither term is on disk')
   subject.member.sync()
   const granted = { kind: 'voteResponse', from: id(2), term: term(3), granted: true } as const
   subject.member.step({
@@ -164,7 +160,7 @@ t.test('leadership is handed over within one round trip', async (t) => {
 })
 
 /**
- * How long a cluster of three takes to replace its leader when one follower has an election timeout of
+ * Returns how long a cluster of three takes to replace its leader. One follower has an election timeout of
  * 600 ms, and refuses candidates for `voteRefusalMs` after the last message from the leader.
  */
 function failoverMs(seed: number, voteRefusalMs: number): number {

@@ -81,7 +81,7 @@ t.test('heartbeats resume within one heartbeat interval after the last write', a
   )
 })
 
-t.test('lost heartbeats for a read are repeated, even while writes continue', async (t) => {
+t.test('a read’s lost heartbeats are resent, even while writes continue', async (t) => {
   const subject = newLeader()
   heartbeatsDuringWrites(subject, 50, [2, 3])
   subject.member.step({ kind: 'readIndex', readId: readId(1) })

@@ -183,7 +183,7 @@ t.test(
     subject.receiveAccepted({ from: 2, match: 2 })
     t.equal(subject.status.commit, 1, 'two of three hold entry 2, but it could still be lost')
     subject.receiveAccepted({ from: 2, match: 3 })
-    t.equal(subject.status.commit, 3, 'with an entry of this term it is safe')
+    t.equal(subject.status.commit, 3, 'an entry of the current term commits it')
   },
 )
 
@@ -191,7 +191,7 @@ t.test('in a joint configuration both majorities must hold an entry', async (t) 
   const subject = new MemberWithScriptedPeers(joint([1, 4, 5], [1, 2, 3]))
   subject.campaign({ votesFrom: [2, 4] })
   for (const follower of [4, 5]) subject.receiveAccepted({ from: follower, match: 2 })
-  t.equal(subject.status.commit, 1, 'no majority of the outgoing voters holds it')
+  t.equal(subject.status.commit, 1, 'the outgoing voters lack a majority')
   subject.receiveAccepted({ from: 2, match: 2 })
   t.equal(subject.status.commit, 2)
 })

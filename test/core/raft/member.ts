@@ -98,7 +98,7 @@ export class TestMember {
         this.#watcher.recordSent(this, effect.message)
         return
       case 'sendSnapshot':
-        assert(effect.message.snapshot.index === this.disk.snapshot.index, 'it is on disk')
+        assert(effect.message.snapshot.index === this.disk.snapshot.index, 'snapshot is on disk')
         this.#watcher.recordSent(this, effect.message, this.disk.appliedTexts)
         return
       case 'append':
@@ -168,7 +168,7 @@ export class TestMember {
     const snapshot = this.raft.appliedRef()
     if (snapshot === undefined || snapshot.index <= this.disk.snapshot.index) return
     // As in a node, the snapshot is durable before `Raft` learns of it, and compaction drops the same entries from the
-    // disk and from memory. So skip it if the snapshot covers entries that are not on the disk yet.
+    // disk and from memory. So do not compact if the snapshot covers entries that are not on the disk yet.
     if (snapshot.index > (this.disk.entries.at(-1)?.index ?? 0)) return
     const upto = Math.max(0, snapshot.index - keep) as Index
     this.disk.snapshot = snapshot

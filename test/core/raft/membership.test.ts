@@ -47,7 +47,7 @@ t.test('a response from before a removal is ignored after the member is re-added
 })
 
 t.test('single-step membership changes by two leaders never overlap', async (t) => {
-  // The log holds a change of an earlier leader. Whether it is committed is unknown.
+  // The log holds a change that an earlier leader proposed. This member does not know whether it is committed.
   const subject = new MemberWithScriptedPeers({
     ...restoredWithVoters(1, 2, 3, 4),
     hardState: { term: term(2), vote: id(0), commit: logIndex(1) },
@@ -124,7 +124,7 @@ t.test('a refused vote carries the commit index', async (t) => {
   t.match(subject.last('voteResponse', 2), { granted: false, commit: 3, commitTerm: 2 })
 })
 
-t.test('a candidate that learns that the other voter was removed wins alone', async (t) => {
+t.test('a candidate wins alone once it learns that the other voter was removed', async (t) => {
   const subject = new MemberWithScriptedPeers({
     ...restoredWithVoters(1, 2),
     hardState: { term: term(2), vote: id(0), commit: logIndex(1) },

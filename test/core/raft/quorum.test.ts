@@ -13,7 +13,7 @@ const id = (value: number): MemberId => value as MemberId
 const hasMajority = (voters: readonly MemberId[], has: (voter: MemberId) => boolean): boolean =>
   voters.length === 0 || voters.filter(has).length * 2 > voters.length
 
-t.test('a committed index is held by a majority of each half, a later one is not', async (t) => {
+t.test('the commit index is the highest index that a majority of each half holds', async (t) => {
   const random = new SeededRandom(1)
   const all = [1, 2, 3, 4, 5, 6, 7].map(id)
   for (let round = 0; round < 2_000; round += 1) {

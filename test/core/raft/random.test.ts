@@ -14,7 +14,7 @@ import { scaled } from '../../support/run-count.ts'
 const seeds = scaled(400)
 const stepsPerSeed = 2_500
 
-/** Limits so small that each is reached often. The last three options match production. */
+/** These limits are so small that each is reached often. The last three options match production. */
 const smallLimits: Partial<RaftConfig> = {
   maxInflightMessages: 3,
   maxInflightBytes: 400,
@@ -80,7 +80,7 @@ function campaignTogether(cluster: Cluster): void {
 }
 
 /**
- * Elections, restarts and reads that interfere with each other, far more often than in production.
+ * Triggers elections, restarts and reads that interfere with each other, far more often than in production.
  */
 function disturbElections(cluster: Cluster): void {
   const { random } = cluster
@@ -98,7 +98,7 @@ function randomStep(cluster: Cluster, step: number): void {
   const choice = random.fraction()
   if (choice < 0.45) {
     if (cluster.wire.length === 0) return
-    // Mostly the oldest packet, and sometimes any other, which then overtakes the older ones.
+    // Usually pick the oldest packet. Sometimes pick a random one, which then overtakes the older ones.
     const at = random.chance(0.8) ? 0 : random.integer(0, cluster.wire.length - 1)
     const packet = cluster.wire[at] as (typeof cluster.wire)[number]
     if (random.chance(0.05)) cluster.wire.push(packet)

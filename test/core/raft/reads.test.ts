@@ -36,7 +36,7 @@ t.test('a read waits until the leader has committed an entry in its own term', a
   t.match(
     answeredReads(subject),
     [{ readId: 1, index: 3 }],
-    'it sees the commits of the previous leader',
+    'the read sees the commits of the previous leader',
   )
 })
 
@@ -47,7 +47,7 @@ t.test('a single voter that lost its commit index serves no read at the stale in
     entries: [entry(2, 2)],
   })
   subject.member.step({ kind: 'campaign' })
-  // Its vote for itself is now durable, but not yet the first entry of its term.
+  // This sync makes the member's own vote durable. The first entry of its term is not durable yet.
   subject.member.sync()
   t.equal(subject.status.role, 'leader')
   subject.member.step({ kind: 'readIndex', readId: readId(1) })
@@ -146,7 +146,7 @@ t.test('a deposed leader answers no read', async (t) => {
   const request = cluster.read(old)
   cluster.runFor(2_000)
   const oldLeaderEffects = cluster.effects
-    .filter((read) => read.id === old.id)
+    .filter((each) => each.id === old.id)
     .map(({ effect }) => effect)
   t.match(
     oldLeaderEffects.find((effect) => effect.kind === 'readFailed'),
@@ -195,7 +195,7 @@ t.test('a restarted follower ignores responses to its earlier reads', async (t) 
   t.same(answeredReads(subject), [])
 })
 
-/** Returns the kinds of the messages with which the leader reacts to a read request. */
+/** Sends a read request to the leader, and returns the kinds of messages that the leader sends in response. */
 function requestRead(
   leader: MemberWithScriptedPeers,
   from: number,
@@ -214,7 +214,7 @@ t.test("among three voters, a follower's read needs no heartbeat round", async (
   t.equal(leader.last('append', 2)?.commit, 2, 'the follower learns that the index is committed')
   t.equal(leader.last('readResponse', 2)?.index, 2)
   t.same(requestRead(leader, 2), ['readResponse'])
-  t.same(requestRead(leader, 2, term(1)), [], 'a request of an earlier term proves nothing')
+  t.same(requestRead(leader, 2, term(1)), [], 'a request from an earlier term is ignored')
   t.same(
     requestRead(leader, 4),
     ['heartbeat'],

@@ -22,7 +22,7 @@ export class Safety {
    * Every (index, term) that was ever in a log: its content, and the term of the entry before it.
    */
   readonly #logged = new Map<string, { readonly text: string; readonly before: Term | undefined }>()
-  /** The term of the predecessor with which each entry was last checked. Entries are immutable. */
+  /** For each entry, the term that its predecessor had at the last check. Entries are immutable. */
   readonly #checkedAfter = new WeakMap<Entry, number | undefined>()
   /**
    * For each read, the highest index that any member had applied when the read began. The read must see at
@@ -72,7 +72,7 @@ export class Safety {
     this.lastCommitted = Math.max(this.lastCommitted, entry.index) as Index
   }
 
-  /** Checks log matching: logs with an entry of the same index and term agree on it and on its predecessor. */
+  /** Checks log matching: entries with the same index and term have the same content and the same predecessor. */
   logChanged(member: TestMember): void {
     const { memoryLog: memory } = member
     for (let i = Math.max(0, memory.length - 32); i < memory.length; i += 1) {

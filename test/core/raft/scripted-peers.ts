@@ -32,7 +32,7 @@ export const entry = (inTerm: number, index: number, word = `${inTerm}/${index}`
   data: utf8(word),
 })
 
-/** A group in the middle of a change from the voters `outgoing` to `voters`. */
+/** A group in the middle of a membership change. `outgoing` are the old voters, and `voters` are the new ones. */
 export function joint(voters: readonly number[], outgoing: readonly number[]): RestoredState {
   const restored = restoredWithVoters(...voters)
   const config = { ...restored.snapshot.config, outgoing: outgoing.map(id) }
@@ -49,8 +49,8 @@ export class MemberWithScriptedPeers {
   nowMs = 0
 
   /**
-   * Member 1 of the voters 1, 2 and 3, with a snapshot at index 1, unless `restored` says
-   * otherwise.
+   * Creates member 1. By default, the voters are 1, 2 and 3, and the member has a snapshot at index 1.
+   * `restored` overrides this state.
    */
   constructor(
     restored: RestoredState = restoredWithVoters(1, 2, 3),
@@ -92,7 +92,7 @@ export class MemberWithScriptedPeers {
     }
   }
 
-  /** The last message of `kind` to `to`. */
+  /** Returns the last message of this kind that was sent to member `to`. */
   last<K extends MessageKind>(kind: K, to: number): Extract<Message, { kind: K }> | undefined {
     return this.sent.findLast(
       (message): message is Extract<Message, { kind: K }> =>

@@ -96,7 +96,7 @@ export class TestMachine {
   }
 
   /**
-   * The machine loses power and boots again: all containers are dead, and nothing is remembered.
+   * The machine loses power and boots again: all containers are dead, and a new agent starts.
    */
   powerCycle(): void {
     this.restartAgent()
@@ -193,7 +193,7 @@ export class TestMachine {
     this.containers = this.containers.filter((each) => each.id !== id)
   }
 
-  /** `message`: why the pull failed, or undefined if it succeeded. */
+  /** Records an image pull. `message` says why the pull failed, and is undefined if it succeeded. */
   recordPull(unit: string, message: string | undefined): void {
     const history = this.history.get(unit as UnitName) as UnitHistory
     this.history = new Map([

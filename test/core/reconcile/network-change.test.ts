@@ -51,7 +51,7 @@ t.test(
 )
 
 t.test(
-  'a unit that wants other network settings does not make other instances stop together',
+  'instances do not stop together just because another unit wants new network settings',
   async (t) => {
     const shop = new Shop()
     shop.unplace('db.service')
@@ -61,14 +61,14 @@ t.test(
   },
 )
 
-t.test('no instance stops before the leader has given one its turn', async (t) => {
+t.test('no instance stops until the leader gives one of them its turn', async (t) => {
   const shop = new Shop()
   shop.unplace('db.service')
   shop.deploy('b', 'new', { orderScope: 'cluster' })
   t.same(shop.removals, [])
 })
 
-t.test('instances keep their turns while a second changed network stays in use', async (t) => {
+t.test('instances stop one by one while a second changed network stays in use', async (t) => {
   const shop = new Shop()
   const both = (settings: string) => new Map([...networksWith(settings), ['front', settings]])
   const front = (settings: string) => ({ networks: new Map([['front', settings]]) })
@@ -84,7 +84,7 @@ t.test('instances keep their turns while a second changed network stays in use',
   t.equal(shop.removals.length, 3)
 })
 
-t.test('instances keep their turns while a container of an earlier release runs', async (t) => {
+t.test('instances stop one by one while a container of an earlier release runs', async (t) => {
   const shop = new Shop()
   shop.containers = shop.containers.map((each) => {
     const { 'jangada.networks': _networks, ...labels } = each.labels

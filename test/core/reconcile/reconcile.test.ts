@@ -90,7 +90,7 @@ t.test('an outdated container keeps running while the new image is missing', asy
   )
 })
 
-t.test('a placement older than one already seen is refused', async (t) => {
+t.test('a placement is refused if the agent has already seen a newer one', async (t) => {
   const machine = new TestMachine()
   machine.place('web.service', { generation: 5, hash: 'hash-1' })
   machine.run('web.service', { generation: 8, hash: 'hash-2' })
@@ -108,7 +108,7 @@ t.test('a container whose unit is not placed here is stopped and forgotten', asy
   t.equal(machine.history.size, 0)
 })
 
-t.test('containers of another cluster, or of none, are left alone and reported', async (t) => {
+t.test('containers that do not belong to this cluster are left alone and reported', async (t) => {
   const machine = new TestMachine()
   const id = machine.run('web.service', {})
   const [container] = machine.containers
@@ -194,28 +194,25 @@ t.test('a start that is no longer wanted is cancelled', async (t) => {
   t.same(machine.reconcile(), [])
 })
 
-t.test(
-  'a unit whose file cannot be used is reported as such, and its container keeps running',
-  async (t) => {
-    const machine = new TestMachine()
-    machine.placeWith('web.service', { kind: 'refused', load: 'error', message: 'line 3: no' })
-    t.same(machine.reconcile(), [])
-    t.match(machine.lastResult?.unitStates.get('web.service' as UnitName), {
-      load: 'error',
-      active: 'inactive',
-      message: 'line 3: no',
-    })
-    machine.run('web.service', {})
-    t.same(machine.reconcile(), [])
-    t.equal(machine.state('web.service'), 'active/running')
-    t.match(machine.lastResult?.unitStates.get('web.service' as UnitName), {
-      load: 'error',
-      message: 'it keeps running, but could not start again: line 3: no',
-    })
-    machine.placeWith('new.service', { kind: 'reading' })
-    t.same(machine.reconcile(), [], 'nothing starts before its file is read')
-  },
-)
+t.test('an unusable unit file is reported, and the unit’s container keeps running', async (t) => {
+  const machine = new TestMachine()
+  machine.placeWith('web.service', { kind: 'refused', load: 'error', message: 'line 3: no' })
+  t.same(machine.reconcile(), [])
+  t.match(machine.lastResult?.unitStates.get('web.service' as UnitName), {
+    load: 'error',
+    active: 'inactive',
+    message: 'line 3: no',
+  })
+  machine.run('web.service', {})
+  t.same(machine.reconcile(), [])
+  t.equal(machine.state('web.service'), 'active/running')
+  t.match(machine.lastResult?.unitStates.get('web.service' as UnitName), {
+    load: 'error',
+    message: 'it keeps running, but could not start again: line 3: no',
+  })
+  machine.placeWith('new.service', { kind: 'reading' })
+  t.same(machine.reconcile(), [], 'no unit starts before its file is read')
+})
 
 t.test('a container is kept if a hung engine starts it late', async (t) => {
   const machine = new TestMachine()
@@ -274,7 +271,7 @@ t.test('labels that `docker commit` copied from another unit are ignored', async
     fenceGraceMs: 500,
     stop: { before: ['SIGHUP'], signal: 'SIGINT', graceMs: 1000 },
   })
-  // Like Docker, let the labels of the container override those of the image.
+  // As in Docker, the container's labels override the image's labels.
   t.same(readLabels({ ...imageLabels, ...writeLabels(owner) }), owner)
 })
 

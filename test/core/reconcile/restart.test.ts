@@ -97,7 +97,7 @@ t.test('an image that could not be pulled is pulled again under every policy', a
     const limited = { ...failure, timedOut: true }
     t.notOk(
       shouldRestart(limited, { restart, ignoreFailure: false }),
-      'there is no retry if a time limit of the unit ended the start',
+      'there is no retry if the start timed out',
     )
   }
 })
@@ -147,7 +147,7 @@ t.test('a unit that fails repeatedly is restarted indefinitely, with backoff', a
   )
 })
 
-t.test('a crash loop is reported; a long run or a clean end resets the count', async (t) => {
+t.test('a crash loop is reported; a long run or a clean exit resets the count', async (t) => {
   const machine = new TestMachine()
   machine.place('web.service', { rules: { restart: 'always' } })
   const crashLoop = (): string | undefined =>
@@ -165,7 +165,7 @@ t.test('a crash loop is reported; a long run or a clean end resets the count', a
   runAndExit(1, 1000)
   t.equal(crashLoop(), 'run')
   runAndExit(0, 1000)
-  t.equal(crashLoop(), undefined, 'a clean end resets the count')
+  t.equal(crashLoop(), undefined, 'a clean exit resets the count')
   for (let at = 0; at < 4; at += 1) runAndExit(1, 1000)
   runAndExit(1, 60_000)
   t.equal(crashLoop(), undefined, 'a run of a minute resets the count')
@@ -173,7 +173,7 @@ t.test('a crash loop is reported; a long run or a clean end resets the count', a
   t.equal(crashLoop(), 'run')
 })
 
-t.test('a unit that Restart= leaves stopped stays stopped after an agent restart', async (t) => {
+t.test('an ended unit stays ended after an agent restart', async (t) => {
   const machine = new TestMachine()
   machine.place('job.service')
   machine.place('bad.service')
@@ -200,7 +200,7 @@ for (const next of [
 ]) {
   const isKnown = next !== 'a new agent without the reports of the previous one'
   const fate = isKnown ? 'stays ended' : 'runs again'
-  t.test(`a job that ended before the engine restarted ${fate}: ${next}`, async (t) => {
+  t.test(`an ended job ${fate} after an engine restart, with ${next}`, async (t) => {
     const machine = new TestMachine()
     machine.engineInstance = 1
     for (const unit of ['job.service', 'web.service']) machine.place(unit)

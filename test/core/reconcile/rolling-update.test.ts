@@ -73,21 +73,24 @@ t.test('an update waits for the health check, even across an agent restart', asy
   t.equal(service.files, 'bbaa')
 })
 
-t.test('an update pauses at a failure, and a rollback restarts only that instance', async (t) => {
-  const service = new Service(1)
-  const untouched = names.slice(1).map((name) => service.idOf(name))
-  service.deploy('b')
-  service.exit(service.idOf('web@1.service'), 1)
-  service.wait()
-  service.wait()
-  t.equal(service.files, '-aaa')
-  service.deploy('a')
-  t.equal(service.files, 'aaaa')
-  t.same(
-    names.slice(1).map((name) => service.idOf(name)),
-    untouched,
-  )
-})
+t.test(
+  'an update pauses at a failure, and a rollback restarts only the failed instance',
+  async (t) => {
+    const service = new Service(1)
+    const untouched = names.slice(1).map((name) => service.idOf(name))
+    service.deploy('b')
+    service.exit(service.idOf('web@1.service'), 1)
+    service.wait()
+    service.wait()
+    t.equal(service.files, '-aaa')
+    service.deploy('a')
+    t.equal(service.files, 'aaaa')
+    t.same(
+      names.slice(1).map((name) => service.idOf(name)),
+      untouched,
+    )
+  },
+)
 
 t.test(
   'an unhealthy container is replaced immediately, and the other instances wait for it',
@@ -135,7 +138,7 @@ t.test('a restarted agent does not return to the container that it was stopping'
 })
 
 t.test(
-  'the old containers keep running when a newer file replaces one that was not read yet',
+  'the old containers keep running if an unread unit file is replaced by a newer one',
   async (t) => {
     const service = new Service(1)
     for (const name of names)
@@ -147,7 +150,7 @@ t.test(
   },
 )
 
-t.test('a bound unit keeps running until its instance gets its turn', async (t) => {
+t.test('a unit bound to an instance keeps running until that instance is updated', async (t) => {
   const service = new Service(1)
   for (const name of names) {
     const rules = { bindsTo: [name], requires: [name], after: [name] }
@@ -164,25 +167,28 @@ t.test('a bound unit keeps running until its instance gets its turn', async (t) 
   )
 })
 
-t.test('a task that finishes while it waits to restart for a secret stays finished', async (t) => {
-  for (const [rules, exitCode, active] of [
-    [{ restart: 'no', restartsInTurn: true }, 0, 'inactive'],
-    [{ restart: 'on-failure', restartsInTurn: true }, 0, 'inactive'],
-    [{ restart: 'no', restartsInTurn: true }, 1, 'active'],
-    [{ restart: 'always', restartsInTurn: true }, 0, 'active'],
-    [{ restart: 'no', orderScope: 'cluster' }, 0, 'active'],
-  ] as const) {
-    const [machine, name] = [new TestMachine(), 'task@1.service']
-    for (const hash of ['a', 'b', 'c']) {
-      machine.place(name, { hash, rules })
+t.test(
+  'a task stays finished if it finishes while a restart for a secret is pending',
+  async (t) => {
+    for (const [rules, exitCode, active] of [
+      [{ restart: 'no', restartsInTurn: true }, 0, 'inactive'],
+      [{ restart: 'on-failure', restartsInTurn: true }, 0, 'inactive'],
+      [{ restart: 'no', restartsInTurn: true }, 1, 'active'],
+      [{ restart: 'always', restartsInTurn: true }, 0, 'active'],
+      [{ restart: 'no', orderScope: 'cluster' }, 0, 'active'],
+    ] as const) {
+      const [machine, name] = [new TestMachine(), 'task@1.service']
+      for (const hash of ['a', 'b', 'c']) {
+        machine.place(name, { hash, rules })
+        machine.settle()
+      }
+      machine.exit(machine.idOf(name), exitCode)
       machine.settle()
+      const states = machine.lastResult?.unitStates.values().toArray()
+      t.match(states, [{ active: new RegExp(`^${active}$`) }], JSON.stringify([rules, exitCode]))
     }
-    machine.exit(machine.idOf(name), exitCode)
-    machine.settle()
-    const states = machine.lastResult?.unitStates.values().toArray()
-    t.match(states, [{ active: new RegExp(`^${active}$`) }], JSON.stringify([rules, exitCode]))
-  }
-})
+  },
+)
 
 t.test('a bound unit does not outlive the old container of a start-first update', async (t) => {
   const machine = new TestMachine()

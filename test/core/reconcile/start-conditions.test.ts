@@ -99,7 +99,7 @@ t.test('after its dependency is gone, a unit keeps running and can still restart
   t.same(summarize(machine.settle()), ['start web.service'])
 })
 
-t.test('after a reboot the units start in their order again', async (t) => {
+t.test('after a reboot, the units start in dependency order again', async (t) => {
   const machine = machineWith('healthy')
   setHealth(machine, 'db.service', 'healthy')
   machine.settle()

@@ -23,7 +23,7 @@ function startWeb(rules: Partial<UnitRules> = {}, machine = new TestMachine()) {
   return { machine, setHealthOfAll, applyHealth, state }
 }
 
-t.test('a container that was healthy is replaced, and that counts as a restart', async (t) => {
+t.test('a container that turns unhealthy is replaced, which counts as a restart', async (t) => {
   const { machine, setHealthOfAll, applyHealth, state } = startWeb()
   t.same(applyHealth('starting', 'healthy'), [])
   setHealthOfAll('unhealthy')
@@ -81,7 +81,7 @@ t.test('the replacement does not wait for a dependency again', async (t) => {
   t.same(
     applyHealth('healthy', 'unhealthy'),
     ['remove', 'start'],
-    'restarts although its dependency is unhealthy too',
+    'the unit restarts although its dependency is unhealthy too',
   )
 })
 

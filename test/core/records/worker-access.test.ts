@@ -164,11 +164,11 @@ t.test('only an operator gives a worker a restricted label', (t) => {
   t.ok(may({ metadata, overrides }), 'a label set by an operator stays when the worker restarts')
   t.notOk(may({ metadata: { ...metadata, 'restricted.zone': 'open' }, overrides }))
   t.notOk(may({ metadata: { ...metadata, 'restricted.disk': 'ssd' }, overrides }))
-  t.notOk(may({ overrides }), 'the worker cannot remove it')
+  t.notOk(may({ overrides }), 'the worker cannot remove the label')
 
   const removed = { zone: 'a', 'restricted.zone': null }
   localStore.put(keyspace.machines.put({ ...machineOf(worker), overrides: removed }, worker))
-  t.notOk(may({ metadata, overrides: removed }), 'it cannot restore a removed label')
+  t.notOk(may({ metadata, overrides: removed }), 'the worker cannot restore a removed label')
   t.end()
 })
 
@@ -194,7 +194,7 @@ t.test('a worker cannot sign an event with the name of another machine', (t) => 
   rename(worker, 'three')
   t.ok(maySign('three'))
   rename(worker, 'two')
-  t.notOk(maySign('two'), 'renaming itself after the other machine does not help')
+  t.notOk(maySign('two'), 'taking the name of the other machine does not help')
   t.end()
 })
 
@@ -231,7 +231,7 @@ t.test('a worker reports its events and volumes', (t) => {
   t.notOk(may(volumeOf(other, 'disk-1')))
   // This key holds the labels that an operator set before the machine registered. The worker may delete it only as part
   // of its registration.
-  t.notOk(may({ kind: 'delete', key: keyspace.labels.key(worker) }), 'a lone delete is refused')
+  t.notOk(may({ kind: 'delete', key: keyspace.labels.key(worker) }), 'a delete alone is refused')
   const [first, second] = [1, 2].map((at) =>
     keyspace.events.put(
       eventRecord(at, { kind: 'x', severity: 'info', message: '', machine: worker }),
@@ -267,7 +267,7 @@ t.test('a worker reads its own units, but not users’ keys', (t) => {
   t.ok(may(keyspace.machines.range))
   t.ok(may(keyspace.placements.under(worker)))
   t.ok(may({ key: keyspace.units.key('web.service') }))
-  t.notOk(may({ key: keyspace.units.key('database.service') }), 'it runs elsewhere')
+  t.notOk(may({ key: keyspace.units.key('database.service') }), 'this unit runs elsewhere')
   t.notOk(may(keyspace.units.range))
   t.notOk(may(keyspace.placements.range))
   t.notOk(may(keyspace.placements.under(other)))
@@ -284,7 +284,7 @@ t.test('a worker reads its own units, but not users’ keys', (t) => {
   t.end()
 })
 
-/** Any operation on any record: another machine's record, its own with other contents, or a user's key. */
+/** Any operation on any record: another machine's record, the worker's record with other contents, or a user's key. */
 function anyOperation(localStore: LocalStore): fc.Arbitrary<Operation> {
   const keys = [...allItems(localStore).keys()]
   const values = [...allItems(localStore).values()].map(({ value }) => value)
@@ -334,8 +334,8 @@ function allItems({ store }: LocalStore): ReadonlyMap<string, KeyValue> {
 }
 
 /**
- * The state that a worker must never change: all other records, and some fields of its own record. Its key in
- * `labels` is left out, because the worker deletes that key when it registers.
+ * The state that a worker must never change: all other records, and some fields of its own record. The worker's key
+ * in `labels` is left out, because the worker deletes that key when it registers.
  */
 function protectedState(localStore: LocalStore): unknown {
   const items = [...allItems(localStore)].filter(([key]) => key !== keyspace.labels.key(worker))

@@ -101,7 +101,7 @@ t.test(
     t.same(
       outcomesOf([notUpdated, old('web@2')]),
       ['starts'],
-      'a crashed old version blocks nothing',
+      'an instance that crashed with the old version does not pause the update',
     )
   },
 )
@@ -187,7 +187,7 @@ t.test('with stop-first, a replacement placed before its turn must be ready firs
 })
 
 t.test(
-  'a displaced instance takes its turn even if it runs the file after a rollback',
+  'a displaced instance takes its turn even if it already runs the current file after a rollback',
   async (t) => {
     const rolledBack = (name: string) => ({
       ...old(name),
@@ -199,13 +199,13 @@ t.test(
     t.same(
       outcomesOf([permitted, rolledBack('web@2')]),
       expected,
-      'it keeps the turn until it has moved',
+      'the instance keeps the turn until it has moved',
     )
   },
 )
 
 t.test(
-  'with stop-first, a displaced placement without a container gives no turn to the other one',
+  'with stop-first, a serving container waits for its turn even if the unit has a displaced placement elsewhere',
   async (t) => {
     const instances = [
       instanceOn('a', { state: state('old') }),

@@ -39,7 +39,7 @@ t.test(
   },
 )
 
-t.test('a leader that sees a new schedule late starts its first run', async (t) => {
+t.test('the first run starts even if the leader sees the new schedule late', async (t) => {
   t.same(simulateSchedule('skip', [11.1, 11.2, 12], 10.9), { runs: [11, 12], missed: [] })
   for (const wrongHour of [3, year]) {
     t.same(

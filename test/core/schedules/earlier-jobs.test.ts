@@ -24,7 +24,7 @@ t.test('old jobs are removed once they have ended, and only "replace" stops them
   t.same(outdatedJobs({ overlap: 'replace', keep: 4 }, jobs), { toStop: [a], toRemove: [] })
 })
 
-t.test('neither a new job nor failures remove the last success', async (t) => {
+t.test('the last successful job is kept, even after new or failed jobs', async (t) => {
   const removed = (...states: EarlierJob['state'][]): string[] =>
     outdatedJobs({ overlap: 'forbid', keep: 1 }, jobsIn(...states)).toRemove.map(({ name }) => name)
   t.same(removed('succeeded', 'running'), [])

@@ -99,7 +99,7 @@ t.test('every command is decoded as it was encoded', async (t) => {
   )
 })
 
-t.test('corrupted bytes are rejected, or decoded as a command that crashes no store', async (t) => {
+t.test('corrupted bytes are rejected, or give a command that the store survives', async (t) => {
   const store = new Store()
   let accepted = 0
   fc.assert(

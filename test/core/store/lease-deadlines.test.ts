@@ -73,7 +73,11 @@ t.test(
     deadlines.expireNow('unknown', 20)
     t.equal(deadlines.nextWakeMs(), 10)
     t.same(deadlines.expired(20, 9), ['a', 'unknown'], 'an unknown lease is reported too')
-    t.same(deadlines.expired(20, 9).toSorted(), ['a', 'unknown'], 'each is reported again, once')
+    t.same(
+      deadlines.expired(20, 9).toSorted(),
+      ['a', 'unknown'],
+      'a second call lists each lease once',
+    )
     t.notOk(deadlines.keepAlive('a', 20))
     t.ok(deadlines.keepAlive('b', 20))
     deadlines.forget('a')

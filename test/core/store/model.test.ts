@@ -1,6 +1,6 @@
 /**
  * Compares the store with a naive store that keeps a full copy for each revision. Also checks that a snapshot
- * restores the same state, even if commands are applied while it is being read.
+ * restores the same state, even if commands are applied while the snapshot is being read.
  */
 import { deepStrictEqual, strictEqual } from 'node:assert'
 import t from 'tap'
@@ -135,7 +135,7 @@ t.test('the store equals the plain model at every revision that can be read', as
         const expected = at < model.compactRevision ? 'compacted' : show(model.states[at]!)
         deepStrictEqual(read(testStore.store, '\0', '\uffff', at), expected)
       }
-      // Replaying the retained events on the state just before the compact revision must produce the current state.
+      // Start just before the compact revision. Replaying the retained events must produce the current state.
       const replayed = new Map(model.states[Math.max(0, model.compactRevision - 1)])
       const response = testStore.store.history(revision(model.compactRevision), '\0', '\uffff')
       if (response.kind !== 'history') throw new Error('cannot read from the compact revision on')

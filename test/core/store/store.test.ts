@@ -287,7 +287,7 @@ t.test('a revoked lease deletes its keys, a bounded number at a time', async (t)
   t.equal(outcome(testStore.apply(revoke('l', 5), 4).result), 'staleTerm')
   // k1 no longer belongs to the lease. The first command deletes 512 of the 999 other keys.
   t.match(testStore.apply(revoke('l', 5), 5).result, { kind: 'leaseRevoked', left: 487 })
-  t.equal(testStore.store.lease('l'), undefined, 'a keep-alive cannot save it now')
+  t.equal(testStore.store.lease('l'), undefined, 'a keep-alive cannot save the lease now')
   t.equal(outcome(testStore.apply(transaction([put('late', 'x', 'l')]), 5).result), 'leaseUnknown')
   t.match(testStore.apply(revoke('l'), 5).result, { left: 0 })
   t.equal(outcome(testStore.apply(revoke('l'), 5).result), 'leaseUnknown')

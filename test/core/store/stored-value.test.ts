@@ -14,7 +14,7 @@ const long = new Uint8Array(100_000).fill(0xe9)
 t.test('stored bytes are returned unchanged, short or long', (t) => {
   for (const bytes of [new Uint8Array(0), everyByte, long, long.subarray(0, 4096)]) {
     const stored = toStoredValue(bytes)
-    t.equal(stored.length, bytes.length, 'the length is that of the bytes')
+    t.equal(stored.length, bytes.length, 'the length is the number of bytes')
     t.same([...storedValueBytes(stored)], [...bytes])
     t.ok(storedValueEquals(stored, bytes))
     t.notOk(storedValueEquals(stored, Uint8Array.of(...bytes.subarray(0, 3), 1)))

@@ -28,7 +28,7 @@ t.test('a copied disk in another machine is distinguished from a repaired machin
 })
 
 t.test(
-  'without a usable UUID the MAC addresses are compared, and without those the hardware counts as the same',
+  'MAC addresses replace an unusable UUID; if both are missing, the hardware counts as the same',
   (t) => {
     t.equal(isOtherHardware(facts(zeros, card), facts(zeros, newCard)), true)
     t.equal(isOtherHardware(facts(zeros, card), facts(zeros, newCard, card)), false)
@@ -42,9 +42,9 @@ t.test('without recorded hardware, the UUID is taken from the machine id', (t) =
   const id = machineId(uuid.replaceAll('-', ''))
   t.equal(isOtherHardware(hardwareOf(id), facts(uuid, card)), false)
   t.equal(isOtherHardware(hardwareOf(id), facts(otherUuid, card)), true)
-  const ofMac = machineId('6a616e676164616d6163525400000001')
+  const idFromMac = machineId('6a616e676164616d6163525400000001')
   t.equal(
-    isOtherHardware(hardwareOf(ofMac), facts(otherUuid, newCard)),
+    isOtherHardware(hardwareOf(idFromMac), facts(otherUuid, newCard)),
     false,
     'an id made from a MAC address does not identify the hardware',
   )

@@ -13,7 +13,7 @@ const allowed = {
   record: { name: 'db', units: ['web.service', 'api-*'] },
 }
 
-t.test('a machine reads a secret only for a unit that is placed on it and uses it', async (t) => {
+t.test('a machine reads a secret only if one of its placed units uses the secret', async (t) => {
   t.equal(checkMachineMayReadSecret(allowed), undefined)
   t.equal(
     checkMachineMayReadSecret({ ...allowed, record: { name: 'db' } }),
@@ -33,15 +33,15 @@ t.test('a machine reads a secret only for a unit that is placed on it and uses i
 
 t.test('a limited token may use only secrets that were allowed for its units', async (t) => {
   const limits = { units: ['web-*'] }
-  const refuse = (units?: string[]) =>
+  const refusalFor = (units?: string[]) =>
     checkLimitedTokenMayUseSecret(limits, 'web-1.service', 'db', {
       name: 'db',
       ...(units && { units }),
     })
-  t.equal(refuse(['web-*']), undefined)
-  t.equal(refuse(['*']), undefined)
-  t.match(refuse(), { code: 'JGD_FORBIDDEN', hint: /jangada secret allow db web-1\.service/ })
-  t.match(refuse(['api-*']), { code: 'JGD_FORBIDDEN' })
+  t.equal(refusalFor(['web-*']), undefined)
+  t.equal(refusalFor(['*']), undefined)
+  t.match(refusalFor(), { code: 'JGD_FORBIDDEN', hint: /jangada secret allow db web-1\.service/ })
+  t.match(refusalFor(['api-*']), { code: 'JGD_FORBIDDEN' })
   const future = checkLimitedTokenMayUseSecret(limits, 'web-1.service', 'db', undefined)
   t.match(
     future,

@@ -29,18 +29,21 @@ t.test('a pattern without a trailing wildcard gets the .service suffix', async (
   }
 })
 
-t.test('a limited token covers only machines with an allowed value for every label', async (t) => {
-  const limits = { machines: { disk: ['ssd', 'nvme'], zone: ['a'] } }
-  t.ok(coversMachine(limits, { disk: 'nvme', zone: 'a', more: '' }))
-  t.notOk(coversMachine(limits, { disk: 'ssd' }))
-  t.notOk(coversMachine(limits, { disk: 'hdd', zone: 'a' }))
-  t.notOk(coversMachine({ machines: { constructor: ['a'] } }, {}))
-  const required = (metadata: object) => findLimitProblem(limits, unit({ metadata }))
-  t.equal(required({ disk: ['ssd'], zone: ['a'] }), undefined)
-  t.match(required({ disk: ['ssd'] }), { hint: /"disk=ssd" "disk=nvme" "zone=a"$/ })
-  t.ok(required({ disk: ['ssd', 'hdd'], zone: ['a'] }))
-  t.notOk(coversResourceName(limits, 'data'), 'a token without unit names covers no volume')
-})
+t.test(
+  'a token covers a machine only if each label in its limits has an allowed value',
+  async (t) => {
+    const limits = { machines: { disk: ['ssd', 'nvme'], zone: ['a'] } }
+    t.ok(coversMachine(limits, { disk: 'nvme', zone: 'a', more: '' }))
+    t.notOk(coversMachine(limits, { disk: 'ssd' }))
+    t.notOk(coversMachine(limits, { disk: 'hdd', zone: 'a' }))
+    t.notOk(coversMachine({ machines: { constructor: ['a'] } }, {}))
+    const problemWith = (metadata: object) => findLimitProblem(limits, unit({ metadata }))
+    t.equal(problemWith({ disk: ['ssd'], zone: ['a'] }), undefined)
+    t.match(problemWith({ disk: ['ssd'] }), { hint: /"disk=ssd" "disk=nvme" "zone=a"$/ })
+    t.ok(problemWith({ disk: ['ssd', 'hdd'], zone: ['a'] }))
+    t.notOk(coversResourceName(limits, 'data'), 'a token without unit patterns covers no volume')
+  },
+)
 
 t.test('no pattern lets a unit refer to units outside the limits of its token', async (t) => {
   const random = new SeededRandom(7)
@@ -49,14 +52,18 @@ t.test('no pattern lets a unit refer to units outside the limits of its token', 
     Array.from({ length: random.integer(0, 4) }, () => random.pick([...characters])).join('')
   let accepted = 0
   for (let n = 0; n < 20_000; n += 1) {
-    const own = `${randomText('ab*')}*`
-    const written = `${randomText('ab*?[]^\\')}*`
-    const problem = findLimitProblem({ units: ['a.service', own] }, unit({ conflicts: [written] }))
+    const tokenPattern = `${randomText('ab*')}*`
+    const conflict = `${randomText('ab*?[]^\\')}*`
+    const problem = findLimitProblem(
+      { units: ['a.service', tokenPattern] },
+      unit({ conflicts: [conflict] }),
+    )
     if (problem !== undefined) continue
     accepted += 1
     const name = randomText('ab')
-    const isOther = globMatches(written, name) && !allowsUnit({ units: ['a.service', own] }, name)
-    if (isOther) t.fail(`${own} must not allow ${written}, which matches ${name}`)
+    const escapesLimits =
+      globMatches(conflict, name) && !allowsUnit({ units: ['a.service', tokenPattern] }, name)
+    if (escapesLimits) t.fail(`${tokenPattern} must not allow ${conflict}, which matches ${name}`)
   }
   t.ok(accepted > 1000, `${accepted} patterns were accepted`)
 })

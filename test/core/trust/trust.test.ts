@@ -75,7 +75,7 @@ const machine = (status: MachineRecord['status'], keyHash: string): MachineRecor
   version: '',
   liveRestore: true,
 })
-/** A request with a boot nonce and with key 2, which is new: `applicant` has key 1. */
+/** A request with a boot nonce and a new key, key 2. (`applicant` has key 1.) */
 const requestWithNonce = (overrides: Partial<AdmissionRequest> = {}): AdmissionRequest => ({
   proof: { kind: 'nonce', policy: 'sticky', mayVote: false },
   keyHash: key('2'),
@@ -272,13 +272,13 @@ t.test('a machine that boots without its disk does not claim another disk', asyn
   t.same(
     grantDisk(nextAdmission, inMemory, disks, disksAllowedForAll),
     ownDiskOnly,
-    'it claims none at the next boot either',
+    'the machine claims no other disk at the next boot either',
   )
   const approved = joinedAdmission({ state: 'approved', diskPermission: {} })
   t.same(
     grantDisk(approved, before, disks, defaultDiskPolicy),
     { diskPermission: {} },
-    'after a new approval, it may use another disk',
+    'after a new approval, the machine may use another disk',
   )
 })
 

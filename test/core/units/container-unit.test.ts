@@ -72,7 +72,7 @@ t.test('a unit file from CoreOS is read', async (t) => {
       ['stop', 'stop', false],
     ],
   )
-  t.same(JSON.parse(JSON.stringify(spec)).container, spec.container, 'it survives JSON')
+  t.same(JSON.parse(JSON.stringify(spec)).container, spec.container, 'the spec survives JSON')
 })
 
 t.test('the unit file from CoreOS becomes a container on a machine', async (t) => {
@@ -138,7 +138,7 @@ t.test('a line is checked at submit as far as its values are known', async (t) =
     'an unset variable is empty, which is not a size',
   )
   const file = 'EnvironmentFile=/f'
-  t.same(refusalsOfRun('--memory ${M} busybox', file), [], 'the file may set it')
+  t.same(refusalsOfRun('--memory ${M} busybox', file), [], 'the file may set the variable')
   t.match(
     refusalsOfRun('--memory ${M} --cidfile a busybox', file),
     [/--cidfile/],
@@ -248,12 +248,12 @@ t.test('stop commands and timeouts determine how a container is stopped', async 
   t.test('docker stop uses --stop-timeout, which can also extend TimeoutStopSec=', async (t) => {
     const run = (flags: string, ...lines: readonly string[]): unknown =>
       stopOf(['[Service]', `ExecStart=docker run --name db ${flags} b`, ...lines].join('\n'))
-    const ofStop = run('--stop-timeout 20', 'ExecStop=docker stop db')
-    t.same(ofStop, { ...defaultSignal, graceMs: 20_000 })
-    const given = run('--stop-timeout 20', 'ExecStop=docker stop -t 3 db')
-    t.same(given, { ...defaultSignal, graceMs: 3000 }, '-t takes precedence')
-    const fromFile = run('--stop-timeout $T', 'Environment=T=300', 'ExecStop=docker stop db')
-    t.same(fromFile, { ...defaultSignal, graceMs: 300_000 })
+    const withoutTimeFlag = run('--stop-timeout 20', 'ExecStop=docker stop db')
+    t.same(withoutTimeFlag, { ...defaultSignal, graceMs: 20_000 })
+    const withTimeFlag = run('--stop-timeout 20', 'ExecStop=docker stop -t 3 db')
+    t.same(withTimeFlag, { ...defaultSignal, graceMs: 3000 }, '-t takes precedence')
+    const fromVariable = run('--stop-timeout $T', 'Environment=T=300', 'ExecStop=docker stop db')
+    t.same(fromVariable, { ...defaultSignal, graceMs: 300_000 })
     t.same(run('--stop-timeout 300'), { ...defaultSignal, graceMs: 300_000 })
     t.same(run('--stop-timeout 5'), { ...defaultSignal, graceMs: 90_000 })
     t.same(run('--stop-timeout 300', 'TimeoutStopSec=infinity'), {
@@ -286,7 +286,7 @@ t.test('unknown sections and keys are refused with their line and a remedy', asy
   ])
 })
 
-t.test('combinations of rules that fleet refuses at submit are refused', async (t) => {
+t.test('the same rule combinations are refused at submit as in fleet', async (t) => {
   const id = `MachineID=${someMachine}`
   const fleetRefusals = [
     [id, 'MachineOf=a.service', 'MachineID cannot be used with Peers (MachineOf)'],
@@ -372,7 +372,10 @@ t.test(
       ['Replaces=old', /^4: Replaces=old: this is not a unit name/],
     ] as const) {
       t.match(refusals(withFleet(line)), [reason], line)
-      t.ok(parseContainerUnit('web.service', withFleet(line)).ok, `${line} of an older release`)
+      t.ok(
+        parseContainerUnit('web.service', withFleet(line)).ok,
+        `${line}, stored by an older release`,
+      )
     }
     for (const line of [
       'Conflicts=db*',

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { dataPathsOf, hostPortsOf } from '../../../src/core/units/data-paths.ts'
 
-t.test('data paths are the paths of the machine that are mounted into the container', async (t) => {
+t.test('data paths are the host paths that are mounted into the container', async (t) => {
   const bind = { Type: 'bind', Source: '/srv/b', Target: '/b' } as const
   t.same(dataPathsOf({ Binds: ['/srv/a:/a:ro', 'data:/c'], Mounts: [bind] }), ['/srv/a', '/srv/b'])
   t.same(dataPathsOf({}), [])

@@ -22,7 +22,7 @@ t.test('the table lists exactly the keys that the parser accepts', async (t) => 
   )
 })
 
-/** `ServicePort=`, `ClusterSocket=` and `OverlayInternal=` need a network, and `ForwardPorts=` a published port. */
+/** `ServicePort=`, `ClusterSocket=` and `OverlayInternal=` need a network. `ForwardPorts=` needs a published port. */
 const withPorts = (_section: string, line: string): string =>
   `[X-Fleet]\n${line}\nOverlayNetwork=shop\n[Service]\nExecStart=docker run -p 81:81 busybox`
 
@@ -47,7 +47,7 @@ for (const [section = '', key = '', example] of keyRows) {
     // effect.
     const specWithComment = JSON.stringify(specOf(unitWith(section, '# nothing')))
     const differs = JSON.stringify(specOf(unitWith(section, line))) !== specWithComment
-    t.equal(changed && differs, hasEffect, 'it has an effect if and only if the table says so')
+    t.equal(changed && differs, hasEffect, 'the key has an effect if and only if the table says so')
   })
 }
 

@@ -1,6 +1,6 @@
 /**
- * Every accepted setting has an effect, or its author is warned. A setting has an effect if it changes the container
- * spec sent to the engine, or a field of the parsed unit that the agent, the scheduler or the API reads.
+ * Every accepted setting has an effect or causes a warning. A setting has an effect if it changes the container spec
+ * sent to the engine, or changes a parsed field that the agent, the scheduler or the API reads.
  */
 import t from 'tap'
 import { dockerFlags } from '../../../src/core/units/docker/flags.ts'
@@ -11,7 +11,7 @@ import { withoutBackquotes, keyRows, unitWith } from './doc-rows.ts'
 import { expandContainer } from './helpers.ts'
 
 /**
- * Settings that need no effect: they state the default behaviour, or do not concern the cluster.
+ * Settings that are allowed to have no effect: they state the default behaviour, or do not concern the cluster.
  */
 const needsNoEffect: Readonly<Record<string, string>> = {
   'Unit.Documentation': 'for readers of the file',
@@ -36,8 +36,8 @@ const otherSources = readSources('src', '.ts').filter(
 )
 
 /**
- * The fields of a unit that other code reads, such as `restart` and `placement.fencing`. Found by
- * the expressions `spec.restart` or `{ restart } = spec`.
+ * The unit fields that other code reads, such as `restart` and `placement.fencing`. The test finds them by searching
+ * for expressions such as `spec.restart` and `{ restart } = spec`.
  */
 const readFields = new Set(
   otherSources.flatMap(({ text: source }) => [
@@ -74,14 +74,14 @@ function effectsOf(result: ContainerParseResult): string {
   return JSON.stringify({ fields, container, warnings: warnings.map(({ reason }) => reason) })
 }
 
-/** With `-e A`, a change of the unit's variables changes the container. */
+/** Adds `-e A` to the docker run line, so that a change to the unit's variable `A` changes the container. */
 const effects = (text: string): string =>
   effectsOf(parseContainerUnit('web.service', text.replace(' busybox', ' -e A busybox')))
 
 t.test('every accepted key has an effect, or a warning', async (t) => {
   t.ok(
     readFields.has('restart') && readFields.has('timeoutStartMs'),
-    'the code that reads units is found',
+    'the search finds the code that reads unit fields',
   )
   for (const [section = '', key = '', example] of keyRows) {
     const name = `${section}.${key}`

@@ -1,5 +1,5 @@
 /**
- * Unit files that were written for fleet. Each keeps its meaning, or is refused with a message that
+ * Unit files that were written for fleet. Each file keeps its meaning, or is refused with a message that
  * says what to write instead.
  */
 import t from 'tap'
@@ -115,7 +115,7 @@ t.test('lines that need a shell are refused with a suggested alternative', async
   t.match(refusals(serviceFile('ExecStart=docker logs -f web')), [/jangada logs/])
 })
 
-t.test('starting the container in ExecStartPre= is refused in favour of ExecStart=', async (t) => {
+t.test('the container must be started by ExecStart=, not by ExecStartPre=', async (t) => {
   const text = serviceFile(
     'ExecStartPre=docker run -d --name web b',
     'ExecStart=docker logs -f web',
@@ -162,7 +162,7 @@ t.test('cleanup before and after the container is ignored or done by the agent',
 })
 
 t.test(
-  'a fixed sleep before the container delays its start, and any other sleep causes a warning',
+  'a fixed sleep before docker run delays the start; any other sleep causes a warning',
   async (t) => {
     const text = serviceFile(
       'ExecStartPre=/bin/sleep 0.5m',
@@ -243,7 +243,7 @@ t.test('shell syntax outside a shell causes a warning', async (t) => {
     )
   }
   const inside = serviceFile(`ExecStart=docker run b /bin/sh -c "a | b > c && d \`e\` &"`)
-  t.same(warnings(inside), [], 'the shell in the container reads it')
+  t.same(warnings(inside), [], 'the shell in the container reads this syntax')
   const id = serviceFile('ExecStart=docker run -e ID=`echo %m | head -c6` b:1')
   t.match(refusals(id), [/-e: ID=…: only a shell replaces/])
 })
@@ -252,7 +252,7 @@ t.test('an undefined variable causes a warning', async (t) => {
   const start = 'ExecStart=docker run b rm -r $CACHE $HOME_DIR $COREOS_PRIVATE_IPV4'
   t.match(warnings(serviceFile(start)), [/CACHE. is not set/, /HOME_DIR. is not set/])
   t.same(warnings(serviceFile('Environment=CACHE=/c HOME_DIR=/h', start)), [])
-  t.same(warnings(serviceFile('EnvironmentFile=/x.env', start)), [], 'the file may set it')
+  t.same(warnings(serviceFile('EnvironmentFile=/x.env', start)), [], 'the file may set them')
 })
 
 t.test('backquotes and dollar signs meant for the program are not shell syntax', async (t) => {
@@ -282,7 +282,7 @@ t.test('dependencies on standard CoreOS host services do not delay a unit', asyn
   t.match(refusals('[Unit]\nRequires=srv.slice\n' + withService()), [/^2: Requires=srv.slice/])
 })
 
-t.test('a unit waits for a mount only if that is a unit of the cluster', async (t) => {
+t.test('a unit waits for a mount only if the mount is a cluster unit', async (t) => {
   for (const line of ['Requires=srv.mount', 'BindsTo=srv.automount']) {
     const text = `[Unit]\n${line}\n${withService()}`
     t.same(refusals(text), [], line)
@@ -308,7 +308,7 @@ t.test(
 )
 
 t.test(
-  'the address variables from /etc/environment of CoreOS are set on every machine',
+  'the address variables that CoreOS had in /etc/environment are set on every machine',
   async (t) => {
     const line = 'ExecStart=docker run -p ${COREOS_PRIVATE_IPV4}:80:80 b ${COREOS_PUBLIC_IPV4}'
     const spec = specOf(serviceFile('EnvironmentFile=/etc/environment', line))
@@ -384,13 +384,21 @@ t.test('an empty variable cannot make a flag more permissive', async (t) => {
   })
 })
 
-t.test('a stored unit that would publish a port everywhere is refused at its start', async (t) => {
-  const parsed = parseContainerUnit(
-    'web.service',
-    serviceFile('ExecStart=docker run -p ${X}:80:80 b'),
-  )
-  t.ok(parsed.ok, 'it stays in the cluster')
-  if (!parsed.ok) return
-  const facts = { machineId: someMachine, hostname: 'alpha', address: '10.0.0.7', files: new Map() }
-  t.match(containerFor(parsed.spec, facts), { kind: 'problem', problems: [{ reason: /empty/ }] })
-})
+t.test(
+  'a stored unit cannot start if an empty variable would publish its port on all addresses',
+  async (t) => {
+    const parsed = parseContainerUnit(
+      'web.service',
+      serviceFile('ExecStart=docker run -p ${X}:80:80 b'),
+    )
+    t.ok(parsed.ok, 'the stored unit is still accepted')
+    if (!parsed.ok) return
+    const facts = {
+      machineId: someMachine,
+      hostname: 'alpha',
+      address: '10.0.0.7',
+      files: new Map(),
+    }
+    t.match(containerFor(parsed.spec, facts), { kind: 'problem', problems: [{ reason: /empty/ }] })
+  },
+)

@@ -20,8 +20,8 @@ t.test('the number of ports is bounded: a placement must fit into one record', a
   ]) {
     t.match(refusals(fileWithFlags(flags))[0], tooMany)
   }
-  // The longest address and port. A transaction holds two such records: where the unit is, and
-  // where it was.
+  // Use the longest possible address and port. A transaction holds two records with these ports: one for the unit's
+  // new machine, and one for its old machine.
   const port = { port: '65535/sctp', ip: '0000:0000:0000:0000:0000:ffff:255.255.255.255' }
   const ports = Array.from({ length: portsMax }, () => port)
   t.ok(2 * JSON.stringify(ports).length + 10_000 < maxTransactionBytes)

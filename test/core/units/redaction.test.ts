@@ -73,7 +73,7 @@ t.test('an error in an env or label file names its line', async (t) => {
   }
 })
 
-t.test('a reason still says what is wrong, and where the value is from', async (t) => {
+t.test('a redacted error still says what is wrong, and where the value is from', async (t) => {
   t.match(
     startErrors('-p ${A}:80 busybox', 'A=eighty\n'),
     /"-p: …: expected \[\[ip:\]host-port:\]container-port.* \(… is from an environment file of this machine\)"/,

@@ -49,7 +49,7 @@ t.test('a unit names its secrets in a docker run line or a [Container] section',
     secrets: [{ name: 'db', path: '/run/secrets/password' }],
   })
   const parsed = parseContainerUnit('web.service', quadlet)
-  t.ok(parsed.ok && parsed.features.includes('secrets'), 'it needs the feature `secrets`')
+  t.ok(parsed.ok && parsed.features.includes('secrets'), 'the unit needs the feature `secrets`')
   t.same(refusals(unit('--secret a --secret b,target=a')), [
     '2: --secret: two secrets have the target /run/secrets/a',
   ])
@@ -70,6 +70,6 @@ t.test('the name of a secret cannot depend on the machine', async (t) => {
   t.same(refusals(unit('--secret ${DB}', 'Environment=DB=main')), [])
 })
 
-t.test("systemd's keys for credentials are refused with the alternative", async (t) => {
+t.test("systemd's keys for credentials are refused, and the error suggests --secret", async (t) => {
   t.match(refusals(unit('', 'LoadCredential=db:/etc/db')), [/jangada secret set NAME.*--secret/])
 })

@@ -41,7 +41,7 @@ t.test('a machine reboots only when it can boot the new image', async (t) => {
 })
 
 t.test(
-  'a reboot waits for a unit that lacks capacity elsewhere, but not for one that can run nowhere else',
+  'a reboot waits for a unit if other machines lack capacity, but not if the unit may run nowhere else',
   async (t) => {
     const refused = (kind: string) => ({ verdict: 'refused', obstacle: { kind } }) as const
     t.notOk(mustMoveBeforeReboot([refused('volume'), refused('conflict')]))

@@ -65,7 +65,7 @@ t.test(
     t.match(
       nextTurnStep({ ...rebooting, report: rebooted.report }),
       { kind: 'wait' },
-      'it waits until the rebooted machine has registered',
+      'the upgrade waits until the rebooted machine has registered',
     )
     t.match(nextTurnStep({ ...rebooting, waitedMs: rebootMsMax }), { reason: 'n2 does not reboot' })
   },
@@ -85,7 +85,7 @@ t.test('a machine that does not come back with the image stops the upgrade', asy
 })
 
 t.test(
-  'a machine is upgraded when its engine answers and its units are active again',
+  'a machine counts as upgraded once its engine answers and its units are active again',
   async (t) => {
     t.same(nextTurnStep(rebooted), { kind: 'complete' })
     t.match(
@@ -101,7 +101,7 @@ t.test(
     t.same(
       nextTurnStep({ ...withoutUnit, placedUnits: [] }),
       { kind: 'complete' },
-      'it does not wait for a unit that an operator has stopped',
+      'the upgrade does not wait for a unit that an operator has stopped',
     )
     t.same(
       nextTurnStep({ ...withoutUnit, turn: { stage: 'drain' } }),

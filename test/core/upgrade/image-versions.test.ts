@@ -65,7 +65,7 @@ const quiet = { ...old, bootArguments: 'quiet' }
 const toQuiet = { to: toRelease(quiet), from: toRelease(old) }
 const rootImage = toQuiet.to.sha256
 
-t.test('a machine runs the new image only if all its parts are the same', async (t) => {
+t.test('a machine runs the new image only if all parts of the image match', async (t) => {
   t.ok(runsTargetImage(toQuiet, { rootImage, imageId: imageIdOf(quiet) }))
   t.notOk(runsTargetImage(toQuiet, { rootImage, imageId: imageIdOf(old) }))
   t.same(renamesAtCompletion(toQuiet, { ...none, current: old, next: quiet })[0], {
@@ -74,25 +74,31 @@ t.test('a machine runs the new image only if all its parts are the same', async 
   })
 })
 
-t.test('a machine that reports no id runs the earlier of two images with its root', async (t) => {
-  t.notOk(runsTargetImage(toQuiet, { rootImage }))
-  t.ok(runsTargetImage({ to: toQuiet.from, from: toQuiet.to, isBack: true }, { rootImage }))
-  t.ok(runsTargetImage(upgrade, { rootImage: upgrade.to.sha256 }), 'the root image is enough')
-})
+t.test(
+  'if two images share a root image, a machine without an image id runs the earlier one',
+  async (t) => {
+    t.notOk(runsTargetImage(toQuiet, { rootImage }))
+    t.ok(runsTargetImage({ to: toQuiet.from, from: toQuiet.to, isBack: true }, { rootImage }))
+    t.ok(runsTargetImage(upgrade, { rootImage: upgrade.to.sha256 }), 'the root image is enough')
+  },
+)
 
-t.test('an upgrade that an earlier release has recorded compares only root images', async (t) => {
+t.test('only root images are compared if an earlier release recorded the upgrade', async (t) => {
   const change = { to: { sha256: rootImage }, from: { sha256: upgrade.to.sha256 } }
   t.ok(runsTargetImage(change, { rootImage, imageId: imageIdOf(old) }))
 })
 
-t.test('an upgrade that keeps the root image needs this release on all machines', async (t) => {
-  const earlier = { name: 'n1', status: 'ready' } as const
-  t.throws(() => requireImageIds(toQuiet, [earlier]), { code: 'JGD_FEATURE_LEVEL' })
-  t.doesNotThrow(() => requireImageIds(toQuiet, [{ ...earlier, supportsImageIds: true }]))
-  t.doesNotThrow(() => requireImageIds(toQuiet, [{ ...earlier, status: 'lost' }]))
-  t.doesNotThrow(() => requireImageIds(upgrade, [earlier]))
-  t.doesNotThrow(
-    () => requireImageIds({ ...toQuiet, to: toQuiet.from }, [earlier]),
-    'the current image is a valid target, as some machines might lack it',
-  )
-})
+t.test(
+  'an upgrade that keeps the root image needs image id support on all ready machines',
+  async (t) => {
+    const earlier = { name: 'n1', status: 'ready' } as const
+    t.throws(() => requireImageIds(toQuiet, [earlier]), { code: 'JGD_FEATURE_LEVEL' })
+    t.doesNotThrow(() => requireImageIds(toQuiet, [{ ...earlier, supportsImageIds: true }]))
+    t.doesNotThrow(() => requireImageIds(toQuiet, [{ ...earlier, status: 'lost' }]))
+    t.doesNotThrow(() => requireImageIds(upgrade, [earlier]))
+    t.doesNotThrow(
+      () => requireImageIds({ ...toQuiet, to: toQuiet.from }, [earlier]),
+      'the current image is a valid target, as some machines might lack it',
+    )
+  },
+)

@@ -62,7 +62,7 @@ t.test(
     t.equal(
       next({}, worker('a'), worker('b', { isSkipped: true })),
       'b',
-      'even a skipped machine gets it',
+      'even a skipped machine gets the binary',
     )
     t.equal(next({}, worker('a'), worker('b', { status: 'lost' })), undefined)
     t.equal(next({ state: 'paused' }), undefined)
@@ -70,7 +70,7 @@ t.test(
     t.equal(next(draining), undefined)
     const lost = worker('a', { status: 'lost' })
     t.equal(next({}, lost), undefined)
-    t.equal(next({ ...draining, state: 'done', absent: ['a'] }, lost), 'b', 'a is absent')
+    t.equal(next({ ...draining, state: 'done', absent: ['a'] }, lost), 'b', 'machine a is absent')
   },
 )
 

@@ -37,14 +37,17 @@ t.test('voters come first, the leader after the other voters, and workers last',
   t.same(rollbackOrder, ['n5', 'n10', 'n4', 'n2', 'n3', 'n1'], 'in a rollback, voters come last')
 })
 
-t.test('the machine whose turn it is comes before all others, whatever its status', async (t) => {
-  const machines = changed(worker, { status: 'lost' })
-  const step = nextUpgradeStep({ ...running, machine: worker.id }, machines)
-  t.match(step, { kind: 'upgrade', machine: { name: 'n5' } })
-})
+t.test(
+  'the current machine of the upgrade comes before all others, whatever its status',
+  async (t) => {
+    const machines = changed(worker, { status: 'lost' })
+    const step = nextUpgradeStep({ ...running, machine: worker.id }, machines)
+    t.match(step, { kind: 'upgrade', machine: { name: 'n5' } })
+  },
+)
 
 t.test(
-  'the machine whose turn it is does not restart if that would leave no majority',
+  'the current machine of the upgrade does not restart if that would leave no majority',
   async (t) => {
     const upgrade = { ...running, machine: second.id, absent: [third.id] }
     const step = nextUpgradeStep(upgrade, changed(third, { status: 'lost' }))
@@ -66,15 +69,15 @@ t.test('the upgrade waits while any machine is unhealthy', async (t) => {
   t.match(
     step(changed(second, { isEngineReachable: false })),
     { kind: 'upgrade' },
-    'an engine that was already down before the upgrade does not block it',
+    'the upgrade does not wait for an engine that was already down',
   )
-  // The operator has continued without this machine. It still counts as a voter.
+  // The operator has continued without n3, but n3 still counts as a voter.
   const withoutThird = { ...running, absent: [third.id] }
   const machines = changed(third, { status: 'lost', isBehind: true })
   t.match(nextUpgradeStep(withoutThird, machines), { kind: 'wait', why: /no majority/ })
 })
 
-t.test('the only voter restarts too', async (t) => {
+t.test('the leader is upgraded even if it is the only voter', async (t) => {
   const machines = [machine('n1', { role: 'leader' }), machine('n2', { role: 'standby' })]
   t.match(nextUpgradeStep(running, machines), { kind: 'upgrade', machine: { name: 'n1' } })
 })

@@ -46,7 +46,7 @@ t.test('a rollback is refused once the cluster uses newer features', async (t) =
 })
 
 t.test(
-  'the feature level rises a day after the upgrade, or when an operator accepts it',
+  'the feature level rises once an upgrade has been complete for a day, or has been accepted',
   async (t) => {
     t.notOk(holdsFeatureLevelForRollback(undefined, 0))
     t.ok(holdsFeatureLevelForRollback({ ...upgrade, state: 'failed' }, Infinity))
@@ -111,7 +111,7 @@ t.test('no request makes the upgrade skip a rebooting machine', async (t) => {
 })
 
 t.test(
-  'the catch-up reboot of a machine that missed an upgrade can be paused, and blocks the next upgrade',
+  'when a machine reboots for a missed upgrade, the reboot can be paused, and it blocks the next upgrade',
   async (t) => {
     const late: UpgradeRecord = { ...duringReboot, state: 'done', absent: [rebooting] }
     t.match(pauseUpgrade(late), { state: 'paused', turn })
@@ -132,7 +132,7 @@ t.test(
       t.equal(
         start({ ...replacing, state }, third).machine,
         undefined,
-        `a ${state} upgrade resets it`,
+        `a ${state} upgrade passes on no current machine`,
       )
   },
 )

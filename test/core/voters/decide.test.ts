@@ -47,7 +47,7 @@ t.test('the number of eligible machines decides how many voters and standbys exi
   t.end()
 })
 
-t.test('from one voter to three: two learners first, then both in one change', (t) => {
+t.test('from one voter to three: two learners are added, then one change promotes both', (t) => {
   const machines = [machine(1), machine(2), machine(3)]
   t.match(decideVoters(viewOf([1], machines)), addLearner(2))
   const members = [member(1, 1), member(5, 2)]
@@ -81,7 +81,7 @@ t.test('a silent voter is replaced after ten minutes, if a machine is free', (t)
   t.equal(
     kindOf(decideVoters(withStandby)),
     'none',
-    'perhaps it is only slow, so it is not replaced yet',
+    'the voter may only be slow, so it is not replaced yet',
   )
   t.match(decideVoters({ ...withStandby, nowMs }), {
     ...change([12], [3]),
@@ -117,7 +117,7 @@ t.test('a wiped machine becomes a new member immediately', (t) => {
 })
 
 t.test(
-  'no voter is removed while its replacement restarts or was just asked to become a learner',
+  'no voter is removed while its replacement restarts or has just been asked to become a learner',
   (t) => {
     const members = [...three.members, member(12, 4)]
     const withoutN3 = [machine(1), machine(2), machine(3, { status: 'left' })]
@@ -209,7 +209,7 @@ t.test('a leader excluded from voting first transfers its leadership', (t) => {
   t.match(
     decideVoters(view),
     { kind: 'transfer', to: memberId(3) },
-    'it transfers to the member that has caught up furthest',
+    'leadership goes to the member that has caught up furthest',
   )
   t.match(decideVoters({ ...view, self: memberId(3) }), change([4], [1]))
   t.end()
@@ -261,7 +261,7 @@ t.test('a preferred voter replaces a voter without a preference', (t) => {
 })
 
 t.test('no change leaves the cluster without a quorum', (t) => {
-  // Voter 3 must leave. Of the two others, voter 2 is lost, so the same change demotes it.
+  // Voter 3 must leave. Of the two others, voter 2 is lost, so the same change demotes voter 2.
   const machines = [
     machine(1),
     machine(2, { status: 'lost', sinceMs: 900 }),
@@ -292,7 +292,7 @@ t.test('no change leaves the cluster without a quorum', (t) => {
 })
 
 /**
- * Five of seven voters must leave, the leader among them, and two machines are lost. One machine
+ * Five of seven voters must leave, including the leader. The other two voters are lost. One machine
  * can be added.
  */
 t.test('when too many voters must leave, as many are removed as the quorum allows', (t) => {

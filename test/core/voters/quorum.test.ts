@@ -54,7 +54,7 @@ for (const row of table) {
   )
 }
 
-/** Whether the protocol itself commits anything with `lost` of `voters` cut off. */
+/** Whether Raft still commits an entry when `lost` of the `voters` members are partitioned. */
 function hasQuorumWithout(voters: number, lost: number): boolean {
   const cluster = new Cluster(new SeededRandom(voters * 10 + lost), voters)
   // Each lost voter is isolated, so that the lost voters cannot form a majority.

@@ -76,12 +76,12 @@ class Machine {
     })
   }
 
-  /** Sets up the disk with the cluster's permission to use an empty disk, or to erase the disk `eraseDiskId`. */
+  /** Runs the disk setup with the cluster's permission to use an empty disk, or to erase the disk `eraseDiskId`. */
   useDisk(eraseDiskId?: string): Promise<DiskReport> {
     return this.#setUp({ ...this.member, ...(eraseDiskId ? { eraseDiskId } : {}) })
   }
 
-  /** Sets up the disk with permission to use only the disk that already has the state of this machine. */
+  /** Runs the disk setup with permission to use only the disk that already holds this machine's state. */
   useOwnDisk(): Promise<DiskReport> {
     return this.#setUp({ ...this.member, ownDiskOnly: true })
   }
@@ -108,8 +108,8 @@ const sectorsWritten = ({ name }: EmptyDisk): number =>
   Number(readFileSync(`/sys/block/${name}/stat`, 'utf8').trim().split(/\s+/)[6])
 
 /**
- * A machine that has used its disk, and has lost its power. Preparing the disk takes seconds, so the tests use
- * copies.
+ * Creates a machine that has written to its disk and then lost power. Preparing a disk takes seconds, so the tests use
+ * copies of this disk.
  */
 async function prepareUsedDisk(): Promise<{ machine: Machine; disk: EmptyDisk }> {
   const disk = makeEmptyDisk(t)
@@ -161,7 +161,7 @@ t.test('after a power cut during the preparation, the disk can be prepared', asy
   t.match(await machine.useDisk(), { isNew: true, disks: [{ status: 'used' }] })
 })
 
-t.test('a disk of another cluster is left alone until an operator has it erased', async (t) => {
+t.test('a disk of another cluster is untouched until an operator allows erasing it', async (t) => {
   const { disk } = makeUsedDisk(t)
   const machine = await new Machine(t, [disk]).join()
   const { problem, disks } = await machine.useDisk()
@@ -275,7 +275,7 @@ t.test('a damaged disk is reported, and another one can replace it', async (t) =
 
 const identityOf = (machine: Machine) => readIdentity(directoryDisk(machine.pathOf('state')))
 
-/** Unlike `cutPower` alone, this loses the writes that are not synced. The machine continues with the returned disk. */
+/** Cuts the power and, unlike `cutPower`, also loses unsynced writes. The machine continues with the returned disk. */
 function crash(t: Test, machine: Machine, disk: EmptyDisk): EmptyDisk {
   const copy = copyDisk(t, disk)
   machine.cutPower()
@@ -297,7 +297,7 @@ t.test('the next boot completes an interrupted copy of a new key', async (t) => 
   const { machine } = makeUsedDisk(t)
   await machine.join(machine.member)
   const identity = await identityOf(machine)
-  // A directory in the place of the key makes the copy fail after it has replaced other files.
+  // Replace the key file with a directory, so that copying fails after other files have been replaced.
   const key = machine.pathOf('disk/state/machine-key.pem')
   machine.withoutEngine = async (work) => {
     rmSync(key)

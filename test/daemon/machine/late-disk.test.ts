@@ -15,9 +15,9 @@ const fastForwardClock: Clock = {
 const { signal } = new AbortController()
 
 /** A join attempt that ends only when it is cancelled, because without a quorum nobody can admit the machine. */
-const waitForEver = (ended: AbortSignal): Promise<string> =>
+const waitForEver = (joinSignal: AbortSignal): Promise<string> =>
   new Promise((_resolve, reject) => {
-    ended.addEventListener('abort', () => reject(new Error('cancelled')), { once: true })
+    joinSignal.addEventListener('abort', () => reject(new Error('cancelled')), { once: true })
   })
 
 t.test(

@@ -1,6 +1,6 @@
 /**
- * A blank machine (one without an operating system) on another subnet boots through a router with ISC's DHCP relay, and
- * joins the cluster.
+ * A blank machine (one without an operating system) on another subnet boots through a router and joins the cluster. The
+ * router runs ISC's DHCP relay.
  *
  *     npm run test:long -- behind-router      (as root)
  *

@@ -49,7 +49,7 @@ for (const { name, mac, uuid, firmware } of rack.spec.blanks) {
       )
     })
     t.comment(await jangada(rack, 'n1', 'boots', mac))
-    t.match(await readFile(leaseFile, 'utf8'), `${mac} ${address} `, 'dnsmasq gave it its address')
-    t.notMatch(await jangada(rack, 'n1', 'leases', 'ls'), mac, 'the cluster gave it no address')
+    t.match(await readFile(leaseFile, 'utf8'), `${mac} ${address} `, 'the address is from dnsmasq')
+    t.notMatch(await jangada(rack, 'n1', 'leases', 'ls'), mac, 'the cluster assigned no address')
   })
 }

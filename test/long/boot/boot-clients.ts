@@ -75,7 +75,7 @@ const systemClients: Readonly<
   ],
 }
 
-/** Waits until the client has renewed its lease of one minute. */
+/** Runs a client until it has renewed its one-minute lease. */
 async function runSystemClient(
   t: Test,
   name: string,
@@ -141,7 +141,7 @@ const firmware: Readonly<Record<string, Firmware>> = {
     lastFile: 'vmlinuz',
   },
   // QEMU has no vendor PXE ROM, so a stock iPXE stands in for one. It chain-loads the boot loader that the node serves,
-  // and provides the UNDI network driver for it.
+  // and provides that loader with the UNDI network driver.
   'BIOS, undionly.kpxe': {
     arguments: async (_environment, mac) => [
       ...['-machine', 'pc,graphics=off', '-device', `e1000,netdev=lan,mac=${mac},romfile=`],

@@ -60,9 +60,9 @@ async function bootDespite(
   addAddress(laptop, 'eth0', `${otherAddress}/24`)
   const firstArguments = [directory, `--other-node=${otherAddress}`]
   const first = await startNode(t, node, firstArguments, ['eth0'], 'proxy')
-  // A node that hangs would not end by itself.
+  // A process stopped by SIGSTOP would not exit by itself.
   if (failure === 'hung') t.teardown(() => process.kill(first.pid, 'SIGKILL'))
-  // GRUB requests its script within milliseconds of its configuration. The request must not arrive before the failure.
+  // GRUB requests its script milliseconds after loading its configuration. Block that request until the failure.
   const unblock = moment === 'configuration' ? blockHttp(node) : undefined
   const screen = await startMachine(t, network, { firmware: 'secure-boot', mac, directory })
   // The second node starts only now, so that the machine chooses the first one.

@@ -18,7 +18,7 @@ t.setTimeout(0)
 const mac = '52:54:00:00:00:7a'
 const bootMsMax = 300_000
 const vmlinuz = await readSignedKernel()
-// The ROM of Debian 13 contains only a driver, so the firmware itself boots.
+// Use Debian 12's iPXE ROM. Debian 13's contains only a driver, so the firmware would do the network boot itself.
 const packages = await debianPrograms(['ipxe-qemu'], 'bookworm')
 const cardRom = path.join(packages, 'usr/lib/ipxe/qemu/efi-virtio.rom')
 const options = { timeout: 2 * bootMsMax }
@@ -34,7 +34,7 @@ async function boot(t: Test, firmware: Firmware) {
   await untilOnScreen(screen, 'EFI stub: Loaded initrd', bootMsMax)
   const files = lines.filter((line) => line['complete'] === true).map((line) => line['file'])
   t.comment(`kernel after ${Math.round((Date.now() - beganMs) / 1000)} s: ${files.join(' ')}`)
-  t.match(screen(), 'iPXE', 'the card has booted first')
+  t.match(screen(), 'iPXE', "the network card's iPXE ran first")
   return { screen, files }
 }
 

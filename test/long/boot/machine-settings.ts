@@ -1,6 +1,6 @@
 /**
- * What an operator chooses for a netbooted machine reaches that machine: firmware files in its image, a profile that
- * selects it by its serial number, and name servers that change while it runs.
+ * An operator's settings take effect on a netbooted machine: firmware files in the image, a profile that matches the
+ * serial number, and name servers that change while the machine runs.
  *
  *     npm run test:long -- machine-settings [bios|secure-boot]      (as root)
  *

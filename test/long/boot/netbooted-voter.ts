@@ -98,7 +98,7 @@ await t.test('a container writes to a volume', async (t) => {
   t.pass(what)
 })
 
-await t.test('after a power cut, it is the same member with the same data', async (t) => {
+await t.test('after a power cut, the machine is the same member with the same data', async (t) => {
   await rack.powerOff(blank.name)
   await until(rack.clock, { what: 'the machine is lost', ...wait }, async () =>
     (await readMachine())?.status === 'lost' ? true : undefined,

@@ -44,7 +44,7 @@ const startedMs = rack.clock.monotonicMs()
 const say = (what: string): void =>
   t.comment(`${((rack.clock.monotonicMs() - startedMs) / 1000).toFixed(0)} s: ${what}`)
 
-/** Waits until the console shows `pattern`, after the first `from` characters. Resolves to the match. */
+/** Waits until the console output from offset `from` onwards matches `pattern`. Resolves with the match. */
 const waitForConsole = (what: string, pattern: RegExp, from = 0): Promise<RegExpExecArray> =>
   until(rack.clock, { what, ...wait }, async () => {
     const text = (await readFile(serialLog(rack.spec, blank.name), 'utf8')).slice(from)
@@ -87,7 +87,7 @@ await t.test('after all machines lose power, the machine boots on its own', asyn
   say('GRUB starts')
   await waitForConsole('the slot is complete', /the files of slot a are complete/, from)
   const [, lastAddress] = await waitForConsole('it has an address', /address (\S+) on eth0/, from)
-  t.equal(lastAddress, address, 'it has the same address as before')
+  t.equal(lastAddress, address, 'the machine has the same address as before')
   await rack.powerOn('n1')
   say('the other machine is on')
   await until(rack.clock, { what: 'the machine is ready again', ...wait }, async () => {

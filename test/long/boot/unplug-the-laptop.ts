@@ -54,7 +54,7 @@ function say(what: string): void {
 
 /**
  * Each container counts its starts in a volume, and writes the number to the console of its machine. The console is the
- * only way to see it, because no machine with a shell is left.
+ * only way to read the number, because no machine has a shell once the laptop is unplugged.
  */
 const countStarts =
   'echo x >> /data/starts; echo "container start $(wc -l < /data/starts)" > /dev/ttyS0; exec sleep 1000000'
@@ -162,8 +162,8 @@ await t.test('after a power cut of all machines, the cluster is back by itself',
     say(what)
   }
   await waitForStatus('the unit runs on all three again', runsOnAll)
-  // This machine does not use its disk. Its firmware keeps trying until the other three machines serve network boot
-  // again.
+  // The fourth machine does not use its disk. Its firmware keeps trying until the other three machines serve network
+  // boot again.
   const what = 'the fourth machine has joined again'
   await until(rack.clock, { what, ...wait }, async () => {
     const boots = (await readFile(serialLog(rack.spec, fourth.name), 'utf8')).split(

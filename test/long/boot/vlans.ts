@@ -1,7 +1,7 @@
 /**
- * A boot node serves several VLANs of one link. It runs in a virtual machine with Debian's kernel, because the kernel of
- * a build machine may lack 802.1Q. The clients are network namespaces of the same machine, behind a veth pair that
- * carries the tagged frames. The test reaches the node's API through the machine's network card.
+ * A boot node serves several VLANs of one link. The node runs in a virtual machine with Debian's kernel, because a
+ * build machine's kernel may lack 802.1Q. The clients are network namespaces in that virtual machine, behind a veth
+ * pair that carries the tagged frames. The test reaches the node's API through the virtual machine's network card.
  *
  *     npm run test:long -- vlans      (as root; the results are in docs/bench/vlans.md)
  */
@@ -25,9 +25,9 @@ const stepMsMax = 900_000
 const busybox = `${mediaDirectory}/busybox`
 const apiAddress = '10.77.1.1'
 const cardMac = '52:54:00:77:00:01'
-/** The address of a VLAN interface on the card. */
+/** The MAC address of a VLAN interface on the network card. */
 const vlanMac = '02:00:00:00:00:99'
-/** All clients have this MAC address, like the VLAN interfaces of one card. */
+/** All clients share this MAC address, as the VLAN interfaces of one network card would. */
 const clientMac = '52:54:00:77:00:99'
 
 /**
@@ -130,7 +130,7 @@ t.comment(await guest.runOrThrow(`${nodeScript}\n${clientScript}\nuname -r`, ste
 const jangada = `${mediaDirectory}/jangada`
 const token = /A1\.\S+/.exec(await guest.runOrThrow(`${jangada} init`, stepMsMax))?.[0]
 const links = served.map((vlan) => `--link ${linkOf(vlan)}`).join(' ')
-// With a raised priority, the node would leave no time for the clients on a slow processor.
+// Keep the node from raising its scheduling priority. Otherwise it would starve the clients on a slow processor.
 const asService = 'systemd-run --unit=node -p CapabilityBoundingSet=~CAP_SYS_NICE'
 await guest.runOrThrow(`${asService} ${jangada} up --address ${apiAddress} ${links}`)
 
@@ -230,7 +230,7 @@ await t.test('ARP probes find the host on the second VLAN', async (t) => {
   t.match(log, /"address":"10\.77\.20\.101".*another host uses an address/)
 })
 
-await t.test('the node leaves only one VLAN to another DHCP server', async (t) => {
+await t.test('the node yields to another DHCP server only on its VLAN', async (t) => {
   const modeChanges = await retry(
     'the node finds the other server',
     async () =>

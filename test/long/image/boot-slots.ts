@@ -28,7 +28,7 @@ const cuts = Number(options.cuts)
 const random = new SeededRandom(Number(options.seed))
 const vmTimeoutMs = 300_000
 
-/** Kernel modules for the disk, its file system, and the host's files, which the machine reads over 9p. */
+/** Kernel modules for the disk and its file system, and for reading the host's files over 9p. */
 const modules = ['virtio_pci', 'virtio_blk', 'crc32c_generic', 'ext4', '9pnet_virtio', '9p']
 
 /**
@@ -97,7 +97,7 @@ async function prepareFiles(directory: string): Promise<void> {
 
 interface Machine {
   readonly process: ChildProcess
-  /** The lines that begin with `test:`, without that prefix. Ends when the machine is off. */
+  /** The lines that begin with `test:`, without that prefix. The iterator ends when the machine is off. */
   readonly lines: AsyncIterator<string>
 }
 

@@ -1,6 +1,6 @@
 /**
  * Boots virtual machines from their own disks with BIOS, UEFI, and UEFI with Secure Boot. Nothing answers on the
- * network, and their clocks are years behind. A shell script replaces the `jangada` binary, because
+ * network, and the machines' clocks are years behind. A shell script replaces the `jangada` binary, because
  * only booting is tested.
  *
  *     npm run test:long -- disk-start [--image FILE]      (as root)
@@ -67,7 +67,7 @@ const expected: readonly RegExp[] = [
   new RegExp(`test: date ${new Date().getFullYear()}, name server nameserver 10.77.0.253`),
 ]
 
-/** Prepares the disk as the node does. Returns the file. */
+/** Prepares the disk as the node does. Returns the path of the disk image. */
 async function createDisk(directory: string): Promise<string> {
   const store = path.join(directory, 'store')
   const content = path.join(directory, 'content')
@@ -125,7 +125,7 @@ async function createDisk(directory: string): Promise<string> {
   return file
 }
 
-/** Returns the lines of the console, with the seconds since the machine was switched on. */
+/** Boots one machine. Returns its console lines, each prefixed with the seconds since power-on. */
 async function start({ firmware, first }: BootCase, disk: string, directory: string) {
   const serialFile = path.join(directory, firmware, 'serial')
   mkdirSync(path.dirname(serialFile))

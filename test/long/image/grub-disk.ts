@@ -43,7 +43,7 @@ interface Surroundings {
 }
 
 /**
- * Starts a machine with the given GRUB configurations in its slots, in place of the real ones that boot a kernel.
+ * Starts a machine whose slots hold the given GRUB configurations. They replace the real ones, which boot a kernel.
  * Returns the first `count` lines that contain `test:`.
  */
 async function bootAndReadLines(
@@ -118,7 +118,7 @@ t.test('GRUB switches slots after three boots in which the node did not start', 
   ])
 })
 
-t.test('the other slot starts immediately if the kernel of the first one is missing', async (t) => {
+t.test('the second slot starts immediately if the first slot has no kernel', async (t) => {
   const damaged = 'if linux $directory/vmlinuz; then boot; fi\n'
   t.same(await bootAndReadLines({ a: damaged, b: 'echo "test: $name"\nreboot\n' }, 1), ['test: b'])
 })
@@ -154,7 +154,7 @@ t.test(
   'with UEFI, a machine starts from its disk when its boot node answers DHCP, but not HTTP',
   async (t) => {
     // GRUB waits 16 s for a closed port. To save time, the port is closed only at the last of the three attempts. The
-    // first two get a script without a next step, which counts as a failure too.
+    // first two attempts get a script that neither boots nor loads another script, which counts as a failure too.
     let requestCount = 0
     const node = createServer({ ServerResponse: GrubResponse }, (_request, response) => {
       const script = 'true\n'

@@ -1,5 +1,5 @@
 /**
- * Boots virtual machines without a disk from the system image over a network. dnsmasq gives them
+ * Boots diskless virtual machines from the system image over the network. dnsmasq gives them
  * addresses, and this script serves the boot files. A shell script replaces the agent, because only
  * the image is tested: its Docker must run a container, and a binary with a wrong digest must not
  * start.
@@ -139,7 +139,7 @@ function startDhcp(): ChildProcess {
 }
 
 /**
- * Boots one machine. Returns the lines of its console, with the seconds since it was switched on.
+ * Boots one machine. Returns its console lines, each prefixed with the seconds since power-on.
  */
 async function boot(bootCase: BootCase): Promise<readonly string[]> {
   const network = 'tap,id=lan,ifname=tap0,script=no,downscript=no'

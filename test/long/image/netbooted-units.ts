@@ -87,7 +87,8 @@ await t.test("Docker's data stays on the disk", async (t) => {
     return (await rack.sh(host, argv, wait)).trim()
   }
   await rack.sh(host, onMachine('systemctl stop docker.socket docker'), wait)
-  // The kernel sends these events when it rereads the partition table. A busy udev passes them on after the mount.
+  // The kernel sends these events when it rereads the partition table. If udev is busy, it delivers them only after the
+  // partition has been mounted.
   const events = ['remove', 'add'].map(
     (action) => `udevadm trigger -w -c ${action} /sys/block/vda/vda3`,
   )
@@ -95,13 +96,13 @@ await t.test("Docker's data stays on the disk", async (t) => {
   t.equal(
     await fileSystemAfter([...events, settle].join(' && ')),
     '/dev/vda3',
-    'it is still on the disk after late udev events',
+    'the data is still on the disk after late udev events',
   )
   const restart = 'umount /var/lib/docker; systemctl start docker'
   t.equal(
     await fileSystemAfter(restart),
     '/dev/vda3',
-    'it is on the disk again after a manual unmount',
+    'the data is on the disk again after a manual unmount',
   )
 })
 
@@ -122,7 +123,7 @@ await t.test(
   },
 )
 
-await t.test('a container that exceeds its memory limit is reported as such', async (t) => {
+await t.test('the status shows that a container was killed at its memory limit', async (t) => {
   const command = 'dd if=/dev/zero of=/dev/null bs=100M count=1'
   await startOnMachine('greedy', `/usr/bin/docker run -m 32m ${image} ${command}`)
   const status = await waitForOutput(['jangada', 'status', 'greedy'], /failed/)
@@ -130,7 +131,7 @@ await t.test('a container that exceeds its memory limit is reported as such', as
 })
 
 await t.test('the fencer kills fenced units while the node and the engine hang', async (t) => {
-  // All three ignore SIGTERM, so the fencer has to use `cgroup.kill`.
+  // All three `sleep` processes ignore SIGTERM, so the fencer has to use `cgroup.kill`.
   const script = `docker run -d ${image} sleep 200002; trap '' TERM; exec sleep 200003`
   await startOnMachine(
     'only-container',

@@ -73,7 +73,7 @@ const cases: readonly NetworkCase[] = [
   },
 ]
 
-/** Replaces the init script of the initramfs. It requests an address on each card. */
+/** This script replaces the initramfs's init script, and requests an address on each card. */
 const allCards = `#!/bin/sh
 export PATH=/bin:/usr/bin
 . /lib/initramfs-functions
@@ -103,7 +103,7 @@ function vlanSwitch(vlan: number): { readonly close: () => void; readonly ports:
   const tagged = createSocket('udp4')
   const untagged = createSocket('udp4')
   const tag = Buffer.from([0x81, 0x00, vlan >> 8, vlan & 0xff])
-  // Destination and source take 12 bytes. A tag of four bytes may follow (IEEE 802.1Q).
+  // The destination and source MAC addresses take 12 bytes. A four-byte VLAN tag may follow (IEEE 802.1Q).
   tagged.on('message', (frame) => {
     if (frame.readUInt16BE(12) !== 0x8100 || (frame.readUInt16BE(14) & 0xfff) !== vlan) return
     const plain = Buffer.concat([frame.subarray(0, 12), frame.subarray(16)])

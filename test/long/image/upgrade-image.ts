@@ -78,7 +78,7 @@ function followUpgrade(): Promise<string> {
   })
 }
 
-/** Resolves with the machine's member id once it votes. Undefined without `--voter`. */
+/** Resolves with the machine's member id once the machine is a voter. Without `--voter`, resolves with undefined. */
 async function untilVoting(): Promise<number | undefined> {
   if (!options.voter) return undefined
   return until(rack.clock, { what: 'the machine votes', ...wait }, async () => {
@@ -126,7 +126,7 @@ await t.test('the machine is drained, and reboots with the new image', async (t)
   t.match(await readMachine(), { rootImage: secondRoot, drain: undefined })
   t.match(await jangada(rack, 'n1', 'image', 'ls'), /\njangada +second .*\njangada\.previous /)
   if (options.disk) t.match(await readConsole(), /starting slot b of this machine's disk/)
-  if (options.voter) t.equal(await untilVoting(), memberId, 'it is the same member')
+  if (options.voter) t.equal(await untilVoting(), memberId, 'the member id is unchanged')
 })
 
 await t.test('the machine goes back to the earlier image', async (t) => {
@@ -134,7 +134,7 @@ await t.test('the machine goes back to the earlier image', async (t) => {
   t.equal(await followUpgrade(), 'done')
   say('the machine runs the earlier image')
   t.match(await readMachine(), { rootImage: rootImageOf(manifest), drain: undefined })
-  if (options.voter) t.equal(await untilVoting(), memberId, 'it is the same member')
+  if (options.voter) t.equal(await untilVoting(), memberId, 'the member id is unchanged')
   await until(
     rack.clock,
     { what: 'the unit runs', ...wait },

@@ -1,5 +1,5 @@
 /**
- * Stand-ins for the base images of the examples, because a test cluster reaches neither a registry nor a mirror. The
+ * Stand-ins for the examples' base images. A test cluster reaches neither a registry nor a package mirror, so the
  * stand-ins already have everything that the example's Dockerfile installs. Nothing is installed on this computer.
  */
 import { copyFile, mkdir, readFile, writeFile } from 'node:fs/promises'
@@ -50,8 +50,8 @@ export async function debianWithPackages(
 }
 
 /**
- * Returns a directory with the running Node, npm, and in `/app` the packages of `examples/NAME/package.json`. Together
- * with `debianWithPackages`, it stands in for the image `node`.
+ * Returns a directory that contains this process's Node binary, npm, and the packages of `examples/NAME/package.json`
+ * (in `/app`). This directory and the one from `debianWithPackages` together stand in for the image `node`.
  */
 export async function nodeWithPackages(name: string): Promise<string> {
   const manifest = path.join(examplesDirectory, name, 'package.json')

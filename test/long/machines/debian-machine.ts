@@ -52,7 +52,7 @@ export interface DebianMachine {
   powerOff(): Promise<void>
 }
 
-/** Resolves when the machine accepts commands. Changes of its disk are lost when it is switched off. */
+/** Resolves when the machine accepts commands. Writes to its disk are discarded at power-off. */
 export async function bootDebian(options: DebianMachineOptions): Promise<DebianMachine> {
   const qemu = start(
     [...options.lan.commandPrefix, ...qemuArguments(options)],
@@ -100,7 +100,7 @@ export async function bootDebian(options: DebianMachineOptions): Promise<DebianM
 
 function qemuArguments(machine: DebianMachineOptions): string[] {
   const { disk } = machine
-  // Docker refuses to start containers when the kernel has AppArmor but the parser of AppArmor is missing.
+  // Docker refuses to start containers when the kernel has AppArmor but `apparmor_parser` is missing.
   const kernelArguments = [
     'root=/dev/vda console=ttyS0 net.ifnames=0 apparmor=0 selinux=0 quiet',
     ...(machine.kernelArguments ?? []),

@@ -81,7 +81,7 @@ const copiedEntries = [
   'tsconfig.json',
 ]
 
-/** Runs in new namespaces: all mounts disappear with them. The output goes to standard error. */
+/** This script runs in new namespaces, so its mounts disappear when it ends. Its output goes to standard error. */
 const chrootBuildScript = `set -e
 exec >&2
 root=$1 hostname=$2 umask=$3 directory=$4
@@ -101,7 +101,7 @@ const faketimeDirectory = '/usr/lib/x86_64-linux-gnu/faketime'
 
 /**
  * Replaces mmdebstrap in the fresh Debian, so that the installation scripts of the image's packages also see
- * the fake date. apt has to accept that the package lists have expired by then.
+ * the fake date. apt must accept package lists that look expired at that date.
  */
 const mmdebstrapWithFakeTime = `#!/bin/sh
 exec /usr/bin/mmdebstrap --aptopt='Acquire::Check-Date "false"' \\
@@ -146,7 +146,7 @@ async function neededPackages(): Promise<readonly string[]> {
   )
 }
 
-/** On /var, because /tmp may be in memory. */
+/** This directory is on /var, because /tmp may be in memory. */
 const workDirectory = mkdtempSync('/var/tmp/jangada-reproducible-')
 
 /**

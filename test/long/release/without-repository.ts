@@ -74,7 +74,7 @@ let blank: BlankMachine | undefined
 t.teardown(() => blank?.powerOff())
 printStep('the Debian machine takes commands')
 
-/** Prints `what` with the seconds since the machines of this test were first switched on. */
+/** Prints `what` with the seconds since the test began to boot its first machine. */
 function printStep(what: string): void {
   const seconds = (clock.monotonicMs() - startedMs) / 1000
   t.comment(`${seconds.toFixed(1).padStart(6)} s  ${what}`)
@@ -162,7 +162,7 @@ await t.test('`jangada init` creates a cluster, and refuses to do it again', asy
   t.match(secondInit.output, /JGD_ALREADY_INITIALIZED/, 'a second `init` is refused')
 })
 
-await t.test('an image with another digest is not imported', async (t) => {
+await t.test('an image with the wrong digest is not imported', async (t) => {
   const importing = (name: string, digest: string): Promise<CommandResult> =>
     host.run(`jangada image import ${media(name)} --sha256 ${digest}`, importMsMax)
   const wrongDigest = await importing('small.tar.zst', '0'.repeat(64))
@@ -242,7 +242,7 @@ await t.test('a restart with --link keeps all containers running', async (t) => 
 let blankId = ''
 
 /**
- * A machine that has just joined does not have this image, and there is no registry from which to pull it.
+ * A machine that has just joined lacks the busybox image, and there is no registry to pull it from.
  */
 const lacksImage = /JGD_IMAGE_MISSING.*busybox:jangada/
 
@@ -296,14 +296,14 @@ await t.test('an admitted machine becomes ready and gets units', async (t) => {
     return rows.length === 2 ? rows : undefined
   })
   const [waitingUnit, agent] = triedUnits.toSorted((a, b) => a.name.localeCompare(b.name))
-  t.equal(agent?.name, 'node-agent.service', 'it gets the global unit')
-  t.match(waitingUnit?.name, /^db-[ab]\.service$/, 'it gets the unit that was waiting')
+  t.equal(agent?.name, 'node-agent.service', 'the machine gets the global unit')
+  t.match(waitingUnit?.name, /^db-[ab]\.service$/, 'the machine gets the waiting unit')
   for (const { name, active, sub, message } of triedUnits) {
     printStep(`${name} on the blank machine: ${active} (${sub}): ${message}`)
   }
 })
 
-await t.test('after a power cut the blank machine joins again without an admission', async (t) => {
+await t.test('after a power cut, the blank machine rejoins without a new admission', async (t) => {
   await blank?.powerOff()
   await waitFor('the blank machine counts as lost', unitsMsMax, async () =>
     (await isMachineReady(blankId)) === true ? undefined : true,

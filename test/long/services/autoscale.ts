@@ -59,7 +59,8 @@ await shop.write('www/cgi-bin/work', work)
 await shop.run('chmod +x www/cgi-bin/work && jangada compose up --spread')
 await pageAt(rack, 'n1', 'http://127.0.0.1:8080/cgi-bin/work', /done/)
 
-// Fill the memory now, so that it has been measured when its test begins. Files in /dev/shm are not a cache.
+// Fill the memory of cache@1 now, so that its usage has been measured by the time the memory test begins. Files in
+// /dev/shm count as used memory, unlike the page cache.
 const units = new UnitClient(rack, 'n1')
 const inCache = (...line: string[]) => jangada(rack, 'n1', 'exec', 'cache@1', '--', ...line)
 await units.submit('cache@.service', unitFile(''))
@@ -67,7 +68,7 @@ await units.start('cache@1.service')
 await units.waitUntilActive('cache@1.service')
 await inCache('dd', 'if=/dev/zero', 'of=/dev/shm/data', 'bs=1048576', 'count=50')
 
-await t.test('a service grows under CPU load, and shrinks after it', async (t) => {
+await t.test('a service scales up under CPU load, and down when the load ends', async (t) => {
   const settings = ['shop/web', '--max=6', '--cpu=50%', `--down-after=${downAfterSeconds}s`]
   await jangada(rack, 'n2', 'autoscale', 'set', ...settings)
   const requests = 'while :; do curl -s http://127.0.0.1:8080/cgi-bin/work & sleep 0.25; done'
@@ -115,8 +116,8 @@ await t.test(
   },
 )
 
-await t.test('a template grows with its memory use, and shrinks when that falls', async (t) => {
-  // The first instance holds 50 MiB. Three instances are right as long as an idle one uses less than 5 MiB.
+await t.test('a template scales up and down with its memory use', async (t) => {
+  // The first instance holds 50 MiB. Expect three instances, assuming that an idle one uses less than 5 MiB.
   await jangada(
     rack,
     'n2',

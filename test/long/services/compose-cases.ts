@@ -1,6 +1,6 @@
 /**
- * `npm run test:long -- compose-cases` runs Compose files on three machines with real engines. The user works on n4,
- * a host outside the cluster that has no running engine, with a `deploy` token. docs/bench/compose.md lists the cases.
+ * `npm run test:long -- compose-cases` runs Compose files on three machines with real engines. The user has a `deploy`
+ * token and works on n4, which is outside the cluster and runs no engine. docs/bench/compose.md lists the cases.
  */
 import path from 'node:path'
 import t from 'tap'
@@ -43,7 +43,7 @@ async function powerOn(host: string): Promise<void> {
   await waitForReady(3)
 }
 
-/** Resolves with the output of the command once it matches. */
+/** Repeats the command until its output matches `pattern`, and resolves with that output. */
 const waitForOutput = ({ shell }: Project, command: string, pattern: RegExp): Promise<string> => {
   let output = ''
   const errorDetails = async () => output
@@ -54,7 +54,7 @@ const waitForOutput = ({ shell }: Project, command: string, pattern: RegExp): Pr
   })
 }
 
-/** The output of `docker inspect` for each container of the project that runs on a machine that is not lost. */
+/** The output of `docker inspect` for each running container of the project, except those on lost machines. */
 const inspect = async ({ containers }: Project, format: string): Promise<readonly string[]> =>
   Promise.all(
     (await containers())
@@ -128,7 +128,7 @@ await t.test('a migration runs once, after its database is healthy', async (t) =
   t.match(await shop.run('jangada compose up'), /app-1 .* running[^]*migrate-1 .* completed/)
   await powerOn(home)
   await shop.run('jangada compose up')
-  t.equal(await migrations(), 1, 'the loss of its machine has not repeated the migration')
+  t.equal(await migrations(), 1, 'the migration has not run again after its machine was lost')
   await shop.run('jangada compose down')
 })
 
@@ -242,7 +242,7 @@ services:
   await merged.run('FROM_SHELL=yes jangada compose --profile dev up')
   t.ok(await waitForOutput(merged, 'jangada compose logs debug', /LEVEL=info/))
 
-  // Docker Compose expands short forms and adds defaults, so it reads Jangada's output too, without any variables.
+  // Docker Compose expands short forms and adds defaults. So pass Jangada's output through it too, without variables.
   t.comment((await merged.run(`${dockerCompose} version`)).trim())
   for (const profile of ['', '--profile dev']) {
     const config = `${profile} config`
@@ -287,7 +287,7 @@ secrets: {pin: {file: ./pin.txt}, key: {external: true}}`,
   }
   for (const command of ['cat vault-vault@1', 'status --json', 'events', 'compose config'])
     t.notMatch(await vault.run(`jangada ${command}`), 'canary', `"${command}" shows no secret`)
-  t.notMatch((await inspect(vault, '{{json .}}')).join(), 'canary', 'nor does "docker inspect"')
+  t.notMatch((await inspect(vault, '{{json .}}')).join(), 'canary', '"inspect" shows no secret')
   await vault.run('jangada compose down')
 })
 
@@ -304,7 +304,7 @@ t.test('a project waits for a device, and starts on the machine that gets it', a
   const { stdout } = await home.shell('jangada why home-radio@1')
   t.equal(stdout.match(/refused +the machine has no device \/dev\/ttyUSB7/g)?.length, 3)
 
-  // These are the numbers of /dev/null.
+  // 1 and 3 are the major and minor device numbers of /dev/null.
   await rack.sh('n3', ['mknod', '/dev/ttyUSB7', 'c', '1', '3'])
   await home.waitUntilReported('radio', 'ui')
   for (const service of ['radio', 'ui']) t.same(await machinesOf(home, service), ['n3'])
@@ -312,7 +312,7 @@ t.test('a project waits for a device, and starts on the machine that gets it', a
   await home.run('jangada compose down')
 })
 
-t.test('a new secret restarts the replicas in turn, and a wrong one stops none', async (t) => {
+t.test('a new secret causes a rolling restart, and a wrong one causes no outage', async (t) => {
   const bank = project('bank')
   await bank.write(
     'compose.yaml',

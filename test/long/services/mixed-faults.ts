@@ -1,7 +1,7 @@
 /**
  * `npm run test:long -- mixed-faults [SEED [FAULTS]]`: five real hosts run a job, a schedule and three Compose projects,
  * one of which is updated again and again. Meanwhile hosts lose power, reboot, freeze, are cut off and are drained. When
- * the faults end, the cluster must put everything right without help.
+ * the faults end, the cluster must recover fully without help.
  */
 import { mkdir, writeFile } from 'node:fs/promises'
 import path from 'node:path'
@@ -39,7 +39,7 @@ async function write(name: string, text: string): Promise<string> {
 const check = 'healthcheck: {test: "wget -qO- http://127.0.0.1/", interval: 2s, retries: 10}'
 const always = `${serviceDefaults}, restart: always`
 
-/** Three replicas serve the version, which comes from a file beside the Compose file. */
+/** Deploys three replicas that serve the version number. They read it from a file beside the Compose file. */
 async function deployShop(host: string, version: number, ...options: string[]): Promise<void> {
   await write('shop/www/index.html', `${version}\n`)
   const file = await write(
@@ -51,7 +51,7 @@ async function deployShop(host: string, version: number, ...options: string[]): 
   await jangada(host, 'compose', '-f', file, 'up', ...options)
 }
 
-/** Two containers on one machine. `store` makes up a page once, and `web` shows a copy of it. */
+/** Deploys two containers on one machine. `store` generates a random page once, and `web` serves a copy of it. */
 async function deployPair(name: string, port: number, volumes: string): Promise<void> {
   const page = 'test -e index.html || { cat /proc/sys/kernel/random/uuid >index.html; sync; }'
   const file = await write(
@@ -74,7 +74,7 @@ async function pagesAt(port: number): Promise<string[]> {
   return [...new Set(output.slice(0, -1).split('\n'))]
 }
 
-/** Resolves with the page once every request through every host gets the same one. */
+/** Waits until all requests through all hosts return the same page, and resolves with that page. */
 function onlyPageAt(port: number): Promise<string> {
   let pages: string[] = []
   const errorDetails = async () => `${JSON.stringify(pages)}\n${await jangada('n1', 'units')}`

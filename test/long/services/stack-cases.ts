@@ -1,7 +1,7 @@
 /**
  * `npm run test:long -- stack-cases` tests Swarm stack files on a local test cluster, with cases that are too slow to
  * run for every change: a service that waits for the machine with its volume, a global service on a machine that joins
- * later, and a service with 60 client replicas.
+ * later, and a service that 60 replicas of another service call.
  */
 import t from 'tap'
 import {

@@ -25,7 +25,7 @@ t.comment(`Traefik ${version}`)
 
 const hosts = ['n1', 'n2', 'n3']
 const rack = await startRack(t, { hosts: 3, cluster: {} })
-// The image has this computer's loader and C library, because some builds need them.
+// The image has this computer's loader and C library, because some Traefik builds need them.
 const importImage = `tar -ch -C / $(ldd /bin/sh | grep -o ' */[^ ]*' | cut -d/ -f2-) -C ${path.dirname(binary)} ${path.basename(binary)} |
   docker import --change 'ENTRYPOINT ["/${path.basename(binary)}"]' - traefik:test`
 await rack.sh('n2', ['sh', '-ec', importImage], { timeoutMs: 300_000 })
@@ -80,7 +80,7 @@ await t.test('the Docker provider finds three replicas on three machines', async
 })
 
 await t.test(
-  'a non-Swarm project on the same network is found after a restart of the node',
+  'Traefik finds a non-Swarm project on its network after the node has restarted',
   async (t) => {
     const before = (await shop.containers()).map(({ containerId }) => containerId)
     await restartNode(rack, 'n2', 'KILL')

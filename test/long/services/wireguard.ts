@@ -130,7 +130,7 @@ await onLan(`ip address add ${clientAddress}/24 dev lan`)
 const [n1, n2] = await Promise.all([boot(1), boot(2)])
 t.comment(await n1.runOrThrow('uname -r; wg --version; nft --version'))
 
-/** Each call is a new process, like a restart of the node. */
+/** Each call starts a new process, which simulates a restart of the node. */
 async function runTestProgram(guest: Guest, records?: ProgramRecords): Promise<ProgramResult> {
   const input = records
     ? `echo '${JSON.stringify(records)}' >/run/records.json`
@@ -164,7 +164,7 @@ const endpoint: EndpointRecord = {
  */
 async function exchangeKeys(): Promise<ProgramResult['setup']> {
   const [first, second] = await Promise.all([runTestProgram(n1), runTestProgram(n2)])
-  // A hostile third machine reports a low-order point as its key, with which no handshake can succeed.
+  // A hostile third machine reports a low-order point as its key. No handshake can succeed with that key.
   const hostile = addressesOf(3)
   const subnets = [
     { ...subnetOf(n1), encryption: first.setup },
@@ -181,7 +181,7 @@ async function exchangeKeys(): Promise<ProgramResult['setup']> {
   return second.setup
 }
 
-/** The container on n2 requests a page from the container on n1. Undefined if it gets no response. */
+/** The container on n2 requests a page from the container on n1. Resolves with undefined if that fails. */
 async function getFromContainer(page: string, seconds = 60): Promise<string | undefined> {
   const wget = `${mediaDirectory}/busybox wget -qO- http://${n1.container}/${page}`
   const { code, output } = await n2.run(`ip netns exec container timeout ${seconds} ${wget}`)
@@ -217,7 +217,7 @@ async function eavesdrop(seconds?: number) {
   return result
 }
 
-/** Sends three pings in plain VXLAN to `target`, an address of n1. Resolves with the number that n1 accepts. */
+/** Sends three pings in plain VXLAN to `target`, an address of n1. Resolves with how many of them n1 accepts. */
 async function forgePings(source: string, target: string): Promise<number> {
   const countPings = async (): Promise<number> =>
     Number(/IcmpInEchos\s+(\d+)/.exec(await n1.runOrThrow('nstat -asz IcmpInEchos'))?.[1])
@@ -252,13 +252,13 @@ await t.test('traffic is encrypted once both machines have WireGuard', async (t)
   setupOfN2 = await exchangeKeys()
   t.has(await eavesdrop(), encrypted)
   t.equal((await getFromContainer('big'))?.length, bigBytes, 'large packets pass')
-  t.equal((await getThroughN2('big')).length, bigBytes, 'they also reach an external client')
+  t.equal((await getThroughN2('big')).length, bigBytes, 'large packets reach external clients')
   t.equal((await getThroughN2('cgi-bin/whoami')).trim(), clientAddress)
   t.equal(await forgePings(n2.address, n1.address), 0, 'forged plain packets are dropped')
   t.equal(
     await forgePings(n2.overlayAddress, n1.overlayAddress),
     0,
-    'they are dropped even if they use the tunnel addresses',
+    'forged packets are dropped even if they use the tunnel addresses',
   )
   t.match(
     await n2.runOrThrow('nstat -asz IpFragCreates'),

@@ -1,8 +1,8 @@
 /**
- * Simulates repeated power losses of a member under load, on a real ext4 file system: the file
+ * Simulates repeated power cuts on a member under load, with a real ext4 file system: the file
  * system is shut down without a sync and mounted again, and the member restarts with the remaining
- * data. Each client counts upwards in its own key. So the value of a key and its number of writes
- * show whether an acknowledged write is missing or happened twice.
+ * data. Each client increments a counter in its own key. So a key's value and its write count
+ * show whether an acknowledged write was lost or applied twice.
  *
  *     npm run test:long -- disk [--rounds 100] [--clients 64] [--seed N]      (as root)
  */

@@ -1,6 +1,6 @@
 /**
- * `npm run test:long -- deadlocked-engine`: the engine of one host stops responding during a job, and its node restarts
- * it. The job ends, and a service on that host keeps its container.
+ * `npm run test:long -- deadlocked-engine`: the engine of one host stops responding during a job, and the node restarts
+ * the engine. The job ends, and a service on that host keeps its container.
  *
  * A real deadlock cannot be produced at will. So a proxy replaces the engine's socket. Like a deadlocked dockerd, it
  * responds only to `docker version` and `docker ps`, until dockerd has been restarted.
@@ -52,7 +52,7 @@ await t.test('a job ends although an engine deadlocks, and a service keeps runni
   )
   await rack.sh('n2', ['sh', '-c', 'cat > /run/proxy.cjs'], { input: proxy })
   await rack.sh('n2', ['systemd-run', process.execPath, '/run/proxy.cjs'])
-  // The node's open connections would bypass the proxy.
+  // Restart the node, because its open connections would bypass the proxy.
   await rack.signalService('n2', 'jangada', 'TERM')
 
   await waitForStatus(rack, 'n1', 'n2 has the condition EngineReady=false', ({ machines }) =>

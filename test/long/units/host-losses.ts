@@ -35,7 +35,7 @@ const powerOnRetries = 4
  * majority.
  */
 const onlineMin = 4
-/** Long, because two slow cores start only about four containers a second. */
+/** The timeout is long, because two slow cores start only about four containers a second. */
 const settleTimeoutMs = 600_000
 /** At the end, the test checks for this long that no unit moves. */
 const stableMs = 20_000
@@ -145,7 +145,7 @@ async function loseHost(rack: Rack, kind: 'power' | 'cable'): Promise<Loss> {
   const lostHost = await chooseHost(rack)
   const others = onlineHosts(rack).filter((host) => host !== lostHost)
   const running = (await containersOn(rack, [lostHost])).filter(isRunning).map(({ unit }) => unit)
-  // One of the five conflicting units cannot run while a host is lost, so these are not counted.
+  // One of the five conflicting units cannot run while a host is lost, so all five are left out of the count.
   const lost = running.filter((unit) => !unit.startsWith('conflicting-'))
   const atMs = rack.clock.monotonicMs()
   if (kind === 'power') await rack.powerOff(lostHost)

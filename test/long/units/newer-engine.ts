@@ -1,6 +1,6 @@
 /**
- * `npm run test:long -- newer-engine [--containerd-images] [FILTER…]` runs the tests of real engines with the Docker and
- * containerd of Debian 14. Nothing is installed: the packages are mounted over /usr in a private mount namespace.
+ * `npm run test:long -- newer-engine [--containerd-images] [FILTER…]` runs the real-engine tests with Debian 14's
+ * Docker and containerd. Nothing is installed: the packages are mounted over /usr in a private mount namespace.
  * `--containerd-images` selects containerd's image store, which is the default since Docker 29.
  */
 import { spawnSync } from 'node:child_process'
@@ -26,7 +26,7 @@ const { values, positionals } = parseArgs({
   allowPositionals: true,
 })
 
-/** The hosts of a rack copy the computer's docker.service. $0 is the directory of the packages. */
+/** The hosts of a rack copy the computer's docker.service. $0 is the directory with the unpacked packages. */
 const script = `
 unit=usr/lib/systemd/system/docker.service
 sed 's/dockerd /&--feature containerd-snapshotter=${values['containerd-images']} /' "$0/$unit" >"$0/changed.service"

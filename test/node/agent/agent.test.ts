@@ -171,7 +171,7 @@ t.test('a removed unit is stopped with its own grace period, and reported as gon
   fixture.unplace('web.service')
   await fixture.untilState('web.service', 'deactivating/stop')
   const tookMs = await fixture.until('it is gone', () => fixture.engine.all.length === 0)
-  t.ok(tookMs >= 2_000 && tookMs < 2_200, `process 1 ignored SIGTERM for ${tookMs} ms`)
+  t.ok(tookMs >= 2_000 && tookMs < 2_200, `PID 1 ignored SIGTERM for ${tookMs} ms`)
   await fixture.until('its state is gone', () => fixture.state('web.service') === undefined)
   const isReportedGone = (): boolean =>
     fixture.heartbeats.some(({ heartbeat }) =>

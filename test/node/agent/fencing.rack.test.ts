@@ -1,6 +1,6 @@
 /**
- * `Fencing=stop` on three hosts with real engines and a real fencer (the process that kills such units when their
- * machine loses contact with the cluster). The containers themselves record when they ran, on the one clock that all
+ * `Fencing=stop` on three hosts with real engines and a real fencer (the process that kills fenced units when
+ * their machine loses contact with the cluster). The containers themselves record when they ran, using a clock that all
  * test hosts share.
  */
 import t from 'tap'
@@ -79,11 +79,11 @@ async function overlaps(since: number): Promise<string[]> {
   )
 }
 
-/** All hosts share the computer's clock. Reading it here does not depend on a host that may be paused. */
+/** All hosts share the computer's clock. Read it in the test process, because a host may be paused. */
 const now = async (): Promise<number> =>
   Number((await readFile('/proc/uptime', 'utf8')).split(' ')[0])
 
-/** Resolves with a run of the unit on a host in `among`, once that run has written a new trace line. */
+/** Waits until the unit writes a new trace line on a host in `among`. Resolves with the run that wrote the line. */
 async function waitForRun(what: string, name: string, among = hosts): Promise<Run> {
   const since = await now()
   return waitFor(
@@ -131,7 +131,7 @@ await t.test(
     )
     t.same(await overlaps(since), [])
     const kept = (await runsOf('unfenced')).filter(({ host, to }) => host === keeper && to >= since)
-    t.equal(kept.length, 1, 'one container has run all the time')
+    t.equal(kept.length, 1, 'one container has run without interruption')
   },
 )
 

@@ -1,5 +1,5 @@
 /**
- * `Fencing=stop` in simulated clusters. The fencer, a process beside the agent, stops such a unit when its machine
+ * `Fencing=stop` in simulated clusters. The fencer, a process beside the agent, stops a fenced unit when its machine
  * loses contact with the cluster. Whatever the fault, a second copy of the unit never starts while the first one runs;
  * the invariant `never twice` checks this. In the end, exactly one copy runs. Fencing never stops a unit without
  * `Fencing=stop`.
@@ -38,8 +38,8 @@ async function putUnit(
 }
 
 /**
- * Starts five machines and both units. `original` is the machine that runs the fenced unit. It is the leader
- * only if `onLeader` is true.
+ * Starts five machines and both units. `original` is the machine that runs the fenced unit. That machine is the
+ * leader only if `onLeader` is true.
  */
 async function startWithUnits(
   onLeader = false,
@@ -162,9 +162,9 @@ t.test(
     t.ok(await cluster.runUntil(isOverdue, timeoutMs))
     cluster.network.healAll()
     t.ok(await cluster.runUntil(() => !isOverdue(), 1000), 'a heartbeat is acknowledged')
-    // The exit of another container wakes the agent, which then stops the unit before its fencer answers. The agent
-    // does so because of the gap between acknowledged heartbeats, although that gap is over by now. The invariant
-    // `no unjustified stops` must remember the gap, or it would report a stop without a reason.
+    // The exit of another container wakes the agent, which then stops the unit before its fencer answers. The reason
+    // is the earlier gap between acknowledged heartbeats, although heartbeats have resumed by now. The invariant
+    // `no unjustified stops` must remember that gap, or it would report this stop as a violation.
     const other = original.engine.running.find(({ id }) => id !== originalContainer?.id)
     original.engine.killContainer(other!.id)
     await cluster.runFor(longMs)
@@ -214,7 +214,7 @@ t.test('a partitioned leader with a drifting clock is fenced', async (t) => {
   t.ok(hasOneCopy(cluster)())
 })
 
-t.test('the fencer stops the unit of a paused agent, which does not start it again', async (t) => {
+t.test("the fencer stops a paused agent's unit, and the agent does not restart it", async (t) => {
   const { cluster, original } = await startWithUnits()
   original.pause()
   t.ok(

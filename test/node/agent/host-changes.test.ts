@@ -130,7 +130,7 @@ t.test('removing data-mounts.json lets a waiting unit start without its disk', a
   await fixture.untilState('db.service', 'active/running')
 })
 
-t.test('a unit waits for a disk that is mounted below its path', async (t) => {
+t.test('a unit waits for a missing disk below its bind-mounted directory', async (t) => {
   const fixture = await afterReboot('-v /srv:/srv', ['/', '/srv/db'])
   fixture.mountPoints = ['/']
   await fixture.restartAgent()
@@ -158,7 +158,7 @@ t.test('a removed data-mounts.json is written again for the running units', asyn
   t.match(fixture.state('db.service')?.message, /waits until \/data is mounted/)
 })
 
-t.test('a unit does not wait for a disk that was mounted only after its start', async (t) => {
+t.test('a unit does not wait for a disk that was mounted after the unit had started', async (t) => {
   const fixture = new AgentFixture()
   fixture.mountPoints = ['/']
   fixture.place('backup.service', run('-v /mnt:/mnt'))
@@ -273,7 +273,7 @@ t.test('when the disk of the container engine hangs, conditions are still report
   const laterCounts = fixture.heartbeats
     .slice(length)
     .map(({ heartbeat }) => heartbeat.conditions?.length)
-  t.notOk(laterCounts.includes(0), 'a new agent does not report that the machine has no problems')
+  t.notOk(laterCounts.includes(0), 'a restarted agent never reports the machine as healthy')
   fixture.engine.hang()
   await fixture.until('the engine is silent', () => conditions().includes('EngineReady'))
 })

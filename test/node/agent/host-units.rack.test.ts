@@ -1,5 +1,5 @@
 /**
- * Host units are units that the machine's systemd runs instead of a container. These tests use three hosts with real
+ * The machine's systemd runs a host unit directly, without a container. These tests use three hosts with real
  * systemd, real engines, a real fencer, and etcd's own client.
  */
 import t from 'tap'
@@ -61,7 +61,7 @@ const waitForUnitState = (
 const waitForOutput = (host: string, argv: readonly string[], expected: RegExp): Promise<string> =>
   waitFor(rack, `"${argv.join(' ')}" prints ${expected.source} on ${host}`, async () => {
     const { stdout, stderr } = await rack.exec(host, argv)
-    // After a timeout, the message shows this error.
+    // If the wait times out, its message includes this error.
     if (!expected.test(stdout + stderr)) throw new Error(`it prints: ${stdout}${stderr}`)
     return stdout
   })
@@ -118,7 +118,7 @@ ExecStart=/bin/sh -c ": >/etc/environment"
   })
   const { machineAddress } = await waitForUnitState('addresses.service', /^active\/exited/)
   const output = await waitForOutput('n1', ['jangada', 'logs', 'addresses'], /^[\d. ]+$/m)
-  t.match(output, `${machineAddress} 192.0.2.1.`, 'a value in the file wins')
+  t.match(output, `${machineAddress} 192.0.2.1.`, 'a value in the file takes precedence')
   await jangada(rack, 'n1', 'destroy', 'addresses')
 })
 
@@ -214,7 +214,7 @@ await t.test(
     t.equal(await readRunningNames(host), 'attached\ndetached\n')
     await retryJangada(rack, 'n1', 'destroy', 'script')
     t.equal(await readRunningNames(host), '')
-    t.match(await rack.sh(host, [...runningNames, '--all']), 'detached', 'its data is kept')
+    t.match(await rack.sh(host, [...runningNames, '--all']), 'detached', 'the container is kept')
   },
 )
 
@@ -223,7 +223,7 @@ await t.test(
   async (t) => {
     const trace = (name: string): string =>
       `while sleep 0.03; do read now _ </proc/uptime; echo $now >>/run/trace/${name}; done`
-    // The script is a file of the machine, so its call of docker is not visible in the unit file.
+    // The script is a file on the machine, so the unit file does not show that it calls docker.
     const script = `/usr/bin/docker run -d --restart=always -v /run/trace:/run/trace busybox:jangada sh -c '${trace('container')}'\n${trace('script')}\n`
     for (const host of hosts)
       await rack.sh(host, ['sh', '-c', 'mkdir /run/trace; echo "$0" >/run/only.sh', script])

@@ -61,7 +61,7 @@ async function stateOf(cluster: SimulatedCluster, unit: string): Promise<string>
 }
 
 t.test(
-  'host units are refused until the setting is on, and keep running when it is off again',
+  'host units are refused until the setting is on, and running ones survive when it is turned off',
   async (t) => {
     const cluster = await startCluster(3, 3)
     await t.rejects(
@@ -182,7 +182,7 @@ t.test(
 )
 
 t.test(
-  'a container waits for the oneshot service that it requires, which runs only once',
+  'a container waits for a required oneshot service, and that service runs only once',
   async (t) => {
     const cluster = await startWithHostUnits()
     await startUnit(cluster, 'prepare.service', oneshotFile)
@@ -375,7 +375,7 @@ t.test('a container starts the loaded sidekick that it requires, as under fleet'
 })
 
 t.test(
-  'as under fleet, a stop has no effect on a loaded unit that systemd has started',
+  'as under fleet, stopping a loaded unit has no effect if systemd has started it as a dependency',
   async (t) => {
     const cluster = await startWithHostUnits()
     await request(cluster, 'PUT', '/v1/units/cache.service', { file: daemon(), desired: 'loaded' })
@@ -422,7 +422,7 @@ for (const [appKind, appFile] of Object.entries(kinds)) {
       )
       machine.crash()
       machine.start()
-      t.strictSame(await running(), [], 'a new agent knows of the stop')
+      t.strictSame(await running(), [], 'the units stay stopped after an agent restart')
       await setDesiredState(cluster, 'cache.service', 'launched')
       t.strictSame(await running(), names)
     })
@@ -481,12 +481,12 @@ t.test('oneshot units do not run again when a user restarts a related unit', asy
   t.equal(
     runCountOf(cluster, 'migrate.service'),
     1,
-    'it ran once, although its exit was not recorded before db.service stopped',
+    'migrate.service ran once, although its exit was not recorded before db.service stopped',
   )
   t.equal(
     runCountOf(cluster, 'prepare.service'),
     1,
-    'it ran once, although the container that requires it was stopped',
+    'prepare.service ran once, although the container that requires it was stopped',
   )
 })
 
@@ -504,7 +504,7 @@ t.test('a oneshot unit that a host unit requires runs only once', async (t) => {
 })
 
 t.test(
-  'a sidekick with RemainAfterExit= runs again when its unit restarts, even if the agent misses the restart',
+  'a sidekick with RemainAfterExit= runs again when its main unit restarts, even if the agent misses the restart',
   async (t) => {
     const cluster = await startWithHostUnits()
     await startUnit(cluster, 'web.service', daemon())
@@ -537,7 +537,7 @@ t.test('a sidekick stays stopped after its service has ended permanently', async
 })
 
 t.test(
-  'scripts can find a container by name only if it was submitted with the host-units permission',
+  'scripts can find a container by name only if its unit was submitted with the host-units permission',
   async (t) => {
     const cluster = await startCluster(3, 3)
     const labelOf = async (unit: string): Promise<string | undefined> => {

@@ -292,33 +292,36 @@ await t.test('a new agent adopts all containers, and restarts those that die', a
   })
 })
 
-await t.test('a container that only inherits the label of a unit is not removed', async (t) => {
-  place('committed.service', 'busybox:jangada sleep 1000', [
-    'ExecStop=/usr/bin/docker stop -t 1 main',
-  ])
-  await untilState('committed.service', 'active/running')
-  const unitContainer =
-    agent.unitStates().find(({ unit }) => unit === 'committed.service')?.containerId ?? ''
-  await rack.sh('n1', ['docker', 'commit', unitContainer, 'debug:1'])
-  const run = ['docker', 'run', '--detach', 'debug:1', 'sleep', '1000']
-  const userContainer = (await rack.sh('n1', run)).trim()
-  const label = '{{index .Config.Labels "jangada.unit"}}'
-  const inherited = await rack.sh('n1', ['docker', 'inspect', '-f', label, userContainer])
-  t.equal(inherited.trim(), 'committed.service')
-  await agent.stop()
-  agent = makeAgent()
-  agent.start()
-  await untilState('committed.service', 'active/running')
-  store.put({ kind: 'delete', key: keyspace.placements.key(ownId, 'committed.service') })
-  const wait = { what: 'the unit is gone', timeoutMs }
-  await until(deps.clock, wait, async () =>
-    stateText('committed.service') === '' ? true : undefined,
-  )
-  const running = await rack.sh('n1', ['docker', 'ps', '--quiet', '--no-trunc'])
-  t.ok(running.includes(userContainer))
-  t.notOk(running.includes(unitContainer))
-  await rack.sh('n1', ['docker', 'rm', '--force', userContainer])
-})
+await t.test(
+  'a container is not removed if it only inherits a unit label from its image',
+  async (t) => {
+    place('committed.service', 'busybox:jangada sleep 1000', [
+      'ExecStop=/usr/bin/docker stop -t 1 main',
+    ])
+    await untilState('committed.service', 'active/running')
+    const unitContainer =
+      agent.unitStates().find(({ unit }) => unit === 'committed.service')?.containerId ?? ''
+    await rack.sh('n1', ['docker', 'commit', unitContainer, 'debug:1'])
+    const run = ['docker', 'run', '--detach', 'debug:1', 'sleep', '1000']
+    const userContainer = (await rack.sh('n1', run)).trim()
+    const label = '{{index .Config.Labels "jangada.unit"}}'
+    const inherited = await rack.sh('n1', ['docker', 'inspect', '-f', label, userContainer])
+    t.equal(inherited.trim(), 'committed.service')
+    await agent.stop()
+    agent = makeAgent()
+    agent.start()
+    await untilState('committed.service', 'active/running')
+    store.put({ kind: 'delete', key: keyspace.placements.key(ownId, 'committed.service') })
+    const wait = { what: 'the unit is gone', timeoutMs }
+    await until(deps.clock, wait, async () =>
+      stateText('committed.service') === '' ? true : undefined,
+    )
+    const running = await rack.sh('n1', ['docker', 'ps', '--quiet', '--no-trunc'])
+    t.ok(running.includes(userContainer))
+    t.notOk(running.includes(unitContainer))
+    await rack.sh('n1', ['docker', 'rm', '--force', userContainer])
+  },
+)
 
 const stateOf = (unit: string) => agent.unitStates().find((each) => each.unit === unit)
 const unplace = (unit: string): void =>
@@ -421,11 +424,11 @@ t.test('the VOLUME of an image survives a crash and an update, but not a destroy
   t.equal(await append('updated'), 'first\ncrashed\nupdated')
   const listVolumes = () => docker('volume', 'ls', '--quiet', '--filter', 'name=jangada-anonymous')
   const old = await listVolumes()
-  t.match(old, /^\S+$/, 'a path that has a mount gets no volume')
+  t.match(old, /^\S+$/, '/cache gets no volume, because it is already a tmpfs')
 
   unplace(unit)
   deploy('1.1')
-  t.match(await append('returned'), /updated\nreturned$/, 'it survives a new placement')
+  t.match(await append('returned'), /updated\nreturned$/, 'the data survives a new placement')
   unplace(unit)
   store.put({ kind: 'delete', key: keyspace.units.key(unit) })
   deploy('1.1')
@@ -459,7 +462,7 @@ t.test('a cancelled pull releases the download slots of the engine', async (t) =
     return /0 of 1 layers/.test(stateOf('whole.service')?.message ?? '') || undefined
   })
   const images = ['docker', 'images', '--quiet', '127.0.0.1:5000/whole/app']
-  t.equal(await rack.sh('n1', images), '', 'it gets no download slot')
+  t.equal(await rack.sh('n1', images), '', 'the second pull gets no download slot')
   unplace('stalled.service')
   await untilState('whole.service', 'active/running')
 })
@@ -568,7 +571,7 @@ t.test('a container has its secrets before its first process starts', async (t) 
   const command = `busybox:jangada sh -c '${script.join('; ')}'`
   const flags = uses.map((use) => `--secret ${use}`).join(' ')
   place('secret.service', `--init --user 1001 --read-only ${flags} ${command}`)
-  // With these settings, /run is a tmpfs of the container.
+  // With these settings, the container has a tmpfs at /run.
   placeFile('secret-keys.service', [
     ...['[Container]', 'Image=busybox:jangada', 'User=1001', 'ReadOnly=true', 'RunInit=true'],
     ...uses.map((use) => `Secret=${use}`),

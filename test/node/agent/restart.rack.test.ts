@@ -28,7 +28,7 @@ const [follower = '', other = ''] = hosts.filter((name) => name !== leader)
 const client = new UnitClient(rack, other)
 const onlyOn = (host: string): string => `MachineMetadata=hostname=${host}`
 
-/** The pull of this unit's image never ends, because the registry stalls halfway. */
+/** This unit's image pull never ends, because the registry stalls halfway. */
 const stalled = unitFile('', { image: `127.0.0.1:${registryPort}/stalled/app`, flags: '' })
 /** This container ignores SIGTERM until the file /release exists, so its stop lasts as long as the test needs. */
 const stubborn = unitFile(onlyOn(follower), {
@@ -54,8 +54,8 @@ const waitForOutput = (container: string, text: string): Promise<unknown> =>
   )
 
 /**
- * Connects three clients to the node on `host`: one follows output, one watches a key, and one uploads an
- * image that never ends. Once all are connected, resolves with a function that kills them.
+ * Connects three clients to the node on `host`: one follows logs, one watches a key, and one starts an image
+ * upload that never ends. Once all are connected, resolves with a function that kills them.
  */
 async function connectClients(host: string, unit = ''): Promise<() => Promise<void>> {
   // Sends only half of the image's magic number, so that the node waits for the rest.
@@ -107,7 +107,7 @@ await t.test('an agent restarts during a pull and a stop, and no unit moves', as
   t.equal((await client.runningHosts())('slow.service'), follower, 'the stop is in progress')
   await restartNode(rack, follower, 'TERM')
   const log = await rack.logs(follower, 'jangada', 400)
-  t.notMatch(log, /some work has not finished/, 'everything was cancelled')
+  t.notMatch(log, /some work has not finished/, 'the node cancelled all its work at shutdown')
   const hasStopped = (hostsOf: (unit: string) => string): boolean => hostsOf('slow.service') === ''
   await client.waitForHosts('the next agent finishes the stop', hasStopped)
   const after = await client.waitUntilUnitsRunExactlyOnce(web)

@@ -35,7 +35,7 @@ function activityOf({ counters }: SimulatedMachine): Map<string, number> {
   return new Map([...[...reconciles].filter(([by]) => by !== 'clock'), ...calls])
 }
 
-/** Returns the activity of each agent after `change`. Agents without activity are not included. */
+/** Runs `change`, and returns each agent's activity since then. Agents without activity are not included. */
 async function activityAfter(
   cluster: SimulatedCluster,
   change: () => Promise<unknown>,
@@ -78,7 +78,7 @@ t.test('in an idle cluster no agent acts, and nothing is written', async (t) => 
   t.same(written, [], 'repeated reports of the same state are not written')
 })
 
-t.test('after a change of one unit, only the agent of its machine acts', async (t) => {
+t.test('when one unit changes, only the agent on its machine acts', async (t) => {
   const cluster = await startIdleCluster()
   const unit = 'job-7.service'
   const [machineName] = machinesRunning(cluster, unit)
@@ -117,7 +117,7 @@ t.test('after a change of one unit, only the agent of its machine acts', async (
 })
 
 t.test(
-  'after a change of a unit with Fencing=stop or MachineOf=, only the agent of its machine acts',
+  'when a unit with Fencing=stop or MachineOf= changes, only the agent on its machine acts',
   async (t) => {
     const cluster = await startIdleCluster()
     for (const unit of [fencedUnit, followingUnit]) {

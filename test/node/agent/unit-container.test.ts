@@ -12,7 +12,7 @@ function resolve(image: string): ReturnType<typeof resolveContainer> {
 }
 
 t.test(
-  'a unit cannot use %H to refer to a cluster-built image and bypass the validation of its file',
+  'a unit cannot bypass unit file validation by using %H to refer to a cluster-built image',
   async (t) => {
     await t.resolves(resolve(`blob.jangada.invalid/web:${digest}`))
     await t.rejects(resolve(`%H.jangada.invalid/web:${digest}`), { code: 'JGD_UNIT_UNSUPPORTED' })

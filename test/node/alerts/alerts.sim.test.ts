@@ -166,11 +166,11 @@ t.test('every rule fires once and is resolved once', async (t) => {
   sick.crash()
   sick.startIfStopped()
   await cluster.runFor(100_000)
-  const ofOtherRules = acceptedBy(cluster, 'ops').filter(
+  const otherAlerts = acceptedBy(cluster, 'ops').filter(
     (each) => !/MachineLost|QuorumAtRisk/.test(each),
   )
   t.equal(
-    ofOtherRules.length,
+    otherAlerts.length,
     rules.length - 2,
     'neither a new leader nor a restarted node repeats or resolves the other alerts',
   )
@@ -190,7 +190,7 @@ t.test('every rule fires once and is resolved once', async (t) => {
   )
 })
 
-t.test('a new leader continues the retries, after a rotation of the CA too', async (t) => {
+t.test('a new leader continues the retries, even after a CA rotation', async (t) => {
   const cluster = await startCluster(3)
   for (const name of ['down', 'up']) await addWebhook(cluster, name)
   cluster.receivers.respond = ({ url }) =>
@@ -199,7 +199,7 @@ t.test('a new leader continues the retries, after a rotation of the CA too', asy
   await cluster.runUntil(() => attemptsAt(cluster, 'down').length === 3, limitMs)
   const firing = 'firing JangadaUnitNotPlaced: homeless.service is not placed'
   const resolved = firing.replace('firing', 'resolved')
-  t.same(acceptedBy(cluster, 'up'), [firing], 'a receiver does not wait for another one')
+  t.same(acceptedBy(cluster, 'up'), [firing], 'a failing receiver does not delay another receiver')
 
   await replaceLeader(cluster)
   await destroyUnit(cluster, 'homeless.service')
@@ -269,27 +269,30 @@ t.test('alerts fire and are resolved although the leader changes every minute', 
   t.equal((await store.view()).revision, revision, 'a healthy cluster writes nothing')
 })
 
-t.test('a notification keeps its identity if the leader dies before the response', async (t) => {
-  const cluster = await startCluster(3)
-  await addWebhook(cluster, 'ops')
-  const mail = { url: 'smtp://mail:25', from: 'jangada@example.com', to: ['ops@example.com'] }
-  await request(cluster, 'PUT', '/v1/receivers/mail', { kind: 'email', ...mail })
-  await startUnit(cluster, 'homeless.service', unitFile('MachineMetadata=disk=tape'))
-  const { attempts } = cluster.receivers
-  await cluster.runUntil(() => attempts.length === 2, limitMs)
-  await replaceLeader(cluster)
-  await cluster.runFor(20_000)
-  const [first, repeated] = [attempts.slice(0, 2), attempts.slice(2)].map((some) =>
-    some
-      .map(({ id, body }) => {
-        const { fingerprint, startsAt } = (body as Partial<Payload>).alerts?.[0] ?? {}
-        return `${id} ${fingerprint} ${startsAt}`
-      })
-      .toSorted(),
-  )
-  t.same(repeated, first)
-  t.not(attempts[0]?.from, attempts[2]?.from, 'another machine has sent the copy')
-})
+t.test(
+  'a notification is resent with the same id if the leader dies before the response',
+  async (t) => {
+    const cluster = await startCluster(3)
+    await addWebhook(cluster, 'ops')
+    const mail = { url: 'smtp://mail:25', from: 'jangada@example.com', to: ['ops@example.com'] }
+    await request(cluster, 'PUT', '/v1/receivers/mail', { kind: 'email', ...mail })
+    await startUnit(cluster, 'homeless.service', unitFile('MachineMetadata=disk=tape'))
+    const { attempts } = cluster.receivers
+    await cluster.runUntil(() => attempts.length === 2, limitMs)
+    await replaceLeader(cluster)
+    await cluster.runFor(20_000)
+    const [first, repeated] = [attempts.slice(0, 2), attempts.slice(2)].map((some) =>
+      some
+        .map(({ id, body }) => {
+          const { fingerprint, startsAt } = (body as Partial<Payload>).alerts?.[0] ?? {}
+          return `${id} ${fingerprint} ${startsAt}`
+        })
+        .toSorted(),
+    )
+    t.same(repeated, first)
+    t.not(attempts[0]?.from, attempts[2]?.from, 'another machine has sent the copy')
+  },
+)
 
 t.test('the last voter reports the loss of the quorum by itself', async (t) => {
   const cluster = await startCluster(3)
@@ -309,11 +312,11 @@ t.test('the last voter reports the loss of the quorum by itself', async (t) => {
   t.equal((await eventMessages(cluster, 'quorum.regained')).length, 1)
 })
 
-t.test('a voter that restarts neither repeats nor forgets the loss of the quorum', async (t) => {
+t.test('a restarted voter neither repeats nor forgets its quorum-loss alert', async (t) => {
   const cluster = await startCluster(3)
   for (const name of ['up', 'late']) await addWebhook(cluster, name)
   // A member that restarts without a quorum does not know that the last entry of its log is committed. Write another
-  // entry, so that the receivers are not in the last one.
+  // entry, so that the last entry is not the one that adds a receiver.
   await write(cluster, putKey('/later', ''))
   await cluster.runFor(1000)
   const survivor = nonLeaders(cluster)[0]!
@@ -341,7 +344,11 @@ t.test('a voter that restarts neither repeats nor forgets the loss of the quorum
   await restartAfterNotification(2)
   for (const name of ['up', 'late']) {
     t.same(acceptedBy(cluster, name), [`firing ${problem}`, `resolved ${problem}`], name)
-    t.equal(new Set(attemptsAt(cluster, name).map(({ id }) => id)).size, 2, 'attempts share ids')
+    t.equal(
+      new Set(attemptsAt(cluster, name).map(({ id }) => id)).size,
+      2,
+      'retries reuse the notification id',
+    )
   }
   t.equal((await eventMessages(cluster, 'quorum.regained')).length, 1)
 })

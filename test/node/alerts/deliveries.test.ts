@@ -63,15 +63,18 @@ async function until(condition: () => Promise<boolean> | boolean): Promise<void>
   while (!(await condition())) await new Promise(setImmediate)
 }
 
-t.test('the leader gives up on a notification after about six hours, and logs it', async (t) => {
-  const leader = await startLeader(t, () => unavailable, { skipsPauses: true })
-  leader.notify('first')
-  await until(async () => (await leader.waiting()) === 0)
-  t.equal(leader.attempts.length, attemptsMax)
-  t.same(leader.pauses.slice(0, 4), [1000, 2000, 4000, 8000])
-  t.equal(Math.round(leader.pauses.reduce((sum, each) => sum + each) / 3_600_000), 6)
-  t.match(await leader.lastEvent(), /ops did not get the notification "first" .* HTTP 503/)
-})
+t.test(
+  'the leader gives up on a notification after about six hours, and records an event',
+  async (t) => {
+    const leader = await startLeader(t, () => unavailable, { skipsPauses: true })
+    leader.notify('first')
+    await until(async () => (await leader.waiting()) === 0)
+    t.equal(leader.attempts.length, attemptsMax)
+    t.same(leader.pauses.slice(0, 4), [1000, 2000, 4000, 8000])
+    t.equal(Math.round(leader.pauses.reduce((sum, each) => sum + each) / 3_600_000), 6)
+    t.match(await leader.lastEvent(), /ops did not get the notification "first" .* HTTP 503/)
+  },
+)
 
 t.test('a notification that is refused does not hold up the next one for long', async (t) => {
   const refused = { kind: 'refused', reason: 'HTTP 400' } as const

@@ -1,4 +1,4 @@
-/** Tests the file in which a voter records the most recent loss of quorum, also on a full disk. */
+/** Tests the file in which a voter records the most recent loss of quorum, including on a full disk. */
 import t from 'tap'
 import { clusterId } from '../../../src/base/ids.ts'
 import { SeededRandom } from '../../../src/base/random.ts'

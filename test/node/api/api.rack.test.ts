@@ -283,7 +283,7 @@ await t.test('credentials', async (t) => {
   t.ok((await api.call('readAuditLog')).entries.length > 0)
 })
 
-await t.test('each operation refuses a client without the scope that it declares', async (t) => {
+await t.test('each operation refuses a client that lacks the declared scope', async (t) => {
   const insufficientTokenByScope: Readonly<Record<string, string>> = {
     read: await newToken('monitor'),
     deploy: await newToken('read'),
@@ -392,7 +392,7 @@ await t.test('members and machines', async (t) => {
   t.equal((await api.call('removeMachine', { ...n2, body: { force: true } })).status, 'left')
 })
 
-await t.test('every operation has answered with success', async (t) => {
+await t.test('every operation has been called successfully', async (t) => {
   t.same(api.operationsWithoutSuccess, [], 'each operation needs a call in this file')
   t.comment(`${api.operations.length} operations`)
 })

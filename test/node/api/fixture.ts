@@ -52,7 +52,7 @@ export interface Node {
   readonly context: ApiContext
   readonly api: Api
   /**
-   * Sends a request. Without `options`, it comes through the unix socket, where everything is allowed.
+   * Sends a request. Without `options`, the request comes through the unix socket, where everything is allowed.
    */
   readonly ask: (
     method: string,

@@ -115,7 +115,7 @@ t.test('streams end when their user is removed or gets a new certificate', async
   for (const { end } of opened) t.equal(await end, 'JGD_KEY_UNKNOWN')
 })
 
-t.test('a request whose token is revoked before its last byte arrives does nothing', async (t) => {
+t.test('a request does nothing if its token is revoked before the body is complete', async (t) => {
   const node = await startNode()
   const request = { scope: 'admin', roleCeiling: 'worker', uses: 1, lifetimeMs: 60_000 } as const
   const caCertificatePem = node.init.files.caCertificatePem

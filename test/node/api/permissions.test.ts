@@ -1,6 +1,6 @@
 /**
  * What privileged and limited tokens may do, on every route of the API. A privileged token may give a unit access to
- * its host. A limited token has access only to some units or machines.
+ * the unit's host. A limited token has access only to some units or machines.
  */
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
@@ -61,7 +61,7 @@ async function withMachines(): Promise<Node> {
 }
 
 t.test(
-  'a deploy token submits host units only with the permission for them, and within its limits',
+  'a deploy token needs a permission to submit host units, and its limits still apply',
   async (t) => {
     const node = await withMachines()
     await node.ask('PATCH', '/v1/settings', { settings: { 'host-units': 'on' } })
@@ -140,12 +140,12 @@ t.test('a new instance of a privileged template needs a privileged token', async
   const node = await withMachines()
   const deploy = await clientWith(node, 'deploy')
   await node.ask('PUT', '/v1/units/web@.service', { file: unitFile('-v /srv/%i:/d busybox true') })
-  // The instance `..` of `web@.service`: it would mount `/srv/..`, the root directory of the machine.
+  // This is the instance `..` of `web@.service`. It would mount `/srv/..`, the root directory of the machine.
   const response = await deploy('PUT', '/v1/units/web@...service', launched)
   t.match(response.value.error, { message: /^web@\.service:4: --volume=\/srv\/\.\.:\/d/ })
 })
 
-t.test('a command in a privileged unit needs a privileged token', async (t) => {
+t.test('running a command in a privileged unit needs a privileged token', async (t) => {
   const node = await withMachines()
   await node.ask('PUT', '/v1/units/web.service', { file: withHostMount, ...launched })
   const exec = async (permissions: TokenPermissions): Promise<TestResponse> => {
@@ -182,7 +182,7 @@ t.test('a plan refuses what a submit with the same token would refuse', async (t
   t.same(await changeFor('read'), ['web.service start'], 'a read token can submit nothing anyway')
 })
 
-t.test('a token limited to unit names submits only files that affect no other units', async (t) => {
+t.test('a token limited to unit names cannot submit a file that affects other units', async (t) => {
   const node = await withMachines()
   const client = await clientWith(node, 'deploy', { units: ['web-*'] })
   const submit = (name: string, file: string): Promise<TestResponse> =>
@@ -217,7 +217,7 @@ t.test('a token limited to unit names submits only files that affect no other un
   t.equal((await client('POST', '/v1/units/web-1.service/state', launched)).status, 200)
 })
 
-t.test('a token limited to machines submits only units that cannot run elsewhere', async (t) => {
+t.test('a token limited to machines cannot submit a unit that could run elsewhere', async (t) => {
   const node = await withMachines()
   const client = await clientWith(node, 'deploy', { machines: { disk: ['ssd', 'nvme'] } })
   const submit = (metadata: string, replace = false): Promise<TestResponse> =>
@@ -274,11 +274,11 @@ t.test('a limited token reads the metrics of its own units and machines only', a
   t.equal(codeOf(await client('GET', '/v1/machines/n1/metrics')), 'JGD_FORBIDDEN')
 })
 
-/** This word is in every record that a limited token must not see. A response that contains it is a leak. */
+/** Every record that a limited token must not see contains this word. A response with the word is a leak. */
 const foreign = 'foreign'
 const foreignUnit = `${foreign}.service`
 
-/** One unit that limited tokens may see, and records of another unit that they must not see. */
+/** Creates two units. Limited tokens may see one, but must not see any record of the other. */
 async function withForeignRecords(): Promise<Node> {
   const node = await withMachines()
   const foreignFile = unitFile(
@@ -322,7 +322,7 @@ const allLimits: readonly TokenPermissions[] = [
 ]
 
 for (const limits of allLimits) {
-  t.test(`no route shows or changes other units with ${JSON.stringify(limits)}`, async (t) => {
+  t.test(`limits ${JSON.stringify(limits)}: no route shows or changes other units`, async (t) => {
     const node = await withForeignRecords()
     const client = await clientWith(node, 'deploy', limits)
     const { revision } = await node.store.view()
@@ -353,7 +353,7 @@ for (const limits of allLimits) {
     t.equal((await node.store.view()).revision, revision, 'nothing was written')
   })
 
-  t.test(`own units are shown with ${JSON.stringify(limits)}`, async (t) => {
+  t.test(`limits ${JSON.stringify(limits)}: a token sees its own units`, async (t) => {
     const client = await clientWith(await withForeignRecords(), 'deploy', limits)
     for (const path of ['units', 'unit-files', 'units/web-1.service', 'status', 'machines']) {
       t.match((await client('GET', `/v1/${path}`)).text, /web-1|n1/, path)
@@ -364,7 +364,7 @@ for (const limits of allLimits) {
   })
 }
 
-t.test('a plan and a refused update name no machine or unit outside the limits', async (t) => {
+t.test('plans and refusals mention no machine or unit outside the token limits', async (t) => {
   const node = await withForeignRecords()
   const client = await clientWith(node, 'deploy', { machines: { disk: ['ssd'] } })
   const name = 'api.service'
@@ -496,7 +496,7 @@ t.test('a limited token uses only secrets that were allowed for its units', asyn
 })
 
 t.test(
-  'a token limited only to machines cannot get a secret by its choice of a name',
+  'a token limited only to machines cannot get a secret by choosing an allowed unit name',
   async (t) => {
     const node = await withMachines()
     await node.ask('PUT', '/v1/secrets/db', { value: 'hunter2', allowed: ['web-*'] })

@@ -78,7 +78,7 @@ t.test('a known token is checked again when its record changes', async (t) => {
   t.equal(codeOf(await node.ask('GET', '/v1/units', undefined, as)), 'JGD_TOKEN_INVALID')
 })
 
-t.test('a machine may renew its certificate, but gets no other access with it', async (t) => {
+t.test('a machine certificate allows its own renewal, but no other request', async (t) => {
   const node = await makeNode()
   const { files } = node.init
   const { keyHash } = await node.context.crypto.importKey(files.privateKeyPem)
@@ -161,37 +161,40 @@ t.test('leadership is transferred only to a voter', async (t) => {
   t.same(transferredTo, [])
 })
 
-t.test('an image is imported from a stream; an invalid request is refused unread', async (t) => {
-  const sha256 = 'a'.repeat(64)
-  const stored = {
-    sha256,
-    manifest: { name: 'jangada', version: '1', kernel: '6.1', files: [{ size: 3 }] } as never,
-  }
-  let received = ''
-  const node = await makeNode({
-    importImage: async (archive) => {
-      for await (const part of archive) received += toHex(part)
-      return stored
-    },
-  })
-  async function* upload(): AsyncGenerator<Uint8Array> {
-    yield utf8('ab')
-  }
-  const invalidDigest = await node.ask('POST', '/v1/images?sha256=x', undefined, {
-    upload: upload(),
-  })
-  t.match(invalidDigest.value.error, { code: 'JGD_BAD_REQUEST', hint: /sha256sum/ })
-  const created = await node.ask('POST', `/v1/images?sha256=${sha256}`, undefined, {
-    upload: upload(),
-  })
-  t.match(created, { status: 201, value: { name: 'jangada', bytes: 3 } })
-  t.equal(received, '6162')
-  const nodeWithoutImages = await makeNode()
-  const refused = await nodeWithoutImages.ask('POST', `/v1/images?sha256=${sha256}`, undefined, {
-    upload: upload(),
-  })
-  t.equal(codeOf(refused), 'JGD_NOT_FOUND')
-})
+t.test(
+  'an image is imported from a stream; an invalid upload is refused before it is read',
+  async (t) => {
+    const sha256 = 'a'.repeat(64)
+    const stored = {
+      sha256,
+      manifest: { name: 'jangada', version: '1', kernel: '6.1', files: [{ size: 3 }] } as never,
+    }
+    let received = ''
+    const node = await makeNode({
+      importImage: async (archive) => {
+        for await (const part of archive) received += toHex(part)
+        return stored
+      },
+    })
+    async function* upload(): AsyncGenerator<Uint8Array> {
+      yield utf8('ab')
+    }
+    const invalidDigest = await node.ask('POST', '/v1/images?sha256=x', undefined, {
+      upload: upload(),
+    })
+    t.match(invalidDigest.value.error, { code: 'JGD_BAD_REQUEST', hint: /sha256sum/ })
+    const created = await node.ask('POST', `/v1/images?sha256=${sha256}`, undefined, {
+      upload: upload(),
+    })
+    t.match(created, { status: 201, value: { name: 'jangada', bytes: 3 } })
+    t.equal(received, '6162')
+    const nodeWithoutImages = await makeNode()
+    const refused = await nodeWithoutImages.ask('POST', `/v1/images?sha256=${sha256}`, undefined, {
+      upload: upload(),
+    })
+    t.equal(codeOf(refused), 'JGD_NOT_FOUND')
+  },
+)
 
 t.test('the most recent events are returned, oldest first', async (t) => {
   const { ask, store } = await makeNode()

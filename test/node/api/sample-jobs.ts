@@ -25,7 +25,7 @@ export function putJob(
   return job
 }
 
-/** Writes the unit that runs one row of the job's table, and returns its name. */
+/** Writes the unit that runs one row of the job's table, and returns the unit's name. */
 export function putInstance({ store }: Node, job: JobRecord, row: number, values = {}): string {
   const name = instanceName(job.name, row)
   const instance = firstAttempt(job, '1.1', [{ row, values }])

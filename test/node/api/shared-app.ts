@@ -1,6 +1,6 @@
 /**
  * Injects requests into fastify without a socket. Registering the routes takes longer than most tests, so all nodes
- * with the same routes share an app. It passes each request to the API of the node that the request was sent to.
+ * with the same routes share an app. The app passes each request to the API of the request's target node.
  */
 import type {
   FastifyInstance,
@@ -21,7 +21,7 @@ interface Sender extends ApiClient {
 /** Keyed by the listener and the routes. */
 const apps = new Map<string, Promise<FastifyInstance>>()
 /**
- * The senders of the open requests, by the id in their header `x-client`. The id is needed because `app.inject` can
+ * The senders of open requests, keyed by the id in the `x-client` header. The id is needed because `app.inject` can
  * pass only text, not objects.
  */
 const senders = new Map<string, Sender>()
@@ -55,7 +55,7 @@ export async function inject(
 export const routeListOf = ({ groups }: Api): string =>
   groups.flatMap(({ routes }) => routes.map(({ method, url }) => method + url)).join(' ')
 
-/** Routes and error handlers get fastify's request, although their types name only some of its fields. */
+/** The cast is safe: routes and error handlers get fastify's whole request, though their types list fewer fields. */
 function senderOf(request: object): Sender {
   const { headers } = request as FastifyRequest
   const sender = senders.get(String(headers['x-client']))
@@ -79,8 +79,8 @@ interface ApiFinder {
 }
 
 /**
- * An API with the routes of `first`. It passes each call to the API that `ofRequest` or `ofClient` returns, which must
- * have the same routes (`routeListOf`).
+ * Returns an API that has the routes of `first` and forwards each call. `ofRequest` or `ofClient` selects the target
+ * API, which must have the same routes (`routeListOf`).
  */
 export function forwardingApi(first: Api, { ofRequest, ofClient }: ApiFinder): Api {
   const groups = first.groups.map((group, groupIndex): RouteGroup => {

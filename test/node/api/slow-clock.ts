@@ -2,8 +2,8 @@ import type { Clock } from '../../../src/ports/clock.ts'
 import { clock as system } from './fixture.ts'
 
 /**
- * A clock that advances by `msPerRead` each time `monotonicMs` is called. It counts how often the code that
- * uses it releases the event loop.
+ * A clock that advances by `msPerRead` each time `monotonicMs` is called. `loopReleases` counts how often the code
+ * under test releases the event loop.
  */
 export function slowClock(msPerRead: number): Clock & { loopReleases: number } {
   let nowMs = 0

@@ -9,7 +9,7 @@ import { slowClock } from './slow-clock.ts'
 
 const count = 1500
 
-t.test('the requests why, plan and rebalance yield to the event loop repeatedly', async (t) => {
+t.test('why, plan and rebalance requests yield to the event loop repeatedly', async (t) => {
   const clock = slowClock(1)
   const node = await makeNode({ clock })
   node.store.put(machine(ids.n1, 'n1'), machine(ids.n2, 'n2'))

@@ -112,7 +112,7 @@ t.test('a refused import leaves nothing behind', async (t) => {
     throw new Error('the connection was lost')
   }
   await t.rejects(assets.importImage(broken(), good.sha256), { message: /connection was lost/ })
-  // An error after the last byte still cancels the import. An upgrade relies on this to refuse an uploaded image.
+  // An error after the last byte still cancels the import. An upgrade refuses an uploaded image this way.
   async function* refusedAtEnd(): AsyncIterable<Uint8Array> {
     yield* good.read()
     throw new JangadaError('JGD_CONFLICT', 'another upgrade has begun')
@@ -122,7 +122,7 @@ t.test('a refused import leaves nothing behind', async (t) => {
 })
 
 t.test(
-  'an image is replaced or removed, but its files stay until nobody downloads them',
+  'replacing or removing an image keeps its files until they are removed separately',
   async (t) => {
     const { disk, directory } = makeDirectories(t)
     const assets = await openAssets(disk)
@@ -220,7 +220,7 @@ t.test(
   },
 )
 
-t.test('a corrupt copy restarts from the beginning', async (t) => {
+t.test('a corrupt copy is discarded and downloaded again in full', async (t) => {
   const { disk } = makeDirectories(t)
   const assets = await openAssets(disk)
   const wrong = new Uint8Array(root.length)
@@ -251,11 +251,11 @@ t.test('after a power cut at any moment, every listed image is complete', async 
   let absent = 0
   for (let seed = 1; seed <= 60; seed += 1) {
     const medium = new SimulatedDisk(new SeededRandom(seed))
-    let calls = new SeededRandom(seed).integer(1, 120)
+    let callsLeft = new SeededRandom(seed).integer(1, 120)
     const disk = withPowerCut(medium.mount(), () => {
-      calls -= 1
-      if (calls === 0) medium.losePower()
-      return calls <= 0
+      callsLeft -= 1
+      if (callsLeft === 0) medium.losePower()
+      return callsLeft <= 0
     })
     const cut = Symbol('cut')
     const imported = openAssets(disk.disk).then((assets) =>

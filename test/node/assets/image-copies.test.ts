@@ -1,4 +1,4 @@
-/** One boot node with a simulated clock. `node/assets/system-images.sim.test.ts` has several nodes that copy images. */
+/** Tests one boot node with a simulated clock. `node/assets/system-images.sim.test.ts` tests copies between nodes. */
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { machineId } from '../../../src/base/ids.ts'
@@ -64,7 +64,7 @@ async function startNode() {
   return { access, assets, copies, disk, isListed, setQuorum, store, time }
 }
 
-t.test('the files of a deleted image are removed when no boot can still need them', async (t) => {
+t.test('the files of a deleted image are removed once no booting machine needs them', async (t) => {
   const { access, copies, disk, time } = await startNode()
   copies.bootMachines(nodeBinary(new Uint8Array(10)))
   await time.runUntilSettled(copies.import(archive(), image.sha256), 1000)
@@ -110,7 +110,7 @@ t.test('an image that was imported without a quorum is recorded in the store lat
   t.ok(await time.runUntil(isListed, 10_000))
 })
 
-t.test('an old import does not replace a newer image when its node comes back', async (t) => {
+t.test('a returning node does not replace a newer image with its old import', async (t) => {
   const { access, assets, copies, store, time } = await startNode()
   await assets.importImage(archive(), image.sha256)
   const newer = fakeSystemImage({ ...files, vmlinuz: new Uint8Array(101) })
@@ -134,7 +134,7 @@ t.test('an old import does not replace a newer image when its node comes back', 
   )
 })
 
-t.test('an image imported while the node was stopped is recorded when it starts', async (t) => {
+t.test('a starting node records an image that was imported while it was stopped', async (t) => {
   const { assets, copies, isListed, time } = await startNode()
   await assets.importImage(archive(), image.sha256)
   await copies.start()

@@ -82,7 +82,7 @@ t.test(
 
     first.losePower()
     await cluster.runFor(5000)
-    // A machine that becomes a boot node now gets the image from the remaining boot nodes.
+    // A new boot node gets the image from the remaining boot nodes.
     other.crash()
     other.bootBinary = binaries[0]
     other.start()
@@ -123,7 +123,7 @@ t.test('a copy resumes after both the sender and the receiver lose power', async
   t.equal(sha256Of(third.disk.contentOf(`assets/sha256/${root}`)), root)
 })
 
-t.test('a deleted or replaced image stays until no machine can still download it', async (t) => {
+t.test('a deleted or replaced image stays while machines may still download it', async (t) => {
   const { cluster, nodes } = await startWithBootNodes(13)
   const [first, second, third] = nodes
   const [old, next] = [imageWith(5), imageWith(6)]
@@ -134,7 +134,7 @@ t.test('a deleted or replaced image stays until no machine can still download it
   t.equal(await importOn(cluster, second, next), 201)
   t.ok(await cluster.runUntil(areOnAllNodes(next), 20_000))
   t.match(await listOn(cluster, third), [{ name: 'jangada', sha256: next.sha256 }])
-  t.ok(areOnAllNodes(old)(), 'machines that boot the old image can finish')
+  t.ok(areOnAllNodes(old)(), 'boots from the old image can finish')
 
   const call = { method: 'DELETE', url: '/v1/images/jangada' }
   const deletion = callApi(third.process!.server!.api, call)
@@ -143,7 +143,7 @@ t.test('a deleted or replaced image stays until no machine can still download it
   t.same(await listOn(cluster, first), [])
   for (const node of nodes)
     t.same(node.disk.names('assets/images'), [], `${node.name} has no image`)
-  t.ok(areOnAllNodes(next)(), 'machines that boot the deleted image can finish')
+  t.ok(areOnAllNodes(next)(), 'boots from the deleted image can finish')
 })
 
 t.test('during an upgrade, each boot node has the binaries of both versions', async (t) => {

@@ -94,7 +94,7 @@ t.test('refused requests are counted, and cannot push a change out of the log', 
   t.ok(after.some(({ result }) => result === 'ok'))
 })
 
-t.test('entries are found by time, token and unit, the newest last', async (t) => {
+t.test('entries are filtered by time, token and unit, and listed oldest first', async (t) => {
   const { clock } = manualClock()
   const log = new AuditLog({ disk: newDisk().mount(), clock, log: silentLog })
   for (const atMs of [10, 20, 30]) await log.record({ ...change, atMs })
@@ -126,7 +126,7 @@ t.test('the last-used time of a token survives a restart', async (t) => {
   t.same(await second.lastUses(), { a1: usedMs, b2: clock.wallMs() })
 })
 
-t.test('the files never use more than their quota, and the oldest lines go first', async (t) => {
+t.test('log files stay within their quota by dropping the oldest lines', async (t) => {
   const disk = newDisk().mount()
   const { clock } = manualClock()
   const bytesMax = 4000

@@ -140,7 +140,7 @@ t.test('a former member hands a blob over to the members that have replaced it',
   t.same(cluster.holders, ['a', 'b', 'c'])
   const { connectionCount } = cluster
   await cluster.time.runFor(10 * minuteMs)
-  t.equal(cluster.connectionCount, connectionCount, 'it stops after the handover')
+  t.equal(cluster.connectionCount, connectionCount, 'it makes no connections afterwards')
 })
 
 t.test('a worker reads only the blobs of the units that are placed on it', async (t) => {
@@ -153,7 +153,7 @@ t.test('a worker reads only the blobs of the units that are placed on it', async
   t.same(cluster.holders, ['b'], 'the worker keeps no copy')
 })
 
-t.test('a worker keeps a blob of job results while a record lists it as the holder', async (t) => {
+t.test('a worker keeps a blob of job results while it is the recorded holder', async (t) => {
   const cluster = new Cluster()
   cluster.members = ['a']
   await cluster.upload('a')
@@ -163,14 +163,14 @@ t.test('a worker keeps a blob of job results while a record lists it as the hold
   cluster.store.put(jobPacks.put({ ...pack, done: [], failed: [] }, 'load', digest))
   await cluster.time.runFor(20 * minuteMs)
   t.same(cluster.holders, ['a', worker])
-  t.ok(cluster.connectionCount < 10, 'it opens few connections')
+  t.ok(cluster.connectionCount < 10, 'the nodes open few connections')
   const fromMember = cluster.node(worker).blobs.read(digest, readText, cluster.stop.signal, ['a'])
-  await t.rejects(fromMember, { code: 'JGD_FORBIDDEN' }, 'its read access has ended')
+  await t.rejects(fromMember, { code: 'JGD_FORBIDDEN' }, 'the worker has lost read access')
 
   cluster.store.put({ kind: 'delete', key: jobPacks.key('load', digest) })
   cluster.store.leadership = { ...cluster.store.leadership, hasQuorum: false }
   await cluster.time.runFor(10 * minuteMs)
-  t.same(cluster.holders, ['a', worker], 'it is not deleted without a quorum')
+  t.same(cluster.holders, ['a', worker], 'the blob is kept without a quorum')
   cluster.store.leadership = { ...cluster.store.leadership, hasQuorum: true }
   await cluster.time.runFor(minuteMs)
   t.same(cluster.holders, [])
@@ -202,7 +202,7 @@ t.test(
   },
 )
 
-t.test('a blob is kept while a unit that belongs to no project uses it', async (t) => {
+t.test('a blob is kept while a unit outside any project uses it', async (t) => {
   const cluster = new Cluster()
   await cluster.upload('a')
   cluster.store.put(unitWithBlob())

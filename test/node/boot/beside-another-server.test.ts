@@ -1,6 +1,6 @@
 /**
  * A boot node gives a boot nonce (a secret for joining the cluster) only to a machine that is booting. These tests
- * check how it identifies such machines when their addresses come from another DHCP server.
+ * check how the boot node identifies a booting machine whose address comes from another DHCP server.
  */
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
@@ -67,38 +67,35 @@ t.test('a machine with a slow download still gets its boot files after ten minut
   // Mimics `announce_boot` in `systemd/image/initramfs-functions`.
   const initramfs = [...udhcpc, [option.userClass, utf8('iPXE')] as const]
   const offers = await send({ type: 'discover', client: initramfs }, unconfigured)
-  t.same(offers, [], 'udhcpc would choose an offer without an address, and fail')
+  t.same(offers, [], 'no offer is sent: udhcpc would accept one without an address, and fail')
   t.equal(machine(), mac)
 })
 
-t.test(
-  'an old binding is ignored once the other server assigns the address of the machine',
-  async (t) => {
-    const settings = { dhcp: 'full' as 'full' | 'proxy' }
-    const bootLink = makeBootLink('10.77.0.10', 24)
-    const link = { ...bootLink, settings: () => ({ ...bootLink.settings(), ...settings }) }
-    const { boots, bindings, lease, send } = await simulatedLink(t, link)
-    const address = (await lease({ client: ipxe })) ?? ''
-    t.equal(boots.machineAt(ip(address), bindings)?.mac, mac)
-    settings.dhcp = 'proxy'
-    await send({ type: 'discover', client: ipxe }, unconfigured)
-    // The other server may have given this address to a running machine. A container there must get no nonce.
-    t.equal(boots.machineAt(ip(address), bindings), undefined)
-    const renewal = { type: 'request', ciaddr: ip(address) } as const
-    t.equal((await send(renewal, { address, port: 68 }))[0]?.messageType, 'ack')
-    const otherNode = { ...renewal, extraOptions: [serverIdOption('10.77.0.10')] }
-    await send(otherNode, { address, port: 68 })
-    t.equal(
-      boots.machineAt(ip(address), bindings),
-      undefined,
-      'a renewal does not identify a machine, because a container can send one',
-    )
-    const choice = [requestedIpOption(address), serverIdOption('10.77.0.10')]
-    await send({ type: 'request', client: ipxe, extraOptions: choice }, unconfigured)
-    t.equal(
-      boots.machineAt(ip(address), bindings)?.mac,
-      mac,
-      'the machine is identified again once it picks the offer of this node',
-    )
-  },
-)
+t.test('an old binding is ignored once another DHCP server assigns the addresses', async (t) => {
+  const settings = { dhcp: 'full' as 'full' | 'proxy' }
+  const bootLink = makeBootLink('10.77.0.10', 24)
+  const link = { ...bootLink, settings: () => ({ ...bootLink.settings(), ...settings }) }
+  const { boots, bindings, lease, send } = await simulatedLink(t, link)
+  const address = (await lease({ client: ipxe })) ?? ''
+  t.equal(boots.machineAt(ip(address), bindings)?.mac, mac)
+  settings.dhcp = 'proxy'
+  await send({ type: 'discover', client: ipxe }, unconfigured)
+  // The other server may have given this address to a running machine. Its containers must get no nonce.
+  t.equal(boots.machineAt(ip(address), bindings), undefined)
+  const renewal = { type: 'request', ciaddr: ip(address) } as const
+  t.equal((await send(renewal, { address, port: 68 }))[0]?.messageType, 'ack')
+  const otherNode = { ...renewal, extraOptions: [serverIdOption('10.77.0.10')] }
+  await send(otherNode, { address, port: 68 })
+  t.equal(
+    boots.machineAt(ip(address), bindings),
+    undefined,
+    'a renewal does not identify a machine, because a container can send one',
+  )
+  const choice = [requestedIpOption(address), serverIdOption('10.77.0.10')]
+  await send({ type: 'request', client: ipxe, extraOptions: choice }, unconfigured)
+  t.equal(
+    boots.machineAt(ip(address), bindings)?.mac,
+    mac,
+    'the machine is identified again once it picks the offer of this node',
+  )
+})

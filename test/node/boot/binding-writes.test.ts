@@ -4,7 +4,7 @@ import { systemClock } from '../../../src/platform/clock.ts'
 import { localStore } from './local-store.ts'
 import { runLoopTurns } from './simulated-link.ts'
 
-t.test('a single write is committed at once, and the writes after it are batched', async (t) => {
+t.test('the first write is committed immediately, and later writes are batched', async (t) => {
   const timers: (() => void)[] = []
   const revisions: number[] = []
   const writer = new BindingWriter({

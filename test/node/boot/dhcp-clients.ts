@@ -1,8 +1,8 @@
 /**
  * Simulates new machines that boot over the network: `dhcp-clients.ts COUNT FIRST [WINDOW]`. FIRST is the number of
- * the first machine, from which its MAC address is derived. Without WINDOW, all machines start within a second, as when
- * a rack is switched on. With WINDOW, a new machine starts as soon as fewer than WINDOW machines are waiting for an
- * address.
+ * the first machine. Each machine's MAC address is derived from its number. Without WINDOW, all machines start within a
+ * second, as when a rack is switched on. With WINDOW, a new machine starts as soon as fewer than WINDOW machines are
+ * waiting for an address.
  *
  * Runs in a network namespace whose only interface has a default route but no address, so packets are sent from
  * 0.0.0.0. Prints a `ClientsResult` as JSON.
@@ -22,7 +22,7 @@ export interface ClientsResult {
   readonly withoutAddress: number
   /** How often an address was assigned to a second machine. */
   readonly duplicates: number
-  /** From the first packet to the last ACK. */
+  /** The time from the first packet to the last ACK. */
   readonly seconds: number
   /** The addresses that the machines received. */
   readonly addresses: readonly string[]

@@ -32,7 +32,7 @@ function startDetector(
   const events: string[] = []
   /** The DHCP server that answers on the link, if any. */
   const otherServer: { address: string | undefined } = { address: undefined }
-  /** The DHCP client port of this machine, which probes need. */
+  /** This machine's DHCP client port. A probe must bind it. */
   const clientPort = { isInUse: isClientPortInUse }
   let open = 0
   const bootLink = makeBootLink('10.77.0.10', 24, { dhcp })
@@ -72,7 +72,7 @@ function startDetector(
 
 t.test('a node assigns addresses only while no other DHCP server answers', async (t) => {
   const { detector, time, events, otherServer, openSockets } = startDetector(t)
-  t.equal(detector.mode, 'proxy', 'it does not know yet whether there is another server')
+  t.equal(detector.mode, 'proxy', 'the node does not know yet whether there is another server')
   await time.runFor(10_000)
   t.equal(detector.mode, 'full')
   t.equal(openSockets(), 0, 'the DHCP client port is free between probes')
@@ -138,7 +138,7 @@ t.test(
   },
 )
 
-t.test('a node defers to dnsmasq even if it runs on another cluster machine', async (t) => {
+t.test('a node defers even to a dnsmasq that runs on another cluster machine', async (t) => {
   const { detector, time, events, otherServer } = startDetector(t)
   otherServer.address = '10.77.0.11'
   await time.runFor(10_000)
@@ -200,7 +200,7 @@ t.test('a DHCP server is still unexpected after a restart of the node', async (t
   const alone = await start()
   await alone.time.runFor(10_000)
   alone.detector.close()
-  for (const when of ['it has appeared while the node was down', 'it was known before']) {
+  for (const when of ['the server appeared during the downtime', 'the server was known before']) {
     disk.losePower()
     const { detector, time, otherServer } = await start()
     otherServer.address = '10.77.0.2'
@@ -211,7 +211,7 @@ t.test('a DHCP server is still unexpected after a restart of the node', async (t
 })
 
 t.test(
-  'dhcp=proxy accepts the other server, and it stays accepted after a return to dhcp=auto',
+  'dhcp=proxy accepts the other server, which stays accepted after a return to dhcp=auto',
   async (t) => {
     const { detector, time, otherServer, settings } = startDetector(t)
     await time.runFor(10_000)
@@ -240,15 +240,18 @@ t.test('after a return to dhcp=auto, a node probes before it assigns addresses',
   }
 })
 
-t.test('after a change to dhcp=auto, a node that is alone assigns addresses soon', async (t) => {
-  for (const dhcp of ['full', 'proxy'] as const) {
-    const { detector, time, settings } = startDetector(t, dhcp)
-    await time.runFor(10_000)
-    settings.dhcp = 'auto'
-    await time.runFor(7000)
-    t.equal(detector.mode, 'full', dhcp)
-  }
-})
+t.test(
+  'after a change to dhcp=auto, a node soon assigns addresses if no other server answers',
+  async (t) => {
+    for (const dhcp of ['full', 'proxy'] as const) {
+      const { detector, time, settings } = startDetector(t, dhcp)
+      await time.runFor(10_000)
+      settings.dhcp = 'auto'
+      await time.runFor(7000)
+      t.equal(detector.mode, 'full', dhcp)
+    }
+  },
+)
 
 t.test('a node waits for a known server after dhcp=proxy, but not after dhcp=full', async (t) => {
   for (const dhcp of ['full', 'proxy'] as const) {

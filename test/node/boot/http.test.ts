@@ -28,27 +28,30 @@ async function text({ body }: BootResponse): Promise<string> {
   return fromUtf8(concat(parts))
 }
 
-t.test('only the machine that has the requesting address gets the boot script', async (t) => {
-  const { ask, stages } = makeBootNode()
-  const own = await ask({})
-  t.equal(own.status, 200)
-  const script = await text(own)
-  t.equal(own.headers['content-length'], String(script.length))
-  const nonce = parseNonce(/jangada\.nonce=(\S+)/.exec(script)?.[1] ?? '')
-  t.same(nonce, { mac, uuid: undefined, address, expirySeconds: 1_700_000_600 })
-  t.same(stages(), ['has its boot script'])
-  t.match(script, 'jangada.servers=10.77.0.11:7380', 'another node has the files too')
+t.test(
+  'a boot script is served only for the MAC address that is bound to the source address',
+  async (t) => {
+    const { ask, stages } = makeBootNode()
+    const own = await ask({})
+    t.equal(own.status, 200)
+    const script = await text(own)
+    t.equal(own.headers['content-length'], String(script.length))
+    const nonce = parseNonce(/jangada\.nonce=(\S+)/.exec(script)?.[1] ?? '')
+    t.same(nonce, { mac, uuid: undefined, address, expirySeconds: 1_700_000_600 })
+    t.same(stages(), ['has its boot script'])
+    t.match(script, 'jangada.servers=10.77.0.11:7380', 'another node has the files too')
 
-  const otherMac = await ask({ query: new Map([['mac', '52:54:00:12:34:57']]) })
-  t.equal(otherMac.status, 403)
-  const noMac = await ask({ query: new Map() })
-  t.equal(noMac.status, 400)
-  for (const refused of [otherMac, noMac]) {
-    t.notMatch(await text(refused), 'nonce')
-  }
-})
+    const otherMac = await ask({ query: new Map([['mac', '52:54:00:12:34:57']]) })
+    t.equal(otherMac.status, 403)
+    const noMac = await ask({ query: new Map() })
+    t.equal(noMac.status, 400)
+    for (const refused of [otherMac, noMac]) {
+      t.notMatch(await text(refused), 'nonce')
+    }
+  },
+)
 
-t.test('a script names only other nodes that have all its files', async (t) => {
+t.test("a script names another node only if that node has all the script's files", async (t) => {
   let required: readonly string[] = []
   const otherBootNodes = (_: unknown, files: readonly string[]) => {
     required = files
@@ -83,7 +86,7 @@ t.test('GRUB gets the same responses as iPXE, as a GRUB script', async (t) => {
   t.match(await text(await noImage.ask(grub)), "set next='disk'")
 })
 
-t.test('the nonce has the UUID in the byte order of the request', async (t) => {
+t.test('the nonce contains the UUID in the same byte order as the request', async (t) => {
   const query = new Map([
     ['mac', mac],
     ['uuid', '00eeffc0-2211-4433-5566-778899aabbcc'],
@@ -127,7 +130,7 @@ t.test('a machine that cannot boot yet gets the reason and is asked to wait', as
   }
 })
 
-t.test('without a quorum, a machine with its state on a disk starts from it', async (t) => {
+t.test('without a quorum, a machine with its state on disk boots from that disk', async (t) => {
   t.teardown(() => (machineWithDisk.mac = undefined))
   const noVoter = makeBootNode({ createNonce: () => Promise.reject(new Error('no voter answers')) })
   const startsDisk = /^goto disk$/m
@@ -174,28 +177,31 @@ t.test('a machine starts from its own disk when its profile says so', async (t) 
   t.notMatch(await text(await ask({})), 'nonce', 'without an image, the disk is the only option')
 })
 
-t.test('an image that does not join the cluster gets its files, but no nonce', async (t) => {
-  const { ask, stages } = makeBootNode({
-    assets: {
-      ...assets,
-      image: async (name) => {
-        const image = await assets.image(name)
-        const bootArguments = 'boot=live fetch={{root.squashfs}}'
-        return image && { ...image, manifest: { ...image.manifest, bootArguments, joins: false } }
+t.test(
+  'a machine whose image does not join the cluster gets the image files, but no nonce',
+  async (t) => {
+    const { ask, stages } = makeBootNode({
+      assets: {
+        ...assets,
+        image: async (name) => {
+          const image = await assets.image(name)
+          const bootArguments = 'boot=live fetch={{root.squashfs}}'
+          return image && { ...image, manifest: { ...image.manifest, bootArguments, joins: false } }
+        },
       },
-    },
-  })
-  const script = await text(await ask({}))
-  t.match(script, ` boot=live fetch=http://10.77.0.10:7380/boot/${digestOf('3')}/root.squashfs `)
-  t.match(script, ' console=ttyS0 BOOTIF=01-52-54-00-12-34-56 ')
-  t.notMatch(script, /jangada\.|nonce=/)
-  t.same(stages(), ['has its boot script'])
-  const path = `/boot/${digestOf('3')}/root.squashfs`
-  t.equal(await text(await ask({ path, query: new Map() })), 'the root image')
-})
+    })
+    const script = await text(await ask({}))
+    t.match(script, ` boot=live fetch=http://10.77.0.10:7380/boot/${digestOf('3')}/root.squashfs `)
+    t.match(script, ' console=ttyS0 BOOTIF=01-52-54-00-12-34-56 ')
+    t.notMatch(script, /jangada\.|nonce=/)
+    t.same(stages(), ['has its boot script'])
+    const path = `/boot/${digestOf('3')}/root.squashfs`
+    t.equal(await text(await ask({ path, query: new Map() })), 'the root image')
+  },
+)
 
 t.test(
-  'a program on a machine excluded from joining cannot get a nonce by faking a serial number',
+  'if a machine may not join, a program on it cannot get a nonce by faking a serial number',
   async (t) => {
     const { ask } = makeBootNode({
       cluster: {
@@ -417,7 +423,7 @@ t.test(
   },
 )
 
-t.test('a machine that has to wait is shown with the reason', async (t) => {
+t.test('the boot timeline shows why a machine has to wait', async (t) => {
   const { ask, timeline } = makeBootNode({ assets: { ...assets, image: async () => undefined } })
   for (let tries = 0; tries < 3; tries += 1) await ask({})
   t.match(timeline.boots, [

@@ -39,7 +39,7 @@ export interface BootNode {
   line(isMatch: (line: Record<string, unknown>) => boolean): Promise<Record<string, unknown>>
 }
 
-/** A test, or the run of a benchmark. It calls the callbacks at its end, the last one first. */
+/** A test or a benchmark run. When it ends, it calls the teardown callbacks in reverse order. */
 export interface Scope {
   teardown(callback: () => unknown): void
 }
@@ -90,7 +90,7 @@ export async function untilLinkRuns(namespace: string, device: string): Promise<
   while (!execFileSync('ip', show, { encoding: 'utf8' }).includes('state UP')) await pause(20)
 }
 
-/** Starts a node on links of the namespace, and stops it when the test ends. */
+/** Starts a node that serves `links` in the namespace. The node stops when the test ends. */
 export async function startNode(
   t: Test,
   namespace: string,

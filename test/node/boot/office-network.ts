@@ -48,13 +48,13 @@ export const dnsmasqCommand = (leaseFile: string): readonly string[] => [
 interface VirtualMachine {
   readonly firmware: Firmware
   readonly mac: string
-  /** The directory for the variables of UEFI. */
+  /** The directory for the UEFI variables. */
   readonly directory: string
   /** The file with the boot ROM of the network card. By default, a machine with UEFI has none. */
   readonly cardRom?: string
 }
 
-/** Switches a machine on, until the test ends. Returns a function that reads its console. */
+/** Starts a virtual machine, which runs until the test ends. Returns a function that reads its console. */
 export async function startMachine(
   t: Test,
   network: string,
@@ -78,7 +78,7 @@ export async function startMachine(
 
 const screenMsMax = 120_000
 
-/** Rejects with the end of the console's output if `text` does not appear. */
+/** Waits for `text` on the console. After a timeout, the error includes the last console output. */
 export async function untilOnScreen(
   screen: () => string,
   text: string,

@@ -108,7 +108,7 @@ t.test('a machine gets its address, its loader and its script', { skip }, async 
   }
 })
 
-t.test('TFTP blocks fit into the packets of the link', { skip }, async (t) => {
+t.test('TFTP blocks fit the MTU of the link', { skip }, async (t) => {
   for (const [mtu, blockBytes] of [
     ['1420', '1388'],
     ['9000', '1468'],
@@ -172,7 +172,7 @@ t.test('100,000 damaged packets to each port do not stop the boot node', { skip 
     counters = await node.counters()
   }
   t.comment(counters)
-  t.ok(haveEnoughArrived(), 'a hundred thousand have arrived at each port')
+  t.ok(haveEnoughArrived(), '100,000 packets have arrived at each port')
   t.ok((counters['jangada_dhcp_packets_dropped_total bad-options'] ?? 0) > 1000)
   t.ok((counters['jangada_tftp_packets_dropped_total malformed'] ?? 0) > 1000)
   t.doesNotThrow(() => process.kill(node.pid, 0), 'the process is still alive')

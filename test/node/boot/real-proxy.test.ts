@@ -40,7 +40,7 @@ t.test(
     t.match(
       await boot.line(isKernelEnd),
       { mac, complete: true },
-      'it gets its script and its kernel',
+      'the virtual machine gets its script and its kernel',
     )
     t.match(screen(), /10\.77\.0\.[45]\d/, 'its address comes from dnsmasq')
   },

@@ -103,7 +103,7 @@ t.test('another DHCP server behind the relay raises an alarm', async (t) => {
   t.same(events, ['10.5.0.2 serves 10.5.0.0/24'])
   t.same(foreignServer(), { server: '10.5.0.2', subnet: '10.5.0.0/24' })
   wait(31 * 60_000)
-  t.equal(foreignServer(), undefined, 'no client has chosen it for half an hour')
+  t.equal(foreignServer(), undefined, 'no client has chosen that server for half an hour')
 })
 
 t.test('the alarm about another DHCP server survives restarts until it expires', async (t) => {

@@ -1,6 +1,6 @@
 /**
  * Two subnets with a router between them, which relays DHCP to the boot node. The node is on `lan77`, with the subnet
- * 10.77.0.0/24. Machines on `lan5`, with the subnet 10.5.0.0/24, reach it through the router.
+ * 10.77.0.0/24. Machines on `lan5`, with the subnet 10.5.0.0/24, reach the node through the router.
  */
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -39,7 +39,7 @@ export interface RoutedNetwork {
   readonly router: string
   /** The namespace for the boot node. */
   readonly server: string
-  /** Connects a new machine to a subnet, and returns its namespace. Its card is `eth0`. */
+  /** Connects a new machine to a subnet, and returns its namespace. The machine's interface is `eth0`. */
   readonly connect: (lan: Lan, port: string) => string
 }
 

@@ -49,7 +49,7 @@ export interface SimulatedLink {
     port?: number,
   ) => Promise<readonly DhcpPacket[]>
   readonly foreignServer: () => DhcpServer['foreignServer']
-  /** Requests a lease as a client without an address does. Returns the leased address. */
+  /** Requests a lease, acting as a client that has no address yet. Returns the leased address. */
   readonly lease: (fields: Omit<DhcpClientRequest, 'type'>) => Promise<string | undefined>
 }
 

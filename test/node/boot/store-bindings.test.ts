@@ -17,7 +17,7 @@ import { localStore } from './local-store.ts'
 import type { LocalAccess, LocalStore } from './local-store.ts'
 
 const subnet = makeBootLink('10.77.0.10', 24)
-/** The hosts are .1 to .6, and the pool is their upper half: .4 to .6. */
+/** The host addresses are .1 to .6. The pool is the upper half: .4 to .6. */
 const smallLink = makeBootLink('10.78.0.1', 29)
 
 /** A declined address is in quarantine for as long as a lease lasts: no other machine gets it. */
@@ -35,7 +35,7 @@ interface Node {
 
 interface NodeOptions {
   readonly reserved?: readonly Ipv4[]
-  /** The MAC addresses of hosts that answer ARP, by their IP address. */
+  /** The hosts that answer ARP, as a map from IP address to MAC address. */
   readonly hosts?: ReadonlyMap<string, string>
   /** Called while the node waits for responses to its ARP request. */
   readonly duringProbe?: () => Promise<unknown>
@@ -94,8 +94,8 @@ function makeBootNode(t: Test, access: LocalAccess, options: NodeOptions = {}): 
 }
 
 /**
- * Reads the bindings in the store as `mac address`. A binding is the address of a network card. Asserts that it is
- * stored under both keys: by machine and by address.
+ * Reads the bindings in the store as `mac address`. A binding is the address of a network card. Asserts that each
+ * binding is stored under both keys: by machine and by address.
  */
 function readBindings(t: Test, { store }: LocalStore): string[] {
   const list = (kind: typeof bindingsByMachine | typeof bindingsByAddress): string[] => {
@@ -139,11 +139,15 @@ t.test('a binding has two keys in the store, and every node reads it', async (t)
   )
   const late = makeBootNode(t, cluster.access)
   await runLoopTurns()
-  t.same(late.bindings.lookup(mac, subnet), binding, 'a node that starts later lists it')
+  t.same(
+    late.bindings.lookup(mac, subnet),
+    binding,
+    'a node that starts later reads the binding too',
+  )
 })
 
 t.test(
-  'nodes that race to bind a machine agree, and never give one address to two machines',
+  'racing nodes give a machine the same address, and never give one address to two machines',
   async (t) => {
     const cluster = localStore()
     const nodes = [1, 2, 3].map(() => makeBootNode(t, cluster.access))
@@ -214,7 +218,7 @@ t.test('declined addresses count towards the limit for unknown machines', async 
   readBindings(t, cluster)
 })
 
-t.test('a machine that declines its addresses tries the next one each time', async (t) => {
+t.test('each time a machine declines an address, it gets the next one', async (t) => {
   const cluster = localStore()
   const { bindings } = makeBootNode(t, cluster.access)
   await admit(cluster.access, [mac, macOf(1), macOf(2)])
@@ -231,14 +235,14 @@ t.test('a machine that declines its addresses tries the next one each time', asy
     t.equal(bindings.lookup(mac, smallLink), undefined)
     t.equal(bindings.lookupAddress(address), undefined)
   }
-  t.equal(tried.size, 3, 'it has tried every address of the pool')
+  t.equal(tried.size, 3, 'the machine has tried every address in the pool')
   const others = [macOf(1), macOf(2)].map((each) =>
     bindings.bind({ mac: each, isNetbootClient: false, subnet: smallLink }),
   )
-  t.equal((await Promise.all(others)).length, 2, 'only its last address is in quarantine')
+  t.equal((await Promise.all(others)).length, 2, 'only the last declined address is in quarantine')
 })
 
-t.test('a declined address is in quarantine for as long as a lease', async (t) => {
+t.test('a declined address stays in quarantine for one lease time', async (t) => {
   const cluster = localStore()
   const { bindings, advanceClock } = makeBootNode(t, cluster.access)
   await admit(cluster.access, [mac, macOf(1), macOf(2), macOf(3)])
@@ -310,7 +314,7 @@ t.test('a network card has one address on each subnet', async (t) => {
   t.equal(readBindings(t, cluster).length, 2)
 })
 
-t.test('an address is not given out unless the store has committed it', async (t) => {
+t.test('an address is given out only after the store has committed it', async (t) => {
   const cluster = localStore()
   const refused = async (): Promise<never> => {
     throw new Error('no quorum')
@@ -322,7 +326,7 @@ t.test('an address is not given out unless the store has committed it', async (t
 
 const hourMs = 3_600_000
 
-t.test('the expired address of a client that was never admitted is reused', async (t) => {
+t.test('if a client was never admitted, its address is reused after it expires', async (t) => {
   const cluster = localStore()
   const { bindings, advanceClock } = makeBootNode(t, cluster.access)
   await runLoopTurns()
@@ -539,7 +543,7 @@ t.test('a shorter lease time does not free addresses that are still leased', asy
   t.equal((await bindings.bind(third)).address, address)
 })
 
-t.test('addresses in records that only a newer build can read are not given out', async (t) => {
+t.test('an address is not given out if only a newer build can read its record', async (t) => {
   const cluster = localStore()
   const newer = ['10.78.0.4', '10.78.0.5'].map((address) => ({
     kind: 'put' as const,
@@ -692,7 +696,7 @@ t.test('a router with proxy ARP does not keep machines from booting', async (t) 
 })
 
 t.test(
-  'a client that returns after its lease expired gets an address from the new range',
+  'after a pool change, a client whose lease has expired gets an address from the new pool',
   async (t) => {
     const cluster = localStore()
     const { bindings, advanceClock } = makeBootNode(t, cluster.access)
@@ -710,7 +714,7 @@ t.test(
 const bulkMacOf = (number: number): Mac =>
   `52:54:00:01:${[number >> 8, number & 0xff].map((byte) => byte.toString(16).padStart(2, '0')).join(':')}` as Mac
 
-/** Writes the record of one machine that an operator has admitted, and that has all these network cards. */
+/** Writes the admission record of one approved machine that has all the given MAC addresses. */
 async function admit(access: LocalAccess, macs: readonly Mac[]): Promise<void> {
   const id = '0123456789abcdef0123456789abcdef'
   const record: AdmissionRecord = {

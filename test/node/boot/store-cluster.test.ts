@@ -85,14 +85,14 @@ t.test(
       servers.includes('10.98.0.1'),
       'a machine that answers from its address on a boot link is not a foreign server',
     )
-    t.notOk(servers.includes('10.77.0.1'), 'a machine without boot links may run another server')
+    t.notOk(servers.includes('10.77.0.1'), 'a machine without boot links may run a foreign server')
     const profile = await cluster.profileFor({ mac, uuid, serial: undefined })
     t.equal(profile.name, 'default')
   },
 )
 
 t.test(
-  'machines that left, and boot links of restricted workers, reserve no addresses',
+  "no address is reserved for a machine that left, or for a restricted worker's boot link",
   async (t) => {
     const { access } = localStore()
     const stop = new AbortController()

@@ -19,7 +19,7 @@ const ack = (block: number): Uint8Array => new Uint8Array([0, 4, 0, block])
 
 interface Connection {
   readonly receive: (bytes: Uint8Array) => void
-  /** The block numbers of each call of `send`. */
+  /** One list of block numbers for each `send` call. */
   readonly sent: number[][]
   isOpen: boolean
 }
@@ -81,14 +81,17 @@ t.test(
   },
 )
 
-t.test('the blocks of a window are sent together, and one by one after a timeout', async (t) => {
-  const { connections, request, time } = await startServer(t)
-  await request('a', 'windowsize', '2')
-  connections[0]?.receive(ack(0))
-  await time.runFor(700)
-  connections[0]?.receive(ack(2))
-  t.same(connections[0]?.sent.slice(1), [[1, 2], [1], [2], [3], [4]])
-})
+t.test(
+  "a window's blocks are sent together, but after a timeout they are sent one by one",
+  async (t) => {
+    const { connections, request, time } = await startServer(t)
+    await request('a', 'windowsize', '2')
+    connections[0]?.receive(ack(0))
+    await time.runFor(700)
+    connections[0]?.receive(ack(2))
+    t.same(connections[0]?.sent.slice(1), [[1, 2], [1], [2], [3], [4]])
+  },
+)
 
 t.test('200 machines that are switched on together all get their first block', async (t) => {
   const { connections, onRequest } = await startServer(t)

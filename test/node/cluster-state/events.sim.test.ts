@@ -1,4 +1,4 @@
-/** The events of a simulated cluster: their causes and authors, and a client that follows them. */
+/** Tests the causes and authors of events in a simulated cluster, and a client that follows the event stream. */
 import t from 'tap'
 import { authorText } from '../../../src/base/author.ts'
 import { revision } from '../../../src/base/ids.ts'

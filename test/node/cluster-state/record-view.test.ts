@@ -67,7 +67,7 @@ t.test('changes to a paused view are applied afterwards, in order', (t) => {
   t.end()
 })
 
-t.test('a view returns each key that changed, a few at a time', (t) => {
+t.test('a view returns all changed keys, a few at a time', (t) => {
   const view = new ChangeTrackingView(crashes, ignore)
   const take = (): string[] => {
     const takenKeys = new Set<string>()
@@ -85,7 +85,7 @@ t.test('a view returns each key that changed, a few at a time', (t) => {
     [put(1, 2), { kind: 'delete', key: crashItem(4, 1).key, revision: revision(2) }],
     revision(2),
   )
-  t.same(take(), keysOf(1, 3, 4), 'it returns the rest of the list and the later changes')
+  t.same(take(), keysOf(1, 3, 4), 'the remaining initial keys and the later changes follow')
   t.same(take(), [])
   view.reset(items(2, 3), revision(3))
   t.same(take(), keysOf(0, 1, 2, 3), 'keys that are missing from the new list count as changed')

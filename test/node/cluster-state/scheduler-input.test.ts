@@ -83,8 +83,8 @@ const inGroup = (name: string, flags = '', desired: UnitRecord['desired'] = 'lau
 })
 
 /**
- * The rule violations that the verifier finds in a plan that places `web.service` on `target`. The placement and the
- * volume of `other`, if any, are on the machine `id`.
+ * Verifies a plan that places `web.service` on `target`, and returns the rule violations. If `other` has a placement or
+ * a volume, these are on the machine `id`.
  */
 function violationDetails(
   target: string,

@@ -30,8 +30,8 @@ const unit = (name: string, changes: Partial<UnitRecord> = {}): UnitRecord => ({
 const byName = (...all: readonly UnitRecord[]) => new Map(all.map((each) => [each.name, each]))
 
 /**
- * Whether the file of this unit is in the cache. The text given here is invalid, so only a cached result has
- * rules.
+ * Whether this unit's parsed file is in the cache. The lookup passes an invalid file text, so the result has rules only
+ * if it comes from the cache.
  */
 function isParsed({ name, hash }: UnitRecord): boolean {
   const { rules } = unitFileOf(unit(name, { hash, file: 'not a unit file' }))
@@ -53,22 +53,27 @@ t.test('a file is parsed once, and again when it has changed', async (t) => {
   t.match(schedulerUnitOf(other), { rules: { conflicts: ['a@*.service'] } })
 })
 
-t.test('instances share a parsed file only if their names cannot affect it', async (t) => {
-  const parse = (name: string, rules: string) => {
-    const parsed = unitFileOf(unit(name, { file: unitFile('busybox true', `[X-Fleet]\n${rules}`) }))
-    forgetUnitFile(name)
-    return parsed
-  }
-  t.equal(parse('app@1.service', 'Priority=7'), parse('app@2.service', 'Priority=7'))
-  t.equal(parse('app@.service', 'Priority=7') === parse('app@2.service', 'Priority=7'), false)
-  t.same(parse('app@1.service', 'MachineOf=db@%i.service').rules?.machineOf, ['db@1.service'])
-  t.same(parse('app@2.service', 'MachineOf=db@%i.service').rules?.machineOf, ['db@2.service'])
-  t.ok(parse('app@2.service', 'MachineOf=app@1.service').rules)
-  t.notOk(
-    parse('app@1.service', 'MachineOf=app@1.service').rules,
-    'MachineOf= cannot name the unit itself',
-  )
-})
+t.test(
+  'instances share a parsed file only if the instance name cannot affect the result',
+  async (t) => {
+    const parse = (name: string, rules: string) => {
+      const parsed = unitFileOf(
+        unit(name, { file: unitFile('busybox true', `[X-Fleet]\n${rules}`) }),
+      )
+      forgetUnitFile(name)
+      return parsed
+    }
+    t.equal(parse('app@1.service', 'Priority=7'), parse('app@2.service', 'Priority=7'))
+    t.equal(parse('app@.service', 'Priority=7') === parse('app@2.service', 'Priority=7'), false)
+    t.same(parse('app@1.service', 'MachineOf=db@%i.service').rules?.machineOf, ['db@1.service'])
+    t.same(parse('app@2.service', 'MachineOf=db@%i.service').rules?.machineOf, ['db@2.service'])
+    t.ok(parse('app@2.service', 'MachineOf=app@1.service').rules)
+    t.notOk(
+      parse('app@1.service', 'MachineOf=app@1.service').rules,
+      'MachineOf= cannot name the unit itself',
+    )
+  },
+)
 
 t.test(
   'instances get their own secrets, even if the specifier is written as an escape',
@@ -92,7 +97,7 @@ t.test('the scheduler sees neither templates nor files with unknown sections', a
 /** More units than earlier versions could cache. Those versions re-parsed every file whenever units were listed. */
 const count = 10_500
 
-t.test('listing units parses each file once, in time slices, however many there are', async (t) => {
+t.test('listing any number of units parses each file only once, in time slices', async (t) => {
   const store = new LocalStore()
   const many = Array.from({ length: count }, (_, at) => unit(`u-${at}.service`))
   for (let at = 0; at < count; at += 500) {

@@ -39,8 +39,8 @@ const open = async (sha256: string): Promise<FileStream> => {
   return { size: bytes.length, start: 0, end: bytes.length, chunks, close: async () => undefined }
 }
 
-const bootSlots = (disk: Disk, settle = async () => undefined as void): BootSlots =>
-  new BootSlots({ disk, newSha256, grubConfig: 'the configuration of GRUB', flushForGrub: settle })
+const bootSlots = (disk: Disk, flush = async () => undefined as void): BootSlots =>
+  new BootSlots({ disk, newSha256, grubConfig: 'the configuration of GRUB', flushForGrub: flush })
 
 /** The version that GRUB would start from `slot`, or undefined if a file is missing or damaged. */
 function versionIn(disk: SimulatedDisk, slot: string): SlotVersion | undefined {
@@ -95,8 +95,8 @@ t.test('a failed GRUB installation is retried later', async (t) => {
   const failing = bootSlots(disk.mount(), () => Promise.reject(new Error('no GRUB')))
   await t.rejects(failing.store(first, open), /no GRUB/)
   let flushCount = 0
-  const settle = async (): Promise<void> => void (flushCount += 1)
-  const next = bootSlots(disk.mount(), settle)
+  const flush = async (): Promise<void> => void (flushCount += 1)
+  const next = bootSlots(disk.mount(), flush)
   t.equal(await next.store(first, open), 'present', 'the files are complete')
   t.equal(flushCount, 1)
   await next.store(first, open)
@@ -157,7 +157,7 @@ function failingDisk(disk: SimulatedDisk, lastCall: number): { disk: Disk; faile
         if (typeof method !== 'function') return method
         return async (...args: unknown[]) => {
           if (changing.includes(String(name)) && ++calls === lastCall) {
-            // From now on no call of this process returns.
+            // From now on, this process's disk calls never return.
             disk.losePower()
             fail()
           }
@@ -194,16 +194,16 @@ for (const [situation, kept] of [
           slot === undefined ? [] : [versionIn(disk, slot)],
         )
         if (versions.includes(undefined)) t.fail(`${when}: a slot is incomplete`)
-        if (!versions.includes(kept)) t.fail(`${when}: the version that has run is gone`)
+        if (!versions.includes(kept)) t.fail(`${when}: the known-good version is gone`)
         outcomes.set(versions[0], (outcomes.get(versions[0]) ?? 0) + 1)
         await bootSlots(disk.mount()).store(third, open)
         if (versionIn(disk, (await bootSlots(disk.mount()).state())?.slot ?? '') !== third) {
-          t.fail(`${when}: the next node does not repair the slot`)
+          t.fail(`${when}: the restarted node does not repair the slot`)
         }
         if (isComplete) break
       }
     }
-    t.ok((outcomes.get(kept) ?? 0) > 20, 'most power cuts leave the version that has run')
+    t.ok((outcomes.get(kept) ?? 0) > 20, 'most power cuts keep the known-good version')
     t.ok((outcomes.get(third) ?? 0) > 0, 'late power cuts leave the new version')
     if (kept === second) t.equal(outcomes.get(first), undefined)
   })
@@ -231,7 +231,7 @@ t.test('GRUB never starts a slot that is being written', async (t) => {
   })
   await bootSlots(mounted).store(first, open)
   const slots = bootSlots(watched, async () => {
-    check('settle')
+    check('flush')
     unflushedSlots.clear()
   })
   for (const version of [second, third, first]) {

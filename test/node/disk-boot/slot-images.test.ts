@@ -12,7 +12,7 @@ const imageOf = (name: string, root: string) => {
   const files = { vmlinuz: utf8('kernel'), 'initrd.img': utf8(name), 'root.squashfs': utf8(root) }
   return fakeSystemImage(files, name)
 }
-/** It differs from the other images only in its initramfs. */
+/** This image differs from the other images only in its initramfs. */
 const canary = imageOf('jangada-next', 'root')
 const rootImage = rootImageOf(canary.manifest) ?? ''
 
@@ -34,30 +34,33 @@ const admission: AdmissionRecord = {
   decidedMs: 0,
 }
 
-t.test('a machine stores only a version of the image that its boot profile selects', async (t) => {
-  const store = new LocalStore()
-  store.put(machine(ids.n1, 'n1'), admissions.put(admission, ids.n1))
-  const findAmong = async (...others: readonly ReturnType<typeof imageOf>[]) => {
-    const assets = { images: async () => [canary, ...others], open: () => Promise.reject() }
-    return (await storedImages(ids.n1, store, assets).find({ rootImage }))?.manifest.name
-  }
-  const [current, previous] = [imageOf('jangada', 'root'), imageOf('jangada.previous', 'root')]
-  const replaced = imageOf('jangada', 'another root')
-  t.equal(await findAmong(previous, current), 'jangada')
-  t.equal(await findAmong(previous, replaced), 'jangada.previous')
-  t.equal(await findAmong(replaced), undefined)
+t.test(
+  'a machine stores an image version only if its boot profile selects that image',
+  async (t) => {
+    const store = new LocalStore()
+    store.put(machine(ids.n1, 'n1'), admissions.put(admission, ids.n1))
+    const findAmong = async (...others: readonly ReturnType<typeof imageOf>[]) => {
+      const assets = { images: async () => [canary, ...others], open: () => Promise.reject() }
+      return (await storedImages(ids.n1, store, assets).find({ rootImage }))?.manifest.name
+    }
+    const [current, previous] = [imageOf('jangada', 'root'), imageOf('jangada.previous', 'root')]
+    const replaced = imageOf('jangada', 'another root')
+    t.equal(await findAmong(previous, current), 'jangada')
+    t.equal(await findAmong(previous, replaced), 'jangada.previous')
+    t.equal(await findAmong(replaced), undefined)
 
-  const assets = { images: async () => [current, previous], open: () => Promise.reject() }
-  const image = { rootImage, imageId: imageIdOf(previous.manifest) }
-  t.equal((await storedImages(ids.n1, store, assets).find(image))?.manifest, previous.manifest)
+    const assets = { images: async () => [current, previous], open: () => Promise.reject() }
+    const image = { rootImage, imageId: imageIdOf(previous.manifest) }
+    t.equal((await storedImages(ids.n1, store, assets).find(image))?.manifest, previous.manifest)
 
-  store.put(profiles.put({ v: 1, name: 'default', image: 'jangada-next' }, 'default'))
-  t.equal(await findAmong(current), 'jangada-next')
+    store.put(profiles.put({ v: 1, name: 'default', image: 'jangada-next' }, 'default'))
+    t.equal(await findAmong(current), 'jangada-next')
 
-  store.isReachable = false
-  await t.rejects(
-    findAmong(current),
-    { code: 'JGD_ASSET_MISSING' },
-    'an unreachable store gives an error that an upgrade retries',
-  )
-})
+    store.isReachable = false
+    await t.rejects(
+      findAmong(current),
+      { code: 'JGD_ASSET_MISSING' },
+      'an unreachable store causes an error after which an upgrade retries',
+    )
+  },
+)

@@ -90,7 +90,7 @@ function makeMachine() {
     cluster,
     warnings,
     startNode,
-    /** Makes `image` the image that a boot node would give the machine. */
+    /** From now on, a boot node would give the machine `image`. */
     offer: (image: SlotImage): ImageIdentity => {
       cluster.images = [image, ...cluster.images]
       cluster.nextImage = identityOf(image)
@@ -169,7 +169,7 @@ t.test(
   },
 )
 
-t.test('an image that has run becomes the fallback, however the machine booted it', async (t) => {
+t.test('an image that has run becomes the fallback, after a disk boot or a netboot', async (t) => {
   for (const isFromDisk of [true, false]) {
     const machine = await startMachine({ isFromDisk: false })
     const { cluster, updates, startNode, startFromDisk, readSlots } = machine
@@ -181,7 +181,7 @@ t.test('an image that has run becomes the fallback, however the machine booted i
   }
 })
 
-t.test('a machine that starts from its disk returns to its earlier image', async (t) => {
+t.test('a machine that boots from disk can roll back to its earlier image', async (t) => {
   const { cluster, updates, startFromDisk, readSlots } = await startMachine({ isFromDisk: true })
   cluster.nextImage = next
   await updates.update()
@@ -264,7 +264,7 @@ t.test(
   },
 )
 
-t.test('a node that starts during its turn does not take the new kernel for its own', async (t) => {
+t.test('a node that starts mid-upgrade does not assume that it runs the new kernel', async (t) => {
   const { offer, startNode, readSlots } = await startMachine({ isFromDisk: true })
   // An earlier release has booted the machine over the network, so the node knows only the root image.
   const updates = startNode({ rootImage: old.rootImage }, undefined, 'v2')

@@ -28,39 +28,46 @@ async function readSecretOn(host: string): Promise<string> {
   return rack.sh(host, ['docker', 'exec', id, 'cat', '/run/secrets/password'])
 }
 
-await t.test('nothing stops, and clients that know only the old CA can connect', async (t) => {
-  await rack.sh('n1', [jangadaPath, 'secret', 'set', 'password'], { input: 'hunter2' })
-  await client.start(unit, unitFile('Global=true', { flags: '--secret password' }))
-  for (const host of [...voters, worker]) t.equal(await readSecretOn(host), 'hunter2')
-  const token = (await rack.sh('n1', [jangadaPath, 'token', '--scope', 'admin'])).trim()
-  await rack.sh('n1', ['cp', `${clusterStateDir}/ca.pem`, oldCaFile])
-  const before = await containerIds(voters)
-  const processes = await Promise.all(voters.map((host) => rack.servicePid(host, 'jangada')))
-  await rack.powerOff(worker)
+await t.test(
+  'a rotation stops nothing, and clients with only the old CA can connect',
+  async (t) => {
+    await rack.sh('n1', [jangadaPath, 'secret', 'set', 'password'], { input: 'hunter2' })
+    await client.start(unit, unitFile('Global=true', { flags: '--secret password' }))
+    for (const host of [...voters, worker]) t.equal(await readSecretOn(host), 'hunter2')
+    const token = (await rack.sh('n1', [jangadaPath, 'token', '--scope', 'admin'])).trim()
+    await rack.sh('n1', ['cp', `${clusterStateDir}/ca.pem`, oldCaFile])
+    const before = await containerIds(voters)
+    const processes = await Promise.all(voters.map((host) => rack.servicePid(host, 'jangada')))
+    await rack.powerOff(worker)
 
-  const output = await jangada(rack, 'n1', 'ca', 'rotate')
-  t.match(output, 'The cluster has a new CA')
-  t.match(output, `not in contact: ${worker}`)
-  t.same(await containerIds(voters), before)
-  const processesAfter = await Promise.all(voters.map((host) => rack.servicePid(host, 'jangada')))
-  t.same(processesAfter, processes, 'no node has restarted')
+    const output = await jangada(rack, 'n1', 'ca', 'rotate')
+    t.match(output, 'The cluster has a new CA')
+    t.match(output, `not in contact: ${worker}`)
+    t.same(await containerIds(voters), before)
+    const processesAfter = await Promise.all(voters.map((host) => rack.servicePid(host, 'jangada')))
+    t.same(processesAfter, processes, 'no node has restarted')
 
-  await rack.sh('n1', ['sh', '-c', `${jangadaPath} ca show > ${newCaFile}`])
-  for (const file of [oldCaFile, newCaFile]) {
-    const curl = ['curl', '--silent', '--show-error', '--fail', '--cacert', file]
-    const header = `Authorization: Bearer ${token}`
-    t.match(await rack.sh('n1', [...curl, '-H', header, `${endpoint}/v1/version`]), 'version', file)
-  }
-  const withToken = [
-    'env',
-    `JANGADA_TOKEN=${token}`,
-    jangadaPath,
-    'machines',
-    '--endpoint',
-    endpoint,
-  ]
-  t.match(await rack.sh('n1', withToken), worker)
-})
+    await rack.sh('n1', ['sh', '-c', `${jangadaPath} ca show > ${newCaFile}`])
+    for (const file of [oldCaFile, newCaFile]) {
+      const curl = ['curl', '--silent', '--show-error', '--fail', '--cacert', file]
+      const header = `Authorization: Bearer ${token}`
+      t.match(
+        await rack.sh('n1', [...curl, '-H', header, `${endpoint}/v1/version`]),
+        'version',
+        file,
+      )
+    }
+    const withToken = [
+      'env',
+      `JANGADA_TOKEN=${token}`,
+      jangadaPath,
+      'machines',
+      '--endpoint',
+      endpoint,
+    ]
+    t.match(await rack.sh('n1', withToken), worker)
+  },
+)
 
 await t.test('a worker that was off gets a new certificate and its secret', async (t) => {
   await rack.powerOn(worker)

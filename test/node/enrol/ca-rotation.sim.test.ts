@@ -1,4 +1,4 @@
-/** Rotations of the CA in simulated clusters, while machines fail. */
+/** CA rotations in simulated clusters, while machines fail. */
 import t from 'tap'
 
 import type { CaResponse, CaRotated } from '../../../src/node/api/response-schemas.ts'

@@ -112,11 +112,11 @@ t.test('a node whose clock is known to be wrong tells new machines the right tim
   const newToken = await tokenFor(cluster)
   const { wallMs } = await join(cluster, newToken, factsOf(2))
   t.ok(Math.abs(wallMs - correctMs) < 60_000)
-  // By the wrong clock, the token from before the shift has expired.
+  // According to the wrong clock, the token that was created before the shift has expired.
   await t.rejects(join(cluster, token, factsOf(3)), { code: 'JGD_TOKEN_EXPIRED' })
 })
 
-t.test('a machine joins with a token, once', async (t) => {
+t.test('a single-use token lets only one machine join', async (t) => {
   const cluster = await makeCluster(t)
   const token = await tokenFor(cluster)
   const [facts, key] = [factsOf(1), await crypto.generateKey()]
@@ -141,7 +141,7 @@ t.test('a machine joins with a token, once', async (t) => {
   t.same(await codesOf(cluster), ['JGD_TOKEN_USED_UP'])
 })
 
-t.test('of two machines that race for the last use of a token, one joins', async (t) => {
+t.test('if two machines race for the last use of a token, only one joins', async (t) => {
   const cluster = await makeCluster(t)
   const token = await tokenFor(cluster)
   const { context } = cluster
@@ -286,7 +286,7 @@ t.test('a machine admitted with a disk may vote, and needs approval for a new ke
   }
   const replaced = await boot(cluster, await nonceFor(cluster, facts), facts, undefined, admitLater)
   t.equal(pending, idOf(facts))
-  t.same(replaced.disk, { ownDiskOnly: true }, 'its disk may just be slow to appear')
+  t.same(replaced.disk, { ownDiskOnly: true }, "the machine's own disk may just be slow to appear")
 
   cluster.shiftWall(1000)
   const useOther = (): void => {
@@ -296,14 +296,14 @@ t.test('a machine admitted with a disk may vote, and needs approval for a new ke
   t.same(renewed.disk, {}, 'an operator has allowed another disk')
 })
 
-t.test('admitting an old request does not revoke the key of a machine that is back', async (t) => {
+t.test('admitting a stale request does not revoke the key of a recovered machine', async (t) => {
   const cluster = await makeCluster(t, 'auto')
   const [facts, onDisk] = [factsOf(27), await crypto.generateKey()]
   await boot(cluster, await nonceFor(cluster, facts), facts, onDisk)
   await admit(cluster.context, idOf(facts), { roleCeiling: 'voter' })
   await recordMachine(cluster, facts, onDisk.keyHash, 'lost', { durable: true })
 
-  // The file system is damaged, so the machine asks with a new key. Then an operator repairs it.
+  // The file system is damaged, so the machine enrols with a new key. Then an operator repairs the file system.
   cluster.shiftWall(1000)
   const proof = { nonce: await nonceFor(cluster, facts), pin: pinOf(cluster) }
   const restart = new AbortController()
@@ -340,28 +340,25 @@ t.test(
     t.match(await admissionOf(cluster, facts), { state: 'joined', keyHash })
 
     await revoke(cluster.context, idOf(facts))
-    t.ok(await confirm(), 'it rejoins even after it was removed')
+    t.ok(await confirm(), 'the machine rejoins even after it was removed')
   },
 )
 
-t.test(
-  'containers cannot use the boot nonce of a machine that has its key on a disk',
-  async (t) => {
-    const cluster = await makeCluster(t, 'auto')
-    const [facts, key] = [factsOf(25), await crypto.generateKey()]
-    await boot(cluster, await nonceFor(cluster, facts), facts, key)
-    cluster.shiftWall(1000)
-    const nonce = await nonceFor(cluster, facts)
-    const joinWithKey = (ownKey: KeyPair): Promise<JoinOutcome> => {
-      const input = { addresses: addressesOf(cluster), key: ownKey, facts }
-      return joinWithNonce(joinDeps, { nonce, pin: pinOf(cluster), isMember: true }, input)
-    }
-    await t.rejects(joinWithKey(await crypto.generateKey()), { code: 'JGD_KEY_UNKNOWN' })
-    t.match(await admissionOf(cluster, facts), { keyHash: key.keyHash }, 'nothing has changed')
-    await joinWithKey(key)
-    await t.rejects(boot(cluster, nonce, facts), { code: 'JGD_NONCE_REUSED' })
-  },
-)
+t.test('if a machine has its key on disk, its containers cannot use its boot nonce', async (t) => {
+  const cluster = await makeCluster(t, 'auto')
+  const [facts, key] = [factsOf(25), await crypto.generateKey()]
+  await boot(cluster, await nonceFor(cluster, facts), facts, key)
+  cluster.shiftWall(1000)
+  const nonce = await nonceFor(cluster, facts)
+  const joinWithKey = (ownKey: KeyPair): Promise<JoinOutcome> => {
+    const input = { addresses: addressesOf(cluster), key: ownKey, facts }
+    return joinWithNonce(joinDeps, { nonce, pin: pinOf(cluster), isMember: true }, input)
+  }
+  await t.rejects(joinWithKey(await crypto.generateKey()), { code: 'JGD_KEY_UNKNOWN' })
+  t.match(await admissionOf(cluster, facts), { keyHash: key.keyHash }, 'nothing has changed')
+  await joinWithKey(key)
+  await t.rejects(boot(cluster, nonce, facts), { code: 'JGD_NONCE_REUSED' })
+})
 
 t.test('the profile of a machine says whether it may use a disk and vote', async (t) => {
   const cluster = await makeCluster(t, 'auto')
@@ -387,7 +384,7 @@ t.test('the profile of a machine says whether it may use a disk and vote', async
   t.match(
     await start(old),
     { disk: {}, files: { roleCeiling: 'worker' } },
-    'it has already joined as a worker, so it does not wait for an operator',
+    'a machine that has already joined as a worker does not wait for an operator',
   )
 
   let waited = false
@@ -590,28 +587,31 @@ t.test('an expired, forged or foreign nonce is refused', async (t) => {
   await t.rejects(boot(cluster, nonce, facts), invalid)
 })
 
-t.test('a waiting machine whose request was deleted asks again with its old nonce', async (t) => {
-  const cluster = await makeCluster(t)
-  const facts = factsOf(5)
-  const proof = { kind: 'nonce', nonce: await nonceFor(cluster, facts) } as const
-  const csrPem = await crypto.createCsr(await crypto.generateKey(), 'joining')
-  const ask = () => enrol(cluster.context, { proof, csrPem, facts }, facts.address)
-  await ask()
-  cluster.shiftWall(48 * hourMs)
-  const then = [{ kind: 'delete', key: keyspace.admissions.key(idOf(facts)) } as const]
-  await cluster.access.transact({ compare: [], then, otherwise: [] })
-  t.match(await ask(), { state: 'pending' })
-  t.match(await pendingMachines(cluster.access), [{ machineId: idOf(facts) }])
-})
+t.test(
+  'if a pending request is deleted, the machine can repeat it with its old nonce',
+  async (t) => {
+    const cluster = await makeCluster(t)
+    const facts = factsOf(5)
+    const proof = { kind: 'nonce', nonce: await nonceFor(cluster, facts) } as const
+    const csrPem = await crypto.createCsr(await crypto.generateKey(), 'joining')
+    const ask = () => enrol(cluster.context, { proof, csrPem, facts }, facts.address)
+    await ask()
+    cluster.shiftWall(48 * hourMs)
+    const then = [{ kind: 'delete', key: keyspace.admissions.key(idOf(facts)) } as const]
+    await cluster.access.transact({ compare: [], then, otherwise: [] })
+    t.match(await ask(), { state: 'pending' })
+    t.match(await pendingMachines(cluster.access), [{ machineId: idOf(facts) }])
+  },
+)
 
-t.test('two machines with one UUID get different ids', async (t) => {
+t.test('two machines with the same UUID get different ids', async (t) => {
   const cluster = await makeCluster(t)
   const token = await tokenFor(cluster, 2)
   const [facts, twin] = [factsOf(7), { ...factsOf(7), macs: ['52:54:00:99:99:99'] }]
   const first = await join(cluster, token, facts)
   const second = await join(cluster, token, twin)
   t.equal(first.files.machineId, idOf(facts))
-  // `jangadamac` in hex, and the MAC address.
+  // The id is `jangadamac` in hex, followed by the MAC address.
   t.equal(second.files.machineId, '6a616e676164616d6163525400999999')
 })
 
@@ -629,7 +629,7 @@ t.test('an operator can refuse a machine, and admits it only with the expected k
   })
 })
 
-t.test('only a machine with its admitted key can renew its certificate', async (t) => {
+t.test('a machine can renew its certificate only with its admitted key', async (t) => {
   const cluster = await makeCluster(t)
   const [facts, key] = [factsOf(10), await crypto.generateKey()]
   await join(cluster, await tokenFor(cluster), facts, key)
@@ -663,7 +663,7 @@ t.test('a new voter gets the cluster keys, and can decrypt them', async (t) => {
   const [facts, key] = [factsOf(11), await crypto.generateKey()]
   await join(cluster, await tokenFor(cluster), facts, key)
   const holder = new ClusterKeys({ machineId: idOf(facts), key, store: cluster.access, crypto })
-  t.equal(await holder.ca(), undefined, 'it has no CA key before it becomes a voter')
+  t.equal(await holder.ca(), undefined, 'the machine has no CA key before it becomes a voter')
   await t.rejects(holder.requireCa(), { code: 'JGD_NOT_LEADER' })
   await decideAndCommit(cluster.access, () => sealKeysForNewVoter(cluster.context, idOf(facts)))
   t.same(await holder.ca(), await cluster.context.clusterKeys.ca())
@@ -673,7 +673,7 @@ t.test('a new voter gets the cluster keys, and can decrypt them', async (t) => {
   t.notMatch(everything, /PRIVATE KEY/, 'no private key is in the store in clear text')
 })
 
-t.test('the first admin token gives access to the API; a changed one does not', async (t) => {
+t.test('the first admin token gives access to the API; an altered token does not', async (t) => {
   const cluster = await makeCluster(t)
   const { adminToken } = cluster.init
   t.match(await authorizeBearer(cluster.context, adminToken, 'admin'), { scope: 'admin' })
@@ -685,7 +685,7 @@ t.test('the first admin token gives access to the API; a changed one does not', 
   const { items } = await cluster.access.range({ key: '/', rangeEnd: '0' }, 'local')
   const secret = parseToken(adminToken)?.secret ?? ''
   const containsSecret = items.some(({ value }) => Buffer.from(value).includes(secret))
-  t.notOk(containsSecret, 'the store holds only its hash')
+  t.notOk(containsSecret, "the store holds only the secret's hash")
 })
 
 t.test('two clusters share no keys and no ids', async (t) => {

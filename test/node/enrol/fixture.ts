@@ -110,7 +110,7 @@ function shiftingClock(): { clock: Clock; shiftWall: (byMs: number) => void } {
   }
 }
 
-/** `POST /v1/enrol` over TLS 1.3, with leaf and CA as the chain. */
+/** Serves `POST /v1/enrol` over TLS 1.3. The certificate chain consists of the leaf and the CA. */
 function startServer(
   t: Test,
   context: EnrolContext,

@@ -24,7 +24,7 @@ t.test('a copied state directory is refused until an operator accepts the hardwa
   await t.rejects(checkAndRecordHardware(disk, id, ownHardware), { code: 'JGD_OTHER_HARDWARE' })
 })
 
-t.test('network card and board may be replaced one after the other', async (t) => {
+t.test('the network card and the mainboard may be replaced one after the other', async (t) => {
   const disk = directoryDisk(t.testdir())
   await checkAndRecordHardware(disk, id, ownHardware)
   await checkAndRecordHardware(disk, id, { ...ownHardware, macs: otherHardware.macs })

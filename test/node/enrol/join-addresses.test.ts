@@ -61,7 +61,7 @@ t.test('the next address is tried immediately when a server does not respond', a
   t.ok(requests.at(-1)!.atMs < 100, `${requests.at(-1)!.atMs} ms`)
 })
 
-t.test('a machine that waits for an operator stays with the server that answered', async (t) => {
+t.test('while it waits for an operator, a machine keeps polling the same server', async (t) => {
   const { requests } = await recordRequests(
     (host, requestNumber) => requestNumber === 5 || (host === 'n2' && 'waits'),
   )

@@ -87,7 +87,7 @@ t.test('a change to the list of admitted keys applies to handshakes immediately'
   t.equal(onRemovedCalls, 3, 'the first list, the replacement and the removal each caused one call')
 
   isUpToDate = false
-  t.equal(listed.statusOf(peer(second, key('e'))), 'unknown', 'it may have joined meanwhile')
+  t.equal(listed.statusOf(peer(second, key('e'))), 'unknown', 'the key may be newly admitted')
   t.equal(listed.statusOf(peer(second, key('b'))), 'refused', 'a removed key is still refused')
   stop.abort()
   await following

@@ -1,4 +1,4 @@
-/** Every node that reaches a quorum refuses a revoked token after at most a second. */
+/** Within a second after a token is revoked, every node that can reach a quorum refuses the token. */
 import t from 'tap'
 import { parseToken } from '../../../src/core/trust/token-text.ts'
 import type { RouteResponse } from '../../../src/node/api/call-route.ts'

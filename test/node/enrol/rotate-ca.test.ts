@@ -1,4 +1,4 @@
-/** Rotations of the CA with real keys and the real store. */
+/** CA rotations with real keys and the real store. */
 import t, { type Test } from 'tap'
 import { fromBase64, fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
@@ -58,7 +58,7 @@ const joinWith = (
 const rotate = ({ context }: Cluster) => rotateCa(context, { force: false })
 
 t.test(
-  'secrets stay readable throughout a rotation, and afterwards only with the new key',
+  'secrets stay readable throughout a rotation, and afterwards the old key cannot read them',
   async (t) => {
     const cluster = await startCluster(t)
     const { context, access } = cluster
@@ -110,7 +110,7 @@ t.test('a machine that becomes a voter during a rotation gets the new keys', asy
   const store = {
     range: access.range,
     transact: async (transaction: Parameters<typeof access.transact>[0]) => {
-      // The rotation has listed the machines that get the new keys, and has not written yet.
+      // The rotation has listed the machines that get the new keys, but has not committed its transaction yet.
       if (!hasSealed) {
         hasSealed = true
         await decideAndCommit(access, () => sealKeysForNewVoter(context, idOf(facts)))
@@ -169,7 +169,7 @@ t.test(
         },
       },
     )
-    await t.rejects(waiting, { code: 'JGD_SHUTTING_DOWN' }, 'the cluster did not refuse it')
+    await t.rejects(waiting, { code: 'JGD_SHUTTING_DOWN' }, 'the old nonce was not refused')
     t.equal((await readCa(context.store)).value.previous?.length, 1)
     const thief = inputOf(cluster, factsOf(2), await crypto.generateKey())
     await t.rejects(joinWithNonce(joinDeps, { nonce: forged, pin }, thief), {
@@ -192,18 +192,21 @@ t.test('a blank machine that boots during a rotation joins with a new nonce', as
   t.equal(files.machineId, idOf(facts))
 })
 
-t.test('a machine that repeats an old nonce does not hide other refusals', async (t) => {
-  const cluster = await startCluster(t)
-  const { refusals } = cluster.context
-  const [message, remoteAddress] = ['refused', '10.0.0.2']
-  for (let times = 0; times < 20; times += 1) {
-    await refusals.refuse({ code: 'JGD_NONCE_INVALID', message, remoteAddress })
-  }
-  await refusals.refuse({ code: 'JGD_NONCE_REUSED', message, remoteAddress })
-  const codes = (await cluster.events()).map(({ code }) => code)
-  t.equal(codes.filter((code) => code === 'JGD_NONCE_INVALID').length, 1)
-  t.ok(codes.includes('JGD_NONCE_REUSED'))
-})
+t.test(
+  'a machine that repeats an old nonce does not keep other refusals from being logged',
+  async (t) => {
+    const cluster = await startCluster(t)
+    const { refusals } = cluster.context
+    const [message, remoteAddress] = ['refused', '10.0.0.2']
+    for (let times = 0; times < 20; times += 1) {
+      await refusals.refuse({ code: 'JGD_NONCE_INVALID', message, remoteAddress })
+    }
+    await refusals.refuse({ code: 'JGD_NONCE_REUSED', message, remoteAddress })
+    const codes = (await cluster.events()).map(({ code }) => code)
+    t.equal(codes.filter((code) => code === 'JGD_NONCE_INVALID').length, 1)
+    t.ok(codes.includes('JGD_NONCE_REUSED'))
+  },
+)
 
 t.test('a rotation that would leave no copy of the new key is refused', async (t) => {
   const cluster = await startCluster(t)

@@ -11,7 +11,7 @@ import { requestFrom } from '../../sim/helpers/unit-helpers.ts'
 const shape = { machines: 5, voters: 3, workers: 1 } as const
 
 t.test(
-  'a user can be added through any machine, and all but workers accept the user',
+  'a user can be added through any machine, and every machine except a worker accepts the user',
   async (t) => {
     const cluster = new SimulatedCluster({ seed: 5, shape, invariants: clusterInvariants })
     t.ok(await cluster.start())

@@ -42,7 +42,7 @@ function recordOf({ records }: SimulatedCluster, { id }: SimulatedMachine): Mach
   return record
 }
 
-/** Sends a call with the certificate of `from` to the leader, and returns the code of the error. */
+/** Calls the leader, using the certificate of `from`. Returns the error code, or `accepted`. */
 async function callLeader(
   cluster: SimulatedCluster,
   from: SimulatedMachine,
@@ -92,7 +92,7 @@ t.test('units run on workers, and a request to a worker needs a token', async (t
   t.match(asRoot, { status: 401, value: { error: { code: 'JGD_UNAUTHENTICATED' } } })
 })
 
-t.test('a worker forwards the table of a job, and its results', async (t) => {
+t.test("a worker forwards a job's table and the job's results", async (t) => {
   const cluster = await startWithWorkers(1)
   const ask = (method: string, path: string, body?: unknown) =>
     requestFrom(cluster, workersOf(cluster)[0]!, method, path, body)

@@ -4,7 +4,7 @@ import { AgentAnswers } from '../../../src/node/jobs/agent-answers.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 import { logTo } from '../../sim/ports/logs-and-metrics.ts'
 
-t.test('machines that never answer do not prevent the question to another machine', async (t) => {
+t.test('unresponsive machines do not block the request to a healthy machine', async (t) => {
   const random = new SeededRandom(1)
   const time = new SimulatedTime(random.fork())
   const clock = new SimulatedClock(time, random.fork())

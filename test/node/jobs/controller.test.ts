@@ -33,7 +33,7 @@ t.test('every row of a job gets one result while machines fail and leaders chang
   t.ok((await keysOf(farm, jobPacks.prefix)).length < 40, 'small result blobs are merged')
 })
 
-t.test('a row is not done while only one machine has its result', async (t) => {
+t.test('a row is done only when more than one machine has its result', async (t) => {
   const farm = new Farm(3)
   farm.blobs.copies = 1
   await farm.start(1)
@@ -187,7 +187,7 @@ async function farmAfterLosingResultMachine(): Promise<Farm> {
   return farm
 }
 
-t.test('a row does not run elsewhere while the leader has its unstored result', async (t) => {
+t.test('a row does not run elsewhere while the leader buffers its result', async (t) => {
   const farm = await farmAfterLosingResultMachine()
   t.equal(farm.starts.length, 1)
   farm.blobs.copies = 2
@@ -200,7 +200,7 @@ for (const [state, done] of [
   ['stopped', 0],
 ] as const) {
   t.test(
-    `a job whose result is lost with its machine and the leader ends as ${state}`,
+    `a job ends as ${state} after both the machine and the leader lose its result`,
     async (t) => {
       const farm = await farmAfterLosingResultMachine()
       const { store } = farm
@@ -245,7 +245,7 @@ async function endlessRow(): Promise<Farm> {
   return farm
 }
 
-t.test('a job that runs to its end asks no agent', async (t) => {
+t.test('the leader queries no agent for a job that finishes normally', async (t) => {
   const farm = new Farm(3)
   farm.askAgent = () => Promise.reject(t.fail('an agent is asked'))
   await farm.start(20)
@@ -260,7 +260,7 @@ t.test('a stop waits one minute for an agent that does not answer', async (t) =>
   t.has(await farm.finish(10_000), { state: 'stopped' })
 })
 
-t.test('a stop waits for an engine only until its machine has the condition', async (t) => {
+t.test('a stop waits for an engine only until the machine reports EngineReady=false', async (t) => {
   const farm = await endlessRow()
   farm.askAgent = async () => ({ ended: [] })
   await stop(farm)
@@ -269,32 +269,38 @@ t.test('a stop waits for an engine only until its machine has the condition', as
   t.has(await farm.finish(500), { state: 'stopped' })
 })
 
-t.test('a move needs a recent answer, and an old job waits for the report too', async (t) => {
-  const farm = await endlessRow()
-  const { unit, machine } = farm.runs[0]!
-  const mayMove = () => farm.controller.mayMove(unit.name, [machine])
-  t.notOk(mayMove())
-  await farm.time.runFor(100)
-  t.ok(mayMove())
-  await farm.time.runFor(600_000)
-  farm.askAgent = async () => ({ ended: [unit.hash], undecided: [] })
-  t.notOk(mayMove())
-  await farm.time.runFor(100)
-  t.notOk(mayMove())
-  await farm.time.runFor(10_000)
-  t.equal(endedOnMachine(farm, unit.name), machine)
-})
+t.test(
+  'a move needs a recent agent answer, and waits for the report even in an old job',
+  async (t) => {
+    const farm = await endlessRow()
+    const { unit, machine } = farm.runs[0]!
+    const mayMove = () => farm.controller.mayMove(unit.name, [machine])
+    t.notOk(mayMove())
+    await farm.time.runFor(100)
+    t.ok(mayMove())
+    await farm.time.runFor(600_000)
+    farm.askAgent = async () => ({ ended: [unit.hash], undecided: [] })
+    t.notOk(mayMove())
+    await farm.time.runFor(100)
+    t.notOk(mayMove())
+    await farm.time.runFor(10_000)
+    t.equal(endedOnMachine(farm, unit.name), machine)
+  },
+)
 
-t.test('an agent that claims an end but sends no report delays a move only once', async (t) => {
-  const farm = await endlessRow()
-  const { unit, machine } = farm.runs[0]!
-  farm.askAgent = async () => ({ ended: [unit.hash], undecided: [] })
-  const isFreeToMove = () =>
-    endedOnMachine(farm, unit.name) === undefined && farm.controller.mayMove(unit.name, [machine])
-  while (!isFreeToMove() && farm.time.nowMs < 330_000) await farm.time.runFor(400)
-  t.ok(farm.time.nowMs > 300_000, 'the leader waits for the report')
-  t.ok(isFreeToMove())
-})
+t.test(
+  'a move is delayed only once if an agent says a row has ended but sends no report',
+  async (t) => {
+    const farm = await endlessRow()
+    const { unit, machine } = farm.runs[0]!
+    farm.askAgent = async () => ({ ended: [unit.hash], undecided: [] })
+    const isFreeToMove = () =>
+      endedOnMachine(farm, unit.name) === undefined && farm.controller.mayMove(unit.name, [machine])
+    while (!isFreeToMove() && farm.time.nowMs < 330_000) await farm.time.runFor(400)
+    t.ok(farm.time.nowMs > 300_000, 'the leader waits for the report')
+    t.ok(isFreeToMove())
+  },
+)
 
 t.test('a blocked job can be removed', async (t) => {
   const farm = await blockedFarm()
@@ -304,7 +310,7 @@ t.test('a blocked job can be removed', async (t) => {
   t.same(await keysOf(farm, units.prefix), [])
 })
 
-t.test('a new leader lists the interruptions that the previous one has not recorded', async (t) => {
+t.test('a new leader records the interruptions that the previous leader missed', async (t) => {
   const farm = new Farm(3)
   farm.runMs = () => 10_000
   await farm.start(6)
@@ -335,7 +341,7 @@ t.test('a transaction whose outcome is unknown neither loses nor repeats a resul
 })
 
 t.test(
-  'a transaction that commits after the job was loaded again is not overwritten',
+  'a transaction that commits after the leader reloaded the job is not overwritten',
   async (t) => {
     const farm = new Farm(3)
     await farm.start(10)
@@ -397,7 +403,7 @@ t.test('a job with RunAs=host fails, and starts nothing', async (t) => {
   t.same(farm.starts, [])
 })
 
-t.test('a row whose unit somebody has deleted from the store runs again', async (t) => {
+t.test('a row runs again if its unit is deleted from the store', async (t) => {
   const farm = new Farm(3)
   await farm.start(10)
   await farm.time.runFor(100)
@@ -406,7 +412,7 @@ t.test('a row whose unit somebody has deleted from the store runs again', async 
   t.equal(await verifyAndCountResults(farm), 10)
 })
 
-t.test('only the machine of an instance can report its result', async (t) => {
+t.test('only the machine that runs an instance can report the result', async (t) => {
   const farm = new Farm(3)
   await farm.start(1)
   await farm.time.runFor(100)
@@ -463,7 +469,7 @@ t.test('a job reports when --rate delays rows because instances still wait', asy
 })
 
 t.test(
-  'the held-back instances are those that --rate would have started, at most five minutes of them',
+  'instances count as held back if --rate would have started them, up to a five-minute backlog',
   async (t) => {
     const heldBackAfter = async (waitMs: number, rows: number, spec: Partial<JobSpec>) => {
       const farm = new Farm(3)
@@ -479,7 +485,7 @@ t.test(
   },
 )
 
-t.test('a job tolerates the allowed failures, and starts no new rows beyond them', async (t) => {
+t.test('a job tolerates failures up to its limit, and then starts no new rows', async (t) => {
   for (const [failuresAllowed, state] of [
     [10, 'succeeded'],
     [2, 'failed'],
@@ -507,7 +513,7 @@ t.test('nothing starts while the failure that ends a job is being stored', async
   }
 })
 
-t.test('a job waits for a block of its table that no member has at the moment', async (t) => {
+t.test('a job waits while no member has a block that it needs from its table', async (t) => {
   const farm = new Farm(3)
   const table = await storeTable(farm.blobs, ['N'], [['1'], ['2']])
   const [[digest, bytes] = ['', new Uint8Array()]] = farm.blobs.stored
@@ -536,16 +542,19 @@ t.test(
   },
 )
 
-t.test('an attempt whose number would make its unit privileged does not run', async (t) => {
-  const farm = new Farm(1)
-  farm.exitCodeOf = () => 1
-  // The third attempt would publish the ports up to 7380, and the cluster itself uses port 7380.
-  const file = '[Service]\nExecStart=docker run -p 7000-7${JANGADA_ATTEMPT}80:80 busybox\n'
-  await farm.start(1, { file, attempts: 5 })
-  t.match(await farm.finish(), { state: 'failed', failed: 1 })
-  t.equal(farm.starts.length, 2)
-  t.match((await farm.results().next()).value, { message: /no further attempt: .*own ports/ })
-})
+t.test(
+  'an attempt does not run if the attempt number would make the unit privileged',
+  async (t) => {
+    const farm = new Farm(1)
+    farm.exitCodeOf = () => 1
+    // The third attempt would publish the ports up to 7380, and the cluster itself uses port 7380.
+    const file = '[Service]\nExecStart=docker run -p 7000-7${JANGADA_ATTEMPT}80:80 busybox\n'
+    await farm.start(1, { file, attempts: 5 })
+    t.match(await farm.finish(), { state: 'failed', failed: 1 })
+    t.equal(farm.starts.length, 2)
+    t.match((await farm.results().next()).value, { message: /no further attempt: .*own ports/ })
+  },
+)
 
 t.test('a column may have the name of an Object method, such as constructor', async (t) => {
   const farm = new Farm(1)

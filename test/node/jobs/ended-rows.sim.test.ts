@@ -51,11 +51,11 @@ function drainAtOnce(cluster: SimulatedCluster, { id }: SimulatedMachine, deadli
   return write(cluster, machines.put({ ...record, drain: { sinceMs: 0, [deadline]: 0 } }, id))
 }
 
-/** Starts a row that takes two seconds on the fourth machine. Afterwards, all machines may run it. */
-async function startRow(cluster: SimulatedCluster, secondsOfOthers: string[] = []) {
+/** Starts a two-second row on the fourth machine. Then labels all machines, so that any of them may run the row. */
+async function startRow(cluster: SimulatedCluster, otherRowSeconds: string[] = []) {
   const machine = cluster.machines[3]!
   await setMetadata(cluster, machine, { pool: 'a' })
-  const table = await uploadTable(cluster, [['S'], ['2'], ...secondsOfOthers.map((each) => [each])])
+  const table = await uploadTable(cluster, [['S'], ['2'], ...otherRowSeconds.map((each) => [each])])
   const placedOn = new Set<string>()
   cluster.records.onRevision(({ events }) => {
     for (const event of events) {
@@ -115,18 +115,21 @@ t.test('Replaces= leaves an ended row and its result on the machine', async (t) 
   t.ok(await cluster.runUntil(() => unitsOn(machine).includes('web.service'), timeoutMs))
   await cluster.runFor(1000)
   await transferLeadership(cluster)
-  t.same(await finish(), { state: 'succeeded', machines: 1, starts: 2 }, 'the row and web start')
+  t.same(await finish(), { state: 'succeeded', machines: 1, starts: 2 }, 'one start per unit')
 })
 
-t.test('a row does not run again while the leader has the result of a lost machine', async (t) => {
-  const { cluster, machine, finish } = await startBlockedJob()
-  machine.losePower()
-  await cluster.runFor(3000)
-  machine.engine.removeContainer(machine.engine.all[0]!.id)
-  machine.restorePower()
-  await cluster.runFor(2000)
-  t.same(await finish(), { state: 'succeeded', machines: 1, starts: 1 })
-})
+t.test(
+  'a row does not rerun if its machine lost the result but the leader still has it',
+  async (t) => {
+    const { cluster, machine, finish } = await startBlockedJob()
+    machine.losePower()
+    await cluster.runFor(3000)
+    machine.engine.removeContainer(machine.engine.all[0]!.id)
+    machine.restorePower()
+    await cluster.runFor(2000)
+    t.same(await finish(), { state: 'succeeded', machines: 1, starts: 1 })
+  },
+)
 
 t.test('a row runs again when its machine and the leader have lost its result', async (t) => {
   const { cluster, machine, finish } = await startBlockedJob()
@@ -193,7 +196,7 @@ for (const leader of ['the leader', 'the previous leader']) {
 const interventions = {
   'a drain': (cluster: SimulatedCluster, machine: SimulatedMachine) =>
     drainAtOnce(cluster, machine),
-  'the deadline of a drain for jobs': (cluster: SimulatedCluster, machine: SimulatedMachine) =>
+  "a drain's job deadline": (cluster: SimulatedCluster, machine: SimulatedMachine) =>
     drainAtOnce(cluster, machine, 'jobsDeadlineMs'),
   'a stop of the job': (cluster: SimulatedCluster) =>
     changeJob(cluster, 'load', (_, found) => decideStop(found)),
@@ -212,25 +215,28 @@ for (const [name, intervene] of Object.entries(interventions)) {
   })
 }
 
-t.test('a failover does not displace a row whose result the lost leader had', async (t) => {
-  const cluster = await startCluster(4)
-  const leader = cluster.leader!.machine
-  await setMetadata(cluster, leader, { web: 'yes' })
-  await startUnit(cluster, 'web.service', unitFile(`Replaces=${unit}\nMachineMetadata=web=yes`))
-  const { machine, outcome } = await startRow(cluster, ['4'])
-  await setMetadata(cluster, machine, { web: 'yes' })
-  await cluster.runUntil(() => !unitsOn(machine).includes(unit), timeoutMs)
-  await cluster.runFor(100)
-  leader.losePower()
-  t.ok(await cluster.runUntil(() => unitsOn(machine).includes('web.service'), 2500))
-  t.has(await outcome(), { state: 'succeeded', machines: 1 })
-})
+t.test(
+  'a failover does not displace a row whose result was buffered on the old leader',
+  async (t) => {
+    const cluster = await startCluster(4)
+    const leader = cluster.leader!.machine
+    await setMetadata(cluster, leader, { web: 'yes' })
+    await startUnit(cluster, 'web.service', unitFile(`Replaces=${unit}\nMachineMetadata=web=yes`))
+    const { machine, outcome } = await startRow(cluster, ['4'])
+    await setMetadata(cluster, machine, { web: 'yes' })
+    await cluster.runUntil(() => !unitsOn(machine).includes(unit), timeoutMs)
+    await cluster.runFor(100)
+    leader.losePower()
+    t.ok(await cluster.runUntil(() => unitsOn(machine).includes('web.service'), 2500))
+    t.has(await outcome(), { state: 'succeeded', machines: 1 })
+  },
+)
 
-for (const [result, isBlocked] of [
-  ['was about to be stored', false],
-  ['could not be stored', true],
+for (const [when, isBlocked] of [
+  ['just before it is stored', false],
+  ['while the job is blocked', true],
 ] as const) {
-  t.test(`a row whose result ${result} and is lost waits for --parallel`, async (t) => {
+  t.test(`if a result is lost ${when}, the rerun respects --parallel`, async (t) => {
     const cluster = await startCluster(4)
     const leader = cluster.leader!.machine
     const [other] = nonLeaders(cluster)
@@ -252,7 +258,7 @@ for (const [result, isBlocked] of [
   })
 }
 
-/** Starts an endless row on each machine. `isPlaced` checks the row of the fourth machine. */
+/** Starts an endless row on each machine. `isPlaced` returns whether the fourth machine still has its row. */
 async function startEndlessRows() {
   const cluster = await startCluster(4)
   const machine = cluster.machines[3]!

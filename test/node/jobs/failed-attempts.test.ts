@@ -38,14 +38,14 @@ t.test('a job that ends early keeps the last failed attempts of its rows', async
   await decideAndCommit(farm.store, async () =>
     decideRerun(farm.context, await findJob(farm.store, 'farm')),
   )
-  t.same(await attemptsOf(farm), [], 'a rerun deletes them')
+  t.same(await attemptsOf(farm), [], 'a rerun deletes the attempts')
   await farm.finish()
   t.not((await attemptsOf(farm)).length, 0)
   await decideAndCommit(farm.store, async () =>
     decideRemove(farm.context, await findJob(farm.store, 'farm')),
   )
   await farm.time.runFor(1000)
-  t.same(await attemptsOf(farm), [], 'so does the removal of the job')
+  t.same(await attemptsOf(farm), [], 'removing the job deletes the attempts')
 })
 
 t.test('failed attempts are bounded, and are deleted when their rows have a result', async (t) => {

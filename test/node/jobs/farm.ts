@@ -47,7 +47,7 @@ export class Farm {
   workers: readonly MachineRecord[] | undefined
   /** The simulated time of each container start. */
   readonly starts: number[] = []
-  /** The maximum number of units that the store has had at a time. */
+  /** The highest number of units that were in the store at the same time. */
   peakUnitCount = 0
   runMs = (): number => this.random.integer(1000, 20_000)
   exitCodeOf = (_row: number): number => 0
@@ -116,7 +116,7 @@ export class Farm {
     this.#leader.abort.abort()
   }
 
-  /** The new leader knows only what the store has. */
+  /** Replaces the leader. The new leader knows only what is in the store. */
   changeLeader(): void {
     this.stopLeader()
     this.store.leadership = { ...this.store.leadership, term: term(this.store.leadership.term + 1) }
@@ -234,7 +234,7 @@ export class Farm {
   }
 }
 
-/** Resolves with the number of results. Throws unless they are those of the rows 1, 2, 3… */
+/** Resolves with the number of results. Throws if they are not the results of rows 1, 2, 3… in that order. */
 export async function verifyAndCountResults(farm: Farm): Promise<number> {
   let count = 0
   for await (const { row, files } of farm.results()) {

@@ -58,7 +58,7 @@ t.test(
     await startJob(cluster, 'greet', { file, table, attempts: 2 })
     const status = await waitForJob(cluster, 'greet')
     t.has(status, { state: 'failed', message: '1 row has failed', done: 2, failed: 1, retries: 1 })
-    t.equal(status.interruptions, 0, 'another attempt is not an interruption')
+    t.equal(status.interruptions, 0, 'a retry is not an interruption')
     const results = await resultsOf(cluster, 'greet')
     t.has(results, [
       { row: 1, status: 'done', exitCode: 0, attempt: 1, output: 'hello ana\n' },
@@ -145,7 +145,7 @@ t.test('a result that is not replicated yet survives a restart of every node', a
   t.equal(startCount(cluster), 1)
 })
 
-t.test('a row is not done if its container exits with 0 in a machine shutdown', async (t) => {
+t.test('a row is not done if its container exits with 0 during a shutdown', async (t) => {
   const cluster = await startCluster(3)
   await startJob(cluster, 'patient', { file: jobFile('sleep 5;echo yes > /results/complete') })
   await cluster.runUntil(() => startCount(cluster) === 1, timeoutMs)
@@ -208,33 +208,30 @@ t.test('a full results store blocks the job, is reported, and loses nothing', as
 })
 
 for (const [situation, seconds, isNodeDown] of [
-  ['the state of its unit is not reported yet', '1', false],
-  ['its node is restarting', '6', true],
+  ['the unit state is not reported yet', '1', false],
+  ['the node is restarting', '6', true],
 ] as const) {
-  t.test(
-    `a row's result survives a stop of the job and a leader change while ${situation}`,
-    async (t) => {
-      const cluster = await startCluster(3)
-      const machine = nonLeaders(cluster)[0]!
-      const setQuota = (resultsQuotaMib: number) =>
-        write(cluster, clusterSettings.put({ ...settingsOf(cluster)!, resultsQuotaMib }, 'cluster'))
-      await setQuota(0)
-      const table = await uploadTable(cluster, [['SECONDS'], [seconds], ['1000']])
-      const file = jobFile('sleep ${SECONDS}', '', `MachineID=${machine.id}`)
-      await startJob(cluster, 'mixed', { file, table })
-      await waitForJob(cluster, 'mixed', ({ isBlocked }) => isBlocked === true)
-      await changeJob(cluster, 'mixed', (_context, found) => decideStop(found))
-      const isStopped = (): boolean => machine.engine.running.length === 0
-      t.ok(await cluster.runUntil(isStopped, timeoutMs), 'the running row is stopped')
-      if (isNodeDown) await onLeader(cluster, () => machine.stop())
-      // The new leader has not received the agent's result yet.
-      await onLeader(cluster, () => cluster.leader!.machine.process!.core!.transferLeadership())
-      await cluster.runFor(isNodeDown ? 5000 : 0)
-      machine.startIfStopped()
-      await setQuota(1)
-      t.has(await waitForJob(cluster, 'mixed'), { state: 'stopped', done: 1 })
-    },
-  )
+  t.test(`a row's result survives a job stop and a leader change while ${situation}`, async (t) => {
+    const cluster = await startCluster(3)
+    const machine = nonLeaders(cluster)[0]!
+    const setQuota = (resultsQuotaMib: number) =>
+      write(cluster, clusterSettings.put({ ...settingsOf(cluster)!, resultsQuotaMib }, 'cluster'))
+    await setQuota(0)
+    const table = await uploadTable(cluster, [['SECONDS'], [seconds], ['1000']])
+    const file = jobFile('sleep ${SECONDS}', '', `MachineID=${machine.id}`)
+    await startJob(cluster, 'mixed', { file, table })
+    await waitForJob(cluster, 'mixed', ({ isBlocked }) => isBlocked === true)
+    await changeJob(cluster, 'mixed', (_context, found) => decideStop(found))
+    const isStopped = (): boolean => machine.engine.running.length === 0
+    t.ok(await cluster.runUntil(isStopped, timeoutMs), 'the running row is stopped')
+    if (isNodeDown) await onLeader(cluster, () => machine.stop())
+    // The new leader has not received the agent's result yet.
+    await onLeader(cluster, () => cluster.leader!.machine.process!.core!.transferLeadership())
+    await cluster.runFor(isNodeDown ? 5000 : 0)
+    machine.startIfStopped()
+    await setQuota(1)
+    t.has(await waitForJob(cluster, 'mixed'), { state: 'stopped', done: 1 })
+  })
 }
 
 for (const [event, keepsContainers] of [

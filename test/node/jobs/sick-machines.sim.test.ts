@@ -17,7 +17,7 @@ import {
 import { nonLeaders } from '../../sim/helpers/unit-helpers.ts'
 import { SimulatedEngine } from '../../sim/ports/engine/engine.ts'
 
-t.test('rows on an engine that hangs run elsewhere after five minutes', async (t) => {
+t.test('if an engine hangs for five minutes, its rows run elsewhere', async (t) => {
   const cluster = await startCluster(3)
   await startJob(cluster, 'load', { file: jobFile('sleep 5'), table: range(3) })
   await cluster.runUntil(() => startCount(cluster) === 3, 10_000)
@@ -25,7 +25,7 @@ t.test('rows on an engine that hangs run elsewhere after five minutes', async (t
   const sick = nonLeaders(cluster)[0]!
   sick.engine.hang()
   await cluster.runFor(290_000)
-  t.equal(startCount(cluster), 3, 'a shorter hang costs no work')
+  t.equal(startCount(cluster), 3, 'no row starts again before five minutes have passed')
   await cluster.runFor(40_000)
   t.has(await waitForJob(cluster, 'load', undefined, 1000), { state: 'succeeded', done: 3 })
   t.match(await interruptionsOf(cluster, 'load'), [{ machine: sick.id, cause: 'moved' }])
@@ -47,12 +47,12 @@ t.test('the event about a moved row says that the row has never started', async 
   t.match(await eventMessages(cluster, 'unit.moving'), [`could not start on ${sick.name}`])
 })
 
-t.test('rows stay on an engine that hangs only briefly, however often', async (t) => {
+t.test('repeated short hangs of an engine do not move its rows', async (t) => {
   const cluster = await startCluster(3)
   await startJob(cluster, 'load', { file: jobFile('sleep 1000'), table: range(3) })
   await cluster.runUntil(() => startCount(cluster) === 3, 10_000)
   const { engine } = nonLeaders(cluster)[0]!
-  // The second hang doubles the recovery time to 20 s, so the condition never ends.
+  // The second hang doubles the recovery time to 20 s, so the EngineReady=false condition never clears.
   for (const pauseMs of [25_000, ...Array.from({ length: 9 }, () => 16_000)]) {
     engine.hang()
     await cluster.runFor(25_000)
@@ -66,7 +66,7 @@ function failEveryStart({ engine }: SimulatedMachine): void {
   engine.start = () => Promise.reject(new JangadaError('JGD_BAD_REQUEST', 'the runtime is broken'))
 }
 
-t.test('a machine that fails every start fails no row', async (t) => {
+t.test('no row fails because one machine cannot start containers', async (t) => {
   const cluster = await startCluster(3)
   const sick = nonLeaders(cluster)[0]!
   failEveryStart(sick)
@@ -82,14 +82,14 @@ t.test('a machine that fails every start fails no row', async (t) => {
   t.has(await waitForJob(cluster, 'full'), { state: 'succeeded' }, 'even if the others are full')
 })
 
-t.test('a disk that becomes read-only fails no row', async (t) => {
+t.test('no row fails because a disk becomes read-only', async (t) => {
   const cluster = await startCluster(3)
   nonLeaders(cluster)[0]!.engine.imageStore.isReadOnly = true
   await startJob(cluster, 'load', { file: jobFile('sleep 1'), table: range(12) })
   t.has(await waitForJob(cluster, 'load'), { state: 'succeeded' })
 })
 
-t.test('rows that start on no machine fail soon', async (t) => {
+t.test('rows fail quickly if no machine can start them', async (t) => {
   const cluster = await startCluster(3)
   for (const machine of cluster.machines) failEveryStart(machine)
   const pinned = `MachineID=${cluster.machines[0]!.id}`
@@ -100,7 +100,7 @@ t.test('rows that start on no machine fail soon', async (t) => {
   }
 })
 
-t.test('a failed start counts although the row has a placement on a hung engine', async (t) => {
+t.test('a failed start counts even if the row is also placed on a hung engine', async (t) => {
   const cluster = await startCluster(3)
   for (const machine of cluster.machines) failEveryStart(machine)
   nonLeaders(cluster).at(-1)!.engine.hang()
@@ -108,7 +108,7 @@ t.test('a failed start counts although the row has a placement on a hung engine'
   t.has(await waitForJob(cluster, 'load', undefined, 60_000), { state: 'failed', failed: 9 })
 })
 
-t.test('a stop does not wait for a row that waits for another machine', async (t) => {
+t.test('a job stops promptly even if a row is waiting for another machine', async (t) => {
   const cluster = await startCluster(3)
   failEveryStart(nonLeaders(cluster)[0]!)
   const file = jobFile('sleep 1000', '--memory 1200m')

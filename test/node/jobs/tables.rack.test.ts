@@ -161,12 +161,12 @@ await t.test('the next leader continues the schedule, and starts no run twice', 
   t.same(events.match(/tick-\w+(?= was started)/g), names)
   const timeOf = (name = ''): number =>
     Date.parse(name.replace(/^tick-(.{4})(..)(.{5})(..)/, '$1-$2-$3:$4:'))
-  const times = (timeOf(names.at(-1)) - timeOf(names[0])) / 2000 + 1
+  const dueRuns = (timeOf(names.at(-1)) - timeOf(names[0])) / 2000 + 1
   // On a busy computer, the election may take longer than the time between two runs.
   t.equal(
     /tick has (?:missed|skipped)/.test(events),
-    names.length < times,
+    names.length < dueRuns,
     'no run is lost silently',
   )
-  t.comment(`${names.length} jobs for ${times} times`)
+  t.comment(`${names.length} jobs for ${dueRuns} times`)
 })

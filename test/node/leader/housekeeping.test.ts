@@ -158,7 +158,7 @@ for (const changes of [{}, { silent: true }] as const) {
   })
 }
 
-t.test('a machine no longer waits for admission once it is back with its own key', async (t) => {
+t.test('a new-key request is dropped once the machine is back with its old key', async (t) => {
   const { store, runRoundAt } = await startHousekeeping(t)
   const { value: first } = (await listRecords(store, admissions, 'local'))[0]!
   const admission = { ...first, machineId: ids.n2 }
@@ -174,7 +174,7 @@ t.test('a machine no longer waits for admission once it is back with its own key
   t.same(await admissionAfterRound('ready'), admission)
 })
 
-/** `ask` writes the records of a machine that has redeemed its nonce and waits. It returns their keys. */
+/** `ask` writes the admission and the redeemed nonce of a waiting machine, and returns the keys of both records. */
 async function setUpWaitingMachines(t: Test) {
   const { store, runRoundAt } = await startHousekeeping(t)
   const { value: first } = (await listRecords(store, admissions, 'local'))[0]!
@@ -213,7 +213,7 @@ t.test('the oldest requests are deleted when too many machines wait for admissio
   )
 })
 
-t.test('a machine that has waited for days can repeat its deleted request', async (t) => {
+t.test('a machine can ask again if its request is deleted after days of waiting', async (t) => {
   const { runRoundAt, ask, has } = await setUpWaitingMachines(t)
   const [waiting, joined] = [ask(1), ask(2, 'joined')]
   await runRoundAt(0)

@@ -10,7 +10,7 @@ const running = (image: string, imageDigest: string, sinceMs = 0, active = 'acti
   ({ kind: 'state', state: { image, imageDigest, sinceMs, active } as UnitStateRecord }) as const
 const anyMachine = (): boolean => true
 
-t.test('only the machines with the image of the newest container are sources', async (t) => {
+t.test('only machines with the same image as the newest container are sources', async (t) => {
   const holders = new ImageHolders()
   holders.receive('n1', [running('app', 'old', 7, 'deactivating')], 0)
   holders.receive(

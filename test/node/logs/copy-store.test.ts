@@ -4,7 +4,7 @@ import { CopyStore, decodeCopy, encodeCopy } from '../../../src/node/logs/copy-s
 import { copiedLinesMax, copyBytesMax } from '../../../src/node/logs/messages.ts'
 import { linesOf } from '../../support/fixed-logs.ts'
 
-/** A copy of the last log lines of one run of a unit. With overhead, it uses 1,000 bytes of `CopyStore`'s limit. */
+/** The last log lines from one run of a unit. With overhead, this copy uses 1,000 bytes of `CopyStore`'s limit. */
 const copy = (unit: string, run = 'c', lastUs = 1) => ({
   unit,
   run,

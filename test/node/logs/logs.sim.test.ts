@@ -116,7 +116,7 @@ const numbered = (first: number, last: number): string[] =>
 const machineRunning = (cluster: SimulatedCluster, unit: string): SimulatedMachine =>
   cluster.machineNamed(machinesRunning(cluster, unit)[0] ?? '')!
 
-/** Starts a unit on `machine`. The unit requires a label named after it, such as `web=yes`, which `machine` gets. */
+/** Starts a unit on `machine`. The unit requires its own label, such as `web=yes`, so `machine` gets that label. */
 async function startOn(
   cluster: SimulatedCluster,
   machine: SimulatedMachine,
@@ -320,7 +320,7 @@ t.test('a slow client misses no lines, unless the engine deletes lines', async (
 })
 
 for (const role of ['leader', 'follower'] as const) {
-  t.test(`the last 100 lines survive a power cut of the ${role} 5 s after printing`, async (t) => {
+  t.test(`the last 100 lines survive if the ${role} loses power 5 s later`, async (t) => {
     const cluster = await startCluster(5)
     const victim = role === 'leader' ? cluster.leader!.machine : nonLeaders(cluster)[0]!
     const others = cluster.machines.filter((machine) => machine !== victim)
@@ -328,7 +328,7 @@ for (const role of ['leader', 'follower'] as const) {
     await startOn(cluster, others[0]!, db)
     await allow(cluster, others[1]!, web)
     const revision = cluster.leader!.store.member.store.revision
-    // Print just after the last lines were copied to other machines: new lines then wait longest for their copy.
+    // Print just after a copy was sent to other machines. This is the worst case: the next copy is furthest away.
     const readsBefore = engineReads(victim)
     print(victim, web, ...numbered(1, 50))
     await cluster.runUntil(() => engineReads(victim) !== readsBefore, timeoutMs)
@@ -408,7 +408,7 @@ t.test('output is reported as missing only for units that ran on the lost machin
   t.match(ofDb.notices.at(-1), /is lost: only a copy of the last lines of db.service/)
 })
 
-t.test('a hanging engine delays no other logs, and the copy of its logs is shown', async (t) => {
+t.test('a hanging engine delays no other logs, and its log copy is shown instead', async (t) => {
   const cluster = await startCluster(3)
   const [n1, n2] = cluster.machines as [SimulatedMachine, SimulatedMachine]
   await startOn(cluster, n1, web)
@@ -465,7 +465,7 @@ t.test('the journal of a systemd unit can be followed, and survives a power cut'
 })
 
 t.test(
-  'a restricted worker copies its own lines, and can neither read nor forge others',
+  'a restricted worker copies its own lines, but cannot read or forge the lines of other machines',
   async (t) => {
     const shape = { machines: 5, voters: 3, workers: 2 } as const
     const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
@@ -511,7 +511,7 @@ t.test(
   },
 )
 
-t.test('a pattern follows job instances, and short-lived ones get no log copy', async (t) => {
+t.test('a pattern follows job instances, and short instances get no log copy', async (t) => {
   const cluster = await startCluster(3)
   const reader = await follow(cluster, cluster.machines[0]!, 'unit=load@*')
   const file = jobFile('echo line ${N};sleep 1')
@@ -595,10 +595,10 @@ t.test('a limited token reads ended rows only if it may access the whole job', a
     return cluster.time.runUntilSettled(Promise.all(responses), timeoutMs)
   }
   t.same(await statusesWith({ units: ['load@*'] }), [200, 200])
-  t.same(await statusesWith({ units: ['web*'] }), [403, 404], 'it may access only other units')
-  t.same(await statusesWith({ units: ['load@1*'] }), [404, 404], 'only some rows of the job')
+  t.same(await statusesWith({ units: ['web*'] }), [403, 404], 'a token for other units')
+  t.same(await statusesWith({ units: ['load@1*'] }), [404, 404], 'a token for only some rows')
   const machines = { load: ['yes'] }
-  t.same(await statusesWith({ machines }), [404, 404], "fewer machines than the job's owner")
+  t.same(await statusesWith({ machines }), [404, 404], 'a token for only some machines')
 })
 
 t.test('the log copy of a running row is kept while its engine is down', async (t) => {
@@ -626,7 +626,7 @@ t.test('a log copy is kept in another failure domain, even after domains change'
   t.same((await read(cluster, viewer, 'unit=web.service')).texts, ['the rack is hot'])
 })
 
-t.test('the copies of a lost machine survive restarts of all members, for a week', async (t) => {
+t.test('log copies of a lost machine last a week, even if all members restart', async (t) => {
   const cluster = await startCluster(3)
   const [runner, ...holders] = cluster.machines as [SimulatedMachine, ...SimulatedMachine[]]
   const saved = () => Promise.all(holders.map((each) => filesIn(cluster, each, 'log-copies')))

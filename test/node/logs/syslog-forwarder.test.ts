@@ -70,7 +70,7 @@ async function startMachine() {
   }
 }
 
-t.test('each line is sent once while the setting is on, also across restarts', async (t) => {
+t.test('each line is sent once while the setting is on, even across restarts', async (t) => {
   const { fixture, server, containerId, texts, print, set } = await startMachine()
   await print('too early')
   await set('tcp://one')
@@ -109,7 +109,7 @@ t.test('lines are queued while the server is down, and dropped lines are counted
   t.equal(texts().at(-1), `${dropped} lines were dropped, because this server was down or too slow`)
 })
 
-t.test('the setting names a protocol, a host, and perhaps a port and a fingerprint', async (t) => {
+t.test('the setting names a protocol, a host, and an optional port and fingerprint', async (t) => {
   t.same(parseSyslogServer('udp://logs.example'), {
     protocol: 'udp',
     host: 'logs.example',

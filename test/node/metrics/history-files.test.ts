@@ -53,7 +53,7 @@ t.test('the disk stores the current history, and only a few expired frames', asy
   t.same(disk.names('metrics'), [])
 })
 
-t.test('after damage, only the rest of that file is lost, and later frames are kept', async (t) => {
+t.test('corruption loses only the rest of the damaged file, not later files', async (t) => {
   const disk = newDisk()
   await (await startProcess(disk)).record(1, 40)
   disk.corrupt('metrics/units-10000-1.v1', 10 * (16 + rowBytes) + 20)

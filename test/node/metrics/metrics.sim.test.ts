@@ -1,6 +1,6 @@
 /**
- * The metrics of whole clusters. Every simulated machine uses half a processor and a gibibyte, and every container a
- * hundredth of a processor and a mebibyte.
+ * The metrics of whole clusters. Every simulated machine uses 0.5 processors and 1 GiB of memory. Every container uses
+ * 0.01 processors and 1 MiB.
  */
 import t from 'tap'
 import type { TimeSeries } from '../../../src/core/metrics/history.ts'
@@ -59,7 +59,7 @@ const pointsOf = ({ startMs, stepMs, series }: TimeSeries, name: string): [numbe
 const latest = (graph: TimeSeries, name: string): number | undefined =>
   pointsOf(graph, name).at(-1)?.[1]
 
-/** Sends a call with the certificate of `from` to the leader. Resolves with the code of its error, if any. */
+/** Calls the leader with the certificate of `from`. Resolves with the error code if the call fails. */
 function callLeader(cluster: SimulatedCluster, from: SimulatedMachine, method: string, body = {}) {
   const call = async (): Promise<string | undefined> => {
     const calls = await from.process!.core!.connections.callStreamTo(cluster.leader!.machine.id)
@@ -82,7 +82,7 @@ t.test('a new cluster has graphs on every machine within half a minute', async (
   await cluster.runFor(15_000)
   for (const machine of cluster.machines) {
     const graph = await historyOn(cluster, machine)
-    t.equal(graph.stepMs, 10_000, 'a young history has the finest step, even for a whole day')
+    t.equal(graph.stepMs, 10_000, 'a short history has the finest step, even for a whole day')
     const values = Object.keys(graph.series).map((name) => [name, latest(graph, name)])
     t.match(Object.fromEntries(values), {
       memoryBytes: 4 * gibibyte,
@@ -156,7 +156,7 @@ t.test('the history survives the loss of the leader and the move of a unit', asy
   t.equal(latest(await historyOn(cluster, nonMember), 'machinesLost'), 1)
 })
 
-t.test('the history survives a full restart, even if only the last member up has it', async (t) => {
+t.test('the history survives a full restart if only the last member to start has it', async (t) => {
   const cluster = await startCluster()
   await cluster.runFor(25_000)
   const [late, ...emptied] = votersOf(cluster) as [SimulatedMachine, ...SimulatedMachine[]]
@@ -223,7 +223,7 @@ t.test('a restricted worker reads no history, and reports only its own units', a
 })
 
 t.test(
-  'series obey the setting `status`, and end with their container or leader term',
+  'series follow the `status` setting, and disappear when their container or leader term ends',
   async (t) => {
     const cluster = await startCluster()
     const leader = cluster.leader!.machine

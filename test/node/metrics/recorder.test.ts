@@ -64,7 +64,7 @@ t.test('the last report of a machine fills in for one missing report, but not tw
   t.equal(leader.coresAt(30_000), 1)
 })
 
-t.test('the value of a URL is recorded until a read fails or the reads end', async (t) => {
+t.test('the value read from a URL is recorded until a read fails or polling stops', async (t) => {
   const leader = newLeader()
   leader.readUrlAt(19_000, 7)
   const values = [20_000, 30_000, 40_000, 50_000].map((atMs) => leader.urlValueAt(atMs))

@@ -19,7 +19,7 @@ function firstRates(startedAtMs: number) {
   return reportOf(before, now).containers[0]?.usage
 }
 
-t.test('the first report of a new container has its usage since its start', async (t) => {
+t.test('the first report of a new container covers all usage since it started', async (t) => {
   t.strictSame(firstRates(55_000), [0.5, 7, null, null, 10, 20])
 })
 

@@ -9,7 +9,7 @@ import { urlRowName, urlRowOf, urlValueAt } from '../../../src/node/metrics/url-
 const crypto = { sha256: (bytes: Uint8Array) => createHash('sha256').update(bytes).digest() }
 const nameOf = (address: string): string => urlRowName(crypto, { address })
 
-t.test("the name of a URL's row is no unit name, and ignores the password", async (t) => {
+t.test("a URL's row name is not a valid unit name, and ignores the password", async (t) => {
   const name = nameOf('http://ann:secret@queue/length')
   t.notOk(parseUnitName(name).ok)
   t.equal(nameOf('http://ann:other@queue/length'), name)

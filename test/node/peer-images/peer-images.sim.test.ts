@@ -64,15 +64,12 @@ t.test('a unit with --pull=always pulls from the registry', async (t) => {
   t.equal(await runOn(voters[1], '--pull=always'), 'pulled')
 })
 
-t.test(
-  'an image is not copied after its tag has moved to an image that no container runs',
-  async (t) => {
-    const { voters, runOn } = await start()
-    await runOn(voters[0])
-    voters[0].engine.imageStore.add(image)
-    t.equal(await runOn(voters[1]), 'pulled')
-  },
-)
+t.test('an image is not copied if its tag now points to another, unused image', async (t) => {
+  const { voters, runOn } = await start()
+  await runOn(voters[0])
+  voters[0].engine.imageStore.add(image)
+  t.equal(await runOn(voters[1]), 'pulled')
+})
 
 t.test('no machine takes an image from a restricted worker', async (t) => {
   const { voters, workers, runOn } = await start()
@@ -82,7 +79,7 @@ t.test('no machine takes an image from a restricted worker', async (t) => {
 })
 
 t.test(
-  'the image of a machine with a restricted label is copied only to other such machines',
+  'a machine with a restricted label shares its images only with machines that have that label',
   async (t) => {
     const { cluster, voters, workers, runOn } = await start()
     for (const machine of [voters[0], workers[0]])

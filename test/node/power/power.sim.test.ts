@@ -81,7 +81,7 @@ async function changeLeader(cluster: SimulatedCluster): Promise<void> {
   await waitUntil(cluster, 'the node is back', () => machine.process?.server !== undefined)
 }
 
-t.test('idle machines go off, and only as many wake as the waiting units need', async (t) => {
+t.test('idle machines go off, and waiting units wake only the machines they need', async (t) => {
   const { cluster, farm } = await startFarm(1, 4)
   await startUnit(cluster, 'everywhere.service', unitFile('Global=true'))
   await startUnit(cluster, 'large@0.service')
@@ -97,7 +97,7 @@ t.test('idle machines go off, and only as many wake as the waiting units need', 
   const { machines } = await request<MachinesResponse>(cluster, 'GET', '/v1/machines')
   t.match(machines.at(-1), { status: 'off', power: { state: 'off', cause: 'idle' } })
 
-  t.comment('a unit that no machine may run wakes none')
+  t.comment('no machine is woken for a unit that can run nowhere')
   await startUnit(cluster, 'gpu.service', unitFile('MachineMetadata=gpu=yes'))
   await cluster.runFor(5000)
   t.same(await eventMessages(cluster, 'machine.waking'), [])
@@ -150,7 +150,7 @@ t.test(
     t.equal(second.power.packets, 0, 'the new leader waits for the first machine')
     await waitUntilUnitsRunExactlyOnce(cluster, 'large@1.service')
     t.equal(statuses(cluster, farm), 'lost ready off')
-    t.equal(deaf.power.packets, 3, 'one from the first leader, and one each 5 s from the second')
+    t.equal(deaf.power.packets, 3, 'one from the old leader, then one every 5 s from the new one')
     t.match(await eventMessages(cluster, 'machine.wake-failed'), [/^m4 is not ready 10 s after/])
   },
 )
@@ -246,7 +246,7 @@ t.test(
 t.test('a unit that arrives just before an idle power-off keeps the machine on', async (t) => {
   const { cluster, farm } = await startFarm(3, 1)
   const [machine] = farm as [SimulatedMachine]
-  // The leader has found the machine empty, and waits for it to enable Wake-on-LAN.
+  // The leader will find the machine idle, and ask it to enable Wake-on-LAN. The test delays the response.
   const response = Promise.withResolvers<undefined>()
   let isAsked = false
   machine.power.enableWakeOnLan = () => ((isAsked = true), response.promise)

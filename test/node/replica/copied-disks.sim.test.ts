@@ -1,6 +1,6 @@
 /**
- * A machine gets a copy of another machine's disk. It also gets the same hardware UUID, as the copy of a
- * virtual machine does, unless `copyUuid` is false. Simulated clusters, with all invariants checked.
+ * A machine gets a copy of another machine's disk. Unless `copyUuid` is false, the machine also gets the same hardware
+ * UUID, like a cloned virtual machine. The tests run in simulated clusters and check all invariants.
  */
 import t from 'tap'
 import {

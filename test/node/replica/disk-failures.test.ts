@@ -24,10 +24,10 @@ t.setTimeout(600_000)
 
 const clients = 8
 const firstWrites = 200
-/** Pauses the clients after `firstWrites` writes, so the size of its log does not depend on the speed of the test. */
+/** Pauses the clients after `firstWrites` writes, so that the log size does not depend on the test's speed. */
 const pauseAfterFirstWrites = { writesBeforePause: firstWrites / clients }
 
-/** A member that has acknowledged some writes, on its own disk. */
+/** Starts a member on its own disk, and waits until it has acknowledged some writes. */
 async function startWritingMember(
   t: Tap.Test,
   diskOptions: LoopDiskOptions,

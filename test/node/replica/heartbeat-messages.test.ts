@@ -15,7 +15,7 @@ const machine = 'a'.repeat(32)
  */
 const withoutPosition = { bootId: 'b', memberId: 0, silentForMs: 15_000, reports: [] }
 
-t.test('heartbeats without sequence numbers from older agents and voters are accepted', (t) => {
+t.test('older agents and voters may send heartbeats without sequence numbers', (t) => {
   const heartbeat = checkHeartbeat(withoutPosition)
   t.same(heartbeatStatus(heartbeat, 100), { position: undefined, silentUntilMs: 15_100 })
   const numbered = { ...withoutPosition, position: { run: 'r', sequence: 1 } }
@@ -25,7 +25,7 @@ t.test('heartbeats without sequence numbers from older agents and voters are acc
       { machine, ageMs: 5, heartbeat: numbered },
     ],
   })
-  t.equal(heartbeats.length, 2, 'they do not make the rest of the message invalid')
+  t.equal(heartbeats.length, 2, 'an unnumbered heartbeat does not invalidate the relay message')
   const table = new HeartbeatTable()
   const ages = checkTable({ ages: [{ machine, ageMs: 40 }] }).ages
   table.merge(

@@ -51,7 +51,7 @@ t.test('added and removed members are noticed at once', async (t) => {
 })
 
 t.test(
-  'a new member is noticed after more writes than one read of the history covers',
+  'a new member is noticed even if the earlier writes do not fit in one history read',
   async (t) => {
     const { store, ids } = createDirectory()
     t.same(ids(), [1])

@@ -22,7 +22,7 @@ const cases = [
     ['2027-10-30T00:30', '2027-10-31T00:30', '2027-11-01T01:30'],
   ],
   [
-    'a repeated time in a list runs once',
+    'with a list of hours too, a time that occurs twice runs once',
     '30 1,13 * * *',
     lisbon,
     ['2027-10-31T00:30', '2027-10-31T13:30'],

@@ -24,7 +24,7 @@ import { nonLeaders, request } from '../../sim/helpers/unit-helpers.ts'
 
 t.setTimeout(300_000)
 
-// Load the cron library now: its import takes real time, for which the simulation would not wait.
+// Load the cron library now: the import takes real time, and the simulation would not wait for it.
 await parseCalendar({ cron: '@daily', timeZone: 'UTC' })
 
 const yearMs = 365 * 86_400_000
@@ -87,7 +87,7 @@ t.test('each run starts one job, even if the leader loses power around that time
   }
   await runTo(cluster, timeOf(offsetsMs.length - 1) + 2500)
   t.same(created, namesOf(...offsetsMs.keys()))
-  t.equal(wasCommitted.size, 2, 'leaders have failed before and after their transaction')
+  t.equal(wasCommitted.size, 2, 'leaders failed both before and after the job was committed')
   t.has(await rowsOf(cluster), [
     { lastRun: { outcome: 'started' }, lastJob: { state: 'succeeded' } },
   ])
@@ -139,7 +139,7 @@ t.test('wrong clocks neither repeat a run nor stop a schedule', async (t) => {
   t.has(
     created.slice(before).at(-1),
     namesOf(5)[0],
-    'runs resume after all clocks were a year ahead',
+    'runs resume after all clocks jump a year ahead and back',
   )
   t.equal((await eventMessages(cluster, 'schedule.clock-set-back')).length, 1)
 })
@@ -206,7 +206,7 @@ t.test('a run fails while the store has no capacity for its job', async (t) => {
   t.same(created, namesOf(1))
 })
 
-t.test('a schedule that was removed and created again waits for its earlier job', async (t) => {
+t.test('a recreated schedule waits for the job that it started before its removal', async (t) => {
   const cluster = await startCluster(3)
   const job = { file: jobFile('sleep 1000') }
   const first = await schedule(cluster, 'tick', 1, { job })

@@ -67,7 +67,7 @@ t.test('one machine at a time restarts its node, workers last, and no unit stops
     cluster.machines.flatMap(({ engine }) => engine.running.map(({ id }) => id))
   const before = containers()
   const order: string[] = []
-  t.equal(await upgradeTo(cluster, next, cluster.machines.at(-1)), 200, 'any machine accepts it')
+  t.equal(await upgradeTo(cluster, next, cluster.machines.at(-1)), 200, 'a worker accepts the call')
   t.equal(await upgradeTo(cluster, filled(3)), 409, 'a second upgrade is refused')
   const isDone = await cluster.runUntil(() => {
     for (const machine of cluster.machines) {
@@ -169,10 +169,10 @@ t.test('a rollback copies the earlier binary from any member that has it', async
 t.test('an upgraded machine that boots the old binary is upgraded again', async (t) => {
   const cluster = await startCluster(27)
   await upgradeTo(cluster, next)
-  const hasHadTurn = ({ id }: SimulatedMachine): boolean =>
+  const isUpgraded = ({ id }: SimulatedMachine): boolean =>
     cluster.records.get(upgradedMachines.key(id)) !== undefined
-  await cluster.runUntil(() => cluster.machines.some(hasHadTurn), limitMs)
-  await bootOverNetwork(cluster, cluster.machines.find(hasHadTurn)!, old)
+  await cluster.runUntil(() => cluster.machines.some(isUpgraded), limitMs)
+  await bootOverNetwork(cluster, cluster.machines.find(isUpgraded)!, old)
   await waitFor(cluster, 'done')
   t.ok(cluster.machines.every(runs(nextSha256)))
 })
@@ -224,6 +224,6 @@ t.test('a compromised worker cannot read the binary many times at once', async (
   t.equal(
     await cluster.time.runUntilSettled(readFrom(worker!), timeoutMs),
     'read',
-    'it can read again after its transfers have ended',
+    'the worker can read again after its transfers have ended',
   )
 })

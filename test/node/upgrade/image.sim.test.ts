@@ -237,7 +237,7 @@ t.test('a machine that comes back with the old image stops the upgrade', async (
 })
 
 t.test(
-  'a new leader resumes a reboot, and no other machine reboots while one stays off',
+  'a new leader keeps waiting for a rebooting machine, and reboots no other machine meanwhile',
   async (t) => {
     const cluster = await startCluster({ seed: 33, size: 5, netbooted: [3, 4] })
     const [standby, worker] = cluster.machines.slice(3) as [SimulatedMachine, SimulatedMachine]
@@ -397,7 +397,7 @@ async function startWithMissedBinary(seed: number, netbooted: readonly number[])
   return { cluster, worker }
 }
 
-t.test('a machine that has missed a binary and then an image gets both', async (t) => {
+t.test('a machine that missed a binary upgrade and an image upgrade gets both', async (t) => {
   const { cluster, worker } = await startWithMissedBinary(44, [3, 4])
   await startUpgrade(cluster)
   await waitFor(cluster, 'done')
@@ -435,7 +435,7 @@ t.test('no machine reboots while another one installs a missed binary', async (t
   program.activate = () => slowDisk.promise.then(activate)
   worker.restorePower()
   await cluster.runFor(5000)
-  // This would stop the next turn of the binary, but not that of the image.
+  // A hung engine keeps the binary upgrade from starting on another machine, but does not block the image upgrade.
   cluster.machines[1]!.engine.hang()
   await cluster.runFor(20_000)
   await startUpgrade(cluster)
@@ -445,7 +445,7 @@ t.test('no machine reboots while another one installs a missed binary', async (t
   t.ok(hasNextBinary(worker))
 })
 
-t.test('an event reports that a missed binary has waited for ten minutes', async (t) => {
+t.test('an event reports when a missed binary upgrade is blocked for ten minutes', async (t) => {
   const { cluster, worker } = await startWithMissedBinary(48, [3])
   await startUpgrade(cluster)
   await waitFor(cluster, 'done')
@@ -468,7 +468,7 @@ t.test('a binary upgrade reports the machines that still lack the last image', a
   t.match(await eventMessages(cluster, 'upgrade.incomplete'), [/image jangada .*: m5$/])
 })
 
-t.test('a missed binary that fails raises one alarm, and is not tried again', async (t) => {
+t.test('a failed install of a missed binary raises one alarm, and is not retried', async (t) => {
   const { cluster, worker } = await startWithMissedBinary(46, [3])
   await startUpgrade(cluster)
   await waitFor(cluster, 'done')
@@ -491,13 +491,13 @@ const newInitramfs = fakeSystemImage({
 })
 
 t.test(
-  'a file that changes only the initramfs reboots each machine, and can roll back',
+  'an upgrade of only the initramfs reboots each machine, and can be rolled back',
   async (t) => {
     const cluster = await startCluster({ seed: 40, size: 4, netbooted: [0, 1, 2, 3] })
     const readSystems = () =>
       cluster.machines.map(systemOf).map(({ imageId, reboots }) => [imageId, reboots])
     await upload(cluster, '/v1/upgrade/image?name=jangada&interval=0&', newInitramfs)
-    t.equal(await imageToBoot(cluster, cluster.machines[3]!), 'jangada', 'its turn has not come')
+    t.equal(await imageToBoot(cluster, cluster.machines[3]!), 'jangada', 'not upgraded yet')
     await waitFor(cluster, 'done')
     t.same(readSystems(), Array(4).fill([imageIdOf(newInitramfs.manifest), 1]))
     t.same(await listImages(cluster), ['jangada version-1', 'jangada.previous version-1'])

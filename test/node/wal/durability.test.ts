@@ -81,7 +81,7 @@ t.test('a segment begins with the vote, and may be all that is left of the log',
   }
   disk.losePower()
   const { restored } = await open(disk.mount(), smallSegments({ entriesBeforeSnapshot: 1000 }))
-  t.ok((restored.entries[0]?.index ?? 0) > 3, 'the segment in which it voted is gone')
+  t.ok((restored.entries[0]?.index ?? 0) > 3, 'the segment with the original vote is gone')
   t.match(restored.hardState, { term: 5, vote: 7 })
 })
 
@@ -138,7 +138,7 @@ t.test('the rest of a torn write is erased before anything is written over it', 
   t.ok((await used()) > before + 2000, 'most of the second write is there')
   const { restored } = await open(disk.mount())
   t.same(indexesOf(restored.entries), [1])
-  // Otherwise the next frame, if it is shorter, would be followed by the rest of the torn one. That rest
+  // Without the erasure, a shorter frame would overwrite only part of the torn frame. The leftover bytes
   // would be read as damage, or even as entries if its content looks like frames.
   t.equal(await used(), before, 'nothing of the torn write is left')
 })

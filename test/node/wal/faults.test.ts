@@ -30,7 +30,7 @@ import { scaled } from '../../support/run-count.ts'
 
 const firstSegment = 'wal/segments/0000000000000001.log'
 
-/** The offset after the last byte of `path` that is not zero. */
+/** The offset after the last non-zero byte of the file at `path`. */
 async function usedBytes(disk: Disk, path: string): Promise<number> {
   return (await disk.readFile(path)).findLastIndex((byte) => byte !== 0) + 1
 }
@@ -86,7 +86,7 @@ t.test('sectors of a torn write that arrived out of order are cut off too', asyn
     t.match(repairs, [/incomplete write/])
     await reopened.append({ entries: [entry(4, 2)] })
     await reopened.close()
-    t.same(indexesOf((await open(mount)).restored.entries), [1, 2, 3, 4], 'writing continues there')
+    t.same(indexesOf((await open(mount)).restored.entries), [1, 2, 3, 4], 'the next append is kept')
     await removeSpares(mount)
   }
 })
@@ -139,7 +139,7 @@ t.test('an error names file and byte, and what to do', async (t) => {
   t.match(error?.hint, 'Rename the log directory')
 })
 
-t.test('a missing segment is detected, whichever it is', async (t) => {
+t.test('a missing segment is detected, whichever segment is removed', async (t) => {
   const disk = newDisk()
   const { wal } = await Wal.create(disk.mount(), identity, smallSegments())
   for (const each of entries(1, 30, 1, 300)) await wal.append({ entries: [each] })
@@ -225,7 +225,7 @@ t.test(
       const { wal } = await Wal.create(disk.mount(), identity, smallSegments({ onFailure }))
       await wal.append({ entries: [entry(1)] })
       injectFault(disk)
-      // Longer than the reserved space, so that a full disk has an effect too.
+      // Entry 2 is longer than the reserved space, so that a full disk has an effect too.
       const pending = [
         wal.append({ entries: [entry(2, 1, 5000)] }),
         wal.append({ entries: [entry(3)] }),
@@ -331,7 +331,7 @@ t.test('an error in our own code is not a disk failure, and the log stays as it 
   await wal.append({ entries: [entry(1)] })
   t.equal(wal.failure, undefined, 'no snapshot was made, and the log continues')
 
-  // A snapshot that was never staged: the log keeps its content, but accepts nothing more.
+  // This append refers to a snapshot that was never staged. The log keeps its content, but accepts nothing more.
   const unstaged = { entries: [], snapshot: snapshotAt(9) }
   t.equal(await codeOf(wal.append(unstaged)), 'JGD_INTERNAL')
   t.equal(await codeOf(wal.append({ entries: [] })), 'JGD_INTERNAL', 'the log stays failed')
@@ -375,7 +375,7 @@ t.test('power cuts and killed processes at any moment lose no acknowledged data'
   t.ok(torn > scaled(5), `torn writes occurred (${torn})`)
 })
 
-/** Opens, writes to and crashes one log six times. Returns how many torn writes were repaired on opening. */
+/** Opens a log, writes to it and crashes, six times in a row. Returns how many torn writes were repaired. */
 async function runSeed(t: Tap.Test, seed: number): Promise<number> {
   const random = new SeededRandom(seed)
   const { disk, time, settle } = timedDisk(seed)

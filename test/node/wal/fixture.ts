@@ -67,7 +67,7 @@ export async function textOf(wal: Wal, at: number): Promise<string | undefined> 
   return text
 }
 
-/** The code of the error that `work` rejects with, or undefined when it does not. */
+/** The code of the error that `work` rejects with, or undefined if `work` succeeds. */
 export async function codeOf(work: Promise<unknown>): Promise<string | undefined> {
   try {
     await work

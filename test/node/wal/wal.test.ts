@@ -27,7 +27,7 @@ t.test(
   'a new member starts empty, and recovers everything that was reported as durable',
   async (t) => {
     const disk = newDisk()
-    t.equal(await readLogIdentity(disk.mount()), undefined, 'an empty directory is a new member')
+    t.equal(await readLogIdentity(disk.mount()), undefined, 'a new member has no identity file')
     const { wal, restored } = await Wal.create(disk.mount(), identity, options())
     t.same(restored, {
       hardState: { term: 0, vote: 0, commit: 0 },
@@ -71,8 +71,8 @@ t.test('appends that arrive together share one write and one sync', async (t) =>
   const before = { ...countingDisk.calls }
   await Promise.all(entries(1, 500).map((each) => wal.append({ entries: [each] })))
   // The spare segment, created meanwhile, has a write and a sync of its own.
-  t.ok(countingDisk.calls.sync - before.sync <= 3, 'not one sync for each append')
-  t.ok(countingDisk.calls.write - before.write <= 3, 'not one write for each append')
+  t.ok(countingDisk.calls.sync - before.sync <= 3, 'the appends share their syncs')
+  t.ok(countingDisk.calls.write - before.write <= 3, 'the appends share their writes')
   await wal.close()
 })
 
@@ -169,7 +169,7 @@ t.test(
   },
 )
 
-t.test('opening keeps the last two intact snapshots', async (t) => {
+t.test('opening a log keeps the last two intact snapshots', async (t) => {
   for (const isDamaged of [false, true]) {
     const disk = newDisk()
     const { wal } = await Wal.create(disk.mount(), identity, smallSegments())
@@ -227,7 +227,7 @@ t.test('a received snapshot that was never installed is removed', async (t) => {
   t.same(indexesOf(restored.entries), [1, 2, 3])
 })
 
-t.test('after a crash before the log mentions a new snapshot, the snapshot is used', async (t) => {
+t.test('a new snapshot is used after a crash, even if the log does not mention it', async (t) => {
   const disk = newDisk()
   const { wal } = await Wal.create(disk.mount(), identity, options())
   await wal.append({ entries: entries(1, 3), hardState: newHardState(2, 7, 3) })

@@ -204,7 +204,7 @@ t.test('an event reports a machine that announces an unreachable address', async
     await lastEvent(),
     new RegExp(`^the cluster cannot reach ${machine!.name} at .* 192.168.50.3: .*--address`),
   )
-  t.ok(hasAllVoters(cluster, 3), 'it is still a voter')
+  t.ok(hasAllVoters(cluster, 3), 'the machine is still a voter')
   machine!.configuredAddress = undefined
   t.ok(await cluster.runUntil(() => hasRecovered(cluster, 3), timeoutMs))
   await cluster.runFor(20_000)

@@ -115,7 +115,7 @@ async function connectedPeers(methods: CallMethods) {
   return { time, network, calls, client, server, clocks }
 }
 
-/** The process on `host` handles no timer and reads no socket for `ms`. */
+/** Stalls the process on `host` for `ms`: its timers do not fire, and it does not read its sockets. */
 async function stall(
   { time, network, clocks }: Awaited<ReturnType<typeof connectedPeers>>,
   host: string,
@@ -252,18 +252,21 @@ t.test('a slow reader slows a streaming call down, and memory stays bounded', as
   )
 })
 
-t.test('calls to a peer that loses power without a FIN have an unknown outcome', async (t) => {
-  const { time, network, calls } = await connectedPeers({
-    calls: new Map([['hang', () => new Promise(() => undefined)]]),
-    streamingCalls: new Map(),
-  })
-  const hanging = calls.call('hang', {}, 60_000)
-  hanging.catch(() => undefined)
-  await time.runFor(100)
-  network.powerOff('10.0.0.1')
-  await t.rejects(time.runUntilSettled(hanging, 10_000), { code: 'JGD_OUTCOME_UNKNOWN' })
-  t.equal(calls.closed, true)
-})
+t.test(
+  'if a peer loses power and sends no FIN, pending calls have an unknown outcome',
+  async (t) => {
+    const { time, network, calls } = await connectedPeers({
+      calls: new Map([['hang', () => new Promise(() => undefined)]]),
+      streamingCalls: new Map(),
+    })
+    const hanging = calls.call('hang', {}, 60_000)
+    hanging.catch(() => undefined)
+    await time.runFor(100)
+    network.powerOff('10.0.0.1')
+    await t.rejects(time.runUntilSettled(hanging, 10_000), { code: 'JGD_OUTCOME_UNKNOWN' })
+    t.equal(calls.closed, true)
+  },
+)
 
 t.test('a machine that stalls for seconds keeps the connection that it has opened', async (t) => {
   const peers = await connectedPeers(noMethods)
@@ -280,7 +283,7 @@ t.test('a transfer continues after its source has stalled for seconds', async (t
   t.ok(calls.closed, 'other calls fail over to the next machine')
   network.powerOff('10.0.0.1')
   await time.runFor(20_000)
-  t.ok(transfer.closed, 'a transfer ends too when its source is gone')
+  t.ok(transfer.closed, 'the transfer does end when its source loses power')
 })
 
 t.test('a machine keeps sending keepalives while it receives a long response', async (t) => {

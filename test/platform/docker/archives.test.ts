@@ -42,7 +42,7 @@ t.test('the engine gets the layers and the configuration of an image, but no tag
   })
 })
 
-t.test('an archive without exactly one image is refused', async (t) => {
+t.test('an archive is refused unless it holds exactly one image', async (t) => {
   for (const entry of [
     { name: 'content' },
     { name: 'manifest.json', text: 'no JSON' },

@@ -81,7 +81,7 @@ interface Auth {
   readonly identitytoken?: string
 }
 
-/** If there is an identity token, only the token is compared. Otherwise the user name and the password are. */
+/** If there is an identity token, only the token is compared. Otherwise the user name and password are compared. */
 const toComparable = ({ username = '', password = '', identitytoken = '' }: Auth): Auth =>
   identitytoken === '' ? { username, password } : { identitytoken }
 

@@ -28,7 +28,7 @@ class ScriptedEngine {
   readonly signals: string[] = []
   /** The engine refuses every new container with this message and the status 404. */
   createError = ''
-  /** If set, a request for the networks gets no response: its connection ends when this function has resolved. */
+  /** If set, a request to list networks gets no response. The engine awaits this function, then drops the request. */
   whileNetworksHang: (() => Promise<void>) | undefined
   /** The engine fails the next starts with these messages and the status 500. */
   readonly startErrors: string[] = []
@@ -79,7 +79,7 @@ class ScriptedEngine {
     while ((await count()) > 0) await new Promise((resolve) => setImmediate(resolve))
   }
 
-  /** If the last report is about the whole image, the pull is complete and the response ends. */
+  /** If the last report has no layer id, it is about the whole image: the pull is complete and the response ends. */
   async #pull(response: ServerResponse, reports: PullReports = []): Promise<void> {
     for (const report of reports) {
       if (response.destroyed) return
@@ -176,7 +176,7 @@ async function startEngine(t: Test, signal?: AbortSignal, readTimeoutMs?: number
 }
 
 t.test(
-  'a container is still listed if it has an event while another container is inspected',
+  'a container is still listed if its event arrives while another container is inspected',
   async (t) => {
     const { scriptedEngine, engine } = await startEngine(t)
     const stop = new AbortController()
@@ -185,8 +185,8 @@ t.test(
     const [first, second] = ids
     t.equal((await engine.list('label', 'x')).length, 2)
 
-    // A health check of the second container invalidates its cached state. While it is inspected, the
-    // first has an event.
+    // A health check of the second container invalidates its cached state. While the second container is
+    // inspected, the engine sends an event for the first.
     scriptedEngine.sendEvent(second, 'health_status: healthy')
     await events.next()
     scriptedEngine.delayed.add(second)
@@ -248,7 +248,7 @@ t.test('a container is inspected if its exit event does not determine its state'
   const beforeStartMs = Date.parse(startedAt) - 5000
   t.has(await after('die', beforeStartMs), { state: 'running' }, 'the event is from an earlier run')
   await after('oom')
-  t.has(await after('die'), { state: 'running' }, 'it has run out of memory')
+  t.has(await after('die'), { state: 'running' }, 'the container has run out of memory')
 })
 
 t.test('a change of health is seen although its event was lost', async (t) => {
@@ -282,7 +282,7 @@ t.test("an error of the engine is described in the engine's words only", async (
   t.equal(await engine.create('web', { Image: 'app' }).catch(describeError), 'plugin "x" not found')
 })
 
-t.test('a restart of containerd is an outage, but a long absence fails the start', async (t) => {
+t.test('containerd downtime is an engine outage, but starts fail if it lasts long', async (t) => {
   const { scriptedEngine, engine } = await startEngine(t)
   const resultsOf = async (messages: readonly string[]): Promise<unknown[]> => {
     const codes: unknown[] = []
@@ -301,23 +301,29 @@ t.test('a restart of containerd is an outage, but a long absence fails the start
   t.same(await resultsOf([refused]), ['JGD_ENGINE_DOWN'], 'a successful start resets the count')
 })
 
-t.test('an engine looks deadlocked if only its networks hang, and nothing starts', async (t) => {
-  const { scriptedEngine, engine } = await startEngine(t)
-  t.equal(await engine.probeEngine(), undefined)
-  scriptedEngine.whileNetworksHang = () => Promise.resolve()
-  t.same(await engine.probeEngine(), { command: 'docker network ls', looksDeadlocked: true })
-  scriptedEngine.whileNetworksHang = () => engine.start(ids[0])
-  t.equal(await engine.probeEngine(), undefined, 'an engine that starts containers is only slow')
-})
+t.test(
+  'an engine looks deadlocked if listing networks hangs and no container starts',
+  async (t) => {
+    const { scriptedEngine, engine } = await startEngine(t)
+    t.equal(await engine.probeEngine(), undefined)
+    scriptedEngine.whileNetworksHang = () => Promise.resolve()
+    t.same(await engine.probeEngine(), { command: 'docker network ls', looksDeadlocked: true })
+    scriptedEngine.whileNetworksHang = () => engine.start(ids[0])
+    t.equal(await engine.probeEngine(), undefined, 'an engine that starts containers is only slow')
+  },
+)
 
-t.test('a probe succeeds although this process was frozen beyond its time limit', async (t) => {
-  const { scriptedEngine, engine } = await startEngine(t, undefined, 1000)
-  scriptedEngine.server.on('request', ({ url }) => {
-    if (url?.includes('/networks'))
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1100)
-  })
-  t.equal(await engine.probeEngine(), undefined)
-})
+t.test(
+  'a probe succeeds although this process was frozen for longer than the timeout',
+  async (t) => {
+    const { scriptedEngine, engine } = await startEngine(t, undefined, 1000)
+    scriptedEngine.server.on('request', ({ url }) => {
+      if (url?.includes('/networks'))
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1100)
+    })
+    t.equal(await engine.probeEngine(), undefined)
+  },
+)
 
 t.test('an engine that is not docker.service is never restarted', async (t) => {
   const { engine } = await startEngine(t)
@@ -329,7 +335,7 @@ t.test('an engine is not restarted if the operator has forbidden it', async (t) 
   await t.rejects(engine.restartEngine(), { code: 'JGD_CONFLICT', message: /--no-engine-restart/ })
 })
 
-t.test('the variables of a container are not in the URL, which an engine may log', async (t) => {
+t.test('environment variables are not in the request URL, which an engine may log', async (t) => {
   const { scriptedEngine, engine } = await startEngine(t)
   const urls: unknown[] = []
   scriptedEngine.server.on('request', ({ url }) => urls.push(url))
@@ -358,7 +364,7 @@ t.test('an engine may be upgraded, and later downgraded, while its agent runs', 
   await receivesEvent('start')
 })
 
-t.test('events of an engine with a newer API than any known one are read', async (t) => {
+t.test('events are read even if the engine API is newer than any known version', async (t) => {
   const { scriptedEngine, engine } = await startEngine(t)
   // Versions 1.60 and 1.70. The simulated engine compares versions as decimal numbers.
   scriptedEngine.versions = [1.6, 1.7]

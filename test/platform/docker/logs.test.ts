@@ -87,7 +87,7 @@ t.test('any bytes are decoded without an error or an endless loop', async (t) =>
   t.pass()
 })
 
-t.test('entries of the journal become lines that can be told apart', async (t) => {
+t.test('journal entries become lines with distinct serial numbers', async (t) => {
   const entry = (MESSAGE: unknown, i: string): string =>
     JSON.stringify({ __CURSOR: `s=ab;i=${i};b=cd`, __REALTIME_TIMESTAMP: '7', MESSAGE })
   const lines = [entry('a\nb', 'f'), entry([27, 99], '10'), entry(null, '11'), '{'].flatMap(

@@ -1,7 +1,7 @@
 /**
  * Runs the container killer against a fake /proc and cgroup tree, for both cgroup versions,
- * and checks what is killed and written. Version 2 is also tested with the kernel of this machine,
- * even if its container engine uses version 1.
+ * and checks what is killed and written. Version 2 is also tested with the real kernel,
+ * even if the local container engine uses version 1.
  */
 import t from 'tap'
 import { execFile } from 'node:child_process'
@@ -68,7 +68,7 @@ t.test('version 2: kills the whole cgroup in one step, under systemd too', async
     await writeFile(file, '')
     t.same(killer.kill([db]), new Set([db]))
     t.equal(await readFile(file, 'utf8'), '1')
-    t.same(killed, [], 'the kernel kills them')
+    t.same(killed, [], 'the kernel kills the processes')
   }
 })
 

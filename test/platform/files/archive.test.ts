@@ -32,10 +32,13 @@ t.test('an archive is unpacked in order and in pieces', async (t) => {
     ['empty', 0, 0],
   ])
   await write(`${archive}.again`)
-  t.ok((await readFile(archive)).equals(await readFile(`${archive}.again`)), 'it is reproducible')
+  t.ok(
+    (await readFile(archive)).equals(await readFile(`${archive}.again`)),
+    'the archive is reproducible',
+  )
 })
 
-t.test('a file that is shorter or longer than announced is not packed', async (t) => {
+t.test('a file that is shorter or longer than its declared size is not packed', async (t) => {
   const directory = t.testdir()
   for (const size of [2, 4]) {
     const files = [{ name: 'a', size, from: { bytes: new Uint8Array(3) } }]

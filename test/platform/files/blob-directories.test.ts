@@ -38,7 +38,7 @@ t.test('the copy for privileged units has its own files', async (t) => {
   t.ok(await directories.removeUnchanged(privileged))
 })
 
-t.test('the next process removes a blob that a crash left half unpacked', async (t) => {
+t.test('a blob that a crash left half unpacked is removed after the restart', async (t) => {
   const complete = 'b'.repeat(64)
   const root = t.testdir({ [`${digest}.part`]: { content: { 'a.txt': 'hel' } }, [complete]: {} })
   t.same(await blobDirectories(root).list(), [complete])
@@ -66,27 +66,30 @@ t.test('a blob is kept if a container has written to it', async (t) => {
   t.equal(readFileSync(fileAt, 'utf8'), 'data')
 })
 
-t.test('an archive with anything but a tree of files leaves nothing behind', async (t) => {
-  const { directories, names } = setUp(t)
-  const link = { type: 'symlink', linkname: '.' } as const
-  const archives: Record<string, TarEntry[]> = {
-    'no files': [{ name: 'origin' }],
-    'a file beside the content': [top, { name: 'other' }],
-    'a path that is not normalized': [top, { name: 'content/./a.txt' }],
-    'a link as the content': [{ name: 'content', ...link }],
-    'a file below a link': [top, { name: 'content/here', ...link }, { name: 'content/here/a' }],
-    'a hard link': [top, file, { name: 'content/b', type: 'link', linkname: file.name }],
-    'a name twice': [top, file, file],
-  }
-  for (const [what, entries] of Object.entries(archives)) {
-    await t.rejects(
-      directories.unpack(digest, tarOf(...entries)),
-      { code: 'JGD_BAD_REQUEST' },
-      what,
-    )
-    t.same(names(), ['files'])
-  }
-})
+t.test(
+  'an archive that is not a plain file tree is refused and leaves nothing behind',
+  async (t) => {
+    const { directories, names } = setUp(t)
+    const link = { type: 'symlink', linkname: '.' } as const
+    const archives: Record<string, TarEntry[]> = {
+      'no files': [{ name: 'origin' }],
+      'a file beside the content': [top, { name: 'other' }],
+      'a path that is not normalized': [top, { name: 'content/./a.txt' }],
+      'a link as the content': [{ name: 'content', ...link }],
+      'a file below a link': [top, { name: 'content/here', ...link }, { name: 'content/here/a' }],
+      'a hard link': [top, file, { name: 'content/b', type: 'link', linkname: file.name }],
+      'a name twice': [top, file, file],
+    }
+    for (const [what, entries] of Object.entries(archives)) {
+      await t.rejects(
+        directories.unpack(digest, tarOf(...entries)),
+        { code: 'JGD_BAD_REQUEST' },
+        what,
+      )
+      t.same(names(), ['files'])
+    }
+  },
+)
 
 t.test('a blob does not take the space that the Raft log needs', async (t) => {
   const { directories, names } = setUp(t, Number.MAX_SAFE_INTEGER)

@@ -49,7 +49,7 @@ for (const signals of [['SIGTERM'], ['SIGINT', 'SIGTERM']] as const) {
     const kernel = Buffer.alloc(0x400)
     kernel.write('HdrS', 0x202)
     writeFileSync(`${directory}/kernel`, kernel)
-    // The command reads its input twice: for the checksum, and for the archive. The pipe holds up the second read.
+    // The command reads its input twice: for the checksum, and for the archive. The pipe blocks the second read.
     const pipe = `${directory}/pipe`
     execFileSync('mkfifo', [pipe])
     const line = 'image pack --name rescue --kernel kernel --initramfs pipe -o out'

@@ -61,7 +61,7 @@ t.test('a build excludes the files that match .dockerignore', async (t) => {
   }
 })
 
-t.test('a build does not read an ignored directory that no exception can match', async (t) => {
+t.test('a build skips an ignored directory if no "!" pattern can match inside it', async (t) => {
   const top = t.testdir({ data: {}, main: '' })
   // The name is not valid UTF-8, so Node cannot open the file. Unlike a permission error, this affects root too.
   const unreadable = Buffer.concat([Buffer.from(`${top}/data/`), Buffer.of(0xff)])

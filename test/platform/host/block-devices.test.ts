@@ -60,35 +60,32 @@ t.test('an interrupted preparation is recognised, and can be repeated', async (t
   t.equal((await readDisk(name)).isInUse, false)
 })
 
-t.test(
-  'a disk on which somebody installed Debian after an interrupted preparation is not empty',
-  async (t) => {
-    const { name, file } = makeEmptyDisk(t)
-    const device = `/dev/${name}`
-    const devices = systemBlockDevices({ names: [name] })
-    await devices.prepare(name, owner)
-    // The power may also fail before the file system exists.
-    const mebibyte = 2 ** 20
-    run('dd', 'if=/dev/zero', `of=${device}p3`, 'bs=4096', 'count=1')
-    t.match(await readDisk(name), { label: { kind: 'unfinished' } })
-    writeAt(file, 66 * mebibyte, 'encrypted')
-    t.match(await readDisk(name), { label: undefined, signatures: ['gpt', 'gpt', 'PMBR'] })
-    run('mkfs.ext4', '-q', '-F', '-L', 'root', `${device}p3`)
-    t.match(
-      await readDisk(name),
-      { label: undefined },
-      'a foreign file system in our data partition makes the disk foreign',
-    )
-    run('mkfs.ext4', '-q', '-F', '-L', 'JANGADA', `${device}p3`)
-    t.match(await readDisk(name), { label: { kind: 'unfinished' } })
-    run('mkswap', `${device}p2`)
-    t.match(await readDisk(name), { label: undefined }, 'a disk with swap space is foreign')
-    run('sgdisk', '--clear', '--new=1:0:+512M', '--new=2:0:0', device)
-    t.match(await readDisk(name), { label: undefined }, 'a disk with other partitions is foreign')
-    run('sgdisk', '--zap-all', device)
-    t.match(await readDisk(name), { signatures: [], label: undefined, hasUnknownData: true })
-  },
-)
+t.test('a half-prepared disk is not empty after somebody has installed Debian on it', async (t) => {
+  const { name, file } = makeEmptyDisk(t)
+  const device = `/dev/${name}`
+  const devices = systemBlockDevices({ names: [name] })
+  await devices.prepare(name, owner)
+  // The power may also fail before the file system exists.
+  const mebibyte = 2 ** 20
+  run('dd', 'if=/dev/zero', `of=${device}p3`, 'bs=4096', 'count=1')
+  t.match(await readDisk(name), { label: { kind: 'unfinished' } })
+  writeAt(file, 66 * mebibyte, 'encrypted')
+  t.match(await readDisk(name), { label: undefined, signatures: ['gpt', 'gpt', 'PMBR'] })
+  run('mkfs.ext4', '-q', '-F', '-L', 'root', `${device}p3`)
+  t.match(
+    await readDisk(name),
+    { label: undefined },
+    'a foreign file system in our data partition makes the disk foreign',
+  )
+  run('mkfs.ext4', '-q', '-F', '-L', 'JANGADA', `${device}p3`)
+  t.match(await readDisk(name), { label: { kind: 'unfinished' } })
+  run('mkswap', `${device}p2`)
+  t.match(await readDisk(name), { label: undefined }, 'a disk with swap space is foreign')
+  run('sgdisk', '--clear', '--new=1:0:+512M', '--new=2:0:0', device)
+  t.match(await readDisk(name), { label: undefined }, 'a disk with other partitions is foreign')
+  run('sgdisk', '--zap-all', device)
+  t.match(await readDisk(name), { signatures: [], label: undefined, hasUnknownData: true })
+})
 
 t.test('disks in storage networks are recognised', async (t) => {
   const pci = '/sys/devices/pci0000:00/0000:00:03.0'
@@ -105,7 +102,7 @@ t.test('disks in storage networks are recognised', async (t) => {
     t.equal(isInStorageNetwork(directory, transports), expected, directory)
 })
 
-t.test('a disk that a program uses is not prepared', async (t) => {
+t.test('a disk that is in use is not prepared', async (t) => {
   const { name } = makeEmptyDisk(t)
   run('mkfs.ext4', '-q', `/dev/${name}`)
   const directory = t.testdir()
@@ -200,7 +197,7 @@ t.test(
     for (const [step, file] of steps.entries()) {
       const { name } = copyDisk(t, { ...disk, file })
       t.ok((await readDisk(name)).label, `step ${step} leaves a label`)
-      t.notMatch(run('head', '-c', '440', file), 'GRUB', 'the BIOS starts no half-erased GRUB')
+      t.notMatch(run('head', '-c', '440', file), 'GRUB', 'the BIOS cannot start a half-erased GRUB')
     }
   },
 )

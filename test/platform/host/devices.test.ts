@@ -3,7 +3,7 @@ import { syncBuiltinESMExports } from 'node:module'
 import t from 'tap'
 import { readDevices } from '../../../src/platform/host/devices.ts'
 
-t.test('the devices are those that process 1 sees, with directories and links', async (t) => {
+t.test('the list has the devices that PID 1 sees, including directories and links', async (t) => {
   const dev = {
     net: { tun: '' },
     serial: { 'by-id': { stick: t.fixture('symlink', '../../ttyUSB0') } },
@@ -26,7 +26,7 @@ t.test('an unreadable directory is an error, not a machine without devices', asy
   await t.rejects(readDevices(t.testdir()), { code: 'ENOENT' })
 })
 
-t.test('the list leaves out standard devices, and the parts and aliases of disks', async (t) => {
+t.test('the list leaves out standard devices, disk partitions and disk aliases', async (t) => {
   const files = (names: string) => Object.fromEntries(names.split(' ').map((name) => [name, '']))
   const dev = {
     ...files('null urandom kmsg stdin loop-control ttyS31 i2c-3 ram15 nbd7 sg2 ng0n1 dm-12'),

@@ -74,7 +74,7 @@ t.test('a container is measured with cgroup v1, beside a unified hierarchy', asy
 })
 
 t.test(
-  'if cgroup v1 counts no disk I/O, it is summed over the processes, and never decreases',
+  'without cgroup v1 counters, disk I/O is summed over the processes and never decreases',
   async (t) => {
     const cgroup = `docker/${id}`
     const io = (read: number, written: number): string =>

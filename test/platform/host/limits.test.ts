@@ -42,22 +42,25 @@ t.test('the usage and the limits of kernel resources are read', async (t) => {
   t.ok(resources.some(({ kind, used, max }) => kind === 'processes' && used > 0 && used < max))
 })
 
-t.test('the memory of sockets and the descriptors of this process are resources too', async (t) => {
-  const net = {
-    sockstat: 'sockets: used 9\nTCP: inuse 5 orphan 0 tw 2 alloc 6 mem 180\nUDP: inuse 1 mem 4\n',
-  }
-  const self = {
-    limits: 'Max open files            1024                 4096                 files\n',
-    fd: { 0: '', 1: '' },
-  }
-  const sys = { net: { ipv4: { tcp_mem: '100\t150\t200\n' } } }
-  t.same(await readKernelResources(t.testdir({ proc: { net, self, sys } })), [
-    { kind: 'tcp-memory', used: 180, max: 200 },
-    { kind: 'process-fds', used: 2, max: 1024 },
-  ])
-  const resources = await systemHost().kernelResources()
-  t.ok(resources.some(({ kind, used, max }) => kind === 'process-fds' && used > 2 && used < max))
-})
+t.test(
+  'kernel resources include TCP memory and the file descriptors of this process',
+  async (t) => {
+    const net = {
+      sockstat: 'sockets: used 9\nTCP: inuse 5 orphan 0 tw 2 alloc 6 mem 180\nUDP: inuse 1 mem 4\n',
+    }
+    const self = {
+      limits: 'Max open files            1024                 4096                 files\n',
+      fd: { 0: '', 1: '' },
+    }
+    const sys = { net: { ipv4: { tcp_mem: '100\t150\t200\n' } } }
+    t.same(await readKernelResources(t.testdir({ proc: { net, self, sys } })), [
+      { kind: 'tcp-memory', used: 180, max: 200 },
+      { kind: 'process-fds', used: 2, max: 1024 },
+    ])
+    const resources = await systemHost().kernelResources()
+    t.ok(resources.some(({ kind, used, max }) => kind === 'process-fds' && used > 2 && used < max))
+  },
+)
 
 t.test('neither a writable directory nor a missing directory is a fault', async (t) => {
   const directory = t.testdir({})

@@ -9,7 +9,7 @@ const pressure = {
     'some avg10=1.00 avg60=2.00 avg300=0.00 total=1\nfull avg10=0.10 avg60=7.25 avg300=0.00 total=1\n',
 }
 
-t.test('memory facts are the available bytes and the pressure stall time', async (t) => {
+t.test('the available memory and the pressure stall time are read', async (t) => {
   const root = t.testdir({ proc: { meminfo, pressure } })
   t.same(await readHostMemory(root), {
     totalBytes: 4096 * mebibyte,

@@ -52,7 +52,7 @@ await t.test(
 )
 
 await t.test(
-  'the next process serves events in the same directory, until the client disconnects',
+  'a restarted node reuses the directory, and streams events until the client disconnects',
   async (t) => {
     const { ino } = statSync(server.directoryOf(unit))
     const opened = Promise.withResolvers<Parameters<SocketHandler>[1]>()
@@ -85,6 +85,6 @@ await t.test('a client that pipelines requests is disconnected', async (t) => {
   t.teardown(() => agent.destroy())
   for (let index = 0; index < 20; index += 1) {
     const [response] = await once(get({ socketPath, agent }), 'response')
-    t.equal(Number(await text(response)), count, 'one request after the other is fine')
+    t.equal(Number(await text(response)), count, 'sequential requests are served')
   }
 })

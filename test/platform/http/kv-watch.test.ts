@@ -52,7 +52,7 @@ t.test('a client that stops reading gets whole revisions, then an error', async 
   t.ok(ids.length >= 1 && ids.length < count / 2, `${ids.length} of ${count} were delivered`)
   t.match(text, /event: error\ndata: \{"code":"JGD_COMPACTED"/)
 
-  // The client lists the keys, and resumes from there.
+  // The client lists the keys, and resumes the watch from the revision of that list.
   const list = await node.ask('GET', '/v1/kv?prefix=big/')
   t.equal(list.value.items.length, 3)
   const next = `GET /v1/kv/watch?prefix=big/ HTTP/1.1\r\nhost: x\r\nlast-event-id: ${list.value.revision}\r\n\r\n`

@@ -154,7 +154,7 @@ t.test('a request for a boot file may contain the whole URL', async (t) => {
   t.match(response, '\r\n/boot/script.ipxe 1')
 })
 
-t.test('the connection of a boot file can be reset', async (t) => {
+t.test('the server can reset the connection while it sends a boot file', async (t) => {
   const address = { kind: 'plain', host: '127.0.0.1', port: 0 } as const
   const { listener } = await serve(t, () => address, {
     bootRoutes: async ({ resetConnection }) => ({
@@ -198,7 +198,7 @@ t.test('the API accepts a token over TLS 1.3; older TLS and a wrong pin are refu
 })
 
 t.test(
-  'a machine renews its certificate by presenting it; a machine of another cluster is refused',
+  'a machine presents its certificate to renew it; a machine of another cluster is refused',
   async (t) => {
     const { node, listener } = await serve(t, onTls)
     const otherNode = await makeNode({}, 'other')
@@ -227,7 +227,7 @@ t.test(
 
 t.test('only root may use the socket, and a stale socket is replaced', async (t) => {
   const socketFile = socketPath(t)
-  // Create a stale socket. On close, Node removes the path on which it has listened, but not a second hard link.
+  // Create a stale socket. On close, Node.js removes the socket's original path, but not a second hard link.
   const earlier = createServer().listen(`${socketFile}.0`)
   linkSync(`${socketFile}.0`, socketFile)
   earlier.close()
@@ -343,7 +343,7 @@ t.test('a text body that stops arriving is refused', async (t) => {
 
 t.test('an idle exec terminal stays connected', async (t) => {
   const socketFile = socketPath(t)
-  // The deadline applies until the response begins, so it must leave enough time for the response to begin.
+  // The body deadline applies until the response begins, so it must not be too short.
   const limits = { bodyDeadlineMs: 2000 }
   const { promise: hasWaited, resolve: endWaiting } = Promise.withResolvers<void>()
   async function* unitExec(
@@ -378,7 +378,7 @@ t.test('an idle exec terminal stays connected', async (t) => {
   t.match(await read(await response), { status: 200, text: /typed late/ })
 })
 
-t.test('the time limit for bodies does not apply to responses', async (t) => {
+t.test('the time limit for request bodies does not apply to responses', async (t) => {
   const metricsText = async (): Promise<string> => {
     await new Promise((resolve) => setTimeout(resolve, 200))
     return 'all of it'
@@ -482,7 +482,7 @@ t.test('a slow stream that fails before its first byte returns its error code', 
     chunks: Readable.from(encodeExecJson('open', { command: ['ls'] })),
   } as const
   const response = client.request({ method: 'POST', path: '/v1/units/a.service/exec', body })
-  // The API waits for the first output for one second, then it passes the stream on to the server. The
+  // The API waits one second for the first output, then passes the stream to the HTTP server. The
   // server sends no status before the first byte, so it can still send the error's status.
   setTimeout(() => fail(new JangadaError('JGD_MACHINE_UNREACHABLE', 'n1 is off')), 1500)
   const { status, text } = await read(await response)
@@ -618,7 +618,7 @@ t.test('all responses buffered for slow clients share one memory limit', async (
   t.pass('one of the slow clients was disconnected')
 })
 
-t.test('a client that has just read a piece does not count as slow', async (t) => {
+t.test('a client that has recently read data does not count as slow', async (t) => {
   const socketFile = socketPath(t)
   const { logs, ended, sent } = endlessLogs()
   const changes = { logs }
@@ -655,7 +655,7 @@ t.test('closing the listener ends streams and does not wait for idle connections
   while (sent() === 0) await new Promise((resolve) => setImmediate(resolve))
   await listener.close()
   await Promise.all([closed, ended, reading])
-  t.pass('all have ended')
+  t.pass('the stream and the idle connection have ended')
 })
 
 t.test('closing the listener does not wait for a client that has not started TLS', async (t) => {
@@ -663,7 +663,7 @@ t.test('closing the listener does not wait for a client that has not started TLS
   const client = connect(listener.port ?? 0, '127.0.0.1')
   t.teardown(() => client.destroy())
   await once(client, 'connect')
-  // Without its own limit, the listener would wait for ten seconds until the handshake times out.
+  // If closing had no time limit, the listener would wait ten seconds for the handshake to time out.
   // The test allows five seconds, in 50 steps, so that a stall of this process uses up only one step.
   const tooLate = async (): Promise<string> => {
     for (let step = 0; step < 50; step += 1) await pause(100, undefined, { ref: false })
@@ -672,41 +672,38 @@ t.test('closing the listener does not wait for a client that has not started TLS
   t.equal(await Promise.race([listener.close(), tooLate()]), undefined)
 })
 
-t.test(
-  'a worker treats a client as authenticated once a voter has accepted its token',
-  async (t) => {
-    const { promise: isReleased, resolve: release } = Promise.withResolvers<void>()
-    const forwarder = new ApiForwarder({
-      entropy: () => entropy,
-      api: () => undefined,
-      connectToMember: async () => ({
-        async *streamingCall() {
-          yield { status: 200, headers: {}, type: 'application/json' }
-          yield utf8('{"units":')
-          await isReleased
-          yield utf8('[]}')
-        },
-      }),
-    })
-    const connections = {
-      total: 9,
-      outside: 9,
-      perAddress: 9,
-      unauthenticated: 9,
-      unauthenticatedPerAddress: 1,
-    }
-    const changes = { apiForwarder: () => forwarder }
-    const { node, listener } = await serve(t, onTls, changes, { connections })
-    const client = openHttpClient(targetOf(node, listener.port))
-    const response = await client.request({ method: 'GET', path: '/v1/units' })
-    const idle = await connectIdle(t, listener.port ?? 0, '127.0.0.1')
-    const other = await connectIdle(t, listener.port ?? 0, '127.0.0.1')
-    await Promise.race([once(idle, 'close'), once(other, 'close')])
-    release()
-    t.same(await read(response), { status: 200, text: '{"units":[]}' })
-    t.not(idle.closed, other.closed, 'only one of the clients without a token is disconnected')
-  },
-)
+t.test('a worker treats a client as authenticated once a voter accepts the token', async (t) => {
+  const { promise: isReleased, resolve: release } = Promise.withResolvers<void>()
+  const forwarder = new ApiForwarder({
+    entropy: () => entropy,
+    api: () => undefined,
+    connectToMember: async () => ({
+      async *streamingCall() {
+        yield { status: 200, headers: {}, type: 'application/json' }
+        yield utf8('{"units":')
+        await isReleased
+        yield utf8('[]}')
+      },
+    }),
+  })
+  const connections = {
+    total: 9,
+    outside: 9,
+    perAddress: 9,
+    unauthenticated: 9,
+    unauthenticatedPerAddress: 1,
+  }
+  const changes = { apiForwarder: () => forwarder }
+  const { node, listener } = await serve(t, onTls, changes, { connections })
+  const client = openHttpClient(targetOf(node, listener.port))
+  const response = await client.request({ method: 'GET', path: '/v1/units' })
+  const idle = await connectIdle(t, listener.port ?? 0, '127.0.0.1')
+  const other = await connectIdle(t, listener.port ?? 0, '127.0.0.1')
+  await Promise.race([once(idle, 'close'), once(other, 'close')])
+  release()
+  t.same(await read(response), { status: 200, text: '{"units":[]}' })
+  t.not(idle.closed, other.closed, 'only one of the clients without a token is disconnected')
+})
 
 /** Connects from a local address and sends nothing. */
 async function connectIdle(t: Test, port: number, localAddress: string): Promise<Socket> {

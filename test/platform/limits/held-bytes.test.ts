@@ -18,7 +18,7 @@ t.test('at the limit, the newest requests of the busiest address are closed', as
   t.same(closed, ['flood 4', 'flood 5', 'flood 3'])
 })
 
-t.test('an unread response is closed before the small requests of its address', async (t) => {
+t.test('an unread response is closed before small requests from the same address', async (t) => {
   const { open, closed } = withRequestCapacity(10)
   const unread = open('127.0.0.1', 'unread')
   unread.setBytes(8 * requestOverheadBytes)

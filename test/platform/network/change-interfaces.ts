@@ -1,6 +1,6 @@
 /**
- * Runs in an empty network namespace. Runs each argument as a shell command, and prints a line of JSON after each: the
- * IPv4 addresses that `networkInterfaces` lists, and whether it has reread them from the kernel instead of its cache.
+ * Runs shell commands in an empty network namespace, and prints a line of JSON after each. The line has the IPv4
+ * addresses that `networkInterfaces` lists, and says whether they came from the kernel or from the cache.
  */
 import { execFileSync } from 'node:child_process'
 import {

@@ -119,7 +119,7 @@ t.test(
     )
     for (const target of open) t.ok(await reaches(target), `open: ${target.join(' ')}`)
     t.equal(await firewall.apply({ ...config, hasRelays: true }), true)
-    t.ok(await isDropped(['udp', otherHost, 67]), 'DHCP is blocked, as a relay could forward it')
+    t.ok(await isDropped(['udp', otherHost, 67]), 'DHCP is blocked: a relay could forward it')
     t.equal(await firewall.apply(config), true)
 
     const rules = await onHost('iptables', ['-S'], '')

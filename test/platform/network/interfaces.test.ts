@@ -36,7 +36,7 @@ const addContainerLink = (id: number): string =>
 
 const options = { skip: cannotMakeNamespaces }
 
-t.test('changes of addresses, carrier and MAC address show at once', options, async (t) => {
+t.test('changes of addresses, carrier and MAC address are seen at once', options, async (t) => {
   const listings = await listAfter(
     t,
     addCard,
@@ -75,7 +75,7 @@ t.test('interfaces are not reread when containers start or stop', options, async
   )
 })
 
-t.test('a change shows even if the kernel has dropped its notification', options, async (t) => {
+t.test('a change is seen even if the kernel drops the notification', options, async (t) => {
   const fillSocket = `ip link add veth1000001 type veth peer veth2000001
     seq 1000 3000 | sed 's/^/link set veth1000001 up mtu /' | ip -batch -`
   const [, listing] = await listAfter(

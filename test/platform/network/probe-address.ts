@@ -1,4 +1,7 @@
-/** Prints the MAC address of the host that uses an address on eth0, or `unused`: `probe-address.ts DIRECTORY ADDRESS`. */
+/**
+ * Usage: `probe-address.ts DIRECTORY ADDRESS`. Prints the MAC address of the host that uses ADDRESS on eth0, or
+ * `unused`.
+ */
 import { arpProbe } from '../../../src/platform/network/address-probe.ts'
 
 const [directory = '', address = ''] = process.argv.slice(2)

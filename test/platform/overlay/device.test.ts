@@ -91,7 +91,7 @@ const containerAddressOf = (number: number): string => `10.192.${number * 4 + 2}
 async function startMachine(number: 1 | 2) {
   const namespace = await plugIn(`n${number}`)
   const own = machineOf(number)
-  // The kernel sends from the first address, which the cluster does not know.
+  // By default, the kernel uses the first address as the source. The cluster does not know that address.
   addAddress(namespace, 'eth0', `10.77.0.20${number}/24`)
   addAddress(namespace, 'eth0', `${own.address}/24`)
   shell(namespace, `ip route add default via ${outsideAddress}`)
@@ -173,7 +173,7 @@ const routeTo = (
 ): Partial<OverlayTables> => ({
   ports: [{ protocol, port: servicePort, backends: [{ address, port }] }],
 })
-/** No bridge has this address. Its machine sends the packets on to its default route, where the rules drop them. */
+/** No bridge has this address. Packets for it take the machine's default route, and the rules drop them. */
 const deadContainer = '10.192.8.6'
 async function untilTracked(text: string, isTracked = true): Promise<void> {
   while (shell(first.namespace, 'conntrack -L 2>&1').includes(text) !== isTracked) await sleep(20)
@@ -201,19 +201,16 @@ await t.test('an open connection survives the removal of its service port', asyn
   t.equal(await connection.read(), 'after')
 })
 
-await t.test(
-  'a client that is connecting to a dead container is redirected to another',
-  async (t) => {
-    const server = `require('net').createServer((socket) => socket.end('welcome\\n')).listen(${containerPort}, () => console.log('listening')).unref(); process.stdin.resume()`
-    await startNodeJs(second.containerNamespace, ['-e', server]).read()
-    await first.check(routeTo('tcp', deadContainer))
-    const connect = `require('net').connect(${servicePort}, '10.77.0.1').on('error', (error) => console.log(error.code)).pipe(process.stdout)`
-    const waiting = startNodeJs(outside, ['-e', connect])
-    await untilTracked('SYN_SENT')
-    await first.check(routeTo('tcp', containerAddressOf(2)))
-    t.equal(await waiting.read(), 'welcome')
-  },
-)
+await t.test('a pending connection to a dead container is redirected to a live one', async (t) => {
+  const server = `require('net').createServer((socket) => socket.end('welcome\\n')).listen(${containerPort}, () => console.log('listening')).unref(); process.stdin.resume()`
+  await startNodeJs(second.containerNamespace, ['-e', server]).read()
+  await first.check(routeTo('tcp', deadContainer))
+  const connect = `require('net').connect(${servicePort}, '10.77.0.1').on('error', (error) => console.log(error.code)).pipe(process.stdout)`
+  const waiting = startNodeJs(outside, ['-e', connect])
+  await untilTracked('SYN_SENT')
+  await first.check(routeTo('tcp', containerAddressOf(2)))
+  t.equal(await waiting.read(), 'welcome')
+})
 
 for (const [title, before, port] of [
   ['whose container has gone', routeTo('udp', deadContainer), 5001],

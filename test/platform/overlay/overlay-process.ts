@@ -1,7 +1,7 @@
 /**
  * Runs in a network namespace in place of the node. It applies the overlay configuration (`OverlayTables`) given as its
- * argument. For each line of input, it checks whether the kernel still has that configuration, and applies it again,
- * with any service ports given in that line. It prints one line for each step.
+ * argument. For each input line, it checks whether the kernel still has that configuration. Then it applies the
+ * configuration again, with any service ports from the input line. It prints one line for each step.
  */
 import { createInterface } from 'node:readline'
 import type { OverlayTables } from '../../../src/base/network/overlay.ts'

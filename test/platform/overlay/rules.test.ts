@@ -25,7 +25,7 @@ t.test('plain VXLAN is exchanged only with the peers that have no tunnel', async
 })
 
 t.test(
-  'a new key replaces the old key, and may send only from the address of its machine',
+  'a new key replaces the old key, and is valid only for the overlay address of its machine',
   async (t) => {
     const added = 'peer NEW endpoint 10.77.0.2:7385 allowed-ips 10.192.8.0/32'
     t.same(wireguardChanges(peers, ['OLD']), ['peer OLD remove', added])

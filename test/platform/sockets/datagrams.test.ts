@@ -105,7 +105,7 @@ t.test('requests that arrive while the node is busy are buffered', async (t) => 
   for (const socket of [sender, receiver]) socket.close()
 })
 
-t.test('a peer that always has another datagram does not block the event loop', async (t) => {
+t.test('a peer that sends datagrams nonstop does not block the event loop', async (t) => {
   const datagramsMax = 100_000
   let received = 0
   let sendNext = (): void => {}

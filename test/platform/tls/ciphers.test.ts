@@ -37,7 +37,7 @@ async function negotiatedCipher({
   return name
 }
 
-t.test('a connection uses ChaCha20 if one of its machines needs it', async (t) => {
+t.test('a connection uses ChaCha20 if either machine lacks AES instructions', async (t) => {
   const chacha = 'TLS_CHACHA20_POLY1305_SHA256'
   t.equal(
     await negotiatedCipher({ clientHasAes: true, serverHasAes: true }),

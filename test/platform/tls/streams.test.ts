@@ -116,7 +116,7 @@ t.test('a user certificate is refused, even if its key is listed for a machine',
   t.match(server.refusals, [{ code: 'JGD_KEY_UNKNOWN', message: /certificate of a user/ }])
 })
 
-t.test('the CA as a client, and a certificate signed by a machine, are refused', async (t) => {
+t.test('a client may not present the CA certificate, or one signed by a machine', async (t) => {
   const server = await startListener(t)
   const { key, certificatePem } = cluster.ca
   t.equal(
@@ -142,7 +142,7 @@ t.test('the CA as a client, and a certificate signed by a machine, are refused',
   t.equal(server.accepted.length, 0)
 })
 
-t.test('the CA matters only for a key that the records do not contain yet', async (t) => {
+t.test('the CA is checked only for a key that the records do not list yet', async (t) => {
   // The same cluster id with another CA: the server trusts only the CA of `cluster`.
   const previous = await makeTestCluster(crypto, 'c'.repeat(32))
   const member = await previous.machine('2'.repeat(32))
@@ -271,7 +271,7 @@ t.test('idle connections of one address do not keep machines out', async (t) => 
   t.equal(await firstResponse(server.port, machine), acceptedByte)
   t.ok(server.limits.length > 0)
   t.match(server.limits[0], ['connections', '127.0.0.2'])
-  t.ok(idle.filter(({ closed }) => !closed).length < 200, 'the oldest of them were closed')
+  t.ok(idle.filter(({ closed }) => !closed).length < 200, 'some idle connections were closed')
 })
 
 t.test('a machine that opens too many connections loses the oldest one', async (t) => {
@@ -281,7 +281,7 @@ t.test('a machine that opens too many connections loses the oldest one', async (
   t.teardown(() => client.close())
   const closed: number[] = []
   const firstClosed = Promise.withResolvers<void>()
-  // One more than a machine may have.
+  // One connection more than the limit for a machine.
   for (let number = 0; number < 65; number += 1) {
     const onClose = (): void => {
       closed.push(number)

@@ -1,8 +1,8 @@
 /**
- * Bug: `docker commit` copies a container's labels into the image, so a user's container of that image inherits
- * them. The agent took the user's container for the unit's. It either removed the user's container, or kept it and
- * stopped the unit's. The fencer, which kills units with `Fencing=stop` on a partitioned machine, killed the user's
- * container too.
+ * Bug: `docker commit` copies a container's labels into the image, so a container that a user runs from that image
+ * inherits them. The agent mistook the user's container for the unit's container. It either removed the user's
+ * container, or kept it and stopped the real one. The fencer, which kills units with `Fencing=stop` on a partitioned
+ * machine, killed the user's container too.
  */
 import t from 'tap'
 import { AgentFixture, sleepUnitLines } from '../../node/agent/fixture.ts'

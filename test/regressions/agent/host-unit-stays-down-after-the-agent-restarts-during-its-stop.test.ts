@@ -1,6 +1,6 @@
 /**
- * A host unit runs under systemd instead of in a container. When a container that the unit requires stops, the agent
- * stops the unit, and then deletes its record of having started the unit. If the agent restarted between these two
+ * A host unit runs under systemd instead of in a container. When a required container stops, the agent stops the host
+ * unit. Then the agent deletes the record that says that it started the unit. If the agent restarted between these two
  * steps, it mistook the stop for the unit's own exit, and never started the unit again.
  */
 import t from 'tap'
@@ -8,7 +8,7 @@ import { startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
 import { request, setDesiredState, startUnit, unitFile } from '../../sim/helpers/unit-helpers.ts'
 
 t.test(
-  'a host unit without Restart= starts again with the container that it requires',
+  'a host unit without Restart= starts again when its required container starts',
   async (t) => {
     const cluster = await startCluster(3)
     await request(cluster, 'PATCH', '/v1/settings', { settings: { 'host-units': 'on' } })

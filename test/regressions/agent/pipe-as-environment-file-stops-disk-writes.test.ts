@@ -9,8 +9,8 @@ const readers = 8
 
 /**
  * `--env-file` may name any file on the machine. Each attempt to read a pipe without a writer blocked one of
- * libuv's four threads until the process ended, and with all four blocked, no write to the Raft log was synced any
- * more.
+ * libuv's four threads until the process ended. Once all four were blocked, writes to the Raft log were no longer
+ * synced.
  */
 t.test('a unit whose environment file is a pipe does not stop disk writes', async (t) => {
   const directory = t.testdir()

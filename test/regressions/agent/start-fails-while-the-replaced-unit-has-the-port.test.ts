@@ -45,7 +45,7 @@ for (const rule of ['Replaces=old.service', 'Priority=90']) {
         await cluster.runFor(500)
         isReported = await isWaiting()
       }
-      t.ok(isReported, 'the status shows what it waits for')
+      t.ok(isReported, 'the status shows what the new unit waits for')
       await waitUntilUnitsRunExactlyOnce(cluster, 'new.service')
       t.same(machinesRunning(cluster, 'old.service'), [])
     },

@@ -1,6 +1,6 @@
 /**
  * The bug: a boot node (a node that serves network boots) derived a machine's id from the UUID and the MAC address in
- * its request. But iPXE sends the UUID in a different byte order than Linux, and an id may come from a different
+ * the request. But iPXE sends the UUID in a different byte order than Linux, and an id may come from a different
  * network card. So the boot node did not recognise some known machines. They got the default boot settings (profile)
  * and no fallback to their disks, so they waited forever for a boot node with a quorum.
  */
@@ -42,8 +42,8 @@ const approvedAdmission = (hardware: Pick<AdmissionRecord, 'uuid' | 'macs'>): Ad
 const putAdmission = (record: AdmissionRecord) => keyspace.admissions.put(record, record.machineId)
 
 /**
- * Returns the profile and the boot drive count for a request from the test's network card. `known` is the admission record
- * of a machine with a disk and a label.
+ * Returns the profile and the boot drive count for a request from the test's network card. `known` is the admission
+ * record of a machine with a disk and a label.
  */
 async function decide(
   t: Test,

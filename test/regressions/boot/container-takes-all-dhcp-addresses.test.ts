@@ -11,7 +11,7 @@ import { bootLink, simulatedLink, unconfigured } from '../../node/boot/simulated
 const newcomer = '52:54:00:00:00:99' as Mac
 const serverId = serverIdOption(bootLink.link.address)
 
-t.test('packets from the address of another host change nothing', async (t) => {
+t.test('DHCP packets with the source address of another host are ignored', async (t) => {
   const { bindings, lease, send, wait } = await simulatedLink(t)
   const address = (await lease({})) ?? ''
   // The container's packets arrive with the address of its host.

@@ -1,6 +1,6 @@
 /**
- * A host on a /16 boot network sent DHCP requests from fake MAC addresses. The store got 28,671 bindings of MAC
- * addresses to IP addresses. Each new binding made the node read all others, in the thread that also runs Raft.
+ * A host on a /16 boot network sent DHCP requests from fake MAC addresses. The store grew to 28,671 address
+ * bindings. For each new binding, the node read all existing bindings, in the thread that also runs Raft.
  */
 import t from 'tap'
 import type { Mac } from '../../../src/core/netboot/hardware.ts'

@@ -35,7 +35,7 @@ t.test(
     t.equal(await lease(laptop, 2), undefined, 'a laptop gets no response')
     t.notOk(
       (await boot.counters())['jangada_dhcp_packets_received_total'],
-      'the node does not read its packets',
+      "the node does not read the laptop's packets",
     )
 
     t.match(await lease(firstLinkClient), /^lease 10\.77\.0\.\d+ from 10\.77\.0\.10$/)

@@ -1,5 +1,5 @@
 /**
- * A node started to serve DHCP before it had read the settings of the subnets and the admitted machines. For a moment
+ * A node started to serve DHCP before it had read the subnet settings and the list of admitted machines. For a moment
  * after each start, it assigned addresses on a subnet that an operator had left to another DHCP server.
  */
 import t from 'tap'

@@ -1,7 +1,7 @@
 /**
- * A DHCP client sends DECLINE when another host already uses the address that it was given. A single spoofed DECLINE
- * removed the binding of a machine to its address, although the machine was still using that address.
- * Its renewals then got no response, and it lost the address when the lease ended.
+ * A DHCP client sends DECLINE when its new address is already in use by another host. A single spoofed DECLINE
+ * removed a machine's address binding, although the machine was still using that address. The machine's renewals
+ * then got no response, and it lost the address when the lease ended.
  */
 import t from 'tap'
 import { ip, mac, requestedIpOption, serverIdOption } from '../../core/netboot/clients.ts'

@@ -1,6 +1,6 @@
 /**
- * Clients of etcd's API may choose the id of a lease. The leader proposed an expiry while a revocation and a new grant
- * of the same id were in its log, but not yet applied. The expiry then revoked the new lease.
+ * Clients of etcd's API may choose the id of a lease. The leader's log had a revocation and a new grant of the same id,
+ * both not yet applied. The leader proposed the expiry of the old lease, and that expiry revoked the new lease.
  */
 import t from 'tap'
 import { proposalTimeoutMs } from '../../../src/node/replica/member/proposals.ts'

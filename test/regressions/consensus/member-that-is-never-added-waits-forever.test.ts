@@ -29,12 +29,12 @@ t.test('a new member shuts down if it is never added to the configuration', asyn
     await calls.call('member.prepare', { memberId: index }, 5000)
   }
   await cluster.time.runUntilSettled(prepareMember(), limitMs)
-  t.not(machine.process?.core?.memberId, 0, 'it has a member')
+  t.not(machine.process?.core?.memberId, 0, 'the machine has a member')
   t.ok(
     await cluster.runUntil(() => isWorker(machine), limitMs),
     'the member shuts down after a while',
   )
   const status = (): string | undefined =>
     cluster.records.machines.values.find(({ id }) => id === machine.id)?.status
-  t.ok(await cluster.runUntil(() => status() === 'ready', limitMs), 'it is ready')
+  t.ok(await cluster.runUntil(() => status() === 'ready', limitMs), 'the machine is ready')
 })

@@ -8,7 +8,7 @@ import { SimulatedCluster } from '../../sim/cluster.ts'
 /**
  * A member that received its leader's heartbeats considered its records up to date, and refused every machine
  * that those records did not list. But a member that needs a snapshot receives heartbeats too, and its records are old.
- * So it kept refusing the connection on which the leader wanted to send the snapshot.
+ * That member kept refusing the connection on which the leader wanted to send the snapshot.
  */
 
 const entriesBetweenSnapshots = 200
@@ -50,7 +50,7 @@ t.test(
     replaced.replaceDisk()
     await cluster.runFor(3000)
     replaced.restorePower()
-    // The test waits until the change of the voters is complete. Until then a new leader also needs a
+    // The test waits until the membership change is complete. Until then a new leader also needs a
     // majority of the old voters, and two of these five are down.
     const isChanging = (): boolean =>
       cluster.leader?.store.member.status().config.outgoing.length !== 0
@@ -62,12 +62,12 @@ t.test(
     cluster.leader!.machine.process!.core!.transferTo(memberIdOf(replaced))
     t.ok(
       await cluster.runUntil(() => cluster.leader?.machine === replaced, timeoutMs),
-      'it is the leader',
+      'the replaced machine is the leader',
     )
     await writeMoreThanTheLogKeeps(cluster)
     t.equal(cluster.leader?.machine, replaced)
     lagging.restorePower()
     t.ok(await catchesUp(cluster, lagging), 'the lagging voter has caught up')
-    t.equal(memberIdOf(lagging), id, 'it has kept its member id')
+    t.equal(memberIdOf(lagging), id, 'the lagging voter has kept its member id')
   },
 )

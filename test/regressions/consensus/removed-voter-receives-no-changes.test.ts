@@ -7,9 +7,9 @@ import { SimulatedCluster } from '../../sim/cluster.ts'
 const limitMs = 20_000
 
 /**
- * A leader sends nothing to a removed member, not even the entry that removes it. The machine of such a member
- * continued to read its own outdated store: it counted as ready and had units placed on it, but never saw those
- * placements.
+ * A leader sends nothing to a removed member, not even the entry that removes it. The removed member's machine
+ * continued to read its own outdated store. The machine counted as ready and had units placed on it, but never saw
+ * those placements.
  */
 t.test('machines whose members were removed receive later changes', async (t) => {
   const cluster = new SimulatedCluster({ seed: 3, invariants: [stateMachineSafety] })
@@ -54,7 +54,7 @@ t.test('machines whose members were removed receive later changes', async (t) =>
       true,
       `${machine.name} reads the new key`,
     )
-    t.equal(machine.process?.core?.memberId, 0, 'it has no member')
+    t.equal(machine.process?.core?.memberId, 0, 'the machine has no member')
   }
   const isReady = () =>
     cluster.records.machines.values.find(({ id }) => id === stopped!.id)?.status === 'ready'

@@ -6,7 +6,7 @@ import { SimulatedCluster } from '../../sim/cluster.ts'
 const replacementMs = 11 * 60_000
 
 t.test(
-  'a voter that was replaced while it was off notices this, and its machine is ready again',
+  'a voter that was replaced while off notices its removal, and its machine becomes ready',
   async (t) => {
     // With four machines there are three voters, and one machine that can replace a voter.
     let cluster = new SimulatedCluster({ seed: 1, invariants: clusterInvariants })
@@ -23,13 +23,13 @@ t.test(
     machine.losePower()
     const isReplaced = (): boolean =>
       cluster.leader?.store.member.status().config.voters.includes(oldMemberId) === false
-    t.ok(await cluster.runUntil(isReplaced, replacementMs), 'another member replaces it as voter')
+    t.ok(await cluster.runUntil(isReplaced, replacementMs), 'the lost voter is replaced')
     machine.restorePower()
     const status = (): string | undefined =>
       cluster.records.machines.values.find(({ id }) => id === machine.id)?.status
     t.equal(status(), 'lost')
-    t.ok(await cluster.runUntil(() => status() === 'ready', 20_000), 'it is ready again')
+    t.ok(await cluster.runUntil(() => status() === 'ready', 20_000), 'the machine is ready again')
     const hasOtherMember = (): boolean => machine.process?.core?.memberId !== oldMemberId
-    t.ok(await cluster.runUntil(hasOtherMember, 20_000), 'it no longer runs the removed member')
+    t.ok(await cluster.runUntil(hasOtherMember, 20_000), 'the removed member no longer runs')
   },
 )

@@ -1,6 +1,7 @@
 /**
  * A lease with many keys is revoked in several commands, by the client and by the leader. The client's next command
- * arrived after the leader had finished, and after another client had granted the same id. It revoked the new lease.
+ * arrived after the leader had finished, and after another client had granted the same id. That late command revoked
+ * the new lease.
  */
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'

@@ -6,7 +6,7 @@ import { Proposals } from '../../../src/node/replica/member/proposals.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 
 /**
- * A leader that stopped reported every pending write as failed. Workers then sent these
+ * When a leader stopped, it reported every pending write as failed. Workers then sent these
  * writes to the next leader. Writes that were already in the log were applied twice.
  */
 t.test(

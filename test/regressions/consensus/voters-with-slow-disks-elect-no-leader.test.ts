@@ -20,7 +20,7 @@ for (const [syncDelayMs, slowDisks] of [
       for (const { disk } of others.slice(0, slowDisks)) disk.syncDelayMs = syncDelayMs
       oldLeader.losePower()
       const isElected = await cluster.runUntil(() => cluster.leader !== undefined, timeoutMs)
-      if (!t.ok(isElected, 'they elect a leader')) return
+      if (!t.ok(isElected, 'the remaining voters elect a leader')) return
 
       const { machine, store } = assertPresent(cluster.leader, 'the new leader')
       const { leadership } = store.member
@@ -28,9 +28,9 @@ for (const [syncDelayMs, slowDisks] of [
       t.equal(
         await writeThrough(cluster, machine, putKey('/key', 'value')),
         undefined,
-        'it commits',
+        'the new leader commits a write',
       )
-      t.same(store.member.leadership, leadership, 'and it stays the leader')
+      t.same(store.member.leadership, leadership, 'the leader does not change again')
     },
   )
 }

@@ -8,8 +8,8 @@ import { SimulatedCluster } from '../../sim/cluster.ts'
 const limitMs = 15_000
 
 /**
- * A member that is cut off from the other members, but not from a worker, kept the worker's watch open
- * without receiving any changes for it. The worker counted as ready, but its agent saw no new placements.
+ * A member was cut off from the other members, but not from a worker. The member received no more changes, yet it
+ * kept the worker's watch open. The worker counted as ready, but its agent saw no new placements.
  */
 t.test('a watch switches to another member when its member has no leader', async (t) => {
   let cluster: SimulatedCluster

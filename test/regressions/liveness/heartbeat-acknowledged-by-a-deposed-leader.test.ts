@@ -15,10 +15,9 @@ async function startClusterWithSeed(seed: number): Promise<SimulatedCluster> {
 }
 
 /**
- * Before a leader acknowledges a heartbeat, it waits until a quorum confirms its leadership. When it was
- * deposed during this wait, the next leader answered its request, and the old leader mistook that answer for a
- * confirmation of its own leadership. So it acknowledged the heartbeat after its term had ended, based on stale
- * records.
+ * Before a leader acknowledges a heartbeat, it waits until a quorum confirms its leadership. A leader was
+ * deposed during this wait, and the next leader answered the confirmation request. The old leader mistook that answer
+ * for proof that it still led. So it acknowledged the heartbeat after its term had ended, based on stale records.
  */
 t.test('a deposed leader does not acknowledge heartbeats after a partition', async (t) => {
   const cluster = await startClusterWithSeed(4)

@@ -28,8 +28,8 @@ const follower = (cluster: SimulatedCluster): SimulatedMachine =>
 /**
  * A killed agent cannot announce that it is stopping. On a busy machine, its restart takes longer than the
  * one-second timeout after which a silent machine is declared lost, so healthy units were moved. Now the
- * voters notice that the machine's kernel closes the connections of the killed process, which a machine
- * without power does not do.
+ * voters notice that the machine's kernel closes the connections of the killed process. A machine
+ * without power closes no connections.
  */
 for (const role of ['a follower', 'the leader'] as const) {
   t.test(

@@ -1,7 +1,7 @@
 /**
  * A leader on a busy machine was cut off from all other machines, and stepped down late. Before that, it
- * proposed to record the other machines as lost. No quorum could commit that, but when the network was back,
- * the same member led again with these entries in its log, and units on healthy machines were moved.
+ * proposed to record the other machines as lost. These entries had no quorum, but stayed in its log. When the network
+ * was back, the same member became leader again and committed them, so units on healthy machines were moved.
  */
 import t from 'tap'
 import { startCluster, eventMessages } from '../../sim/helpers/cluster-helpers.ts'

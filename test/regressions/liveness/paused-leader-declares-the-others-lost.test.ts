@@ -64,7 +64,7 @@ t.test('a frequently paused leader declares a machine lost only after a power cu
   t.same(
     await eventMessages(cluster, 'machine.lost'),
     [],
-    'no machine is declared lost while all run',
+    'no machine is declared lost while all have power',
   )
   other!.losePower()
   await pauseRepeatedly(20)

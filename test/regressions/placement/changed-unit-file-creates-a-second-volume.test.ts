@@ -1,7 +1,7 @@
 /**
  * A unit's file was changed to use a volume on another machine. The unit stayed on its machine and created a
- * second, empty volume of the same name there, which the scheduler treated as a valid location of the volume from then
- * on. When the machine of the first volume was lost, the unit that had written to it started with the empty volume.
+ * second, empty volume of the same name there. From then on, the scheduler treated both machines as valid locations.
+ * When the machine with the original volume was lost, the unit that owned the data restarted with the empty volume.
  */
 import t from 'tap'
 import type { VolumesResponse } from '../../../src/node/api/response-schemas.ts'

@@ -1,6 +1,6 @@
 /**
  * A unit with `Fencing=stop` was destroyed just after it was placed. The leader ordered the agent to stop the
- * unit, and waited for the report that it had stopped. But the leader dropped this report, because the store
+ * unit, and waited for the report that the unit had stopped. But the leader dropped this report, because the store
  * had no unit of this name any more. The placement stayed forever, and a new unit of the same name was never
  * started.
  */

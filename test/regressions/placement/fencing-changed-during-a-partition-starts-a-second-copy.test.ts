@@ -1,9 +1,10 @@
 /**
- * With `Fencing=stop`, a partitioned machine stops the unit, so that it never runs twice. A unit file changed while its
+ * With `Fencing=stop`, a partitioned machine stops the unit, so that it never runs twice. A unit file changed while the
  * machine was partitioned, and the leader updated that machine's placement to the new file. The leader then relied on
- * the fencing rules of the new file, which that machine had never received, and the unit ran twice. Also, a unit that
- * had become global kept its fencing on its old machine while a plan placed its other copies. The plan verifier refused
- * this plan, and nothing was placed any more.
+ * the fencing rules of the new file, which that machine had never received, and the unit ran twice.
+ *
+ * A second bug: a unit became global, but was still fenced on its old machine while a plan placed the other copies. The
+ * plan verifier refused this plan, and nothing was placed any more.
  */
 import t from 'tap'
 import type { SimulatedMachine } from '../../sim/machine.ts'
@@ -50,7 +51,7 @@ const machineOf = (cluster: SimulatedCluster, name: string): SimulatedMachine =>
   ) as SimulatedMachine
 
 t.test(
-  'for a partitioned machine, the leader uses the FencingGrace that this machine received last',
+  'the leader uses the last FencingGrace that a partitioned machine has received',
   async (t) => {
     const cluster = await startCluster(3)
     await startUnit(cluster, unit, slowToStop('Fencing=stop\nFencingGrace=20s'))
@@ -117,7 +118,7 @@ t.test('other units are still placed after a fenced unit becomes global', async 
     replace: true,
   })
   const runsEverywhere = (): boolean => machinesRunning(cluster, unit).length === 3
-  t.ok(await cluster.runUntil(runsEverywhere, timeoutMs), 'it runs on all machines')
+  t.ok(await cluster.runUntil(runsEverywhere, timeoutMs), 'the unit runs on all machines')
   await startUnit(cluster, 'after.service', unitFile(''))
   machineOf(cluster, 'job.service').losePower()
   const runs = (): boolean => machinesRunning(cluster, 'after.service').length === 1

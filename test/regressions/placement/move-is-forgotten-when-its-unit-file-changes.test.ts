@@ -40,7 +40,7 @@ t.test('a unit whose file changes during a move still moves', async (t) => {
   t.ok(await cluster.runUntil(hasNewFile, timeoutMs), 'both placements have the new file')
   t.ok(
     cluster.records.placements.values.find(({ machine }) => machine === source.id)?.moving,
-    'the old one is still moving',
+    'the old placement is still marked as moving',
   )
   const hasArrived = (): boolean =>
     machinesRunning(cluster, unit).some((name) => name !== source.name)

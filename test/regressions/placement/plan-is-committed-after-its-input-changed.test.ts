@@ -79,56 +79,53 @@ t.test('a machine that is lost while the plan is made gets no units', async (t) 
   )
 })
 
-t.test(
-  'the old placement is not removed if the machine of the new placement has just been lost',
-  async (t) => {
-    const store = new LocalStore()
-    const name = 'moving.service'
-    const file = unitFile('busybox sleep 60')
-    store.put(
-      machine(ids.n1, 'n1', { drain: { sinceMs: 1 } }),
-      machine(ids.n2, 'n2'),
-      units.put({ v: 1, name, file, hash: 'h', desired: 'launched', submittedMs: 0 }, name),
-      placement(name, ids.n1),
-      placement(name, ids.n2),
+t.test('a move keeps the old placement if the target machine has just been lost', async (t) => {
+  const store = new LocalStore()
+  const name = 'moving.service'
+  const file = unitFile('busybox sleep 60')
+  store.put(
+    machine(ids.n1, 'n1', { drain: { sinceMs: 1 } }),
+    machine(ids.n2, 'n2'),
+    units.put({ v: 1, name, file, hash: 'h', desired: 'launched', submittedMs: 0 }, name),
+    placement(name, ids.n1),
+    placement(name, ids.n2),
+  )
+  store.put(putUnitState({ store }, name, ids.n1), putUnitState({ store }, name, ids.n2))
+  let isLost = false
+  let lose: () => void = () => undefined
+  const lost = new Promise<void>((resolve) => {
+    lose = resolve
+  })
+  const transact: LocalStore['transact'] = (request) => {
+    const removesOldPlacement = request.then.some(
+      (each) => each.kind === 'delete' && each.key === placements.key(ids.n1, name),
     )
-    store.put(putUnitState({ store }, name, ids.n1), putUnitState({ store }, name, ids.n2))
-    let isLost = false
-    let lose: () => void = () => undefined
-    const lost = new Promise<void>((resolve) => {
-      lose = resolve
-    })
-    const transact: LocalStore['transact'] = (request) => {
-      const removesOldPlacement = request.then.some(
-        (each) => each.kind === 'delete' && each.key === placements.key(ids.n1, name),
-      )
-      if (removesOldPlacement && !isLost) {
-        isLost = true
-        lose()
-        store.put(machine(ids.n2, 'n2', { status: 'lost' }))
-      }
-      return store.transact(request)
+    if (removesOldPlacement && !isLost) {
+      isLost = true
+      lose()
+      store.put(machine(ids.n2, 'n2', { status: 'lost' }))
     }
-    const intercepted = { range: store.range, watch: store.watch, transact }
-    const leaderTerm = new AbortController()
-    t.teardown(() => leaderTerm.abort())
-    new PlacementController(
-      {
-        store: intercepted as unknown as MemberStore,
-        clock,
-        entropy,
-        log: silentLog,
-        metrics: { count: () => undefined, gauge: () => undefined, observe: () => undefined },
-      },
-      { term: term(1), electedMs: 0, signal: leaderTerm.signal },
-      () => 0,
-    ).start()
-    await lost
-    await new Promise((resolve) => setTimeout(resolve, 100))
-    const placed = (await store.range(placements.range, 'local')).items.map(({ key }) => key)
-    t.ok(placed.includes(placements.key(ids.n1, name)), 'the old placement still exists')
-  },
-)
+    return store.transact(request)
+  }
+  const intercepted = { range: store.range, watch: store.watch, transact }
+  const leaderTerm = new AbortController()
+  t.teardown(() => leaderTerm.abort())
+  new PlacementController(
+    {
+      store: intercepted as unknown as MemberStore,
+      clock,
+      entropy,
+      log: silentLog,
+      metrics: { count: () => undefined, gauge: () => undefined, observe: () => undefined },
+    },
+    { term: term(1), electedMs: 0, signal: leaderTerm.signal },
+    () => 0,
+  ).start()
+  await lost
+  await new Promise((resolve) => setTimeout(resolve, 100))
+  const placed = (await store.range(placements.range, 'local')).items.map(({ key }) => key)
+  t.ok(placed.includes(placements.key(ids.n1, name)), 'the old placement still exists')
+})
 
 t.test(
   'other units are placed although one unit is stopped between two transactions of a plan',

@@ -17,7 +17,7 @@ const unit = (name: string, machineOf: readonly string[]): SchedulerUnit => ({
 /**
  * The cluster has one machine. The file of a running unit is changed so that it follows (`MachineOf=`) a unit
  * that is only now being started. The plan removes the unit and places it again on the same machine. Both
- * changes were in one transaction, which the store refused again and again, and no unit was placed any more.
+ * changes were in one transaction, which the store refused again and again. No unit was placed any more.
  */
 t.test('a plan that removes a unit and places it on the same machine can be committed', (t) => {
   const machine = machineId('a'.repeat(32))

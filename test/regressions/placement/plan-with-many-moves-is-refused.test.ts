@@ -46,8 +46,8 @@ function hasSsd({ records }: SimulatedCluster, id: string): boolean {
 const unplaceable = file.replace('disk=ssd', 'disk=tape')
 
 /**
- * A placement takes three compares, and a transaction may have 1024. So a transaction with 512 placements was
- * refused.
+ * A placement needs three comparisons, and a transaction may have at most 1024 comparisons. So a transaction with 512
+ * placements was refused.
  */
 t.test('600 waiting units can be placed at the same time', async (t) => {
   const shape = { machines: 3, voters: 3 } as const

@@ -1,5 +1,5 @@
 /**
- * A unit waited to start on a machine whose engine did not answer. It moved, and the engine of the next
+ * A unit waited to start on a machine whose engine did not answer. The unit moved, and the engine of the next
  * machine did not answer either. The plan removed the unit from the second machine and changed its placement
  * there in the same transaction. The store refused that again and again, and nothing was placed any more.
  */
@@ -32,8 +32,8 @@ t.test('units start on a third machine when two engines hang one after the other
 })
 
 /**
- * A unit of a lost machine was stuck on a machine with a hanging engine, and moved on. Its stuck placement was not
- * marked as moving, so the unit stayed on two machines.
+ * A unit moved from a lost machine to a machine with a hanging engine, and then to a third machine. The placement on
+ * the hanging engine was not marked as moving, so the unit stayed on two machines.
  */
 t.test('units of a lost machine start elsewhere although another engine hangs', async (t) => {
   const cluster = await startCluster(5)

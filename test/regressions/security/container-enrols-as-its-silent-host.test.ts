@@ -48,39 +48,36 @@ const admission = (state: AdmissionRecord['state'], keyHash: string): AdmissionR
   decidedMs: 0,
 })
 
-t.test(
-  'nonces are issued only between the DHCP request of the firmware and the enrolment',
-  async (t) => {
-    const { access, boots, lease, send, wait } = await simulatedLink(t)
-    const put = async (...then: ReturnType<typeof machines.put>[]) => {
-      await access.transact({ compare: [], then, otherwise: [] })
-      await runLoopTurns()
-    }
-    const address = (await lease({})) ?? ''
-    t.notOk(
-      boots.isInProgress(mac),
-      'a running system gets an address, but does not count as booting',
-    )
-    await lease({ client: ipxe })
-    t.ok(boots.isInProgress(mac))
-    await put(admissions.put(admission('pending', 'a'.repeat(64)), machineId))
-    t.notOk(boots.isInProgress(mac), 'enrolment ends the boot')
+t.test('nonces are issued only after the firmware DHCP request and before enrolment', async (t) => {
+  const { access, boots, lease, send, wait } = await simulatedLink(t)
+  const put = async (...then: ReturnType<typeof machines.put>[]) => {
+    await access.transact({ compare: [], then, otherwise: [] })
+    await runLoopTurns()
+  }
+  const address = (await lease({})) ?? ''
+  t.notOk(
+    boots.isInProgress(mac),
+    'a running system gets an address, but does not count as booting',
+  )
+  await lease({ client: ipxe })
+  t.ok(boots.isInProgress(mac))
+  await put(admissions.put(admission('pending', 'a'.repeat(64)), machineId))
+  t.notOk(boots.isInProgress(mac), 'enrolment ends the boot')
 
-    await put(admissions.put(admission('joined', 'a'.repeat(64)), machineId))
-    await put(machines.put(machine('ready', 1), machineId))
-    await put(machines.put(machine('lost', 2), machineId))
-    for (const fields of [{ ciaddr: ip(address) }, {}, { giaddr: ip(address) }]) {
-      await send({ type: 'discover', client: ipxe, ...fields }, { address, port: 68 })
-      t.notOk(boots.isInProgress(mac), 'a container of the silent machine cannot begin a boot')
-    }
+  await put(admissions.put(admission('joined', 'a'.repeat(64)), machineId))
+  await put(machines.put(machine('ready', 1), machineId))
+  await put(machines.put(machine('lost', 2), machineId))
+  for (const fields of [{ ciaddr: ip(address) }, {}, { giaddr: ip(address) }]) {
+    await send({ type: 'discover', client: ipxe, ...fields }, { address, port: 68 })
+    t.notOk(boots.isInProgress(mac), 'a container of the silent machine cannot begin a boot')
+  }
 
-    await lease({ client: ipxe })
-    t.ok(boots.isInProgress(mac), 'the machine itself can begin a boot')
-    await put(machines.put(machine('ready', 3), machineId))
-    t.notOk(boots.isInProgress(mac), 'the boot ends if the machine starts from its disk')
+  await lease({ client: ipxe })
+  t.ok(boots.isInProgress(mac), 'the machine itself can begin a boot')
+  await put(machines.put(machine('ready', 3), machineId))
+  t.notOk(boots.isInProgress(mac), 'the boot ends if the machine starts from its disk')
 
-    await lease({ client: ipxe })
-    wait(600_000)
-    t.notOk(boots.isInProgress(mac), 'a boot ends when its nonce expires')
-  },
-)
+  await lease({ client: ipxe })
+  wait(600_000)
+  t.notOk(boots.isInProgress(mac), 'a boot ends when its nonce expires')
+})

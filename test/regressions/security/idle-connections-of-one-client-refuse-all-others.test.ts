@@ -12,7 +12,7 @@ const idleCount = 1100
  * One client could open all 1,024 connections of a port and send nothing. Then a load balancer could not reach
  * `/health` any more.
  */
-t.test('idle connections of one client do not keep others from /health', async (t) => {
+t.test('idle connections of one client do not block requests to /health', async (t) => {
   const { api } = await makeNode()
   const address = { kind: 'plain', host: '127.0.0.1', port: 0 } as const
   const listener = await openListener(api, address, silentLog)

@@ -74,10 +74,13 @@ t.test('the MAC address, name and id still resolve to the admitted machine', asy
   }
 })
 
-t.test('a pending key does not reassign a MAC address to its former machine', async (t) => {
-  const earlier = pendingRecord(admitted(idOf(), 0), applicant(idOf(), 'impostor'), 2)
-  t.equal(admissionsByMac([owner, earlier]).get(mac), owner)
-})
+t.test(
+  'a MAC address does not return to its former machine when that machine has a pending key',
+  async (t) => {
+    const earlier = pendingRecord(admitted(idOf(), 0), applicant(idOf(), 'impostor'), 2)
+    t.equal(admissionsByMac([owner, earlier]).get(mac), owner)
+  },
+)
 
 t.test('a boot node still recognises the admitted machine', async (t) => {
   const swapped = parseUuid('00eeffc0-2211-4433-5566-778899aabbcc')

@@ -1,7 +1,7 @@
 /**
  * A token was checked only when a request began, and against a copy of the store that could be old. So a
- * watch or a terminal stayed open after its token had been revoked, and a node that was behind accepted the
- * token.
+ * watch or a terminal stayed open after its token had been revoked, and a lagging node still accepted the
+ * revoked token.
  */
 import t from 'tap'
 import { encodeExecJson } from '../../../src/base/protocols/exec-frames.ts'
@@ -81,31 +81,28 @@ t.test('a watch and a terminal end when their token is revoked', async (t) => {
   for await (const _ of responseAfterwards.chunks);
 })
 
-t.test(
-  'a node that is behind refreshes its copy of the store before it accepts a token',
-  async (t) => {
-    const { store } = await makeNode()
-    let isBehind = false
-    let laterMs = 0
-    /** The stale results that the local copy returns while it is behind. */
-    const oldResponses = new Map<string, Awaited<ReturnType<StoreAccess['range']>>>()
-    const range: StoreAccess['range'] = async (request, consistency) => {
-      if (consistency === 'linearizable') isBehind = false
-      const old = isBehind ? oldResponses.get(request.key) : undefined
-      return old ?? store.range(request, consistency)
-    }
-    const node = await makeNode({
-      store: Object.assign(Object.create(store) as typeof store, { range }),
-      clock: { ...clock, monotonicMs: () => clock.monotonicMs() + laterMs },
-    })
-    const { text: bearer, record } = await newToken(node)
-    const ask = () => node.ask('GET', '/v1/kv?prefix=a', undefined, { listener: 'tls', bearer })
-    t.equal((await ask()).status, 200)
-    const key = tokens.key(record.id)
-    oldResponses.set(key, await store.range({ key }, 'local'))
-    await deleteToken(node.context, record.id)
-    isBehind = true
-    laterMs += upToDateMs
-    t.match((await ask()).value.error, { code: 'JGD_TOKEN_INVALID' })
-  },
-)
+t.test('a lagging node refreshes its copy of the store before it accepts a token', async (t) => {
+  const { store } = await makeNode()
+  let isBehind = false
+  let laterMs = 0
+  /** The stale results that the local copy returns while it is behind. */
+  const oldResponses = new Map<string, Awaited<ReturnType<StoreAccess['range']>>>()
+  const range: StoreAccess['range'] = async (request, consistency) => {
+    if (consistency === 'linearizable') isBehind = false
+    const old = isBehind ? oldResponses.get(request.key) : undefined
+    return old ?? store.range(request, consistency)
+  }
+  const node = await makeNode({
+    store: Object.assign(Object.create(store) as typeof store, { range }),
+    clock: { ...clock, monotonicMs: () => clock.monotonicMs() + laterMs },
+  })
+  const { text: bearer, record } = await newToken(node)
+  const ask = () => node.ask('GET', '/v1/kv?prefix=a', undefined, { listener: 'tls', bearer })
+  t.equal((await ask()).status, 200)
+  const key = tokens.key(record.id)
+  oldResponses.set(key, await store.range({ key }, 'local'))
+  await deleteToken(node.context, record.id)
+  isBehind = true
+  laterMs += upToDateMs
+  t.match((await ask()).value.error, { code: 'JGD_TOKEN_INVALID' })
+})

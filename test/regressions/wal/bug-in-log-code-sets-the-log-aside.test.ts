@@ -38,7 +38,7 @@ function diskWithBug(disk: Disk, bug: InjectedBug): Disk {
   }
 }
 
-/** Creates a machine whose member is the only one of its cluster. */
+/** Creates a machine whose member is the cluster's only member. */
 async function createMachine(t: Tap.Test) {
   const random = new SeededRandom(5)
   const time = new SimulatedTime(random.fork())
@@ -75,7 +75,7 @@ async function createMachine(t: Tap.Test) {
 /**
  * Any error thrown while writing the log used to count as a disk failure, even a bug in Jangada. The member
  * then set its log aside: it renamed the directory, so that a new member could copy the state from the
- * others. But a bug in the binary affects every member, and no member would have kept the state.
+ * others. But a bug in the binary affects every member, so all of them would have set their logs aside.
  */
 t.test('a bug in writing the log does not set the log aside', async (t) => {
   const { time, disk, bug, untilSettled, newReplica, put, readKeys, countExits } =

@@ -18,8 +18,8 @@ import {
 const segmentsOf = (disk: Disk): Promise<readonly string[]> => disk.list('wal/segments')
 
 /**
- * Creates a log in which the entries from 4 on fill a segment, and other entries in the next segment replace
- * all of them.
+ * Creates a log whose first segment is filled with entries of term 1. In the next segment, entries of term 2 replace
+ * everything from index 4 onwards.
  */
 async function logWithConflict(mount: Disk): Promise<{ readonly wal: Wal; readonly last: number }> {
   const { wal } = await Wal.create(mount, identity, smallSegments())
@@ -40,9 +40,9 @@ async function logWithConflict(mount: Disk): Promise<{ readonly wal: Wal; readon
 
 /**
  * A partitioned leader had filled a segment with entries that no other member accepted. The entries of the
- * next leader replaced them in the following segment. When a snapshot covered all of them, the full segment
- * was released. At the next start, the following segment overwrote entries that were no longer in any segment. The
- * member mistook this for damage and set a good log aside, so the cluster could tolerate one fewer failure.
+ * next leader replaced them in the following segment. Once a snapshot covered the replaced entries, the full
+ * segment was released. At the next start, the member found replacements for entries that were no longer in any
+ * segment. It mistook this for damage and set a good log aside, so the cluster could tolerate one fewer failure.
  */
 t.test(
   'a log is not damaged after the segment with its replaced entries was released',

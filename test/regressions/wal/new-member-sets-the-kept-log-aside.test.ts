@@ -11,8 +11,8 @@ import {
 /**
  * A member that cannot apply an entry stops and keeps its log. The leader assumed that the machine had an empty disk
  * and created a new member there, which set the log aside (renamed its directory). The new member stopped too, and
- * after the third time the first log was deleted. The machine was also declared lost: a machine sends each heartbeat to
- * two members, and this machine chose its own old and new member, which the records both listed.
+ * after the third time the first log was deleted. The machine was also declared lost. A machine sends each heartbeat to
+ * two members. The records listed both the old and the new member of this machine, and it chose those two.
  */
 t.test('a log with an entry that cannot be applied is kept', async (t) => {
   const cluster = await startCluster(3)

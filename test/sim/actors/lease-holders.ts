@@ -20,8 +20,8 @@ const keepAlivesMax = 12
 export interface HeldLease {
   readonly ttlMs: number
   /**
-   * The simulation time, free of any machine's clock error, at which the last acknowledged keep-alive was sent.
-   * Initially, when the grant was sent.
+   * When the last acknowledged keep-alive was sent, or initially the grant request. This is simulation time, so it
+   * does not include any machine's clock error.
    */
   lastKeepAliveMs: number
 }

@@ -95,8 +95,8 @@ export class StolenWorker {
   }
 
   /**
-   * Chooses a worker at random. Undefined in a cluster without workers, and by chance in other clusters (see
-   * `stolenWorkerProbability`).
+   * Chooses a random worker with the probability `stolenWorkerProbability`. Returns undefined otherwise, or if the
+   * cluster has no workers.
    */
   static choose(cluster: SimulatedCluster): StolenWorker | undefined {
     const workers = cluster.machines.filter(({ spec }) => spec.roleCeiling === 'worker')
@@ -142,7 +142,7 @@ export class StolenWorker {
     this.#cluster.effects.count('refused forgery')
   }
 
-  /** False while the process does not run, or has the identity of another machine. */
+  /** False while the worker's process is not running, or while it has the identity of another machine. */
   get #canCall(): boolean {
     const { process, isCopy, isPaused } = this.machine
     return process?.core !== undefined && process.isAlive && !isCopy && !isPaused
@@ -335,7 +335,7 @@ export class StolenWorker {
     if (status === 401 || status === 403) this.#countRefusal('request without permissions')
   }
 
-  /** A request for a new certificate of another machine. */
+  /** Builds a request to renew another machine's certificate. */
   async #renewalOf(machineId: string): Promise<unknown> {
     const { crypto, clusterId } = this.#enrol
     const csrPem = await crypto.createCsr(await crypto.generateKey(), machineId)
@@ -362,8 +362,8 @@ export class StolenWorker {
   }
 
   /**
-   * Lets a machine at the address of this worker join with a nonce, and then with a token. The attacker has
-   * read both. Undefined if a request failed.
+   * Lets a machine at the address of this worker join with a nonce, and then with a token. The attacker knows
+   * the nonce and the token. Returns undefined if a request failed.
    */
   async #admitAbsentMachine(): Promise<AbsentMachine | undefined> {
     const { crypto } = this.#enrol
@@ -432,7 +432,7 @@ export class StolenWorker {
     return this.#untilTimeout(calls.call(method, body, callTimeoutMs))
   }
 
-  /** Connects to the leader, or to any machine while there is none. */
+  /** Connects to the leader, or to any other machine while there is no leader. */
   #connect(): Promise<CallStream> {
     const core = this.machine.process?.core
     if (core === undefined) throw new Unanswered()

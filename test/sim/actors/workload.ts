@@ -10,9 +10,8 @@ import type { SimulatedCluster } from '../cluster.ts'
 const changeIntervalMsMax = 1500
 /**
  * `share`: the probability that the next command rotates the CA instead of changing a unit. `max`: the
- * largest number of rotations in one simulation. A token still works after four rotations, but not after
- * five. This matters because machines always join with the tokens that were created at the start, even after they get
- * a new disk.
+ * largest number of rotations in one simulation. The limit exists because a token stops working after five
+ * rotations, and machines always join with the tokens that were created at the start, even after they get a new disk.
  */
 const rotations = { share: 0.03, max: 3 }
 

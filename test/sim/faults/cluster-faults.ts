@@ -37,7 +37,7 @@ export const clusterFaults = {
       then: [clusterSettings.put({ ...value, voters: target }, 'cluster')],
       otherwise: [],
     })
-    // A failure is harmless, because the checks read the expected number of voters from the settings.
+    // A failed write is harmless, because the checks read the expected number of voters from the settings.
     change.catch(() => undefined)
     return true
   },

@@ -1,7 +1,7 @@
 /**
  * Faults of disks. Losing or corrupting durable data can cost a machine its Raft membership, so these faults
- * affect only as many members as the quorum tolerates (`MemberRiskLimit`). A power loss, which also loses or
- * tears unsynced writes, is in `machine-faults.ts`.
+ * affect only as many members as the quorum tolerates (`MemberRiskLimit`). The `power loss` fault, which also
+ * loses or tears unsynced writes, is in `machine-faults.ts`.
  */
 import { chooseDamage, type Damage } from '../ports/disk/disk-damage.ts'
 import type { SimulatedMachine } from '../machine.ts'
@@ -25,7 +25,7 @@ export const diskFaults = {
   },
   /**
    * An operator installs a copy of another machine's disk. The node refuses to start with the copy, so the
-   * operator later removes the state on it.
+   * operator later removes the copied state.
    */
   'copied disk': (tools: FaultTools, machine: SimulatedMachine): boolean => {
     const others = tools.cluster.machines.filter((each) => each !== machine && !each.isCopy)

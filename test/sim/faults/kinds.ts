@@ -6,7 +6,7 @@ import { diskFaults } from './disk-faults.ts'
 import { machineFaults } from './machine-faults.ts'
 import { networkFaults } from './network-faults.ts'
 
-/** Injects the fault, on `machine` if it affects one machine. Returns false when this is not possible now. */
+/** Injects a fault. A single-machine fault affects `machine`. Returns false if the fault cannot be injected now. */
 export type MakeFault = (tools: FaultTools, machine: SimulatedMachine) => boolean
 
 export const faults = {

@@ -40,8 +40,8 @@ export const machineFaults = {
     return true
   },
   /**
-   * The engine hangs in one of the ways of `HangMode`. A seed ends before the agent would restart a deadlocked engine,
-   * so the fault restarts it.
+   * The engine hangs, in a random `HangMode`. A simulation ends before the agent would restart a deadlocked engine,
+   * so this fault restarts the engine itself.
    */
   'hanging engine': (tools: FaultTools, machine: SimulatedMachine): boolean => {
     if (!machine.hasPower) return false
@@ -93,8 +93,8 @@ export const machineFaults = {
     return true
   },
   /**
-   * Either a machine without a battery-backed clock starts in 1970, or the clock is a year ahead. Both last
-   * until the date is corrected.
+   * Either a machine without a battery-backed clock starts in 1970, or the clock is a year ahead. In both cases
+   * the date is corrected later.
    */
   'wrong date': (tools: FaultTools, machine: SimulatedMachine): boolean => {
     if (!machine.hasPower || machine.wallMs < yearMs) return false

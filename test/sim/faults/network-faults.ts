@@ -54,7 +54,7 @@ function freeAddress({ cluster, random }: FaultTools, { address }: SimulatedMach
   return random.pick(free.filter((each) => !used.has(each)))
 }
 
-/** Changes the address while the agent runs, or together with a restart of the agent. */
+/** Changes the machine's address. Sometimes the agent restarts at the same time. */
 function changeAddress(tools: FaultTools, machine: SimulatedMachine, address: string): void {
   const restarts = machine.process !== undefined && tools.random.chance(0.3)
   tools.log(machine, `has the address ${address}${restarts ? ', and its agent restarts' : ''}`)

@@ -33,14 +33,14 @@ export const storyInvariants = [...clusterInvariants, endedRows]
 
 const faultEveryMs = 2000
 const outageMsMax = 8000
-/** A short drain usually ends in the middle of its moves. */
+/** The maximum durations of a short and a long drain. A short drain usually ends while units are still moving. */
 const drainMsMax = [500, outageMsMax]
 /** The story fails when no row has finished for this long. */
 const stallMsMax = 120_000
 
 /**
- * Each hundredth row fails its first attempt. Throws unless every row ends with exactly one result, containing its row
- * number.
+ * Runs a job while faults are injected. One row in a hundred fails its first attempt. Every row must end with exactly
+ * one result, which contains the row number; otherwise this function throws.
  */
 export async function runJobWithFaults(cluster: SimulatedCluster, options: StoryOptions) {
   const { rows, parallel, seed, say = () => undefined } = options
@@ -95,7 +95,7 @@ class Faults {
 
   /**
    * Injects a fault on the leader 25 % of the time, otherwise on a random machine. A voter gets a fault only while all
-   * voters are up. Half of the machines are also drained during their fault.
+   * voters are up. In half of the cases, the machine is also drained during the fault.
    */
   hitOneMachine(): void {
     const { machines, leader, time } = this.#cluster
@@ -120,7 +120,7 @@ class Faults {
     })
   }
 
-  /** Repeats the write until it has succeeded. */
+  /** Ends the machine's drain, and retries until that write has succeeded. */
   #undrain(machine: SimulatedMachine): void {
     const { records, time } = this.#cluster
     this.#setDrain(machine, undefined)
@@ -130,7 +130,7 @@ class Faults {
     })
   }
 
-  /** The write may fail. */
+  /** Sets or clears the drain in the machine's record. A failed write is ignored. */
   #setDrain({ id }: SimulatedMachine, drain: MachineRecord['drain']): void {
     const { records, leader } = this.#cluster
     const stored = records.machines.items.get(machineRecords.key(id))
@@ -141,7 +141,7 @@ class Faults {
     leader?.store.transact({ compare, then, otherwise: [] }).catch(() => undefined)
   }
 
-  /** Returns the function that ends the fault. `none` leaves the machine healthy for its drain. */
+  /** Starts a random fault, and returns a function that ends it. `none` lets a healthy machine be drained. */
   #begin(machine: SimulatedMachine): () => void {
     const kind = this.#random.pick(['power', 'power', 'crash', 'pause', 'cable', 'none'] as const)
     if (kind === 'none') return () => undefined

@@ -1,6 +1,6 @@
 /**
- * A Compose project in a simulated cluster, with one service whose instances run on several machines, and a scripted
- * series of updates under faults.
+ * A Compose project in a simulated cluster. It has one service, whose instances run on several machines. `runStory`
+ * updates that service repeatedly while faults are injected.
  */
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
 import type {
@@ -26,8 +26,8 @@ interface StackOptions {
 const commands: Readonly<Record<string, string>> = { crashing: 'false', exiting: 'true' }
 
 /**
- * The version `unhealthy` fails its health check, `crashing` exits with 1, and `exiting` with 0. All others become healthy
- * after a second. A version such as `v2-on-hdd` needs a machine with the label `disk=hdd`.
+ * The version `unhealthy` fails its health check, `crashing` exits with 1, and `exiting` with 0. All others become
+ * healthy after a second. A version such as `v2-on-hdd` needs a machine with the label `disk=hdd`.
  */
 function fileOf(version: string, { order, restart, isInOverlay }: StackOptions): string {
   const [kind = '', disk] = version.split('-on-')
@@ -47,15 +47,15 @@ function fileOf(version: string, { order, restart, isInOverlay }: StackOptions):
 export class Stack {
   readonly cluster: SimulatedCluster
   /**
-   * If true, every backend address in each machine's forwarding tables must belong to a healthy container. This holds
-   * only without faults.
+   * If true, every backend address in each machine's forwarding tables must belong to a healthy container. Set it only
+   * while no fault is injected.
    */
   checksBackendsHealthy = false
   readonly #options: StackOptions
   #replicas = 3
   /**
-   * At least this many containers must be healthy at all times. It is 0 until they have started, and after a power
-   * cut.
+   * At least this many containers must be healthy at all times. The minimum is 0 before they have started, and after a
+   * power cut.
    */
   #healthyMin = 0
   /** The values that the last check read. Most events change none of them. */

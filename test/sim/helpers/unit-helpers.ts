@@ -90,7 +90,7 @@ export const submitUnit = (
   file: string,
 ): Promise<unknown> => request(cluster, 'PUT', `/v1/units/${name}`, { file })
 
-/** Submits and starts the unit, or an instance of a template that was submitted before. */
+/** Submits and starts a unit. Without `file`, starts an instance of an already submitted template. */
 export const startUnit = (
   cluster: SimulatedCluster,
   name: string,

@@ -1,5 +1,5 @@
 /**
- * Each plan of a leader equals the plan of a new scheduler for the same cluster, and breaks no placement
+ * Each plan that the leader makes equals the plan that a new scheduler would make from scratch, and breaks no placement
  * rule. The leader keeps one scheduler for its whole term, so this file monkey-patches the methods of `Scheduler` to
  * record their input.
  */
@@ -79,12 +79,13 @@ const checkedPlanYielding: Scheduler['planYielding'] = function* (this: Schedule
   return result
 }
 
-/** If a plan is not complete, its list of unplaced units is not final, so it is not compared. */
+/** Serializes a plan for comparison. Omits the unplaced units of an incomplete plan, because that list may change. */
 const textOf = ({ decisions, unplaced, isComplete }: Plan): string =>
   JSON.stringify([decisions, isComplete && [...unplaced].toSorted(([a], [b]) => (a < b ? -1 : 1))])
 
 export function incrementalPlans(): Invariant {
-  // This is not done at import time, because a test that only imports a helper shares its process with the scheduler's tests.
+  // Patch `Scheduler` here, not at import time. Otherwise a test that only imports a helper would also affect the
+  // scheduler's tests, which share its process.
   methods.update = recordingUpdate
   methods.planYielding = checkedPlanYielding
   failure = undefined

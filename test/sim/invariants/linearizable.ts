@@ -1,8 +1,9 @@
 /**
  * Reads and writes are linearizable. The store's revisions give the order of all operations, so each response is
- * compared with the committed records. No response is older than one that any client received before the request.
- * Each acknowledged write is at its reported revision, no write happens twice, and a write that was reported as
- * failed never takes effect.
+ * compared with the committed records. In detail:
+ * - A response is at least as new as every response that any client had received before the request was sent.
+ * - An acknowledged write took effect at its reported revision.
+ * - No write takes effect twice, and a write that was reported as failed never takes effect.
  */
 import type { Clients, Operation } from '../actors/clients.ts'
 import { clientPrefix, valueOf } from '../actors/clients.ts'
@@ -40,8 +41,8 @@ export function linearizable({ records }: SimulatedCluster, clients: Clients): I
       for (const operation of operations) {
         check(records, writtenAt, operation)
         const { request, outcome } = operation
-        const hasFailedWrite = outcome.kind === 'failed' && request.kind !== 'get'
-        if (hasFailedWrite) failedWrites.set(request.value, operation)
+        const isFailedWrite = outcome.kind === 'failed' && request.kind !== 'get'
+        if (isFailedWrite) failedWrites.set(request.value, operation)
       }
     },
   }

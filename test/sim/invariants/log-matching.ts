@@ -1,7 +1,7 @@
 /**
  * If two logs have an entry with the same index and term, they are the same up to that entry (Ongaro's
- * thesis, figure 3.2). So the content of an entry and the term of the entry before it are the same in all
- * logs.
+ * thesis, figure 3.2). So all logs that have an entry must agree on its content, and on the term of the previous
+ * entry.
  */
 import { hasSameContent, type ObservedEntry } from '../raft-logs.ts'
 import type { SimulatedCluster } from '../cluster.ts'

@@ -1,6 +1,6 @@
 /**
  * An agent stops a running container only for one of these reasons:
- * - Since the unit was placed, its placement was removed, was not `launched`, or had different content.
+ * - At some time after the unit was placed, its placement was removed, was not `launched`, or had different content.
  * - A user has stopped a unit in its `Requires=`.
  * - The unit has `Fencing=stop`, and the fencing deadline of its machine has passed.
  * - The unit is an instance of a job and has timed out.
@@ -58,7 +58,7 @@ export function noUnjustifiedStops({ records, machines }: SimulatedCluster): Inv
   }
 }
 
-/** True if the unit requires a stopped unit of its machine, directly or through other units. */
+/** True if the unit requires a stopped unit on the same machine, directly or through other units. */
 function requiresStoppedUnit(
   records: SimulatedCluster['records'],
   machine: SimulatedMachine,
@@ -77,7 +77,7 @@ function requiresStoppedUnit(
     )
 }
 
-/** True for the instance of a job that has run for as long as the job allows. */
+/** True if the container is a job instance and has reached the job's timeout. */
 function hasTimedOut(
   records: SimulatedCluster['records'],
   { labels, startedAtMs = Infinity }: ContainerFacts,
@@ -107,7 +107,7 @@ class AcknowledgementGaps {
   readonly #machines: readonly SimulatedMachine[]
   /** The time at which each machine sent its last acknowledged heartbeat, in the order of `#machines`. */
   readonly #newest: (number | undefined)[]
-  /** Ids of containers that ran at the end of such a gap. */
+  /** Ids of the containers that were running when a gap longer than the fencing deadline ended. */
   readonly overdue = new Set<string>()
 
   constructor(machines: readonly SimulatedMachine[]) {

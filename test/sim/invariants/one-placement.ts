@@ -3,8 +3,9 @@
  * ignored, because they are removed when the replacement runs. These are placements on a draining or lost machine, and
  * those marked as moving or displaced (the unit's new file rules out the machine).
  *
- * An undrain, or the return of a lost machine, leaves two placements that both count. The next plan removes one. For a
- * job instance, that removal waits for the agent's answer, and the instance must get no further placement meanwhile.
+ * After an undrain, or when a lost machine returns, the old placement is no longer ignored, so the unit has two. The
+ * next plan removes one. For a job instance, that removal waits for the agent's answer, and the instance must get no
+ * further placement meanwhile.
  */
 import { agentAnswerMsMax } from '../../../src/base/units/jobs.ts'
 import { placements } from '../../../src/core/records/keyspace.ts'
@@ -13,12 +14,12 @@ import type { SimulatedCluster } from '../cluster.ts'
 import { assertHolds, type Invariant } from './invariant.ts'
 import { snapshotOf } from './placement-rules.ts'
 
-/** The wait for the agent, and some time for the commit. */
+/** How long a job instance may have two placements: the wait for the agent's answer, plus time for the commit. */
 const duplicateMsMax = agentAnswerMsMax + 5000
 
 export function onePlacement({ records, time }: SimulatedCluster): Invariant {
   const name = 'one placement'
-  /** For each job instance, when it was first seen with two placements that count. */
+  /** For each job instance, when it was first seen with two placements, not counting the ignored ones. */
   const duplicateSinceMs = new Map<string, number>()
   const awaitsRemoval = (unit: string, machines: readonly string[], revision: number): boolean => {
     const isNew = (machine: string): boolean =>

@@ -56,7 +56,7 @@ const createSnapshot = ({
         leaving: [],
         volumes: [],
       },
-      // The wall time. At 0, no other deadline has passed.
+      // The wall time. At time 0, no deadline except `jobsDeadlineMs` has passed.
       0,
     ),
   )
@@ -65,7 +65,7 @@ export function placementRules({ records }: SimulatedCluster): Invariant {
   const name = 'placement rules'
   /**
    * The rules that are broken now. A user can break a rule by changing a unit or a machine. The next plan
-   * repairs it.
+   * fixes that violation.
    */
   let broken = new Set<string>()
   const findBroken = (): Set<string> => {

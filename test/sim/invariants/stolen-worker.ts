@@ -1,6 +1,6 @@
 /**
- * On a stolen worker, an attacker has become root. The unit states that the attacker forges for other machines are
- * never stored anywhere except under the keys of that worker's own unit states.
+ * On a stolen worker, an attacker has become root. The attacker forges unit states for other machines. The cluster
+ * may store them only under the stolen worker's own unit state keys.
  */
 import { states } from '../../../src/core/records/keyspace.ts'
 import { inventedMessage, type StolenWorker } from '../actors/stolen-worker.ts'

@@ -68,7 +68,7 @@ export class SimulatedTime {
     this.#nowUs = endUs
   }
 
-  /** Runs until `condition` holds. Returns false when `limitMs` of true time pass first. */
+  /** Runs until `condition` holds. Returns false if it does not hold within `limitMs` of true time. */
   async runUntil(condition: () => boolean, limitMs: number): Promise<boolean> {
     const endUs = this.#nowUs + Math.ceil(limitMs * 1000)
     const holds = await this.#run(condition, endUs)
@@ -131,10 +131,11 @@ export class SimulatedTime {
 export const settlePromises = (): Promise<void> => new Promise(setImmediate)
 
 /**
- * Runs all pending promise callbacks, including those that they create, and reports unhandled rejections. Node calls
- * this function between two timers. It does nothing inside a promise callback. Node has deprecated it without a
- * replacement. It is still used here, because waiting for `process.nextTick` after each event takes a tenth of an idle
- * simulation's time.
+ * Runs all pending promise callbacks, including any that are queued meanwhile, and reports unhandled rejections. Node
+ * itself calls `_tickCallback` between two timers. A call from inside a promise callback does nothing.
+ *
+ * Node has deprecated this function without a replacement. The simulation still uses it, because waiting for
+ * `process.nextTick` after each event takes a tenth of an idle simulation's time.
  */
 const runMicrotasks = Reflect.get(process, '_tickCallback') as () => void
 
@@ -225,7 +226,7 @@ export class SimulatedClock implements Clock {
     } else if (this.#state === 'paused') this.#overdue.push(timer)
   }
 
-  /** Each simulated event is one turn of the event loop, so a microtask runs at its end. */
+  /** Each simulated event is one turn of the event loop, so a microtask runs at the end of that turn. */
   atEndOfLoopTurn(fire: () => void): void {
     void resolved.then(() => {
       if (this.#state !== 'stopped') fire()
@@ -242,8 +243,8 @@ export class SimulatedClock implements Clock {
   }
 
   /**
-   * Changes the rate of the clock from now on, without a jump. Timers that are already set may fire late by
-   * the difference, but never early.
+   * Changes the rate of the clock from now on, without a jump. Timers that are already set may fire late if the
+   * clock speeds up, but they never fire early.
    */
   setRate(rate: number): void {
     assert(rate > 0, 'a clock runs forward')

@@ -119,7 +119,7 @@ export function readUncheckedFacts(pem: string): CertificateFacts | undefined {
 
 /**
  * The public keys that vouch for the first certificate in `pem`. Each certificate has three lines (see
- * `encodePem`), and the certificate of its signer follows it.
+ * `encodePem`) and is followed by its signer's certificate.
  */
 function issuerSpkis(pem: string): string[] {
   const lines = pem.split('\n')

@@ -22,7 +22,7 @@ export class SimulatedFencer {
   #timer: Timer | undefined
   /** Increases whenever the fencer crashes. */
   #epoch = 0
-  /** From the fencer's last response: ids of the containers that it kills because its deadline has passed. */
+  /** The ids of the containers that are fenced because the deadline has passed, as of the fencer's last response. */
   fenced: ReadonlySet<string> = new Set()
   /** The number of containers that the fencer killed, for tests. */
   kills = 0

@@ -37,7 +37,7 @@ const requirementsOf = ({ text }: Unit): string[] =>
   [...text.matchAll(/^(?:Requires|BindsTo)=(.+)$/gm)].flatMap(([, names = '']) => names.split(' '))
 
 export class SimulatedSystemd {
-  /** The units of the machine's operating system, which no agent has installed. */
+  /** The units that come with the machine's operating system. The agent did not install them. */
   readonly machineUnits = new Set(['docker.service'])
   /** The names of the units that have run, in order, with one entry for each run. */
   readonly runs: string[] = []
@@ -85,7 +85,7 @@ export class SimulatedSystemd {
       if (requirementsOf(each).includes(name)) this.stop(other)
   }
 
-  /** Kills the unit's processes, as the fencer does, and deletes its permit file, without which it cannot restart. */
+  /** Kills the unit's processes, as the fencer does. Also deletes its permit file, so the unit cannot restart. */
   fence(id: string): void {
     this.#permitFiles.delete(id)
     for (const [name, unit] of this.#units) {

@@ -29,7 +29,7 @@ export class Counters implements Metrics {
     // Only counters are stored.
   }
 
-  /** The counts of one metric, by the values of its labels. */
+  /** The counts of one metric, keyed by label values. */
   countsOf(name: MetricName): ReadonlyMap<string, number> {
     return new Map(
       [...this.#counts].flatMap(([key, count]) =>

@@ -18,14 +18,14 @@ export class SimulatedOverlay implements OverlayDevice {
   /** If set, the setup of the WireGuard device fails with this error. */
   setupError: Error | undefined
   /**
-   * The device switches to this key if another machine has its current key. If unset, the device keeps the duplicate
-   * key.
+   * The device switches to this key if another machine already uses the device's current key. Without a spare key, the
+   * device keeps the duplicate key.
    */
   spareKey: string | undefined
   /** The networks to which the machine has routes of its own. */
   routes: readonly Subnet[] = []
 
-  /** Acts as if another program had removed the WireGuard device. The re-created device gets this key. */
+  /** Acts as if another program had removed the WireGuard device. The re-created device uses `encryption`. */
   replaceDevice(encryption: EncryptionSetup): void {
     this.#encryption = encryption
     this.#isIntact = false

@@ -1,6 +1,6 @@
 /**
- * The `jangada` binary of a simulated machine. Any content starts successfully, unless a test puts its digest in
- * `brokenSha256`.
+ * The `jangada` binary of a simulated machine. A binary with any content starts successfully, unless a test puts
+ * its digest in `brokenSha256`.
  */
 import { concat, fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
@@ -45,7 +45,7 @@ export class SimulatedProgram implements ProgramManager {
     return this.#running.sha256
   }
 
-  /** Called when a process starts. Returns false if it exits immediately. */
+  /** Called when a process starts. Returns false if the process exits immediately. */
   startProcess(): boolean {
     this.#running = this.#current
     return this.sha256 !== this.brokenSha256

@@ -7,7 +7,7 @@ import type { SocketHandler, SocketServer } from '../../../src/ports/engine/clus
 
 export class SimulatedSocketServer implements SocketServer {
   readonly directoryOf = (unit: string): string => `/run/jangada/cluster-socket/${unit}`
-  /** The events that the requests to `/events` have received. */
+  /** The events that were sent in response to `/events` requests. */
   readonly events: unknown[] = []
   #listening: { readonly handler: SocketHandler; readonly signal: AbortSignal } | undefined
 

@@ -1,4 +1,4 @@
-/** The servers outside a simulated cluster whose URLs its autoscalers read. */
+/** Servers outside a simulated cluster. The cluster's autoscalers read their URLs. */
 import { type Clock, sleep } from '../../../src/ports/clock.ts'
 import type { ReadResult, UrlReader } from '../../../src/ports/network/url-reader.ts'
 

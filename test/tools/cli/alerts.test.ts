@@ -1,6 +1,6 @@
 /**
- * `jangada alerts`, with the leader's real delivery loop, and real HTTP and SMTP servers that reject the first
- * attempts.
+ * Tests `jangada alerts` with the leader's real delivery loop. Real HTTP and SMTP servers receive the alerts, and
+ * reject the first delivery attempts.
  */
 import t, { type Test } from 'tap'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
@@ -140,7 +140,7 @@ t.test('receivers that fail at first get the alert and then its resolution', asy
   )
 })
 
-t.test('"receivers test" says why it failed; no output or record contains a secret', async (t) => {
+t.test('"receivers test" explains a failure, and no output or record has a secret', async (t) => {
   const { jangada, node, add } = await startLeader(t)
   const webhook = await startWebhook(t, [404])
   const smtp = await startMailServer(t, [], { disabledCommands: ['STARTTLS'] })

@@ -204,7 +204,7 @@ t.test('--follow prints a line for each new stage', async (t) => {
   const interrupt = new AbortController()
   const steps: (readonly [number, BootStep])[] = [[Date.now(), { kind: 'discover', client: 'pxe' }]]
   let polls = 0
-  // The node caches its response for one second, so every second poll gets a new one.
+  // The node caches its response for one second, so only every other poll gets a fresh response.
   const clock = { ...systemClock(), monotonicMs: () => polls * 550 }
   const { jangada } = await bootCluster(t, () => [bootOf(macs.n4, steps)], { clock })
   const { out } = await jangada('boots --follow --no-legend', {
@@ -244,8 +244,11 @@ t.test(
       seenMs: 1,
     } as const
     node.store.put(keyspace.bindingsByMachine.put(binding, macs.n5, '10.88.0.0-24'))
-    const noNode = await jangada(`power on ${macs.n5}`)
-    t.match(noNode, { code: 1, err: /no ready node is on the link of 52:54:[^]*by hand/ })
+    const withoutNodeOnLink = await jangada(`power on ${macs.n5}`)
+    t.match(withoutNodeOnLink, {
+      code: 1,
+      err: /no ready node is on the link of 52:54:[^]*by hand/,
+    })
 
     node.store.put(machine(ids.n3, 'n3', { address: '10.88.0.3' }))
     requests.length = 0

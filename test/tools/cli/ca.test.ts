@@ -52,7 +52,7 @@ async function withRotation(t: Parameters<typeof makeTestCluster>[0]) {
 }
 
 t.test(
-  'ca rotate waits for running machines, and lists those that are out of contact',
+  'ca rotate waits for running machines, and lists machines that are out of contact',
   async (t) => {
     const { jangada, report, encrypt } = await withRotation(t)
     await report({ newCertificateOn: [] })

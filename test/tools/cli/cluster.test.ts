@@ -45,7 +45,7 @@ t.test('machines, labels and the leader are shown', async (t) => {
 })
 
 t.test(
-  'a machine that waits for admission shows its disks, and an operator can have one erased',
+  'the disks of a pending machine are listed, and an operator can have a disk erased',
   async (t) => {
     const { node, jangada } = await makeTestCluster(t)
     const diskId = '7750fc98'.repeat(4)
@@ -90,7 +90,7 @@ t.test(
     }
     t.match(await readState(), { state: 'pending' }, 'nothing has changed')
 
-    // After a power cut, the machine cannot use its own disk until it is repaired.
+    // After a power cut, the machine cannot use its own disk until the disk is repaired.
     const damaged = { ...disk, reason: 'has the data of this machine, but …', isOwn: true } as const
     node.store.put(admissions.put({ ...waiting, disks: [damaged] }, ids.n3))
     const kept = await jangada(`${admit} --disk`)
@@ -109,8 +109,8 @@ t.test(
 
 t.test('a ready machine with a problem is shown with that problem', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
-  const silent = { type: 'EngineReady', status: false, reason: 'EngineUnresponsive' } as const
-  const conditions = [{ ...silent, message: 'restart docker', sinceMs: 1 }]
+  const condition = { type: 'EngineReady', status: false, reason: 'EngineUnresponsive' } as const
+  const conditions = [{ ...condition, message: 'restart docker', sinceMs: 1 }]
   node.store.put(machine(ids.n2, 'n2', { conditions }))
   t.match((await jangada('machines')).out, /n2 +ready, EngineReady=false\n/)
   t.match(JSON.parse((await jangada('machines --json')).out).machines[1], { conditions })
@@ -394,7 +394,7 @@ t.test('rack commands get parsed options, and exec gets everything after --', as
   t.match(await jangada('rack dance', { rack }), { code: 2, err: /unknown argument: dance/ })
 })
 
-t.test('an unreachable local node gives a hint, and a remote node needs a token', async (t) => {
+t.test('an unreachable local node results in a hint; a remote node needs a token', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   const unreachable = await jangada('units --endpoint unix:///nowhere.sock')
   t.match(unreachable, { code: 1, err: /JGD_UNREACHABLE\)\nnext: .*systemctl start jangada/ })
@@ -514,7 +514,7 @@ t.test('a drain that makes no progress shows what each remaining unit waits for'
   ])
 })
 
-t.test('a drain says that it waits for the instance of a job', async (t) => {
+t.test('a drain reports that it is waiting for a job instance', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   const spec = { file: unitFile('busybox'), attempts: 1, retentionMs: 1000 }
   const instance = firstAttempt({ name: 'load', spec }, '1.1', [{ row: 1, values: {} }])
@@ -613,7 +613,7 @@ t.test('"leave" refuses a lost machine without starting a drain', async (t) => {
   t.match(await jangada('top'), { code: 1, err: 'no response from n2\n' })
 })
 
-t.test('a unit that cannot be moved does not stop the rebalance of others', async (t) => {
+t.test('a unit that cannot be moved does not block the rest of a rebalance', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   node.store.put(machine(ids.n2, 'n2'))
   for (const name of ['a.service', 'b.service', 'c.service', 'd.service']) {

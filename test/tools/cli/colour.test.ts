@@ -32,7 +32,7 @@ t.test('on a terminal, states that need attention are coloured in tables', async
   }
 })
 
-t.test('NO_COLOR turns colour off with any value, unless it is empty', async (t) => {
+t.test('any non-empty value of NO_COLOR turns colour off', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   node.store.put(machine(ids.n2, 'n2', { status: 'lost' }))
   for (const [colourVariables, isColoured] of [

@@ -57,7 +57,7 @@ t.test('every command and subcommand has help that begins with its usage', async
   t.same(await jangada('help units'), await jangada('units --help'))
 })
 
-t.test('a usage error says what is wrong, and names the help of the command', async (t) => {
+t.test('a usage error says what is wrong, and points to the --help of the command', async (t) => {
   const { jangada } = await makeTestCluster(t)
   for (const [line, message, command] of [
     ['unist', /unknown command; the most similar one is "units"/, 'jangada'],

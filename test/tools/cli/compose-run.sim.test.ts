@@ -15,7 +15,7 @@ const after = (name: string, condition: string) => ({
   depends_on: { [name]: { condition } },
 })
 const withCheck = (command: string) => ({ image, healthcheck: { test: ['CMD-SHELL', command] } })
-/** The simulation cannot attach to a container, so a command that gets this far ends with this error. */
+/** The simulation cannot attach to a container, so a command that tries to attach ends with this error. */
 const attached = 'attached to the container'
 
 /** Runs the service `web`, and resolves with the exit code and the output. */
@@ -27,7 +27,7 @@ async function run(t: Test, services: object) {
   })
   const directory = t.testdir({ 'compose.yaml': JSON.stringify({ name: 'shop', services }) })
   if (!(await cluster.start())) throw new Error('the cluster did not start')
-  // The leader raises the feature level meanwhile.
+  // Give the leader time to raise the feature level.
   await cluster.runFor(3000)
   const simulated = simulatedEnvironment(cluster)
   const endMs = cluster.time.nowMs + 60_000
@@ -73,7 +73,7 @@ for (const [mode, more] of [
     })
   })
 
-  t.test(`"run" accepts volumes_from a service that exits at once (${mode})`, async (t) => {
+  t.test(`"run" accepts a volumes_from service that exits at once (${mode})`, async (t) => {
     const data = { image, command: ['true'], volumes: ['/data'] }
     t.match(
       (await run(t, { web: { image, volumes_from: ['data'], ...more }, data })).text,

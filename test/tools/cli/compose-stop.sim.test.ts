@@ -11,7 +11,7 @@ import { testEnvironment } from './fixture.ts'
 import { simulatedEnvironment } from './simulated-environment.ts'
 
 const image = 'busybox:jangada'
-/** Only `db` exits on SIGTERM. Without an order, it would stop first, and `web` last. */
+/** Only `db` exits on SIGTERM. If all got the signal at once, `db` would stop first and `web` last. */
 const services = {
   db: { image, init: true },
   api: { image, stop_grace_period: '1s', depends_on: ['db'] },
@@ -78,7 +78,7 @@ async function startShop(t: Test, mode = '--no-spread', changes: object = {}) {
     return compose(words, { signal: controller.signal, sleep })
   }
   if (!(await cluster.start())) throw new Error('the cluster did not start')
-  // The leader raises the feature level meanwhile.
+  // Give the leader time to raise the feature level.
   await cluster.runFor(3000)
   t.has(await compose(`up ${mode}`), { code: 0 })
   return { cluster, compose, interrupt, running, stopped }
@@ -95,7 +95,7 @@ for (const mode of ['--no-spread', '--spread']) {
   })
 }
 
-t.test('the order holds across a service that keeps running', async (t) => {
+t.test('the stop order applies to indirect dependencies too', async (t) => {
   const { compose, stopped } = await startShop(t)
   await compose('stop db web')
   t.same(stopped, ['web', 'db'])
@@ -112,7 +112,7 @@ t.test('"down" keeps the order for a replica that is added during an earlier sta
   t.same(stopped, ['web', 'api', 'api', 'db'])
 })
 
-t.test('a container on a lost machine does not delay its dependencies', async (t) => {
+t.test('a container on a lost machine does not delay stopping its dependencies', async (t) => {
   const web = { ...services.web, deploy: { mode: 'global' } }
   const { cluster, compose, running } = await startShop(t, '--spread', { web })
   cluster.machines[2]!.crash()
@@ -122,7 +122,7 @@ t.test('a container on a lost machine does not delay its dependencies', async (t
   t.same(left, ['web on m3'])
 })
 
-t.test('the dependencies of a container that does not stop in time still stop', async (t) => {
+t.test('if a container does not stop in time, its dependencies are still stopped', async (t) => {
   const web = { ...services.web, stop_grace_period: '1h' }
   const { compose, stopped } = await startShop(t, '--no-spread', { web })
   t.match(await compose('down --wait-timeout 3'), {
@@ -149,7 +149,7 @@ for (const isCtrlC of [true, false]) {
   const reason = isCtrlC ? 'Ctrl-C' : 'the loss of its node'
   t.test(`"down" lists what still runs after ${reason} during a request`, async (t) => {
     const { cluster, compose } = await startShop(t)
-    /** Requests fail from the first one that matches, except for `passing` more. */
+    /** Runs "down". Counting from the first match of `first`, `passing` requests succeed and all later ones fail. */
     const downUntil = async (first: RegExp, passing = 0): Promise<string> => {
       await compose('up')
       const controller = new AbortController()
@@ -172,7 +172,7 @@ for (const isCtrlC of [true, false]) {
   })
 }
 
-t.test('"down --json" reports a container whose machine is lost meanwhile', async (t) => {
+t.test('"down --json" reports a container whose machine is lost during the command', async (t) => {
   const db = { image, deploy: { placement: { constraints: ['node.hostname == m3'] } } }
   const { cluster, compose } = await startShop(t, '--spread', { db })
   const losingPower = beforeRequests(cluster, (request) => {

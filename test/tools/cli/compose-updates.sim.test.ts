@@ -31,7 +31,7 @@ const web = (version: string, deploy: object, more: object = {}) => ({
   ...more,
 })
 
-/** Three replicas of `v1` run. The machines m1 and m3 have the label `disk=ssd`, and m2 has `disk=hdd`. */
+/** Starts `v1`, by default with three replicas. The machines m1 and m3 have `disk=ssd`, and m2 has `disk=hdd`. */
 async function startShop(t: Test, deploy: object, options = '') {
   const healthyVersions = (): string[] =>
     cluster.machines
@@ -99,7 +99,7 @@ for (const spread of ['--spread', '--no-spread']) {
 }
 
 t.test(
-  'an update that exits with 0 is rolled back, unless the old version had stopped too',
+  'a new version that exits with 0 is rolled back, unless the old version had stopped too',
   async (t) => {
     const deploy = { ...rollsBack, restart_policy: { condition: 'on-failure' } }
     const { up, fewestHealthy } = await startShop(t, deploy)
@@ -127,7 +127,7 @@ t.test('the progress of a global service has one line for each machine', async (
 })
 
 t.test(
-  '"up" refuses an update that no machine can run, and moves replicas if other machines can',
+  '"up" refuses an update that no machine can run, but moves replicas if another machine fits',
   async (t) => {
     const on = (disk: string) => ({
       ...rollsBack,
@@ -177,7 +177,7 @@ t.test('a reservation that fits nowhere leaves the machines free for other servi
 })
 
 t.test(
-  '"up" warns that the only replica of a project on one machine stops before it moves',
+  '"up" warns that the only replica of a single-machine project stops before it moves',
   async (t) => {
     const on = (disk: string) => ({
       ...pauses,
@@ -249,7 +249,7 @@ t.test('no command moves a healthy start-first container of a group', async (t) 
   t.same(healthyVersions(), ['v2'])
 })
 
-t.test('"up" waits for capacity that a moving replica of another service frees', async (t) => {
+t.test('"up" waits until a moving replica of another service frees the capacity', async (t) => {
   const { cluster, up } = await startShop(t, startsFirstOn('ssd', 1))
   const { memoryBytes } = cluster.records.machines.values[0]!
   const large = (version: string, host: string) =>
@@ -314,7 +314,7 @@ t.test('"up" refuses services that would wait for each other to move', async (t)
   t.match(await up(dependent, '', { api }), refusal, 'web moves only after the update of api')
 })
 
-t.test('a service that fits nowhere is reported although a dependent one must move', async (t) => {
+t.test('a service that fits nowhere is reported even if its dependent must move', async (t) => {
   const { up, webOn, apiOn } = await startCrowdedShop(t, 'stop-first')
   // `up` skips its placement check when it removes containers.
   const options = '--wait-timeout 20 --scale web=1'
@@ -323,7 +323,7 @@ t.test('a service that fits nowhere is reported although a dependent one must mo
   t.match(result, { code: 3, text: /no machine can run api-1 now[^]*old container keeps running;/ })
 })
 
-t.test('a service that fits nowhere is reported although its dependent comes first', async (t) => {
+t.test('a service that fits nowhere is reported even if its dependent sorts first', async (t) => {
   const { up, webOn, apiOn } = await startCrowdedShop(t, 'stop-first')
   const api = { ...apiOn('v2', 'm3'), depends_on: ['web'] }
   const result = await up(webOn('v2', 'm1', 5), '--wait-timeout 20 --scale web=1', { api })
@@ -349,7 +349,7 @@ t.test('"--force-recreate" follows the rules of an update', async (t) => {
   t.same([healthyVersions(), fewestHealthy()], [['v1', 'v1', 'v1'], 3])
 })
 
-/** Like `startShop`, and the replicas have the external secret `key` with the value `one`. */
+/** Like `startShop`, but the replicas also have the external secret `key` with the value `one`. */
 async function startShopWithSecret(t: Test, deploy: object, options = '', others = {}) {
   const shop = await startShop(t, deploy, options)
   const { cluster } = shop
@@ -367,7 +367,7 @@ async function startShopWithSecret(t: Test, deploy: object, options = '', others
     containers()
       .map(({ id, value }) => firstValues.get(id) ?? firstValues.set(id, value).get(id)!)
       .toSorted()
-  /** Containers that get a value beginning with `wrong` are killed. */
+  /** Runs the simulation, and kills each container whose secret begins with `wrong`. */
   const run = async (ms: number, isDone = () => false) => {
     for (let at = 0; at < ms && !isDone(); at += 100) {
       await cluster.runFor(100)
@@ -387,7 +387,7 @@ async function startShopWithSecret(t: Test, deploy: object, options = '', others
   return { ...shop, up, set, values, run, runUntilAllHave }
 }
 
-t.test('a changed external secret gives its services one rolling update', async (t) => {
+t.test('changing an external secret causes one rolling update of its services', async (t) => {
   const migrate = { image: 'busybox:jangada', command: ['true'], secrets: ['key'] }
   const shop = await startShopWithSecret(t, pauses, '', { migrate })
   const { cluster, compose, up, set, values, run, runUntilAllHave, fewestHealthy } = shop
@@ -396,7 +396,7 @@ t.test('a changed external secret gives its services one rolling update', async 
   const [first, { hash }] = [containers(), (await migration()) as { hash: string }]
   await set('one')
   await run(1000)
-  t.same(containers(), first, 'the value is the same')
+  t.same(containers(), first, 'setting the same value restarts nothing')
 
   t.has(await set('two'), { restarting: [1, 2, 3].map((n) => `shop-web@${n}.service`) })
   await runUntilAllHave('two')
@@ -459,7 +459,7 @@ t.test('a stopped service accepts a file that no machine can run', async (t) => 
   t.match((await up(web('v2', nowhere))).text, /web-1: replaced.*starts as soon as one can/s)
 })
 
-t.test('a job, or a service that another one waits for, may exit with 0', async (t) => {
+t.test('exit code 0 is accepted from a job, or from a service awaited to complete', async (t) => {
   const exits = { command: ['true'] }
   const job = { mode: 'replicated-job', ...pauses }
   const first = await startShop(t, job)
@@ -502,7 +502,7 @@ t.test('"up" and "rollback" stop all replicas if the settings of a network chang
   t.same(await state(), [['v1', 'v1', 'v1'], undefined])
 })
 
-t.test('a change of a network is refused for healthy start-first replicas', async (t) => {
+t.test('a network change is refused for healthy start-first replicas', async (t) => {
   const deploy = startsFirstOn('ssd')
   const { compose, up, fewestHealthy } = await startShop(t, deploy, '--no-spread')
   t.match(await up(web('v2', deploy), '', {}, changedNetwork), {
@@ -527,7 +527,7 @@ t.test('a refusal names all services that must be stopped first', async (t) => {
   t.has(await up(service, '', { api: service }, changedNetwork), { code: 0 })
 })
 
-t.test('a drain does not wait for the health of a service that was unhealthy before', async (t) => {
+t.test('a drain does not wait for an already unhealthy service to become healthy', async (t) => {
   const deploy = startsFirstOn('ssd', 1)
   const { cluster, compose, up } = await startShop(t, deploy, '--no-spread')
   await compose('stop')
@@ -537,7 +537,7 @@ t.test('a drain does not wait for the health of a service that was unhealthy bef
   t.ok(await cluster.runUntil(() => engine.running.length === 0, 20_000))
 })
 
-t.test('a change of a network stops no replica while the new image is missing', async (t) => {
+t.test('a network change stops no replica while the new image is missing', async (t) => {
   const deploy = { update_config: { ...timing, failure_action: 'rollback' } }
   const { up, fewestHealthy } = await startShop(t, deploy, '--no-spread')
   const mistyped = web('v2', deploy, { image: 'busybox:mistyped' })

@@ -1,4 +1,4 @@
-/** An operator works with two real clusters over TLS, from a machine that runs a third. */
+/** An operator works with two real clusters over TLS. The operator's own machine runs a third cluster. */
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t, { type Test } from 'tap'
@@ -97,7 +97,7 @@ t.test('the token of a context goes only to the endpoint of that context', async
   t.notOk(JSON.stringify(targets).includes(parseToken(prod.token)?.secret ?? ''))
 })
 
-t.test('with --context, the token in a variable does not reach a socket', async (t) => {
+t.test('with --context, a token from the environment is not sent to a unix socket', async (t) => {
   const { jangada, socket, prod, withVariables } = await setUp(t)
   const targets: NodeTarget[] = []
   const openNode = (target: NodeTarget) => (targets.push(target), openHttpClient(target))
@@ -108,7 +108,7 @@ t.test('with --context, the token in a variable does not reach a socket', async 
   t.match(added.out, `saved (credentials: token ${parseToken(prod.token)?.id})`)
 })
 
-t.test('a command that changes something names its cluster first, and once', async (t) => {
+t.test('a command that changes something first names its cluster, exactly once', async (t) => {
   const { jangada, files, prod, lab, withVariables } = await setUp(t)
   simulateAgents(t, prod.node)
   files.set('web.service', unitFile()).set('db.service', unitFile())

@@ -14,7 +14,7 @@ async function until(condition: () => boolean): Promise<void> {
   while (!condition()) await new Promise(setImmediate)
 }
 
-t.test('an event names the token that caused it, but not on the public page', async (t) => {
+t.test('an event names the token that caused it, except on the public status page', async (t) => {
   const { jangada, node, files } = await makeTestCluster(t)
   const terminal = pipedTerminal((await jangada('token create --scope deploy')).out.trim())
   files.set('web.service', unitFile())

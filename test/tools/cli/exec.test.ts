@@ -19,8 +19,8 @@ type UnitExecArguments = Parameters<ApiContext['unitExec']>
 const commands: UnitExecArguments[1][] = []
 
 /**
- * Echoes its input, and exits with 7. The command `refuse` acts like a machine without the
- * container.
+ * A fake exec that echoes its input and exits with 7. For the command `refuse`, it fails as if the
+ * container were not running.
  */
 const echo: ApiContext['unitExec'] = async function* ({ machine }, command, input) {
   if (command.command?.[0] === 'refuse') throw new JangadaError('JGD_CONFLICT', 'it does not run')
@@ -68,7 +68,7 @@ t.test('a command has standard input, output, error and an exit code', async (t)
   t.equal(json.code, 7)
 })
 
-t.test('at a terminal the command gets a terminal of the same size', async (t) => {
+t.test('an interactive exec gets a TTY of the same size as the local terminal', async (t) => {
   let isRaw = false
   const unitExec: ApiContext['unitExec'] = (...given) => {
     t.notOk(isRaw, 'Ctrl-C still ends the wait for a response')
@@ -158,11 +158,11 @@ t.test('an event names who ran a command in a container, but not the command', a
   t.notMatch(
     publicStatus,
     /10\.77\.0\.9|opened a terminal/,
-    'only requests with a token see who it was',
+    'only requests with a token see who ran the command',
   )
 })
 
-/** Sends the first frame of a request for `web.service` on n2. */
+/** Sends `frame` as the first frame of an exec request for `web.service` on n2. */
 async function open(node: Node, frame: object): Promise<TestResponse> {
   await submit(node)
   node.store.put(placement('web.service', ids.n2))

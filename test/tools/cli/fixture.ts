@@ -39,7 +39,7 @@ export interface TestCluster {
   readonly node: Node
   /** The node's socket. Its directory is also the home directory of the commands. */
   readonly socket: string
-  /** Files that the commands find, by path. */
+  /** The files that commands can read, by path. */
   readonly files: Map<string, string>
   /** Runs a command line. `changes` replaces parts of the environment. */
   readonly jangada: (

@@ -196,7 +196,7 @@ t.test('a watch prints changes until Ctrl-C, and continues after a lost connecti
       lines.push(...text.trimEnd().split('\n'))
       onLine()
     },
-    // Each request has a connection of its own.
+    // Each request opens its own connection, so counting requests counts connections.
     openNode: (target) => ({
       request: async (request) => {
         connections += 1

@@ -2,7 +2,7 @@ import t from 'tap'
 import { ids, machine } from '../../node/api/fixture.ts'
 import { makeTestCluster } from './fixture.ts'
 
-t.test('a reservation warns while another DHCP server assigns the addresses', async (t) => {
+t.test('reserving an address warns if another DHCP server assigns addresses', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   const subnet = '10.77.0.0/24'
   const serve = (found: { readonly otherServer?: string }): void => {

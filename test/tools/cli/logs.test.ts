@@ -1,4 +1,4 @@
-/** How `jangada logs` prints. `test/node/logs/logs.sim.test.ts` tests which lines it gets. */
+/** The output format of `jangada logs`. `test/node/logs/logs.sim.test.ts` tests which lines the command gets. */
 import t, { type Test } from 'tap'
 import { ids, machine, placement, unitFile } from '../../node/api/fixture.ts'
 import { fixedLogs, linesOf } from '../../support/fixed-logs.ts'
@@ -22,11 +22,11 @@ async function startUnits(t: Test): Promise<TestCluster> {
   return cluster
 }
 
-t.test('the lines of several units are merged, each after a label', async (t) => {
+t.test('the lines of several units are merged, and each line has a prefix', async (t) => {
   const { jangada } = await startUnits(t)
   const lines = ['web n1      | GET /', 'postgres n2 | ready', `web n1      | ${escape}[31mfailed`]
   t.same(await jangada('logs web postgres'), { code: 0, out: `${lines.join('\n')}\n`, err: '' })
-  t.equal((await jangada('journal postgres')).out, 'ready\n', 'a single unit has no label')
+  t.equal((await jangada('journal postgres')).out, 'ready\n', 'a single unit has no prefix')
   t.equal((await jangada('logs post* -t')).out, 'postgres n2 | 1970-01-01T00:00:00.002Z ready\n')
 })
 

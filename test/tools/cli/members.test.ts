@@ -55,7 +55,7 @@ const putSettings = (cluster: TestCluster, changes: Partial<ClusterSettingsRecor
     'cluster',
   )
 
-/** n1, n2 and n3 vote as members 1 to 3, at feature level 2. */
+/** A cluster at feature level 2. The voters n1, n2 and n3 have the member ids 1 to 3. */
 async function threeVoters(
   t: Test,
   report?: QuorumReport,
@@ -186,7 +186,7 @@ t.test(
     )
     node.store.put(placement('a.service', ids.n2))
     t.match(await jangada('leave n2'), { code: 1, out: '', err: /replace n2 as voter/ })
-    t.notMatch((await jangada('events')).out, /n2 drains/, 'it is refused before it drains')
+    t.notMatch((await jangada('events')).out, /n2 drains/, 'the refusal starts no drain')
     node.store.put(machine(ids.n3, 'n3', { status: 'lost' }))
     t.match(await jangada('leave n3 --force --deadline 1s'), {
       code: 2,
@@ -285,7 +285,7 @@ t.test('a switched-off machine can leave without reporting its units as stopped'
   t.match(await node.ask('POST', '/v1/machines/n4/leave'), { value: { isDone: true } })
 })
 
-t.test('a Fencing=stop unit with no reported stop is unplaced only by --confirm-off', async (t) => {
+t.test('only --confirm-off unplaces a Fencing=stop unit that never reported a stop', async (t) => {
   const fence = { graceMs: 0, leaving: true, changed: true } as const
   const { jangada, isPlaced } = await withFourthMachine(t, { status: 'left' }, { fence })
   const { out } = await jangada('leave n4 --force')

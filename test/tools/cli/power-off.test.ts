@@ -8,15 +8,21 @@ const power = { state: 'off', cause: 'operator', sinceMs: 1 } as const
 
 t.test('power off waits until the machine is off, or says why it is not', async (t) => {
   const { node, jangada } = await makeTestCluster(t, {})
-  const ending = (changes: Parameters<typeof machine>[2]) => {
+  const powerOffEndingIn = (changes: Parameters<typeof machine>[2]) => {
     node.store.put(machine(n4, 'n4'))
     return jangada('power off n4', {
       sleep: async () => node.store.put(machine(n4, 'n4', changes)),
     })
   }
-  t.match(await ending({}), { code: 1, err: /n4 is on\nnext: jangada events --machine n4/ })
-  t.match(await ending({ status: 'lost' }), { code: 1, err: /was lost before its shutdown/ })
-  t.match(await ending({ status: 'lost', power }), {
+  t.match(await powerOffEndingIn({}), {
+    code: 1,
+    err: /n4 is on\nnext: jangada events --machine n4/,
+  })
+  t.match(await powerOffEndingIn({ status: 'lost' }), {
+    code: 1,
+    err: /was lost before its shutdown/,
+  })
+  t.match(await powerOffEndingIn({ status: 'lost', power }), {
     code: 0,
     out: 'n4: shutting down\nn4 is off\n',
   })

@@ -6,7 +6,7 @@ import type { Test } from 'tap'
 
 const program = path.join(import.meta.dirname, '../../../src/main.ts')
 
-/** `directory` is its working directory and its home. */
+/** `directory` is the working directory and the home directory of the process. */
 export function startProgram(t: Test, directory: string, line: string) {
   const child = spawn(process.execPath, [program, ...line.split(' ')], {
     cwd: directory,

@@ -81,7 +81,7 @@ t.test('wrong usage changes nothing', async (t) => {
   t.same(JSON.parse((await jangada('registry ls --json')).out), { registries: [] })
 })
 
-t.test('a record copied to the name of another registry cannot be opened', async (t) => {
+t.test('a record copied to the name of another registry cannot be decrypted', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   await jangada('registry login good.example.com -u ci', { terminal: pipedTerminal('secret') })
   const key = registries.key('good.example.com')

@@ -76,7 +76,7 @@ t.test(
 )
 
 t.test(
-  'restart restarts one unit after the other, and stops at the first that does not run',
+  '"restart" handles one unit at a time, and gives up at the first unit that fails to start',
   async (t) => {
     let broken = ''
     const { node, files, jangada } = await makeTestCluster(t)

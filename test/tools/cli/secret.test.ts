@@ -84,7 +84,7 @@ t.test('a secret is in use while an old project revision or a schedule needs it'
   t.equal((await jangada('secret rm old --force')).code, 0)
 })
 
-t.test('a record copied to the name of another secret cannot be opened', async (t) => {
+t.test('a record copied to the name of another secret cannot be decrypted', async (t) => {
   const { node, jangada } = await withSecret(t)
   await jangada('secret set other', piped('another value'))
   const { items } = await node.store.range({ key: secrets.key('other') }, 'local')
@@ -94,7 +94,7 @@ t.test('a record copied to the name of another secret cannot be opened', async (
   await t.rejects(readSecret(node, 'password'), { code: 'JGD_NOT_FOUND', message: /decrypted/ })
 })
 
-t.test('a unit may use a secret only if the patterns of the secret match its name', async (t) => {
+t.test('a unit may use a secret only if the unit name matches an allowed pattern', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   await jangada(['secret', 'set', 'key', '--units', 'api-*', '--units', 'web.service'], piped())
   const file = unitFile('--secret key busybox')
@@ -171,7 +171,7 @@ t.test('names and sizes are checked', async (t) => {
   t.notMatch(tooLong.text, /canary/, 'an error does not repeat the value')
 })
 
-t.test('"secret set" reports a stored value on a node that does not compare values', async (t) => {
+t.test('"secret set" prints "stored" if the node does not compare old and new value', async (t) => {
   const { jangada } = await makeTestCluster(t)
   async function* chunks() {
     yield utf8(JSON.stringify({ name: 'key', changedMs: 1, allowed: null, units: [], keptFor: [] }))

@@ -3,7 +3,7 @@ import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'
 import { requestFrom } from '../../sim/helpers/unit-helpers.ts'
 
-/** Commands talk to the first machine, and their time is that of the simulation. */
+/** Commands talk to the first machine, and use the clock of the simulation. */
 export const simulatedEnvironment = (cluster: SimulatedCluster): Partial<CliEnvironment> => ({
   monotonicMs: () => cluster.time.nowMs,
   sleep: (ms) => cluster.runFor(Math.max(ms, 250)),

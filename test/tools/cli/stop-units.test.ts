@@ -25,7 +25,7 @@ function clockWithEvents(
   }
 }
 
-/** web.service was launched on n1, which is lost. There is no leader that could move it. */
+/** web.service was launched on n1, which is lost. No leader runs, so the unit is not moved. */
 async function clusterWithLostMachine(t: Test, rules = ''): Promise<TestCluster> {
   const cluster = await makeTestCluster(t)
   const { node, files, jangada } = cluster
@@ -89,11 +89,11 @@ for (const verb of ['unload', 'destroy']) {
     t.match(ended, { code: 1, out: mayStillRun })
 
     const fenced = await clusterWithLostMachine(t, '[X-Fleet]\nFencing=stop\n')
-    const dead = await fenced.jangada(
+    const withFencing = await fenced.jangada(
       `${verb} web`,
       clockWithEvents(() => removePlacement(fenced)),
     )
-    t.equal(dead.code, 0, 'with Fencing=stop, the lost machine has stopped the unit itself')
+    t.equal(withFencing.code, 0, 'with Fencing=stop, the lost machine has stopped the unit itself')
   })
 
   t.test(`${verb} waits until the machine reports that the unit is gone`, async (t) => {

@@ -1,4 +1,4 @@
-/** Files that an editor has saved as Latin-1. Their text must not reach the cluster with U+FFFD in it. */
+/** Files saved as Latin-1. The CLI must not replace their invalid bytes with U+FFFD and send the damaged text. */
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t, { type Test } from 'tap'
@@ -65,9 +65,9 @@ t.test('the files of a Compose project must be UTF-8, except in comments', async
     'web.env': 'A=1\nPASSWORD=café',
     Dockerfile: 'FROM busybox\nRUN echo café',
   }
-  const writeAll = (inLatin1?: string): void => {
+  const writeAll = (invalidFile?: string): void => {
     for (const [name, text] of Object.entries(files))
-      write(name, `# café\n${name === inLatin1 ? text : text.replace('é', 'e')}`)
+      write(name, `# café\n${name === invalidFile ? text : text.replace('é', 'e')}`)
   }
   writeAll()
   t.match(await run('compose config -q'), { code: 0 })

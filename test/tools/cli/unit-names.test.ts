@@ -51,7 +51,7 @@ async function clusterWithUnits(t: Test): Promise<TestCluster> {
   return cluster
 }
 
-/** Runs the command with `word` as its unit. Returns the result, and the units that its output names. */
+/** Runs the command `name` with `word` as its unit argument. Returns the result and the units named in the output. */
 async function runCommandOn({ jangada }: TestCluster, name: string, word: string) {
   const rest = name === 'exec' ? ['--', 'true'] : []
   const result = await jangada([name, word, ...rest], { terminal: pipedTerminal('') })

@@ -21,7 +21,7 @@ const fileOf = (version: string, rules: string): string =>
 /** Long enough for a health check, `UpdateDelay=` and the start of the next container. */
 const nextTurnMs = 1500
 
-/** `units` run `v1`. */
+/** Starts a cluster, and waits until `units` run version `v1`. */
 async function startWeb(units: string, rules = '') {
   const healthyVersions = (): string =>
     cluster.machines
@@ -133,7 +133,7 @@ t.test('"--canary" updates some instances, until a rollback or the full update',
   t.equal(await waitForVersions('v1 v3 v3'), 'v1 v3 v3')
   t.match(await update('v4', '', 'UpdateParallelism=0'), { code: 1, text: /UpdateParallelism=0/ })
   const { text } = await jangada('history web@')
-  t.match(text, / 2 +current\n$/, 'a refused file promotes no canary')
+  t.match(text, / 2 +current\n$/, 'a refused update does not promote the canaries')
   await update('v3')
   t.equal(await waitForVersions('v3 v3 v3'), 'v3 v3 v3')
 })

@@ -45,11 +45,11 @@ t.test('instances of a template are submitted, started, stopped and destroyed', 
   t.match(secondStop, { code: 1, err: /hello@2\.service is already inactive \(JGD_CONFLICT\)/ })
 
   const withUnmatchedPattern = await jangada(['stop', 'hello@[13]*', 'unknown*'])
-  t.equal(withUnmatchedPattern.code, 1, 'a pattern without a match stops nothing')
+  t.equal(withUnmatchedPattern.code, 1, 'if one pattern has no match, no unit is stopped')
   const rest = await jangada(['stop', 'hello@[13]*'])
   t.match(rest, { code: 0, out: /hello@1\.service stopped[^]*hello@3\.service stopped/, err: '' })
   const nothing = await jangada(['stop', 'hello@.*'])
-  t.match(nothing, { code: 1, err: /no unit matches/ }, 'a template does not run')
+  t.match(nothing, { code: 1, err: /no unit matches/ }, 'patterns skip templates')
 
   t.equal((await jangada('cat hello@3')).out, unitFile('busybox echo %i'))
   const destroyed = await jangada(['destroy', 'hello@*'])
@@ -118,7 +118,7 @@ t.test('instances are replaced with the current text of their template', async (
   files.set('./hello@.service', unitFile('busybox echo NEW %i'))
   t.match(await jangada('start ./hello@{1..2}.service --replace'), { code: 0 })
   t.same(await Promise.all(['hello@1.service', 'hello@2.service'].map(hasNew)), [true, true])
-  t.notOk(await hasNew('hello@3.service'), 'an instance that the command omits keeps its old text')
+  t.notOk(await hasNew('hello@3.service'), 'an instance that is not named keeps its old text')
   t.match(await jangada('start hello@3 --replace'), { code: 0, out: /hello@3\.service launched/ })
   t.ok(await hasNew('hello@3.service'), 'the template in the cluster is used')
 
@@ -232,7 +232,7 @@ t.test('unit files are checked without a node', async (t) => {
     { code: 2, err: /dir\/bad\.service:.*no such file: none\.service/s },
     'a missing file does not hide errors in other files',
   )
-  t.match(await jangada(`verify web.service ${unreachable}`), { code: 0 }, 'it contacts no node')
+  t.match(await jangada(`verify web.service ${unreachable}`), { code: 0 }, 'no node is needed')
 })
 
 t.test('status shows one unit, with the end of its output', async (t) => {
@@ -262,7 +262,7 @@ t.test('status shows one unit, with the end of its output', async (t) => {
   t.match(versions[1], /^web\.service .* active +h +busybox +d{12}$/)
 })
 
-t.test('status says if this release would refuse the file of a unit', async (t) => {
+t.test('status reports a stored unit file that this release would refuse', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   const status = async (words: string): Promise<string> => {
     const [name, file] = ['old.service', unitFile(words)]

@@ -38,13 +38,13 @@ const files = {
 }
 
 t.test('the plan shows the order, and only --yes begins the upgrade', async (t) => {
-  const { jangada, node, files: known } = await makeTestCluster(t, { program })
+  const { jangada, node, files: textFiles } = await makeTestCluster(t, { program })
   node.store.put(machine(ids.n2, 'n2', { status: 'lost' }))
   const command = 'upgrade release/jangada'
   t.match(await jangada(command, files), { code: 2, err: /release\/SHA256SUMS does not exist/ })
-  known.set('release/SHA256SUMS', `${runningSha256}  jangada\n`)
+  textFiles.set('release/SHA256SUMS', `${runningSha256}  jangada\n`)
   t.match(await jangada(command, files), { code: 1, err: /release\/jangada has sha256 b+, not a+/ })
-  known.set('release/SHA256SUMS', `${runningSha256}  other\n${nextSha256}  jangada\n`)
+  textFiles.set('release/SHA256SUMS', `${runningSha256}  other\n${nextSha256}  jangada\n`)
   t.match(await jangada(command, files), {
     code: 0,
     out: /n1 [^]*2 machines would change to 0\.2\.0[^]*lost, and upgraded when they come back: n2/,
@@ -131,7 +131,7 @@ t.test('the plan for a system image names the machines that an operator must reb
   const {
     jangada,
     node,
-    files: known,
+    files: textFiles,
   } = await makeTestCluster(t, {
     importImage: async (archive, _sha256, name) => {
       for await (const _ of archive) continue
@@ -148,7 +148,7 @@ t.test('the plan for a system image names the machines that an operator must reb
     status: 'full',
   } as const
   node.store.put(clusterSettings.put({ ...settings, featureLevel: binaryFeatureLevel }, 'cluster'))
-  known.set('image.tar.zst.sha256', `${nextSha256}  image.tar.zst\n`)
+  textFiles.set('image.tar.zst.sha256', `${nextSha256}  image.tar.zst\n`)
   const image = { ...files, readImageManifest: async () => imageWith(2).manifest }
   const command = 'upgrade image.tar.zst'
   t.match(await jangada(command, image), { code: 1, err: /there is no image jangada/ })
@@ -209,7 +209,7 @@ t.test('an upgrade warns about machines that the previous upgrade missed', async
   node.store.put(upgrades.put(record, 'current'), ...netbooted(ids.n2, 'n2', { sticky: true }))
   const rootImage = rootImageOf(imageWith(1).manifest) ?? ''
   node.store.put(machine(ids.n2, 'n2', { status: 'lost', rootImage }))
-  t.equal((await jangada(command, files)).err, '', 'no warning if both upgrades are of the binary')
+  t.equal((await jangada(command, files)).err, '', 'no warning if both are binary upgrades')
 
   node.store.put(upgrades.put({ ...record, image: 'jangada' }, 'current'))
   const warning = /warning: .* the image jangada version-2 has not reached n2/

@@ -80,14 +80,14 @@ async function defaultsWith(certFile: string) {
   }
 }
 
-t.test('an existing file is never replaced, and a refusal leaves no file', async (t) => {
+t.test('an existing file is never replaced, and a refused command creates no file', async (t) => {
   const { jangada, pathOf } = await start(t)
   const file = pathOf('alice.pem')
   writeFileSync(file, 'important')
   const add = ['user', 'add', 'alice', '--out']
   t.match(await jangada([...add, file]), { code: 1, err: /JGD_CONFLICT[^]*--out/ })
   t.equal(readFileSync(file, 'utf8'), 'important')
-  t.match(await jangada([...add, pathOf('b.pem')]), { code: 0 }, 'the refusal added no user')
+  t.match(await jangada([...add, pathOf('b.pem')]), { code: 0 }, 'alice did not exist yet')
   t.match(await jangada([...add, pathOf('c.pem')]), { code: 1, err: /next: .*--replace/ })
   t.throws(() => statSync(pathOf('c.pem')), { code: 'ENOENT' })
   t.match(await jangada([...add, pathOf('c.pem'), '--replace']), { code: 0 })

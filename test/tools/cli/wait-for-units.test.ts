@@ -44,14 +44,14 @@ t.test(
     }
     let nowMs = 0
     let output = ''
-    const clockThatChanges = (
-      thenMs = Infinity,
+    const fakeEnvironment = (
+      changeAtMs = Infinity,
       change = (): void => undefined,
     ): Partial<CliEnvironment> => ({
       monotonicMs: () => nowMs,
       sleep: async (ms) => {
         nowMs += ms
-        if (nowMs >= thenMs) change()
+        if (nowMs >= changeAtMs) change()
       },
       stderr: (text) => {
         output += text
@@ -62,7 +62,7 @@ t.test(
     const words = 'start lost.service --timeout 60 --wait-for-machine'
     await jangada(
       words,
-      clockThatChanges(30_000, () =>
+      fakeEnvironment(30_000, () =>
         node.store.put(machine(ids.n1, 'n1', { metadata: { disk: 'sdd' } })),
       ),
     )
@@ -73,14 +73,14 @@ t.test(
     t.equal(output.match(/waiting up to 60 s\./g)?.length, 1, output)
 
     output = ''
-    await jangada(`${words} --json`, clockThatChanges())
+    await jangada(`${words} --json`, fakeEnvironment())
     t.same(lines(), [], 'with --json, no reasons are printed')
     files.set('soon.service', unitFile())
-    await jangada('start soon.service --timeout 60', clockThatChanges())
+    await jangada('start soon.service --timeout 60', fakeEnvironment())
     t.same(lines(), [], 'no reason is printed for a unit that is about to be placed')
 
     output = ''
-    await jangada('start many@{1..30}.service --timeout 5 --wait-for-machine', clockThatChanges())
+    await jangada('start many@{1..30}.service --timeout 5 --wait-for-machine', fakeEnvironment())
     const earlyLines = lines()
     t.ok(
       earlyLines.length > 3 && earlyLines.length < 10,
@@ -88,7 +88,7 @@ t.test(
     )
     t.equal(new Set(earlyLines).size, earlyLines.length, 'a different unit each time')
     output = ''
-    await jangada('start many@{1..30}.service --timeout 30 --wait-for-machine', clockThatChanges())
+    await jangada('start many@{1..30}.service --timeout 30 --wait-for-machine', fakeEnvironment())
     t.equal(lines().length, 20, 'one command prints at most 20 reasons')
     t.match(output, /further reasons are not shown/)
   },
@@ -146,7 +146,7 @@ t.test('`why` refers to a machine by its name, not by its id', async (t) => {
   t.match((await jangada('why aide')).out, /MachineOf: main\.service is on n1\n/)
 })
 
-t.test('an instance whose template is only a local file gets a hint', async (t) => {
+t.test('starting an instance prints a hint if its template is only a local file', async (t) => {
   const { files, jangada } = await makeTestCluster(t)
   files.set('port@.service', unitFile())
   const { code, err } = await jangada('start port@1')
@@ -212,5 +212,9 @@ t.test('a start does not wait for a timer whose service is missing', async (t) =
     t.has(await start(message), { code: 1, out })
   }
   t.match(await start(missing, 2000), { code: 0 }, 'the service may arrive a little later')
-  t.match(await start('waits for db.service', 8000), { code: 0 }, 'it waits for other causes')
+  t.match(
+    await start('waits for db.service', 8000),
+    { code: 0 },
+    'other causes do not end the wait',
+  )
 })

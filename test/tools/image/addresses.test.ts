@@ -96,7 +96,7 @@ async function bootMachine(t: Test, { machine }: Network): Promise<{ systemd: st
 
 interface Networkd {
   readonly pid: string
-  /** What it has logged so far. */
+  /** Returns networkd's log so far. */
   readonly log: () => string
 }
 
@@ -133,14 +133,14 @@ exec /lib/systemd/systemd-networkd`
 const oldNameServers = 'nameserver 10.77.0.9\n'
 
 /**
- * Starts the image's `update-name-servers` beside networkd, with an /etc of its own that has `oldNameServers`. Resolves
- * after the script's first check.
+ * Starts the image's `update-name-servers` script beside networkd. The script gets a private /etc, whose resolv.conf
+ * contains `oldNameServers`. Resolves after the script's first check.
  */
 async function startNameServerUpdates(t: Test, networkd: Networkd, settings: string) {
   const etc = path.dirname(path.dirname(settings))
   const file = path.join(etc, 'resolv.conf')
   writeFileSync(file, oldNameServers)
-  // networkd has its own mounts once it logs.
+  // The first log output shows that networkd's mount namespace is ready.
   await until(() => networkd.log() !== '')
   const script = readAsset('systemd/image/update-name-servers')
   const child = spawn('nsenter', [
@@ -158,7 +158,7 @@ async function until(condition: () => boolean): Promise<void> {
   while (!condition()) await pause(50)
 }
 
-/** Records changes of addresses. Returns the addresses that the first card has lost. */
+/** Records address changes. `lost()` lists the addresses that the first card has lost. */
 function watchAddresses(t: Test, { machine }: Network): { lost: () => readonly string[] } {
   const monitor = spawn('ip', ['-n', machine, '-4', '-oneline', 'monitor', 'address'])
   t.teardown(() => monitor.kill())
@@ -177,7 +177,7 @@ t.test('a switch port that forwards nothing for 30 s does not stop a boot', { sk
   t.match(addressOf(network, 'eth0'), /^10\.77\.0\./)
 })
 
-t.test('with two cards on the boot link, the one that booted is used', { skip }, async (t) => {
+t.test('with two cards on the boot link, traffic uses the boot card', { skip }, async (t) => {
   const network = makeNetwork(t)
   const { systemd } = await bootMachine(t, network)
   const address = addressOf(network, 'eth0')
@@ -190,7 +190,7 @@ t.test('with two cards on the boot link, the one that booted is used', { skip },
   t.same(addresses.lost(), [], 'the address was never missing')
 })
 
-t.test('a machine keeps its address when no DHCP server answers systemd', { skip }, async (t) => {
+t.test('a machine keeps its address when networkd gets no DHCP answer', { skip }, async (t) => {
   const network = makeNetwork(t)
   const { systemd } = await bootMachine(t, network)
   const address = addressOf(network, 'eth0')

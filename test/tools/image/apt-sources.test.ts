@@ -3,7 +3,7 @@ import { debianSources } from '../../../src/tools/image/apt-sources.ts'
 
 const mirror = 'http://mirror.example/debian'
 
-t.test('one-line sources of older machines are read', (t) => {
+t.test('sources in the older one-line format are read', (t) => {
   const text = [
     '# deb http://commented.example/debian bookworm main',
     `deb ${mirror} bookworm main contrib # with a comment`,
@@ -20,7 +20,7 @@ t.test('one-line sources of older machines are read', (t) => {
   t.end()
 })
 
-t.test('deb822 sources of current installers are read', (t) => {
+t.test('sources in the current deb822 format are read', (t) => {
   const text = `Types: deb deb-src
 # a comment inside a stanza
 URIs: ${mirror}

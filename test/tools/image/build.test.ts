@@ -21,7 +21,7 @@ t.test('sha256sum accepts the checksum file', async (t) => {
   t.equal(output, 'image.tar.zst: OK\n')
 })
 
-t.test('only the stages of mmdebstrap are shown', (t) => {
+t.test("only the stage lines in mmdebstrap's output are shown", (t) => {
   t.equal(stageOf('I: extracting archives...'), 'extracting archives')
   t.equal(stageOf('I: success in 145.2 seconds'), undefined)
   t.equal(stageOf('W: cannot read /proc...'), undefined)
@@ -56,7 +56,7 @@ t.test(
     const refused = 'E: Failed to fetch http://mirror/InRelease  Could not connect to mirror:80'
     const isThird = `[ $(wc -l <${attempts}) = 3 ]`
     t.equal(await install(`${isThird} || { echo '${refused}' >&2; exit 25; }`), 3)
-    t.equal(await install(`echo '${refused}' >&2; exit 25`), 6, 'it does not try forever')
+    t.equal(await install(`echo '${refused}' >&2; exit 25`), 6, 'retries are limited')
     t.equal(await install(`echo 'E: unknown option' >&2; exit 1`), 1)
   },
 )
@@ -80,14 +80,14 @@ t.test('files are found under the same path in packages of Debian 12 and 13', as
 })
 
 t.test(
-  'the initramfs gets the dynamic loader of the image, not that of this machine',
+  'the initramfs gets its dynamic loader from the image, not from the build machine',
   async (t) => {
     const root = t.testdir({
       etc: { hostname: 'loader of the image' },
       lib: { 'loader.so': t.fixture('symlink', '../lib64/next.so') },
       lib64: {},
     })
-    // Debian's packages contain such absolute links. This machine has a file with the same path.
+    // Debian's packages contain absolute links like this one. The link's target also exists on the build machine.
     symlinkSync('/etc/hostname', path.join(root, 'lib64/next.so'))
     const tree = path.join(root, 'initramfs')
     await copyFromRoot(root, tree, ['lib/loader.so'])

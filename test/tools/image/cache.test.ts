@@ -16,8 +16,8 @@ t.test('a step runs once for the same inputs, and only a complete result is reus
   const run = (inputs: unknown, text: string) => cache.step('root', 'testing', inputs, write(text))
 
   const first = await run({ a: 1 }, 'one')
-  const secondResult = await run({ a: 1 }, 'never written')
-  t.equal(secondResult.directory, first.directory)
+  const repeated = await run({ a: 1 }, 'never written')
+  t.equal(repeated.directory, first.directory)
   t.equal(readFileSync(path.join(first.directory, 'result'), 'utf8'), 'one')
   const second = await run({ a: 2 }, 'two')
   t.not(second.key, first.key)

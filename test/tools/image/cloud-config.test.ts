@@ -7,7 +7,7 @@ import { parse } from 'yaml'
 const readImageFile = (name: string): string =>
   readFileSync(new URL(`../../../systemd/image/${name}`, import.meta.url), 'utf8')
 
-t.test('users exist before the files that they own are written', async (t) => {
+t.test('cloud-init creates users before it writes their files', async (t) => {
   const modules: string[] = parse(readImageFile('cloud.cfg')).cloud_init_modules
   const order = ['users-groups', 'write-files', 'ssh']
   t.same(

@@ -186,7 +186,7 @@ t.test('a download fails at once if no node has the file', { skip }, async (t) =
   t.match(output, /jangada\.zst from 127\.0\.0\.1:\d+: wget: .*404 Not Found/)
 })
 
-t.test('`argument` prints the first value of a name, and `arguments` all', { skip }, async (t) => {
+t.test('`argument` prints the first value, `arguments` prints all values', { skip }, async (t) => {
   const shell = await initramfsShell(t)
   const { output } = await shell.run('argument url; argument missing; arguments url', {
     kernelArguments: 'other.url=a url=/b?nonce=1 url=c',

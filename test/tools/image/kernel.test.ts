@@ -9,7 +9,7 @@ import type { KernelModules } from '../../../src/tools/image/kernel.ts'
 
 const release = '6.1.0'
 
-/** Creates modules that contain nothing but these properties, and indexes them as Debian does. */
+/** Creates kernel modules that contain only the given .modinfo fields, and indexes them as Debian does. */
 async function kernelWith(
   t: Test,
   modules: Readonly<Record<string, readonly string[]>>,
@@ -27,7 +27,7 @@ async function kernelWith(
 }
 
 t.test(
-  'a Realtek card gets the driver of its PHY, although that is only a soft dependency',
+  'the PHY driver of a Realtek card is included, although it is only a soft dependency',
   async (t) => {
     const kernel = await kernelWith(t, {
       'drivers/net/ethernet/realtek/r8169': ['softdep=pre: realtek'],
@@ -41,7 +41,7 @@ t.test(
   },
 )
 
-t.test('all drivers of a folder are chosen, except those of storage networks', async (t) => {
+t.test('all drivers in a folder are chosen, except the excluded ones', async (t) => {
   const kernel = await kernelWith(t, {
     'drivers/scsi/megaraid/megaraid_sas': ['softdep=pre: scsi-helper'],
     'drivers/scsi/sd_mod': [],

@@ -11,7 +11,7 @@ import { kernelVersionOf, packImage, type PackOptions } from '../../../src/tools
 import { readImageManifest } from '../../../src/tools/image/read-manifest.ts'
 import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 
-/** A kernel header: the signature, and the position of the version. */
+/** Builds a kernel header with the signature, the offset of the version string, and that string. */
 function kernel(version: string): Buffer {
   const bytes = Buffer.alloc(0x400)
   bytes.write('HdrS', 0x202)

@@ -13,7 +13,7 @@ import { rootEntries } from '../../../src/tools/image/root.ts'
 
 const readAsset = (name: string): string => fromUtf8(embeddedAsset(name))
 
-t.test('the scripts of the initramfs use only programs that it contains', (t) => {
+t.test('the initramfs contains every program that its scripts use', (t) => {
   const entries = initramfsEntries(readAsset)
   const available = new Set([
     ...entries.map((entry) => entry.path.replace(/^bin\//, '')),
@@ -73,7 +73,7 @@ function wordsOf(script: string): readonly string[] {
 const boundedBuildCache = { builder: { gc: { enabled: true } } }
 
 t.test(
-  'the system image starts Jangada and the engine, and masks no service that it starts',
+  'the system image starts Jangada and the engine, and no enabled unit is also masked',
   (t) => {
     const entries = rootEntries(readAsset)
     const at = (path: string) => entries.find((entry) => entry.path === path)

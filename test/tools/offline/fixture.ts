@@ -1,5 +1,5 @@
 /**
- * The state directory of a real cluster of one machine, with its Raft member running in this process.
+ * Creates the state directory of a real one-machine cluster, and runs its Raft member in this process.
  */
 import { createHash } from 'node:crypto'
 import { readdirSync, readFileSync, statSync } from 'node:fs'
@@ -82,9 +82,8 @@ export function digestsOf(directory: string): readonly string[] {
 }
 
 /**
- * Creates the state directory of voter 1 in a cluster that has lost voters 2 and 3. The last entry of
- * its log, which puts `app/b`, came from voter 2 while it was the leader. Voter 1 does not know whether that entry was
- * committed.
+ * Creates the state directory of voter 1 in a cluster that has lost voters 2 and 3. The last log entry writes
+ * `app/b`, and came from voter 2, the leader at that time. Voter 1 does not know whether that entry was committed.
  */
 export async function createLastSurvivingVoter(directory: string): Promise<string> {
   const { clusterId: cluster } = await newCluster(directory)

@@ -22,8 +22,8 @@ t.test('the preview shows what is kept and lost, and changes nothing', async (t)
   t.same(await recover(directory), plan)
   const { store, stop } = await startMember(directory, cluster)
   t.equal(store.member.id, plan.newMember, 'the member id was never used before')
-  // The new log begins a million indexes and a thousand terms after the old one. Its first index is also the
-  // new member id.
+  // The new log begins a million indexes and a thousand terms after the old one. The new member id
+  // equals the first index of the new log.
   const reached = store.member.status()
   t.ok(
     reached.lastIndex >= plan.newMember && reached.term > 1000,
@@ -52,7 +52,7 @@ t.test('a directory that cannot be recovered gets an error with the next step', 
   const cluster = await createLastSurvivingVoter(directory)
   const disk = directoryDisk(directory)
   await disk.rename('wal', 'wal.aside-1')
-  // The leader had begun to create a new member on this machine, and that was interrupted.
+  // Simulates an interrupted attempt by the leader to create a new member on this machine.
   await disk.makeDirectory('wal')
   await disk.makeDirectory('wal/segments')
   await t.rejects(planRecovery(directory), { code: 'JGD_NOT_FOUND', hint: /wal\.aside-1.*--log/ })

@@ -72,7 +72,7 @@ const project = projects.put({ v: 1, name: 'shop', revisions }, 'shop')
 await store.transact({ compare: [], then: [project], otherwise: [] })
 const saver = new SnapshotSaver(() => clusterId(old.clusterId), clock)
 
-t.test('a snapshot has all writes from before the save, and none from during it', async (t) => {
+t.test('a snapshot has all writes made before the save began, and no later ones', async (t) => {
   async function* withWrites(): AsyncGenerator<Uint8Array> {
     for await (const piece of saver.save(store, neverAborted)) {
       await put(store, { 'app/0': 'later', 'app/new': 'later' })
@@ -113,7 +113,7 @@ t.test('a save whose reader has stopped reading is cancelled after ten minutes',
   await reader.next()
   await time.runFor(601_000)
   const another = slowSaver.save(store, neverAborted)
-  t.match(await another.next(), { done: false }, 'it does not block the next save')
+  t.match(await another.next(), { done: false }, 'the next save is not blocked')
   await another.return(undefined)
   const readToEnd = async (): Promise<void> => {
     while (!(await reader.next()).done);
@@ -184,7 +184,7 @@ t.test("a new cluster is not created among somebody else's files", async (t) => 
   ] as const) {
     const own = t.testdir(files)
     await newCluster(own)
-    t.equal(statSync(own).mode & 0o777, 0o700, `${situation} is no obstacle`)
+    t.equal(statSync(own).mode & 0o777, 0o700, `init succeeds with ${situation}`)
   }
 })
 

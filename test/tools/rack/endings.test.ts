@@ -19,8 +19,8 @@ t.teardown(() => rackDown(deps, { name }))
 
 /**
  * Runs `jangada rack up --hosts 2 --bare` (hosts and engines, no cluster) in a separate process, and resolves once
- * its first host runs. The clock of that process stops at the first SIGINT, so the process always ignores a second
- * SIGINT as a duplicate of the first, however late it arrives.
+ * its first host runs. The process's clock stops at the first SIGINT. Even a late second SIGINT therefore
+ * counts as a duplicate and is ignored.
  */
 async function startBuilding() {
   const here = import.meta.dirname
@@ -59,7 +59,7 @@ await t.test('after a kill during the build, another process removes the rack', 
   const leftovers = findLeftovers(before, await snapshotSystem({ name }))
   t.ok(
     leftovers.some((item) => item.kind === 'process'),
-    'its hosts keep running',
+    'the hosts outlive the killed process',
   )
   await rackDown(deps, { name })
   t.same(findLeftovers(before, await snapshotSystem({ name })), [])

@@ -24,14 +24,14 @@ const hosts = ['n1', 'n2', 'n3']
 const waitUntil = (what: string, check: () => Promise<boolean>): Promise<true> =>
   until(deps.clock, { what, timeoutMs: 60 * seconds }, async () => (await check()) || undefined)
 
-/** Sends one ping. It returns as soon as the reply arrives, so callers that expect one can pass a long timeout. */
+/** Sends one ping. Returns as soon as the reply arrives, so a long timeout does not slow a successful ping. */
 const pings = async (rack: Rack, from: string, to: string, waitSeconds = 1): Promise<boolean> => {
   const { address } = rack.host(to)
   const ping = ['busybox', 'ping', '-c', '1', '-W', String(waitSeconds), address]
   return (await rack.exec(from, ping)).code === 0
 }
 
-/** Whether `host` has an established connection to port 9000 of n2, as its kernel sees it. */
+/** Whether `host` has an established connection to port 9000 of n2, according to the host's kernel. */
 const isConnected = async (rack: Rack, host: string): Promise<boolean> =>
   / 02004D0A:2328 01 /.test(await rack.sh(host, ['cat', '/proc/net/tcp']))
 
@@ -88,7 +88,7 @@ await t.test(
   async (t) => {
     t.match(await rack.sh('n1', ['jangada', '--version']), process.version)
     const write = await rack.exec('n1', ['sh', '-c', 'echo >/usr/local/bin/jangada'])
-    t.not(write.code, 0, 'it is read-only')
+    t.not(write.code, 0, 'the binary is read-only')
     const setting = await rack.exec('n1', ['test', '-w', '/proc/sys/fs/file-max'])
     t.not(setting.code, 0, 'the settings of the kernel are read-only too')
     const directories =
@@ -168,7 +168,7 @@ await t.test('systemd is process 1, and runs none of the services of this comput
   ])
   const ping =
     'dbus-send --system --print-reply --dest=org.freedesktop.systemd1 / org.freedesktop.DBus.Peer.Ping'
-  t.match(await rack.sh('n1', ping.split(' ')), /^method return/, 'it answers on the system bus')
+  t.match(await rack.sh('n1', ping.split(' ')), /^method return/, 'systemd answers on D-Bus')
 })
 
 await t.test('the node’s hardened service sees the identity of its host', async (t) => {
@@ -318,7 +318,7 @@ await t.test('a one-way partition lets the other direction through', async (t) =
   await waitUntil('n2 receives the message from n1', async () =>
     (await received('n2')).includes('healed'),
   )
-  t.equal(await received('n2'), 'healed', 'it never got the earlier messages')
+  t.equal(await received('n2'), 'healed', 'n2 never got the first message')
 })
 
 await t.test('a frozen host answers only pings; after a thaw it continues', async (t) => {
@@ -346,7 +346,7 @@ await t.test('a host that shuts down stops its services, and its log stays reada
   t.match(await rack.logs('n3', 'sleeper'), /Stopped sleeper\.service/)
   const mounts = await rack.logs('n3', 'init.scope', Infinity)
   t.match(mounts, /Unmounted tmp\.mount/)
-  t.notMatch(mounts, /Unmounted (etc|usr)-/, 'the mounts that hide the units of this computer stay')
+  t.notMatch(mounts, /Unmounted (etc|usr)-/, "the mounts that hide this computer's units remain")
 })
 
 await t.test('a blank machine (a VM without an OS) boots only over the network', async (t) => {
@@ -385,11 +385,11 @@ await t.test('rackDown leaves nothing behind', async (t) => {
   for (const kind of ['process', 'namespace', 'cgroup']) {
     t.ok(
       during.some((item) => item.kind === kind),
-      `while the rack is up, its ${kind} is found`,
+      `a running rack has at least one ${kind}`,
     )
   }
   await rackDown(deps, { name })
-  // Another program's namespace is no leftover, even if its name begins like those of the rack's cgroups.
+  // Another program's namespace is not a leftover, even if its name has the same prefix as the rack's cgroups.
   execFileSync('ip', ['netns', 'add', `${name}-other`])
   t.teardown(() => execFileSync('ip', ['netns', 'del', `${name}-other`]))
   t.same(findLeftovers(before, await snapshotSystem({ name })), [])

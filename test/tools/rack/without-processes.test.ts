@@ -45,7 +45,7 @@ await t.test('invalid names are refused', async (t) => {
   }
 })
 
-await t.test('both cgroup versions are read, and the hybrid layout is version 1', async (t) => {
+await t.test('both cgroup versions are read, and hybrid counts as version 1', async (t) => {
   const mounts = [
     '30 25 0:26 / /sys/fs/cgroup ro - tmpfs tmpfs ro,mode=755',
     '31 30 0:27 / /sys/fs/cgroup/unified rw - cgroup2 cgroup2 rw',
@@ -93,7 +93,7 @@ await t.test(
   },
 )
 
-await t.test('QEMU gives a blank machine nothing to boot from but the network', async (t) => {
+await t.test('QEMU lets a blank machine boot only from the network', async (t) => {
   const blank = {
     kind: 'blank' as const,
     name: 'b1',

@@ -1,5 +1,5 @@
 /**
- * Memory, processors and ports: a unit reserves them from its placement until its container is gone. Each
+ * A unit reserves memory, processors and ports from the time it is placed until its container is gone. Each
  * machine of the fixture has 4 GiB and 2 processors. The arguments of `unit` are the name, the placement
  * rules, whether the unit should run, and what it needs.
  */
@@ -192,7 +192,7 @@ t.test('the port, memory and processors of a stopping unit are not free for othe
   t.same(
     applyPlan({ machines, units: startedAgain, placements: [], leaving }).where,
     { 'old.service': [1] },
-    'its own old reservation does not block it',
+    'a unit is not blocked by its own old reservation',
   )
   t.end()
 })

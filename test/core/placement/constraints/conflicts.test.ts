@@ -4,7 +4,7 @@ import { noNeeds } from '../../../../src/base/units/resources.ts'
 import { plan } from '../../../../src/core/placement/plan.ts'
 import { id, machine, applyPlan, threeMachines, unit, placementReasons } from '../fixture.ts'
 
-t.test('of five units that conflict with each other on three machines, three run', (t) => {
+t.test('three machines run only three of five mutually conflicting units', (t) => {
   const units = [1, 2, 3, 4, 5].map((n) => unit(`x@${n}.service`, { conflicts: ['x@*.service'] }))
   const snapshot = { machines: threeMachines, units, placements: [] }
   const { where } = applyPlan(snapshot)

@@ -7,7 +7,7 @@ const machineWith = (n: number, ...devices: string[]) => ({ ...machine(n), devic
 const tunnel = (rules = {}) => unit('tunnel.service', rules, true, { devices: [tun] })
 const machines = [machineWith(1, '/dev/fuse'), machineWith(2), machineWith(3, '/dev/fuse', tun)]
 
-t.test('a unit is placed only on a machine that has all its devices', async (t) => {
+t.test('a machine gets a unit only if it has every device that the unit needs', async (t) => {
   const units = [
     tunnel(),
     unit('both.service', {}, true, { devices: ['/dev/fuse', tun] }),
@@ -35,7 +35,7 @@ t.test('a group goes to the machine with the device, or all its units wait', asy
   )
 })
 
-t.test('a placed unit stays without its device, until it gets a new file', async (t) => {
+t.test('a placed unit whose device is missing stays until the unit file changes', async (t) => {
   const placement = { unit: tunnel().name, machine: id(1) }
   const snapshot = { machines, units: [tunnel()], placements: [placement] }
   t.same(applyPlan(snapshot).where, { 'tunnel.service': [1] })

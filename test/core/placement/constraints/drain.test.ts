@@ -6,7 +6,7 @@ import type { Snapshot } from '../../../../src/core/placement/types.ts'
 import { checkPlacements } from '../../../../src/core/placement/verify.ts'
 import { id, machine, applyPlan, rebalance, unit, placementReasons } from '../fixture.ts'
 
-/** Sets whether the unit of each placement runs. */
+/** Marks all placed units as running or as not running. */
 const withRunState = (snapshot: Snapshot, isRunning: boolean): Snapshot => ({
   ...snapshot,
   placements: snapshot.placements.map((placement) => ({ ...placement, isRunning })),
@@ -35,7 +35,7 @@ t.test('a draining machine keeps a unit until its replacement runs', (t) => {
   const done = applyPlan(withRunState(started.after, true))
   t.same(done.where, { 'a.service': [3], 'b.service': [2], 'all.service': [1, 2, 3] })
   const later = applyPlan({ ...done.after, units: [...units, unit('new.service')] })
-  t.notSame(later.where['new.service'], [1], 'no new unit is placed there')
+  t.notSame(later.where['new.service'], [1], 'no new unit is placed on the draining machine')
   t.match(
     placementReasons(later.after, unit('next.service')).map(({ text }) => text),
     ['the machine is being drained', /first choice/, /may run/],
@@ -114,7 +114,11 @@ t.test('an instance of a job finishes on a draining machine', (t) => {
     applyPlan({ ...placed, machines: [first, machine(2)] }).where['load@1.service']
   t.same(where(draining), [1])
   t.same(where({ ...draining, drain: 'now' }), [2], 'at the deadline, it leaves at once')
-  t.same(where({ ...draining, movesJobInstances: true }), [1, 2], 'it moves when its time is up')
+  t.same(
+    where({ ...draining, movesJobInstances: true }),
+    [1, 2],
+    'it moves once the drain stops waiting',
+  )
   t.same(where({ ...draining, status: 'lost' }), [1, 2], 'it cannot finish on a lost machine')
 
   const snapshot = { ...placed, machines: [draining, machine(2)] }

@@ -9,7 +9,7 @@ t.test('no unit is placed on a machine whose container engine does not answer', 
   t.same(
     applyPlan({ ...snapshot, machines: [silent] }).where,
     {},
-    'the units wait if it is the only one',
+    'the units wait if there is no other machine',
   )
   t.match(placementReasons(snapshot, unit('a.service')), [
     { verdict: 'refused', text: 'the container engine of the machine does not answer' },

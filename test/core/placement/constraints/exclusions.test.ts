@@ -20,7 +20,7 @@ t.test(
   },
 )
 
-t.test('a unit stays off a machine that it excludes by its id or its short id', async (t) => {
+t.test('a unit can exclude a machine by the full or the short machine id', async (t) => {
   const other = { ...machine(4), id: machineId('f'.repeat(32)) }
   const excludedMachineIds = [id(1), 'ffffffff']
   const units = [unit('agent.service', { excludedMachineIds, global: true })]

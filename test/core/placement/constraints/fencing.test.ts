@@ -46,7 +46,7 @@ const planFor = (
 t.test('a fenced unit waits if the only machine with free memory has no fencer', (t) => {
   const withoutFencer = { ...machine(1), cannotFence: true as const }
   const units = [
-    // Too close to the default priority of 50 to be preempted.
+    // This unit is not preempted, because its priority is too close to the default of 50.
     unit('low.service', { priority: 45 }, true, big),
     unit('single.service', { fencing: 'stop' }, true, big),
   ]
@@ -57,7 +57,7 @@ t.test('a fenced unit waits if the only machine with free memory has no fencer',
   t.end()
 })
 
-t.test('a unit moves with the fenced unit in its MachineOf=', (t) => {
+t.test('a unit that follows a fenced unit (MachineOf=) moves with it', (t) => {
   const db = unit('db.service', { fencing: 'stop' })
   const app = unit('app.service', { machineOf: ['db.service'] })
   const placements = [
@@ -89,7 +89,7 @@ t.test('after its file changes, a fenced unit leaves a machine without a fencer'
   t.end()
 })
 
-t.test('a unit on a lost machine moves only after its fencer has certainly stopped it', (t) => {
+t.test('a unit on a lost machine moves only after the fencer has certainly stopped it', (t) => {
   const machines = [lost, machine(2), machine(3)]
   const { decisions, obstacles = {} } = planFor(machines, [placementOn(1, running)])
   t.same(decisions, [])
@@ -132,38 +132,33 @@ t.test(
   },
 )
 
-t.test(
-  'the placement of a fenced unit that has to leave is deleted only after the unit has stopped',
-  (t) => {
-    const unwanted = unit('db.service', { fencing: 'stop' }, false)
-    t.same(planFor(threeMachines, [placementOn(1, running)], [unwanted]).decisions, ['stopFirst 1'])
-    t.same(
-      planFor(threeMachines, [placementOn(1, running)], []).decisions,
-      ['stopFirst 1'],
-      'a destroyed unit is also stopped first',
-    )
-    t.same(
-      planFor([lost], [placementOn(1, running)], [unwanted]).decisions,
-      [],
-      'a lost machine cannot be told to stop it',
-    )
-    t.same(planFor([lost], [placementOn(1, stoppedByFencer)], [unwanted]).decisions, ['unplace 1'])
-    t.same(
-      planFor([machine(2)], [placementOn(1, running)]).decisions,
-      [],
-      'it also waits if its machine has left the cluster',
-    )
-    t.same(planFor([machine(2)], [placementOn(1, stoppedByFencer)]).decisions, [
-      'unplace 1',
-      'place 2',
-    ])
-    const elsewhere = unit('db.service', { fencing: 'stop', machineId: id(2) })
-    t.same(planFor(threeMachines, [placementOn(1, running)], [elsewhere]).decisions, [
-      'stopFirst 1',
-    ])
-    t.end()
-  },
-)
+t.test('a fenced unit that has to leave keeps its placement until it has stopped', (t) => {
+  const unwanted = unit('db.service', { fencing: 'stop' }, false)
+  t.same(planFor(threeMachines, [placementOn(1, running)], [unwanted]).decisions, ['stopFirst 1'])
+  t.same(
+    planFor(threeMachines, [placementOn(1, running)], []).decisions,
+    ['stopFirst 1'],
+    'a destroyed unit is also stopped first',
+  )
+  t.same(
+    planFor([lost], [placementOn(1, running)], [unwanted]).decisions,
+    [],
+    'a lost machine cannot be told to stop it',
+  )
+  t.same(planFor([lost], [placementOn(1, stoppedByFencer)], [unwanted]).decisions, ['unplace 1'])
+  t.same(
+    planFor([machine(2)], [placementOn(1, running)]).decisions,
+    [],
+    'it also waits if its machine has left the cluster',
+  )
+  t.same(planFor([machine(2)], [placementOn(1, stoppedByFencer)]).decisions, [
+    'unplace 1',
+    'place 2',
+  ])
+  const elsewhere = unit('db.service', { fencing: 'stop', machineId: id(2) })
+  t.same(planFor(threeMachines, [placementOn(1, running)], [elsewhere]).decisions, ['stopFirst 1'])
+  t.end()
+})
 
 t.test('a unit waits if it is launched again before it has stopped on its machine', (t) => {
   const leaving = { isLeaving: true, hasStopped: false }

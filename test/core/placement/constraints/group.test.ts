@@ -67,13 +67,16 @@ t.test('a new group goes to a machine that is eligible for all its units', async
   t.match(reasonOn(1, snapshot, app), /^db.service of its group may not run there/)
 })
 
-t.test('a group avoids a machine on which another unit would replace a member', async (t) => {
-  const other = unit('other.service', { replaces: ['db.service'] })
-  const filler = unit('filler.service')
-  const units = [app, db, other, filler]
-  const placements = [placementOn(1, other), placementOn(2, filler)]
-  t.match(applyPlan({ machines: [machine(1), machine(2)], units, placements }).where, bothOn(2))
-})
+t.test(
+  'a group avoids a machine where another unit would replace a unit of the group',
+  async (t) => {
+    const other = unit('other.service', { replaces: ['db.service'] })
+    const filler = unit('filler.service')
+    const units = [app, db, other, filler]
+    const placements = [placementOn(1, other), placementOn(2, filler)]
+    t.match(applyPlan({ machines: [machine(1), machine(2)], units, placements }).where, bothOn(2))
+  },
+)
 
 t.test('no unit of a group is placed if the whole group fits nowhere', async (t) => {
   const big = member('app', { memoryBytes: 3 * gib })
@@ -133,7 +136,7 @@ for (const [fate, first] of Object.entries({ lost: [lost], drained: [draining], 
   }
   for (const [state, owner] of Object.entries(owners)) {
     t.test(
-      `a group waits for a ${fate} machine with the volume of a unit that ${state}`,
+      `a group waits if a ${fate} machine holds the volume of a unit that ${state}`,
       async (t) => {
         const snapshot = snapshotWith(owner)
         t.same(decisionsOf(snapshot), [])
@@ -170,13 +173,16 @@ t.test(
   },
 )
 
-t.test('a unit that joins a group moves to it, and the group keeps running', async (t) => {
-  const placements = [placementOn(1, app, { previousNeeds: noNeeds }), placementOn(2, db)]
-  t.same(decisionsOf({ machines: threeMachines, units: [app, db], placements }), [
-    'unplace app 1',
-    'place app 2',
-  ])
-})
+t.test(
+  'a unit that joins a group moves to the group’s machine, and the group keeps running',
+  async (t) => {
+    const placements = [placementOn(1, app, { previousNeeds: noNeeds }), placementOn(2, db)]
+    t.same(decisionsOf({ machines: threeMachines, units: [app, db], placements }), [
+      'unplace app 1',
+      'place app 2',
+    ])
+  },
+)
 
 t.test('a unit waits if its volume and its group cannot be on one machine', async (t) => {
   const joining = member('app', { volumes: ['files'] })
@@ -313,7 +319,7 @@ t.test('a whole group stays if MinAvailable= keeps one of its units from leaving
 })
 
 t.test(
-  'the verifier refuses a unit placed away from its group or the group’s volume',
+  'the verifier refuses to place a unit away from its group or the group’s volume',
   async (t) => {
     const rulesBroken = (snapshot: Omit<Snapshot, 'machines'>, first = machine(1)) =>
       checkPlan({ ...snapshot, machines: [first, machine(2)] }, [
@@ -350,7 +356,7 @@ t.test('with groups, a long-running scheduler makes the same plans as a fresh on
   t.ok(decisions > scaled(400), 'there were decisions to compare')
 })
 
-t.test('after any change planning converges, with each group on at most one machine', async () => {
+t.test('planning converges after any change, with each group on at most one machine', async () => {
   const cluster = fc.record({
     machines: fc.uniqueArray(machineArbitrary, { selector: (each) => each.id, minLength: 2 }),
     units: fc.uniqueArray(unitInGroups, { selector: (each) => each.name, minLength: 4 }),

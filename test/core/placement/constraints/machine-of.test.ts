@@ -4,7 +4,7 @@ import type { SchedulerUnit } from '../../../../src/core/placement/types.ts'
 import { id, machine, applyPlan, threeMachines, unit, placementReasons } from '../fixture.ts'
 
 t.test('a unit and its dependent are placed together, and move together', (t) => {
-  // `S` sorts before `a`, so the scheduler visits each dependent before the unit in its `MachineOf=`.
+  // `S` sorts before `a`, so the scheduler visits each dependent before the unit that it follows.
   const units = [1, 2, 3].flatMap((n) => [
     unit(`app@${n}.service`),
     unit(`Side@${n}.service`, { machineOf: [`app@${n}.service`] }),

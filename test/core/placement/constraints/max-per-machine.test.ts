@@ -11,7 +11,7 @@ const web = (n: number, maxPerMachine?: number) => unit(`web@${n}.service`, { ma
 const placementsOn = (n: number, units: readonly SchedulerUnit[]) =>
   units.map(({ name }) => ({ unit: name, machine: id(n) }))
 
-t.test('of seven instances with MaxPerMachine=2 on three machines, six run', (t) => {
+t.test('with MaxPerMachine=2, three machines run only six of seven instances', (t) => {
   const units = [1, 2, 3, 4, 5, 6, 7].map((n) => web(n, 2))
   const last = units[6]!
   const first = applyPlan({ machines: threeMachines, units, placements: [] })

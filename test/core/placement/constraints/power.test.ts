@@ -9,7 +9,7 @@ t.test('a machine that is being switched off keeps its units, and gets no others
 })
 
 t.test(
-  'being off is reported as a temporary obstacle only if the machine otherwise suits the unit',
+  'a machine that is off is reported as a temporary obstacle only if it otherwise suits the unit',
   async (t) => {
     const off = (n: number, metadata = {}) =>
       ({ ...machine(n, metadata, 'lost'), power: 'off' }) as const

@@ -36,7 +36,7 @@ t.test('a global unit takes the machine of a unit that is replaced in the same p
   t.end()
 })
 
-t.test('a unit that replaces another one can use its memory and ports immediately', (t) => {
+t.test('a unit can immediately use the memory and ports of the unit it replaces', (t) => {
   const needs = { memoryBytes: 3 * gib, ports: [{ port: '80/tcp', ip: '' }] }
   const old = unit('old.service', {}, true, needs)
   const next = unit('new.service', { replaces: ['old.*'] }, true, needs)

@@ -11,7 +11,7 @@ const unitWithVolumes = (name: string, ...volumes: string[]) => unit(name, {}, t
 const volumeOn = (name: string, n: number) => ({ name, machine: id(n) })
 
 t.test(
-  'a unit whose new file adds an existing volume moves to its machine, and creates no second one',
+  'if a new unit file adds an existing volume, the unit moves to that volume instead of creating a second one',
   (t) => {
     const names = ['db.service', 'other.service', 'third.service']
     const units = names.map((name) => unitWithVolumes(name, 'data'))
@@ -38,7 +38,7 @@ t.test(
   },
 )
 
-t.test('a changed unit with a new volume moves to a machine that has capacity for it', (t) => {
+t.test('a changed unit with a new volume moves to a machine with enough capacity', (t) => {
   const db = unit('db.service', {}, true, { memoryBytes: 3 * gib, volumes: ['data'] })
   const neighbour = unit('neighbour.service', {}, true, { memoryBytes: 2 * gib })
   const placements = [
@@ -71,9 +71,9 @@ t.test('a newly added volume is not bound to a machine until its unit is known t
     placements,
     volumes,
   })
-  t.equal(where['web.service'], undefined, 'it waits: the volume is on machine 1')
+  t.equal(where['web.service'], undefined, 'web waits: the volume is on machine 1')
   const first = applyPlan({ machines, units: [agent, other, web, holder], placements })
-  t.same(first.where['web.service'], [2], 'no volume exists yet, so it creates one')
+  t.same(first.where['web.service'], [2], 'no volume exists yet, so web creates one')
   t.end()
 })
 
@@ -132,7 +132,7 @@ t.test('two units that share a volume are placed together from the first plan on
   t.end()
 })
 
-t.test('a unit preempts no unit on a machine without its volume', (t) => {
+t.test('a unit with a volume preempts only on the machine of that volume', (t) => {
   const needs = { memoryBytes: 3 * gib, volumes: ['data'] }
   const high = unit('high.service', { priority: 90 }, true, needs)
   const low = unit('low.service', { priority: 10 }, true, { memoryBytes: 3 * gib })

@@ -19,7 +19,7 @@ t.test('a unit needs the host paths of its devices', async (t) => {
   t.same(devicesOfFile(composeWeb('devices: [/dev/net/tun]').unitFile()), ['/dev/net/tun'])
 })
 
-t.test('a device that machines do not report does not restrict the placement', async (t) => {
+t.test('placement ignores the device paths that machines do not report', async (t) => {
   const paths = [
     '/srv/node',
     '/dev/loop9',

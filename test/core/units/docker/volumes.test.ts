@@ -9,9 +9,9 @@ const volumesOf = (flags: string, name = 'db@3.service'): readonly string[] | un
   return parsed.spec.needs.volumes
 }
 
-t.test('a unit is tied to a machine by its named volumes of the local driver', (t) => {
+t.test('named volumes that use the local driver tie a unit to a machine', (t) => {
   t.same(volumesOf('-v data:/d -v logs:/l:ro -v data:/e'), ['data', 'logs'])
-  t.same(volumesOf('-v data-%i:/d'), ['data-3'], 'each instance has its own')
+  t.same(volumesOf('-v data-%i:/d'), ['data-3'], 'each instance has its own volume')
   t.same(volumesOf('--mount type=volume,source=data,target=/d'), ['data'])
   t.same(volumesOf('--volume-driver local -v data:/d'), ['data'])
   t.same(volumesOf('--mount source=data,target=/d,volume-driver=local'), ['data'])

@@ -4,7 +4,7 @@ import { parseUnit } from '../../../../src/core/units/unit.ts'
 const run = 'ExecStart=/usr/bin/docker run busybox'
 const service = (...lines: string[]): string => ['[Service]', ...lines].join('\n')
 
-/** `container`, `host, line N`, or `refused: REASONS`. */
+/** Returns one of three texts: "container", "host, line N" or "refused: REASONS". */
 function outcome(text: string, name = 'a.service'): string {
   const parsed = parseUnit(name, text, { isNew: true })
   if (!parsed.ok) return `refused: ${parsed.problems.map(({ reason }) => reason).join('; ')}`
@@ -150,6 +150,9 @@ t.test(
       t.match(outcome(timer(value), 'a.timer'), /^refused.*systemd-analyze calendar/, value)
     for (const value of ['', '%i', 'Weekly Europe/Lisbon', 'Mon..Fri *-*~1 9..17:0/15:1.5 UTC'])
       t.match(outcome(timer(value), 'a@.timer'), /^host/, value)
-    t.ok(parseUnit('a.timer', timer('dayly')).ok, 'an earlier release has accepted it')
+    t.ok(
+      parseUnit('a.timer', timer('dayly')).ok,
+      'a timer stored by an earlier release is accepted',
+    )
   },
 )

@@ -19,7 +19,7 @@ function commandOf(file: string, values: Record<string, string>) {
 }
 
 t.test(
-  'a value from the parameter table of a job stays one word, even with special characters of unit files',
+  'a value from a job table stays one word, even if it has characters that are special in unit files',
   async (t) => {
     const values = [
       '',

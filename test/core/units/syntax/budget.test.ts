@@ -1,5 +1,5 @@
 /**
- * A small file must not expand into a large one, because every member reads it on its main thread.
+ * A small file must not expand into a large one, because every member parses the file on the main thread.
  */
 import t from 'tap'
 import {

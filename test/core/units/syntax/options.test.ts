@@ -64,7 +64,7 @@ t.test('a file that is too large is refused before it is read', async (t) => {
 })
 
 t.test('the hash equals that of fleet', async (t) => {
-  // The value of fleet's own test (unit/unit_test.go, TestUnitHash).
+  // The expected hash comes from fleet's own test (unit/unit_test.go, TestUnitHash).
   const parsed = parseOptions('[Service]\nExecStart=/bin/sleep 100\n')
   t.ok(parsed.ok)
   if (parsed.ok) t.equal(unitHash(parsed.options), '1c6fb6f3684bafb0c173d8b8b957ceff031180c1')

@@ -60,7 +60,7 @@ t.test('variables follow the rules of systemd', async (t) => {
   t.same(
     commandOf('"$TWO"', ...lines),
     ['x', 'a', 'b'],
-    'quotes around it do not prevent the split',
+    'quotes around the variable do not prevent the split',
   )
   t.same(commandOf('${TWO}', ...lines), ['x', 'a  b'], 'a braced variable is not split')
   t.same(commandOf('a${ONE}b${ONE}', ...lines), ['x', 'a1b1'])
@@ -68,7 +68,7 @@ t.test('variables follow the rules of systemd', async (t) => {
   t.same(
     commandOf('%i$TWO %%i', ...lines),
     ['x', 'a', 'b', '%i'],
-    'an empty specifier before it does not prevent the split',
+    'an empty specifier before the variable does not prevent the split',
   )
   t.same(commandOf('$QUOTED', ...lines), ['x', 'c d', 'e'], 'quotes in the value prevent the split')
   t.same(commandOf('$$ONE $${ONE} a$$ $ a$', ...lines), ['x', '$ONE', '${ONE}', 'a$', '$', 'a$'])

@@ -2,7 +2,7 @@ import t from 'tap'
 import { deadlockMs, restartEveryMs } from '../../../../src/node/agent/engine/deadlock.ts'
 import { AgentFixture, type AgentFixtureOptions, sleepUnitLines } from '../fixture.ts'
 
-/** Time for the probes that notice a hang. */
+/** The time that the agent's probes need to detect a hang. */
 const detectionMs = 30_000
 
 async function machineWithUnit(options?: AgentFixtureOptions) {
@@ -55,7 +55,7 @@ t.test('a lost exit code is recognised even if no listing has failed', async (t)
     'ExecStart=/usr/bin/docker run busybox:jangada sleep 20',
   ])
   await fixture.untilState('once.service', 'active/running')
-  // docker.socket queues requests until the next dockerd responds. So a listing with old states completes late.
+  // docker.socket queues requests until the next dockerd responds. So a listing can arrive late, with stale states.
   const [list, staleList] = [engine.list.bind(engine), engine.all]
   const slowListing = Promise.withResolvers<typeof staleList>()
   engine.list = () => slowListing.promise
@@ -86,7 +86,7 @@ t.test('a short hang, and a hang outside the daemon, cause no restart', async (t
   t.same(await eventsOf('engine.restarted'), [])
 })
 
-t.test('without live-restore, one event asks for an operator instead', async (t) => {
+t.test('without live-restore, a deadlock causes one event, but no engine restart', async (t) => {
   const { fixture, eventsOf } = await machineWithUnit({ liveRestore: false })
   const before = fixture.engine.running
   fixture.engine.hang('deadlock')

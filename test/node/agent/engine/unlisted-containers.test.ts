@@ -7,8 +7,8 @@ t.test('no second container starts while the engine omits the first from its lis
   fixture.agent.start()
   await fixture.untilState('db.service', 'active/running')
   const containerIds = fixture.engine.running.map(({ id }) => id)
-  // An engine lists only the containers of its current storage driver. The second change, below, restores the
-  // first driver.
+  // An engine lists only the containers of its current storage driver. The second call of
+  // `changeStorageDriver` restores the original driver.
   fixture.engine.changeStorageDriver()
   await fixture.until('it waits', () =>
     /does not list/.test(fixture.state('db.service')?.message ?? ''),

@@ -51,7 +51,7 @@ t.test('commands that are still starting count towards the limit', async (t) => 
  * After a unit file was replaced, the old container runs until the new one can start, for example until the
  * new image can be pulled. The old container may be privileged, but the permissions of a token are checked against
  * the new file. To close this gap, the request carries the hash of the file that was checked, and the agent compares it
- * with the container's.
+ * with the hash of the container's unit file.
  */
 t.test('a command does not run in the container of an earlier unit file', async (t) => {
   const fixture = new AgentFixture()

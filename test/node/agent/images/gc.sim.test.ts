@@ -98,10 +98,10 @@ t.test('old images are removed while a machine runs many versions of a unit', as
   t.ok(versionsOn(machine!).includes(16))
   t.ok(
     machine!.engine.all.some(({ id }) => id === otherContainer),
-    'the container of the user still exists',
+    "the user's container still exists",
   )
   const stoppedContainers = machine!.engine.all.filter(({ state }) => state !== 'running')
-  t.same(stoppedContainers.length, 1, 'only the container of the user is not running')
+  t.same(stoppedContainers.length, 1, "only the user's container is stopped")
   const events = await eventMessages(cluster, 'images.removed')
   t.ok(events.length >= 1, `images were removed ${events.length} times`)
   t.same(await eventMessages(cluster, 'images.no-space'), [])

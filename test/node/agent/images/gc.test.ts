@@ -1,5 +1,5 @@
 /**
- * Image garbage collection on a simulated disk that fills with images. By default it begins when more than
+ * Image garbage collection on a simulated disk that fills with images. By default, collection begins when more than
  * 85 % of the disk is in use (the ceiling), and ends at 75 % (the floor).
  */
 import t from 'tap'
@@ -133,7 +133,7 @@ t.test('images that a unit, a container or a user needs are kept', async (t) => 
     warning,
     /^n1 cannot free enough disk space: 100 % of the bytes at \/var\/lib\/docker are in use, the floor is 75 %, /,
   )
-  t.same(others, [], 'it is reported once')
+  t.same(others, [], 'the lack of space is reported once')
   fixture.unplace('next.service')
   await fixture.time.runFor(gcWaitMs)
   t.notOk(fixture.images.includes('app:1'), 'the image is removed once no unit needs it')
@@ -256,7 +256,7 @@ t.test('a cleanup resumes after an engine crash', async (t) => {
 })
 
 t.test(
-  'no warning is raised while the images above the ceiling are too new to remove',
+  'no warning is raised while disk usage is above the ceiling but the images are too new to remove',
   async (t) => {
     const fixture = new FillingDiskFixture()
     await fixture.runImage('app:1')

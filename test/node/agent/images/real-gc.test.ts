@@ -58,8 +58,7 @@ const clock: Clock = {
 t.test('unneeded images are removed above the ceiling, and all others stay', async (t) => {
   const store = new LocalStore()
   const settings = { v: 1, clusterId: cluster, createdMs: 0, featureLevel: 4, voters: 3 } as const
-  // The fill level of this computer's disk is unknown. With these limits, every image that may be removed is
-  // removed.
+  // The fill level of this computer's disk is unknown. These limits force the removal of every eligible image.
   const bounds = { imageGcCeilingPercent: 1, imageGcFloorPercent: 0 }
   const allSettings = { ...settings, admission: 'sticky', status: 'full', ...bounds } as const
   store.put(clusterSettings.put(allSettings, 'cluster'))
@@ -71,7 +70,7 @@ t.test('unneeded images are removed above the ceiling, and all others stay', asy
     host: { hostname: () => 'n1', readTextFile: () => Promise.resolve(null) },
     address: () => '10.0.0.1',
     containers,
-    // Only for the list of the images that the agent pulled.
+    // This disk holds only the list of pulled images.
     disk: new SimulatedDisk(new SeededRandom(1)).mount(),
     store,
     clock,

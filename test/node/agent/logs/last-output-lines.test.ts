@@ -48,30 +48,33 @@ async function* outputOf(...texts: readonly string[]): AsyncGenerator<OutputLine
   for (const text of texts) yield linesOf([text])
 }
 
-t.test('a failure is reported with the last line of output, once that is known', async (t) => {
-  const { readIds, explain, settle, changes } = createFixture(() =>
-    outputOf('starting', '\u001B[31mcannot open /data:\tno such file\u001B[0m', ''),
-  )
-  t.equal(explain('c1', 'exit code 3'), 'exit code 3')
-  await settle()
-  t.equal(changes(), 1, 'the reported message has changed')
-  t.equal(explain('c1', 'exit code 3'), 'exit code 3: "cannot open /data: no such file"')
-  const expectedMessage = 'exit code 3: "cannot open /data: no such file"; starts again'
-  t.equal(explain('c1', 'exit code 3; starts again'), expectedMessage)
-  t.equal(
-    explain('c2', 'exit code 3'),
-    'exit code 3: "cannot open /data: no such file"',
-    'until the output of c2 is read, the previous line is shown',
-  )
-  await settle()
-  t.same(readIds, ['c1', 'c2'], 'the output of each container is read once')
-  t.equal(changes(), 1, 'the same line is not a change')
-  t.equal(
-    explain('c3', 'exit code 3', {}, 'other'),
-    'exit code 3',
-    'a changed unit has no output yet',
-  )
-})
+t.test(
+  'a failure is reported with the last line of output, once that line has been read',
+  async (t) => {
+    const { readIds, explain, settle, changes } = createFixture(() =>
+      outputOf('starting', '\u001B[31mcannot open /data:\tno such file\u001B[0m', ''),
+    )
+    t.equal(explain('c1', 'exit code 3'), 'exit code 3')
+    await settle()
+    t.equal(changes(), 1, 'the reported message has changed')
+    t.equal(explain('c1', 'exit code 3'), 'exit code 3: "cannot open /data: no such file"')
+    const expectedMessage = 'exit code 3: "cannot open /data: no such file"; starts again'
+    t.equal(explain('c1', 'exit code 3; starts again'), expectedMessage)
+    t.equal(
+      explain('c2', 'exit code 3'),
+      'exit code 3: "cannot open /data: no such file"',
+      'until the output of c2 is read, the previous line is shown',
+    )
+    await settle()
+    t.same(readIds, ['c1', 'c2'], 'the output of each container is read once')
+    t.equal(changes(), 1, 'the same line is not a change')
+    t.equal(
+      explain('c3', 'exit code 3', {}, 'other'),
+      'exit code 3',
+      'a changed unit has no output yet',
+    )
+  },
+)
 
 t.test('messages that report no failure stay as they are', async (t) => {
   const { readIds, explain, settle } = createFixture(() => outputOf('bye'))

@@ -76,7 +76,11 @@ t.test(
     t.ok((await countDescriptions(cluster)) > 0)
     await request(cluster, 'DELETE', '/v1/units/proxy.service')
     await cluster.runFor(5000)
-    t.equal(await countDescriptions(cluster), 0, 'without a proxy, the store has no labels')
+    t.equal(
+      await countDescriptions(cluster),
+      0,
+      'without a proxy, the store has no container descriptions',
+    )
     t.equal(worker.socketServer.get('/_ping'), undefined)
   },
 )

@@ -1,6 +1,6 @@
 /**
  * How the WireGuard key of a machine reaches the overlay network configuration (`tables`) of its peers, and how
- * failures affect this.
+ * failures affect the key exchange.
  */
 import t from 'tap'
 import { parseSubnet } from '../../../../src/base/network/ipv4.ts'
@@ -49,7 +49,7 @@ t.test('machines learn new keys, and a copied key stays with its original owner'
   t.match(
     rows.machines[2]?.overlay,
     { isEncrypted: false },
-    'the status matches the view of the peers',
+    'the status matches what the peers see',
   )
 
   third.spareKey = keyOf(4).publicKey
@@ -59,7 +59,7 @@ t.test('machines learn new keys, and a copied key stays with its original owner'
       () => keysOnFirst().split(',').toSorted().join() === bothKeys,
       4 * timeoutMs,
     ),
-    'an honest machine whose key is taken creates another one',
+    'an honest machine creates a new key if its key is already in use',
   )
 })
 
@@ -82,7 +82,7 @@ t.test('a failed WireGuard setup does not turn encryption off', async (t) => {
 })
 
 t.test(
-  'a machine skips an overlay subnet that overlaps its own network, and keeps its rules for the others',
+  'a machine skips an overlay subnet that overlaps its own network, and keeps its rules for the other subnets',
   async (t) => {
     const { cluster } = await Stack.start(6)
     const { overlay } = cluster.machines[0]!

@@ -1,11 +1,11 @@
-/** What a unit's state says while its machine has no subnet of the overlay. */
+/** A unit's state message while its machine has no overlay subnet. */
 import t from 'tap'
 import { SimulatedCluster } from '../../../sim/cluster.ts'
 import { timeoutMs } from '../../../sim/helpers/cluster-helpers.ts'
 import { machinesRunning, request, startUnit, unitFile } from '../../../sim/helpers/unit-helpers.ts'
 import { clusterInvariants } from '../../../sim/invariants/all.ts'
 
-/** Starts a unit in the overlay on five machines, and records all messages of its states. */
+/** Starts a unit in the overlay on five machines, and records all its state messages. */
 async function startInRange(range: string) {
   const messages = new Set<string>()
   const recordMessages = (): void => {
@@ -29,12 +29,15 @@ async function startInRange(range: string) {
   return { cluster, setRange, runsOn, allMessages: () => [...messages].join('\n') }
 }
 
-t.test('the first unit in the overlay waits for a subnet without advice', async (t) => {
-  const { runsOn, allMessages } = await startInRange('10.192.0.0/19')
-  t.ok(await runsOn(5))
-  t.match(allMessages(), 'it waits for the overlay network')
-  t.notMatch(allMessages(), 'overlay-range')
-})
+t.test(
+  'the first unit in the overlay waits for a subnet, and does not ask for a wider range',
+  async (t) => {
+    const { runsOn, allMessages } = await startInRange('10.192.0.0/19')
+    t.ok(await runsOn(5))
+    t.match(allMessages(), 'it waits for the overlay network')
+    t.notMatch(allMessages(), 'overlay-range')
+  },
+)
 
 t.test('a unit asks for a wider range if no subnet is left for its machine', async (t) => {
   const { cluster, setRange, runsOn, allMessages } = await startInRange('10.192.0.0/20')

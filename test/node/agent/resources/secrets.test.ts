@@ -93,7 +93,7 @@ t.test('a partitioned machine restarts a container with the last known secret', 
   const fixture = withSecrets(new Map([['password', 'hunter2']]))
   fixture.place(unit, [run('--secret password'), 'Restart=always'])
   await fixture.untilState(unit, 'active/running')
-  // A restarted agent must be able to reuse the secret, although it never fetched it itself.
+  // A restarted agent must be able to reuse the secret, although only the previous agent fetched it.
   await fixture.restartAgent()
   await fixture.untilState(unit, 'active/running')
   fixture.fetchSecret = neverAnswers
@@ -141,16 +141,19 @@ t.test('a new unit file with a missing secret does not stop the running containe
   t.match(secretsAndVariables(fixture), { '/run/secrets/password': 'hunter2' })
 })
 
-t.test('the secrets of a unit are removed from the machine with its container', async (t) => {
-  const fixture = withSecrets(new Map([['password', 'hunter2']]))
-  fixture.place(unit, [run('--secret password')])
-  await fixture.untilState(unit, 'active/running')
-  t.same(await fixture.secretFiles.units(), [unit])
-  fixture.unplace(unit)
-  await fixture.until('the container is gone', () => fixture.engine.all.length === 0)
-  await fixture.time.runFor(20_000)
-  t.same(await fixture.secretFiles.units(), [])
-})
+t.test(
+  'secrets are removed from the machine when the container of their unit is removed',
+  async (t) => {
+    const fixture = withSecrets(new Map([['password', 'hunter2']]))
+    fixture.place(unit, [run('--secret password')])
+    await fixture.untilState(unit, 'active/running')
+    t.same(await fixture.secretFiles.units(), [unit])
+    fixture.unplace(unit)
+    await fixture.until('the container is gone', () => fixture.engine.all.length === 0)
+    await fixture.time.runFor(20_000)
+    t.same(await fixture.secretFiles.units(), [])
+  },
+)
 
 t.test('a secret in the output of a failed container is not reported', async (t) => {
   const fixture = withSecrets(new Map([['password', 'hunter2\n']]))

@@ -6,7 +6,7 @@ import { AgentFixture } from '../fixture.ts'
 
 const dockerRun = (rest: string): string[] => [`ExecStart=/usr/bin/docker run ${rest}`]
 
-t.test('a missing image is pulled, the state shows it, and the unit runs', async (t) => {
+t.test('a missing image is pulled, the state shows the pull, and the unit runs', async (t) => {
   const fixture = new AgentFixture({ registry: ['cache/redis:7'] })
   fixture.place('cache.service', dockerRun('cache/redis:7 sleep 100000'))
   fixture.agent.start()
@@ -82,7 +82,7 @@ t.test('an optional pull that makes progress is not cut short', async (t) => {
 })
 
 t.test(
-  'an optional pull of a local image gives up on a silent registry after 5 seconds',
+  'if the image is already present, an optional pull gives up on a silent registry after 5 seconds',
   async (t) => {
     const fixture = fixtureWithNewerImage({ firstProgressMs: 3_600_000, totalMs: 3_600_001 })
     const old = fixture.engine.imageStore.find(latestImage)
@@ -314,32 +314,35 @@ t.test('a stalled pull is aborted after a minute, and other pulls continue', asy
   t.ok(tookMs > 50_000, `${tookMs} ms`)
 })
 
-t.test('a stalled registry with many units does not block other registries', async (t) => {
-  const fixture = await fixtureWithStalledPulls()
-  for (let number = 4; number <= 12; number += 1) {
-    const image = `stalled/app:${number}`
-    fixture.engine.publish(image)
-    fixture.engine.imageStore.stalled.add(image)
-    fixture.place(`stalled-${number}.service`, ['Restart=always', ...dockerRun(image)])
-  }
-  await fixture.time.runFor(1_000)
-  const other = 'registry.lan/app:1'
-  fixture.engine.publish(other)
-  fixture.place('other.service', dockerRun(other))
-  const runs = (): boolean => fixture.stateText('other.service') === 'active/running'
-  const tookMs = await fixture.until('it runs', runs, 70_000)
-  t.comment(`${tookMs} ms`)
-  const waiting = fixture.agent
-    .unitStates()
-    .filter(({ message }) => /docker\.io stopped/.test(message))
-  t.ok(waiting.length > 0, 'the other units say why they wait')
+t.test(
+  'many stalled pulls from one registry do not block pulls from other registries',
+  async (t) => {
+    const fixture = await fixtureWithStalledPulls()
+    for (let number = 4; number <= 12; number += 1) {
+      const image = `stalled/app:${number}`
+      fixture.engine.publish(image)
+      fixture.engine.imageStore.stalled.add(image)
+      fixture.place(`stalled-${number}.service`, ['Restart=always', ...dockerRun(image)])
+    }
+    await fixture.time.runFor(1_000)
+    const other = 'registry.lan/app:1'
+    fixture.engine.publish(other)
+    fixture.place('other.service', dockerRun(other))
+    const runs = (): boolean => fixture.stateText('other.service') === 'active/running'
+    const tookMs = await fixture.until('it runs', runs, 70_000)
+    t.comment(`${tookMs} ms`)
+    const waiting = fixture.agent
+      .unitStates()
+      .filter(({ message }) => /docker\.io stopped/.test(message))
+    t.ok(waiting.length > 0, 'the other units say why they wait')
 
-  fixture.engine.imageStore.stalled.clear()
-  const stalled = Array.from({ length: 12 }, (_, at) => `stalled-${at + 1}.service`)
-  const allRun = (): boolean =>
-    stalled.every((unit) => fixture.stateText(unit) === 'active/running')
-  await fixture.until('all run once the registry sends again', allRun, 200_000)
-})
+    fixture.engine.imageStore.stalled.clear()
+    const stalled = Array.from({ length: 12 }, (_, at) => `stalled-${at + 1}.service`)
+    const allRun = (): boolean =>
+      stalled.every((unit) => fixture.stateText(unit) === 'active/running')
+    await fixture.until('all run once the registry sends again', allRun, 200_000)
+  },
+)
 
 t.test('a unit whose image is present does not wait for other pulls', async (t) => {
   const fixture = await fixtureWithStalledPulls()
@@ -419,7 +422,7 @@ t.test('a destroyed unit is gone, even if its container cannot be removed', asyn
   t.match(fixture.engine.all, [{ id: container?.id, state: 'dead' }])
 })
 
-t.test('a start fails and leaves no container if the program is not in the image', async (t) => {
+t.test('if the program is not in the image, the start fails and leaves no container', async (t) => {
   const fixture = new AgentFixture()
   fixture.place('web.service', dockerRun('busybox:jangada no-such-program'))
   fixture.agent.start()
@@ -449,7 +452,11 @@ t.test('a running unit keeps running while its record is missing', async (t) => 
   t.equal(fixture.stateText('web.service'), 'active/running', 'the running container is left alone')
   await fixture.restartAgent()
   await fixture.until('it is reported', () => fixture.state('web.service') !== undefined)
-  t.equal(fixture.stateText('web.service'), 'active/running', 'it survives an agent restart')
+  t.equal(
+    fixture.stateText('web.service'),
+    'active/running',
+    'the container survives an agent restart',
+  )
 })
 
 t.test('an engine error shows no value from an environment file', async (t) => {

@@ -4,7 +4,7 @@ import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
 import { toSchedulerMachine } from '../../../../src/node/cluster-state/scheduler-items.ts'
 import { AgentFixture } from '../fixture.ts'
 
-t.test('the record of a machine follows its devices', async (t) => {
+t.test('the machine record is updated when devices change', async (t) => {
   const fixture = new AgentFixture()
   const after = async (ms: number) => {
     await fixture.time.runUntil(() => false, ms)

@@ -55,7 +55,7 @@ t.test('the first heartbeat does not wait for the engine or the store', async (t
   t.equal(fixture.heartbeats.length, 2 * 4 + 2, 'every 250 ms, to two voters')
 })
 
-t.test('an agent sends its heartbeats to another voter if one does not answer', async (t) => {
+t.test('if a voter does not answer, the agent sends its heartbeats to another voter', async (t) => {
   const fixture = new AgentFixture()
   const silent = new Set<string>()
   fixture.respondToHeartbeat = (to) =>
@@ -291,7 +291,7 @@ t.test('an engine without live-restore causes one warning', async (t) => {
   t.equal(warnings.length, 1)
 })
 
-t.test('the last heartbeat announces a planned silence, of one minute at most', async (t) => {
+t.test('the last heartbeat announces a planned silence of at most one minute', async (t) => {
   const fixture = new AgentFixture()
   fixture.agent.start()
   await fixture.time.runFor(1_000)

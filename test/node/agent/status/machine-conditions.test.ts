@@ -5,7 +5,10 @@ import { sleep } from '../../../../src/ports/clock.ts'
 import { SimulatedClock, SimulatedTime } from '../../../sim/ports/clock.ts'
 import { logTo, noMetrics } from '../../../sim/ports/logs-and-metrics.ts'
 
-/** Freezes a healthy machine for a minute during its first request to `part`. Resolves with all conditions that it reports. */
+/**
+ * Freezes a healthy machine for a minute during its first request to `part`. Resolves with all conditions that the
+ * machine reports.
+ */
 async function conditionsAfterFreeze(part: 'engine' | 'disk'): Promise<string[]> {
   const random = new SeededRandom(1)
   const time = new SimulatedTime(random.fork())
@@ -50,7 +53,7 @@ async function conditionsAfterFreeze(part: 'engine' | 'disk'): Promise<string[]>
   return [...types]
 }
 
-t.test('a machine that was frozen blames neither its engine nor its disk', async (t) => {
+t.test('after a freeze, a machine reports no engine or disk failure', async (t) => {
   t.same(await conditionsAfterFreeze('engine'), [])
   t.same(await conditionsAfterFreeze('disk'), [])
 })

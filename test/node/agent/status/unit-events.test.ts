@@ -34,7 +34,7 @@ t.test('an unhealthy container keeps running, and the unit state says why', asyn
   t.notMatch(
     event?.message,
     /refused/,
-    'everybody may read events, but not the output of a container',
+    'the event omits the container output, because everybody may read events',
   )
 
   for (let round = 0; round < 5; round += 1) {
@@ -84,7 +84,7 @@ t.test('an OOM-killed process is reported in an event', async (t) => {
   t.match(event?.message, /ran out of memory on n1: one of its processes was killed at .* 64 MiB/)
 })
 
-t.test('data in an anonymous volume is reported once, before it is lost', async (t) => {
+t.test('an anonymous volume is reported once, before its data is lost', async (t) => {
   const fixture = new AgentFixture()
   const start = 'ExecStart=/usr/bin/docker run -v /var/lib/db busybox:jangada'
   fixture.place('db.service', [`${start} sleep 5`, 'Restart=always'])
@@ -118,26 +118,29 @@ t.test('the anonymous volume of a "compose run" container is not reported', asyn
   t.same(await kindsOf(fixture), [])
 })
 
-t.test('the event of a failed "compose run" has the exit code, as its unit is gone', async (t) => {
-  const fixture = new AgentFixture()
-  const unit = 'db-run.service'
-  fixture.place(unit, [run, 'Restart=no', '[X-Fleet]', 'WaitForAttach=true'])
-  fixture.engine.attach = () => Promise.resolve({} as never)
-  fixture.agent.start()
-  await fixture.time.runFor(5000)
-  const body = { unit, session: '0'.repeat(32), isDetached: true }
-  const client = fixture.agent.exec.run(body, new AbortController().signal)
-  await fixture.time.runUntilSettled(client.next(), 60_000)
-  await client.return(undefined)
-  await fixture.untilState(unit, 'active/running')
-  fixture.engine.killContainer(fixture.state(unit)?.containerId ?? '')
-  await fixture.untilState(unit, 'failed/failed')
-  await fixture.time.runFor(1000)
-  const events = (await fixture.events()).filter(({ kind }) => kind.startsWith('unit.'))
-  t.match(events, [
-    { kind: 'unit.failed', message: /^the command of db-run.*: ended by signal 9$/ },
-  ])
-})
+t.test(
+  'the event of a failed "compose run" includes the exit code, because the unit will be removed',
+  async (t) => {
+    const fixture = new AgentFixture()
+    const unit = 'db-run.service'
+    fixture.place(unit, [run, 'Restart=no', '[X-Fleet]', 'WaitForAttach=true'])
+    fixture.engine.attach = () => Promise.resolve({} as never)
+    fixture.agent.start()
+    await fixture.time.runFor(5000)
+    const body = { unit, session: '0'.repeat(32), isDetached: true }
+    const client = fixture.agent.exec.run(body, new AbortController().signal)
+    await fixture.time.runUntilSettled(client.next(), 60_000)
+    await client.return(undefined)
+    await fixture.untilState(unit, 'active/running')
+    fixture.engine.killContainer(fixture.state(unit)?.containerId ?? '')
+    await fixture.untilState(unit, 'failed/failed')
+    await fixture.time.runFor(1000)
+    const events = (await fixture.events()).filter(({ kind }) => kind.startsWith('unit.'))
+    t.match(events, [
+      { kind: 'unit.failed', message: /^the command of db-run.*: ended by signal 9$/ },
+    ])
+  },
+)
 
 t.test('a unit that failed permanently is reported once', async (t) => {
   const { fixture, id } = await startUnit(['Restart=no'])

@@ -1,6 +1,6 @@
 /**
  * The agent guards named volumes: if the engine starts without the disk that holds a volume, the unit waits instead of
- * starting with an empty one.
+ * starting with an empty volume.
  */
 import t from 'tap'
 import { binaryFeatureLevel, features } from '../../../../src/core/records/features.ts'
@@ -27,7 +27,7 @@ function setFeatureLevel(fixture: AgentFixture, level: number): void {
   fixture.store.put(clusterSettings.put({ ...settings, ...otherSettings }, 'cluster'))
 }
 
-/** A machine on which the unit runs with its volume, and whose cluster has recorded the volume. */
+/** Creates a machine that runs the unit with its volume. The cluster has recorded the volume. */
 async function withVolume(): Promise<AgentFixture> {
   const fixture = new AgentFixture()
   setFeatureLevel(fixture, binaryFeatureLevel)
@@ -69,21 +69,24 @@ t.test(
   },
 )
 
-t.test('a volume that the leader records after its unit started is guarded', async (t) => {
-  const fixture = new AgentFixture()
-  setFeatureLevel(fixture, features.volumes - 1)
-  place(fixture)
-  fixture.agent.start()
-  await fixture.untilState(unit, 'active/running')
-  await fixture.time.runFor(600_000)
-  setFeatureLevel(fixture, binaryFeatureLevel)
-  recordVolume(fixture)
-  await fixture.time.runFor(120_000)
-  await restartWithoutDisk(fixture)
-  t.same(fixture.engine.all, [])
-})
+t.test(
+  'a volume is guarded even if the leader records it after its unit has started',
+  async (t) => {
+    const fixture = new AgentFixture()
+    setFeatureLevel(fixture, features.volumes - 1)
+    place(fixture)
+    fixture.agent.start()
+    await fixture.untilState(unit, 'active/running')
+    await fixture.time.runFor(600_000)
+    setFeatureLevel(fixture, binaryFeatureLevel)
+    recordVolume(fixture)
+    await fixture.time.runFor(120_000)
+    await restartWithoutDisk(fixture)
+    t.same(fixture.engine.all, [])
+  },
+)
 
-t.test('a volume that was forgotten and is used again is guarded', async (t) => {
+t.test('a forgotten volume is guarded when it is used again', async (t) => {
   const fixture = await withVolume()
   await stop(fixture)
   fixture.store.put({ kind: 'delete', key: volumes.key('data', ownId) })

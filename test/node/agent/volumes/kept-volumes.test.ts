@@ -55,8 +55,8 @@ t.test('a volume is not removed until a day after its unit has left the machine'
   const { kept, state } = setUp(['/data'])
   const [mount] = (await kept.addToContainer({ Image: 'db' }, unit)).HostConfig?.Mounts ?? []
   const labels = mount?.VolumeOptions?.Labels ?? {}
-  const ofUser = { name: 'data-of-a-user', labels }
-  state.volumes = [{ name: mount?.Source ?? '', labels }, ofUser]
+  const userVolume = { name: 'data-of-a-user', labels }
+  state.volumes = [{ name: mount?.Source ?? '', labels }, userVolume]
 
   const afterADay = (placed: typeof state.placed): Promise<boolean> => {
     state.placed = placed
@@ -69,5 +69,5 @@ t.test('a volume is not removed until a day after its unit has left the machine'
   t.notOk(await afterADay([]))
   t.equal(state.volumes.length, 2)
   t.ok(await afterADay([]))
-  t.same(state.volumes, [ofUser])
+  t.same(state.volumes, [userVolume])
 })

@@ -1,4 +1,4 @@
-/** Autoscalers in simulated clusters. An autoscaler evaluates the load in a round every 15 s. */
+/** Autoscalers in simulated clusters. An autoscaler evaluates the load every 15 s. Each evaluation is a round. */
 import t from 'tap'
 import { fromUtf8 } from '../../../../src/base/encoding/bytes.ts'
 import { autoscalers } from '../../../../src/core/records/keyspace.ts'
@@ -97,7 +97,7 @@ t.test('a template scales with CPU, and a new leader restarts the scale-down win
   t.match(preview, { instances: 2, replay: { changes: Array }, url: null })
 
   // Set the leader's clock back. The metrics history already has frames for the times that this clock will show next,
-  // and they contain the old, low load.
+  // and those frames contain the old, low load.
   load.cpus = 0.55
   next!.stepWallClock(-100_000)
   t.ok(await cluster.runUntil(() => running(cluster).length > 2, 50_000), 'old frames are not used')
@@ -149,12 +149,16 @@ t.test('a URL metric scales to zero and back, and a failing URL removes no insta
   await setDesiredState(cluster, 'worker@1.service', 'loaded')
   cluster.urls.bodies.set(address, '50')
   await cluster.runFor(16_000)
-  t.same(running(cluster), [], 'the autoscaler does not work against an operator')
+  t.same(
+    running(cluster),
+    [],
+    'the autoscaler starts nothing after an operator has stopped an instance',
+  )
   t.match(await lastRound(cluster), { state: 'paused', reason: /worker@1.service is stopped/ })
 })
 
 t.test(
-  'a dry run replays the values of a URL, also those that an earlier leader read',
+  'a dry run replays the values of a URL, including those that an earlier leader read',
   async (t) => {
     const cluster = await startCluster()
     const path = '/v1/autoscalers/worker@.service'
@@ -258,7 +262,7 @@ t.test('a service stopped at zero replicas is not scaled up until it is started'
   await waitForCount(cluster, 2)
 })
 
-t.test('an autoscaler does not grow the store beyond its quota, but scales down', async (t) => {
+t.test('an autoscaler does not exceed the store quota, and can still scale down', async (t) => {
   const cluster = await startCluster()
   const quotaBytes = 2 ** 20
   await request(cluster, 'PUT', '/v1/kv/quota', { quotaBytes })

@@ -1,4 +1,4 @@
-/** The permissions of autoscalers, and the settings and targets that they refuse. */
+/** Autoscaler permissions, and the autoscaler settings and targets that the API refuses. */
 import t from 'tap'
 import { autoscalers, secrets, units } from '../../../../src/core/records/keyspace.ts'
 import type { TokenRecord } from '../../../../src/core/records/schemas/trust.ts'
@@ -79,7 +79,7 @@ t.test("a limited token's template gets no secret, even if an admin starts it", 
   t.match(
     await start({ file }),
     /may not use the secret payroll5/,
-    'it is also refused if the request repeats the file of the template, as fleetctl does',
+    'the start is also refused if the request repeats the template file, as fleetctl does',
   )
   t.equal(await start({ file: unitFile('--secret payroll5 busybox true') }), 'accepted')
 })
@@ -91,7 +91,7 @@ t.test('a service gets privileged instances only if a privileged caller deployed
     const services = [{ name: 'web', file, replicas: 1, ports: [] }]
     return ask('PUT', '/v1/projects/shop', { services, start: [], basedOn })
   }
-  // The seventh instance would publish port 7381, which is the port of the API, and so would be privileged.
+  // The seventh instance would publish port 7381, the API's port. That would make it a privileged unit.
   const privilegedAtSeven = unitFile('-p %i381:80 busybox')
   t.equal(messageOf(await deploy(await deployToken(node), 0, privilegedAtSeven)), 'accepted')
   await node.ask('PUT', `/v1/autoscalers/${name}`, onCpu)
@@ -114,8 +114,8 @@ t.test('a limited token sees and changes only the autoscalers of its instances',
   t.equal((await own('PUT', web, onCpu)).status, 200)
   const services = [{ name: 'web', file: unitFile(), replicas: 1, ports: [] }]
   await node.ask('PUT', '/v1/projects/shop', { services, start: [], basedOn: 0 })
-  const ofProject = await own('PUT', '/v1/autoscalers/shop-web@.service', onCpu)
-  t.match(messageOf(ofProject), /may not scale the project shop/)
+  const projectResponse = await own('PUT', '/v1/autoscalers/shop-web@.service', onCpu)
+  t.match(messageOf(projectResponse), /may not scale the project shop/)
   await node.ask('PUT', '/v1/autoscalers/shop-web@.service', onCpu)
   t.equal((await own('DELETE', '/v1/autoscalers/shop-web@.service')).status, 403)
   t.equal((await own('DELETE', web)).status, 200)
@@ -165,8 +165,8 @@ t.test('settings and targets that cannot work are refused', async (t) => {
   const { value } = (await readRecord(node.store, units, 'web@.service'))!
   const rows = [{ row: 1, values: {} }]
   const instance = { job: 'web', id: 'a', attempt: 1, isBatch: false, timeoutMs: undefined, rows }
-  const ofJob = { ...value, name: 'web@7.service', file: instanceFile(unitFile(), instance) }
-  node.store.put(units.put(ofJob, ofJob.name))
+  const jobUnit = { ...value, name: 'web@7.service', file: instanceFile(unitFile(), instance) }
+  node.store.put(units.put(jobUnit, jobUnit.name))
   t.match(await refusal(onCpu), /web@7.service belongs to a job/)
   t.same(await listRecords(node.store, autoscalers, 'local'), [])
 })

@@ -42,7 +42,7 @@ t.test('an audit entry names the token, the address, the revision and the result
 })
 
 t.test(
-  'wrong tokens cause one entry for each address; refused valid tokens are recorded by id',
+  'invalid tokens cause one entry per address, and a refusal of a valid token records its id',
   async (t) => {
     const node = await makeAuditedNode()
     const { id, bearer } = await newToken(node, 'read')

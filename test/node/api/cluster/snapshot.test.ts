@@ -55,7 +55,7 @@ t.test('a snapshot needs an admin token', async (t) => {
   t.equal(
     (await respondWith(save, { listener: 'plain' })).status,
     404,
-    'it is not served on the plain listener',
+    'the plain listener does not serve snapshots',
   )
   t.equal(saves, 0)
 })

@@ -38,7 +38,7 @@ async function open(node: Node, url: string, client: AskOptions) {
   return { ...response, screen: JSON.parse(json) as Screen }
 }
 
-/** Returns those of `secrets` that appear on at least one page that this client opens. */
+/** Opens every page as `client`, and returns the `secrets` that appear on at least one page. */
 async function visibleTexts(
   node: Node,
   client: AskOptions,
@@ -99,7 +99,7 @@ t.test('the page of a job needs a name', async (t) => {
   t.match([status, JSON.stringify(screen)], [404, 'lacks the name of a job'])
 })
 
-t.test('the instances of a job are on its page, and do not count as units', async (t) => {
+t.test('job instances are listed on the job page, and do not count as units', async (t) => {
   const node = await clusterFor(t)
   const pageAt = async (url: string) => (await open(node, url, anonymous)).screen.view.page
   t.has(await pageAt('/job?name=load'), {

@@ -1,6 +1,6 @@
 /**
- * A node whose store has a cluster of any size, with something to show on every page. No leader or agent runs, so
- * the test writes their records, and invents the responses of other machines.
+ * A node whose store holds a sample cluster of any size, with data for every dashboard page. No leader or agent runs,
+ * so this fixture writes their records, and fakes the responses of other machines.
  */
 import { Readable } from 'node:stream'
 import { machineId, type MachineId, memberId } from '../../../../src/base/ids.ts'

@@ -108,27 +108,24 @@ t.test('a client that resumes by index on any machine gets each event once', asy
   }
 })
 
-t.test(
-  'keys that all machines post at once are numbered in the order of their commits',
-  async (t) => {
-    const { cluster, settle } = await start(4, 6)
-    const clients = cluster.machines.map((machine) => clientOn(machine))
-    // Other writes make the machines read different revisions, and so choose different numbers.
-    for (const [at, v2] of clients.entries()) {
-      for (let count = 0; count < 30; count += 1) void v2.send(`PUT /other${at}`)
-    }
-    const posts = clients.flatMap((v2) =>
-      Array.from({ length: 8 }, () => v2.send('POST /lock?ttl=60')),
-    )
-    const responses = (await settle(Promise.all(posts))).toSorted((a, b) => a.index - b.index)
-    t.same([...new Set(responses.map(({ status }) => status))], [201])
-    await cluster.runFor(1000)
-    t.same(
-      Object.keys(await settle(clients[0]!.files('/lock'))),
-      responses.map(({ node }) => node?.key),
-    )
-  },
-)
+t.test('keys from concurrent POSTs on all machines are numbered in commit order', async (t) => {
+  const { cluster, settle } = await start(4, 6)
+  const clients = cluster.machines.map((machine) => clientOn(machine))
+  // Other writes make the machines read different revisions, and so choose different numbers.
+  for (const [at, v2] of clients.entries()) {
+    for (let count = 0; count < 30; count += 1) void v2.send(`PUT /other${at}`)
+  }
+  const posts = clients.flatMap((v2) =>
+    Array.from({ length: 8 }, () => v2.send('POST /lock?ttl=60')),
+  )
+  const responses = (await settle(Promise.all(posts))).toSorted((a, b) => a.index - b.index)
+  t.same([...new Set(responses.map(({ status }) => status))], [201])
+  await cluster.runFor(1000)
+  t.same(
+    Object.keys(await settle(clients[0]!.files('/lock'))),
+    responses.map(({ node }) => node?.key),
+  )
+})
 
 t.test('no increment by compare-and-swap is lost, even when the leader changes', async (t) => {
   const { cluster, settle } = await start(5, 5)
@@ -161,23 +158,26 @@ t.test('no increment by compare-and-swap is lost, even when the leader changes',
   t.ok(total >= swapped.length && total <= swapped.length + timeouts, `${total} increments`)
 })
 
-t.test('a follower reads its own writes, and serves only local reads without quorum', async (t) => {
-  const { cluster, settle } = await start(6)
-  const [follower] = nonLeaders(cluster)
-  const v2 = clientOn(follower!)
-  for (const value of ['1', '2', '3', '4', '5']) {
-    const read = v2.send(`PUT /key?value=${value}`).then(() => v2.send('GET /key'))
-    t.equal((await settle(read)).node?.value, value)
-  }
-  for (const machine of cluster.machines) if (machine !== follower) machine.losePower()
-  t.match(await settle(v2.send('GET /key')), { node: { value: '5' } })
-  const timedOut = { status: 500, errorCode: 300, cause: 'etcdserver: request timed out' }
-  for (const line of ['GET /key?quorum=true', 'PUT /key', 'PUT /key?prevExist=false']) {
-    t.match(await settle(v2.send(line)), timedOut, line)
-  }
-})
+t.test(
+  'a follower reads its own writes, and after a quorum loss serves only local reads',
+  async (t) => {
+    const { cluster, settle } = await start(6)
+    const [follower] = nonLeaders(cluster)
+    const v2 = clientOn(follower!)
+    for (const value of ['1', '2', '3', '4', '5']) {
+      const read = v2.send(`PUT /key?value=${value}`).then(() => v2.send('GET /key'))
+      t.equal((await settle(read)).node?.value, value)
+    }
+    for (const machine of cluster.machines) if (machine !== follower) machine.losePower()
+    t.match(await settle(v2.send('GET /key')), { node: { value: '5' } })
+    const timedOut = { status: 500, errorCode: 300, cause: 'etcdserver: request timed out' }
+    for (const line of ['GET /key?quorum=true', 'PUT /key', 'PUT /key?prevExist=false']) {
+      t.match(await settle(v2.send(line)), timedOut, line)
+    }
+  },
+)
 
-t.test("fleet's registry shows units and machines, and unit files only to a token", async (t) => {
+t.test("fleet's registry shows units and machines, but unit files need a token", async (t) => {
   const { cluster, settle } = await start(7)
   const file = unitFile('', { flags: '-e PASSWORD=hunter2' })
   await submitUnit(cluster, 'web@.service', file)
@@ -220,7 +220,7 @@ t.test("fleet's registry shows units and machines, and unit files only to a toke
     JSON.stringify({ Raw: file }),
   )
   t.match(await settle(reader.send(`DELETE ${fleet}?recursive=true`)), { errorCode: 107 })
-  t.same(await settle(local.files('/')), {}, 'the view is hidden, as in etcd')
+  t.same(await settle(local.files('/')), {}, 'the registry is a hidden directory, as in etcd')
 
   await request(cluster, 'PATCH', '/v1/settings', { settings: { status: 'counts' } })
   t.match(await settle(local.send(`GET ${fleet}?quorum=true`)), { status: 401, errorCode: 110 })

@@ -71,7 +71,7 @@ t.test('a worker does not forward an anonymous TLS client as a local client', as
     (await send(forwarder(true, receiver).wrap(api), '/v2/keys/a', 'value=1', client)).status
   t.equal(await statusOf(forwarder(false), localClient), 201)
   t.equal(await statusOf(forwarder(false), { ...localClient, mode: 'tls' }), 503)
-  t.equal(await statusOf(forwarder(true), localClient), 503, 'a worker answers no other worker')
+  t.equal(await statusOf(forwarder(true), localClient), 503, 'a worker refuses forwarded requests')
 })
 
 t.test('the gRPC reader copies partial messages out of the socket buffer', async (t) => {

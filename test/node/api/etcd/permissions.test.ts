@@ -43,7 +43,7 @@ t.test('each scope has the same permissions as on /v1/kv', async (t) => {
   t.equal(await codesWith({ role: 'admin' }), '0 0 0 0 0 0 0 7 7')
 })
 
-t.test('a token is the password, and the audit log names it', async (t) => {
+t.test('a token works as the password, and the audit log records its id', async (t) => {
   // etcd3 ignores `grpcOptions` when it authenticates, and would send an address as the server's name.
   const { connect } = tls
   t.capture(tls, 'connect', (options: ConnectionOptions, onConnect: () => void) =>
@@ -76,7 +76,7 @@ t.test('a client without a token learns no names from the member list', async (t
   t.equal(members.length, 1)
 })
 
-t.test('revoking a token ends its watches of both APIs', async (t) => {
+t.test('revoking a token ends its v2 and v3 watches', async (t) => {
   const node = await listeningNode(t, 'tls')
   const { token, id } = await createToken(node, { role: 'read' })
   const open = async (path: string, options: object, body?: object) => {

@@ -60,7 +60,11 @@ t.test('a new directory does not inherit the contents of an expired one', async 
   await v2.send('PUT /top/app?dir=true&ttl=60')
   await v2.send('PUT /top/app/old?value=1')
   await expire('top', 'app')
-  t.match(await v2.send('DELETE /top?dir=true'), { status: 200 }, 'its parent is empty')
+  t.match(
+    await v2.send('DELETE /top?dir=true'),
+    { status: 200 },
+    'the parent of the expired directory is empty',
+  )
   await v2.send('PUT /top/app/new?value=2')
   await v2.send('PUT /top/app?prevExist=true&ttl=60')
   await expire('top', 'app')
@@ -68,7 +72,7 @@ t.test('a new directory does not inherit the contents of an expired one', async 
   t.same(await v2.files('/'), { '/top/app/newest': '3' })
 })
 
-t.test('the cleanup of expired directories keeps those that still exist', async (t) => {
+t.test('the cleanup of expired directories keeps live directories', async (t) => {
   const { store, v2, other, expire, beforeNextCommit } = start(t)
   await v2.send('PUT /app?dir=true&ttl=60')
   await v2.send('PUT /app/old?value=1')
@@ -115,7 +119,7 @@ t.test('a request is evaluated again when another node writes first', async (t) 
   }
 })
 
-t.test('a POST that is overtaken gets a higher number than the faster one', async (t) => {
+t.test('a POST that another POST overtakes gets the higher number', async (t) => {
   const { v2, other, beforeNextCommit } = start(t)
   await v2.send('PUT /lock?dir=true')
   beforeNextCommit(() =>
@@ -125,7 +129,7 @@ t.test('a POST that is overtaken gets a higher number than the faster one', asyn
   t.same(Object.values(await v2.files('/lock')), ['fast', 'slow'])
 })
 
-t.test('a write into a directory that has just expired creates it again', async (t) => {
+t.test('a write into a directory that has just expired recreates the directory', async (t) => {
   const { v2, expire, beforeNextCommit } = start(t)
   await v2.send('PUT /app?dir=true&ttl=60')
   beforeNextCommit(() => expire('app'))
@@ -182,7 +186,7 @@ t.test('the event loop runs while many clients get a large change', async (t) =>
   await v2.send(`PUT /big?value=${'x'.repeat(1_000_000)}`)
   const counts = new Set<number>()
   for (; !counts.has(waits.length); await nextTurn()) counts.add(waits.flat().length)
-  t.ok(counts.size > 2, 'some turns of the loop saw only a part of the clients served')
+  t.ok(counts.size > 2, 'the clients were served over several turns of the event loop')
 })
 
 t.test('a full store refuses new keys, but lets clients renew and delete', async (t) => {

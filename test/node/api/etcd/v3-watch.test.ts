@@ -24,7 +24,7 @@ async function start(t: Test) {
   const node = new V3Node(context, new EtcdAccess(context))
   const method = methods.find(({ name }) => name === 'Watch/Watch')
   if (method?.kind !== 'stream') throw new Error('Watch is not a stream')
-  /** Resolves when each request has its response. Later responses are added to `responses`. */
+  /** Resolves when each request has its response. The returned `responses` also collects later responses. */
   const open = async (requests: readonly object[]) => {
     const closed = new AbortController()
     const close = (): void => closed.abort()
@@ -69,7 +69,7 @@ t.test(
   },
 )
 
-t.test('a watch of a future revision reports no progress beyond the store', async (t) => {
+t.test("a watch of a future revision reports the store's revision as its progress", async (t) => {
   const { time, open, put } = await start(t)
   const revision = put('a')
   const { responses } = await open([create({ progress_notify: true, start_revision: 1000 })])

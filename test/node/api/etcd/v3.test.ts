@@ -55,7 +55,7 @@ t.test('a range of many pages is counted, sorted and read at one revision', asyn
   }
   const { header, count } = await post(node.etcd, 'kv/range', allKeys)
   const atRevision = { ...allKeys, revision: header.revision, count_only: true }
-  t.equal(count, (await post(node.etcd, 'kv/range', atRevision)).count, 'writes have no effect')
+  t.equal(count, (await post(node.etcd, 'kv/range', atRevision)).count, 'writes are not seen')
 })
 
 t.test('a large range in a transaction sees the writes before it, and none after it', async (t) => {
@@ -84,7 +84,7 @@ t.test('a transaction that was applied never fails with "no leader"', async (t) 
   t.ok(node.store.store.get('a'))
 })
 
-t.test('a compare that the node evaluates is repeated when its key changes', async (t) => {
+t.test('the node evaluates a compare again when the compared key changes', async (t) => {
   const node = await listeningNode(t)
   const setValue = (text: string): void =>
     node.store.put({ kind: 'put', key: 'a', value: utf8(text) })
@@ -133,7 +133,7 @@ t.test('a serializable read sees the write that a follower has just acknowledged
   t.match(await post(etcd, 'kv/range', { key: base64('a'), serializable: true }), { count: '1' })
 })
 
-t.test('a watch has filters, and reports progress only after the events before it', async (t) => {
+t.test('a watch applies filters, and reports progress only after all earlier events', async (t) => {
   const node = await listeningNode(t)
   const start = node.store.store.revision + 1
   fill(node.store, 300)

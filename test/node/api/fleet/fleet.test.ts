@@ -1,6 +1,6 @@
 /**
- * Requests as fleet's own clients send them. Responses are compared byte for byte wherever those clients depend on
- * the exact bytes.
+ * These tests send the same requests as fleet's own clients. Responses are compared byte for byte wherever those
+ * clients depend on the exact bytes.
  */
 import { createHash } from 'node:crypto'
 import t from 'tap'
@@ -86,7 +86,7 @@ t.test('a unit is created, changed, replaced and destroyed', async (t) => {
   t.same(await fleet('DELETE', '/units/none'), notFound)
 })
 
-t.test('both APIs hash a file in fleet format exactly as written', async (t) => {
+t.test('both APIs hash a fleet-format unit file without changing it', async (t) => {
   const file =
     '[Unit]\nDescription=Browsers\n\n' +
     '[Service]\nExecStart=/usr/bin/docker run \\\n  --shm-size 1g \\\n  busybox\n'
@@ -254,7 +254,7 @@ t.test('a global unit has no machine in the fleet API', async (t) => {
   const unit = JSON.parse((await fleet('GET', '/units/all.service')).text)
   t.notOk('currentState' in unit || 'machineID' in unit)
   const { units: all } = JSON.parse((await fleet('GET', '/units')).text)
-  t.match(all, [{ currentState: 'inactive' }], 'as fleet lists it')
+  t.match(all, [{ currentState: 'inactive' }], 'the list says inactive, as in fleet')
   t.notOk('machineID' in all[0])
 })
 
@@ -368,7 +368,7 @@ t.test('machines are listed, and their labels are patched', async (t) => {
   t.same(
     [n2.metadata, n3.metadata],
     [{ disk: 'ssd' }, { rack: '8' }],
-    'applied in order, the last value wins',
+    'operations are applied in order, so the last value wins',
   )
 
   const badOp = refusalWith(400, 'invalid op: expect add, remove, or replace')
@@ -463,7 +463,7 @@ t.test('the discovery document names every method and entity of the API', async 
   ])
 })
 
-t.test('options that would stop a healthy start-first container first are refused', async (t) => {
+t.test('new options are refused if they would interrupt a healthy start-first unit', async (t) => {
   const node = await makeNode()
   const fleet = callFleet(node)
   const putOn = (id: string) =>

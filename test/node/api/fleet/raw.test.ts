@@ -108,29 +108,29 @@ t.test('invalid requests get the same message as in fleet', async (t) => {
     t.equal(response.status, 400, response.body)
     return (JSON.parse(response.body) as { error: { message: string } }).error.message
   }
-  const [id, of, conflicts, replaces, global] = [
+  const [id, machineOf, conflicts, replaces, global] = [
     ['X-ConditionMachineID', ids.n1],
     ['MachineOf', 'db.service'],
     ['X-Conflicts', 'c*.service'],
     ['Replaces', 'r*.service'],
     ['Global', 'true'],
   ] as const
-  t.equal(await refused(id, of), 'MachineID cannot be used with Peers')
+  t.equal(await refused(id, machineOf), 'MachineID cannot be used with Peers')
   t.equal(
-    await refused(of, conflicts, id),
+    await refused(machineOf, conflicts, id),
     'MachineID cannot be used with Peers',
     'the error is the one that fleet checks first',
   )
-  t.equal(await refused(global, of), 'Global cannot be used with Peers')
+  t.equal(await refused(global, machineOf), 'Global cannot be used with Peers')
   t.equal(await refused(conflicts, replaces), 'Conflicts cannot be used with Replaces')
   t.equal(
-    await refused(of, ['Conflicts', 'd?.service'], ['Conflicts', '[']),
+    await refused(machineOf, ['Conflicts', 'd?.service'], ['Conflicts', '[']),
     'unresolvable requirements: peer "db.service" matches conflict "d?.service"',
   )
   t.match(
     await refused(['Conflicts', '[']),
     /^web\.service:5: Conflicts=\[/,
-    'if fleet has no such error, the message names the line',
+    'an error that fleet does not have names the line of the unit file',
   )
 })
 
@@ -158,7 +158,7 @@ t.test('two page tokens in one request are refused', async (t) => {
   t.match(withTwoTokens, { status: 400, body: /too many values for page token/ })
 })
 
-t.test('an invalid page token gets the error of the decoder that fleet uses', async (t) => {
+t.test('an invalid page token gets the same error as in fleet', async (t) => {
   for (const [token, message] of [
     ['', 'EOF'],
     ['e30=', 'unexpected EOF'],

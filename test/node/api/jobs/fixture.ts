@@ -1,5 +1,6 @@
 /**
- * A node that stores blobs (archives addressed by their SHA-256), and the records that a leader would write for a job.
+ * Provides a node that stores blobs (archives addressed by their SHA-256), and helpers that write a job's records as
+ * a leader would.
  */
 import type { RowResult } from '../../../../src/core/jobs/results.ts'
 import { toRanges } from '../../../../src/core/jobs/rows.ts'

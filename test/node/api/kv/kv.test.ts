@@ -75,7 +75,7 @@ t.test('binary values are always returned as base64, and text values on request'
   t.match(invalidBase64.value.error, { code: 'JGD_BAD_REQUEST', message: /not valid base64/ })
 })
 
-t.test('lists are ordered, paged at one revision, and leave out system keys', async (t) => {
+t.test('lists are ordered, read all pages at one revision, and omit system keys', async (t) => {
   const node = await makeNode()
   const { ask } = node
   for (const key of ['/a', 'k/3', 'k/1', '/z', 'k/2', 'k0']) await put(node, key, key)
@@ -132,7 +132,7 @@ t.test('system keys cannot be written through this API, and only admins read the
   t.equal(codeOf(await ask('POST', '/v1/kv/txn', compareSystemKey, deploy)), 'JGD_FORBIDDEN')
 })
 
-t.test('read tokens read, deploy tokens write, admin tokens compact', async (t) => {
+t.test('read tokens can read, deploy tokens can write, and admins can compact', async (t) => {
   const node = await makeNode()
   const { ask } = node
   const reader = await newTokenOptions(node, 'read')
@@ -286,7 +286,7 @@ t.test('an invalid request is refused with the reason, and changes nothing', asy
   t.equal(node.store.store.revision, before)
 })
 
-t.test('without a quorum writes fail, and local reads report their staleness', async (t) => {
+t.test('without a quorum, writes fail, and local reads report their staleness', async (t) => {
   const node = await makeNode()
   const { ask, store } = node
   await put(node, 'a', '1')

@@ -48,14 +48,14 @@ class Client {
     return new Client(status, error, abort)
   }
 
-  /** The next chunk as it is sent. */
+  /** Returns the raw text of the next chunk. */
   async text(): Promise<string | undefined> {
     const { value, done } = (await this.#chunks?.next()) ?? { done: true, value: undefined }
     if (done === true) return undefined
     return typeof value === 'string' ? value : fromUtf8(value)
   }
 
-  /** The next event as `name {data}`. Undefined at the end. */
+  /** Returns the next event as `name {data}`, or undefined when the stream has ended. */
   async next(): Promise<string | undefined> {
     const text = await this.text()
     if (text === undefined) return undefined
@@ -113,8 +113,8 @@ t.test('a watch resumed with Last-Event-ID gets each later change exactly once',
   const headers = { 'last-event-id': first.lastId }
   const second = await Client.open(t, node, 'prefix=a/&revision=1', { headers })
   t.same(await second.changes(2), [`${r + 2}:a/1=2`, `${r + 3}:a/1=3`])
-  const fromThatRevision = await Client.open(t, node, `key=a/1&revision=${r + 3}`)
-  t.same(await fromThatRevision.changes(1), [`${r + 3}:a/1=3`])
+  const fromLastRevision = await Client.open(t, node, `key=a/1&revision=${r + 3}`)
+  t.same(await fromLastRevision.changes(1), [`${r + 3}:a/1=3`])
 })
 
 t.test(
@@ -217,7 +217,7 @@ t.test('SSE comment lines keep an idle watch open, and no change is lost', async
   const client = await Client.open(t, node, 'key=a')
   await client.next()
   for (let n = 0; n < 3; n += 1) {
-    const textBefore = client.text()
+    const nextText = client.text()
     await new Promise((resolve) => setImmediate(resolve))
     const due = timers.filter(({ fire }) => fire !== undefined)
     t.same(
@@ -226,7 +226,7 @@ t.test('SSE comment lines keep an idle watch open, and no change is lost', async
     )
     due[0]?.fire?.()
     if (due[0] !== undefined) due[0].fire = undefined
-    t.equal(await textBefore, ': nothing new\n\n')
+    t.equal(await nextText, ': nothing new\n\n')
   }
   await put(node, 'a', '1')
   t.same(await client.changes(1), [`${r + 1}:a=1`])

@@ -148,8 +148,8 @@ async function startWithWorker() {
 }
 
 /**
- * Pauses all machines for each number of minutes, and then lets a round of housekeeping run. They are paused because an
- * hour of heartbeats is slow to simulate.
+ * For each entry in `pauses`, pauses all machines for that many minutes, and then lets a round of housekeeping run.
+ * The machines are paused because an hour of heartbeats is slow to simulate.
  */
 async function skipMinutes(cluster: SimulatedCluster, ...pauses: readonly number[]): Promise<void> {
   for (const minutes of pauses) {
@@ -166,7 +166,7 @@ const leftEvents = ({ records }: SimulatedCluster) =>
     .flatMap((item) => events.read(item)?.value ?? [])
     .filter(({ kind }) => kind === 'machine.left')
 
-t.test('the leader revokes the key if the command was interrupted', async (t) => {
+t.test('the leader revokes the machine key if jangada leave was interrupted', async (t) => {
   const { cluster, leave, hasKey } = await startWithWorker()
   await leave()
   t.ok(hasKey())
@@ -197,7 +197,7 @@ t.test('a cut-off machine keeps its key until it is back and has stopped its uni
   t.match(leftEvents(cluster), [{ severity: 'info' }])
 })
 
-t.test('the command needs --force to revoke the key of a machine that is cut off', async (t) => {
+t.test('jangada leave needs --force to revoke the key of a machine that is cut off', async (t) => {
   const { cluster, leave, hasKey } = await cutOffWhileLeaving()
   t.match(await leave(), { units: 1, isDone: false })
   await cluster.runFor(12_000)
@@ -208,8 +208,8 @@ t.test('the command needs --force to revoke the key of a machine that is cut off
 })
 
 /**
- * A unit on the worker is changed to `Fencing=stop`, and a drain then tells it to stop. The worker stays ready, but its
- * engine hangs, so the stop is not reported.
+ * A unit on the worker is changed to `Fencing=stop`, and a drain then tells the unit to stop. The worker stays ready,
+ * but its engine hangs, so the stop is not reported.
  */
 async function withUnreportedStop() {
   const started = await startWithWorker()
@@ -232,21 +232,18 @@ async function withUnreportedStop() {
 }
 
 for (const body of [{ force: true }, { force: true, isOff: true }]) {
-  t.test(
-    `${JSON.stringify(body)} lets a live worker finish the stop of a fenced unit`,
-    async (t) => {
-      const { cluster, voter, worker, leave, hasKey } = await withUnreportedStop()
-      await leave(body)
-      t.match(await leave(body), { units: 1, isDone: false })
-      await cluster.runFor(1000)
-      t.same(machinesRunning(cluster, 'db.service'), [worker.name], 'the unit does not run twice')
-      t.ok(hasKey())
+  t.test(`${JSON.stringify(body)} lets a live worker finish stopping a fenced unit`, async (t) => {
+    const { cluster, voter, worker, leave, hasKey } = await withUnreportedStop()
+    await leave(body)
+    t.match(await leave(body), { units: 1, isDone: false })
+    await cluster.runFor(1000)
+    t.same(machinesRunning(cluster, 'db.service'), [worker.name], 'the unit does not run twice')
+    t.ok(hasKey())
 
-      worker.engine.resume()
-      t.ok(await cluster.runUntil(() => unitsOn(voter).length === 1, timeoutMs))
-      t.match(await leave(body), { units: 0, isDone: true })
-    },
-  )
+    worker.engine.resume()
+    t.ok(await cluster.runUntil(() => unitsOn(voter).length === 1, timeoutMs))
+    t.match(await leave(body), { units: 0, isDone: true })
+  })
 }
 
 for (const revoker of ['the leader', 'leave --force'] as const) {
@@ -301,7 +298,7 @@ const stateOn = (cluster: SimulatedCluster, { id }: SimulatedMachine, unit: stri
   cluster.records.get(states.key(id, unit))
 
 /**
- * Starts `slow.service`, which is slow to stop, on a machine that is not the leader. Returns this machine.
+ * Starts `slow.service`, which is slow to stop, on a machine that is not the leader. Returns that machine.
  */
 async function startSlowToStopUnit(cluster: SimulatedCluster): Promise<SimulatedMachine> {
   await setMetadata(cluster, nonLeaders(cluster)[0]!, { chosen: 'yes' })

@@ -14,7 +14,7 @@ t.test('a machine is woken by a node on its link, even if no record shows that l
     sendWakeOnLanFrom: async (id) => (id === onLink ? ['eth1'] : []),
   })
   for (let number = 1; number <= 40; number += 1) {
-    // No record shows that the last node has a second network card.
+    // The last node has a second network card on the link, but no record shows that card.
     store.put(machine(idOf(number), `n${number}`))
   }
   const times = { boundMs: 1, seenMs: 1 }

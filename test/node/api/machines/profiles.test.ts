@@ -106,7 +106,7 @@ t.test('invalid profiles are refused with the reason, and change nothing', async
   t.same((await node.ask('GET', '/v1/profiles')).value, { profiles: [] })
 })
 
-t.test('of two concurrent requests that select the same MAC address, one is refused', async (t) => {
+t.test('if two concurrent requests select the same MAC address, one is refused', async (t) => {
   const node = await makeNode()
   // Holds each write back until both requests have passed validation.
   const { transact } = node.store

@@ -126,12 +126,12 @@ t.test('a machine that is ready keeps its address', async (t) => {
   t.match(
     await reserve(newcomer),
     { status: 409, value: { error: { message: /rack7 uses 10\.77\.0\.11/ } } },
-    'an address that the machine has without a lease is not reserved for another card',
+    'another card cannot reserve an address that the machine uses without a lease',
   )
   const declined = { v: 1, mac: newcomer, address: '10.77.0.11', subnet } as const
   const times = { boundMs: 1, seenMs: 1, declinedMs: Date.now() }
   node.store.put(keyspace.bindingsByAddress.put({ ...declined, ...times }, declined.address))
-  t.match(await reserve(newcomer), { status: 409 }, 'it is refused for a card that declined it')
+  t.match(await reserve(newcomer), { status: 409 }, 'a card that declined it cannot either')
   t.match(await reserve(server), { status: 200 })
 })
 
@@ -151,7 +151,7 @@ t.test('the old address of a network card stays taken until its lease expires', 
   t.match(await reserve(newcomer, '10.77.0.9'), { status: 409 })
   const setRouter = { subnet, settings: { router: '10.77.0.9' } }
   t.match(await node.ask('PATCH', '/v1/subnets', setRouter), { status: 409 })
-  t.match(await reserve(server, '10.77.0.9'), { status: 200 }, 'the card may get it back')
+  t.match(await reserve(server, '10.77.0.9'), { status: 200 }, 'the same card can reserve it')
   await reserve(server, '10.77.0.20')
 
   const stop = new AbortController()
@@ -176,7 +176,7 @@ t.test('the old address of a network card stays taken until its lease expires', 
   t.equal((await dhcp.bind(request)).address, ip('10.77.0.9'))
 })
 
-t.test('a reservation replaces a lease from before the subnet was widened', async (t) => {
+t.test('after a subnet is widened, a reservation replaces the old lease', async (t) => {
   const node = await makeNodeWithLeases()
   await node.ask('PATCH', '/v1/subnets', { subnet, settings: { router: '' } })
   const wider = { subnet: '10.77.0.0/23', settings: { 'lease-time': '30d' } }
@@ -190,7 +190,7 @@ t.test('a reservation replaces a lease from before the subnet was widened', asyn
   )
 })
 
-t.test('a reservation replaces the leases of a card under both prefix lengths', async (t) => {
+t.test('a reservation replaces the leases in both the old and the widened subnet', async (t) => {
   const node = await makeNodeWithLeases()
   await node.ask('PATCH', '/v1/subnets', { subnet, settings: { router: '' } })
   const wider = '10.77.0.0/23'

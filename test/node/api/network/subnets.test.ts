@@ -41,8 +41,8 @@ t.test('subnets show the settings in force, and which of them are defaults', asy
     )
     return `${value}${isDefault ? ' (default)' : ''}`
   }
-  const set = (settings: Record<string, string>, of = subnet) =>
-    node.ask('PATCH', '/v1/subnets', { subnet: of, settings })
+  const set = (settings: Record<string, string>, cidr = subnet) =>
+    node.ask('PATCH', '/v1/subnets', { subnet: cidr, settings })
   t.equal(await valueOf('router'), '10.77.0.1 (default)')
   t.equal(await valueOf('name-servers'), '10.77.0.2 (default)')
 
@@ -50,7 +50,7 @@ t.test('subnets show the settings in force, and which of them are defaults', asy
   t.equal(await valueOf('router'), '10.77.0.3')
   t.equal(await valueOf('lease-time'), '12h')
 
-  for (const [settings, of, message] of [
+  for (const [settings, cidr, message] of [
     [{ range: '10.77.0.2-10.77.0.9' }, subnet, /contains 10\.77\.0\.3/],
     [{ router: '10.78.0.1' }, subnet, /10\.78\.0\.1 is not an address/],
     [{ router: 'x' }, subnet, /router=x: expected an address of the subnet, or none/],
@@ -58,7 +58,7 @@ t.test('subnets show the settings in force, and which of them are defaults', asy
     [{ router: '10.77.0.1' }, '10.77.0.0', /is not a subnet/],
     [{ router: '10.77.0.1' }, '10.77.0.0/25', /overlaps 10\.77\.0\.0\/24/],
   ] as const) {
-    const refused = await set(settings, of)
+    const refused = await set(settings, cidr)
     t.match(refused, { status: 400, value: { error: { code: 'JGD_BAD_REQUEST', message } } })
   }
   t.equal(await valueOf('router'), '10.77.0.3', 'refused changes change nothing')
@@ -69,10 +69,10 @@ t.test('subnets show the settings in force, and which of them are defaults', asy
   t.same(items, [], 'a subnet without settings has no record')
 })
 
-t.test('settings with another prefix length than that of the link are refused', async (t) => {
+t.test('settings are refused if their prefix length differs from that of the link', async (t) => {
   const node = await makeBootNode()
-  const set = (dhcp: string, of: string) =>
-    node.ask('PATCH', '/v1/subnets', { subnet: of, settings: { dhcp } })
+  const set = (dhcp: string, cidr: string) =>
+    node.ask('PATCH', '/v1/subnets', { subnet: cidr, settings: { dhcp } })
   for (const other of ['10.77.0.0/16', '10.77.0.128/25']) {
     t.match(await set('proxy', other), {
       status: 400,
@@ -81,13 +81,13 @@ t.test('settings with another prefix length than that of the link are refused', 
   }
   const earlier = { v: 1, subnet: '10.77.0.0/25', dhcp: 'proxy' } as const
   node.store.put(keyspace.subnets.put(earlier, keyspace.subnetKeyPart(earlier.subnet)))
-  t.equal((await set('', earlier.subnet)).status, 200, 'such settings can be removed')
+  t.equal((await set('', earlier.subnet)).status, 200, 'mismatched settings can be removed')
 })
 
 t.test('a subnet with a relay is served by every boot node', async (t) => {
   const node = await makeBootNode()
-  const set = (settings: Record<string, string>, of: string) =>
-    node.ask('PATCH', '/v1/subnets', { subnet: of, settings })
+  const set = (settings: Record<string, string>, cidr: string) =>
+    node.ask('PATCH', '/v1/subnets', { subnet: cidr, settings })
   const { status, value } = await set({ relay: '10.78.0.1' }, '10.78.0.0/24')
   t.equal(status, 200)
   const { settings, nodes } = value.subnets[0]

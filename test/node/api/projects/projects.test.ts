@@ -122,7 +122,7 @@ t.test('projects are refused until all members support them', async (t) => {
   t.equal(codeOf(stored), 'JGD_FEATURE_LEVEL')
 })
 
-t.test('a project does not touch a unit of another project that took its unit name', async (t) => {
+t.test('a project leaves a unit alone once another project has taken the unit name', async (t) => {
   const node = await makeNode()
   const name = 'shop-eu-db@1.service'
   await deploy(node, 0, [service('eu-db')])
@@ -156,7 +156,7 @@ t.test('an unprivileged token has no way to deploy a privileged file', async (t)
   t.equal(
     codeOf(await deploy(client, 0, [{ ...agent, replicas: 0 }], 'trap')),
     'JGD_FORBIDDEN',
-    'an administrator who scales the service would start it',
+    'even 0 replicas are refused, because an administrator could scale the service up',
   )
   await deploy(node, 0, [agent])
   t.equal(codeOf(await deploy(client, 1, [{ ...agent, replicas: 2 }])), 'JGD_FORBIDDEN')
@@ -245,7 +245,7 @@ t.test('a secret is kept while a retained revision or another unit uses it', asy
   t.equal(codeOf(await node.ask('DELETE', '/v1/projects/shop')), 'JGD_NOT_FOUND')
 })
 
-t.test('the largest project can be changed and removed, with many secrets', async (t) => {
+t.test('a project of the maximum size with many secrets can be changed and removed', async (t) => {
   const node = await makeNode()
   const addSecrets = (): void => {
     for (let n = 0; n < 300; n += 1) {
@@ -261,7 +261,7 @@ t.test('the largest project can be changed and removed, with many secrets', asyn
 })
 
 t.test(
-  'a blob that does not fit is read to its end, so that the client gets the error',
+  'a blob that does not fit on the disk is read to its end, so that the client gets the error',
   async (t) => {
     const receive = async (chunks: AsyncIterable<Uint8Array>): Promise<string> => {
       for await (const chunk of chunks) if (chunk.length > 0) break
@@ -279,13 +279,13 @@ t.test(
   },
 )
 
-t.test('a node without a member hands the blobs of a single unit to the members', async (t) => {
+t.test('a worker replicates the blobs of a submitted unit to the members', async (t) => {
   const replicated: string[] = []
   const replicate = async (each: string): Promise<number> => replicated.push(each)
   const node = await makeNode({ blobs: { ...memoryBlobs(), exists: async () => true, replicate } })
   const file = unitFile(`--mount type=blob,src=${digest},dst=/a busybox`)
   await node.ask('PUT', '/v1/units/a.service', { file })
-  t.same(replicated, [], 'all machines can read the blobs of a member')
+  t.same(replicated, [], 'a member replicates nothing: all machines can read its blobs')
   node.store.leadership = { ...node.store.leadership, memberId: undefined, role: 'worker' }
   t.equal((await node.ask('PUT', '/v1/units/b.service', { file })).status, 201)
   t.same(replicated, [digest])

@@ -11,7 +11,7 @@ import { makeNode, silentLog } from '../fixture.ts'
 
 const pages = ['index.html', 'units.html', 'bench/index.html']
 
-/** A node whose pages each contain their own path. `reads` lists the assets that it has read. */
+/** Starts a node that serves `pages`. Each page contains its own path. `reads` lists the assets that the node read. */
 async function serve(t: Test) {
   const reads: string[] = []
   const content = pages.join('')

@@ -194,7 +194,7 @@ t.test('all requests share one rendering of the status until something changes',
   node.store.put(machine(ids.n3, 'n3'))
   const changed = await Promise.all(Array.from({ length: 100 }, () => read('*/*')))
   t.match(fromUtf8(changed[0] as Uint8Array), '"name":"n3"')
-  t.equal(new Set(changed).size, 1, 'requests that arrive during the rendering share it')
+  t.equal(new Set(changed).size, 1, 'concurrent requests share one new rendering')
 })
 
 t.test('a browser that asks for /status is sent to the dashboard', async (t) => {
@@ -245,7 +245,7 @@ const publicFields = [
   'events.author.name',
 ]
 
-t.test('of all fields in the records, only the listed ones appear on public pages', async (t) => {
+t.test('public pages show only the record fields listed in publicFields', async (t) => {
   const stop = new AbortController()
   t.teardown(() => stop.abort())
   const node = await populatedNode({ dashboard: { loadRenderer, stopSignal: stop.signal } })

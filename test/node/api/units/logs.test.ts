@@ -54,7 +54,7 @@ async function clientWith({ context, init }: Node, permissions: object): Promise
   }
 }
 
-/** The sorted texts of the lines, or the code of the error. */
+/** Returns the sorted log lines, or the error code. */
 async function read(node: Node, query: string, client?: AskOptions): Promise<unknown> {
   const { status, text, value } = await node.ask('GET', `/v1/logs?${query}`, undefined, client)
   if (status !== 200) return value.error.code
@@ -83,7 +83,7 @@ t.test('a limited token reads only its units, and only from its machines', async
 })
 
 t.test(
-  'a limited token that follows a pattern gets no logs of new units outside its limits',
+  'logs --follow with a pattern skips new units outside the limits of the token',
   async (t) => {
     const node = await startNode()
     const followed: string[] = []

@@ -51,7 +51,7 @@ for (const change of ['unloaded', 'destroyed'] as const) {
       leavingRecord(ids.n3),
     )
     const lost = [['a.service', 'n2', 'unknown', 'lost']]
-    t.same(await listUnits(node), lost, 'a machine that has left the cluster is not waited for')
+    t.same(await listUnits(node), lost, 'the list omits a machine that has left the cluster')
     node.store.put({ kind: 'delete', key: leavingUnits.key(ids.n2, 'a.service') })
     const remainingRows = change === 'destroyed' ? [] : [['a.service', null, 'inactive', 'dead']]
     t.same(await listUnits(node), remainingRows)

@@ -1,6 +1,6 @@
 /**
- * A file never gets more permissions than its submitter had, even if an administrator creates instances or jobs from
- * it.
+ * A unit file never gets more permissions than its submitter had, even if an administrator creates instances or jobs
+ * from the file.
  */
 import t from 'tap'
 import { units } from '../../../../src/core/records/keyspace.ts'
@@ -51,7 +51,7 @@ t.test("an instance cannot mount another team's volume, or run on the host", asy
   t.notOk(value.mayRunOnHost)
 })
 
-t.test('a template that is replaced during the request keeps its submitter', async (t) => {
+t.test('the submitter is still checked if the template is replaced during a request', async (t) => {
   const { node, token, start } = await withTemplate()
   const range = node.store.range.bind(node.store)
   node.store.range = async (request, consistency) => {
@@ -88,7 +88,7 @@ t.test(
 )
 
 t.test(
-  'a job or schedule created from a unit has the permissions of the submitter of that unit',
+  "a job or schedule created from a unit has the permissions of that unit's submitter",
   async (t) => {
     const { node, start } = await withTemplate()
     const jobOf = (fromUnit = 'web@.service') =>

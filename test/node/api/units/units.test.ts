@@ -173,7 +173,7 @@ t.test('a refusal names every error with file, line and reason', async (t) => {
   t.match(shape, { status: 400, value: { error: { code: 'JGD_BAD_REQUEST', message: /\/file/ } } })
 })
 
-t.test('templates are stored and never run; their instances use their text', async (t) => {
+t.test('templates are stored and never run; an instance uses the template file', async (t) => {
   const { ask, store } = await makeNode()
   const file = unitFile('busybox echo %i')
   const withoutTemplate = await ask('PUT', '/v1/units/hello@3.service', { desired: 'launched' })
@@ -209,8 +209,7 @@ t.test('templates are stored and never run; their instances use their text', asy
 
 t.test('a client that writes through a follower can read its write there', async (t) => {
   const { ask, store } = await makeNode()
-  // The follower learns of a commit with the next heartbeat of its leader, or when it asks the
-  // leader.
+  // The follower learns of a commit from the leader's next heartbeat, or by asking the leader.
   const { transact } = store
   let unappliedRevision = 0
   store.transact = async (transaction) => {
@@ -245,7 +244,7 @@ t.test('a client that writes through a follower can read its write there', async
     return range(request, consistency)
   }
   const stop = await ask('POST', '/v1/units/new.service/state', { desired: 'inactive' })
-  t.match(stop, { status: 200 }, 'a committed write is not refused because the leader is gone')
+  t.match(stop, { status: 200 }, 'a committed write succeeds even if the leader is then gone')
 })
 
 t.test('`jangada why` explains the placement of a unit, machine by machine', async (t) => {
@@ -319,37 +318,34 @@ t.test('the last states of a lost machine are not shown as current', async (t) =
   )
 })
 
-t.test(
-  'a unit is not replaced just because an earlier release hashed it differently',
-  async (t) => {
-    const node = await makeNode()
-    const file = '[Service]\nExecStart=/usr/bin/docker run \\\n  busybox\n'
-    await node.ask('PUT', '/v1/units/web.service', { file, desired: 'launched' })
-    const { items } = await node.store.range({ key: unitRecords.key('web.service') }, 'local')
-    const record = items[0] && unitRecords.read(items[0])?.value
-    t.ok(record)
-    if (record === undefined) return
-    const old = 'a'.repeat(40)
-    node.store.put(unitRecords.put({ ...record, hash: old }, 'web.service'))
+t.test('an unchanged unit is kept even if an earlier release hashed it differently', async (t) => {
+  const node = await makeNode()
+  const file = '[Service]\nExecStart=/usr/bin/docker run \\\n  busybox\n'
+  await node.ask('PUT', '/v1/units/web.service', { file, desired: 'launched' })
+  const { items } = await node.store.range({ key: unitRecords.key('web.service') }, 'local')
+  const record = items[0] && unitRecords.read(items[0])?.value
+  t.ok(record)
+  if (record === undefined) return
+  const old = 'a'.repeat(40)
+  node.store.put(unitRecords.put({ ...record, hash: old }, 'web.service'))
 
-    const resubmitted = await node.ask('PUT', '/v1/units/web.service', {
-      file,
-      desired: 'launched',
-    })
-    t.match(resubmitted, { status: 200, value: { created: false, replaced: false, hash: old } })
-    const replaced = await node.ask('PUT', '/v1/units/web.service', { file, replace: true })
-    t.match(replaced, { status: 200, value: { replaced: false, hash: old, desired: 'launched' } })
-    const options = [
-      { section: 'Service', name: 'ExecStart', value: '/usr/bin/docker run \\\n  busybox' },
-    ]
-    const asJson = { headers: { 'content-type': 'application/json' } }
-    const fleetBody = { options, desiredState: 'launched' }
-    t.match(await node.ask('PUT', '/fleet/v1/units/web.service', fleetBody, asJson), {
-      status: 204,
-    })
-    t.match((await node.ask('GET', '/v1/units/web.service')).value, { hash: old })
-  },
-)
+  const resubmitted = await node.ask('PUT', '/v1/units/web.service', {
+    file,
+    desired: 'launched',
+  })
+  t.match(resubmitted, { status: 200, value: { created: false, replaced: false, hash: old } })
+  const replaced = await node.ask('PUT', '/v1/units/web.service', { file, replace: true })
+  t.match(replaced, { status: 200, value: { replaced: false, hash: old, desired: 'launched' } })
+  const options = [
+    { section: 'Service', name: 'ExecStart', value: '/usr/bin/docker run \\\n  busybox' },
+  ]
+  const asJson = { headers: { 'content-type': 'application/json' } }
+  const fleetBody = { options, desiredState: 'launched' }
+  t.match(await node.ask('PUT', '/fleet/v1/units/web.service', fleetBody, asJson), {
+    status: 204,
+  })
+  t.match((await node.ask('GET', '/v1/units/web.service')).value, { hash: old })
+})
 
 t.test('a unit that an older member cannot read is refused until the upgrade', async (t) => {
   const node = await makeNode()
@@ -422,23 +418,20 @@ t.test('removed labels do not count towards the label limit of a machine', async
   t.match(await setLabels({ more: 'x' }), { status: 400 }, 'labels that are set do count')
 })
 
-t.test(
-  'a plan reads a bounded amount of text, counting the template once per instance',
-  async (t) => {
-    const node = await makeNode()
-    const template = {
-      name: 'web@.service',
-      file: `${unitFile('busybox')}\n#${'x'.repeat(200_000)}`,
-    }
-    const instances = Array.from({ length: 60 }, (_, at) => ({ name: `web@${at}.service` }))
-    const ask = (count: number) =>
-      node.ask('POST', '/v1/plan', { units: [template, ...instances.slice(0, count)] })
-    t.equal((await ask(20)).status, 200)
-    const refused = await ask(60)
-    t.equal(refused.status, 413)
-    t.match(refused.text, /at most 8388608 characters of unit files/)
-  },
-)
+t.test('the size limit of a plan counts the template once for each instance', async (t) => {
+  const node = await makeNode()
+  const template = {
+    name: 'web@.service',
+    file: `${unitFile('busybox')}\n#${'x'.repeat(200_000)}`,
+  }
+  const instances = Array.from({ length: 60 }, (_, at) => ({ name: `web@${at}.service` }))
+  const ask = (count: number) =>
+    node.ask('POST', '/v1/plan', { units: [template, ...instances.slice(0, count)] })
+  t.equal((await ask(20)).status, 200)
+  const refused = await ask(60)
+  t.equal(refused.status, 413)
+  t.match(refused.text, /at most 8388608 characters of unit files/)
+})
 
 t.test('a small request that would need a large plan is refused', async (t) => {
   const node = await makeNode()

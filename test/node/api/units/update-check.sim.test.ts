@@ -54,7 +54,7 @@ for (const [what, before, after, other = ''] of [
   })
 }
 
-t.test('a file is accepted if the unit can move in turn, or can stay', async (t) => {
+t.test('a file is accepted if the unit can move with start-first, or need not move', async (t) => {
   const { cluster, replace } = await start({ 'web.service': on('ssd', inTurn) })
   await t.resolves(replace(on('hdd', inTurn)))
   await cluster.runFor(5000)

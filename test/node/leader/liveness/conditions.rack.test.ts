@@ -23,8 +23,8 @@ await waitForStatus(rack, 'n1', 'three voters', (status) => votersOf(status).len
 const leader = await waitForLeader(rack, 'n1')
 const client = new UnitClient(rack, leader)
 /**
- * An engine hangs three times, each time on a different host: on `faultyHost`, on `hostWithHungDockerd` and on
- * the leader. If the same engine hung again, it would take twice as long to count as healthy again.
+ * The tests make three different engines hang: on `faultyHost`, on `hostWithHungDockerd` and on the leader.
+ * If the same engine hung twice, it would take twice as long to count as healthy again.
  */
 const [faultyHost = '', hostWithoutRules = '', hostWithHungDockerd = ''] = hosts.filter(
   (name) => name !== leader,
@@ -68,7 +68,7 @@ await t.test('a unit publishes a port, and the firewall of its host is reloaded'
 })
 
 await t.test(
-  'while a disk with data is not mounted, its unit waits and does not start with empty data',
+  'a unit waits until its data disk is mounted, instead of starting with empty data',
   async (t) => {
     const mount = 'mount -o loop /run/data.img /srv/data'
     await shell(

@@ -133,14 +133,14 @@ t.test('a machine whose containers cannot be listed gets no new units', async (t
   const names = [1, 2, 3].map((number) => `new-${number}.service`)
   for (const name of names) await startUnit(cluster, name, plainUnit)
   await cluster.runFor(50_000)
-  t.same(conditionsOf(cluster, machine!), [], 'a busy machine can be this slow')
+  t.same(conditionsOf(cluster, machine!), [], 'a busy engine may need 50 s')
   t.ok(await waitForConditions(cluster, machine!, ['EngineReady=false']))
   await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   t.match(await eventMessages(cluster, 'machine.condition'), [/has not answered "docker inspect"/])
 })
 
 t.test(
-  'a job ends although an engine deadlocks under its rows, and services keep running',
+  'if an engine deadlocks while it runs rows, the job still ends and services keep running',
   async (t) => {
     const cluster = await startCluster(3)
     const [machine] = nonLeaders(cluster)
@@ -198,7 +198,7 @@ t.test('a machine with a read-only disk keeps its units and gets no new ones', a
   t.same(machinesRunning(cluster, 'back.service'), [machine!.name])
 })
 
-t.test('machines without firewall rules or conntrack space get new units last', async (t) => {
+t.test('machines without firewall rules or conntrack space rank last', async (t) => {
   const cluster = await startCluster(3)
   const [withoutRules, withoutConnections, healthy] = cluster.machines
   withoutRules!.hasEngineRules = false
@@ -215,7 +215,7 @@ t.test('machines without firewall rules or conntrack space get new units last', 
   t.ok(await waitForConditions(cluster, withoutConnections!, []))
 })
 
-t.test('machines out of inodes or memory get new units last, but stay eligible', async (t) => {
+t.test('machines that are out of inodes or memory rank last, but stay eligible', async (t) => {
   const cluster = await startCluster(3)
   const [withoutInodes, lowMemory, healthy] = cluster.machines
   withoutInodes!.engine.imageStore.otherInodes = 970_000

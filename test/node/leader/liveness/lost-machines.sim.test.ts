@@ -1,6 +1,6 @@
 /**
- * Machines with late heartbeats, and lost machines. The leader distinguishes them with probes: TCP connection attempts,
- * which the kernel answers even if the agent is stalled.
+ * Machines with late heartbeats, and lost machines. The leader tells them apart with probes. A probe is a TCP
+ * connection attempt, which the kernel answers even if the agent is stalled.
  */
 import t from 'tap'
 import { startCluster, eventMessages } from '../../../sim/helpers/cluster-helpers.ts'
@@ -50,7 +50,7 @@ t.test('a machine whose agent hangs is declared lost after four seconds', async 
 })
 
 t.test(
-  'a machine whose agent hangs for five seconds repeatedly is declared lost only once',
+  'a machine whose agent repeatedly hangs for five seconds is declared lost only once',
   async (t) => {
     const { cluster, target, lostEvents } = await startSettledCluster()
     for (const _ of [1, 2, 3]) {
@@ -74,7 +74,7 @@ t.test('a machine without power is declared lost after one second', async (t) =>
   t.notOk(names.some((name) => machinesRunning(cluster, name).includes(target.name)))
 })
 
-t.test('a machine that only the leader cannot reach is not declared lost', async (t) => {
+t.test('a machine that is cut off only from the leader is not declared lost', async (t) => {
   const { cluster, target, lostEvents } = await startSettledCluster()
   cluster.network.partition([cluster.leader!.machine.host], [target.host])
   await cluster.runFor(10_000)

@@ -33,7 +33,7 @@ t.test('conditions are still recorded after a write conflict', async (t) => {
     term: term(1),
     electedMs: 0,
   })
-  const silent = {
+  const engineNotReady = {
     type: 'EngineReady',
     status: false,
     reason: 'EngineUnresponsive',
@@ -44,7 +44,7 @@ t.test('conditions are still recorded after a write conflict', async (t) => {
     memberId: 1,
     silentForMs: 0,
     reports: [],
-    conditions: [silent],
+    conditions: [engineNotReady],
   }
   const relayed: RelayedHeartbeat = { machine: ids.n1, ageMs: 0, heartbeat }
   const recorded = (): unknown => {

@@ -68,7 +68,7 @@ t.test(
     t.same(placementsOf(cluster, 'bad.service'), [], 'it is not started again')
     t.equal(placementsOf(cluster, 'good.service').length, 1)
 
-    // `jangada start` does this to a unit that has hit its start limit.
+    // `jangada start` also deletes the crash record of a unit that has hit its start limit.
     await write(cluster, { kind: 'delete', key: crashes.key('bad.service') })
     const isPlacedAgain = (): boolean => placementsOf(cluster, 'bad.service').length === 1
     t.ok(await cluster.runUntil(isPlacedAgain, timeoutMs), 'an operator can start it again')

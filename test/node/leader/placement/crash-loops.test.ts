@@ -70,7 +70,7 @@ t.test('the capacity of a unit stays reserved until its container is gone', asyn
   t.match(await read(leavingUnits, ids.n1, 'bare.service'), { needs: nothing })
 })
 
-t.test('no `leavingUnits` record is written at feature level 3, which predates them', async (t) => {
+t.test('feature level 3 predates `leavingUnits` records, so none is written', async (t) => {
   const { read, place, report } = await startLeader(3)
   place('port.service', { needs })
   await report('port.service')
@@ -88,7 +88,7 @@ t.test('a failure of a unit with Fencing=stop counts once, even if reported agai
   t.match(
     record,
     { desired: 'loaded', fence: { leaving: true }, needs },
-    'it keeps its reservations until it has stopped',
+    'the unit keeps its reservations until it has stopped',
   )
   await report('alone.service')
   t.equal(await failures(), 1)

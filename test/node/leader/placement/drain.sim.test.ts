@@ -229,7 +229,7 @@ t.test(
   },
 )
 
-/** Starts the units, and drains the machine of the first. From then on, new containers of that unit exit with 1. */
+/** Starts the units, and drains the first unit's machine. From then on, new containers of that unit exit with 1. */
 async function drainWithFailingReplacement(files: Readonly<Record<string, string>>) {
   const cluster = await startCluster(3)
   for (const [name, file] of Object.entries(files)) await startUnit(cluster, name, file)
@@ -262,7 +262,7 @@ t.test('the next drain retries the failed move of a unit that has a sidecar', as
   t.ok(await cluster.runUntil(isDrained, timeoutMs))
 })
 
-t.test('a failed replacement is retried, and its MachineOf= units keep running', async (t) => {
+t.test('a failed replacement is retried, while MachineOf= units keep running', async (t) => {
   const files = {
     'web.service': unitFile('', { service: 'Restart=no' }),
     'sidecar.service': unitFile('MachineOf=web.service'),
@@ -286,7 +286,7 @@ t.test('a failed replacement does not stop the only copy of a MachineOf= unit', 
   t.notOk(await cluster.runUntil(isDown, 20_000))
 })
 
-t.test('a unit that has exited does not hold up a drain if its next run fails', async (t) => {
+t.test('an ended unit does not delay a drain, even if its replacement fails', async (t) => {
   const file = unitFile('', { service: 'Restart=no\nRemainAfterExit=yes', command: 'true' })
   const { isDrained } = await drainWithFailingReplacement({ 'setup.service': file })
   t.ok(isDrained())
@@ -303,7 +303,7 @@ t.test('a unit that follows a global unit leaves a draining machine', async (t) 
 })
 
 for (const change of ['cancelled', 'extended to the new machine']) {
-  t.test(`a follower keeps its container when a drain is ${change}`, async (t) => {
+  t.test(`a sidecar keeps its container when a drain is ${change}`, async (t) => {
     const cluster = await startCluster(3)
     for (const { engine } of cluster.machines) engine.publish('big:1')
     // If two copies run, a tie would favour the machine with the lower id.

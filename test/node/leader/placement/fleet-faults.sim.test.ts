@@ -96,7 +96,7 @@ t.test(
     const before = runningContainers([machine!])
     let isStopped = false
     void machine!.stop().then(() => (isStopped = true))
-    t.ok(await cluster.runUntil(() => isStopped, 10_000), 'it stops without a leader')
+    t.ok(await cluster.runUntil(() => isStopped, 10_000), 'the agent stops without a leader')
     const { starts } = machine!.engine
     await cluster.runFor(15_000)
     t.equal(machine!.engine.starts, starts, 'it starts no container afterwards')
@@ -112,7 +112,7 @@ t.test(
 )
 
 t.test(
-  'Spread distributes instances, and instances with a conflict or the same port run on different machines',
+  'Spread balances instances over zones, and a conflict or a shared port keeps instances apart',
   async (t) => {
     const cluster = await startCluster(3)
     for (const [at, machine] of cluster.machines.entries()) {
@@ -190,15 +190,15 @@ t.test(
       const isReplaced = (): boolean =>
         movedUnits.every((name) => machinesRunning(cluster, name).length === 2)
       t.ok(await cluster.runUntil(isReplaced, timeoutMs), 'both copies run during the partition')
-      const replaced = runningContainers(others)
+      const duringPartition = runningContainers(others)
       t.same(
-        untouched.filter((each) => !replaced.includes(each)),
+        untouched.filter((each) => !duringPartition.includes(each)),
         [],
       )
       cluster.network.healAll()
       await waitUntilUnitsRunExactlyOnce(cluster, ...names)
       await cluster.runFor(5000)
-      t.same(runningContainers(others), replaced, 'the replacements keep running')
+      t.same(runningContainers(others), duringPartition, 'the replacements keep running')
       t.same(unitsOn(machine), [])
       // New units are started for the next round, because existing units do not move back by themselves.
       for (const name of unitNames(`more-${String(cutLeader)}`, 10)) {
@@ -270,13 +270,13 @@ t.test(
     const ownContainers = runningContainers([machine!])
     t.ok(ownContainers.length > 0)
     machine!.disk.capacityBytes = 0
-    const hasEnded = (): boolean => machine!.starts > 1
-    for (let round = 1; round <= 40 && !hasEnded(); round += 1) {
+    const hasRestarted = (): boolean => machine!.starts > 1
+    for (let round = 1; round <= 40 && !hasRestarted(); round += 1) {
       await write(cluster, putKey('users/grows', 'x'.repeat(30_000 + round)))
       await cluster.runFor(500)
     }
     await cluster.runFor(30_000)
-    t.ok(hasEnded(), 'the process has ended and restarted')
+    t.ok(hasRestarted(), 'the process has ended and restarted')
     t.same(runningContainers([machine!]), ownContainers, 'its containers keep running')
     machine!.disk.capacityBytes = Infinity
     const hasRecovered = (): boolean => {

@@ -115,7 +115,7 @@ t.test('units with MachineOf run on the same machine, and move together', async 
 })
 
 t.test(
-  'of five conflicting units on three machines, three run, each on its own machine',
+  'three machines run only three of five conflicting units, one on each machine',
   async (t) => {
     const cluster = await startCluster(3)
     const names = unitNames('shy', 5)
@@ -131,10 +131,10 @@ t.test(
     }
     const [first] = names.filter((name) => machinesRunning(cluster, name).length === 1)
     await destroyUnit(cluster, first!)
-    const hasPlace = (): boolean =>
+    const hasStarted = (): boolean =>
       waiting.some((name) => machinesRunning(cluster, name).length === 1)
     t.ok(
-      await cluster.runUntil(hasPlace, timeoutMs),
+      await cluster.runUntil(hasStarted, timeoutMs),
       'a waiting unit starts when another is destroyed',
     )
     t.equal(placed().length, 3)
@@ -259,7 +259,7 @@ t.test('submit, load, start, stop, unload and destroy change the state of a unit
   await setDesiredState(cluster, unit, 'loaded')
   await cluster.runFor(1000)
   t.equal(await state(), 'loaded')
-  t.same(machinesRunning(cluster, unit), [], 'it is placed and not started')
+  t.same(machinesRunning(cluster, unit), [], 'the unit is placed but not started')
   await setDesiredState(cluster, unit, 'launched')
   await waitUntilUnitsRunExactlyOnce(cluster, unit)
   await cluster.runFor(1000)

@@ -52,8 +52,8 @@ async function startGroups(cluster: SimulatedCluster): Promise<void> {
 }
 
 /**
- * An invariant: the shop runs only on the machine with its volume, and the job `blog-setup.service` runs once and ends
- * before the rest of the blog starts.
+ * An invariant with two parts. The shop runs only on the machine with its volume. The job `blog-setup.service` runs
+ * once, and ends before the rest of the blog starts.
  */
 function groupInvariant(cluster: SimulatedCluster): Invariant {
   const name = 'groups'

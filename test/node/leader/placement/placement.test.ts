@@ -95,7 +95,7 @@ t.test('the units of a lost machine do not wait for thousands of new units', asy
   const metadata = { new: 'yes' }
   store.put(machine(ids.n1, 'n1'), machine(ids.n2, 'n2', { metadata }))
   store.put(unit('running.service'), placement('running.service', ids.n1))
-  // None of the new units goes to the machine that is lost, so their plan stays valid.
+  // All new units go to n2, so their plan stays valid when n1 is lost.
   const onN2 = { file: unitFile('busybox true', '[X-Fleet]\nMachineMetadata=new=yes'), hash: 'n2' }
   const count = 2500
   const all = newUnits(count, onN2)
@@ -108,7 +108,7 @@ t.test('the units of a lost machine do not wait for thousands of new units', asy
   }
   await until(() => placed.length > count)
   const position = placed.findIndex((key) => key.endsWith('/running.service'))
-  t.ok(position >= 0 && position < count / 2, `${position} units are placed before it`)
+  t.ok(position >= 0 && position < count / 2, `${position} units are placed earlier`)
 })
 
 for (const [what, desired] of [
@@ -137,7 +137,7 @@ for (const [what, desired] of [
       }
       await until(() => written.length > count)
       const position = written.findIndex((key) => key.endsWith('/running.service'))
-      t.ok(position >= 0 && position < count / 2, `${position} placements are written before it`)
+      t.ok(position >= 0 && position < count / 2, `${position} placements are written earlier`)
     },
   )
 }
@@ -170,7 +170,7 @@ t.test('the next plan is smaller if records have changed during planning', async
 
 t.test('a unit that is started again during planning is not stopped', async (t) => {
   let stopped = 0
-  // Each round starts the unit two time slices later than the previous round. In the last round, the plan is
+  // Each round starts the unit two time slices later than the previous round did. In the last round, the plan is
   // committed before the unit starts.
   let sliceCount = Infinity
   for (let startedAt = 2; startedAt < sliceCount; startedAt += 2) {
@@ -235,7 +235,7 @@ t.test('a large plan lists some decisions as events, and counts the others', asy
 const withRules = (name: string, rules: string): Operation =>
   unit(name, { file: unitFile('busybox true', `[X-Fleet]\n${rules}`), hash: name })
 
-/** A job instance runs on n2, and `web.service` can run only there, by displacing it (`Replaces=`). */
+/** A job instance runs on n2. `web.service` can run only on n2, where it replaces the instance (`Replaces=`). */
 function storeWithInstance(): LocalStore {
   const store = new LocalStore()
   const rows = [{ row: 1, values: {} }]
@@ -271,7 +271,7 @@ t.test('only the units that depend on a postponed move wait for it', async (t) =
   await until(async () => (await keysOf(store)).includes(placements.key(ids.n2, 'sidecar.service')))
 })
 
-t.test('a failover waits only for the machine of the instance that it displaces', async (t) => {
+t.test('a failover waits only for the machine that runs the replaced instance', async (t) => {
   const store = storeWithInstance()
   store.put(placement('web.service', ids.n1, { hash: 'web.service' }))
   const asked = new Set<string>()

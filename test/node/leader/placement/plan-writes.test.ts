@@ -1,4 +1,4 @@
-/** The records that a plan writes besides its decisions: for stuck units, and for units with a new file. */
+/** Besides its decisions, a plan writes records for stuck units and for units with a new file. */
 import t from 'tap'
 import { revision, unitName } from '../../../../src/base/ids.ts'
 import { runWithoutYielding } from '../../../../src/base/concurrency/parts.ts'
@@ -13,7 +13,7 @@ import { unitFile } from '../../../sim/helpers/unit-helpers.ts'
 import { clock, entropy, ids } from '../../api/fixture.ts'
 
 t.test(
-  'the old placement of a unit that could not start is marked as moving, unless the plan removes it',
+  'a plan marks the old placement of a stuck unit as moving, unless it removes that placement',
   async (t) => {
     const unit = unitName('slow.service')
     const [from, to] = [ids.n1, ids.n2]
@@ -74,7 +74,7 @@ t.test(
 )
 
 t.test(
-  'a machine that returns during a plan gets a new file only after the next plan',
+  'a machine that returns during planning gets a new unit file only after the next plan',
   async (t) => {
     const revisions = { createRevision: revision(1), modRevision: revision(1) }
     const [unit, machine] = ['web.service', ids.n1]

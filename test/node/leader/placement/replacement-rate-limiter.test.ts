@@ -1,4 +1,4 @@
-/** A leader that is elected after many machines were lost limits replacements as the previous leader did. */
+/** If many machines were lost before an election, the new leader continues to rate-limit replacements. */
 import t from 'tap'
 import { term } from '../../../../src/base/ids.ts'
 import { events } from '../../../../src/core/records/keyspace.ts'
@@ -37,5 +37,5 @@ t.test('a new leader rate-limits replacements for machines lost before its elect
   const unused = new ReplacementRateLimiter(context, leaderTerm)
   unused.allowance(machines)
   unused.afterPlan({ isLimiting: false })
-  t.equal(await eventCount(), before + 1, 'without waiting units nothing is reported')
+  t.equal(await eventCount(), before + 1, 'nothing is reported if no unit is waiting')
 })

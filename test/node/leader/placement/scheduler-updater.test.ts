@@ -281,7 +281,7 @@ class TestCluster {
     if (keys.length > 0) this.#write({ kind: 'delete', key: this.#random.pick(keys) })
   }
 
-  /** The leader excludes a unit from planning, and starts with a new scheduler. */
+  /** The leader excludes a unit from planning, and creates a new scheduler. */
   #exclude(): void {
     const name = this.#random.pick(names)
     const stored = this.#leader.records.units.get(name)
@@ -312,13 +312,13 @@ class TestCluster {
     const downPlacements = new Set(
       unitStates.flatMap((each) => (each.isDown ? [placementKeyOf(each.placement.value)] : [])),
     )
-    const [plan, other] = [leader, newLeader].map(({ updater }) => {
+    const [plan, freshPlan] = [leader, newLeader].map(({ updater }) => {
       runWithoutYielding(updater.updateAll(this.#nowMs, unitStates))
       return partsToCompare(
         updater.scheduler.plan({ runStates, downPlacements, movesMax, decisionsMax }),
       )
     })
-    deepStrictEqual(plan, other)
+    deepStrictEqual(plan, freshPlan)
     if (plan === undefined) return
     this.plans += 1
     this.decisions += plan.decisions.length

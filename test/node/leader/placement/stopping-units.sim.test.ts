@@ -1,4 +1,4 @@
-/** The ports and the memory of a container that is being stopped stay reserved until it has ended. */
+/** A stopping container keeps its ports and memory reserved until it has exited. */
 import t from 'tap'
 import { leavingUnits } from '../../../../src/core/records/keyspace.ts'
 import type { UnitsResponse } from '../../../../src/node/api/response-schemas.ts'
@@ -54,7 +54,7 @@ for (const action of ['unloaded', 'destroyed'] as const) {
     await startUnit(cluster, 'small.service', slowToStop(machine, '--memory 128m', 1))
     await waitUntilUnitsRunExactlyOnce(cluster, 'small.service')
     await cluster.runFor(10_000)
-    t.equal(machinesRunning(cluster, 'old.service').length, 1, 'it is still stopping')
+    t.equal(machinesRunning(cluster, 'old.service').length, 1, 'the old unit is stopping')
     t.same(machinesRunning(cluster, 'port.service'), [])
     t.match(
       (await explainPlacement(cluster, 'port.service')).machines.find(({ id }) => id === machine.id)
@@ -70,7 +70,7 @@ for (const action of ['unloaded', 'destroyed'] as const) {
     t.same(
       machinesRunning(cluster, 'old.service'),
       [],
-      'the waiting units start after it has ended',
+      'the waiting units start after the old container has exited',
     )
   })
 }

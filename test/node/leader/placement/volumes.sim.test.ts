@@ -54,7 +54,7 @@ t.test(
     t.same(
       machinesRunning(cluster, 'db.service'),
       [machineName],
-      'after a restart it is on the same machine',
+      'after a restart, the unit is on the same machine',
     )
 
     const machine = cluster.machines.find(({ name }) => name === machineName)!

@@ -22,7 +22,7 @@ async function startOnSsd(options: Parameters<typeof Stack.start>[1] = {}): Prom
   return stack
 }
 
-t.test('updates that move instances keep all of them healthy under faults', async (t) => {
+t.test('all instances stay healthy under faults while updates move them', async (t) => {
   await t.resolves(runStory(1, versionsThatMove))
 })
 
@@ -117,7 +117,7 @@ t.test('a second update completes if it starts while instances are moving', asyn
 })
 
 t.test(
-  'outside the overlay, a second update keeps the healthy one of two containers',
+  'outside the overlay, a second update keeps the healthy container if an instance has two',
   async (t) => {
     const stack = await Stack.start(3, { isInOverlay: false })
     await stack.deploy('v1-on-hdd')
@@ -129,7 +129,7 @@ t.test(
   },
 )
 
-t.test('a drain waits for the health of a start-first unit outside the overlay', async (t) => {
+t.test('outside the overlay, a drain waits until a start-first unit is healthy', async (t) => {
   const stack = await startOnSsd({ isInOverlay: false })
   await drain(stack.cluster, stack.machineOf('shop-web@1.service'))
   await t.resolves(stack.waitUntilRuns('v1-on-ssd'))

@@ -87,8 +87,8 @@ t.test(
 t.test('a cancelled drain keeps the old container of a paused update', async (t) => {
   const stack = await Stack.start(3)
   await stack.deploy('unhealthy', { rollsBack: false })
-  // Drain the machine with the highest id that runs an instance, so that the replacement gets a lower id. If the
-  // scheduler regarded neither copy as running, it would then keep the replacement, and this test would fail.
+  // Of the machines that run an instance, drain the one with the highest id. The replacement then goes to a machine
+  // with a lower id. A scheduler that regarded neither copy as running would keep the replacement, and fail this test.
   const { machines } = stack.cluster
   const last = machines.findLast(({ engine }) => engine.running.length > 0)!
   for (const machine of machines.slice(machines.indexOf(last)).toReversed())

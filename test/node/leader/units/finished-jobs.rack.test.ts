@@ -1,6 +1,6 @@
 /**
- * A one-shot unit (`Restart=no`, "the job" below) that has ended does not run again after failures of its container,
- * its host or its cluster.
+ * Once a one-shot unit (`Restart=no`) has ended, no failure of its container, host or cluster makes it run again.
+ * The tests call this unit "the job".
  */
 import t from 'tap'
 import {
@@ -26,7 +26,7 @@ const metadata = Object.fromEntries(hosts.map((hostname) => [hostname, { hostnam
 const rack = await startRack(t, { hosts: 3, cluster: { metadata } })
 await waitForStatus(rack, 'n1', 'three voters', (status) => votersOf(status).length === 3)
 
-/** Each run appends a line to one of these files. They are on the host, and survive power cuts. */
+/** Each run appends a line to one of these files. The files are on the host, and survive power cuts. */
 const runsFile = '/var/lib/jobs/runs'
 const serverRunsFile = '/var/lib/jobs/servers'
 const flags = '--pull never --volume /var/lib/jobs:/jobs'
@@ -55,8 +55,8 @@ const others = hosts.filter((name) => name !== host)
 const [observer = ''] = others
 const client = new UnitClient(rack, observer)
 /**
- * A long-running unit for comparison: it moves whenever an unfinished job would. When it runs elsewhere, the cluster
- * has handled all units of the host, so the job would have moved too.
+ * A long-running unit for comparison: it moves whenever an unfinished job would. Once the witness runs elsewhere, the
+ * cluster has handled all units of the host. An unfinished job would have moved by then.
  */
 const witness = unitFile(`Prefer=hostname=${host}:100`)
 const waitForWitness = (on: readonly string[]): Promise<unknown> =>
@@ -106,7 +106,7 @@ await t.test('the job does not run again after a power cut of its host', async (
 const serverCommand = `sh -c 'trap "exit 0" TERM; date >>/jobs/servers; while :; do sleep 60 & wait $$!; done'`
 
 await t.test(
-  'after an engine restart, the containers that it stopped run again, but the job does not',
+  'containers that an engine restart has stopped run again, but the job does not',
   async (t) => {
     const server = { service: 'Restart=no', flags, command: serverCommand }
     await client.start('server.service', unitFile(`MachineMetadata=hostname=${host}`, server))
@@ -148,25 +148,22 @@ await t.test('an operator can start the job again', async (t) => {
   t.equal(await countRuns(host), 2)
 })
 
-await t.test(
-  'the job does not run again after a restore from a snapshot on its host',
-  async (t) => {
-    const file = '/var/lib/jobs/saved.snapshot'
-    await waitUntilEnded(client)
-    await jangada(rack, host, 'snapshot', 'save', file)
-    await Promise.all(hosts.map((name) => rack.stopService(name, nodeService)))
-    await rack.sh(host, ['sh', '-c', `rm -rf ${clusterStateDir}/*; docker container prune --force`])
-    const nodeOptions = ['--state-dir', clusterStateDir, '--name', host]
-    await rack.sh(host, [jangadaPath, 'snapshot', 'restore', file, ...nodeOptions])
-    await rack.startService(host, nodeService, [jangadaPath, 'up', ...nodeOptions])
-    await waitForNode(rack, host)
-    const restored = new UnitClient(rack, host)
-    await restored.start('after.service', unitFile(''))
-    await restored.waitForHosts('a new unit runs', (hostsOf) => hostsOf('after.service') === host, [
-      host,
-    ])
-    t.equal(await countRuns(host), 2)
-    const { active, message } = (await restored.unitRow('job.service')) ?? {}
-    t.match({ active, message }, { active: 'inactive', message: /exit code 0/ })
-  },
-)
+await t.test('the job does not run again after a snapshot is restored on its host', async (t) => {
+  const file = '/var/lib/jobs/saved.snapshot'
+  await waitUntilEnded(client)
+  await jangada(rack, host, 'snapshot', 'save', file)
+  await Promise.all(hosts.map((name) => rack.stopService(name, nodeService)))
+  await rack.sh(host, ['sh', '-c', `rm -rf ${clusterStateDir}/*; docker container prune --force`])
+  const nodeOptions = ['--state-dir', clusterStateDir, '--name', host]
+  await rack.sh(host, [jangadaPath, 'snapshot', 'restore', file, ...nodeOptions])
+  await rack.startService(host, nodeService, [jangadaPath, 'up', ...nodeOptions])
+  await waitForNode(rack, host)
+  const restored = new UnitClient(rack, host)
+  await restored.start('after.service', unitFile(''))
+  await restored.waitForHosts('a new unit runs', (hostsOf) => hostsOf('after.service') === host, [
+    host,
+  ])
+  t.equal(await countRuns(host), 2)
+  const { active, message } = (await restored.unitRow('job.service')) ?? {}
+  t.match({ active, message }, { active: 'inactive', message: /exit code 0/ })
+})

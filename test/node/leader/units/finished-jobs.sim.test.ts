@@ -166,7 +166,7 @@ t.test('a unit that was still running when its machine was lost runs again', asy
   machinesWith(cluster, 'job.service')[0]!.losePower()
   t.ok(
     await cluster.runUntil(() => startCount(cluster) === 2, timeoutMs),
-    'it starts again, because the cluster cannot know whether it had ended',
+    'the unit starts again, because the cluster cannot know whether the first run finished',
   )
   t.ok(await cluster.runUntil(() => hasEnded(cluster, 'job.service'), timeoutMs))
 })
@@ -179,8 +179,8 @@ t.test('units that ended because their machine shut down start again after the b
   t.ok(await cluster.runUntil(() => runningMachine() !== undefined, timeoutMs))
   const machine = runningMachine()!
   await cluster.runFor(2000)
-  // As in a shutdown: the container ends a second before the machine is off. The agent reports the end of a
-  // unit only after three seconds.
+  // As in a shutdown, the container exits one second before the machine is off. The agent waits three seconds
+  // before it reports that a unit has ended.
   machine.engine.killContainer(machine.engine.running[0]!.id)
   await cluster.runFor(1000)
   machine.losePower()

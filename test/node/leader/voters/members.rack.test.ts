@@ -105,8 +105,8 @@ await t.test('when the leader is stopped, another host leads in the next term', 
   // Read the terms from the logs, because other elections may have happened before and after the transfer.
   const roles = await rolesOf(old)
   const lastLed = roles.findLastIndex(({ role }) => role === 'leader')
-  const [led, resigned] = roles.slice(lastLed)
-  const term = led?.term ?? 0
+  const [leaderEntry, stepDownEntry] = roles.slice(lastLed)
+  const term = leaderEntry?.term ?? 0
   const next = await waitFor(rack, 'the next leader has logged its role', async () => {
     const all = (await Promise.all(others.map(rolesOf))).flat()
     const later = all.filter((each) => each.role === 'leader' && each.term > term)
@@ -114,14 +114,14 @@ await t.test('when the leader is stopped, another host leads in the next term', 
   })
   t.equal(next.term, term + 1, 'the transfer succeeded in one election')
   t.match(await rack.logs(old, nodeService, 500), /leadership was transferred/)
-  const gapMs = Date.parse(next.time) - Date.parse(resigned?.time ?? '')
+  const gapMs = Date.parse(next.time) - Date.parse(stepDownEntry?.time ?? '')
   t.comment(`${gapMs} ms from one leader to the next, by their own logs`)
   await startNode(rack, old)
   await waitForRoles(observer, 3, 1)
 })
 
 await t.test(
-  'when the leader is demoted, the standby becomes a voter and the old leader a worker',
+  'when the leader is demoted, the standby becomes a voter, and the old leader becomes a worker',
   async (t) => {
     const old = await waitForLeader(rack, 'n1')
     const [observer = ''] = hosts.filter((name) => name !== old)
@@ -133,7 +133,7 @@ await t.test(
     t.match(await jangada(rack, observer, 'events'), new RegExp(`${old} was demoted`))
     await jangada(rack, observer, 'members', 'pin', old, '--off')
     await waitForRoles(observer, 3, 1)
-    t.pass('without a fixed role the machine becomes a standby')
+    t.pass('without a pinned role, the machine becomes a standby')
   },
 )
 
@@ -141,8 +141,8 @@ await t.test('a voter that lost its log returns as a new member', async (t) => {
   const [observer = ''] = await waitForRoles('n1', 3, 1)
   const victim = (await waitForRoles(observer, 3, 1)).find((name) => name !== observer) ?? ''
   const before = (await membersAt(observer)).find(({ name }) => name === victim)?.id
-  // The process that has the log open is killed immediately, as if its disk had failed. The next process
-  // finds no log.
+  // Simulate a disk failure: delete the log, and immediately kill the node that still has it open. The restarted
+  // node finds no log.
   await rack.sh(victim, ['sh', '-c', `rm -rf ${clusterStateDir}/wal`])
   await restartNode(rack, victim, 'KILL')
   await waitForStatus(rack, observer, 'the old member is removed', ({ members }) => {

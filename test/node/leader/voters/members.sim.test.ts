@@ -93,7 +93,7 @@ t.test('a demoted leader transfers its leadership and is no longer a voter', asy
   const oldLeader = leaderOf(cluster)
   await write(cluster, putVotingRecord(oldLeader, 'worker'))
   const isWorker = (): boolean => oldLeader.process?.core?.memberId === 0
-  t.ok(await cluster.runUntil(isWorker, timeoutMs), 'it is no longer a member')
+  t.ok(await cluster.runUntil(isWorker, timeoutMs), 'the old leader is no longer a member')
   t.ok(
     await cluster.runUntil(() => hasAllVoters(cluster, 3), timeoutMs),
     'three other machines are voters',
@@ -112,7 +112,7 @@ t.test('a demoted leader transfers its leadership and is no longer a voter', asy
 })
 
 t.test(
-  'a standby replaces a voter without power as soon as an operator demotes the voter',
+  'a standby replaces a powered-off voter as soon as an operator demotes that voter',
   async (t) => {
     const cluster = await startCluster(4)
     t.ok(await cluster.runUntil(() => configOf(cluster)?.learners.length === 1, timeoutMs))
@@ -288,7 +288,7 @@ t.test('no write fails while a demoted leader waits for a slow successor', async
   const cluster = await startCluster(3)
   const oldLeader = leaderOf(cluster)
   const [first, other] = followersOf(cluster) as [SimulatedMachine, SimulatedMachine]
-  // The two other members cannot reach each other, their disks are slow, and neither takes over.
+  // The two other members cannot reach each other, their disks are slow, and neither accepts leadership.
   for (const from of [first, other]) {
     for (const to of [first, other]) if (from !== to) cluster.network.cut(from.host, to.host)
   }

@@ -57,7 +57,7 @@ t.test('a clock that is behind does not remove the log that was just set aside',
   t.same(await logsSetAside(disk), { 'wal.aside-6001': 'third', 'wal.aside-6002': 'fourth' })
 })
 
-t.test('aside-999 is older than aside-1000, and renamed logs are left alone', async (t) => {
+t.test('aside-999 is older than aside-1000, and logs renamed by hand are kept', async (t) => {
   const disk = newDisk().mount()
   await setAsideAt(disk, 900, 'first')
   await disk.rename('wal.aside-900', 'wal.aside-for-the-vendor')

@@ -57,7 +57,7 @@ t.test('the last two received snapshots are kept, and no more', async (t) => {
     t.ok((await keptSnapshots(mount)).length <= 2)
   }
   t.same(await keptSnapshots(mount), [300, 400])
-  t.ok((await mount.list('wal/segments')).length <= 5, 'the log before the snapshots is deleted')
+  t.ok((await mount.list('wal/segments')).length <= 5, 'segments before the snapshots are deleted')
   await log.close()
   const { restored, wal } = await open(mount, smallSegments())
   t.equal(restored.snapshot.index, 400)
@@ -142,7 +142,7 @@ t.test('a local snapshot and a received snapshot may have the same name', async 
   }
 })
 
-t.test('a received snapshot that was not installed is removed, and only that one', async (t) => {
+t.test('an abort removes a received snapshot, but not a later installed copy', async (t) => {
   const mount = newDisk().mount()
   const log = await newLog(mount)
   const uninstalled = await log.receiveSnapshot(snapshotAt(100))

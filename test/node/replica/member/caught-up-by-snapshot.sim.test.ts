@@ -94,7 +94,7 @@ t.test('a member that needs compacted log entries catches up from a snapshot', a
   const laggingMember = () => lagging.process?.core?.memberStore
   const isCaughtUp = () =>
     laggingMember()?.member.store.revision === leader.store.member.store.revision
-  t.ok(await cluster.runUntil(isCaughtUp, limitMs), 'it has all revisions')
+  t.ok(await cluster.runUntil(isCaughtUp, limitMs), 'the voter has all revisions')
   t.equal(lagging.process?.core?.memberId, id, 'it has kept its member id')
   await cluster.time.runUntilSettled(
     leader.store.transact({
@@ -116,7 +116,7 @@ t.test('a member that needs compacted log entries catches up from a snapshot', a
       : undefined
   t.ok(
     await cluster.runUntil(() => restored() !== undefined, limitMs),
-    'it restarts while the others are off',
+    'the voter restarts while the other machines are off',
   )
   const response = restored()!.member.store.range({ key: 'key/699' })
   t.match(response, { kind: 'range', result: { items: [{ key: 'key/699' }] } })
@@ -138,7 +138,7 @@ t.test('a snapshot transfer resumes after a broken connection', async (t) => {
   }
   t.ok(breaks > 3, `the connection broke ${breaks} times`)
   const hasCaughtUp = () => laggingMember()?.store.revision === leader.store.revision
-  t.ok(await cluster.runUntil(hasCaughtUp, limitMs), 'it has all revisions')
+  t.ok(await cluster.runUntil(hasCaughtUp, limitMs), 'the voter has all revisions')
   t.ok(
     new Set(receivedBytes).size > 3,
     `${receivedBytes.length} attempts, from ${new Set(receivedBytes).size} offsets`,
@@ -167,7 +167,7 @@ t.test('a lagging member catches up while clients write without a pause', async 
   const isAlmostCaughtUp = (): boolean =>
     leader.store.appliedIndex - (laggingMember()?.store.appliedIndex ?? 0) <
     entriesBetweenSnapshots / 2
-  t.ok(await cluster.runUntil(isAlmostCaughtUp, 15_000), 'it is almost up to date')
+  t.ok(await cluster.runUntil(isAlmostCaughtUp, 15_000), 'the voter is almost up to date')
   isStopped.now = true
   await cluster.time.runUntilSettled(Promise.all(writing), limitMs)
   t.ok(written > 3 * entriesBetweenSnapshots, `${written} writes during the catch-up`)

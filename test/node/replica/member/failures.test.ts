@@ -119,7 +119,7 @@ t.test('a snapshot of a newer release is kept for the binary that can read it', 
   t.match(await failureOf(newer), [/JGD_WAL_VERSION.*snapshot 9.*newer/, 'state'])
 })
 
-t.test('an invalid state with a correct checksum is not a failure of the disk', async (t) => {
+t.test('an invalid snapshot with a correct checksum is not a disk failure', async (t) => {
   const truncated = logWithSnapshot((bytes) => bytes.subarray(0, -1))
   t.match(await failureOf(truncated), [/JGD_INTERNAL.*snapshot 9/, 'temporary'])
 })

@@ -57,7 +57,7 @@ t.test('leadership goes to the most up-to-date voter that is responsive', (t) =>
 })
 
 /**
- * A leader whose voters take over 10 ms after they are asked, provided that `accepts` returns true.
+ * A fake leader. If `accepts` returns true for the voter that it asks, that voter becomes the leader 10 ms later.
  * `outgoing` returns the former voters while a membership change is in progress.
  */
 function newLeader(
@@ -138,6 +138,6 @@ t.test('the transfer waits for a membership change, but not forever', async (t) 
     const fromMs = clock.monotonicMs()
     t.equal(await transfer(), 2)
     const tookMs = clock.monotonicMs() - fromMs
-    t.ok(tookMs >= atLeastMs && tookMs <= atMostMs, `${changesMs} ms of change: ${tookMs} ms`)
+    t.ok(tookMs >= atLeastMs && tookMs <= atMostMs, `${changesMs} ms change: took ${tookMs} ms`)
   }
 })

@@ -64,14 +64,17 @@ t.test('slow heartbeats lengthen the election timeout, not the heartbeat interva
   t.same(
     timersByDelay.map(({ voteRefusalMs }) => voteRefusalMs),
     [150, 150, 150, 150, 165, 315, 600],
-    'votes are refused for half of the election timeout, but never less than the shortest election timeout',
+    'votes are refused for half of the election timeout, and at least for the shortest election timeout',
   )
   t.equal(timers(5000).heartbeatMs, raftHeartbeatMs)
 })
 
-t.test('from the third election in a row, each one doubles the election timeout', async (t) => {
-  t.same(
-    [0, 1, 2, 3, 4, 5, 5000].map((elections) => timers(0, elections).electionTimeoutMs),
-    [150, 150, 150, 300, 600, 1200, 1200],
-  )
-})
+t.test(
+  'the election timeout doubles with each consecutive election after the second',
+  async (t) => {
+    t.same(
+      [0, 1, 2, 3, 4, 5, 5000].map((elections) => timers(0, elections).electionTimeoutMs),
+      [150, 150, 150, 300, 600, 1200, 1200],
+    )
+  },
+)

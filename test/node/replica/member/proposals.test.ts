@@ -40,7 +40,7 @@ t.test('with one proposal in flight, the next is appended at once', async (t) =>
   t.strictSame(batchSizes, [1, 1])
 })
 
-t.test('under load, a batch waits until it is as large as the proposals in flight', async (t) => {
+t.test('under load, a batch waits until it has as many proposals as are in flight', async (t) => {
   const { batchSizes, propose, commit } = leader()
   await propose(4)
   await propose(3)

@@ -89,7 +89,7 @@ t.test('a read that is not urgent waits for the next tick, or for an urgent read
 })
 
 t.test(
-  'a read that timed out does not fail the next read in the same event loop turn',
+  'after a read times out, the next read in the same event loop turn still succeeds',
   async (t) => {
     const timeouts: (() => void)[] = []
     const clock: Clock = {

@@ -56,7 +56,7 @@ interface Break {
 const storeAt = (applied: number): Store =>
   Object.defineProperty(new Store(), 'appliedIndex', { value: index(applied) })
 
-/** Each new connection fails as the next entry of `breaks` specifies. Further connections do not fail. */
+/** Each new connection takes the next entry of `breaks` and breaks at that call. Later connections do not break. */
 function dialWithBreaks(
   breaks: readonly Break[],
   respond: (method: string, body: unknown) => Promise<unknown>,
@@ -223,7 +223,7 @@ t.test('a snapshot with a wrong checksum is refused', async (t) => {
 
 t.test('between different releases a snapshot is sent whole, from the start', async (t) => {
   const receiver = await createReceiver()
-  /** An older member does not know `resume`, and does not report the part that it has. */
+  /** An older member does not know `resume`, and does not report how much it has already received. */
   const answerAsOlder = async (method: string, body: unknown): Promise<unknown> => {
     await receiver.handleCall(method, { ...(body as object), resume: false })
     return {}
@@ -242,7 +242,7 @@ t.test('between different releases a snapshot is sent whole, from the start', as
   await otherReceiver.handleCall('snapshot.begin', messageFields)
   for (const piece of pieces) await otherReceiver.handleCall('snapshot.piece', { index: 40, piece })
   await otherReceiver.handleCall('snapshot.end', messageFields)
-  t.same(await otherReceiver.readAll(), concat(pieces), 'from an older leader')
+  t.same(await otherReceiver.readAll(), concat(pieces), 'a transfer from an older leader succeeds')
 })
 
 t.test('a transfer fails after repeated breaks without progress', async (t) => {
@@ -250,7 +250,7 @@ t.test('a transfer fails after repeated breaks without progress', async (t) => {
   const repeatedLosses = Array.from({ length: 20 }, () => ({ call: 1, arrives: false }))
   t.equal(await send(receiver.dial(repeatedLosses)), 'JGD_OUTCOME_UNKNOWN')
   const slowProgress = Array.from({ length: 6 }, () => ({ call: 3, arrives: false }))
-  t.equal(await send(receiver.dial(slowProgress)), 'ok', 'one piece each time is progress')
+  t.equal(await send(receiver.dial(slowProgress)), 'ok', 'one piece per attempt counts as progress')
   t.same(await receiver.readAll(), concat(pieces))
 
   const older = await createReceiver()
@@ -262,7 +262,7 @@ t.test('a transfer fails after repeated breaks without progress', async (t) => {
   t.equal(
     await send(older.dial(repeatedBreaks, answerAsOlder)),
     'JGD_OUTCOME_UNKNOWN',
-    'the same piece again is not progress',
+    'resending the same pieces does not count as progress',
   )
   t.equal(older.arrivedPieces(), 3 * 6, 'six attempts, with three pieces each')
 })
@@ -351,42 +351,39 @@ t.test(
     t.match(
       otherReceiver.inbox,
       [{ from: 9 }],
-      'a snapshot from an unknown member is accepted, because the receiver might learn of it only from the snapshot',
+      'a snapshot from an unknown member is accepted, because only the snapshot may tell the receiver of that member',
     )
   },
 )
 
-t.test(
-  'a transfer must end with the same term and snapshot metadata as it began with',
-  async (t) => {
-    const receiver = await createReceiver()
-    await receiver.handleCall('snapshot.begin', messageFields)
-    await receiver.handleCall('snapshot.piece', { index: 40, at: 0, piece: pieces[0] })
-    const { snapshot } = message
-    const config = { ...snapshot.config, voters: [memberId(6), memberId(7)] }
-    for (const other of [
-      { ...messageFields, term: 2 ** 50 },
-      { ...messageFields, term: 2 },
-      { ...messageFields, snapshot: { ...snapshot, index: 41 } },
-      { ...messageFields, snapshot: { ...snapshot, term: 1 } },
-      { ...messageFields, snapshot: { ...snapshot, config } },
-    ]) {
-      await t.rejects(receiver.handleCall('snapshot.end', other), { code: 'JGD_CONFLICT' })
-    }
-    t.same(receiver.inbox, [])
-    t.equal(receiver.wal.failure, undefined)
+t.test('the term and the snapshot metadata must not change during a transfer', async (t) => {
+  const receiver = await createReceiver()
+  await receiver.handleCall('snapshot.begin', messageFields)
+  await receiver.handleCall('snapshot.piece', { index: 40, at: 0, piece: pieces[0] })
+  const { snapshot } = message
+  const config = { ...snapshot.config, voters: [memberId(6), memberId(7)] }
+  for (const other of [
+    { ...messageFields, term: 2 ** 50 },
+    { ...messageFields, term: 2 },
+    { ...messageFields, snapshot: { ...snapshot, index: 41 } },
+    { ...messageFields, snapshot: { ...snapshot, term: 1 } },
+    { ...messageFields, snapshot: { ...snapshot, config } },
+  ]) {
+    await t.rejects(receiver.handleCall('snapshot.end', other), { code: 'JGD_CONFLICT' })
+  }
+  t.same(receiver.inbox, [])
+  t.equal(receiver.wal.failure, undefined)
 
-    // In the response, `taken` is the part that the receiver already has.
-    const changed = { ...messageFields, snapshot: { ...snapshot, config }, resume: true }
-    t.match(
-      await receiver.handleCall('snapshot.begin', changed),
-      { taken: { bytes: 0 } },
-      'a transfer is not resumed with a different membership',
-    )
-    t.equal(await send(receiver.dial([])), 'ok')
-    t.match(receiver.inbox, [{ term: 3, snapshot }])
-  },
-)
+  // In the response, `taken` is the part that the receiver already has.
+  const changed = { ...messageFields, snapshot: { ...snapshot, config }, resume: true }
+  t.match(
+    await receiver.handleCall('snapshot.begin', changed),
+    { taken: { bytes: 0 } },
+    'a transfer is not resumed with a different membership',
+  )
+  t.equal(await send(receiver.dial([])), 'ok')
+  t.match(receiver.inbox, [{ term: 3, snapshot }])
+})
 
 t.test('a snapshot that Raft does not accept is not kept', async (t) => {
   const receiver = await createReceiver()

@@ -4,7 +4,7 @@ import { isSnapshotDue } from '../../../../src/node/replica/member/snapshots.ts'
 
 const mib = 1024 * 1024
 
-/** The number of entries of `entryBytes` between two snapshots, when the state has `stateBytes`. */
+/** The number of log entries between two snapshots, for the given entry size and state size. */
 function entriesBetween(entryBytes: number, stateBytes: number): number {
   let entries = 1
   while (!isSnapshotDue(entries, entries * entryBytes, stateBytes)) entries += 1
@@ -27,7 +27,7 @@ t.test(
   'a snapshot is written when the log in memory reaches its limit, however large the state is',
   async (t) => {
     const large = entriesBetween(350, 500 * mib)
-    t.ok(large > 100_000, `${large} entries: a large state is not written every ten thousand`)
+    t.ok(large > 100_000, `${large} entries: a large state is written less often than a small one`)
     // In memory, an entry takes 256 bytes more than its content.
     t.ok(large * (350 + 256) < 65 * mib, 'but it is written after at most 64 MiB of log')
     t.equal(entriesBetween(mib, 500 * mib), 64, '64 entries of 1 MiB reach the limit')

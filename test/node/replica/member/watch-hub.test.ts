@@ -38,7 +38,7 @@ class HubFixture {
   }
 
   /**
-   * Simulates a member that fell behind: it does not get these changes, but a snapshot that contains them.
+   * Simulates a member that fell behind: it gets a snapshot with these changes instead of their log entries.
    */
   applyAsSnapshot(commands: readonly Command[]): void {
     const newerStore = copyOf(this.store)
@@ -77,7 +77,7 @@ class Reader {
   readonly #hub: WatchHub
   /** The first revision that this reader asks for. */
   from: number
-  /** The last revision up to which this reader has every change. */
+  /** This reader has every change up to this revision. */
   reached: number
   outcome: 'open' | 'compacted' = 'open'
   #iterator: AsyncIterator<EventBatch> | undefined
@@ -199,14 +199,14 @@ t.test('each reader gets every change once and in order, or a compaction error',
           )
           t.ok(
             reader.reached + 1 < fixture.store.compactRevision,
-            'its next revision has really been compacted',
+            "the reader's next revision has really been compacted",
           )
         } else {
           completeReaders += 1
           t.same(reader.received, expected)
           t.ok(
             reader.reached + 1 >= fixture.store.compactRevision,
-            'it can resume on another member',
+            'the reader can resume on another member',
           )
         }
       }
@@ -295,7 +295,7 @@ t.test('progress notifications for idle watchers are staggered', async (t) => {
     if (Math.min(...reached) + 1 < fixture.store.compactRevision)
       t.fail(`a watcher is late at ${n}`)
   }
-  t.ok(most < count / 4, `${most} of ${count} at the same time`)
+  t.ok(most < count / 4, `${most} of ${count} watchers were notified at the same time`)
   t.ok(Math.min(...reached) > 80)
   stop.abort()
   await Promise.all(watches)

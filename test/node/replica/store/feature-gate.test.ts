@@ -13,7 +13,7 @@ const settings = {
   status: 'full',
 } as const
 
-t.test('the cluster has the lowest feature level of its members; an unknown level is 1', (t) => {
+t.test('the cluster has the lowest feature level of its members; unknown counts as 1', (t) => {
   t.equal(levelOfMembers([2, 3, 2]), 2)
   t.equal(levelOfMembers([2, undefined]), 1)
   t.equal(levelOfMembers([]), 1)

@@ -1,5 +1,5 @@
 /**
- * The result of a write that is forwarded to the leader, whatever happens to the leader's response.
+ * Checks the result of a write that is forwarded to the leader, when the leader's response is very large or an error.
  */
 import { Packr } from 'msgpackr/pack'
 import t from 'tap'

@@ -85,7 +85,7 @@ t.test(
     replica.own.staleForMs = upToDateMs
     t.notOk(freshness.isUpToDate())
     replica.own.staleForMs = 0
-    t.notOk(freshness.isUpToDate(), 'a leader sends messages again, but nothing was read since')
+    t.notOk(freshness.isUpToDate(), 'a leader is back, but no read has completed yet')
     replica.own.respond('resolve')
     await time.runFor(1)
     t.ok(freshness.isUpToDate())

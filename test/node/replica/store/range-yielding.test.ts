@@ -55,7 +55,7 @@ function openStore(t: { teardown: (end: () => void) => void }, testStore: TestSt
   return { readRange, keysPerTurn, callbacksBetweenTurns }
 }
 
-t.test('a read at an old revision skips newer keys in parts, and is complete', async (t) => {
+t.test('a read at an old revision scans in parts, and returns only the old keys', async (t) => {
   const testStore = largeStore()
   const { readRange, keysPerTurn, callbacksBetweenTurns } = openStore(t, testStore)
   callbacksBetweenTurns.push(() => testStore.write(put('b', 'between two parts')))
@@ -78,7 +78,7 @@ t.test('a read in parts shows one revision, even if writes happen in between', a
   const whole = testStore.store.range({ key: 'k', rangeEnd: 'zz', keysOnly: true, revision: at })
   // `whole` was read after the writes, so its `revision` is newer. The items are the same.
   t.same(whole, { kind: 'range', result: { ...result, revision: testStore.store.revision } })
-  t.ok(result.items.length > maxKeysExamined, 'it took more than one part')
+  t.ok(result.items.length > maxKeysExamined, 'the read took more than one part')
   const rest = await readRange({
     key: result.items.at(-1)!.key,
     rangeEnd: 'zz',

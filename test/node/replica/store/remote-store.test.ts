@@ -76,7 +76,7 @@ function fastClock(): Clock {
   }
 }
 
-t.test('after a call without a quorum, the next call still waits for an election', async (t) => {
+t.test('after a call finds no quorum, the next call still waits for an election', async (t) => {
   const clock = fastClock()
   let electedAtMs = Infinity
   const noLeader = new JangadaError('JGD_NO_QUORUM', 'there is no leader')

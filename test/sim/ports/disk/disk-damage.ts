@@ -1,6 +1,6 @@
 /**
- * Damages sectors that are already durable. Either a sector contains random bytes, or a write went to the
- * wrong sector, and the intended sector contains zeros.
+ * Damages sectors that are already durable. A `corrupted` sector contains random bytes. A `misdirected` write went to
+ * the wrong sector and left zeros in the intended one.
  *
  * In the log, only sectors before the last valid frame are damaged. Damage to the last frame would be undetectable: a
  * reader cannot tell it from a write that never reached the disk.
@@ -48,7 +48,7 @@ export function chooseDamage(
   return { kind, path, offset: damagedSector * sectorBytes, apply }
 }
 
-/** Files of the log and snapshots, with the sectors that may be damaged. */
+/** The log segments and snapshot files, each with the sectors that may be damaged. */
 function damageableFiles(disk: SimulatedDisk): { path: string; sectors: number[] }[] {
   const { segments, snapshots } = walPaths('wal')
   const sectorNumbers = (length: number): number[] =>

@@ -20,7 +20,7 @@ export class FileNode {
   #durable = new Content()
   #unsynced: Change[] = []
   /**
-   * The number of changes that were removed from `#unsynced`. `mark()` adds it, so that a returned position stays valid
+   * The number of changes that were removed from `#unsynced`. `mark()` includes this count, so that a mark stays valid
    * when changes are removed.
    */
   #resolvedCount = 0
@@ -122,8 +122,8 @@ function sectorsOf(change: Change & { kind: 'write' }): Change[] {
 let zeroBuffer = new ArrayBuffer(0)
 
 /**
- * Returns zeros that `FileNode.write` does not copy when they extend a file. This saves memory, because most of a
- * preallocated log segment is never written.
+ * Returns an array of zeros. `FileNode.write` does not copy this array when it appends it to a file. This saves memory,
+ * because most of a preallocated log segment is never written.
  */
 export function zeros(length: number): Uint8Array {
   if (length > zeroBuffer.byteLength) zeroBuffer = new ArrayBuffer(length)
@@ -131,7 +131,7 @@ export function zeros(length: number): Uint8Array {
 }
 
 /**
- * Bytes with a length, in a buffer that doubles when it is full. The buffer may be shorter than `length`: the rest of
+ * A file's bytes, in a buffer that doubles when it is full. The buffer may be shorter than `length`: the rest of
  * the content is then zero. Invariant: bytes after `length` are zero.
  */
 class Content {

@@ -1,4 +1,4 @@
-/** The simulated disk must be able to lose any data whose durability the interface `Disk` does not guarantee. */
+/** The simulated disk must be able to lose any data that the `Disk` interface does not guarantee to be durable. */
 import t from 'tap'
 import { fromUtf8, utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { SeededRandom } from '../../../../src/base/random.ts'
@@ -8,7 +8,7 @@ import { SimulatedDisk } from './disk.ts'
 
 const seeds = Array.from({ length: 60 }, (_, seed) => seed)
 
-/** Runs `prepare`, a power loss and `read` with each seed. Returns the distinct results of `read`. */
+/** For each seed, runs `prepare`, cuts the power and runs `read`. Returns the distinct results of `read`. */
 async function collectOutcomes(
   prepare: (disk: Disk) => Promise<void>,
   read: (disk: Disk) => Promise<string>,
@@ -101,14 +101,14 @@ t.test('a killed process loses no accepted writes, and its calls never return', 
   const file = await dead.open('a', { create: true })
   await file.write(0, utf8('taken'))
   medium.killProcess()
-  let isReported = false
-  const onReport = (): void => {
-    isReported = true
+  let hasReturned = false
+  const onReturn = (): void => {
+    hasReturned = true
   }
-  file.write(0, utf8('never')).then(onReport, onReport)
-  dead.exists('a').then(onReport, onReport)
+  file.write(0, utf8('never')).then(onReturn, onReturn)
+  dead.exists('a').then(onReturn, onReturn)
   await settlePromises()
-  t.notOk(isReported)
+  t.notOk(hasReturned)
   t.equal(fromUtf8(await medium.mount().readFile('a')), 'taken')
 })
 
@@ -124,7 +124,7 @@ t.test('a sync after a failed sync succeeds, although the data may be lost', asy
     medium.faultProbabilities.failedSync = 1
     await t.rejects(file.sync(), { name: 'DiskError', reason: 'EIO' })
     medium.faultProbabilities.failedSync = 0
-    t.equal(fromUtf8(await file.read(0, 3)), 'new', 'it is still in the page cache')
+    t.equal(fromUtf8(await file.read(0, 3)), 'new', 'the data is still in the page cache')
     await file.sync()
     medium.losePower()
     results.add(fromUtf8(await medium.mount().readFile('a')))
@@ -141,7 +141,7 @@ t.test(
     await makeFile(disk, 'a', 'x'.repeat(800))
     const file = await disk.open('b', { create: true })
     await t.rejects(file.allocate(400), { name: 'DiskError', reason: 'ENOSPC' })
-    t.equal(await file.size(), 200, 'it stored the part that fits')
+    t.equal(await file.size(), 200, 'the disk stored the part that fits')
     await disk.remove('a')
     await file.allocate(400)
     t.equal(await file.size(), 400)
@@ -211,5 +211,5 @@ t.test('allocated space reads as zeros, and can be written and corrupted', async
   t.not((await file.read(5, 1))[0], 0)
   await file.truncate(1)
   await file.allocate(3)
-  t.same([...(await file.read(0, 100))], [0, 0, 0], 'truncated bytes do not return')
+  t.same([...(await file.read(0, 100))], [0, 0, 0], 'truncated bytes do not reappear')
 })

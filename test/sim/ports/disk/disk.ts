@@ -297,7 +297,7 @@ class Mount implements Disk {
     if (replaced instanceof DirectoryNode && replaced.entries.size > 0) {
       throw new DiskError('ENOTEMPTY', `${to} is not empty`)
     }
-    // The two changes are one record, because a rename is atomic: after a crash both are there, or neither.
+    // The two changes are one record, because a rename is atomic: a crash keeps both changes or neither.
     this.#disk.journal.record([
       { ...source, node: undefined },
       { ...target, node },

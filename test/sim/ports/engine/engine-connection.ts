@@ -8,7 +8,7 @@ import type { SimulatedEngine } from './engine.ts'
 /** An agent's request to stop, signal or remove a running container. */
 export interface ContainerStop {
   readonly container: ContainerFacts
-  /** The other containers that ran at that moment, of all units. */
+  /** All other containers, of any unit, that were running at the time of the request. */
   readonly otherContainers: readonly ContainerFacts[]
 }
 

@@ -1,4 +1,4 @@
-/** The images of a simulated engine, the registry from which it pulls, and the disk that the images fill. */
+/** A simulated engine's images, its registry, and the disk that holds the images. */
 import { assert } from '../../../../src/base/assert.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
 import type { SeededRandom } from '../../../../src/base/random.ts'

@@ -76,7 +76,7 @@ const sigkillExitCode = 137
 const signalNumbers: Readonly<Record<string, number>> = { SIGHUP: 1, SIGINT: 2, SIGKILL: 9 }
 /** The time after which a real client stops waiting for a response. */
 const responseTimeoutMs = 5000
-/** The exit code that Docker reports for a container that was running when its machine lost power, or whose exit it has not saved. */
+/** Docker reports this exit code if a container was running at a power loss, or if its real code was not saved. */
 const lostExitCode = 255
 /** Same as Docker's `max-concurrent-downloads`. */
 const downloadsMax = 3
@@ -99,7 +99,7 @@ export class SimulatedEngine implements Containers {
   #isUp = true
   /** The number of downloads in progress. Invariant: at most `downloadsMax`. */
   #downloads = 0
-  /** The engine has not saved the exit codes of these containers. */
+  /** Containers that exited while the engine was deadlocked. The engine has not saved their exit codes. */
   readonly #exitedInDeadlock: SimulatedContainer[] = []
   #hangMode: HangMode | 'never' = 'never'
   /** Increases whenever the engine goes down. A call that began in an earlier epoch fails. */
@@ -116,7 +116,7 @@ export class SimulatedEngine implements Containers {
   #running: readonly ContainerFacts[] | undefined
   /** The number of container starts so far, for tests. */
   starts = 0
-  /** The offset by which the machine's wall clock was stepped. It is added to the timestamps of output lines. */
+  /** How far the machine's wall clock was stepped. This offset is added to the timestamps of output lines. */
   wallStepMs = 0
   /**
    * The longest delay between reading the container list and returning it. The list can be stale by this much. Docker
@@ -168,7 +168,7 @@ export class SimulatedEngine implements Containers {
     this.resume()
   }
 
-  /** The containers keep running in all modes. */
+  /** Makes the engine hang. The containers keep running in all modes. */
   hang(mode: HangMode = 'always'): void {
     this.#hangMode = mode
   }
@@ -241,7 +241,7 @@ export class SimulatedEngine implements Containers {
     this.imageStore.stalled.add(reference)
   }
 
-  /** All stalled pulls continue. */
+  /** Lets all stalled pulls continue. */
   resumePulls(): void {
     this.imageStore.stalled.clear()
     for (const wake of this.#waiters) wake()
@@ -529,7 +529,7 @@ export class SimulatedEngine implements Containers {
     const epoch = this.#epoch
     const endMs = this.#time.nowMs + limits.totalMs
     const pullError = new JangadaError('JGD_IMAGE_PULL', `${reference} cannot be pulled`)
-    /** Waits `ms`. Throws when that exceeds `limitMs` or the limit of the whole pull. */
+    /** Waits `ms`. Throws if the wait exceeds `limitMs` or the time limit of the whole pull. */
     const waitWithin = async (ms: number, limitMs: number): Promise<void> => {
       const leftMs = Math.min(limitMs, endMs - this.#time.nowMs)
       await this.#waitUntil(() => false, Math.min(ms, leftMs), signal)
@@ -612,7 +612,7 @@ export class SimulatedEngine implements Containers {
     output.watch(listener, signal)
   }
 
-  /** The container prints a line. */
+  /** Makes the container print a line. */
   print(id: string, text: string, stream?: OutputLine['stream']): void {
     this.outputOf(id).print(text, wallMsAtZero + this.#time.nowMs + this.wallStepMs, stream)
   }

@@ -16,12 +16,12 @@ export class SimulatedOutput {
     this.wakeReaders()
   }
 
-  /** Deletes all but the last lines, as the rotation of a log file does. */
+  /** Simulates log rotation: keeps only the last `keptLines` lines. */
   rotate(keptLines: number): void {
     this.#lines = lastItems(this.#lines, keptLines)
   }
 
-  /** Call this whenever the `mayContinue` callback of a `read` would return a different result. */
+  /** Call this whenever the result of a reader's `mayContinue` callback changes. */
   wakeReaders(): void {
     for (const listener of Array.from(this.#listeners)) listener()
   }

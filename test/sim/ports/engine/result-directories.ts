@@ -1,4 +1,4 @@
-/** The directories on a simulated machine into which the containers of jobs write their result files. */
+/** A simulated machine's directories for the result files that job containers write. */
 import { utf8 } from '../../../../src/base/encoding/bytes.ts'
 import type { ContainerSpec } from '../../../../src/base/units/container-spec.ts'
 import { jobLimits, type ResultFile } from '../../../../src/base/units/jobs.ts'

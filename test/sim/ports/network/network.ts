@@ -69,7 +69,7 @@ export class NetworkPath {
     return !this.isCut && this.from.hasPower && this.to.hasPower
   }
 
-  /** Whether a packet can arrive now, and the process on the other host reads it. */
+  /** True if a packet can arrive now and the receiving process is not paused. */
   get reachesProcess(): boolean {
     return this.isOpen && !this.to.isPaused
   }
@@ -184,7 +184,7 @@ export class SimulatedNetwork {
     path.quality = newQuality
   }
 
-  /** Resets the qualities in `names` to their default values. */
+  /** Resets the `PathQuality` fields listed in `names` to their default values. */
   restoreQuality(from: string, to: string, names: readonly string[]): void {
     const restored = qualityFields.filter((name) => names.includes(name))
     this.setQuality(

@@ -16,16 +16,16 @@ import type { SimulatedNetwork } from './network.ts'
 
 export interface HttpsServer {
   readonly api: Api
-  /** The hashes of the keys of the cluster's current CA and of its earlier CAs. */
+  /** The key hashes of the cluster's current and earlier CAs. */
   readonly pins: () => readonly string[]
-  /** False after its process has ended. */
+  /** False after the server's process has ended. */
   readonly isAlive: () => boolean
 }
 
 export interface SimulatedHttpsOptions {
   /** The machine of the process that sends the request. */
   readonly host: string
-  /** False after that process has ended. */
+  /** False after the sending process has ended. */
   readonly isAlive: () => boolean
   readonly clock: Clock
   readonly network: SimulatedNetwork

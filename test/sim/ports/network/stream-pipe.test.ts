@@ -29,7 +29,7 @@ async function arrivals(
   network.setQuality('a', 'b', quality)
   const arrived: number[] = []
   const onArrival = (segment: Segment): void => {
-    // The frame's header has five bytes. The next byte is the number.
+    // The frame's header has five bytes. The next byte is the frame's number.
     if (segment.kind === 'data') arrived.push(segment.bytes[5] as number)
   }
   const ignore = (): void => undefined

@@ -4,9 +4,9 @@
  * retransmissions.
  *
  * One thing differs from TCP: a Raft frame may arrive twice, or after frames that were written later. The path's
- * `PathQuality` sets both probabilities. This is possible in reality because two members have several connections. The
- * receiver reads those connections in varying order, and a frame that is resent after a connection broke may arrive
- * twice.
+ * `PathQuality` sets both probabilities. Both faults occur in real clusters, because each pair of members has several
+ * connections. The receiver reads those connections in varying order. A frame may also arrive twice if it is resent
+ * after a connection broke.
  */
 import { frameKind } from '../../../../src/node/wire/kinds.ts'
 import type { NetworkPath, SimulatedNetwork } from './network.ts'
@@ -101,7 +101,7 @@ export class StreamPipe {
     this.#stopListening()
   }
 
-  /** Called when a part of the network works again: sends the waiting segments again. */
+  /** Resends the waiting segments. Called whenever a part of the network recovers. */
   #retry(): void {
     if (this.#isDead) return
     this.#acknowledge()

@@ -105,10 +105,10 @@ t.test(
     const failed = connect(new RecordingHandlers(), 500)
     await t.rejects(time.runUntilSettled(failed, 2_000), { name: 'StreamError', reason: 'timeout' })
     t.equal(time.nowMs > 500 && time.nowMs < 510, true)
-    const patient = connect(new RecordingHandlers(), 5_000)
+    const attemptWithLongTimeout = connect(new RecordingHandlers(), 5_000)
     await time.runFor(1_000)
     network.healAll()
-    t.ok(await time.runUntilSettled(patient, 1_000))
+    t.ok(await time.runUntilSettled(attemptWithLongTimeout, 1_000))
   },
 )
 
@@ -146,20 +146,20 @@ t.test('data on one stream does not wait for delayed data on another', async (t)
 t.test(
   'peers get a reset when a process is killed, but not when its machine loses power',
   async (t) => {
-    const silent = await twoHosts()
-    silent.network.powerOff('b')
-    silent.b.losePower()
-    silent.streamA.write(utf8('anyone?'))
-    await silent.time.runFor(10_000)
-    t.same(silent.handlersA.closed, [])
-    silent.network.powerOn('b')
-    await silent.time.runFor(1_000)
+    const powerLoss = await twoHosts()
+    powerLoss.network.powerOff('b')
+    powerLoss.b.losePower()
+    powerLoss.streamA.write(utf8('anyone?'))
+    await powerLoss.time.runFor(10_000)
+    t.same(powerLoss.handlersA.closed, [])
+    powerLoss.network.powerOn('b')
+    await powerLoss.time.runFor(1_000)
     t.match(
-      silent.handlersA.closed,
+      powerLoss.handlersA.closed,
       [{ message: 'connection reset by peer' }],
       'the restarted machine does not know the connection',
     )
-    t.same(silent.handlersB.closed, [], 'the dead process gets no callback')
+    t.same(powerLoss.handlersB.closed, [], 'the dead process gets no callback')
 
     const killed = await twoHosts()
     killed.b.kill()

@@ -1,7 +1,7 @@
 /**
- * Streams between simulated hosts. Each side checks the certificate and the key of the other, as with real
+ * Streams between simulated hosts. Each side checks the other side's certificate and key, as with real
  * streams. One `SimulatedStreams` belongs to one process on one host. `kill` simulates the end of the
- * process, and `losePower` a power loss.
+ * process, and `losePower` simulates a power loss.
  */
 import { assert } from '../../../../src/base/assert.ts'
 import { StreamError } from '../../../../src/ports/network/streams.ts'
@@ -36,7 +36,7 @@ export interface SimulatedIdentity {
   readonly caCertificatePem: string
 }
 
-/** The size of the kernel's send buffer. `bufferedBytes` does not include these bytes. */
+/** The size of the kernel's send buffer. `bufferedBytes` does not count the bytes in that buffer. */
 const kernelBufferBytes = 65_536
 const firstFreePort = 40_000
 
@@ -55,8 +55,8 @@ export class SimulatedEndpoints {
   /** Hosts whose firewalls block incoming connections and allow outgoing ones. */
   readonly firewalled = new Set<string>()
   /**
-   * Hosts whose network interfaces are gone, with the number of connection attempts since then. Each attempt fails
-   * immediately, whereas in a partition it times out.
+   * Maps each host that has lost its network interface to the number of its connection attempts since the loss. Each
+   * attempt fails immediately, whereas in a partition it times out.
    */
   readonly withoutInterface = new Map<string, number>()
   /** Hosts whose address differs from their name. */
@@ -94,8 +94,7 @@ export class SimulatedStreams implements PeerStreams {
   readonly #options: SimulatedStreamsOptions
   readonly #ends = new Set<StreamEnd>()
   /**
-   * Streams that were closed on this side, and whose last data has not arrived yet. The kernel still delivers
-   * it.
+   * Streams that this side has closed, but whose last data is still in transit. The kernel still delivers that data.
    */
   readonly #delivering = new Set<StreamEnd>()
   #identity: SimulatedIdentity
@@ -201,7 +200,7 @@ export class SimulatedStreams implements PeerStreams {
     const host = this.#endpoints.hostAt(to.host)
     const { host: localHost } = this
     const hasPath = (): boolean => host !== undefined && this.#hasPathTo(host)
-    // A probe sends three packets. It succeeds if at least one packet and its reply are not lost. There is
+    // A probe sends three packets. It succeeds if at least one packet and its reply both arrive. There is
     // no time for a retransmission.
     const isDelivered =
       host !== undefined &&
@@ -224,8 +223,7 @@ export class SimulatedStreams implements PeerStreams {
   }
 
   /**
-   * The process ends, and its kernel resets every connection. A peer notices this only if the packet reaches
-   * it.
+   * The process ends, and its kernel resets every connection. A peer notices only if it receives the reset packet.
    */
   kill(): void {
     for (const end of this.#ends) end.sendReset()
@@ -439,7 +437,7 @@ class StreamEnd implements Stream {
     return this.#isDelivering
   }
 
-  /** Breaks the stream. This side notices immediately, the other side only if the packet reaches it. */
+  /** Breaks the stream. This side notices immediately. The other side notices only if it receives the reset. */
   reset(reason: string): void {
     this.sendReset()
     this.#pipe?.kill()

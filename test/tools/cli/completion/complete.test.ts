@@ -37,7 +37,7 @@ async function setUp(t: Test) {
   return { ...cluster, complete, submit }
 }
 
-t.test('each position of a command line has its candidates', async (t) => {
+t.test('the candidates depend on the position in the command line', async (t) => {
   const { complete, submit } = await setUp(t)
   await submit('web.service', 'hello@.service')
   for (const [line, expected] of [
@@ -103,20 +103,20 @@ t.test('completion offers the options that the help of each command lists', asyn
 })
 
 t.test('a parameter that is described as a file or a directory completes paths', async (t) => {
-  const without = [...allParameters(commands)].filter(
+  const withoutPathCompletion = [...allParameters(commands)].filter(
     ([, parameter]) =>
       /^(?:File|Directory|Path|Archive)\b/.test(parameter.describe ?? '') &&
       !valueKinds(parameter).some((kind) => kind === 'files' || kind === 'directories'),
   )
   t.same(
-    without.map(([command, { name }]) => command + name),
+    withoutPathCompletion.map(([command, { name }]) => command + name),
     [],
     'add completes() to these',
   )
 })
 
 t.test(
-  'names are completed from the cluster that --context or --endpoint on the line selects',
+  '--context or --endpoint in the typed line selects the cluster that supplies the names',
   async (t) => {
     const { jangada, complete } = await setUp(t)
     const lab = await setUp(t)
@@ -165,12 +165,12 @@ t.test(
   },
 )
 
-t.test('a cluster that does not answer gives no names, and no message', async (t) => {
+t.test('if the cluster does not answer, completion prints no names and no error', async (t) => {
   const { node, files, complete } = await setUp(t)
   files.set('token', node.init.adminToken)
   t.equal(await complete('start --endpoint unix:///nonexistent '), '<files>')
   t.equal(await complete('stop --context nope '), '')
-  // The test triggers the timeout as soon as the silent node receives the first bytes of the TLS handshake.
+  // The test triggers the timeout as soon as the unresponsive node receives the first bytes of the TLS handshake.
   const deadline = new AbortController()
   const silent = createServer((socket) => socket.on('data', () => deadline.abort()))
   await new Promise<void>((resolve) => silent.listen(0, '127.0.0.1', resolve))

@@ -138,7 +138,7 @@ for (const [name, shell] of Object.entries(shells)) {
   })
 }
 
-t.test('the shell accepts keys again when a node stays silent', async (t) => {
+t.test('completion does not hang the shell when a node never responds', async (t) => {
   const type = await openShell(t, shells.bash)
   const { words } = await type(`jangada start --endpoint unix://${home}/silent.sock job\t`)
   t.equal(words?.at(-1), 'job@.service')

@@ -28,7 +28,7 @@ t.test('command lines mean the same as in Docker Compose', async (t) => {
   }
 })
 
-t.test('commands and options that only Docker Compose has say what to do instead', async (t) => {
+t.test('an unsupported Docker Compose command or option fails with an alternative', async (t) => {
   const { write, compose } = await setUpShop(t)
   write(web)
   for (const [line, message] of [
@@ -53,7 +53,7 @@ t.test('commands and options that only Docker Compose has say what to do instead
   t.match(await compose('pull web'), { code: 2, err: /pull_policy: always/ })
 })
 
-t.test('"logs" takes the times, lines and prefixes of Docker Compose', async (t) => {
+t.test('"logs" accepts the time, tail and prefix options of Docker Compose', async (t) => {
   const requests: unknown[] = []
   const logs = fixedLogs({ past: () => linesOf(['ready'], 2000) })
   const { write, compose } = await setUpShop(t, undefined, {

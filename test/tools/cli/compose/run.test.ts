@@ -70,7 +70,7 @@ t.test('"run -d" leaves its container running, unless the start fails', async (t
   const { code, out } = await compose('run -d web sleep 9')
   t.match({ code, out }, { code: 0, out: /^shop-web-run-\w+@1\.service\n$/ })
   t.same(commands, [{ isDetached: true }])
-  t.match((await jangada(`cat ${out.trim()}`)).out, 'WaitForAttach=true', 'it cannot run twice')
+  t.match((await jangada(`cat ${out.trim()}`)).out, 'WaitForAttach=true', 'it runs only once')
   t.match(await compose('run -d db'), { code: 1, out: /^$/ })
   t.notMatch((await jangada('unit-files')).out, 'db-run')
   t.match((await compose('run -d --rm web')).err, /warning: --rm has no effect/)
@@ -89,7 +89,7 @@ t.test('"run -d --json" names its unit, even if the response to the start is los
   t.match(await compose('run --json -d --name debug db'), { code: 0, out: 'shop-debug@1.service' })
 })
 
-t.test('"run --name" never takes or removes the unit of someone else', async (t) => {
+t.test('"run --name" never takes over or removes a unit that it did not create', async (t) => {
   const { node, write, compose, jangada } = await setUpShop(t, () => 'waits')
   node.store.put(machine(ids.n1, 'n1', { featureLevel: binaryFeatureLevel }))
   write(web, 'db: {image: "db:1", profiles: [other]}')
@@ -113,7 +113,7 @@ t.test('"run --name" never takes or removes the unit of someone else', async (t)
   t.match((await jangada('unit-files')).out, /shop-debug@1[^]*shop-race@1/)
 })
 
-t.test('"run -v" mounts more paths and volumes, only into its own container', async (t) => {
+t.test('"run -v" mounts extra paths and volumes only into its own container', async (t) => {
   let file = ''
   const { node, write, compose, jangada, directory } = await setUpShop(
     t,
@@ -240,7 +240,7 @@ t.test('"job" runs a replicated-job service once for each replica, on any machin
   t.match((await compose('job load -d')).out, '0 of 4 done')
   write(db, 'load: {image: "load:1", depends_on: [db]}')
   t.match(await compose('job load -d'), { code: 1, err: 'the job shop-load-job exists already' })
-  t.notMatch((await compose('ps')).out, 'db-1', 'a job with a taken name starts no dependency')
+  t.notMatch((await compose('ps')).out, 'db-1', 'a job whose name is taken starts no dependency')
   write('none: {image: "load:1", deploy: {mode: replicated-job, replicas: 0}}')
   t.match(await compose('job none -d'), { code: 2, err: 'has 0 replicas' })
   write(db)

@@ -1,4 +1,4 @@
-/** `jangada compose` against a node whose agents are simulated. `scenarios/compose` has real engines. */
+/** `jangada compose` against a node whose agents are simulated. `scenarios/compose` uses real engines. */
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import type { Test } from 'tap'

@@ -29,7 +29,7 @@ t.test('"down" does not stop a dependent unit that was replaced by hand', async 
 })
 
 t.test(
-  '"stop" leaves the dependencies of a service that another command has started',
+  '"stop" leaves the dependencies running if another command starts the service again',
   async (t) => {
     const { write, compose } = await setUpShop(t)
     write('web: {image: "web:1", depends_on: [db]}', db)
@@ -135,7 +135,7 @@ t.test('"restart" stops nothing if the cluster would refuse the start', async (t
   t.notMatch(await desiredStates(), 'loaded')
 })
 
-/** Runs `other` once, just before the command's first request to `method` and `url` after its stop. */
+/** Waits for the command's stop request. Then runs `other` once, just before the next `method` request to `url`. */
 function beforeRequest(
   method: string,
   url: string,
@@ -166,7 +166,7 @@ t.test('"restart" does not undo an "up" that comes between its stop and its star
 })
 
 t.test(
-  '"restart" does not wait for the stop of a service that another command has started',
+  '"restart" stops waiting for a service to stop if another command has started it',
   async (t) => {
     const { write, compose } = await setUpShop(t)
     write(db)

@@ -33,7 +33,7 @@ t.test('"up" replaces only what has changed, and "rollback" undoes the change', 
   t.match((await compose('ls')).out, /shop +3 .* n1 +running\(2\)/)
 })
 
-t.test('"up --canary" updates the first containers, and the next "up" the others', async (t) => {
+t.test('"up --canary" updates the first containers; the next "up" updates the rest', async (t) => {
   const { write, compose, jangada } = await setUpShop(t)
   const images = () =>
     Promise.all(
@@ -104,7 +104,7 @@ t.test('"up" does not wait for a container that an autoscaler has removed', asyn
   t.match(up, { code: 0, err: /db-2: replaced/ })
 })
 
-t.test('a later "up" keeps --spread, and conflicts with another project are refused', async (t) => {
+t.test('a later "up" keeps --spread; a conflict with another project is refused', async (t) => {
   const { write, compose } = await setUpShop(t)
   write(web)
   t.match(await compose('up --spread'), { code: 0, out: /\*:8080->80/ })
@@ -195,7 +195,7 @@ t.test('"secret set" restarts only the services with that external secret or con
   t.same(await replaced(), [])
 
   await jangada('secret rm api-key --force')
-  t.same(await replaced(), [], 'a new container could not start without the secret')
+  t.same(await replaced(), [], 'no container is replaced while the secret is missing')
   t.match(await set('api-key', 'three'), /restarts .*: shop-web@1\.service\n/)
 })
 
@@ -211,7 +211,7 @@ t.test('"up SERVICE" refuses to change a network that another service uses', asy
   t.equal((await compose('up --remove-orphans')).code, 0)
 })
 
-t.test('"up" warns once if no second member has taken its files', async (t) => {
+t.test('"up" warns once if only one member stores its files', async (t) => {
   const blobs = { ...memoryBlobs(), exists: async () => true, replicate: async () => copies }
   let copies = 1
   const { node, write, compose, directory } = await setUpShop(t, undefined, { blobs })
@@ -343,7 +343,7 @@ t.test('"up --exit-code-from" returns the code of the service, and stops the oth
   t.match(await compose('up --exit-code-from db'), { code: 1, err: 'db has not finished' })
 })
 
-t.test('"up --exit-code-from" outlasts a migration, and stops all after Ctrl-C', async (t) => {
+t.test('"up --exit-code-from" ignores a migration that exits, and stops on Ctrl-C', async (t) => {
   const { write, compose } = await setUpShop(t, (name) => (name.includes('db') ? 'ends' : 'runs'))
   write(db, 'tests: {image: "t:1", depends_on: {db: {condition: service_completed_successfully}}}')
   const interrupt = new AbortController()
@@ -360,7 +360,7 @@ t.test('"up --exit-code-from" outlasts a migration, and stops all after Ctrl-C',
   t.notMatch(result.err, 'exited with')
 })
 
-t.test('"up --exit-code-from" with names leaves their dependencies running', async (t) => {
+t.test('"up --exit-code-from" leaves the dependencies of named services running', async (t) => {
   const { node, write, compose } = await setUpShop(t, (name) =>
     name.includes('tests') ? 'ends' : 'runs',
   )
@@ -384,7 +384,7 @@ t.test('"up --exit-code-from" reports an unplaced container only in its progress
   const { err } = await compose('up --exit-code-from db')
   t.match(err, 'db-1: waiting for a machine')
   t.notMatch(err, 'is on no machine now')
-  t.match((await compose('logs')).err, 'is on no machine now', '"logs" has no progress lines')
+  t.match((await compose('logs')).err, 'is on no machine now', '"logs" itself reports it')
 })
 
 t.test('"up --exit-code-from" treats a closed output like Ctrl-C', async (t) => {
@@ -412,26 +412,23 @@ t.test('"up" obeys --no-recreate, --pull and --no-build', async (t) => {
   t.match(await compose('up --no-build'), { code: 2, err: 'no image for app' })
 })
 
-t.test(
-  '"up" reports a crash loop even if it sees the container only while it starts',
-  async (t) => {
-    const { node, write, compose } = await setUpShop(t, () => 'waits')
-    write(db)
-    const unit = 'shop-db@1.service'
-    let restarts = 0
-    const { code, err } = await compose('up', {
-      sleep: async () => {
-        const { hash } = (await node.ask('GET', `/v1/units/${unit}`)).value
-        const state = { active: 'activating', sub: 'start', hash, restarts: restarts++ } as const
-        node.store.put(putUnitState(node, unit, ids.n1, state))
-      },
-      monotonicMs: () => restarts * 250,
-    })
-    t.equal(code, 1)
-    t.match(err, /db-1: restarting: .*\ndb-1 has failed: restarting: .*logs --previous/)
-    t.match((await compose('ps --status restarting')).out, /db-1 .* restarting\n/)
-  },
-)
+t.test('"up" reports a crash loop even if every poll finds the container starting', async (t) => {
+  const { node, write, compose } = await setUpShop(t, () => 'waits')
+  write(db)
+  const unit = 'shop-db@1.service'
+  let restarts = 0
+  const { code, err } = await compose('up', {
+    sleep: async () => {
+      const { hash } = (await node.ask('GET', `/v1/units/${unit}`)).value
+      const state = { active: 'activating', sub: 'start', hash, restarts: restarts++ } as const
+      node.store.put(putUnitState(node, unit, ids.n1, state))
+    },
+    monotonicMs: () => restarts * 250,
+  })
+  t.equal(code, 1)
+  t.match(err, /db-1: restarting: .*\ndb-1 has failed: restarting: .*logs --previous/)
+  t.match((await compose('ps --status restarting')).out, /db-1 .* restarting\n/)
+})
 
 t.test('a command with a mistake in its options stores no secret', async (t) => {
   const { write, compose, jangada, directory } = await setUpShop(t)

@@ -60,13 +60,13 @@ t.test('the options become the settings of the job', async (t) => {
   t.match((await jangada('job start absent')).err, 'absent is neither a file nor a unit')
 })
 
-t.test('a share of allowed failures loses no row to a rounding error', async (t) => {
+t.test('a percentage in --allow-failures becomes a row count without rounding error', async (t) => {
   const { jangada, node } = await makeJobsCluster(t)
   await jangada('job start load --range 1..3000 --allow-failures 2.3% --detach')
   t.equal((await recordOf(node, 'load'))?.spec.failuresAllowed, 69)
 })
 
-t.test('a usage error names the help of its command', async (t) => {
+t.test('a usage error points to the --help of its command', async (t) => {
   const { jangada } = await makeJobsCluster(t)
   t.match(
     (await jangada('job start load --table nope.csv', { openFile })).err,
@@ -75,7 +75,7 @@ t.test('a usage error names the help of its command', async (t) => {
   t.match((await jangada('autoscale set mem --max 2')).err, 'next: jangada autoscale set --help\n')
 })
 
-t.test('"logs" refers to the results of a job that has no instances', async (t) => {
+t.test('"logs" suggests "job results" for a job that has no instances', async (t) => {
   const { jangada } = await makeJobsCluster(t)
   t.notMatch((await jangada('logs load@*')).err, 'job results')
   await jangada('job start load -d')
@@ -226,11 +226,11 @@ t.test('a job that has ended early shows the failed attempts of its rows', async
   }
 })
 
-t.test('the wait survives the responses of a node that is stopping', async (t) => {
+t.test('the wait survives the 503 responses of a node that is stopping', async (t) => {
   const { jangada, node } = await makeJobsCluster(t)
   await jangada('job start load -d')
   const stopping = new JangadaError('JGD_SHUTTING_DOWN', 'this node is stopping').toBody()
-  // The web server sends the second response to a request that arrives while the listener closes.
+  // The second error comes from the web server, if a request arrives while the listener is closing.
   for (const error of [stopping, 'Service Unavailable']) {
     let isStopping = false
     async function* body(): AsyncGenerator<Uint8Array> {
@@ -265,7 +265,7 @@ t.test('a wait without a quorum warns once, and ends after five minutes', async 
 })
 
 t.test(
-  'the wait says why no instance has a machine, and Ctrl-C does not stop the job',
+  'the wait says why an instance is not placed, and Ctrl-C does not stop the job',
   async (t) => {
     const { jangada, node } = await makeJobsCluster(t)
     const interrupt = new AbortController()
@@ -372,7 +372,7 @@ t.test('"wait" still reports a failed job when nobody reads its output', async (
     await changeStatus(node, 'load', { state: 'running' })
     const { child, ended } = startProgram(t, path.dirname(socket), line)
     child.stdout.destroy()
-    // As with `2>&1 | head -1`, the reader leaves after the first line of progress.
+    // As with `2>&1 | head -1`, the reader closes the pipe after the first line of progress.
     await once(child.stderr, 'data')
     child.stderr.destroy()
     await changeStatus(node, 'load', { state })

@@ -1,4 +1,4 @@
-/** `jangada run`. The tests play the leader and the agent. */
+/** `jangada run`. The tests simulate the leader and the agent. */
 import t, { type Test } from 'tap'
 import { utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { jobs, placements, units } from '../../../../src/core/records/keyspace.ts'
@@ -16,8 +16,8 @@ const unit = 'once@1.service'
 type Exec = ApiContext['unitExec']
 
 /**
- * Each of `starts` simulates one start of the container. Before the first, the job's unit waits on n1 for the client to
- * attach.
+ * Each of `starts` simulates one start of the container. Before the first start, the job's unit waits on n1 for the
+ * client to attach.
  */
 async function withInstance(t: Test, ...starts: readonly Exec[]) {
   let [count, nowMs] = [0, 0]
@@ -90,12 +90,12 @@ t.test("Docker's flags and the command reach the container unchanged", async (t)
 
 t.test('a flag may contain shell syntax, which stays text', async (t) => {
   const { jangada, node } = await makeJobsCluster(t)
-  const Env = ['A=$(id) ${HOME}', 'B=`id`', 'C=` --privileged "']
-  const flags = Env.flatMap((each) => ['-e', each])
+  const variables = ['A=$(id) ${HOME}', 'B=`id`', 'C=` --privileged "']
+  const flags = variables.flatMap((each) => ['-e', each])
   t.has(await jangada(['run', '-d', '--name', 'once', ...flags, 'busybox']), { code: 0 })
   const parsed = parseContainerUnit(unit, (await recordOf(node, 'once'))!.spec.file)
   t.same(parsed.ok && parsed.spec.container.words, [
-    ...Env.map((each) => [{ kind: 'text', text: `--env=${each}` }]),
+    ...variables.map((each) => [{ kind: 'text', text: `--env=${each}` }]),
     [{ kind: 'text', text: 'busybox' }],
   ])
 })

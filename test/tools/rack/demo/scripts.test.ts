@@ -10,14 +10,14 @@ function start(t: Test, source: string) {
   return startScript(name, { logFile: path.join(directory, 'log'), stallMs: 200 })
 }
 
-t.test('a build that hangs fails, and may still be stopped', async (t) => {
+t.test('a hung build fails, and a later stop() does not throw', async (t) => {
   const script = start(t, 'setTimeout(() => {}, 600_000)')
   const message = /script\.mjs made no progress for \d+ s$/
   await t.rejects(script.finished, { code: 'JGD_RACK', message })
   t.doesNotThrow(script.stop)
 })
 
-t.test('a build that a signal has ended may still be stopped', async (t) => {
+t.test('stop() does not throw after a signal has killed the build', async (t) => {
   const script = start(t, 'process.kill(process.pid)')
   await t.rejects(script.finished, { code: 'JGD_RACK', message: /ended with a signal$/ })
   t.doesNotThrow(script.stop)

@@ -70,7 +70,7 @@ t.test('the arguments of the demo are parsed', (t) => {
 
 t.test('a failed blank-machine step suggests --no-blank; --keep keeps the cluster', (t) => {
   const step = (name: string, ok = true) => ({ name, ok, seconds: 1 })
-  // The step `logs` reads the output of a unit on the blank machine, which boots over the network.
+  // `logs` counts as a blank-machine step, because it reads the output of a unit on that machine.
   const outcomes = [step('build'), step('rack'), step('blank'), step('logs', false)]
   const kept = endingOf(outcomes, { keep: true, rack: 'jgd' })
   t.equal(kept.mustRemoveRack, false)

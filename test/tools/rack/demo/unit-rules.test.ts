@@ -1,4 +1,4 @@
-/** Tests the demo's check that containers run where the placement rules in their unit files allow. */
+/** Tests how the demo checks running containers against the placement rules in their unit files. */
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
@@ -35,7 +35,7 @@ t.test('when all rules are met, nothing is found', (t) => {
   t.end()
 })
 
-t.test('a unit that does not run yet is missing, and breaks no rule', (t) => {
+t.test('a unit that is not running yet counts as missing, not as a broken rule', (t) => {
   t.match(findings(['report', 'node-agent'], [at('node-agent', 'n1')]), {
     broken: [],
     missing: ['report.service on n1 or n2', 'node-agent.service on n2'],

@@ -1,4 +1,4 @@
-/** Finds, freezes, kills and removes cgroups, in every version that this kernel has mounted. */
+/** Finds, freezes, kills and removes cgroups, with each cgroup version that is mounted. */
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import t from 'tap'

@@ -93,7 +93,7 @@ t.test("a replacement through fleet's API is a revision", async (t) => {
   t.same(await numbersOf('web'), [1, 2])
 })
 
-t.test('nodes of an earlier release cause no wrong revisions', async (t) => {
+t.test('revision lists stay correct with nodes of an earlier release', async (t) => {
   const { node, submit, numbersOf, storedCount } = await start()
   for (const number of [1, 2, 3]) await submit('web', version(number))
   node.store.put({ kind: 'delete', key: units.key('web.service') })
@@ -105,23 +105,26 @@ t.test('nodes of an earlier release cause no wrong revisions', async (t) => {
   t.same([await numbersOf('db'), await storedCount()], [[1], 2])
 })
 
-t.test('a rollback of a template changes only the instances that follow it', async (t) => {
-  const { submit, rollBack, fileOf, finishRollback, storedCount } = await start()
-  const files = () => Promise.all(['web@1', 'web@2', 'web@3', 'web@own'].map(fileOf))
-  for (const number of [1, 2, 3]) {
-    await submit('web@', version(number))
-    for (let at = number; at <= 3; at += 1) await submit(`web@${at}`)
-  }
-  await submit('web@own', version(9))
-  t.equal(await storedCount(), 2, 'instances have no revisions')
-  t.match(messageOf(await rollBack('web@3')), 'is an instance')
-  t.has((await rollBack('web@')).value, { otherInstances: 2 })
-  await finishRollback('web@')
-  t.same(await files(), [1, 2, 2, 9].map(version))
-  await rollBack('web@', { to: 3 })
-  await finishRollback('web@')
-  t.same(await files(), [3, 3, 3, 9].map(version))
-})
+t.test(
+  'a rollback of a template changes its instances, but none with their own file',
+  async (t) => {
+    const { submit, rollBack, fileOf, finishRollback, storedCount } = await start()
+    const files = () => Promise.all(['web@1', 'web@2', 'web@3', 'web@own'].map(fileOf))
+    for (const number of [1, 2, 3]) {
+      await submit('web@', version(number))
+      for (let at = number; at <= 3; at += 1) await submit(`web@${at}`)
+    }
+    await submit('web@own', version(9))
+    t.equal(await storedCount(), 2, 'instances have no revisions')
+    t.match(messageOf(await rollBack('web@3')), 'is an instance')
+    t.has((await rollBack('web@')).value, { otherInstances: 2 })
+    await finishRollback('web@')
+    t.same(await files(), [1, 2, 2, 9].map(version))
+    await rollBack('web@', { to: 3 })
+    await finishRollback('web@')
+    t.same(await files(), [3, 3, 3, 9].map(version))
+  },
+)
 
 t.test('a rollback of many instances resumes after an interruption', async (t) => {
   const { node, submit, rollBack, recordOf, finishRollback } = await start()
@@ -213,7 +216,7 @@ t.test(
   },
 )
 
-t.test('an automatic rollback restores the file that most instances had, only once', async (t) => {
+t.test('an automatic rollback runs once, and restores the file most instances had', async (t) => {
   const { node, launch, submit, fileOf, recordOf, failUpdate, finishRollback } = await start()
   const names = ['web@1', 'web@2', 'web@3']
   await submit('web@', version(1), await newTokenOptions(node, { scope: 'deploy' }))
@@ -232,7 +235,7 @@ t.test('an automatic rollback restores the file that most instances had, only on
   t.match(text, '"another unit has failed"')
 })
 
-t.test('the leader writes no instances of a rollback into a full store', async (t) => {
+t.test('the leader does not roll instances back if the store is full', async (t) => {
   const { node, gate, submit, rollBack, fileOf, recordOf, finishRollback } = await start()
   for (const number of [1, 2]) await submit('web@', version(number))
   for (const name of ['web@1', 'web@2']) await submit(name)
@@ -261,24 +264,27 @@ t.test('an automatic rollback never restores the revision that has just failed',
   t.equal(await fileOf('web@'), monitored(version(1)))
 })
 
-t.test('an instance does not get a file that is rolled back during the request', async (t) => {
-  const { node, launch, submit, fileOf, failUpdate, finishRollback } = await start()
-  await submit('web@', version(1))
-  for (const name of ['web@1', 'web@2']) await launch(name)
-  await submit('web@', monitored(version(2)))
-  await submit('web@1')
-  const transact = node.store.transact.bind(node.store)
-  node.store.transact = async (transaction) => {
-    node.store.transact = transact
-    await failUpdate('web@1')
-    await finishRollback('web@')
-    return transact(transaction)
-  }
-  await submit('web@2')
-  t.same([await fileOf('web@1'), await fileOf('web@2')], [1, 1].map(version))
-})
+t.test(
+  'if a template is rolled back during a submit, the instance gets the restored file',
+  async (t) => {
+    const { node, launch, submit, fileOf, failUpdate, finishRollback } = await start()
+    await submit('web@', version(1))
+    for (const name of ['web@1', 'web@2']) await launch(name)
+    await submit('web@', monitored(version(2)))
+    await submit('web@1')
+    const transact = node.store.transact.bind(node.store)
+    node.store.transact = async (transaction) => {
+      node.store.transact = transact
+      await failUpdate('web@1')
+      await finishRollback('web@')
+      return transact(transaction)
+    }
+    await submit('web@2')
+    t.same([await fileOf('web@1'), await fileOf('web@2')], [1, 1].map(version))
+  },
+)
 
-t.test('an exit with 0 fails an update only if the old container was running', async (t) => {
+t.test('exit code 0 fails an update only if the old container was running', async (t) => {
   const { node, launch, submit } = await start()
   node.store.put(machine(ids.n2, 'n2'))
   for (const name of ['failing', 'running', 'unplaced']) await launch(name, version(1))
