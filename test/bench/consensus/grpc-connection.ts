@@ -18,7 +18,10 @@ const windowSetting = 4
 interface Waiter {
   readonly resolve: (ok: boolean) => void
   readonly reject: (error: Error) => void
+  readonly isRead: boolean
   responseBytes: number
+  /** The response must be longer than this to count as a success. */
+  emptyBytes: number
 }
 
 /** `token` is sent with each call, as etcd's clients send theirs. */
@@ -59,8 +62,9 @@ export class GrpcConnection implements Connection {
     const stream = this.#nextStream
     this.#nextStream += 2
     const { headers, message } = this.#callOf(operation)
+    const isRead = operation.value === undefined
     return new Promise((resolve, reject) => {
-      this.#waiting.set(stream, { resolve, reject, responseBytes: 0 })
+      this.#waiting.set(stream, { resolve, reject, isRead, responseBytes: 0, emptyBytes: 0 })
       this.#socket.cork()
       this.#socket.write(frameOf(frame.headers, flags.endHeaders, stream, headers))
       this.#pendingBodies.push({ stream, body: grpcMessage(message) })
@@ -108,11 +112,14 @@ export class GrpcConnection implements Connection {
 
   #handleFrame(kind: number, flag: number, stream: number, payload: Buffer): void {
     const waiter = this.#waiting.get(stream)
-    if (kind === frame.data && waiter !== undefined) waiter.responseBytes += payload.length
+    if (kind === frame.data && waiter !== undefined) {
+      if (waiter.isRead && waiter.responseBytes === 0) waiter.emptyBytes = emptyRangeBytes(payload)
+      waiter.responseBytes += payload.length
+    }
     if ((kind === frame.data || kind === frame.headers) && (flag & flags.endStream) !== 0) {
       this.#waiting.delete(stream)
       // A call has succeeded if its response has a body. The response to a failed call has only trailers.
-      waiter?.resolve(waiter.responseBytes > 0)
+      waiter?.resolve(waiter.responseBytes > waiter.emptyBytes)
     }
     if (kind === frame.reset) {
       this.#waiting.delete(stream)
@@ -136,6 +143,12 @@ export class GrpcConnection implements Connection {
     this.#waiting.clear()
   }
 }
+
+/**
+ * The size that this `RangeResponse` would have without a key. It begins with gRPC's prefix of five bytes. Then come
+ * the tag, the length and the content of etcd's response header, which has fewer than 128 bytes.
+ */
+const emptyRangeBytes = (response: Buffer): number => 7 + (response[6] ?? 0)
 
 function frameOf(kind: number, flag: number, stream: number, payload: Buffer): Buffer {
   const bytes = Buffer.allocUnsafe(headerBytes + payload.length)
