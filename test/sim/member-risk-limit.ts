@@ -8,7 +8,7 @@ import type { SimulatedCluster } from './cluster.ts'
 
 export class MemberRiskLimit {
   readonly #cluster: SimulatedCluster
-  readonly #lost = new Set<MemberId>()
+  readonly #atRisk = new Set<MemberId>()
   /** The most recent member id of each machine. */
   readonly #lastMembers = new Map<SimulatedMachine, MemberId>()
 
@@ -25,8 +25,8 @@ export class MemberRiskLimit {
     if (this.#isDiskFailing) return false
     const { voters, outgoing } = leader.store.member.status().config
     if (outgoing.length > 0 || voters.length < 3) return false
-    if (voters.some((id) => this.#lost.has(id))) return false
-    // A voter that is not the latest member of any machine might already be lost, so allow no further loss.
+    if (voters.some((id) => this.#atRisk.has(id))) return false
+    // If no machine has a voter's id any more, that voter might already be lost, so allow no further loss.
     const knownMembers = new Set(this.#lastMembers.values())
     return voters.every((id) => knownMembers.has(id))
   }
@@ -34,7 +34,7 @@ export class MemberRiskLimit {
   /** Records that a fault may destroy this machine's member. */
   markAtRisk(machine: SimulatedMachine): void {
     const id = this.#lastMembers.get(machine)
-    if (id !== undefined) this.#lost.add(id)
+    if (id !== undefined) this.#atRisk.add(id)
   }
 
   #update(): void {
@@ -43,12 +43,12 @@ export class MemberRiskLimit {
       if (id === undefined || id === 0) continue
       this.#lastMembers.set(machine, id)
     }
-    for (const id of this.#lost) {
+    for (const id of this.#atRisk) {
       // The member counts as recovered only when it runs. While it reads its log, the log may still turn out
       // to be damaged.
       const isRunningAgain =
         this.#cluster.machineOfMember(id)?.process?.core?.memberStore !== undefined
-      if (isRunningAgain && !this.#isDiskFailing) this.#lost.delete(id)
+      if (isRunningAgain && !this.#isDiskFailing) this.#atRisk.delete(id)
     }
   }
 

@@ -48,15 +48,15 @@ export class LoopDisk {
   readonly directory: string
   readonly #parent: string
   readonly #image: string
-  readonly #hasBacking: boolean
+  readonly #isOnTmpfs: boolean
 
   constructor({ megabytes, backingMegabytes }: LoopDiskOptions) {
     this.#parent = mkdtempSync(path.join(tmpdir(), 'jangada-loop-'))
     this.directory = path.join(this.#parent, 'mounted')
     const backing = path.join(this.#parent, 'backing')
     for (const each of [this.directory, backing]) mkdirSync(each)
-    this.#hasBacking = backingMegabytes !== undefined
-    if (this.#hasBacking)
+    this.#isOnTmpfs = backingMegabytes !== undefined
+    if (this.#isOnTmpfs)
       run('mount', '-t', 'tmpfs', '-o', `size=${backingMegabytes}M`, 'none', backing)
     this.#image = path.join(backing, 'image')
     writeFileSync(this.#image, '')
@@ -97,7 +97,7 @@ export class LoopDisk {
 
   remove(): void {
     spawnSync('umount', [this.directory])
-    if (this.#hasBacking) spawnSync('umount', [path.dirname(this.#image)])
+    if (this.#isOnTmpfs) spawnSync('umount', [path.dirname(this.#image)])
     rmSync(this.#parent, { recursive: true, force: true })
   }
 }

@@ -230,9 +230,9 @@ export function pendingRecord(
 /** The settings that say whether a machine may use an empty disk. */
 export interface DiskSettings {
   /** The setting `disk` of the machine's profile. */
-  readonly byProfile: boolean | undefined
+  readonly profileAllowsDisk: boolean | undefined
   /** The setting `netboot-disks`. It applies if the profile does not set `disk`. */
-  readonly isForAll: boolean
+  readonly clusterAllowsDisks: boolean
 }
 
 /**
@@ -244,14 +244,14 @@ export function grantDisk(
   admission: AdmissionRecord | undefined,
   machine: MachineRecord | undefined,
   disks: readonly DiskRecord[],
-  { byProfile, isForAll }: DiskSettings,
+  { profileAllowsDisk, clusterAllowsDisks }: DiskSettings,
 ): { readonly diskPermission?: DiskPermission } {
   const earlier = admission?.diskPermission
   // `approve` has already stored what the operator decided about this key.
   if (admission?.state === 'approved' && earlier !== undefined) return { diskPermission: earlier }
   const hasEmptyDisk = disks.some(({ status }) => status === 'empty')
-  const bySettings = (byProfile ?? isForAll) && hasEmptyDisk ? {} : undefined
-  const diskPermission = permissionForNewKey(earlier ?? bySettings, machine, byProfile)
+  const bySettings = (profileAllowsDisk ?? clusterAllowsDisks) && hasEmptyDisk ? {} : undefined
+  const diskPermission = permissionForNewKey(earlier ?? bySettings, machine, profileAllowsDisk)
   return diskPermission === undefined ? {} : { diskPermission }
 }
 
@@ -261,16 +261,17 @@ export function grantDisk(
  * After preparing another disk, the machine would never use the earlier one again. So only an operator can allow
  * another disk.
  *
- * `byProfile` is the setting `disk` of the machine's profile. `false` withdraws the permission to prepare a disk.
+ * `profileAllowsDisk` is the setting `disk` of the machine's profile. `false` withdraws the permission to prepare a
+ * disk.
  */
 export function permissionForNewKey(
   permission: DiskPermission | undefined,
   machine: MachineRecord | undefined,
-  byProfile: boolean | undefined,
+  profileAllowsDisk: boolean | undefined,
 ): DiskPermission | undefined {
   if (permission === undefined) return undefined
   if (machine?.durable === true || permission.ownDiskOnly) return { ownDiskOnly: true }
-  return byProfile === false ? undefined : permission
+  return profileAllowsDisk === false ? undefined : permission
 }
 
 /** The record of a machine that is admitted. */

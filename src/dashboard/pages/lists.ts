@@ -51,10 +51,9 @@ export const volumesPage = ({ volumes }: VolumesPage): Markup =>
 export function KeysList({ keys, hasMore, selected }: KeysPage): Markup {
   const { query } = useContext(CurrentPage)
   const next = urlOf('keys', { filter: query.filter, after: keys.at(-1)?.key })
-  const notes = [
-    selected?.isBase64 && 'in base64',
-    selected?.isTruncated && 'the beginning',
-  ].filter(Boolean)
+  const notes = [selected?.isBase64 && 'in base64', selected?.isTruncated && 'truncated'].filter(
+    Boolean,
+  )
   return join(
     heading(
       'Keys',

@@ -4,7 +4,7 @@ import type { PlacementRecord, UnitRecord } from '../../core/records/schemas/uni
 import { listRecords } from './follow.ts'
 import { readLocalRecord, type RecordReader } from './record-access.ts'
 
-/** A displaced placement names a file that its machine may not run, so it grants no access. */
+/** A displaced placement grants no access, because the machine is not allowed to run the unit's new file. */
 export const grantsAccess = (placement: PlacementRecord | undefined): boolean =>
   placement !== undefined && placement.displaced === undefined
 

@@ -243,7 +243,7 @@ function grantOfProfile(
   { disk, labels }: Profile,
 ): Pick<AdmissionRecord, 'diskPermission' | 'profileLabels'> {
   if (checked.kind === 'token') return {}
-  const settings = { byProfile: disk, isForAll: checked.netbootDisks === 'all' }
+  const settings = { profileAllowsDisk: disk, clusterAllowsDisks: checked.netbootDisks === 'all' }
   return { ...grantDisk(admission, machine, disks, settings), profileLabels: { ...labels } }
 }
 

@@ -243,16 +243,16 @@ t.test('after one approval by an operator, a machine rejoins automatically', asy
     machine: machine('lost', key('1')),
   })
   t.match(decideAdmission(returningMachine), { kind: 'admit', sticky: true })
-  const approveEach = approve(waiting, 'approve', 'worker', nowMs)
-  t.notOk(approveEach.sticky)
+  const approvedOnce = approve(waiting, 'approve', 'worker', nowMs)
+  t.notOk(approvedOnce.sticky)
   t.equal(
     decideAdmission(requestWithNonce({ admission: joinedAdmission({ sticky: false }) })).kind,
     'wait',
   )
 })
 
-const defaultDiskPolicy = { byProfile: undefined, isForAll: false }
-const disksAllowedForAll = { ...defaultDiskPolicy, isForAll: true }
+const defaultDiskPolicy = { profileAllowsDisk: undefined, clusterAllowsDisks: false }
+const disksAllowedForAll = { ...defaultDiskPolicy, clusterAllowsDisks: true }
 
 t.test('a worker that reports an empty disk does not become a voter', async (t) => {
   const disks = [{ name: 'sda', bytes: 8e9, status: 'empty', reason: '' } as const]

@@ -12,7 +12,9 @@ export function remedyLines(machines: WhyResponse['machines']): readonly string[
 }
 
 function remediesOf(machines: WhyResponse['machines']): readonly string[] {
-  if (machines.length === 0) return ['jangada token prints the command with which machines join']
-  const first = [...Map.groupBy(machines, ({ reason }) => reason).values()].map(([each]) => each)
-  return [...new Set(first.flatMap((each) => each?.remedy ?? []))].slice(0, remediesMax)
+  if (machines.length === 0) return ['add a machine; "jangada token" prints the join command']
+  const onePerReason = [...Map.groupBy(machines, ({ reason }) => reason).values()].map(
+    ([each]) => each,
+  )
+  return [...new Set(onePerReason.flatMap((each) => each?.remedy ?? []))].slice(0, remediesMax)
 }
