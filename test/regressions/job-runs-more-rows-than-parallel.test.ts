@@ -4,34 +4,34 @@
  * stored. And the retry of a failed instance started although another row had taken the slot.
  */
 import t from 'tap'
-import { Farm } from '../node/jobs/farm.ts'
+import { JobHarness } from '../node/jobs/job-harness.ts'
 
 const parallel = 24
 const runMs = 3000
 
 /** The most containers that have run at the same time. */
-const peakOf = ({ starts }: Farm): number =>
+const peakOf = ({ starts }: JobHarness): number =>
   Math.max(...starts.map((at) => starts.filter((each) => each <= at && at < each + runMs).length))
 
 t.test('rows that have ended do not count as running', async (t) => {
-  const farm = new Farm(3)
-  farm.runMs = () => runMs
-  await farm.start(100, { parallel })
+  const harness = new JobHarness(3)
+  harness.runMs = () => runMs
+  await harness.start(100, { parallel })
   let mostRunning = 0
-  await farm.time.runUntil(() => {
-    mostRunning = Math.max(mostRunning, farm.status!.running)
-    return farm.status!.state !== 'running'
+  await harness.time.runUntil(() => {
+    mostRunning = Math.max(mostRunning, harness.status!.running)
+    return harness.status!.state !== 'running'
   }, 60_000)
-  t.has(farm.status, { state: 'succeeded', done: 100 })
-  t.equal(peakOf(farm), parallel)
+  t.has(harness.status, { state: 'succeeded', done: 100 })
+  t.equal(peakOf(harness), parallel)
   t.equal(mostRunning, parallel)
 })
 
 t.test('a retry waits for a free slot', async (t) => {
-  const farm = new Farm(3)
-  farm.runMs = () => runMs
-  farm.exitCodeOf = (row) => row % 2
-  await farm.start(100, { parallel, attempts: 2 })
-  t.has(await farm.finish(), { done: 50, failed: 50, retries: 50 })
-  t.equal(peakOf(farm), parallel)
+  const harness = new JobHarness(3)
+  harness.runMs = () => runMs
+  harness.exitCodeOf = (row) => row % 2
+  await harness.start(100, { parallel, attempts: 2 })
+  t.has(await harness.finish(), { done: 50, failed: 50, retries: 50 })
+  t.equal(peakOf(harness), parallel)
 })

@@ -31,14 +31,17 @@ t.test(
     for (const host of [worker, follower]) {
       const others = hosts.filter((other) => other !== host)
       cluster.network.partition([host], others)
-      cluster.endpoints.withoutInterface.set(host, 0)
+      cluster.endpoints.attemptsWithoutInterface.set(host, 0)
       await cluster.runFor(seconds * 1000)
       t.equal(cluster.leader!.machine.process!.core!.machineCount, others.length)
-      const attempts = cluster.endpoints.withoutInterface.get(host)!
+      const attempts = cluster.endpoints.attemptsWithoutInterface.get(host)!
       t.ok(attempts > 0, 'the machine tries to connect')
       const perMachine = attempts / seconds / others.length
-      t.ok(perMachine <= attemptsPerSecondMax, `${perMachine} attempts per second and machine`)
-      cluster.endpoints.withoutInterface.delete(host)
+      t.ok(
+        perMachine <= attemptsPerSecondMax,
+        `${perMachine} attempts per second to each other machine`,
+      )
+      cluster.endpoints.attemptsWithoutInterface.delete(host)
       cluster.network.healAll()
       const isReadyAgain = (): boolean =>
         cluster.leader?.machine.process?.core?.machineCount === hosts.length

@@ -198,7 +198,8 @@ function toMapping(
       // An earlier mapping takes precedence over a later one.
       for (const each of value.kind === 'list' ? value.items : [value]) {
         if (each.kind === 'mapping') inherited.unshift(...each.entries)
-        else context.report.error(value.at, '<< needs an alias of keys with values')
+        else
+          context.report.error(value.at, 'the value of << must be a mapping or a list of mappings')
       }
     }
   }

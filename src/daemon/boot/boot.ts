@@ -28,7 +28,7 @@ import { openKnownServers } from '../../node/boot/known-servers.ts'
 import type { OnUnknownRelay } from '../../node/boot/dhcp-server.ts'
 import { StoreBindings } from '../../node/boot/store-bindings.ts'
 import { watchBootCluster } from '../../node/boot/store-cluster.ts'
-import { storeSubnets } from '../../node/boot/subnets.ts'
+import { watchSubnets } from '../../node/boot/subnets.ts'
 import type { ClusterCore } from '../../node/cluster-core.ts'
 import { putEvent } from '../../node/cluster-state/events.ts'
 import { readIdentity } from '../../node/enrol/identity-files.ts'
@@ -98,7 +98,7 @@ export async function openBootService(
   // The name servers are the same for all links.
   const nameServers = (): readonly Ipv4[] => options.networkOf('').nameServers
   const shared = { store: core.store, clock, log, signal }
-  const subnets = storeSubnets({ ...shared, nameServers })
+  const subnets = watchSubnets({ ...shared, nameServers })
   config.kernelArguments.forEach(checkKernelArgument)
   const cluster = watchBootCluster({
     ...shared,

@@ -12,7 +12,7 @@ import { RecordView } from '../cluster-state/record-view.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { RelayedSubnet } from './bindings.ts'
 
-export interface StoreSubnetsOptions {
+export interface WatchSubnetsOptions {
   readonly store: Pick<StoreAccess, 'range' | 'watch'>
   readonly clock: Clock
   readonly log: Log
@@ -21,7 +21,7 @@ export interface StoreSubnetsOptions {
   readonly nameServers: () => readonly Ipv4[]
 }
 
-export interface StoreSubnets {
+export interface WatchedSubnets {
   /** Resolves when the records have been read. Until then, every subnet has the default settings. */
   readonly listed: Promise<void>
   /**
@@ -40,7 +40,7 @@ interface ComputedSettings {
 }
 
 /** Watches the subnet records until `signal` aborts. */
-export function storeSubnets(options: StoreSubnetsOptions): StoreSubnets {
+export function watchSubnets(options: WatchSubnetsOptions): WatchedSubnets {
   let records: ReadonlyMap<string, SubnetRecord> = new Map()
   let relayed: readonly RelayedSubnet[] = []
   const view = new RecordView(subnets, () => {

@@ -260,6 +260,7 @@ class JobRunner {
       leaderTerm.electedMs + clockCheckMs,
     )
     if (clock.monotonicMs() < dueMs) return dueMs
+    // A machine record lists only problems, so this condition means `ClockInSync=false`.
     if (machine(machineId)?.conditions?.some(({ type }) => type === 'ClockInSync')) return Infinity
     const message = `the job ${name} and its results are removed, because its retention time is over`
     const event = jobEvent(name, { kind: 'job.expired', severity: 'info', message })

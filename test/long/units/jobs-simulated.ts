@@ -12,9 +12,9 @@
 import { parseArgs } from 'node:util'
 import { assert } from '../../../src/base/assert.ts'
 import { usedBytes } from '../../../src/core/store/quota.ts'
-import { verifyAndCountResults, Farm } from '../../node/jobs/farm.ts'
+import { verifyAndCountResults, JobHarness } from '../../node/jobs/job-harness.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
-import { runJobWithFaults, storyInvariants } from '../../sim/helpers/job-story.ts'
+import { runJobWithFaults, jobInvariants } from '../../sim/helpers/job-with-faults.ts'
 
 const { values, positionals } = parseArgs({
   allowPositionals: true,
@@ -31,7 +31,7 @@ const say = (line: string): void => void process.stdout.write(`${line}\n`)
 async function withWholeNodes(machines: number, rows: number): Promise<void> {
   const memberSizes = { entriesBetweenSnapshots: 10_000, segmentBytes: 2 ** 22 }
   const shape = { machines, voters: 5, workers: Math.floor(machines / 2), memberSizes } as const
-  const cluster = new SimulatedCluster({ seed, shape, invariants: storyInvariants })
+  const cluster = new SimulatedCluster({ seed, shape, invariants: jobInvariants })
   assert(await cluster.start(), 'the cluster starts')
   for (const machine of cluster.machines) void machine.process?.blobs.run()
   const options = { rows, parallel: 4 * machines, seed, say }
@@ -46,7 +46,7 @@ async function withWholeNodes(machines: number, rows: number): Promise<void> {
 async function withManySeeds(count: number, rows: number): Promise<void> {
   const shape = { machines: 5, voters: 3 } as const
   for (let each = seed; each < seed + count; each += 1) {
-    const cluster = new SimulatedCluster({ seed: each, shape, invariants: storyInvariants })
+    const cluster = new SimulatedCluster({ seed: each, shape, invariants: jobInvariants })
     assert(await cluster.start(), 'the cluster starts')
     const options = { rows, parallel: 15, seed: each }
     const { status, starts, faults } = await runJobWithFaults(cluster, options)
@@ -58,12 +58,12 @@ async function withManySeeds(count: number, rows: number): Promise<void> {
 }
 
 async function withControllerAlone(machines: number, rows: number): Promise<void> {
-  const farm = new Farm(machines, seed)
-  const { store } = farm
-  await farm.start(rows)
+  const harness = new JobHarness(machines, seed)
+  const { store } = harness
+  await harness.start(rows)
   let [losses, leaders, mostBytes, compactAt] = [0, 1, 0, store.store.revision]
-  while ((await farm.finish(2000))?.state === 'running') {
-    farm.loseMachine(farm.random.pick(farm.machines), 60_000)
+  while ((await harness.finish(2000))?.state === 'running') {
+    harness.loseMachine(harness.random.pick(harness.machines), 60_000)
     losses += 1
     mostBytes = Math.max(mostBytes, usedBytes(store.store))
     if (losses % 5 === 0) {
@@ -71,17 +71,20 @@ async function withControllerAlone(machines: number, rows: number): Promise<void
       compactAt = store.store.revision
     }
     if (losses % 50 !== 0) continue
-    farm.changeLeader()
+    harness.changeLeader()
     leaders += 1
-    say(`${farm.status?.done} rows are done`)
+    say(`${harness.status?.done} rows are done`)
   }
-  const { state, interruptions, resultBytes } = farm.status!
-  assert(state === 'succeeded' && (await verifyAndCountResults(farm)) === rows, 'every row is done')
+  const { state, interruptions, resultBytes } = harness.status!
+  assert(
+    state === 'succeeded' && (await verifyAndCountResults(harness)) === rows,
+    'every row is done',
+  )
   const megabytes = (bytes: number): string => `${(bytes / 1e6).toFixed(1)} MB`
   say(
-    `${rows} rows have one result each after ${Math.round(farm.time.nowMs / 1000)} simulated seconds: ${losses} lost ` +
-      `machines, ${leaders} leaders, ${farm.starts.length} starts, ${interruptions} interruptions\n` +
-      `at most ${farm.peakUnitCount} units and ${megabytes(mostBytes)} in the store; ${store.store.size.liveKeys} keys at ` +
+    `${rows} rows have one result each after ${Math.round(harness.time.nowMs / 1000)} simulated seconds: ${losses} lost ` +
+      `machines, ${leaders} leaders, ${harness.starts.length} starts, ${interruptions} interruptions\n` +
+      `at most ${harness.peakUnitCount} units and ${megabytes(mostBytes)} in the store; ${store.store.size.liveKeys} keys at ` +
       `the end; ${megabytes(resultBytes)} of results`,
   )
 }

@@ -27,7 +27,7 @@ import {
   uploadTable,
   waitForJob,
 } from '../../sim/helpers/job-helpers.ts'
-import { runJobWithFaults, storyInvariants } from '../../sim/helpers/job-story.ts'
+import { runJobWithFaults, jobInvariants } from '../../sim/helpers/job-with-faults.ts'
 import { nonLeaders, requestFrom, unitsOn } from '../../sim/helpers/unit-helpers.ts'
 
 t.setTimeout(300_000)
@@ -338,7 +338,7 @@ t.test('each row of a batch has its own result, and only failed rows run again',
 
 t.test('every row has one result while machines come and go', async (t) => {
   const shape = { machines: 5, voters: 3 } as const
-  const cluster = new SimulatedCluster({ seed: 1, shape, invariants: storyInvariants })
+  const cluster = new SimulatedCluster({ seed: 1, shape, invariants: jobInvariants })
   t.ok(await cluster.start())
   const { status } = await runJobWithFaults(cluster, { rows: 150, parallel: 15, seed: 1 })
   t.has(status, { state: 'succeeded', done: 150, retries: 2 })

@@ -5,7 +5,7 @@
 import t from 'tap'
 
 import { createBootd, type BootdOptions } from '../../../src/node/boot/bootd.ts'
-import { storeSubnets } from '../../../src/node/boot/subnets.ts'
+import { watchSubnets } from '../../../src/node/boot/subnets.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import { localStore } from '../../node/boot/local-store.ts'
 import { bootLink, quietLog, runLoopTurns } from '../../node/boot/simulated-link.ts'
@@ -18,7 +18,7 @@ t.test('no port opens before the records have been read', async (t) => {
   const isAllowed = new Promise<void>((resolve) => {
     allowList = resolve
   })
-  const { listed } = storeSubnets({
+  const { listed } = watchSubnets({
     store: {
       ...access,
       range: async (...request) => {

@@ -221,7 +221,7 @@ async function explainPlacement(
     return `: ${row.active} (${row.sub})${row.message === '' ? '' : `, ${row.message}`}`
   }
   const { ended } = record
-  const possibleNote =
+  const whyNotPlacedNote =
     ended === undefined
       ? describeReplacementDelay(name, all)
       : `; but it has ended (${ended.message}): jangada start ${name} runs it again`
@@ -238,7 +238,7 @@ async function explainPlacement(
       const { name: machineName, address } = records.machines.get(machine) as MachineRecord
       const notes = {
         placed: stateOn(machine),
-        possible: possibleNote,
+        possible: whyNotPlacedNote,
         refused: lastFailure(obstacle),
       }
       const reason = `${redactOthers(text)}${notes[verdict]}`

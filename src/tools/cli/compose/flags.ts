@@ -2,7 +2,8 @@
 import { usageError } from '../command.ts'
 import { choice } from '../options.ts'
 
-const useService = 'set this in the file, in a service with a profile, and run that service'
+const useService =
+  'add a service with this setting to the file, give it a profile, and run that service'
 const useLogs = 'use "jangada compose logs --follow SERVICE…"'
 const useConfig = '"jangada compose config" prints the merged file, with its variables replaced'
 
@@ -18,7 +19,11 @@ const unsupportedFlags: readonly (readonly [string, string, string])[] = [
   ['up', '-V --renew-anon-volumes', 'for an empty volume, mount a named volume with a new name'],
   ['up', '-w --watch', 'run "up" again after each change'],
   ['down', '--rmi', 'leave it out: each machine removes unused images by itself'],
-  ['ps', '--orphans --orphans=false', 'orphans are always listed; name the services to omit them'],
+  [
+    'ps',
+    '--orphans --orphans=false',
+    'orphans are always listed; to omit them, name the services that you want to see',
+  ],
   ['ls', '--format --filter', 'use --json'],
   ['ls', '-q --quiet', 'use --fields name --no-legend'],
   ['config', '-o --output', 'redirect the output: jangada compose config > FILE'],

@@ -58,7 +58,7 @@ export class SimulatedEndpoints {
    * Maps each host that has lost its network interface to the number of its connection attempts since the loss. Each
    * attempt fails immediately, whereas in a partition it times out.
    */
-  readonly withoutInterface = new Map<string, number>()
+  readonly attemptsWithoutInterface = new Map<string, number>()
   /** Hosts whose address differs from their name. */
   readonly #addresses = new Map<string, string>()
   #nextPort = firstFreePort
@@ -139,9 +139,9 @@ export class SimulatedStreams implements PeerStreams {
   }
 
   connect(to: StreamAddress, options: ConnectOptions): Promise<Stream> {
-    const attempts = this.#endpoints.withoutInterface.get(this.host)
+    const attempts = this.#endpoints.attemptsWithoutInterface.get(this.host)
     if (attempts !== undefined) {
-      this.#endpoints.withoutInterface.set(this.host, attempts + 1)
+      this.#endpoints.attemptsWithoutInterface.set(this.host, attempts + 1)
       return Promise.reject(
         new StreamError('unreachable', `${to.host}: the network is unreachable`),
       )

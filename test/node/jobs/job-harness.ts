@@ -34,7 +34,7 @@ interface Run {
   hasEnded?: true
 }
 
-export class Farm {
+export class JobHarness {
   readonly store = new LocalStore()
   readonly blobs = memoryBlobs()
   readonly random: SeededRandom
@@ -235,9 +235,9 @@ export class Farm {
 }
 
 /** Resolves with the number of results. Throws if they are not the results of rows 1, 2, 3… in that order. */
-export async function verifyAndCountResults(farm: Farm): Promise<number> {
+export async function verifyAndCountResults(harness: JobHarness): Promise<number> {
   let count = 0
-  for await (const { row, files } of farm.results()) {
+  for await (const { row, files } of harness.results()) {
     count += 1
     const text = Buffer.from(files[0]?.bytes ?? []).toString()
     if (row !== count || text !== String(row))

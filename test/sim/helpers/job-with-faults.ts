@@ -1,5 +1,5 @@
 /**
- * A test scenario ("story"): a job runs once for each row of a table, in a simulated cluster whose machines lose power,
+ * A test scenario: a job runs once for each row of a table, in a simulated cluster whose machines lose power,
  * crash, are cut off, are drained, and come back.
  */
 import { assert } from '../../../src/base/assert.ts'
@@ -22,14 +22,14 @@ import {
 } from './job-helpers.ts'
 import type { SimulatedMachine } from '../machine.ts'
 
-export interface StoryOptions {
+export interface JobWithFaultsOptions {
   readonly rows: number
   readonly parallel: number
   readonly seed: number
   readonly say?: (line: string) => void
 }
 
-export const storyInvariants = [...clusterInvariants, endedRows]
+export const jobInvariants = [...clusterInvariants, endedRows]
 
 const faultEveryMs = 2000
 const outageMsMax = 8000
@@ -42,7 +42,7 @@ const stallMsMax = 120_000
  * Runs a job while faults are injected. One row in a hundred fails its first attempt. Every row must end with exactly
  * one result, which contains the row number; otherwise this function throws.
  */
-export async function runJobWithFaults(cluster: SimulatedCluster, options: StoryOptions) {
+export async function runJobWithFaults(cluster: SimulatedCluster, options: JobWithFaultsOptions) {
   const { rows, parallel, seed, say = () => undefined } = options
   const random = new SeededRandom(seed)
   for (const { engine } of cluster.machines) {
