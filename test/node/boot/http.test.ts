@@ -59,7 +59,10 @@ t.test("a script names another node only if that node has all the script's files
   }
   const { ask } = makeBootNode({ cluster: { ...cluster, otherBootNodes } })
   const script = await text(await ask({ path: '/boot/script.grub' }))
-  const named = Array.from(script.matchAll(/\/boot\/([0-9a-f]{64})\//g), ([, sha256]) => sha256)
+  const named = Array.from(
+    script.matchAll(/\/boot\/([0-9a-f]{64})\//g),
+    ([, sha256 = '']) => sha256,
+  )
   t.equal(named.length, 4)
   t.same(required.toSorted(), named.toSorted())
 })

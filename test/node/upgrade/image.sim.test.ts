@@ -499,12 +499,18 @@ t.test(
     await upload(cluster, '/v1/upgrade/image?name=jangada&interval=0&', newInitramfs)
     t.equal(await imageToBoot(cluster, cluster.machines[3]!), 'jangada', 'not upgraded yet')
     await waitFor(cluster, 'done')
-    t.same(readSystems(), Array(4).fill([imageIdOf(newInitramfs.manifest), 1]))
+    t.same(
+      readSystems(),
+      Array.from({ length: 4 }, () => [imageIdOf(newInitramfs.manifest), 1]),
+    )
     t.same(await listImages(cluster), ['jangada version-1', 'jangada.previous version-1'])
 
     await request(cluster, 'POST', '/v1/upgrade/back')
     await waitFor(cluster, 'done')
-    t.same(readSystems(), Array(4).fill([imageIdOf(old.manifest), 2]))
+    t.same(
+      readSystems(),
+      Array.from({ length: 4 }, () => [imageIdOf(old.manifest), 2]),
+    )
     t.same(await listImages(cluster), ['jangada version-1', 'jangada.next version-1'])
   },
 )

@@ -133,13 +133,8 @@ async function decideMove(
     })
   }
   if (placed.value.displaced === true) {
-    throw new JangadaError(
-      'JGD_CONFLICT',
-      `${name} will already move when its turn comes in an update`,
-      {
-        hint: `jangada status ${name}`,
-      },
-    )
+    const message = `${name} will already move when its turn comes in an update`
+    throw new JangadaError('JGD_CONFLICT', message, { hint: `jangada status ${name}` })
   }
   const nowMs = context.clock.wallMs()
   if (unitPlacements.length > 1 || (placed.value.moving?.untilMs ?? 0) > nowMs) {
