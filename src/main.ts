@@ -118,9 +118,8 @@ async function environment(): Promise<CliEnvironment> {
     readFile: readUserFile,
     readBytes: readUserBytes,
     readDocumentation: async (page) => {
-      const { embeddedAsset } = await import('./platform/assets.ts')
-      const { fromUtf8 } = await import('./base/encoding/bytes.ts')
-      return fromUtf8(embeddedAsset(`docs/${page}.md`))
+      const { readDocumentation } = await import('./platform/static-files.ts')
+      return readDocumentation(page)
     },
     createFile: createPrivateFile,
     createKey: async (name) => {

@@ -2,7 +2,7 @@
  * Builds the documentation site and packs it for the binary, unless the input files are unchanged since the last build.
  * Needs the pinned Node. See docs/decisions/docs-are-built-with-eleventy.md.
  */
-import { existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { documentationSections } from '../../src/tools/cli/docs-pages.ts'
 import { UserError, filesUnder, hashOf, inRoot, root, runMain } from '../lib/project.mjs'
 import { packSite, siteDirectory } from '../lib/static-files.mjs'
@@ -22,6 +22,10 @@ await runMain(async () => {
   const { renderSite } = await import('./site.mjs')
   const { files, problems } = await renderSite(root, documentationSections)
   if (problems.length > 0) throw new UserError(problems.join('\n'))
+  // `jangada docs` prints the Markdown. Packed with the pages, which have the same text, it takes little space.
+  for (const name of readdirSync(inRoot('docs'))) {
+    if (name.endsWith('.md')) files.set(name, readFileSync(inRoot('docs', name)))
+  }
   rmSync(inputsHashFile, { force: true })
   packSite('docs', files)
   writeFileSync(inputsHashFile, inputs)

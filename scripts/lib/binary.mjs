@@ -2,7 +2,7 @@
  * Builds dist/jangada: one executable that contains the pinned Node, the program, and files such as boot
  * loaders.
  */
-import { chmodSync, copyFileSync, existsSync, mkdirSync, readdirSync } from 'node:fs'
+import { chmodSync, copyFileSync, existsSync, mkdirSync } from 'node:fs'
 import { readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import { UserError, capture, filesUnder, hashOf, inRoot, pinnedNode } from './project.mjs'
@@ -95,9 +95,6 @@ function assetFiles() {
   const assets = {}
   for (const directory of assetDirectories) {
     for (const file of filesUnder(inRoot(directory))) assets[path.relative(root, file)] = file
-  }
-  for (const file of readdirSync(inRoot('docs'))) {
-    if (file.endsWith('.md')) assets[`docs/${file}`] = inRoot('docs', file)
   }
   for (const [name, file] of Object.entries(loaders)) {
     if (!existsSync(file)) throw new UserError(`build: ${file} is missing; run npm run setup first`)

@@ -1,8 +1,8 @@
 /**
  * Files that are embedded in the binary:
- * - `cloud-config/…`, `docs/PAGE.md`, `grub/…`, `ipxe/…` and `systemd/…` from the repository
+ * - `cloud-config/…`, `grub/…`, `ipxe/…` and `systemd/…` from the repository
  * - `loaders/…` (Debian's iPXE, shim and GRUB)
- * - `static/…` (files for browsers)
+ * - `static/…` (the documentation, and the dashboard's files for browsers)
  * - `koffi.node` (the native part of koffi)
  *
  * A process that runs from a checkout reads the original files.

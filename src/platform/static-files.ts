@@ -2,13 +2,14 @@
  * Reads the static web sites, such as the documentation, that `scripts/lib/static-files.mjs` has packed into the
  * binary. A site costs no memory until a client asks for one of its files. Then the whole site is unpacked in the
  * thread pool and kept, so that clients cannot make the node unpack it again and again. The memory is bounded by the
- * site's plain size plus its gzipped size: about 3 MB for the documentation.
+ * site's plain size plus its gzipped size: about 4 MB for the documentation.
  */
 import { promisify } from 'node:util'
 import { gzip, zstdDecompress } from 'node:zlib'
+import { assertPresent } from '../base/assert.ts'
 import { fromUtf8 } from '../base/encoding/bytes.ts'
 import type { StaticFile, StaticFiles } from '../ports/files/static-files.ts'
-import { embeddedAsset } from './assets.ts'
+import { embeddedAsset, isBinary } from './assets.ts'
 
 interface IndexEntry extends Pick<StaticFile, 'type' | 'digest'> {
   /** The file's byte range in the unpacked site. `end` is exclusive. */
@@ -35,6 +36,14 @@ export function embeddedStaticFiles(readAsset = embeddedAsset): StaticFiles {
   }
 
   return { find: (site, path) => (sites.get(site) ?? openSite(site)).get(path) }
+}
+
+/** Resolves with the Markdown of `docs/PAGE.md`. The page must exist. */
+export async function readDocumentation(page: string): Promise<string> {
+  // A checkout may not have built the site.
+  if (!isBinary()) return fromUtf8(embeddedAsset(`docs/${page}.md`))
+  const file = embeddedStaticFiles().find('docs', `${page}.md`)
+  return fromUtf8(await assertPresent(file, 'a page of the documentation').plain())
 }
 
 function once<T>(compute: () => Promise<T>): () => Promise<T> {

@@ -57,6 +57,12 @@ t.test('the binary runs on a minimal Debian', { timeout: timeoutMs }, (t) => {
   t.end()
 })
 
+t.test('the binary prints its documentation without a checkout', (t) => {
+  const result = spawnSync(binary, ['docs', 'units'], { cwd: '/', encoding: 'utf8' })
+  t.match(result, { status: 0, stdout: /^# Unit files\n/ })
+  t.end()
+})
+
 t.test('the state directory may be relative to the working directory', (t) => {
   const cwd = t.testdir()
   for (const command of [['init', '--address', '192.0.2.1'], ['accept-hardware'], ['recover']]) {

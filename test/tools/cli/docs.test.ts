@@ -1,9 +1,8 @@
 import { globSync, readFileSync } from 'node:fs'
 import t from 'tap'
-import { embeddedAsset } from '../../../src/platform/assets.ts'
+import { readDocumentation } from '../../../src/platform/static-files.ts'
 import { documentedRemedy } from '../../../src/tools/cli/docs.ts'
 import { documentationPages } from '../../../src/tools/cli/docs-pages.ts'
-import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { errorCodes, JangadaError } from '../../../src/base/errors.ts'
 import { makeTestCluster } from './fixture.ts'
 
@@ -35,8 +34,6 @@ t.test('every "jangada docs PAGE" in the sources refers to an existing page', as
 })
 
 t.test('every error has a next step', async (t) => {
-  const readDocumentation = async (page: string): Promise<string> =>
-    fromUtf8(embeddedAsset(`docs/${page}.md`))
   for (const code of Object.keys(errorCodes)) {
     t.match(await documentedRemedy({ readDocumentation }, code), /^[^|`]{4,}$/, code)
   }
