@@ -136,7 +136,7 @@ export function decidePermits(
 function takeTurn(unit: OrderedUnit, unavailable: string[]): Wait {
   const { name, update } = unit
   const isCounted = hasDisplacedInstance(unit) && unavailable.includes(name)
-  // With stop-first, a serving container still needs a turn: a drain or a lost machine can start a move out of turn.
+  // With stop-first, a serving container still needs a turn: a drain or a lost machine can start a move early.
   if (isCounted && update?.startsFirst === true) return undefined
   const ahead = isCounted ? unavailable.filter((each) => each !== name) : unavailable
   if (ahead.length >= (update?.parallelism ?? Infinity))
