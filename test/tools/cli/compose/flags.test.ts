@@ -34,7 +34,10 @@ t.test('an unsupported Docker Compose command or option fails with an alternativ
   for (const [line, message] of [
     ['run -Tq web true', /does not support -q[^]*redirect the output/],
     ['run --cap-add=x web true', /does not support --cap-add/],
-    ['run --label a=b web true', /does not support --label[^]*next: add a service with this setting/],
+    [
+      'run --label a=b web true',
+      /does not support --label[^]*next: add a service with this setting/,
+    ],
     ['exec --interactive=false web true', /dev.null/],
     ['up --no-start', /does not support --no-start/],
     ['--parallel 2 up', /"compose" does not support --parallel/],
