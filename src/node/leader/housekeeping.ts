@@ -102,7 +102,7 @@ export class Housekeeping {
         await this.#compactHistory()
         await this.#finishRemovals()
         await this.#deleteObsoleteKeyRequests()
-        await this.#limitUnitRevisions()
+        await this.#deleteUnitRevisions()
         this.#nextSweepKey = await sweepDirectories(this.#context.store, this.#nextSweepKey)
       } catch (error) {
         this.#context.log.debug('housekeeping failed; trying again later', {
@@ -218,11 +218,22 @@ export class Housekeeping {
     return deletions
   }
 
-  /** Deletes the revisions that were replaced longest ago. */
-  async #limitUnitRevisions(): Promise<void> {
+  /**
+   * Deletes the revisions that no longer belong to a unit's history. A history starts over when a Compose project or a
+   * node of an earlier release replaces the unit's file. Beyond `unitRevisionsMax`, also deletes the revisions that were
+   * replaced longest ago.
+   */
+  async #deleteUnitRevisions(): Promise<void> {
     const reader = timeSlicedReader(this.#context)
     const { items } = await listAll(reader, unitRevisions.range, 'local', { keysOnly: true })
-    const old = items.toSorted((a, b) => b.modRevision - a.modRevision).slice(unitRevisionsMax)
+    const old: (typeof items)[number][] = []
+    let keptCount = 0
+    for (const item of items.toSorted((a, b) => b.modRevision - a.modRevision)) {
+      const [name, number] = unitRevisions.partsOf(item.key)
+      const current = (await readLocalRecord(reader, units, name))?.value.revision ?? 1
+      if (Number(number) < current && keptCount < unitRevisionsMax) keptCount += 1
+      else old.push(item)
+    }
     while (old.length > 0) {
       const batch = old.splice(-maxOperationsPerTransaction / 2)
       await this.#context.store.transact({

@@ -24,6 +24,15 @@ import { ids, machine, makeNode, type Node, silentLog, putUnitState } from '../a
 const hourMs = 3_600_000
 const wallMs = 10_000 * hourMs
 
+const putUnit = (name: string, revision?: number) =>
+  units.put(
+    {
+      ...{ v: 1, name, file: '', hash: '', desired: 'inactive', submittedMs: 0 },
+      ...(revision !== undefined && { revision }),
+    },
+    name,
+  )
+
 interface TestLeader {
   readonly store: Node['store']
   /** Runs one round of housekeeping at the given monotonic time. */
@@ -242,7 +251,9 @@ t.test('the oldest revisions of units are deleted when the cluster has too many'
   const { store, runRoundAt } = await startHousekeeping(t)
   const add = (prefix: string, length: number): void => {
     const record = { v: 1, number: 1, file: '', submittedMs: 0 } as const
-    store.put(...Array.from({ length }, (_, at) => unitRevisions.put(record, prefix + at, '1')))
+    const names = Array.from({ length }, (_, at) => prefix + at)
+    store.put(...names.map((name) => putUnit(name, 2)))
+    store.put(...names.map((name) => unitRevisions.put(record, name, '1')))
   }
   add('old', 300)
   for (let at = 0; at < unitRevisionsMax / 500; at += 1) add(`new${at}-`, 500)
@@ -250,4 +261,17 @@ t.test('the oldest revisions of units are deleted when the cluster has too many'
   const kept = await listRecords(store, unitRevisions, 'local')
   t.equal(kept.length, unitRevisionsMax)
   t.notOk(kept.some(({ key }) => key.includes('old')))
+})
+
+t.test('earlier files are deleted if their unit is gone or has a new history', async (t) => {
+  const { store, runRoundAt } = await startHousekeeping(t)
+  const record = { v: 1, number: 1, file: '', submittedMs: 0 } as const
+  store.put(putUnit('replaced', 2), putUnit('taken-over-by-a-project'))
+  for (const name of ['replaced', 'taken-over-by-a-project', 'destroyed'])
+    store.put(unitRevisions.put(record, name, '1'))
+  await runRoundAt(0)
+  t.same(
+    (await listRecords(store, unitRevisions, 'local')).map(({ key }) => key),
+    [unitRevisions.key('replaced', '1')],
+  )
 })
