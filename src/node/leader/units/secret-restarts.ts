@@ -25,6 +25,7 @@ import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts
 import { hashWithSecrets, secretConsumersOf } from '../../cluster-state/secret-consumers.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
+import { isBatchFull } from './batches.ts'
 
 const retryMs = 1000
 /**
@@ -37,9 +38,6 @@ const pausePerReadTime = 20
  * container has failed, for example by a stopped dependency.
  */
 const watchMsMax = 6 * 3_600_000
-/** A batch ends when it reaches either limit, so that its transaction stays within the limits of the store. */
-const batchUnitsMax = 100
-const batchCharactersMax = 65_536
 
 export function startSecretRestarts(context: ControllerContext, leaderTerm: LeaderTerm): void {
   const { clock, log } = context
@@ -180,7 +178,7 @@ function* batchesOf(changes: readonly Change[]): Generator<readonly Change[]> {
   for (const change of changes) {
     batch.push(change)
     characters += change.next.file.length
-    if (batch.length < batchUnitsMax && characters < batchCharactersMax) continue
+    if (!isBatchFull(batch.length, characters)) continue
     yield batch
     batch = []
     characters = 0

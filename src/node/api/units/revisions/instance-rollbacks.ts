@@ -15,6 +15,7 @@ import { TimeSlices } from '../../../../ports/time-slices.ts'
 import { putEvent } from '../../../cluster-state/events.ts'
 import { type Decision, unchanged } from '../../../cluster-state/record-access.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../../../leader/context.ts'
+import { isBatchFull } from '../../../leader/units/batches.ts'
 import { restorePermissions } from '../../permissions.ts'
 import type { UnitChangeResponse } from '../../response-schemas.ts'
 import { requireName, sourceOfTemplate } from '../decisions.ts'
@@ -22,9 +23,6 @@ import { readInstances } from './history.ts'
 import { decideInstanceRollback, isRollbackRefusal } from './rollback.ts'
 
 const retryMs = 500
-/** A batch ends when it reaches either limit, so that its transaction stays within the limits of the store. */
-const batchUnitsMax = 100
-const batchCharactersMax = 65_536
 
 export function startInstanceRollbacks(context: ControllerContext, leaderTerm: LeaderTerm): void {
   const { clock, log } = context
@@ -68,7 +66,6 @@ export async function rollBackInstances(
     return (await context.store.transact({ compare, then, otherwise: [], term })).succeeded
   }
   const source = sourceOfTemplate(record)
-  const batchSize = Math.min(batchUnitsMax, Math.ceil(batchCharactersMax / record.file.length))
   const slices = new TimeSlices(context.clock)
   const batch: Decision<UnitChangeResponse>[] = []
   const refused: { readonly unit: string; readonly error: unknown }[] = []
@@ -90,7 +87,8 @@ export async function rollBackInstances(
       if (!isRollbackRefusal(error)) throw error
       refused.push({ unit: found.value.name, error })
     }
-    if (batch.length === batchSize && !(await commitBatch())) return false
+    const isFull = isBatchFull(batch.length, batch.length * record.file.length)
+    if (isFull && !(await commitBatch())) return false
   }
   if (batch.length > 0 && !(await commitBatch())) return false
   const then: Operation[] = [units.put(record, record.name)]
