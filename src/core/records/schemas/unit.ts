@@ -50,6 +50,11 @@ export const unitSchema = Type.Object({
   submitter: Type.Optional(callerPermissionsSchema),
   /** Counts the files that the unit has had. Absent for the first file, and for an instance. */
   revision: Type.Optional(count),
+  /**
+   * Only for a template with `UpdateFailureAction=rollback`: the revision that most launched instances had when this file
+   * was submitted. An automatic rollback restores it.
+   */
+  baseRevision: Type.Optional(count),
   /** Set if the leader created this revision by an automatic rollback: the failure that caused the rollback. */
   rollbackCause: Type.Optional(Type.Object({ unit: text, reason: text })),
   /**

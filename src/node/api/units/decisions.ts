@@ -134,7 +134,10 @@ export interface UnitFileSource {
    */
   readonly record?: { readonly submitter: CallerPermissions | undefined }
   /** The fields of the new record that `revisions/` manages. */
-  readonly history?: Pick<UnitRecord, 'revision' | 'rollbackCause' | 'pendingRollback'>
+  readonly history?: Pick<
+    UnitRecord,
+    'revision' | 'baseRevision' | 'rollbackCause' | 'pendingRollback'
+  >
 }
 
 export const sourceOfTemplate = ({ name, file, submitter }: UnitRecord): UnitFileSource => ({

@@ -21,7 +21,7 @@ import {
 import type { StoreContext } from '../../context.ts'
 import { requireAccess, restorePermissions } from '../../permissions.ts'
 import { hasContent } from '../decisions.ts'
-import { readRevisions, revisionOf } from './history.ts'
+import { mostCommonRevision, readRevisions, revisionOf } from './history.ts'
 import { decideRollback, isRollbackRefusal } from './rollback.ts'
 
 /** Keeps a transaction within the limits of the store. The next check deletes more records. */
@@ -101,15 +101,6 @@ function deleteRecords(records: Records, events: readonly Operation[] = []): Wri
   }
 }
 
-/**
- * The revision that most of the unfinished units had before the update. In a tie, the older revision wins. So an
- * earlier canary's file is restored only if most of these units were canaries.
- */
-function mostCommonEarlierRevision(records: Records): number | undefined {
-  const groups = [...Map.groupBy(records, ({ value }) => value.earlierRevision)]
-  return groups.toSorted(([a, ofA], [b, ofB]) => ofB.length - ofA.length || a - b)[0]?.[0]
-}
-
 /** The rollback has the permissions of the caller who replaced the failed unit's file. */
 async function decideAutomaticRollback(
   context: StoreContext,
@@ -122,7 +113,10 @@ async function decideAutomaticRollback(
   const { service, revision, fileHash } = failed.value
   const permissions = restorePermissions(failed.value.permissions)
   requireAccess(permissions, service, found.value)
-  const number = mostCommonEarlierRevision(records)
+  // A single unit has no `baseRevision`, and neither has a template that an earlier release has written.
+  const number =
+    found.value.baseRevision ??
+    mostCommonRevision(records.map(({ value }) => value.earlierRevision))
   const revisions = await readRevisions(context, permissions, found.value)
   const target = revisions.find((each) => each.number === number)
   if (target === undefined)

@@ -20,7 +20,7 @@ import { hasFeature } from '../../cluster/feature-level.ts'
 import type { StoreContext } from '../../context.ts'
 import { hasAccess, type Permissions } from '../../permissions.ts'
 import type { UnitChangeResponse } from '../../response-schemas.ts'
-import { decideNew, type UnitFileSource } from '../decisions.ts'
+import { decideNew, parseNewFile, type UnitFileSource } from '../decisions.ts'
 
 export interface Revision extends UnitRevisionRecord {
   readonly fileHash: string
@@ -62,12 +62,45 @@ export async function decideNextRevision(
     return decideNew(context, permissions, parsedName, found, source, desired)
   const replaced = toRevisionRecord(found.value)
   const revision = replaced.number + 1
-  const next = { ...source, history: { ...source.history, revision } }
+  const baseRevision = rollsBack(name, source)
+    ? await findBaseRevision(context, permissions, parsedName, found.value)
+    : undefined
+  const history = { ...source.history, revision, ...(baseRevision && { baseRevision }) }
+  const next = { ...source, history }
   const decision = await decideNew(context, permissions, parsedName, found, next, desired)
   const then = [...decision.then, unitRevisions.put(replaced, name, String(replaced.number))]
   if (revision > revisionsKept)
     then.push({ kind: 'delete', key: unitRevisions.key(name, String(revision - revisionsKept)) })
   return { ...decision, then }
+}
+
+function rollsBack(name: string, source: UnitFileSource): boolean {
+  const { spec } = parseNewFile(name, source)
+  return spec.runsAs === 'container' && spec.update?.rollsBack === true
+}
+
+/** The revision that most launched instances have. Undefined for a single unit. */
+async function findBaseRevision(
+  context: StoreContext,
+  permissions: Permissions,
+  name: ParsedUnitName,
+  template: UnitRecord,
+): Promise<number | undefined> {
+  const revisions = await readRevisions(context, permissions, template)
+  const instances = await readInstances(context, permissions, name)
+  return mostCommonRevision(
+    instances
+      .filter(({ found }) => found.value.desired === 'launched')
+      .flatMap(
+        ({ fileHash }) => revisions.findLast((each) => each.fileHash === fileHash)?.number ?? [],
+      ),
+  )
+}
+
+/** In a tie, the older revision wins, because the newer one may be an abandoned canary. */
+export function mostCommonRevision(numbers: readonly number[]): number | undefined {
+  const groups = [...Map.groupBy(numbers, (number) => number)]
+  return groups.toSorted(([a, ofA], [b, ofB]) => ofB.length - ofA.length || a - b)[0]?.[0]
 }
 
 /**

@@ -126,6 +126,9 @@ async function findTemplateRevisions(
   // Do not monitor after an automatic rollback. Another rollback would restore the revision that has just failed.
   if (template.rollbackCause !== undefined) return undefined
   const revisions = await readRevisions(context, permissions, template)
+  // Most instances already had this file, so the update only undoes some canaries, and there is nothing to restore.
+  const base = revisions.find(({ number }) => number === template.baseRevision)
+  if (base?.fileHash === newFileHash) return undefined
   const earlier = revisions.findLast(({ fileHash }) => fileHash === oldFileHash)
   return earlier && { revision: revisionOf(template), earlierRevision: earlier.number }
 }

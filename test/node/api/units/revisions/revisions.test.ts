@@ -235,6 +235,33 @@ t.test('an automatic rollback runs once, and restores the file most instances ha
   t.match(text, '"another unit has failed"')
 })
 
+t.test('a former canary that fails last does not spread its earlier file', async (t) => {
+  const { node, launch, submit, fileOf, failUpdate, finishRollback } = await start()
+  const names = ['web@1', 'web@2', 'web@3']
+  await submit('web@', version(1))
+  for (const name of names) await launch(name)
+  await submit('web@', version(2))
+  await submit('web@1')
+  await submit('web@', monitored(version(3)))
+  for (const name of names) await submit(name)
+  // The leader deletes the update records of the instances that have passed.
+  for (const name of ['web@2', 'web@3'])
+    node.store.put({ kind: 'delete', key: unitUpdates.key('web@.service', `${name}.service`) })
+  await failUpdate('web@1')
+  await finishRollback('web@')
+  t.same(await Promise.all(['web@', ...names].map(fileOf)), [1, 1, 1, 1].map(version))
+})
+
+t.test('a canary that returns to the file of the other instances is not monitored', async (t) => {
+  const { launch, submit } = await start()
+  await submit('web@', monitored(version(1)))
+  for (const name of ['web@1', 'web@2', 'web@3']) await launch(name)
+  await submit('web@', monitored(version(2)))
+  t.equal((await submit('web@1')).value.watchedRevision, 2)
+  await submit('web@', monitored(version(1)))
+  t.notOk((await submit('web@1')).value.watchedRevision)
+})
+
 t.test('the leader does not roll instances back if the store is full', async (t) => {
   const { node, gate, submit, rollBack, fileOf, recordOf, finishRollback } = await start()
   for (const number of [1, 2]) await submit('web@', version(number))
