@@ -87,6 +87,10 @@ t.test('no request fails during a canary, its rollback and a failed update', asy
   const history = await run('jangada history web@')
   t.comment(history)
   t.match(history, /\n5 .*current; same as revision 1; automatic rollback/)
+
+  t.equal((await run('jangada history web@ --revision 2')).trim(), webFile('v2').trim())
+  await run('jangada rollback web@ --to 2')
+  await waitForVersions('v2 v2 v2')
 })
 
 t.test('a wrong secret stops only one copy of a unit without a rolling update', async (t) => {
