@@ -33,13 +33,13 @@ function updateOf(context: ControllerContext, project: Project): MonitoredUpdate
     monitorMs: update.monitorMs,
     units: update.units.map((name) => ({ name, wasRunning: runningUnits.has(name) })),
     async decide(outcome) {
-      if (outcome.kind === 'running') return undefined
+      if (outcome.kind === 'running') return []
       if (outcome.kind === 'failed') {
         const failure = `${outcome.unit} has failed: ${outcome.reason}`
-        return buildRollbackTransaction(context, project, failure)
+        return [await buildRollbackTransaction(context, project, failure)]
       }
       const events = outcome.kind === 'stalled' ? [stalledEvent(context, project)] : []
-      return clearUpdateTransaction(project, events)
+      return [clearUpdateTransaction(project, events)]
     },
   }
 }

@@ -37,13 +37,13 @@ export interface MonitoredUpdate {
   /** A unit is ignored if this returns false. */
   readonly hasNewFile?: (unit: UnitRecord) => boolean
   /**
-   * Decides what to write after each check, until the update's records are deleted. The transaction must fail if the
-   * update's records have changed.
+   * Decides what to write after each check, until the update's records are deleted. The transactions run in order, up
+   * to the first that fails. Each must fail if the update's records have changed.
    */
   readonly decide: (
     outcome: UpdateOutcome,
     finishedUnits: ReadonlySet<string>,
-  ) => Promise<Writes | undefined>
+  ) => Promise<readonly Writes[]>
 }
 
 /** Monitors the updates that the records of `kind` describe. Watches the unit states only during updates. */
@@ -96,9 +96,9 @@ async function checkUpdates(
     try {
       const updated = await readUnits(reader, update, statesByUnit)
       const outcome = monitor.observe(updated, clock.monotonicMs())
-      const writes = await update.decide(outcome, monitor.finishedUnits)
-      if (writes === undefined) continue
-      await store.transact({ compare: writes.compare, then: writes.then, otherwise: [], term })
+      for (const { compare, then } of await update.decide(outcome, monitor.finishedUnits)) {
+        if (!(await store.transact({ compare, then, otherwise: [], term })).succeeded) break
+      }
     } catch (error) {
       log.debug('cannot check an update', { update: update.id, cause: describeError(error) })
     }

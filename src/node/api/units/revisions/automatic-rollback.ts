@@ -24,7 +24,7 @@ import { hasContent } from '../decisions.ts'
 import { mostCommonRevision, readRevisions, revisionOf } from './history.ts'
 import { decideRollback, isRollbackRefusal } from './rollback.ts'
 
-/** Keeps a transaction within the limits of the store. The next check deletes more records. */
+/** Keeps a transaction within the limits of the store. */
 const deletionsMax = 200
 
 /** The update records of all instances that were updated to the same revision, or the record of a single unit. */
@@ -54,18 +54,15 @@ export async function decideNextStep(
   records: Records,
   outcome: UpdateOutcome,
   finishedUnits: ReadonlySet<string>,
-): Promise<Writes | undefined> {
-  if (outcome.kind === 'running') {
-    const finished = records.filter(({ value }) => finishedUnits.has(value.unit))
-    return finished.length === 0 ? undefined : deleteRecords(finished)
-  }
+): Promise<readonly Writes[]> {
+  if (outcome.kind === 'running')
+    return deleteRecords(records.filter(({ value }) => finishedUnits.has(value.unit)))
   const { service = '', revision } = records[0]?.value ?? {}
   const found = await readLocalRecord(context.store, units, service)
   // Monitoring ends at the next revision, which may be the rollback itself.
   if (outcome.kind === 'complete' || found === undefined || revisionOf(found.value) !== revision)
     return deleteRecords(records)
-  const report = (event: NewEvent): Operation[] =>
-    records.length > deletionsMax ? [] : [putEvent(context, event)]
+  const report = (event: NewEvent): Operation[] => [putEvent(context, event)]
   if (outcome.kind !== 'failed') {
     const message = `the update of ${service} makes no progress, and is no longer rolled back automatically. Next: jangada history ${service}`
     const event = {
@@ -93,12 +90,16 @@ export async function decideNextStep(
   }
 }
 
-function deleteRecords(records: Records, events: readonly Operation[] = []): Writes {
-  const deleted = records.slice(0, deletionsMax)
-  return {
-    compare: deleted.map((each) => unchanged(each.key, each)),
-    then: [...deleted.map(({ key }): Operation => ({ kind: 'delete', key })), ...events],
-  }
+/** The last transaction also writes the events, so a retry after an interruption does not repeat them. */
+function deleteRecords(records: Records, events: readonly Operation[] = []): readonly Writes[] {
+  const batches = [...Map.groupBy(records, (_, at) => Math.floor(at / deletionsMax)).values()]
+  return batches.map((batch) => ({
+    compare: batch.map((each) => unchanged(each.key, each)),
+    then: [
+      ...batch.map(({ key }): Operation => ({ kind: 'delete', key })),
+      ...(batch === batches.at(-1) ? events : []),
+    ],
+  }))
 }
 
 /** The rollback has the permissions of the caller who replaced the failed unit's file. */
@@ -107,7 +108,7 @@ async function decideAutomaticRollback(
   found: Stored<UnitRecord>,
   records: Records,
   { unit, reason }: Failure,
-): Promise<Writes> {
+): Promise<readonly Writes[]> {
   const failed = records.find(({ value }) => value.unit === unit)
   if (failed === undefined) return deleteRecords(records)
   const { service, revision, fileHash } = failed.value
@@ -125,11 +126,6 @@ async function decideAutomaticRollback(
   const rollback = { found, target, fileHashes: [fileHash], cause }
   const { compare, then } = await decideRollback(context, permissions, rollback)
   const message = `revision ${revision} of ${service} was rolled back to revision ${number}, because ${unit} has failed: ${reason}`
-  return {
-    compare: [...compare, unchanged(failed.key, failed)],
-    then: [
-      ...then,
-      putEvent(context, { kind: 'unit.rolled-back', severity: 'warning', message, unit }),
-    ],
-  }
+  const event = putEvent(context, { kind: 'unit.rolled-back', severity: 'warning', message, unit })
+  return [{ compare: [...compare, unchanged(failed.key, failed)], then: [...then, event] }]
 }

@@ -55,7 +55,8 @@ async function start() {
     failUpdate: async (name: string) => {
       const records = await listRecords(node.store, unitUpdates, 'local')
       const outcome = { kind: 'failed', unit: `${name}.service`, reason: 'its output' } as const
-      node.store.put(...(await decideNextStep(node.context, records, outcome, new Set()))!.then)
+      for (const { then } of await decideNextStep(node.context, records, outcome, new Set()))
+        node.store.put(...then)
     },
     storedCount: async () => (await listRecords(node.store, unitRevisions, 'local')).length,
     finishRollback: async (name: string) =>
@@ -260,6 +261,30 @@ t.test('a canary that returns to the file of the other instances is not monitore
   t.equal((await submit('web@1')).value.watchedRevision, 2)
   await submit('web@', monitored(version(1)))
   t.notOk((await submit('web@1')).value.watchedRevision)
+})
+
+t.test('one check ends the monitoring of 1,000 instances, with one event', async (t) => {
+  const { node, launch, submit } = await start()
+  await submit('web@', version(1))
+  await launch('web@0')
+  await submit('web@', monitored(version(2)))
+  await submit('web@0')
+  const { value } = (await readRecord(node.store, unitUpdates, 'web@.service', 'web@0.service'))!
+  for (let at = 1; at < 1000; at += 1) {
+    const unit = `web@${at}.service`
+    node.store.put(unitUpdates.put({ ...value, unit }, value.service, unit))
+  }
+  const records = await listRecords(node.store, unitUpdates, 'local')
+  for (const { then } of await decideNextStep(
+    node.context,
+    records,
+    { kind: 'stalled' },
+    new Set(),
+  ))
+    node.store.put(...then)
+  t.equal((await listRecords(node.store, unitUpdates, 'local')).length, 0)
+  const { events } = await readEvents(node.store, 10)
+  t.equal(events.filter(({ kind }) => kind === 'unit.update-stalled').length, 1)
 })
 
 t.test('the leader does not roll instances back if the store is full', async (t) => {
