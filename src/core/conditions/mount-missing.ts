@@ -50,7 +50,7 @@ export function findMissingMount(
   return mountPointsBelow(path, previouslyMounted).find((point) => !mountedNow.includes(point))
 }
 
-/** What an operator can do if the disk at `point` does not come back. */
+/** The advice for an operator if the disk at `point` does not come back. */
 export const abandonMountHint = (point: string): string =>
   `if you do not need its data any more, replace "${point}" by "/" in data-mounts.json in the state directory`
 

@@ -32,7 +32,7 @@ export interface MachineReason {
   readonly obstacle: Obstacle | undefined
   /** The reason, in one line. */
   readonly text: string
-  /** What an operator can do so that the machine may run the unit. */
+  /** The step with which an operator lets the machine run the unit. */
   readonly remedy?: string
   /** The machine refuses the unit only for a while. */
   readonly isTemporary?: true

@@ -30,9 +30,9 @@ import { formatUnexpanded, expandValue } from './syntax/words.ts'
 import type { Resolver } from './syntax/words.ts'
 
 interface Effect {
-  /** What the setting does. In messages, this text follows the setting, such as `--pid=host`. */
+  /** The effect of the setting. In messages, this text follows the setting, such as `--pid=host`. */
   readonly effect: string
-  /** What the author can do instead. */
+  /** An alternative for the file's author. */
   readonly instead: string
 }
 

@@ -313,7 +313,7 @@ async function readLabel(name: string): Promise<DiskLabel | undefined> {
   }
 }
 
-/** What `blkid` reads from the device itself, without its cache. Empty when it finds nothing. */
+/** The tags that `blkid` reads from the device itself, without its cache. Empty when it finds nothing. */
 async function probe(device: string): Promise<ReadonlyMap<string, string>> {
   const output = await run('blkid', '--probe', '--output', 'export', device).catch(() => '')
   const lines = output.split('\n').map((line) => line.split('='))

@@ -52,7 +52,7 @@ export function findOfferingServer(
   return ipv4FromBytes(options.get(option.serverIdentifier)) ?? from
 }
 
-/** What this node knows about other DHCP servers on a link. */
+/** This node's knowledge of other DHCP servers on a link. */
 export interface OtherServer {
   readonly mode: DhcpMode
   /** The server that assigns the addresses, while there is one. */

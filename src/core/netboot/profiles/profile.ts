@@ -76,7 +76,7 @@ export interface ProfileChoice {
   /** The record of that profile. Undefined when no profile matches and `default` has no settings. */
   readonly record: ProfileRecord | undefined
   readonly defaults: ProfileRecord | undefined
-  /** What the machine has in common with the profile, such as `serial number 7XK2`. Empty for `default`. */
+  /** The property by which the machine matches the profile, such as `serial number 7XK2`. Empty for `default`. */
   readonly matches: readonly string[]
   /** The names of the less specific profiles that match too, the most specific first. */
   readonly others: readonly string[]

@@ -20,7 +20,7 @@ const initrd = ['initrd=initrd.img']
 
 /** `drives` is the number of disks to try if the network boot fails (`countBootDrives`). */
 export function createIpxeWriter(templates: IpxeTemplates, drives: number): ScriptWriter {
-  // What the machine does when it cannot boot over the network now.
+  // The machine runs these commands when it cannot boot over the network now.
   const fallbackScript =
     drives === 0 ? templates.retry : render(templates.disk, { drives: String(drives) })
   return {
