@@ -18,7 +18,7 @@ import type { Instance, InstancePlacement, InstancePlacements, Instances } from 
 
 /** The scheduler places the instance on another machine within this time, if one has capacity. */
 const placementMsMax = 1500
-/** The longest wait for capacity that other instances of the job occupy. */
+/** The longest wait for capacity that other instances of the job occupy, or for a replacement's lost machine. */
 const capacityWaitMsMax = 300_000
 
 export class FailedStarts {
@@ -56,9 +56,14 @@ export class FailedStarts {
     }
     if (first.machine !== machine) return false
     // Only a newer placement is a replacement. An older one is on a machine that the instance is leaving.
-    if (this.#placements.of(instance).some((each) => each.generation > generation)) return true
+    const replacements = this.#placements
+      .of(instance)
+      .filter((each) => each.generation > generation)
+    if (replacements.some((each) => this.#context.machine(each.machine)?.status === 'ready'))
+      return true
     const waitedMs = nowMs - first.atMs
-    return waitedMs < placementMsMax || (waitedMs < capacityWaitMsMax && this.#runsBesides(machine))
+    if (waitedMs >= capacityWaitMsMax) return false
+    return waitedMs < placementMsMax || replacements.length > 0 || this.#runsBesides(machine)
   }
 
   /** Whether the machine has reported that the instance cannot start at its current placement there. */

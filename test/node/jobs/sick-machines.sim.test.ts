@@ -108,6 +108,18 @@ t.test('a failed start counts even if the row is also placed on a hung engine', 
   t.has(await waitForJob(cluster, 'load', undefined, 60_000), { state: 'failed', failed: 9 })
 })
 
+t.test('a failed start counts if the machine of the second try stays lost', async (t) => {
+  const cluster = await startCluster(3)
+  const [sick, second] = nonLeaders(cluster) as [SimulatedMachine, SimulatedMachine]
+  failEveryStart(sick)
+  const file = jobFile('sleep 100', '', `ExcludeMachineID=${cluster.leader!.machine.id}`)
+  await startJob(cluster, 'load', { file, table: range(1) })
+  await cluster.runUntil(() => second.engine.starts === 1, 10_000)
+  second.losePower()
+  await cluster.runFor(300_000)
+  t.has(await waitForJob(cluster, 'load', undefined, 10_000), { state: 'failed', failed: 1 })
+})
+
 t.test('a job stops promptly even if a row is waiting for another machine', async (t) => {
   const cluster = await startCluster(3)
   failEveryStart(nonLeaders(cluster)[0]!)
