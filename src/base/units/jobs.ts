@@ -46,6 +46,8 @@ export const jobLimits = {
    * attempt are cut to `textLength` characters. All these records must fit into one transaction.
    */
   failedAttempts: { rows: 20, perRow: 3, textLength: 512 },
+  /** The machines that a job excludes at a time. The job's status and each instance's unit list them. */
+  excludedMachines: 32,
 } as const
 
 /**

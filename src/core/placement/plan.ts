@@ -519,9 +519,10 @@ class PlanBuilder {
 
   *#preemption(unit: SchedulerUnit): Generator<undefined, Preemption | undefined> {
     // A unit preempts nothing if it can stay where it is, or if it has failed recently and may fail again. Preemption
-    // also waits until all unwanted units are removed, because that may free enough capacity.
-    if (this.#cluster.isMoving(unit) || unit.crashes !== undefined || this.#hasUnwantedLeft)
-      return undefined
+    // also waits until all unwanted units are removed, because that may free enough capacity. The attempts of a job
+    // instance are limited, so each of them may preempt.
+    const mayFailAgain = unit.crashes !== undefined && unit.isJobInstance !== true
+    if (this.#cluster.isMoving(unit) || mayFailAgain || this.#hasUnwantedLeft) return undefined
     if (!lacksCapacity(yield* this.#obstacleCache.countsFor(unit))) return undefined
     const found = yield* this.#obstacleCache.preemption(unit, this.#availability)
     if (found === 'waits') this.#waitsForCapacity = true

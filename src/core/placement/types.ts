@@ -62,7 +62,9 @@ export interface SchedulerUnit {
   readonly needs: Needs
   /** The unit runs a part of a batch job. It ends by itself, and a move discards its work. */
   readonly isJobInstance?: true
-  /** Set if the unit was in a crash loop recently. */
+  /** The machines that the unit's job excludes; see `constraints/job-exclusion.ts`. */
+  readonly excludedByJob?: readonly MachineId[]
+  /** Set if the unit was in a crash loop recently, or is a job instance whose previous attempt has failed. */
   readonly crashes?: Crashes
   /**
    * The machine where the unit ended permanently. No agent starts the unit again, and its placement normally stays

@@ -176,8 +176,9 @@ function* kindsOf(
   yield* forEachYielding(waiting, (name) => {
     const example = cluster.unit(name)
     if (example === undefined) return
-    const { rules, needs, crashes } = example
-    const key = JSON.stringify([rules, needs, crashes?.hold, ...cluster.machinesOf(name)])
+    const { rules, needs, crashes, excludedByJob } = example
+    const machines = [...cluster.machinesOf(name)]
+    const key = JSON.stringify([rules, needs, crashes?.hold, excludedByJob, machines])
     const known = kinds.get(key)
     if (known !== undefined) known.count += 1
     else if (kinds.size < kindsMax) kinds.set(key, { example, count: 1 })

@@ -543,6 +543,7 @@ const publicTexts: ReadonlyMap<string, string> = new Map([
   ['unit.exec', 'had a command executed in its container'],
   ['job.blocked', 'starts no more rows'],
   ['job.start-failed', 'has rows that could not start'],
+  ['job.machine-excluded', 'excludes a machine on which its rows fail'],
 ])
 
 /**

@@ -406,6 +406,7 @@ const isSameUnit = (a: SchedulerUnit | undefined, b: SchedulerUnit | undefined):
   a?.isJobInstance === b?.isJobInstance &&
   isSame(a?.rules, b?.rules) &&
   isSame(a?.needs, b?.needs) &&
+  isSame(a?.excludedByJob, b?.excludedByJob) &&
   isSame(a && crashFields(a), b && crashFields(b))
 
 const crashFields = ({ crashes }: SchedulerUnit): unknown =>

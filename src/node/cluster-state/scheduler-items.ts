@@ -7,6 +7,7 @@ import { crashesOf } from '../../core/placement/constraints/crash-loop.ts'
 import { defaultPlacementRules } from '../../base/units/placement-rules.ts'
 import { needsOfEndedUnit, noNeeds } from '../../base/units/resources.ts'
 import type {
+  Crashes,
   SchedulerMachine,
   SchedulerPlacement,
   SchedulerUnit,
@@ -62,22 +63,26 @@ export function toSchedulerPlacement(
   return { ...placement, fence: { isLeaving, hasStopped } }
 }
 
-/** Adds what the records know about a unit beyond its file: its crash loops, and where it has ended. */
+/** Adds what the records know about a unit beyond its file: its failures, and where it has ended. */
 export function withHistory(
   unit: SchedulerUnit,
-  { hash, ended }: UnitRecord,
+  { hash, ended, failedOn, excludedMachines }: UnitRecord,
   crash: CrashRecord | undefined,
   wallMs: number,
 ): SchedulerUnit {
-  const crashes = crashesOf(crash, hash, wallMs)
-  if (crashes === undefined && ended === undefined) return unit
+  const crashes = crashesOf(crash, hash, wallMs) ?? failedAttemptOn(failedOn)
+  if (crashes === undefined && ended === undefined && excludedMachines === undefined) return unit
   return {
     ...unit,
     ...(crashes && { crashes }),
+    ...(excludedMachines && { excludedByJob: excludedMachines.map(machineId) }),
     ...(ended && { endedOnMachine: machineId(ended.machine), needs: needsOfEndedUnit(unit.needs) }),
     ...(ended && unit.isJobInstance && { rules: rulesOfEndedInstance(unit, ended.machine) }),
   }
 }
+
+const failedAttemptOn = (machine: string | undefined): Crashes | undefined =>
+  machine === undefined ? undefined : { hold: 'none', failedOn: new Map([[machineId(machine), 1]]) }
 
 /** Pins an ended job instance to the machine that has its result. Of the unit file's rules, only fencing still applies. */
 const rulesOfEndedInstance = (

@@ -22,6 +22,15 @@ async function readStateAt(
   return state?.hash === hash && state.generation === generation ? state : undefined
 }
 
+/** Whether the instance's container runs at its oldest placement, as far as the agent has reported. */
+export async function isRunningAt(
+  { store }: Pick<JobsContext, 'store'>,
+  instance: Instance,
+): Promise<boolean> {
+  const state = instance.placement && (await readStateAt(store, instance, instance.placement))
+  return state?.active === 'active'
+}
+
 /** Whether the machine of this placement is ready, and has not reported the ended instance's result as lost. */
 export async function keepsResultAt(
   { store, machine: machineOf }: Pick<JobsContext, 'store' | 'machine'>,

@@ -14,6 +14,7 @@ import { parseOptions, unitHash } from '../../core/units/syntax/options.ts'
 import { parseUnit } from '../../core/units/unit.ts'
 import type { KeyRange } from '../cluster-state/follow.ts'
 import type { JobsContext } from './context.ts'
+import type { Instance } from './instances.ts'
 
 /** The keys of all units whose names begin with `JOB@`. */
 export function instanceRange(job: string): KeyRange {
@@ -36,11 +37,17 @@ export function unitOf(
   { file: jobFile }: JobSpec,
   name: string,
   instance: JobInstance,
-  state: Pick<UnitRecord, 'desired' | 'submittedMs'>,
+  state: Pick<UnitRecord, 'desired' | 'submittedMs'> &
+    Partial<Pick<Instance, 'excludedMachines' | 'failedOn'>>,
 ): UnitRecord {
   const file = instanceFile(jobFile, instance)
   const hash = unitHash(parseOptions(file).options)
-  return { v: 1, name, file, hash, ...state, acceptedLevel: binaryFeatureLevel }
+  const { desired, submittedMs, excludedMachines = [], failedOn } = state
+  return {
+    ...{ v: 1, name, file, hash, desired, submittedMs, acceptedLevel: binaryFeatureLevel },
+    ...(excludedMachines.length > 0 && { excludedMachines: [...excludedMachines] }),
+    ...(failedOn !== undefined && { failedOn }),
+  }
 }
 
 /**

@@ -35,6 +35,9 @@ export interface Instance extends JobInstance {
   placement: InstancePlacement | undefined
   /** The machine that has reported a restart of the instance's container. */
   restartedOn: string | undefined
+  /** This field and the next equal those of the unit's record. */
+  excludedMachines: readonly string[]
+  readonly failedOn: string | undefined
 }
 
 export class Instances {

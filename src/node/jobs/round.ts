@@ -57,6 +57,7 @@ import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
 import type { AgentAnswers } from './agent-answers.ts'
 import type { JobsContext } from './context.ts'
 import { eventsBetween } from './events.ts'
+import { ExcludedMachines } from './excluded-machines.ts'
 import { FailedAttempts } from './failed-attempts.ts'
 import { FailedStarts } from './failed-starts.ts'
 import { EndedInstanceTracker } from './instance-ends.ts'
@@ -136,6 +137,10 @@ class Transaction {
     return this.operations.length >= stepLimits.operations || this.#bytes >= stepLimits.bytes
   }
 
+  writes(key: string): boolean {
+    return this.operations.some((each) => each.kind === 'put' && each.key === key)
+  }
+
   add(operation: Operation): void {
     this.operations.push(operation)
     if (operation.kind === 'put') this.#bytes += operation.value.length
@@ -165,6 +170,7 @@ export class JobRound {
   readonly #overdueOn = new WeakMap<Instance, string | undefined>()
   readonly #failedAttempts: FailedAttempts
   readonly #failedStarts: FailedStarts
+  readonly #excluded: ExcludedMachines
   readonly #finished: FinishedRows
   readonly #table: TableReader
   readonly #writer: PackWriter
@@ -253,6 +259,11 @@ export class JobRound {
     this.#history = history?.round === round ? history : emptyHistory(round)
     this.#failedAttempts = new FailedAttempts(job.value.name, attempts)
     this.#failedStarts = new FailedStarts(context, this.#instances, options.placements)
+    this.#excluded = new ExcludedMachines(context, {
+      ...{ spec: job.value.spec, records: status.value.exclusions ?? [] },
+      ...{ instances: this.#instances, failedStarts: this.#failedStarts },
+      nameOf: (machine) => this.#nameOf(machine),
+    })
     this.#finished = new FinishedRows(total, round, packs)
     this.#table = new TableReader(context.blobs, job.value.spec)
     this.#writer = new PackWriter(context, { ...options, round, packs })
@@ -410,6 +421,7 @@ export class JobRound {
     const placements = [instance.placement, ...this.#options.placements.of(instance)]
     const reporting = placements.findLast((each) => each?.machine === machine)
     if (reporting === undefined) return
+    if (this.#excluded.receive(instance, reporting, report)) this.#options.onChange()
     const mayMove = this.#windDownSinceMs === Infinity && !this.#ends.machineOf(instance)
     if (mayMove && this.#failedStarts.postpone(instance, reporting, report)) return
     const origin = { machine, machineName: this.#nameOf(machine) }
@@ -461,6 +473,7 @@ export class JobRound {
     const batch = this.#writer.take()
     if (batch !== undefined) this.#recordBatch(batch, transaction)
     this.#followPlacements(transaction)
+    await this.#excluded.update(wallMs)
     const ending = endingOf(job, this.#status, wallMs)
     if (ending === undefined) {
       this.#resumePaused(transaction)
@@ -470,6 +483,7 @@ export class JobRound {
     if (ending?.stopsInstances !== true) await this.#restartLostResults(transaction)
     this.#pauseWithoutSlot(transaction)
     this.#markEndedUnits(transaction)
+    this.#updateExcludedMachines(transaction)
     if (transaction.isFull) this.#stepAt(0)
     await this.#commit(transaction, wallMs)
     this.#ends.committed()
@@ -556,7 +570,8 @@ export class JobRound {
       }
       const next = { ...instance, rows: retried, attempt: instance.attempt + 1 }
       const state = { desired: 'inactive', submittedMs: this.#context.clock.wallMs() } as const
-      const record = unitOf(spec, instance.unit, next, state)
+      const failedOn = instance.placement?.machine
+      const record = unitOf(spec, instance.unit, next, { ...state, failedOn })
       this.#instances.delete(instance)
       this.#ends.delete(instance)
       this.#addInstance(next, record)
@@ -575,11 +590,11 @@ export class JobRound {
   }
 
   #addInstance(instance: JobInstance, record: UnitRecord): void {
-    const { name: unit, hash, desired } = record
+    const { name: unit, hash, desired, excludedMachines = [], failedOn } = record
     const bytes = keyspace.units.encode(record).length
     const phase = desired === 'launched' ? 'unplaced' : 'paused'
     const sinceMs = this.#context.clock.monotonicMs()
-    const facts = { unit, hash, bytes, phase, sinceMs } as const
+    const facts = { unit, hash, bytes, phase, sinceMs, excludedMachines, failedOn } as const
     const added = { ...instance, ...facts, placement: undefined, restartedOn: undefined }
     this.#instances.add(added)
     if (record.ended !== undefined)
@@ -637,6 +652,17 @@ export class JobRound {
       transaction.add(keyspace.units.put({ ...this.#launchedUnit(instance), ended }, instance.unit))
       if (transaction.isFull) return
     }
+  }
+
+  #updateExcludedMachines(transaction: Transaction): void {
+    for (const [instance, machines] of this.#excluded.takeOutdated()) {
+      if (transaction.isFull) return
+      // The unit of an ended instance must keep its field `ended`.
+      if (this.#ends.machineOf(instance) !== undefined) continue
+      if (transaction.writes(keyspace.units.key(instance.unit))) continue
+      transaction.add(keyspace.units.put(this.#launchedUnit(instance, machines), instance.unit))
+    }
+    this.#stepAt(this.#excluded.nextScanMs)
   }
 
   /** Reruns the instances whose results are lost: neither the leader nor their machines have them. */
@@ -701,9 +727,12 @@ export class JobRound {
     )
   }
 
-  #launchedUnit(instance: Instance): UnitRecord {
+  /** The caller must write the returned record. */
+  #launchedUnit(instance: Instance, excludedMachines = this.#excluded.current): UnitRecord {
+    const { unit, failedOn } = instance
+    instance.excludedMachines = excludedMachines
     const state = { desired: 'launched', submittedMs: this.#context.clock.wallMs() } as const
-    return unitOf(this.#job.spec, instance.unit, instance, state)
+    return unitOf(this.#job.spec, unit, instance, { ...state, excludedMachines, failedOn })
   }
 
   #recordInterruption(
@@ -829,7 +858,8 @@ export class JobRound {
     const nowMs = this.#context.clock.wallMs()
     const name = instanceName(this.#job.name, rows[0]?.row ?? 0)
     const instance = firstAttempt(this.#job, this.#id, rows)
-    const state = { desired: 'launched', submittedMs: nowMs } as const
+    const excludedMachines = this.#excluded.current
+    const state = { desired: 'launched', submittedMs: nowMs, excludedMachines } as const
     const record = unitOf(this.#job.spec, name, instance, state)
     const problem = this.#foreignUnits.has(name)
       ? `the unit ${name} exists already, and does not belong to the job`
@@ -929,9 +959,9 @@ export class JobRound {
     }
     this.#stepAt(this.#sampledMs + this.#history.stepMs + sampleDelayMsMax)
     if (then.length === 0) {
-      // Only these three fields need comparing. The others change only in a transaction that writes other records too,
+      // Only these four fields need comparing. The others change only in a transaction that writes other records too,
       // except for `nextRow`, which can wait.
-      const isMinor = status.message === before.message
+      const isMinor = status.message === before.message && status.exclusions === before.exclusions
       if (isMinor && status.running === before.running && status.waiting === before.waiting) return
       const dueMs = this.#committedMs + countsEveryMs
       if (isMinor && nowMs < dueMs) return this.#stepAt(dueMs)
@@ -948,9 +978,11 @@ export class JobRound {
 
   #currentStatus(): JobStatusRecord {
     const { paused, unplaced, placed } = this.#instances.rows
-    const { isBlocked: _isBlocked, ...status } = this.#status
-    const counted = { ...status, running: placed, waiting: paused + unplaced }
-    if (status.state !== 'running') return counted
+    const { isBlocked: _isBlocked, exclusions: _exclusions, ...status } = this.#status
+    const counts = { running: placed, waiting: paused + unplaced }
+    if (status.state !== 'running') return { ...status, ...counts }
+    const exclusions = this.#excluded.records
+    const counted = { ...status, ...counts, ...(exclusions.length > 0 && { exclusions }) }
     const { problem: storeProblem } = this.#writer
     const problem = storeProblem
       ? `its results cannot be stored: ${storeProblem}`

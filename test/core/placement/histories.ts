@@ -106,6 +106,7 @@ export const unitArbitrary: fc.Arbitrary<SchedulerUnit> = fc
     ),
     endedOnMachine: rarely(fc.integer({ min: 1, max: machinesMax }), undefined),
     isJobInstance: rarely(fc.constant(true), false),
+    excludedByJob: rarely(fc.integer({ min: 1, max: machinesMax }), undefined),
   })
   .map(
     ({
@@ -117,11 +118,13 @@ export const unitArbitrary: fc.Arbitrary<SchedulerUnit> = fc
       crashes,
       endedOnMachine,
       isJobInstance,
+      excludedByJob,
       ...rules
     }) => ({
       ...unit(name, rules, wanted, { memoryBytes: memoryGib * gib, ports, volumes }),
       ...(crashes !== undefined && { crashes }),
       ...(isJobInstance && { isJobInstance }),
+      ...(excludedByJob !== undefined && { excludedByJob: [id(excludedByJob)] }),
       ...(endedOnMachine !== undefined && !rules.global && { endedOnMachine: id(endedOnMachine) }),
     }),
   )

@@ -18,6 +18,7 @@ import { engineReady } from './engine-ready.ts'
 import { exclusions } from './exclusions.ts'
 import { fencing } from './fencing.ts'
 import { groupConstraint, wholeGroupObstacle } from './group.ts'
+import { jobExclusion } from './job-exclusion.ts'
 import { machineId } from './machine-id.ts'
 import { machineLost } from './machine-lost.ts'
 import { machineMetadata } from './machine-metadata.ts'
@@ -65,6 +66,7 @@ const constraints = {
   volumes,
   fencing,
   group: groupConstraint(memberRules),
+  jobExclusion,
   // Last: capacity is the obstacle only if the machine meets all other rules. Preemption relies on this.
   capacity,
 }

@@ -305,11 +305,11 @@ export class ObstacleCache {
   }
 
   #makeKey(unit: SchedulerUnit): string {
-    const { name, rules, needs, crashes, endedOnMachine } = unit
+    const { name, rules, needs, crashes, excludedByJob, endedOnMachine } = unit
     const { patterns, replacesRelation } = this.#cluster
     return JSON.stringify([
       { ...rules, ...ignoredRules },
-      [needs, crashes?.hold, endedOnMachine !== undefined, isReplaceable(unit)],
+      [needs, crashes?.hold, excludedByJob, endedOnMachine !== undefined, isReplaceable(unit)],
       // The name decides which units this one replaces, and which units would replace it.
       rules.replaces.length > 0 || replacesRelation.cycles.has(name) ? name : '',
       patterns.matching(name).toSorted(),

@@ -103,6 +103,19 @@ export type JobRecord = Type.Static<typeof jobSchema>
 export const jobStates = ['running', 'succeeded', 'failed', 'stopped'] as const
 export type JobState = (typeof jobStates)[number]
 
+/** A machine that gets no rows of a job, because they fail there: see `core/jobs/machine-exclusions.ts`. */
+export const machineExclusionSchema = Type.Object({
+  machine: hexId,
+  machineName: text,
+  /** The error of the row that caused the exclusion. */
+  failure: text,
+  /** The number of exclusions since a row last worked on the machine. */
+  count,
+  /** Absent when the exclusion has ended, and the job tries the machine again. */
+  untilMs: Type.Optional(timeMs),
+})
+export type MachineExclusion = Type.Static<typeof machineExclusionSchema>
+
 /**
  * `/jangada/job-status/NAME`: the progress of the current round. The API writes it when a round begins. After that only
  * the leader writes it, in the transactions that create instances and record results.
@@ -134,6 +147,8 @@ export const jobStatusSchema = Type.Object({
   interruptions: count,
   /** The total size of the job's result packs (`jobPackSchema`). */
   resultBytes: count,
+  /** Absent if there are none, and after the round has ended. */
+  exclusions: Type.Optional(Type.Array(machineExclusionSchema)),
 })
 export type JobStatusRecord = Type.Static<typeof jobStatusSchema>
 

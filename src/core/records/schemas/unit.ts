@@ -15,7 +15,7 @@ export type FinalStateRecord = Type.Static<typeof finalStateSchema>
 
 /**
  * `/jangada/units/NAME`. Only these fields ever change: `desired`, `ended` and `pendingRollback`, and also `hash` and
- * `restartsInTurn` when a secret changes.
+ * `restartsInTurn` when a secret changes. The leader also rewrites the instances of jobs.
  */
 export const unitSchema = Type.Object({
   v: version,
@@ -69,6 +69,10 @@ export const unitSchema = Type.Object({
    * a global unit, because it ends on each machine separately.
    */
   ended: Type.Optional(Type.Object({ ...finalStateSchema.properties, machine: hexId })),
+  /** Only for an instance of a job: the machines that the job excludes. They affect only new placements. */
+  excludedMachines: Type.Optional(Type.Array(hexId)),
+  /** Only for an instance of a job: the machine of the previous attempt. The scheduler prefers all other machines. */
+  failedOn: Type.Optional(hexId),
 })
 export type UnitRecord = Type.Static<typeof unitSchema>
 export type DesiredState = UnitRecord['desired']

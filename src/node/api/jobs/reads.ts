@@ -103,8 +103,14 @@ export async function readJob(
     file: permissions.hasOnlyMonitorScope ? '' : job.spec.file,
     columns: permissions.hasOnlyMonitorScope ? [] : columnsOf(job.spec),
     history: history?.round === status.round ? history.samples : [],
+    excludedMachines: permissions.hasOnlyMonitorScope ? [] : excludedMachinesOf(status),
   }
 }
+
+const excludedMachinesOf = ({ exclusions = [] }: JobStatusRecord) =>
+  exclusions.flatMap(({ machine, machineName, failure, untilMs }) =>
+    untilMs === undefined ? [] : { machine, machineName, failure, untilMs },
+  )
 
 /** The job may exist even if this returns undefined: this node's copy of the store may not have a new job yet. */
 async function findLocalJob(store: RecordReader, name: string): Promise<FoundJob | undefined> {

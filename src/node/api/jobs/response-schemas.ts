@@ -125,6 +125,15 @@ export const jobResponseSchema = namedSchema(
     history: fieldsOf(jobHistorySchema, {
       samples: 'The row counts over time in the current round, oldest first.',
     }).samples,
+    excludedMachines: list(
+      Type.Object({
+        machine: string('The id of the machine.'),
+        machineName: string(),
+        failure: string('The error of the row that caused the exclusion.'),
+        untilMs: time('When the job tries the machine again.'),
+      }),
+      'The machines that get no rows for now, because rows fail there. Empty for the scope `monitor`.',
+    ),
   },
 )
 export type JobResponse = Shape<typeof jobResponseSchema>

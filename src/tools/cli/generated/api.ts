@@ -1077,6 +1077,16 @@ export interface JobResponse {
     /** @min 0 */
     failed: number
   }[]
+  /** The machines that get no rows for now, because rows fail there. Empty for the scope `monitor`. */
+  excludedMachines: readonly {
+    /** The id of the machine. */
+    machine: string
+    machineName: string
+    /** The error of the row that caused the exclusion. */
+    failure: string
+    /** When the job tries the machine again. In Unix milliseconds. */
+    untilMs: number
+  }[]
 }
 
 /** The result of the last attempt at a row. */

@@ -60,6 +60,7 @@ export const status = defineCommand({
     const stall = job.isBlocked ? [] : await explainStall(node, job)
     const problems = [
       ...stall,
+      ...exclusionLines(response, environment.wallMs()),
       ...failureLines(job, failures),
       ...attemptLines(job, failedAttempts),
     ]
@@ -72,6 +73,13 @@ export const status = defineCommand({
     ])
   },
 })
+
+/** A node of an earlier release does not send `excludedMachines`. */
+const exclusionLines = ({ excludedMachines = [] }: Partial<JobResponse>, nowMs: number): string[] =>
+  excludedMachines.map(({ machineName, failure, untilMs }) => {
+    const left = durationText(Math.max(1000, untilMs - nowMs))
+    return `${machineName} is excluded for ${left}, because rows fail there: ${failure}`
+  })
 
 function factsOf({ job, settings, columns }: JobResponse, nowMs: number): string[][] {
   const { name, round, schedule, startedMs, endedMs, retries, interruptions } = job

@@ -201,6 +201,19 @@ t.test('the wait survives a restart of the node, and reports the rows that faile
   t.equal(JSON.parse((await jangada('job status load --json')).out).failures[0].row, 2)
 })
 
+t.test('status shows the machines that a job excludes, with the error', async (t) => {
+  const { jangada, node } = await makeJobsCluster(t)
+  await jangada('job start load --range 1..10 -d')
+  const probed = { machine: ids.n1, machineName: 'n1', failure: 'no runtime\u001b[2J', count: 1 }
+  const excluded = { ...probed, machine: ids.n2, machineName: 'n2', untilMs: 1 }
+  await changeStatus(node, 'load', { exclusions: [probed, excluded] })
+  const { out } = await jangada('job status load')
+  t.match(out, /n2 is excluded for 1s, because rows fail there: no runtime\\u001b/)
+  t.notMatch(out, 'n1 is excluded')
+  const monitor = await newTokenOptions(node, { scope: 'monitor' })
+  t.notMatch(JSON.stringify(await node.ask('GET', '/v1/jobs/load', undefined, monitor)), 'runtime')
+})
+
 t.test('a job that has ended early shows the failed attempts of its rows', async (t) => {
   const { jangada, node } = await makeJobsCluster(t)
   await jangada('job start load --range 1..10 --attempts 3 -d')
