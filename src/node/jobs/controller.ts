@@ -22,7 +22,7 @@ import type { JobsContext } from './context.ts'
 import { jobEvent } from './events.ts'
 import { InstancePlacements } from './instances.ts'
 import { PackCopies } from './pack-copies.ts'
-import { JobRound, type JobRoundOptions } from './round.ts'
+import { JobRound, type JobRoundOptions } from './round/round.ts'
 
 /**
  * The maximum total size of the results that are queued in the leader's memory, across all jobs. Further results wait

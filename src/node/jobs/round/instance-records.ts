@@ -2,16 +2,16 @@
  * Reads facts about job instances (the units that run a job's work) from the store. The leader does not keep these
  * facts in memory.
  */
-import { isJangadaError } from '../../base/errors.ts'
-import type { Revision } from '../../base/ids.ts'
-import { resultLostSubState } from '../../base/units/jobs.ts'
-import { placements, states } from '../../core/records/keyspace.ts'
-import type { UnitStateRecord } from '../../core/records/schemas/unit.ts'
-import { TimeSlices } from '../../ports/time-slices.ts'
-import { listAll } from '../cluster-state/follow.ts'
-import { readLocalRecord } from '../cluster-state/record-access.ts'
-import type { JobsContext } from './context.ts'
-import { type Instance, type InstancePlacement, InstancePlacements } from './instances.ts'
+import { isJangadaError } from '../../../base/errors.ts'
+import type { Revision } from '../../../base/ids.ts'
+import { resultLostSubState } from '../../../base/units/jobs.ts'
+import { placements, states } from '../../../core/records/keyspace.ts'
+import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
+import { listAll } from '../../cluster-state/follow.ts'
+import { readLocalRecord } from '../../cluster-state/record-access.ts'
+import type { JobsContext } from '../context.ts'
+import { type Instance, type InstancePlacement, InstancePlacements } from '../instances.ts'
 
 async function readStateAt(
   store: JobsContext['store'],

@@ -2,11 +2,11 @@
  * Keeps the reasons why rows of a job have failed, while these rows have further attempts left. If the job ends early,
  * these rows get no result, so this is the only record of why they failed.
  */
-import { jobLimits } from '../../base/units/jobs.ts'
-import type { FinishedRows } from '../../core/jobs/rows.ts'
-import { jobAttempts } from '../../core/records/keyspace.ts'
-import type { FailedAttempt, JobAttemptsRecord } from '../../core/records/schemas/job.ts'
-import type { Operation } from '../../core/store/types.ts'
+import { jobLimits } from '../../../base/units/jobs.ts'
+import type { FinishedRows } from '../../../core/jobs/rows.ts'
+import { jobAttempts } from '../../../core/records/keyspace.ts'
+import type { FailedAttempt, JobAttemptsRecord } from '../../../core/records/schemas/job.ts'
+import type { Operation } from '../../../core/store/types.ts'
 
 const limits = jobLimits.failedAttempts
 

@@ -4,8 +4,8 @@
  * Setting the field `ended` in the unit's record prevents a move, but costs two writes. So the job sets it only when
  * storing the result is delayed, or when the scheduler wants to move the instance.
  */
-import { assertPresent } from '../../base/assert.ts'
-import type { Instance } from './instances.ts'
+import { assertPresent } from '../../../base/assert.ts'
+import type { Instance } from '../instances.ts'
 
 export class EndedInstanceTracker {
   /** The machine on which each instance has ended. */

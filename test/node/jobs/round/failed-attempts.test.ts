@@ -1,10 +1,10 @@
 import t from 'tap'
-import { jobLimits } from '../../../src/base/units/jobs.ts'
-import { jobAttempts } from '../../../src/core/records/keyspace.ts'
-import { listRecords } from '../../../src/node/cluster-state/follow.ts'
-import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
-import { decideRemove, decideRerun, findJob } from '../../../src/node/jobs/decisions.ts'
-import { JobHarness } from './job-harness.ts'
+import { jobLimits } from '../../../../src/base/units/jobs.ts'
+import { jobAttempts } from '../../../../src/core/records/keyspace.ts'
+import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
+import { decideAndCommit } from '../../../../src/node/cluster-state/record-access.ts'
+import { decideRemove, decideRerun, findJob } from '../../../../src/node/jobs/decisions.ts'
+import { JobHarness } from '../job-harness.ts'
 
 const attemptsOf = async ({ store }: JobHarness) =>
   (await listRecords(store, jobAttempts, 'local')).flatMap(({ value }) => value.attempts)

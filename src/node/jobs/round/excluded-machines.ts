@@ -3,13 +3,13 @@
  * machines. The scheduler reads them from the field `excludedMachines` of each instance's unit, and the next leader from
  * the job's status.
  */
-import { isStarved, MachineExclusions } from '../../core/jobs/machine-exclusions.ts'
-import type { InstanceReport } from '../../core/jobs/results.ts'
-import type { JobSpec, MachineExclusion } from '../../core/records/schemas/job.ts'
-import type { JobsContext } from './context.ts'
+import { isStarved, MachineExclusions } from '../../../core/jobs/machine-exclusions.ts'
+import type { InstanceReport } from '../../../core/jobs/results.ts'
+import type { JobSpec, MachineExclusion } from '../../../core/records/schemas/job.ts'
+import type { JobsContext } from '../context.ts'
 import type { FailedStarts } from './failed-starts.ts'
 import { isRunningAt } from './instance-records.ts'
-import type { Instance, InstancePlacement, Instances } from './instances.ts'
+import type { Instance, InstancePlacement, Instances } from '../instances.ts'
 
 /** How often the instances are scanned while a machine is excluded, or has failed to start a row. */
 const scanEveryMs = 1000

@@ -5,16 +5,16 @@
  * The leader marks the instance's placement as moving, and ignores the report of the failure. The agent keeps repeating
  * that report, so the failure still counts if no other machine takes the instance.
  */
-import { describeError } from '../../base/errors.ts'
-import { cutText } from '../../base/text/text.ts'
-import type { InstanceReport } from '../../core/jobs/results.ts'
-import { textMax } from '../../core/records/fields.ts'
-import { placements } from '../../core/records/keyspace.ts'
-import { putEvent } from '../cluster-state/events.ts'
-import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
-import type { JobsContext } from './context.ts'
-import { jobEvent } from './events.ts'
-import type { Instance, InstancePlacement, InstancePlacements, Instances } from './instances.ts'
+import { describeError } from '../../../base/errors.ts'
+import { cutText } from '../../../base/text/text.ts'
+import type { InstanceReport } from '../../../core/jobs/results.ts'
+import { textMax } from '../../../core/records/fields.ts'
+import { placements } from '../../../core/records/keyspace.ts'
+import { putEvent } from '../../cluster-state/events.ts'
+import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
+import type { JobsContext } from '../context.ts'
+import { jobEvent } from '../events.ts'
+import type { Instance, InstancePlacement, InstancePlacements, Instances } from '../instances.ts'
 
 /** The scheduler places the instance on another machine within this time, if one has capacity. */
 const placementMsMax = 1500

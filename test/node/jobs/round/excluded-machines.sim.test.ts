@@ -1,10 +1,10 @@
 /** Jobs exclude a machine that stays ready, although their rows fail there. */
 import t from 'tap'
-import { JangadaError } from '../../../src/base/errors.ts'
-import type { JobStatusRecord } from '../../../src/core/records/schemas/job.ts'
-import type { SimulatedCluster } from '../../sim/cluster.ts'
-import type { SimulatedMachine } from '../../sim/machine.ts'
-import { eventMessages, startCluster } from '../../sim/helpers/cluster-helpers.ts'
+import { JangadaError } from '../../../../src/base/errors.ts'
+import type { JobStatusRecord } from '../../../../src/core/records/schemas/job.ts'
+import type { SimulatedCluster } from '../../../sim/cluster.ts'
+import type { SimulatedMachine } from '../../../sim/machine.ts'
+import { eventMessages, startCluster } from '../../../sim/helpers/cluster-helpers.ts'
 import {
   jobFile,
   range,
@@ -12,8 +12,8 @@ import {
   startJob,
   statusOf,
   waitForJob,
-} from '../../sim/helpers/job-helpers.ts'
-import { nonLeaders } from '../../sim/helpers/unit-helpers.ts'
+} from '../../../sim/helpers/job-helpers.ts'
+import { nonLeaders } from '../../../sim/helpers/unit-helpers.ts'
 
 /** Makes every start on the machine fail, until `isRepaired` is set. */
 function breakRuntime({ engine }: SimulatedMachine) {
