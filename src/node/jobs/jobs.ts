@@ -62,8 +62,8 @@ export class Jobs implements JobReports {
   }
 
   /** See `MayMoveInstance`. */
-  mayMove(unit: string, readyMachines: readonly string[]): boolean {
-    return this.#controller?.mayMove(unit, readyMachines) ?? true
+  mayMove(unit: string, readyMachines: readonly string[], refusedMs?: number): boolean {
+    return this.#controller?.mayMove(unit, readyMachines, refusedMs) ?? true
   }
 
   /** See `JobRound.heldBack`. */

@@ -15,8 +15,21 @@ const failoverWaitMsMax = 2000
 /**
  * Returns false while a job instance may have ended but its unit lacks the field `ended`. The job then asks the agents
  * on `readyMachines` whether the instance has ended, and sets that field if so.
+ *
+ * `refusedMs` is the monotonic time at which the job refused this move in the previous plan, if it did. An answer that
+ * has arrived since then counts however old it is. Otherwise slow plans would never find a recent answer.
  */
-export type MayMoveInstance = (unit: string, readyMachines: readonly string[]) => boolean
+export type MayMoveInstance = (
+  unit: string,
+  readyMachines: readonly string[],
+  refusedMs?: number,
+) => boolean
+
+/** When a job first and last refused a move, on the monotonic clock. */
+interface Refusal {
+  readonly firstMs: number
+  readonly lastMs: number
+}
 
 interface InstanceMovesOptions {
   readonly clock: Clock
@@ -29,9 +42,9 @@ export class InstanceMoves {
   readonly #options: InstanceMovesOptions
   /** The machines that take over units from lost machines in the current plan. Job instances do not count. */
   readonly #failoverTargets = new Set<string>()
-  /** For each instance in the current plan, the time when its job first refused the move. */
-  #refusedSinceMs = new Map<string, number>()
-  #refusedInLastPlan: ReadonlyMap<string, number> = new Map()
+  /** The instances whose moves were refused in the current plan. */
+  #refused = new Map<string, Refusal>()
+  #refusedInLastPlan: ReadonlyMap<string, Refusal> = new Map()
 
   constructor(options: InstanceMovesOptions) {
     this.#options = options
@@ -39,8 +52,8 @@ export class InstanceMoves {
 
   /** Returns a new plan that omits both the postponed decisions and the decisions that depend on them. */
   *withoutPostponed(decisions: readonly Decision[]): Generator<undefined, readonly Decision[]> {
-    this.#refusedInLastPlan = this.#refusedSinceMs
-    this.#refusedSinceMs = new Map()
+    this.#refusedInLastPlan = this.#refused
+    this.#refused = new Map()
     this.#failoverTargets.clear()
     yield* forEachYielding(decisions, ({ kind, unit, machine }) => {
       if (kind === 'move' && !this.#isLaunchedInstance(unit)) this.#failoverTargets.add(machine)
@@ -82,12 +95,13 @@ export class InstanceMoves {
     const { clock, mayMove } = this.#options
     const { unit } = decision
     if (!this.#isLaunchedInstance(unit)) return false
-    if (mayMove(unit, this.#machinesToAsk(decision))) return false
+    const earlier = this.#refusedInLastPlan.get(unit)
+    if (mayMove(unit, this.#machinesToAsk(decision), earlier?.lastMs)) return false
     const nowMs = clock.monotonicMs()
-    const sinceMs = this.#refusedInLastPlan.get(unit) ?? nowMs
-    this.#refusedSinceMs.set(unit, sinceMs)
+    const firstMs = earlier?.firstMs ?? nowMs
+    this.#refused.set(unit, { firstMs, lastMs: nowMs })
     const delaysFailover = isRemoval(decision) && this.#failoverTargets.has(decision.machine)
-    return nowMs < sinceMs + (delaysFailover ? failoverWaitMsMax : agentAnswerMsMax)
+    return nowMs < firstMs + (delaysFailover ? failoverWaitMsMax : agentAnswerMsMax)
   }
 
   /**
