@@ -86,10 +86,10 @@ export class JobController {
   }
 
   /** See `MayMoveInstance`. The instances of a running job may not move until the controller has loaded the job. */
-  mayMove(unit: string, readyMachines: readonly string[], refusedMs?: number): boolean {
+  mayMove(unit: string, readyMachines: readonly string[], answersSinceMs?: number): boolean {
     const runner = this.#runners.get(jobNameOf(unit) ?? '')
     if (runner === undefined) return this.#jobs.revision !== undefined
-    if (runner.round !== undefined) return runner.round.mayMove(unit, readyMachines, refusedMs)
+    if (runner.round !== undefined) return runner.round.mayMove(unit, readyMachines, answersSinceMs)
     return runner.status !== undefined && runner.status.state !== 'running'
   }
 

@@ -62,8 +62,8 @@ export class Jobs implements JobReports {
   }
 
   /** See `MayMoveInstance`. */
-  mayMove(unit: string, readyMachines: readonly string[], refusedMs?: number): boolean {
-    return this.#controller?.mayMove(unit, readyMachines, refusedMs) ?? true
+  mayMove(unit: string, readyMachines: readonly string[], answersSinceMs?: number): boolean {
+    return this.#controller?.mayMove(unit, readyMachines, answersSinceMs) ?? true
   }
 
   /** See `JobRound.heldBack`. */

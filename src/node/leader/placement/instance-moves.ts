@@ -16,13 +16,12 @@ const failoverWaitMsMax = 2000
  * Returns false while a job instance may have ended but its unit lacks the field `ended`. The job then asks the agents
  * on `readyMachines` whether the instance has ended, and sets that field if so.
  *
- * `refusedMs` is the monotonic time at which the job refused this move in the previous plan, if it did. An answer that
- * has arrived since then counts however old it is. Otherwise slow plans would never find a recent answer.
+ * An answer counts if it is recent, or has arrived since the monotonic time `answersSinceMs`.
  */
 export type MayMoveInstance = (
   unit: string,
   readyMachines: readonly string[],
-  refusedMs?: number,
+  answersSinceMs?: number,
 ) => boolean
 
 /** When a job first and last refused a move, on the monotonic clock. */
@@ -30,6 +29,13 @@ interface Refusal {
   readonly firstMs: number
   readonly lastMs: number
 }
+
+/**
+ * Slow plans never find a recent answer. So an answer since the last refusal may be older, the longer the move has been
+ * refused. After a single stall of the leader, the agent is asked again.
+ */
+const answersSinceMsOf = ({ firstMs, lastMs }: Refusal, nowMs: number): number =>
+  Math.max(lastMs, nowMs - 2 * (lastMs - firstMs))
 
 interface InstanceMovesOptions {
   readonly clock: Clock
@@ -96,8 +102,9 @@ export class InstanceMoves {
     const { unit } = decision
     if (!this.#isLaunchedInstance(unit)) return false
     const earlier = this.#refusedInLastPlan.get(unit)
-    if (mayMove(unit, this.#machinesToAsk(decision), earlier?.lastMs)) return false
     const nowMs = clock.monotonicMs()
+    const answersSinceMs = earlier && answersSinceMsOf(earlier, nowMs)
+    if (mayMove(unit, this.#machinesToAsk(decision), answersSinceMs)) return false
     const firstMs = earlier?.firstMs ?? nowMs
     this.#refused.set(unit, { firstMs, lastMs: nowMs })
     const delaysFailover = isRemoval(decision) && this.#failoverTargets.has(decision.machine)

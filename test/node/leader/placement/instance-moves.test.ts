@@ -29,19 +29,20 @@ async function startPlanning() {
   return { harness, planKeepsMove, mayCommit: () => !moves.mustWait(decision) }
 }
 
-t.test('a slow plan uses the answer to the question of the previous plan', async (t) => {
+t.test('if plans stay slow, a plan uses the answer to the previous question', async (t) => {
   const { harness, planKeepsMove, mayCommit } = await startPlanning()
-  t.notOk(planKeepsMove())
-  await harness.time.runFor(3000)
-  t.ok(planKeepsMove())
-  await harness.time.runFor(3000)
+  for (const expected of [false, false, true]) {
+    t.equal(planKeepsMove(), expected)
+    await harness.time.runFor(2500)
+  }
   t.ok(mayCommit())
+  t.notOk(planKeepsMove() && planKeepsMove(), 'later plans need a new answer')
 })
 
-t.test('if that plan is not committed, the next plan needs a new answer', async (t) => {
+t.test('a row that has ended during a stall of the leader does not move', async (t) => {
   const { harness, planKeepsMove } = await startPlanning()
-  for (const expected of [false, true, false, true]) {
-    t.equal(planKeepsMove(), expected)
-    await harness.time.runFor(3000)
-  }
+  t.notOk(planKeepsMove())
+  await harness.time.runFor(30_000)
+  harness.runs[0]!.hasEnded = true
+  t.notOk(planKeepsMove())
 })
