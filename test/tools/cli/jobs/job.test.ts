@@ -212,6 +212,8 @@ t.test('status shows the machines that a job excludes, with the error', async (t
   t.notMatch(out, 'n1 is excluded')
   const monitor = await newTokenOptions(node, { scope: 'monitor' })
   t.notMatch(JSON.stringify(await node.ask('GET', '/v1/jobs/load', undefined, monitor)), 'runtime')
+  await changeStatus(node, 'load', { state: 'stopped' })
+  t.notMatch((await jangada('job status load')).out, 'is excluded')
 })
 
 t.test('a job that has ended early shows the failed attempts of its rows', async (t) => {
