@@ -17,20 +17,25 @@ import type { InstanceReport } from './results.ts'
 
 const strikesUntilExclusion = 3
 /** A container that runs for this long shows that its machine works, whatever its exit code. */
-const workingRunMsMin = 10_000
+export const workingRunMsMin = 10_000
 const exclusionMs = { first: 60_000, max: 1_800_000 }
+const durationMsOf = (count: number): number =>
+  Math.min(exclusionMs.max, exclusionMs.first * 2 ** (count - 1))
 /** Exclusions end at least this far apart. Otherwise a row could move from one broken machine to the next, and fail. */
 const probeMs = 10_000
 /** The number of exited instances for each machine whose next attempt is awaited. */
 const awaitedRetriesMax = 32
 const failureLengthMax = 200
 
-/** An instance at one of its placements. */
-export interface Run {
-  readonly unit: string
+interface Placement {
   readonly machine: string
   /** A later placement has a higher generation. */
   readonly generation: number
+}
+
+/** An instance at one of its placements. */
+export interface Run extends Placement {
+  readonly unit: string
   /** The machine of the instance's previous attempt. */
   readonly failedOn: string | undefined
   readonly hasAttemptsLeft: boolean
@@ -42,8 +47,11 @@ interface Suspect {
   readonly strikes: Set<string>
   /** The units of the instances that exited with an error, and whose next attempt has not ended. */
   readonly awaitedRetries: Set<string>
-  /** The generation of the first failed start. Containers that started before it say nothing about the machine. */
-  failedStartGeneration: number | undefined
+  /**
+   * The generation of the first failure. Containers that were placed no later say nothing about the machine. Undefined
+   * if only the previous leader has seen a failure.
+   */
+  failedGeneration: number | undefined
 }
 
 /** Times are on the wall clock, because the next leader continues with `records`. */
@@ -71,13 +79,19 @@ export class MachineExclusions {
     return this.#records.flatMap(({ machine, untilMs }) => (untilMs === undefined ? [] : machine))
   }
 
-  /** Whether a row that runs on another machine would turn a failed start into a strike. */
-  get hasUnconfirmedStartFailures(): boolean {
-    return this.#failedStarts.size > 0
+  /** Whether a running container may confirm a failed start, or clear a machine. */
+  get hasSuspects(): boolean {
+    return this.#suspects.size > 0
   }
 
-  isSuspect(machine: string): boolean {
-    return this.#suspects.has(machine)
+  /** Whether a container that runs on this machine turns the failed starts on other machines into strikes. */
+  wouldConfirmStartFailures(machine: string): boolean {
+    return this.#failedStarts.size > 0 && !this.#suspects.has(machine)
+  }
+
+  /** Whether a container that works at this placement clears the failures of its machine. */
+  wouldClear({ machine, generation }: Placement): boolean {
+    return generation > (this.#suspects.get(machine)?.failedGeneration ?? Infinity)
   }
 
   /** Call this once for each run. */
@@ -90,14 +104,14 @@ export class MachineExclusions {
       report.failure === '' || report.finishedMs - report.startedMs >= workingRunMsMin
     const earlier = failedOn === undefined ? undefined : this.#suspects.get(failedOn)
     if (earlier?.awaitedRetries.delete(unit) === true && hasWorked) addStrike(earlier.strikes, unit)
-    if (hasWorked) return this.#worked(run)
+    if (hasWorked) return this.worked(run)
     const suspect = this.#suspect(machine)
+    suspect.failedGeneration ??= generation
     const wasExcluded = this.#records.some((each) => each.machine === machine)
     if (wasExcluded || suspect.strikes.size >= strikesUntilExclusion) {
       this.#due.set(machine, report.failure)
     }
     if (report.exitCode === null) {
-      suspect.failedStartGeneration ??= generation
       this.#failedStarts.set(machine, addStrike(this.#failedStarts.get(machine) ?? new Set(), unit))
     } else if (run.hasAttemptsLeft && suspect.awaitedRetries.size < awaitedRetriesMax) {
       suspect.awaitedRetries.add(unit)
@@ -116,20 +130,24 @@ export class MachineExclusions {
   update(nowMs: number, nameOf: (machine: string) => string): void {
     for (const [machine, failure] of this.#due) {
       const before = this.#records.find((each) => each.machine === machine)
-      const others = this.#records.filter((each) => each !== before)
-      if (before?.untilMs !== undefined || others.length >= jobLimits.excludedMachines) continue
+      if (before?.untilMs !== undefined) continue
+      // At the limit, the oldest ended exclusion makes room. Its machine may be gone, and never run a row again.
+      const isFull = this.#records.length >= jobLimits.excludedMachines
+      const replaced =
+        before ?? (isFull ? this.#records.find(({ untilMs }) => untilMs === undefined) : undefined)
+      if (isFull && replaced === undefined) continue
       const count = (before?.count ?? 0) + 1
-      const untilMs = nowMs + Math.min(exclusionMs.max, exclusionMs.first * 2 ** (count - 1))
+      const untilMs = nowMs + durationMsOf(count)
       const reason = cutText(failure, failureLengthMax).toWellFormed()
       const added = { machine, machineName: nameOf(machine), failure: reason, count, untilMs }
-      this.#records = [...others, added]
+      this.#records = [...this.#records.filter((each) => each !== replaced), added]
     }
     this.#due.clear()
     if (Math.abs(nowMs - this.#lastProbeMs) < probeMs) return
     // A time too far in the future comes from a leader whose clock was ahead.
     const over = this.#records.find(
-      ({ untilMs }) =>
-        untilMs !== undefined && (untilMs <= nowMs || untilMs > nowMs + 2 * exclusionMs.max),
+      ({ untilMs, count }) =>
+        untilMs !== undefined && (untilMs <= nowMs || untilMs > nowMs + 2 * durationMsOf(count)),
     )
     if (over === undefined) return
     const { untilMs: _untilMs, ...probed } = over
@@ -137,8 +155,9 @@ export class MachineExclusions {
     this.#lastProbeMs = nowMs
   }
 
-  #worked({ machine, generation }: Run): void {
-    if (generation <= (this.#suspects.get(machine)?.failedStartGeneration ?? -Infinity)) return
+  /** Call this when a container has succeeded, or has run for `workingRunMsMin`. */
+  worked({ machine, generation }: Placement): void {
+    if (generation <= (this.#suspects.get(machine)?.failedGeneration ?? -Infinity)) return
     for (const byMachine of [this.#suspects, this.#failedStarts, this.#due])
       byMachine.delete(machine)
     const others = this.#records.filter((each) => each.machine !== machine)
@@ -150,7 +169,7 @@ export class MachineExclusions {
     const suspect = this.#suspects.get(machine) ?? {
       strikes: new Set(),
       awaitedRetries: new Set(),
-      failedStartGeneration: undefined,
+      failedGeneration: undefined,
     }
     this.#suspects.set(machine, suspect)
     return suspect
@@ -159,12 +178,3 @@ export class MachineExclusions {
 
 const addStrike = (units: Set<string>, unit: string): Set<string> =>
   units.size < strikesUntilExclusion ? units.add(unit) : units
-
-/** The scheduler places an instance within this time if a machine has capacity, even if results must be stored first. */
-const starvedAfterMs = 3000
-
-/**
- * Whether an instance may use the excluded machines, because they may be the only ones that can run it. `idleMs`: how
- * long the instance has waited while the job had no instance on another usable machine.
- */
-export const isStarved = (idleMs: number): boolean => idleMs >= starvedAfterMs

@@ -3,7 +3,7 @@
  * instances would displace all other events.
  */
 import { templateOfJob } from '../../base/units/jobs.ts'
-import type { JobStatusRecord } from '../../core/records/schemas/job.ts'
+import type { JobStatusRecord, MachineExclusion } from '../../core/records/schemas/job.ts'
 import type { NewEvent } from '../cluster-state/events.ts'
 
 /**
@@ -31,26 +31,15 @@ export function eventsBetween(
     const next = `For the reasons, run "jangada job status ${name}"`
     return event(state, 'warning', `has failed, because ${message}: ${counts}. ${next}`)
   }
-  const exclusions = exclusionEvents(before, after)
-  if (after.isBlocked === before.isBlocked) return exclusions
-  return exclusions.concat(
-    after.isBlocked
-      ? event('blocked', 'alarm', `starts no more rows, because ${message}`)
-      : event('unblocked', 'info', 'starts rows again'),
-  )
+  if (after.isBlocked === before.isBlocked) return []
+  return after.isBlocked
+    ? event('blocked', 'alarm', `starts no more rows, because ${message}`)
+    : event('unblocked', 'info', 'starts rows again')
 }
 
-/** A machine that is excluded again after a failed probe causes no further event. */
-function exclusionEvents(before: JobStatusRecord, after: JobStatusRecord): readonly NewEvent[] {
-  const known = new Set(before.exclusions?.map(({ machine }) => machine))
-  const added = after.exclusions?.filter(({ machine }) => !known.has(machine)) ?? []
-  return added.map(({ machine, machineName, failure }) => {
-    const message = `the job ${after.name} excludes ${machineName} for now, because its rows fail there but run elsewhere: ${failure}`
-    const event = jobEvent(after.name, {
-      kind: 'job.machine-excluded',
-      severity: 'warning',
-      message,
-    })
-    return { ...event, machine }
-  })
+export function exclusionEvent(job: string, exclusion: MachineExclusion): NewEvent {
+  const { machine, machineName, failure } = exclusion
+  const message = `the job ${job} excludes ${machineName} for now, because its rows fail there but run elsewhere: ${failure}`
+  const event = jobEvent(job, { kind: 'job.machine-excluded', severity: 'warning', message })
+  return { ...event, machine }
 }

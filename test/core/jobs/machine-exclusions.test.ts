@@ -105,3 +105,28 @@ t.test('an exclusion ends if the clock of its leader was far ahead', async (t) =
   job.exclude('a')
   t.same(job.excludedAfter(-86_400_000), [])
 })
+
+t.test('a clock that was 50 minutes ahead does not prolong an exclusion', async (t) => {
+  const job = new Job()
+  job.exclude('a')
+  t.same(job.excludedAfter(-3_000_000), [])
+})
+
+t.test('a running row clears its machine only if it is newer than the failures', async (t) => {
+  const job = new Job()
+  job.end('a', 'exited', [1, 2])
+  const clears = (generation: number) => job.exclusions.wouldClear({ machine: 'a', generation })
+  t.same([clears(1), clears(2)], [false, true])
+  job.exclude('a')
+  job.exclusions = new MachineExclusions(job.exclusions.records)
+  t.notOk(clears(100), 'a new leader does not know which rows are newer')
+})
+
+t.test('exclusions that have ended make room for new ones', async (t) => {
+  const job = new Job()
+  for (let at = 0; at < jobLimits.excludedMachines; at += 1) job.exclude(`gone${at}`)
+  while (job.excludedAfter(60_000).length > 0);
+  job.exclude('a')
+  t.same(job.excludedAfter(), ['a'])
+  t.equal(job.exclusions.records.length, jobLimits.excludedMachines)
+})

@@ -2,8 +2,11 @@
  * Keeps a job's instances off the machines on which its rows fail. `core/jobs/machine-exclusions.ts` chooses these
  * machines. The scheduler reads them from the field `excludedMachines` of each instance's unit, and the next leader from
  * the job's status.
+ *
+ * The unit of a placed instance gets new exclusions only when the instance has to move. Otherwise each exclusion would
+ * rewrite all units of the job.
  */
-import { isStarved, MachineExclusions } from '../../../core/jobs/machine-exclusions.ts'
+import { MachineExclusions, workingRunMsMin } from '../../../core/jobs/machine-exclusions.ts'
 import type { InstanceReport } from '../../../core/jobs/results.ts'
 import type { JobSpec, MachineExclusion } from '../../../core/records/schemas/job.ts'
 import type { JobsContext } from '../context.ts'
@@ -11,10 +14,15 @@ import type { FailedStarts } from './failed-starts.ts'
 import { isRunningAt } from './instance-records.ts'
 import type { Instance, InstancePlacement, Instances } from '../instances.ts'
 
-/** How often the instances are scanned while a machine is excluded, or has failed to start a row. */
+/** How often the instances are scanned while rows fail on a machine. */
 const scanEveryMs = 1000
-/** The number of unit states that one scan reads to find a running container. */
-const stateReadsMax = 8
+/** The number of unit states that one scan reads to find running containers. */
+const stateReadsMax = 32
+/**
+ * An instance may use the excluded machines if it has waited this long, while the job had no instance on another usable
+ * machine. The scheduler places an instance sooner if a machine has capacity, even if results must be stored first.
+ */
+const starvedAfterMs = 3000
 
 interface ExcludedMachinesOptions {
   readonly spec: Pick<JobSpec, 'attempts'>
@@ -30,6 +38,8 @@ export class ExcludedMachines {
   readonly #exclusions: MachineExclusions
   /** The generation of the latest placement from which each instance has reported. Agents repeat their reports. */
   readonly #reported = new WeakMap<Instance, number>()
+  /** The placed instances that the scheduler has tried to move with an outdated list of machines. */
+  readonly #moving = new WeakSet<Instance>()
   /** `MachineExclusions.excluded`, as of the last `update`. */
   #excluded: readonly string[]
   /** Whether a unit may list other machines than it should. */
@@ -59,9 +69,7 @@ export class ExcludedMachines {
 
   /** The monotonic time at which the job must call `update` and `takeOutdated` again. */
   get nextScanMs(): number {
-    return this.#mayBeOutdated || this.#exclusions.hasUnconfirmedStartFailures
-      ? this.#scanAtMs
-      : Infinity
+    return this.#mayBeOutdated || this.#exclusions.hasSuspects ? this.#scanAtMs : Infinity
   }
 
   /** Returns false if the report is a repetition. */
@@ -79,9 +87,7 @@ export class ExcludedMachines {
   /** Begins and ends exclusions. Rejects if a read from the store fails. */
   async update(wallMs: number): Promise<void> {
     const nowMs = this.#context.clock.monotonicMs()
-    if (nowMs >= this.#scanAtMs && this.#exclusions.hasUnconfirmedStartFailures) {
-      if (await this.#runsOnHealthyMachine()) this.#exclusions.confirmStartFailures()
-    }
+    if (nowMs >= this.#scanAtMs && this.#exclusions.hasSuspects) await this.#findRunningRows(nowMs)
     this.#exclusions.update(wallMs, this.#options.nameOf)
     const { excluded } = this.#exclusions
     if (isSameList(excluded, this.#excluded)) return
@@ -91,21 +97,35 @@ export class ExcludedMachines {
   }
 
   /** Long rows send no report for a long time, so this reads the states of their units. */
-  async #runsOnHealthyMachine(): Promise<boolean> {
-    const candidates = this.#options.instances
-      .inPhase('placed')
-      .values()
-      .filter(({ placement }) => placement && !this.#exclusions.isSuspect(placement.machine))
-    for (const instance of candidates.take(stateReadsMax).toArray()) {
-      if (await isRunningAt(this.#context, instance)) return true
+  async #findRunningRows(nowMs: number): Promise<void> {
+    const exclusions = this.#exclusions
+    let reads = 0
+    for (const instance of this.#options.instances.inPhase('placed')) {
+      const { placement, sinceMs } = instance
+      if (placement === undefined) continue
+      const wouldClear = nowMs - sinceMs >= workingRunMsMin && exclusions.wouldClear(placement)
+      if (!wouldClear && !exclusions.wouldConfirmStartFailures(placement.machine)) continue
+      if (await isRunningAt(this.#context, instance)) {
+        if (wouldClear) exclusions.worked(placement)
+        else exclusions.confirmStartFailures()
+      }
+      reads += 1
+      if (reads >= stateReadsMax) return
     }
+  }
+
+  /** Returns false if the unit of the placed instance lacks an exclusion. The next step then adds it. */
+  mayMove(instance: Instance): boolean {
+    if (instance.phase !== 'placed') return true
+    const machines = this.#machinesFor(instance, this.#context.clock.monotonicMs())
+    if (isSubset(machines, instance.excludedMachines)) return true
+    this.#moving.add(instance)
+    this.#mayBeOutdated = true
+    this.#scanAtMs = -Infinity
     return false
   }
 
-  /**
-   * Yields each instance whose unit must list other machines, with these machines. Placed instances count too, because
-   * they may have to move. The caller may stop iterating early.
-   */
+  /** Yields each instance whose unit must list other machines, with these machines. The caller may stop early. */
   *takeOutdated(): Generator<readonly [Instance, readonly string[]]> {
     const nowMs = this.#context.clock.monotonicMs()
     if (nowMs < this.nextScanMs) return
@@ -117,9 +137,12 @@ export class ExcludedMachines {
       for (const instance of [...instances.inPhase('unplaced'), ...placed]) {
         const machines = this.#machinesFor(instance, nowMs)
         if (machines.length > 0) this.#mayBeOutdated = true
-        if (isSameList(machines, instance.excludedMachines)) continue
+        const { phase, excludedMachines: listed } = instance
+        const stays = phase === 'placed' && !this.#moving.has(instance)
+        if (stays ? isSubset(listed, machines) : isSameList(listed, machines)) continue
         this.#mayBeOutdated = true
-        yield [instance, machines]
+        // An empty list is never outdated, so the unit of an instance that stays is rewritten at most once.
+        yield [instance, stays ? [] : machines]
       }
     }
     this.#scanAtMs = nowMs + scanEveryMs
@@ -138,9 +161,12 @@ export class ExcludedMachines {
       return [...new Set([...excludedMachines, ...this.#excluded])]
     }
     const idleSinceMs = placement ? this.#activeMs : Math.max(this.#activeMs, sinceMs)
-    return isStarved(nowMs - idleSinceMs) ? [] : this.#excluded
+    return nowMs - idleSinceMs >= starvedAfterMs ? [] : this.#excluded
   }
 }
 
+const isSubset = (some: readonly string[], all: readonly string[]): boolean =>
+  some.every((each) => all.includes(each))
+
 const isSameList = (a: readonly string[], b: readonly string[]): boolean =>
-  a.length === b.length && a.every((each, at) => each === b[at])
+  a.length === b.length && isSubset(a, b)

@@ -53,7 +53,7 @@ import { RoundUnits } from './units.ts'
 const packDelayMs = { usual: 1000, whileUnplaced: 200 }
 /** The pause between steps while a new leader waits for the other members to report their time (`MemberClocks`). */
 const clocksRetryMs = 50
-/** After an agent answers that an instance has not ended, the instance may move for this long, or in the next plan. */
+/** After an agent answers that an instance has not ended, the instance may move for this long, unless plans are slow. */
 const answerValidMs = 500
 
 export interface JobRoundOptions {
@@ -203,7 +203,7 @@ export class JobRound {
   }
 
   /** Whether the scheduler is allowed to move the instance now; see `MayMoveInstance`. */
-  mayMove(unit: string, readyMachines: readonly string[], refusedMs = Infinity): boolean {
+  mayMove(unit: string, readyMachines: readonly string[], answersSinceMs = Infinity): boolean {
     if (this.#ends.isCommitting(unit)) return false
     const instance = this.#instances.get(unit)
     if (instance === undefined) return true
@@ -213,10 +213,11 @@ export class JobRound {
       this.#options.onChange()
       return false
     }
-    const sinceMs = Math.min(refusedMs, this.#context.clock.monotonicMs() - answerValidMs)
-    return (
-      this.#awaited.askAgents(instance, readyMachines, sinceMs) && !this.#markEndedSoon(instance)
-    )
+    const listsExclusions = this.#excluded.mayMove(instance)
+    if (!listsExclusions) this.#options.onChange()
+    const sinceMs = Math.min(answersSinceMs, this.#context.clock.monotonicMs() - answerValidMs)
+    const isKnown = this.#awaited.askAgents(instance, readyMachines, sinceMs)
+    return isKnown && !this.#markEndedSoon(instance) && listsExclusions
   }
 
   /**
@@ -321,7 +322,7 @@ export class JobRound {
     this.#pauseWithoutSlot(step)
     if (this.#writer.problem !== undefined) this.#ends.recordSoon()
     this.#units.markEnded(step)
-    this.#units.updateExcludedMachines(step)
+    await this.#units.updateExcludedMachines(step)
     if (step.isFull) step.repeatAt(0)
     await this.#status.commit(step, this.#currentStatus(step), wallMs)
     this.#ends.committed()

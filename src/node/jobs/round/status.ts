@@ -14,13 +14,14 @@ import type { Stored } from '../../../core/records/record.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
 import type { JobsContext } from '../context.ts'
-import { eventsBetween } from '../events.ts'
+import { eventsBetween, exclusionEvent } from '../events.ts'
 import type { Instance } from '../instances.ts'
 import type { Step } from './step.ts'
 
 /** A status in which only `running` and `waiting` have changed is written at most this often. */
 const countsEveryMs = 500
 const sampleDelayMsMax = 500
+const exclusionEventsMax = jobLimits.excludedMachines
 
 export class RoundStatus {
   readonly #context: JobsContext
@@ -31,6 +32,8 @@ export class RoundStatus {
    */
   #committed: Pick<Stored<JobStatusRecord>, 'value' | 'modRevision'>
   #history: JobHistoryRecord
+  /** The machines whose exclusion has had an event. An unreliable machine must not displace all other events. */
+  readonly #announced: Set<string>
   /** This field and the next are times on the monotonic clock. */
   #committedMs = -Infinity
   #sampledMs = -Infinity
@@ -44,6 +47,7 @@ export class RoundStatus {
     this.#context = context
     this.#value = status.value
     this.#committed = status
+    this.#announced = new Set(status.value.exclusions?.map(({ machine }) => machine))
     this.#history = history?.round === round ? history : emptyHistory(round)
   }
 
@@ -121,6 +125,11 @@ export class RoundStatus {
     }
     then.push(keyspace.jobStatuses.put(status, status.name))
     for (const event of eventsBetween(before, status)) then.push(putEvent(this.#context, event))
+    for (const each of status.exclusions ?? []) {
+      if (this.#announced.has(each.machine) || this.#announced.size >= exclusionEventsMax) continue
+      this.#announced.add(each.machine)
+      then.push(putEvent(this.#context, exclusionEvent(status.name, each)))
+    }
     compare.push(unchanged(keyspace.jobStatuses.key(status.name), this.#committed))
     const result = await store.transact({ compare, then, otherwise: [], term: leaderTerm.term })
     if (!result.succeeded)

@@ -6,7 +6,7 @@ import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { readJobInstance } from '../../../core/units/sections/job-instance.ts'
 import { parseOptions } from '../../../core/units/syntax/options.ts'
 import { listAll } from '../../cluster-state/follow.ts'
-import { unchanged } from '../../cluster-state/record-access.ts'
+import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
 import type { JobsContext } from '../context.ts'
 import { findUnitProblem, firstAttempt, instanceRange, unitOf } from '../instance-units.ts'
 import type { Instance, Instances } from '../instances.ts'
@@ -150,20 +150,26 @@ export class RoundUnits {
     }
   }
 
-  updateExcludedMachines(step: Step): void {
+  /** Changes no other field of a unit. Its file may come from another release, and a new hash would restart the row. */
+  async updateExcludedMachines(step: Step): Promise<void> {
     for (const [instance, machines] of this.#excluded.takeOutdated()) {
       if (step.isFull) return
-      // The unit of an ended instance must keep its field `ended`.
-      if (this.#ends.machineOf(instance) !== undefined) continue
       if (step.writes(keyspace.units.key(instance.unit))) continue
-      step.add(keyspace.units.put(this.#launchedUnit(instance, machines), instance.unit))
+      const stored = await readLocalRecord(this.#context.store, keyspace.units, instance.unit)
+      instance.excludedMachines = machines
+      if (stored === undefined) continue
+      const { excludedMachines: _before, ...record } = stored.value
+      const listed = machines.length > 0 && { excludedMachines: [...machines] }
+      step.compare.push(unchanged(stored.key, stored))
+      step.add(keyspace.units.put({ ...record, ...listed }, instance.unit))
     }
     step.repeatAt(this.#excluded.nextScanMs)
   }
 
   /** The caller must write the returned record. */
-  #launchedUnit(instance: Instance, excludedMachines = this.#excluded.current): UnitRecord {
+  #launchedUnit(instance: Instance): UnitRecord {
     const { unit, failedOn } = instance
+    const excludedMachines = this.#excluded.current
     instance.excludedMachines = excludedMachines
     const state = { desired: 'launched', submittedMs: this.#context.clock.wallMs() } as const
     return unitOf(this.#job.spec, unit, instance, { ...state, excludedMachines, failedOn })

@@ -1,12 +1,15 @@
 /** Jobs exclude a machine that stays ready, although their rows fail there. */
 import t from 'tap'
 import { JangadaError } from '../../../../src/base/errors.ts'
+import { units } from '../../../../src/core/records/keyspace.ts'
 import type { JobStatusRecord } from '../../../../src/core/records/schemas/job.ts'
+import { readLocalRecord } from '../../../../src/node/cluster-state/record-access.ts'
 import type { SimulatedCluster } from '../../../sim/cluster.ts'
 import type { SimulatedMachine } from '../../../sim/machine.ts'
 import { eventMessages, startCluster } from '../../../sim/helpers/cluster-helpers.ts'
 import {
   jobFile,
+  onLeader,
   range,
   resultsOf,
   startJob,
@@ -131,4 +134,68 @@ t.test('a job that is broken everywhere excludes no machine', async (t) => {
   await startJob(cluster, 'load', { file: jobFile('true'), table: range(30) })
   t.has(await waitForJob(cluster, 'load'), { state: 'failed', failed: 30 })
   t.same(await eventMessages(cluster, 'job.machine-excluded'), [])
+})
+
+/** Starts two long rows on each of three machines. Then one machine breaks, and the rows that follow get it excluded. */
+async function excludeWhileRowsRun() {
+  const cluster = await startCluster(3)
+  const [sick, healthy] = nonLeaders(cluster) as [SimulatedMachine, SimulatedMachine]
+  const spec = { file: jobFile('sleep 1000'), table: range(24), parallel: 24, ratePerSecond: 1 }
+  await startJob(cluster, 'load', spec)
+  await cluster.runUntil(() => sick.engine.starts === 2, 20_000)
+  await cluster.runFor(500)
+  const readUnit = async (row: number) =>
+    (await onLeader(cluster, ({ store }) => readLocalRecord(store, units, `load@${row}.service`)))!
+  const first = await readUnit(1)
+  const runtime = breakRuntime(sick)
+  await waitForExclusion(cluster)
+  await waitForJob(cluster, 'load', ({ running }) => running === 24)
+  await cluster.runFor(2000)
+  return { cluster, healthy, runtime, first, readUnit }
+}
+
+t.test('exclusions do not rewrite the units of running rows each time', async (t) => {
+  const { cluster, first, readUnit } = await excludeWhileRowsRun()
+  const { excludedMachines, ...last } = (await readUnit(24)).value
+  t.equal(excludedMachines?.length, 1)
+  await cluster.runFor(70_000)
+  t.equal((await readUnit(1)).modRevision, first.modRevision)
+  t.strictSame((await readUnit(24)).value, last, 'only the ended exclusion is removed')
+  t.has(await statusOf(cluster, 'load'), { running: 24 })
+})
+
+t.test('a row that is older than the exclusion does not move to that machine', async (t) => {
+  const { cluster, healthy, runtime } = await excludeWhileRowsRun()
+  const { failedStarts } = runtime
+  const { engine } = cluster.leader!.machine
+  const starts = engine.starts + healthy.engine.starts
+  healthy.losePower()
+  t.ok(await cluster.runUntil(() => engine.starts === starts, 40_000))
+  t.equal(runtime.failedStarts, failedStarts)
+})
+
+t.test('occasional failed starts do not exclude a machine on which long rows run', async (t) => {
+  const cluster = await startCluster(3)
+  const runtime = breakRuntime(nonLeaders(cluster)[0]!)
+  const spec = { file: jobFile('sleep 1000'), table: range(60), parallel: 60, ratePerSecond: 0.2 }
+  await startJob(cluster, 'load', spec)
+  for (let failures = 1; failures <= 5; failures += 1) {
+    runtime.isRepaired = false
+    await cluster.runUntil(() => runtime.failedStarts >= failures, 30_000)
+    runtime.isRepaired = true
+    await cluster.runFor(25_000)
+  }
+  t.same(await eventMessages(cluster, 'job.machine-excluded'), [])
+})
+
+t.test('a machine that is excluded again and again causes one event', async (t) => {
+  const cluster = await startCluster(3)
+  const runtime = breakRuntime(nonLeaders(cluster)[0]!)
+  await startJob(cluster, 'load', { file: jobFile('sleep 4'), table: range(1000), parallel: 3 })
+  await waitForExclusion(cluster)
+  runtime.isRepaired = true
+  await waitForJob(cluster, 'load', ({ exclusions }) => exclusions === undefined, 100_000)
+  runtime.isRepaired = false
+  await waitForExclusion(cluster)
+  t.equal((await eventMessages(cluster, 'job.machine-excluded')).length, 1)
 })
