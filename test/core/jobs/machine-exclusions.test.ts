@@ -130,3 +130,54 @@ t.test('exclusions that have ended make room for new ones', async (t) => {
   t.same(job.excludedAfter(), ['a'])
   t.equal(job.exclusions.records.length, jobLimits.excludedMachines)
 })
+
+t.test('two strikes are not enough, and a row that works cancels them all', async (t) => {
+  const job = new Job()
+  job.end('a', 'notStarted', [1, 2])
+  job.end('b', 'succeeded', [3])
+  job.end('a', 'notStarted', [4])
+  t.same(job.excludedAfter(), [])
+  job.end('b', 'succeeded', [5])
+  job.end('a', 'notStarted', [6])
+  job.end('a', 'succeeded', [7])
+  t.same(job.excludedAfter(), [])
+})
+
+t.test('a row that was placed together with the first failure clears nothing', async (t) => {
+  const job = new Job()
+  job.exclude('a')
+  job.end('a', 'succeeded', [6], { generation: 1 })
+  t.same(job.excludedAfter(), ['a'])
+})
+
+t.test('only a machine without failures confirms failed starts, and only once', async (t) => {
+  const job = new Job()
+  job.end('a', 'notStarted', [1])
+  const confirms = (machine: string) => job.exclusions.wouldConfirmStartFailures(machine)
+  t.same([confirms('a'), confirms('b')], [false, true])
+  job.exclusions.confirmStartFailures()
+  t.notOk(confirms('b'))
+})
+
+t.test('a machine awaits at most 32 further attempts, and none after a last one', async (t) => {
+  for (const hasAttemptsLeft of [true, false]) {
+    const job = new Job()
+    const rows = Array.from({ length: 32 }, (_, at) => 100 + at)
+    job.end('a', 'exited', rows, { hasAttemptsLeft })
+    job.end('a', 'exited', [1, 2, 3])
+    job.end('b', 'succeeded', [1, 2, 3], { failedOn: 'a' })
+    job.end('a', 'exited', [4])
+    t.same(job.excludedAfter(), hasAttemptsLeft ? [] : ['a'])
+  }
+})
+
+t.test('the stored error is short and well-formed', async (t) => {
+  const job = new Job()
+  job.exclude('a')
+  job.excludedAfter(60_000)
+  const run = { unit: 'job@9.service', machine: 'a', generation: 9, failedOn: undefined }
+  const failure = '\ud800'.padEnd(1000, 'x')
+  job.exclusions.ended({ ...run, hasAttemptsLeft: false }, { ...reports.notStarted, failure })
+  job.excludedAfter()
+  t.match(job.exclusions.records[0]?.failure, /^\ufffd.{100,200}$/)
+})

@@ -123,3 +123,9 @@ t.test('a machine is woken for capacity that a displaced container still holds',
   t.same(woken({ ...snapshot, placements: [{ ...place, displaced: 'hasTurn' }] }), [2])
   t.same(woken(snapshot), [], 'a container that is being stopped frees its capacity soon')
 })
+
+t.test('a machine is not woken for instances whose job excludes it', async (t) => {
+  const excluded = { ...unit('a@1.service'), excludedByJob: [id(1)] }
+  t.same(woken({ machines: [off(1)], units: [excluded] }), [])
+  t.same(woken({ machines: [off(1)], units: [excluded, unit('a@2.service')] }), [1])
+})
