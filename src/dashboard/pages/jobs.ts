@@ -201,6 +201,7 @@ function numbersOf(job: JobItem): Markup {
 
 const factsOf = ({
   counts,
+  excludedMachines,
   settings: { attempts, parallel, batch, ratePerSecond },
 }: JobPage): Markup =>
   facts({
@@ -212,6 +213,9 @@ const factsOf = ({
     Interruptions: numberText(counts.interruptions),
     Reruns: counts.round > 1 && numberText(counts.round - 1),
     Results: sizeText(counts.resultBytes),
+    'Excluded machines':
+      excludedMachines.length > 0 &&
+      join(...excludedMachines.flatMap((each) => [', ', machineLink(each)]).slice(1)),
   })
 
 function listsOf({

@@ -385,6 +385,8 @@ export interface JobPage {
   readonly failedRows: readonly FailedRow[] | undefined
   /** Only the latest few interruptions, newest first. */
   readonly interruptions: readonly Interruption[] | undefined
+  /** The machines that get no rows, because rows fail there. Empty without the scope `read`. */
+  readonly excludedMachines: readonly MachineLink[]
   /** Why one of the waiting instances has no machine. Set only while no instance runs. */
   readonly why: UnitPage['why']
   readonly events: readonly EventItem[]

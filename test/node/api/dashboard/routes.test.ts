@@ -4,9 +4,11 @@ import { fromUtf8 } from '../../../../src/base/encoding/bytes.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
 import { eventRecord } from '../../../../src/core/records/schemas/event.ts'
 import { pagePaths, type Screen } from '../../../../src/node/api/dashboard/views.ts'
+import { exclusionEvent } from '../../../../src/node/jobs/events.ts'
 import type { Clock } from '../../../../src/ports/clock.ts'
 import { callApi } from '../../../support/call-api.ts'
 import { type AskOptions, clock, machine, type Node } from '../fixture.ts'
+import { putJob } from '../sample-jobs.ts'
 import { idOf, sampleCluster, createTokenText } from './sample-cluster.ts'
 
 const anonymous: AskOptions = { listener: 'plain' }
@@ -92,6 +94,21 @@ t.test('a token that is limited to the instances of a job sees that job', async 
   t.same(await visibleTexts(node, client, ['Recife', 'thumbnails', 'render']), ['Recife'])
   const one = withToken(await createTokenText(node, 'read', { units: ['load@3124.service'] }))
   t.equal((await open(node, '/job?name=load', one)).status, 404)
+})
+
+t.test('only the scope read shows the machines that a job excludes, and the error', async (t) => {
+  const node = await clusterFor(t)
+  const exclusion = { machine: idOf(5), machineName: 'n5', failure: 'no runtime', count: 1 }
+  putJob(node, 'sick', { total: 9, exclusions: [{ ...exclusion, untilMs: 1 }] })
+  const event = eventRecord(clock.wallMs(), exclusionEvent('sick', exclusion))
+  node.store.put(keyspace.events.put(event, keyspace.eventKey(event.atMs, event.kind)))
+  const visibleTo = async (client: AskOptions) => {
+    const { text } = await node.ask('GET', '/job?name=sick', undefined, client)
+    return ['Excluded machines', 'no runtime'].filter((each) => text.includes(each))
+  }
+  t.same(await visibleTo(anonymous), [])
+  t.same(await visibleTo(withToken(await createTokenText(node, 'monitor'))), [])
+  t.equal((await visibleTo(withToken(await createTokenText(node, 'read')))).length, 2)
 })
 
 t.test('the page of a job needs a name', async (t) => {

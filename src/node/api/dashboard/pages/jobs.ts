@@ -5,7 +5,7 @@ import { cutText } from '../../../../base/text/text.ts'
 import { speedOf } from '../../../../core/jobs/progress.ts'
 import type { JobAndStatus } from '../../../jobs/decisions.ts'
 import type { JobInterruption, JobResult, JobResultLine } from '../../jobs/response-schemas.ts'
-import { messageWithoutDetails } from '../../jobs/reads.ts'
+import { excludedMachinesOf, messageWithoutDetails } from '../../jobs/reads.ts'
 import type { ScheduleRow } from '../../jobs/schedule-response-schemas.ts'
 import type { FailedRow, Health, Interruption, JobItem, JobPage, JobsPage } from '../views.ts'
 import type { MachinePage, ScheduleItem } from '../views.ts'
@@ -136,6 +136,7 @@ export function jobPage(source: PageSource): JobPage {
   // changes too fast for an explanation to be useful.
   const waiting =
     stateOf(found) === 'waiting' ? rows.find(({ sub }) => sub === 'unplaced') : undefined
+  const excluded = mayRead(source) ? excludedMachinesOf(found.status) : []
   return {
     ...{ kind: 'job', job: jobItem(source, found), message, schedule },
     counts: { round, retries, interruptions, resultBytes },
@@ -145,6 +146,7 @@ export function jobPage(source: PageSource): JobPage {
     file: mayRead(source) ? spec.file : undefined,
     failedRows: failedRowsOf(source, found),
     interruptions: interruptionsOf(source, found),
+    excludedMachines: excluded.map((each) => ({ id: each.machine, name: each.machineName })),
     why: waiting && whyOf(source, waiting),
     events: latestEvents(source, ({ unit }) => unit === template),
     graphs:
