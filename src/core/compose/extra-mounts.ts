@@ -2,7 +2,7 @@
 import { assertPresent } from '../../base/assert.ts'
 import type { LoadedProject } from './load.ts'
 import { mergeMappings } from './merge.ts'
-import { localPath } from './mounts.ts'
+import { localPath, volumeFlag } from './mounts.ts'
 import type { PlanOptions, ServicePlan } from './plan.ts'
 import { planProject } from './project.ts'
 import { type Mapping, mappingOf, Report, type Scalar, type SourceLocation } from './values.ts'
@@ -18,7 +18,7 @@ export function withExtraMounts(
   options: PlanOptions,
   report: Report,
 ): ServicePlan {
-  const at = { file: '--volume', line: 0, directory: project.computer.workingDirectory }
+  const at = { file: volumeFlag, line: 0, directory: project.computer.workingDirectory }
   for (const mount of mounts) refuseWritableLocalPath(project, mount, at, report)
   if (report.errors.length > 0) return service
   const root = mergeMappings(project.root, overrideOf(project, service.name, mounts, at))

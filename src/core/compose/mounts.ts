@@ -32,12 +32,14 @@ const placeholderFile =
   /^(?:\.git(?:keep|ignore)|\.keep|\.placeholder|\.empty|\.DS_Store|readme(?:\.md|\.txt)?)$/i
 /** Mounting these host paths causes no warning: every machine has them, and they hold no data of a service. */
 const systemPath =
-  /^\/(?:$|(?:dev|proc|run|sys|tmp|lib|etc\/(?:localtime|timezone)|var\/(?:run|log|lib\/docker))(?:\/|$))/
+  /^\/(?:$|(?:dev|proc|run|sys|tmp\/?$|tmp\/\.X11-unix|lib|etc\/(?:localtime|timezone)|var\/(?:run|log|lib\/docker))(?:\/|$))/
 /**
  * Every machine has these paths too, but they count as system paths only when mounted read-only. A service might store
  * data below them, for example in `/etc/letsencrypt`.
  */
 const readableSystemPath = /^\/(?:etc|usr)(?:\/|$)/
+/** The file name in the location of a mount that comes from `compose run --volume`. */
+export const volumeFlag = '--volume'
 /** A directory tree deeper than this counts as not empty. The limit also breaks symlink cycles. */
 const emptyDepthMax = 4
 
@@ -255,16 +257,25 @@ function displayPathOf(
   return relativePath(directory, path).replace(/^(?!\.\.?(?:\/|$))/, './')
 }
 
+/** On a command line, even a system path gets a warning: the user has probably just seen it on their own computer. */
+function warnAboutHostPath({ field, source, isReadOnly }: Mount): void {
+  if (field.at.file === volumeFlag) {
+    field.warn(
+      `${source} is a path of the machine that runs the container, not of this computer. To send files, use a relative path with :ro. To get files out, write them to standard output`,
+    )
+  } else if (!systemPath.test(source) && !(isReadOnly && readableSystemPath.test(source))) {
+    field.warn(
+      `${source} is a path of the machine that runs the service, and does not move with it. For data, use a volume`,
+    )
+  }
+}
+
 function addPath(context: ServiceContext, mount: Mount, base: string): void {
   const { project, options, plan } = context
   const { field, source, target, isReadOnly } = mount
   const path = localPath(project, base, source)
   if (path === undefined) {
-    if (!systemPath.test(source) && !(isReadOnly && readableSystemPath.test(source))) {
-      field.warn(
-        `${source} is a path of the machine that runs the service, and does not move with it. For data, use a volume`,
-      )
-    }
+    warnAboutHostPath(mount)
     return addVolumeFlag(context, mount, source)
   }
   const { computer } = project

@@ -123,6 +123,8 @@ t.test('a mount that might not work as its author expects gets a warning', (t) =
   for (const [text, message] of [
     ['"/srv/data:/d"', /is a path of the machine/],
     ['"/etc/letsencrypt:/d"', /is a path of the machine/],
+    ['"/tmp/out:/d"', /is a path of the machine/],
+    ['"/tmp/.X11-unix:/x", "/tmp:/tmp"', /^$/],
     ['"/var/run/docker.sock:/s", "/etc/localtime:/l", "/etc/passwd:/p:ro"', /^$/],
     ['"./app.conf:/c"', /app.conf does not exist/],
     ['"./docs:/d:ro"', /docs has no files except placeholders/],

@@ -140,6 +140,12 @@ t.test('"run -v" mounts extra paths and volumes only into its own container', as
   t.match(file, /type=blob,source=\w+,target=\/e,readonly[^]*web:1 ls -v/)
   t.notMatch((await compose('up db')).err, 'replaced', 'the dependency has its usual file')
 
+  for (const mount of ['/tmp/x:/y', '/tmp:/y', '/var/log:/y', '/etc/app.conf:/y:ro'])
+    t.match(
+      (await compose(`run -v ${mount} web`)).err,
+      /^warning: .* is a path of the machine .*, not of this computer.*standard output/,
+      mount,
+    )
   for (const source of ['./out', directory])
     t.match(await compose(`run -v ${source}:/out web`), { code: 1, err: /add :ro/ })
   t.match(await compose('run -v a::b web'), { code: 1, err: /--volume: .*expected SOURCE:TARGET/ })
