@@ -42,8 +42,16 @@ export function interpolate(
   return result + text.slice(from)
 }
 
-/** The prefix of `text` up to the brace that matches the first opening brace. */
+/** An expression without nested expressions, which ends at the only closing brace in the rest of its line. */
+const untilOnlyClosingBrace = /^\{(?:[^}\n$]|\$(?!\{))*\}(?![^}\n]*\})/
+
+/**
+ * The prefix of `text` up to the brace that matches the first opening brace. As in Docker Compose, a default may have
+ * an unmatched `{`, but only if the end of the expression is unambiguous.
+ */
 function bracedAt(text: string): string | undefined {
+  const unambiguous = untilOnlyClosingBrace.exec(text)?.[0]
+  if (unambiguous !== undefined) return unambiguous
   let depth = 0
   for (const { 0: brace, index } of text.matchAll(/[{}]/g)) {
     depth += brace === '{' ? 1 : -1

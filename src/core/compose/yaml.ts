@@ -19,6 +19,8 @@ const charactersPerValue = 100
 const reparsedCharactersMax = 500_000
 /** Limits the total number of errors in those parses, because creating an error is slow. */
 const reparsedErrorsMax = 20_000
+/** Tokens of the lexer that are not in the text. `SCALAR` precedes each unquoted scalar and each block scalar. */
+const lexerMarkers: readonly string[] = [yaml.CST.DOCUMENT, yaml.CST.FLOW_END, yaml.CST.SCALAR]
 
 interface Context {
   readonly anchored: ReadonlyMap<yaml.Alias, yaml.Node | undefined>
@@ -61,16 +63,48 @@ export function parseYaml(
   })
 }
 
-function parseStrictly(text: string) {
+function parseOnce(text: string) {
   const lineCounter = new yaml.LineCounter()
   const lineAt = (offset: number): number => lineCounter.linePos(offset).line
   // With the failsafe schema, every scalar is a string. `toScalar` reads numbers as Docker Compose does.
-  const options = { lineCounter, schema: 'failsafe', prettyErrors: false, uniqueKeys: false }
-  const documents = [...yaml.parseAllDocuments(text, options)]
-  const errors = documents.flatMap((document) => document.errors)
+  const composer = new yaml.Composer({ schema: 'failsafe', uniqueKeys: false })
+  const parser = new yaml.Parser(lineCounter.addNewLine)
+  lineCounter.addNewLine(0)
+  const tokens = [...lexemesOf(text).flatMap((each) => parser.next(each)), ...parser.end()]
+  const documents = [...composer.compose(tokens)]
+  // Docker Compose needs no space before a comment. The library reports the missing space, but reads the same values.
+  const errors = documents
+    .flatMap((document) => document.errors)
+    .filter(({ message }) => !message.startsWith('Comments must be separated'))
   if (text.slice(text.lastIndexOf('\n') + 1).trim() !== '')
     dropAddedNewline(documents.at(-1), text.length)
   return { documents, error: errors[0], errorCount: errors.length, lineAt }
+}
+
+/**
+ * The library's lexical tokens, corrected for two forms that only Docker Compose accepts: `\'` between double quotes,
+ * and an unquoted `-` or `?` as a value in `[…]` or `{…}`. The corrections do not change the offsets of other tokens.
+ */
+function* lexemesOf(text: string): Generator<string> {
+  // The lexer sees a letter in place of the `-` or `?`. The tokens are then cut from the original text.
+  const masked = text.replaceAll(/[-?](?=[,\]}])/g, 'x')
+  let [offset, isScalarText] = [0, false]
+  for (const token of new yaml.Lexer().lex(masked)) {
+    if (!isScalarText && lexerMarkers.includes(token)) {
+      isScalarText = token === yaml.CST.SCALAR
+      yield token
+      continue
+    }
+    const written = text.slice(offset, offset + token.length)
+    const isDoubleQuoted = !isScalarText && written.startsWith('"')
+    const lexeme = isDoubleQuoted
+      ? written.replaceAll(/\\./gs, (escape) => (escape === "\\'" ? "'" : escape))
+      : written
+    yield lexeme
+    if (lexeme !== written) yield ' '.repeat(written.length - lexeme.length)
+    offset += written.length
+    isScalarText = false
+  }
 }
 
 /**
@@ -91,8 +125,8 @@ function dropAddedNewline(document: yaml.Document | undefined, fileLength: numbe
  * Compose does not. Indenting these lines does not change the values, so this function indents them and parses again.
  * If errors remain, it returns the original error.
  */
-function parseLeniently(written: string): ReturnType<typeof parseStrictly> {
-  const original = parseStrictly(written)
+function parseLeniently(written: string): ReturnType<typeof parseOnce> {
+  const original = parseOnce(written)
   let [text, parsed, parsedCharacters, errorCount] = [written, original, 0, 0]
   while (parsed.error !== undefined) {
     parsedCharacters += text.length
@@ -108,7 +142,7 @@ function parseLeniently(written: string): ReturnType<typeof parseStrictly> {
     if (at === undefined) return original
     const previous = text.slice(0, at).trimEnd().split('\n').at(-1) ?? ''
     text = `${text.slice(0, at)}${' '.repeat(previous.search(/[^ -]|$/) + 1)}${text.slice(at)}`
-    parsed = parseStrictly(text)
+    parsed = parseOnce(text)
   }
   return parsed
 }

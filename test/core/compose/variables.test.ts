@@ -28,6 +28,10 @@ t.test('variables are replaced as in Docker Compose', (t) => {
     ['a$UNSET', 'a', /^warning 1: the variable UNSET is not set/],
     ['${EMPTY:?ask Ana}', '', /^error 1: the variable EMPTY must be set.*: ask Ana$/],
     ['${SET', '${SET', /^error 1: .* is not closed/],
+    ['${UNSET:-a{b} $SET', 'a{b set'],
+    ['${SET:-{}x', 'setx'],
+    ['${SET:-{a}\n}', 'set\n}'],
+    ['${UNSET:-{} ${SET}', '${UNSET:-{} set', /^error 1: .* is not closed/],
     ['${SET/a/b}', '', /^error 1: .* is not a variable/],
   ] as const) {
     const report = new Report()

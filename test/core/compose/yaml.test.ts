@@ -117,6 +117,29 @@ t.test(
   },
 )
 
+t.test('invalid YAML that Docker Compose accepts has the same values here', async (t) => {
+  const read = (written: string) =>
+    compose(`services:\n  web:\n    x-a: ${written}\n    image: a\n    lost: 1\n`)
+  for (const [written, expected] of [
+    [String.raw`"a\'b\\'c\\\'"`, String.raw`a'b\'c\'`],
+    [String.raw`['a\', b\'c, "\'"]`, ['a\\', "b\\'c", "'"]],
+    ['|-\n      "\\\'" [-]#c', '"\\\'" [-]#c'],
+    ['"\\\'a\n  b\\\'"', "'a b'"],
+    ["'a\n  \"\\''\" [-]'", 'a "\\\'" [-]'],
+    ['"a"#c', 'a'],
+    ['[a#b,#c\n  d]#e', ['a#b', 'd']],
+    ['>-#c\n      a', 'a'],
+    ['[-, "a-, b", -f,-]', ['-', 'a-, b', '-f', '-']],
+    ['{a: -, b: [?]}', { a: '-', b: ['?'] }],
+  ] as const) {
+    const { merged, errors } = read(written)
+    t.strictSame(merged?.['web'], { 'x-a': expected, image: 'a', lost: 1 }, written)
+    t.match(errors, [`compose.yaml:${written.split('\n').length + 4}: services.web.lost`])
+  }
+  for (const written of [String.raw`"\q\'"`, '[- a]', '[a, - ]', '[-[a]]', '[a,#c]'])
+    t.match(joinLines(read(written).errors), /this is not valid YAML/, written)
+})
+
 t.test('unindented lines are not repaired if each repair attempt finds very many errors', (t) => {
   const unindented = (lines: number): string =>
     `services: {web: {image: a}}\nx-a: ${'['.repeat(90)}${'\na'.repeat(lines)}${']'.repeat(90)}`
