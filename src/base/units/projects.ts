@@ -64,3 +64,6 @@ export interface LocalComputer {
   /** The names in a directory. Throws JGD_USAGE when it cannot be read. */
   list(path: string): readonly string[]
 }
+
+/** The longest grace period that `--timeout` can give a container: one day, which is well within the range of timers. */
+export const stopGraceMsMax = 86_400_000

@@ -412,11 +412,15 @@ function pullNewImageFirst(
 
 /**
  * While an action for the unit is in progress, starts no other action. Cancels the action only if it is a
- * start that is no longer wanted.
+ * start that is no longer wanted, or a stop for which the user has chosen another grace period. That stop then begins
+ * again.
  */
 function decideDuringWork(view: UnitView, rules: UnitRules | undefined): Decision {
   const { work, desired, name } = view
   const unitState = stateDuringWork(view, rules)
+  const graceMs = desired?.stopGraceMs
+  if (work?.kind === 'remove' && graceMs !== undefined && graceMs !== work.graceMs)
+    return { unitState, action: { kind: 'cancel', unit: name } }
   if (work?.kind !== 'start') return { unitState }
   const isStillWanted =
     desired?.desiredState === 'launched' &&
@@ -533,7 +537,9 @@ function removeContainers(
     ...(each.owner.overlay && { address: each.owner.overlay.address }),
   }))
   if (toRemove.length === 0) return { unitState }
-  return { unitState, action: { kind: 'remove', unit: view.name, containers: toRemove } }
+  const graceMs = view.desired?.stopGraceMs
+  const action = { kind: 'remove', unit: view.name, containers: toRemove } as const
+  return { unitState, action: graceMs === undefined ? action : { ...action, graceMs } }
 }
 
 /**

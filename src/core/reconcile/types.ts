@@ -82,6 +82,8 @@ export interface DesiredUnit {
   readonly launchRevision?: number
   /** The store's revision at which a user stopped the unit on this machine. Only with `loaded`. */
   readonly stopRevision?: number | undefined
+  /** The user has chosen this grace period for the stop. Only with `loaded`. */
+  readonly stopGraceMs?: number | undefined
   /** Why the unit must not run now, even if it is launched; see `stop-propagation.ts`. */
   readonly stopReason?: string
   /**
@@ -151,7 +153,8 @@ export type Work =
       /** The progress of the pull, as text. */
       readonly message: string
     }
-  | { readonly kind: 'remove' }
+  /** `graceMs` is that of the action. */
+  | { readonly kind: 'remove'; readonly graceMs?: number | undefined }
 
 /** How the last run of a unit ended, or why its start failed. */
 export type RunResult =
@@ -251,8 +254,10 @@ export type Action =
       readonly kind: 'remove'
       readonly unit: UnitName
       readonly containers: readonly ContainerToRemove[]
+      /** Replaces the grace period in the stop rules. */
+      readonly graceMs?: number
     }
-  /** Cancel the start or the pull that is under way. */
+  /** Cancel the action that is under way. */
   | { readonly kind: 'cancel'; readonly unit: UnitName }
 
 export interface ContainerToRemove {

@@ -93,6 +93,11 @@ export const features = {
   schedules: 5,
   /** `/jangada/unit-revisions/NAME/NUMBER`. Earlier releases would not delete them with their unit. */
   unitRevisions: 5,
+  /**
+   * The field `stopGraceMs` of units and placements. An older agent would ignore the field, and an older node would keep
+   * it for a later stop. So the field is written only while all ready machines, including workers, support this level.
+   */
+  stopGrace: 5,
 } as const
 export type Feature = keyof typeof features
 

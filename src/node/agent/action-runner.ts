@@ -83,11 +83,16 @@ export class ActionRunner {
       case 'cancel':
         this.#inFlight.get(action.unit)?.abort.abort()
         return
-      case 'remove':
-        this.#begin(action.unit, { kind: 'remove' }, ({ abort }) =>
-          this.#removeContainers(action.unit, action.containers, abort.signal),
+      case 'remove': {
+        const { unit, graceMs } = action
+        const containers = action.containers.map((each) =>
+          graceMs === undefined ? each : { ...each, stop: { ...each.stop, graceMs } },
+        )
+        this.#begin(unit, { kind: 'remove', graceMs }, ({ abort }) =>
+          this.#removeContainers(unit, containers, abort.signal),
         )
         return
+      }
       case 'pull-images': {
         const work: Work = { kind: 'start', hash: action.hash, phase: 'pulling', message: '' }
         this.#begin(action.unit, work, (inFlight) => this.#pullImages(action, inFlight))

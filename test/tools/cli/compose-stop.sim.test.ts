@@ -132,6 +132,55 @@ t.test('if a container does not stop in time, its dependencies are still stopped
   t.same(stopped, ['api', 'db'])
 })
 
+const slowServices = {
+  db: { image, stop_grace_period: '1h' },
+  web: { ...services.web, stop_grace_period: '1h' },
+}
+
+for (const mode of ['--no-spread', '--spread']) {
+  t.test(`--timeout shortens the grace period, and keeps the order (${mode})`, async (t) => {
+    const { cluster, compose, stopped } = await startShop(t, mode, slowServices)
+    const hashes = () => cluster.records.units.values.map(({ hash }) => hash)
+    const before = hashes()
+    for (const command of ['restart -t 1', 'stop -t 0', 'down -t 0']) {
+      t.has(await compose('start'), { code: 0 })
+      t.same(hashes(), before)
+      t.has(await compose(command), { code: 0 })
+      t.same(stopped.splice(0), ['web', 'api', 'db'], command)
+    }
+  })
+}
+
+t.test('--timeout applies only to its own stop', async (t) => {
+  const { compose, stopped } = await startShop(t, '--no-spread', slowServices)
+  t.has(await compose('restart -t 0 web'), { code: 0 })
+  t.has(await compose('stop --wait-timeout 20 web'), { code: 1 })
+  t.same(stopped, ['web'])
+})
+
+t.test('--timeout extends the grace period and the wait', async (t) => {
+  const { cluster, compose, stopped } = await startShop(t)
+  await compose('stop -t 3600 --no-wait web')
+  await cluster.runFor(20_000)
+  t.same(stopped, [])
+  t.has(await compose('stop -t 20 --wait-timeout 5 api'), { code: 0 })
+})
+
+t.test('"down -t 0" ends a stop that is already waiting', async (t) => {
+  const { cluster, compose, running } = await startShop(t, '--no-spread', slowServices)
+  await compose('stop --no-wait')
+  await cluster.runFor(5000)
+  t.has(await compose('down -t 0'), { code: 0 })
+  t.same(running(), [])
+})
+
+t.test('"up" stops its services with --timeout after an exit', async (t) => {
+  const task = { image, command: ['sh', '-c', 'sleep 30;exit 0'] }
+  const { compose, running } = await startShop(t, '--no-spread', { ...slowServices, task })
+  t.has(await compose('up --exit-code-from task -t 0'), { code: 0 })
+  t.same(running(), [])
+})
+
 t.test('Ctrl-C leaves the dependencies running, and "down" can be repeated', async (t) => {
   const { cluster, compose, interrupt, running, stopped } = await startShop(t)
   for (const command of ['stop', 'down']) {

@@ -14,8 +14,8 @@ const finalStateSchema = Type.Object({
 export type FinalStateRecord = Type.Static<typeof finalStateSchema>
 
 /**
- * `/jangada/units/NAME`. Only these fields ever change: `desired`, `ended` and `pendingRollback`, and also `hash` and
- * `restartsInTurn` when a secret changes. The leader also rewrites the instances of jobs.
+ * `/jangada/units/NAME`. Only these fields ever change: `desired`, `stopGraceMs`, `ended` and `pendingRollback`, and also
+ * `hash` and `restartsInTurn` when a secret changes. The leader also rewrites the instances of jobs.
  */
 export const unitSchema = Type.Object({
   v: version,
@@ -31,6 +31,8 @@ export const unitSchema = Type.Object({
    */
   restartsInTurn: Type.Optional(Type.Literal(true)),
   desired: Type.Union([Type.Literal('inactive'), Type.Literal('loaded'), Type.Literal('launched')]),
+  /** Replaces the grace period of the unit's containers for this stop. Only with `loaded`; deleted when `desired` changes. */
+  stopGraceMs: Type.Optional(count),
   submittedMs: timeMs,
   /**
    * The feature level of the release that accepted the file; absent before level 5. The file is validated by the rules
@@ -138,6 +140,8 @@ export const placementSchema = Type.Object({
    * placed, or if the unit had ended before its stop.
    */
   desiredRevision: Type.Optional(count),
+  /** A copy of the unit's `stopGraceMs`. */
+  stopGraceMs: Type.Optional(count),
   /** The unit should move away once a replacement runs. If none is found by `untilMs`, the unit stays. */
   moving: Type.Optional(Type.Object({ untilMs: timeMs })),
   /**

@@ -333,24 +333,29 @@ async function readSubmitterOfCopy(
 /**
  * Setting the desired state, even to its current value, deletes the unit's crash record, so that the cluster retries
  * the unit. A unit whose container has exited for good (`ended`) runs again only if its desired state changes. That is
- * why `jangada start` first stops such a unit, and then starts it.
+ * why `jangada start` first stops such a unit, and then starts it. `stopGraceMs` may also change a stop that has begun.
  */
 export async function decideDesired(
   context: StoreContext,
   { name, kind }: ParsedUnitName,
   found: Stored<UnitRecord>,
   desired: DesiredState,
+  stopGraceMs?: number,
 ): Promise<UnitDecision> {
   if (kind === 'template' && desired !== 'inactive') throw templateCannotRunError(name)
   // A unit that has ended runs again after a user stops and starts it.
-  const { ended, ...withoutEnded } = found.value
-  const staysEnded = ended !== undefined && desired === found.value.desired
-  const record: UnitRecord = { ...withoutEnded, desired, ...(staysEnded && { ended }) }
+  const { ended: _ended, stopGraceMs: earlierGraceMs, ...lasting } = found.value
+  const record: UnitRecord = {
+    ...(desired === found.value.desired ? found.value : lasting),
+    desired,
+    ...(stopGraceMs !== undefined && { stopGraceMs }),
+  }
   const compare = [unchanged(found.key, found)]
   const crash = await readLocalRecord(context.store, crashes, name)
   const crashDeletion: Operation[] = crash === undefined ? [] : [forgetCrashes(name)]
   if (desired === found.value.desired) {
-    return { value: toResponse(record, kind), compare, then: crashDeletion }
+    const update = record.stopGraceMs === earlierGraceMs ? [] : [units.put(record, name)]
+    return { value: toResponse(record, kind), compare, then: [...update, ...crashDeletion] }
   }
   if (!(await areHostUnitsOn(context))) refuseInactiveHostUnit(found.value)
   const message = `${name} was ${describeChange(found.value.desired, desired)}`

@@ -1,12 +1,20 @@
 /** Changes of units: submit, start, stop, destroy. Each is one transaction. */
 import * as Type from 'typebox'
-import { isJangadaError } from '../../../base/errors.ts'
+import { isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { stopGraceMsMax } from '../../../base/units/projects.ts'
+import { features, firstFeatureLevel } from '../../../core/records/features.ts'
+import { machines } from '../../../core/records/keyspace.ts'
+import type { DesiredState, UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { parseContainerUnit } from '../../../core/units/container-unit.ts'
 import { unitTextBytesMax } from '../../../core/units/syntax/options.ts'
 import type { ParsedUnitName } from '../../../core/units/types.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
 import { commitAndAwaitApplied, type Decision } from '../../cluster-state/record-access.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import { type UnitChangeResponse, unitChangeResponseSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
+import { badRequest } from '../errors.ts'
 import { type Permissions, permissionsOf, requireAccess } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
 import {
@@ -48,7 +56,17 @@ const submitSchema = Type.Object({
   ),
 })
 type Submit = Type.Static<typeof submitSchema>
-const stateSchema = Type.Object({ desired: desiredSchema })
+const stateSchema = Type.Object({
+  desired: desiredSchema,
+  stopGraceMs: Type.Optional(
+    Type.Integer({
+      minimum: 0,
+      maximum: stopGraceMsMax,
+      description:
+        'Only with `loaded`: the time between the stop signal and SIGKILL, for this stop only. If absent, the time in the unit file applies.',
+    }),
+  ),
+})
 
 export const unitWriteRoutes = (context: ApiContext): Route[] => [
   route({
@@ -85,12 +103,13 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
       body: stateSchema,
       responses: { 200: unitChangeResponseSchema },
     },
-    handler: ({ params, body: { desired }, caller }) => {
+    handler: ({ params, body: { desired, stopGraceMs }, caller }) => {
       const name = requireName(params.name)
       return commitAndAwaitApplied(context.store, async () => {
         const found = await findUnit(context, permissionsOf(caller), name)
         if (found === undefined) throw unknownUnitError(name.name)
-        return decideDesired(context, name, found, desired)
+        if (stopGraceMs !== undefined) await requireStopGraceSupport(context, found.value, desired)
+        return decideDesired(context, name, found, desired, stopGraceMs)
       })
     },
   }),
@@ -112,6 +131,27 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
     },
   }),
 ]
+
+/** Rejects with JGD_FEATURE_LEVEL or as a bad request if `stopGraceMs` might have no effect. */
+async function requireStopGraceSupport(
+  { store }: ApiContext,
+  unit: UnitRecord,
+  desired: DesiredState,
+): Promise<void> {
+  if (desired !== 'loaded' || unitFileOf(unit).rules?.needsSystemd === true)
+    throw badRequest('stopGraceMs needs the desired state "loaded", and a container unit')
+  await readAndRequireFeature(store, 'stopGrace')
+  const outdated = (await listRecords(store, machines, 'local')).find(
+    ({ value: { status, featureLevel = firstFeatureLevel } }) =>
+      status === 'ready' && featureLevel < features.stopGrace,
+  )?.value.name
+  if (outdated === undefined) return
+  throw new JangadaError(
+    'JGD_FEATURE_LEVEL',
+    `the release on ${outdated} cannot change the time that a container has to stop`,
+    { hint: `leave out the timeout, or upgrade ${outdated}: jangada upgrade status` },
+  )
+}
 
 /**
  * Copies the unit's blobs to the members if this node is a worker. `compose run` may have uploaded or built the blobs

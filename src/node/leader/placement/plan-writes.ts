@@ -281,6 +281,7 @@ export class PlanWrites {
       displaced === undefined &&
       item.value.desired === desired &&
       item.value.hash === hash &&
+      item.value.stopGraceMs === placement.value.stopGraceMs &&
       isSameFinalState(this.#finalStateOf(item.value, placement.value), placement.value.ended)
     if (isSame && volumeWrites === undefined) return undefined
     const guards = [unchanged(placement.key, placement), unchanged(units.key(unit), item)]
@@ -295,7 +296,7 @@ export class PlanWrites {
 
   #record(unit: UnitName, machine: MachineId, oldPlacement?: PlacementRecord): PlacementRecord {
     const item = assertPresent(this.#records.units.get(unit), 'the record of a unit')
-    const { desired, hash } = item.value
+    const { desired, hash, stopGraceMs } = item.value
     assert(desired !== 'inactive', 'a placed unit is not inactive')
     const placedMs = this.#context.clock.wallMs()
     const needs = needsOfRecord(item.value)
@@ -309,6 +310,7 @@ export class PlanWrites {
       hash,
       placedMs,
       ...desiredRevisionOf(item, oldPlacement),
+      ...(stopGraceMs !== undefined && { stopGraceMs }),
       ...fenceOf(unitFileOf(item.value).rules, oldPlacement),
       ...(oldPlacement?.moving && { moving: oldPlacement.moving }),
       ...(!reservesNothing(needs) && { needs: { memoryBytes, nanoCpus, ports: [...needs.ports] } }),
@@ -340,7 +342,7 @@ export class PlanWrites {
 }
 
 function displacedRecord(old: PlacementRecord, hash: string): PlacementRecord {
-  const { ended: _ended, moving: _moving, ...kept } = old
+  const { ended: _ended, moving: _moving, stopGraceMs: _stopGraceMs, ...kept } = old
   return { ...kept, desired: 'launched', hash, displaced: true }
 }
 

@@ -1,5 +1,6 @@
-/** Docker Compose's `--timeout`. The stop grace period is part of the unit file, so a command cannot change it. */
+/** Docker Compose's `--timeout`. It applies to the stops that a command requests, but not to those of an update. */
 import { isJangadaError } from '../../../base/errors.ts'
+import { stopGraceMsMax } from '../../../base/units/projects.ts'
 import { type GlobalArguments, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'
@@ -8,11 +9,11 @@ import { readRevision } from './project.ts'
 export const timeoutOption = {
   timeout: {
     alias: 't',
-    ...wholeNumber('Seconds that a container needs to stop; at most its stop_grace_period', 0),
+    ...wholeNumber('Kill a container this many seconds after its stop signal (default: its stop_grace_period)', 0, stopGraceMsMax / 1000),
   },
 } as const
 
-/** Warns if a service's grace period is longer than `--timeout`. Rejects with JGD_USAGE if it is shorter. */
+/** For `up`. Warns if a service's grace period is longer than `--timeout`. Rejects with JGD_USAGE if it is shorter. */
 export async function checkStopTimeout(
   args: GlobalArguments & { readonly timeout: number | undefined; readonly services?: string[] },
   project: string,
@@ -27,12 +28,12 @@ export async function checkStopTimeout(
     // A period of 0 is written as `1ms`.
     const seconds = Number(/^TimeoutStopSec=(\d+)$/m.exec(file)?.[1] ?? 0)
     if (seconds === timeout || (names.length > 0 && !names.includes(name))) continue
-    const reason = `--timeout cannot change the stop_grace_period of ${name}, which is ${seconds} s`
+    const reason = `--timeout does not apply to the containers that "up" replaces or removes. The stop_grace_period of ${name} is ${seconds} s`
     if (seconds > timeout) args.environment.stderr(`warning: ${reason}\n`)
     else
       throw usageError(
         reason,
-        `leave out --timeout, or deploy "stop_grace_period: ${timeout}s" first`,
+        `leave out --timeout. To give the containers this time, first deploy "stop_grace_period: ${timeout}s", or run: jangada compose stop -t ${timeout}`,
       )
   }
 }

@@ -10,7 +10,6 @@ import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
-import { requestState } from '../unit-changes/change-units.ts'
 import { pollMs } from '../unit-changes/options.ts'
 import { startWithRetries } from '../unit-changes/restart-units.ts'
 import { flagWithoutEffect } from './flags.ts'
@@ -23,11 +22,29 @@ import {
   withProjectOptions,
 } from './project.ts'
 import { containerName } from './ps.ts'
-import { checkStopTimeout, timeoutOption } from './stop-timeout.ts'
+import { timeoutOption } from './stop-timeout.ts'
 import { finishDeployment, type Rollout, type WaitArguments, waitOptions } from './wait.ts'
 
 /** The list of units may be stale. After this time, the list is assumed to include this command's own changes. */
 const listLagMsMax = 5000
+
+/** `timeout` is in seconds. */
+export type StopArguments = WaitArguments & { readonly timeout: number | undefined }
+
+async function requestStops(
+  { timeout }: StopArguments,
+  node: NodeClient,
+  units: readonly string[],
+): Promise<void> {
+  const grace = timeout === undefined ? {} : { stopGraceMs: timeout * 1000 }
+  for (const unit of units) {
+    // Use `loaded`, not `inactive`: the units stay placed, and start again on the same machines.
+    await node.setUnitState(unit, { desired: 'loaded', ...grace }).catch((error: unknown) => {
+      // A user may have destroyed the unit.
+      if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN')) throw error
+    })
+  }
+}
 
 /**
  * Waits until no reachable machine has a container of these units. If another command starts a unit again, the wait
@@ -35,7 +52,7 @@ const listLagMsMax = 5000
  * the units that have not stopped.
  */
 async function waitUntilStopped(
-  args: WaitArguments,
+  args: StopArguments,
   node: NodeClient,
   project: string,
   units: readonly string[],
@@ -44,7 +61,7 @@ async function waitUntilStopped(
   let isStartedAgain = false
   const remaining = new Set(units)
   const startMs = environment.monotonicMs()
-  const endMs = startMs + args['wait-timeout'] * 1000
+  const endMs = startMs + ((args.timeout ?? 0) + args['wait-timeout']) * 1000
   try {
     for (;;) {
       const { units: rows } = await node.listUnits()
@@ -121,8 +138,10 @@ export const down = defineCommand({
         'run "down" without --volumes; then see: jangada volumes forget --help',
       )
     }
+    // The machines must see the timeout before the units are destroyed.
+    if (args.timeout !== undefined && !args.wait)
+      throw usageError('--timeout and --no-wait exclude each other in "compose down"')
     const [node, project] = [openNode(args), await projectNameOf(args)]
-    await checkStopTimeout(args, project)
     const hasRemovedOneOffs = await removeOrReportOneOffs(args, node, project)
     const dependents = args.wait ? await stopDependents(args, node, project) : undefined
     if (dependents?.isCancelled === true) {
@@ -153,15 +172,18 @@ export const down = defineCommand({
  * another user's command, so only `--remove-orphans` removes it. Resolves with true if any container was removed.
  */
 async function removeOrReportOneOffs(
-  {
-    environment,
-    'remove-orphans': removeOrphans,
-  }: WaitArguments & { readonly 'remove-orphans': boolean | undefined },
+  args: StopArguments & { readonly 'remove-orphans': boolean | undefined },
   node: NodeClient,
   project: string,
 ): Promise<boolean> {
+  const { environment, 'remove-orphans': removeOrphans } = args
   const { unitFiles } = await node.listUnitFiles()
   const oneOffs = unitFiles.filter(({ description }) => description === oneOffDescription(project))
+  if (removeOrphans && args.timeout !== undefined) {
+    const units = oneOffs.map(({ name }) => name)
+    await requestStops(args, node, units)
+    await waitUntilStopped(args, node, project, units)
+  }
   for (const { name } of oneOffs) {
     if (removeOrphans) await node.destroyUnit(name)
     const text = removeOrphans
@@ -198,7 +220,7 @@ interface StopResult {
  * later stages keep running, because a container that is still stopping may need them.
  */
 async function stopInStages(
-  args: WaitArguments,
+  args: StopArguments,
   node: NodeClient,
   project: string,
   { stages, later = [], unitsOf }: StopPlan,
@@ -209,13 +231,7 @@ async function stopInStages(
   try {
     for (const stage of stages) {
       const units = await unitsOf(await pauseAutoscalers(node, project, stage))
-      // Use `loaded`, not `inactive`: the units stay placed, and start again on the same machines.
-      for (const unit of units) {
-        await requestState(node, unit, 'loaded').catch((error: unknown) => {
-          // A user may have destroyed the unit.
-          if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN')) throw error
-        })
-      }
+      await requestStops(args, node, units)
       requested.push(...units)
       untouched = untouched.slice(stage.length)
       if (args.wait && (await waitUntilStopped(args, node, project, units)) === 'cancelled')
@@ -244,9 +260,12 @@ async function pauseAutoscalers(
   return revision.services.filter(({ name }) => names.includes(name))
 }
 
-/** The first step of `down`: stops all stages but the last. Removing the project then stops the last stage. */
+/**
+ * The first step of `down`: stops all stages but the last. Removing the project then stops the last stage. With
+ * `--timeout`, this step stops the last stage too, because a destroyed unit has no record that could hold the timeout.
+ */
 async function stopDependents(
-  args: WaitArguments,
+  args: StopArguments,
   node: NodeClient,
   project: string,
 ): Promise<StopResult> {
@@ -273,12 +292,13 @@ async function stopDependents(
     }
     return own
   }
+  if (args.timeout !== undefined) return stopInStages(args, node, project, { stages, unitsOf })
   const plan = { stages: stages.slice(0, -1), later: stages.at(-1) ?? [], unitsOf }
   return stopInStages(args, node, project, plan)
 }
 
 export async function stopServices(
-  args: WaitArguments & { services: string[] },
+  args: StopArguments & { services: string[] },
   node: NodeClient,
   project: string,
 ): Promise<readonly string[]> {
@@ -318,7 +338,6 @@ export const stop = defineCommand({
   builder: (yargs) => withServices(yargs).options(timeoutOption),
   handler: async (args) => {
     const project = await projectNameOf(args)
-    await checkStopTimeout(args, project)
     const units = await stopServices(args, openNode(args), project)
     if (args.json) printJson(args.environment, { units })
   },
@@ -336,15 +355,11 @@ export const restart = defineCommand({
   command: 'restart [services..]',
   describe: 'Stop services and start them in new containers',
   builder: (yargs) => withServices(yargs).options({ ...timeoutOption, deps: flagWithoutEffect }),
-  handler: async (args) => {
-    const project = await projectNameOf(args)
-    await checkStopTimeout(args, project)
-    await restartServices(args, project)
-  },
+  handler: async (args) => restartServices(args, await projectNameOf(args)),
 })
 
 async function restartServices(
-  args: WaitArguments & { services: string[] },
+  args: StopArguments & { services: string[] },
   project: string,
 ): Promise<void> {
   const node = openNode(args)

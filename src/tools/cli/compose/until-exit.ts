@@ -9,8 +9,8 @@ import { pollMs } from '../unit-changes/options.ts'
 import { type LogArguments, printServiceLogs } from './logs.ts'
 import { readState } from './project.ts'
 import { containerName, exitCodeOf } from './ps.ts'
-import { stopServices } from './stop.ts'
-import { finishDeployment, type Rollout, type WaitArguments } from './wait.ts'
+import { type StopArguments, stopServices } from './stop.ts'
+import { finishDeployment, type Rollout } from './wait.ts'
 
 /** How long to wait for the containers' last output lines. */
 const lastLinesMs = 1000
@@ -27,7 +27,7 @@ export const exitOptions = {
   },
 } as const
 
-type ExitArguments = WaitArguments & LogArguments & InferredOptionTypes<typeof exitOptions>
+type ExitArguments = StopArguments & LogArguments & InferredOptionTypes<typeof exitOptions>
 
 /** Whether `up` waits for an exit. Throws JGD_USAGE. */
 export function waitsForExit(

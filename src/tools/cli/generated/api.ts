@@ -2924,6 +2924,12 @@ export interface SetSecretRequest {
 
 export interface SetUnitStateRequest {
   desired: 'inactive' | 'loaded' | 'launched'
+  /**
+   * Only with `loaded`: the time between the stop signal and SIGKILL, for this stop only. If absent, the time in the unit file applies.
+   * @min 0
+   * @max 86400000
+   */
+  stopGraceMs?: number
 }
 
 /** The settings of the cluster. */

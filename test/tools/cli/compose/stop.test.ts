@@ -4,9 +4,13 @@ import path from 'node:path'
 import t from 'tap'
 import { JangadaError } from '../../../../src/base/errors.ts'
 import { oneOffDescription } from '../../../../src/core/compose/unit-file.ts'
+import { features } from '../../../../src/core/records/features.ts'
+import { units } from '../../../../src/core/records/keyspace.ts'
+import { readLocalRecord } from '../../../../src/node/cluster-state/record-access.ts'
 import { openHttpClient } from '../../../../src/platform/http/client.ts'
 import type { CliEnvironment } from '../../../../src/tools/cli/environment.ts'
 import { startWithRetries } from '../../../../src/tools/cli/unit-changes/restart-units.ts'
+import { ids, machine } from '../../../node/api/fixture.ts'
 import { memoryBlobs } from '../../../node/jobs/memory-blobs.ts'
 import { db, setUpShop, web } from './shop.ts'
 
@@ -190,13 +194,38 @@ t.test('"restart" does not bring back a project that "down" has removed meanwhil
   t.notMatch((await jangada('unit-files')).out, 'shop-db')
 })
 
-t.test('no container gets less time to stop than --timeout asks for', async (t) => {
+t.test('"up" gives no container less time to stop than --timeout asks for', async (t) => {
   const { write, compose } = await setUpShop(t)
   write(db)
   await compose('up')
-  for (const command of ['down', 'stop', 'restart', 'up'])
-    t.match(await compose(`${command} -t 60`), { code: 2, err: 'stop_grace_period: 60s' })
+  t.match(await compose('up -t 60'), { code: 2, err: 'stop_grace_period: 60s' })
+  t.notMatch((await compose('up -t 10')).err, 'warning')
+  t.match(await compose('up -t 0'), { code: 0, err: /warning: .* db is 10 s/ })
+})
+
+t.test('--timeout is refused if it might be ignored, and nothing stops', async (t) => {
+  const { node, write, compose } = await setUpShop(t)
+  write(db)
+  await compose('up')
+  t.match(await compose('down -t 0 --no-wait'), { code: 2, err: /exclude each other/ })
+  node.store.put(machine(ids.n1, 'n1', { featureLevel: features.stopGrace - 1 }))
+  for (const command of ['down', 'stop', 'restart'])
+    t.match(await compose(`${command} -t 0`), { code: 1, err: /release on n1 cannot/ })
+  const body = { desired: 'launched', stopGraceMs: 0 }
+  t.equal((await node.ask('POST', '/v1/units/shop-db@1.service/state', body)).status, 400)
   t.equal((await compose('ps --services')).out, 'db\n')
-  t.notMatch((await compose('restart -t 10')).err, 'warning')
-  t.match(await compose('down -t 0'), { code: 0, err: /warning: .* db, which is 10 s/ })
+})
+
+t.test('"down --remove-orphans" stops the containers of "run" with --timeout', async (t) => {
+  const { node, write, compose } = await setUpShop(t, () => 'waits')
+  for (const name of ['n1', 'n2', 'n3'] as const)
+    node.store.put(machine(ids[name], name, { featureLevel: features.stopGrace }))
+  write(db)
+  await compose('run -d --name debug db')
+  let record: unknown
+  const readUnit = async () =>
+    (record = (await readLocalRecord(node.context.store, units, 'shop-debug@1.service'))?.value)
+  const beforeRemoval = beforeRequest('DELETE', '/v1/units/shop-debug%401.service', readUnit)
+  t.has(await compose('down -t 2 --remove-orphans', beforeRemoval), { code: 0 })
+  t.has(record, { desired: 'loaded', stopGraceMs: 2000 })
 })
