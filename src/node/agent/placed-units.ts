@@ -191,7 +191,10 @@ export class PlacedUnits implements RangeCopy {
       desiredState,
       ...(desiredState === 'launched'
         ? { launchRevision: desiredRevision ?? stored.createRevision }
-        : { stopRevision: isLeaving ? undefined : desiredRevision, stopGraceMs: stored.value.stopGraceMs }),
+        : {
+            stopRevision: isLeaving ? undefined : desiredRevision,
+            stopGraceMs: stored.value.stopGraceMs,
+          }),
       isLeaving,
       ...(displaced && { isDisplaced: true }),
       ended,

@@ -9,7 +9,11 @@ import { readRevision } from './project.ts'
 export const timeoutOption = {
   timeout: {
     alias: 't',
-    ...wholeNumber('Kill a container this many seconds after its stop signal (default: its stop_grace_period)', 0, stopGraceMsMax / 1000),
+    ...wholeNumber(
+      'Kill a container this many seconds after its stop signal (default: its stop_grace_period)',
+      0,
+      stopGraceMsMax / 1000,
+    ),
   },
 } as const
 
