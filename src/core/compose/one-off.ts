@@ -19,6 +19,10 @@ export interface OneOffOptions {
   readonly skipsDependencies: boolean
   /** These words replace both the entrypoint and the command of the service. */
   readonly entrypoint: readonly string[] | undefined
+  /** If true, the names of the service resolve to the container too. */
+  readonly usesAliases?: boolean | undefined
+  /** If true, the cluster destroys the unit when its container has exited. */
+  readonly autoRemoves?: boolean | undefined
 }
 
 /** The service name of a one-off container. The time makes it unique. */
@@ -35,6 +39,7 @@ export const oneOffOf = (
   ...copyOf(project, service, containerNameOf(project, options.name, '1'), options),
   name: options.name,
   waitsForAttach: true,
+  ...(options.autoRemoves && { autoRemoves: true }),
 })
 
 export interface JobOptions extends Pick<OneOffOptions, 'command' | 'flags' | 'skipsDependencies'> {
@@ -53,20 +58,24 @@ export function jobOf(project: string, service: ServicePlan, options: JobOptions
 
 /**
  * As in Docker Compose, the copy has neither the published ports nor the network aliases of the service, so no request
- * reaches it.
+ * reaches it. `usesAliases` keeps the aliases.
  */
 function copyOf(
   project: string,
   { update: _update, ...service }: ServicePlan,
   containerName: string,
-  { command, flags, hasTerminal, skipsDependencies, entrypoint }: Omit<OneOffOptions, 'name'>,
+  options: Omit<OneOffOptions, 'name'>,
 ): ServicePlan {
+  const { command, flags, hasTerminal, skipsDependencies, entrypoint, usesAliases } = options
   // The plan gives names to a service's anonymous volumes, so that they survive updates. The copy drops these names
   // and gets empty volumes, which the engine removes with the container.
   const anonymous = `${project}_${service.name}-${taskSlotPlaceholder}_`
   const kept = service.flags
-    .filter((flag) => !replacedFlags.includes(flag.name))
-    .map((flag) => (flag.name === 'network' ? withoutAliasesAndAddresses(flag) : flag))
+    .filter((flag) => !replacedFlags.includes(flag.name) && !isDroppedCapability(flag, flags))
+    .map((flag) => (flag.name === 'network' ? withoutFields(flag, addressFields) : flag))
+    .map((flag) =>
+      flag.name === 'network' && !usesAliases ? withoutFields(flag, aliasFields) : flag,
+    )
     .map((flag) =>
       flag.name === 'volume' && flag.value?.startsWith(anonymous) === true
         ? { ...flag, value: flag.value.split(':')[1] }
@@ -79,6 +88,7 @@ function copyOf(
     ...(hasTerminal ? [{ name: 'tty', value: undefined }] : []),
     ...(entrypoint === undefined ? [] : [{ name: 'entrypoint', value: entrypoint[0] ?? '' }]),
   ]
+  const replicaName = containerNameOf(project, service.name, taskSlotPlaceholder)
   const entrypointWords = service.command.slice(0, service.entrypointLength ?? 0)
   const words = command.length === 0 ? service.command : [...entrypointWords, ...command]
   return {
@@ -88,7 +98,10 @@ function copyOf(
     ports: [],
     servicePorts: [],
     forwardsPorts: false,
-    overlayNetworks: service.overlayNetworks.map((each) => ({ ...each, aliases: [] })),
+    overlayNetworks: service.overlayNetworks.map((each) => ({
+      ...each,
+      aliases: usesAliases ? each.aliases.filter((alias) => alias !== replicaName) : [],
+    })),
     restart: { policy: 'no' },
     flags: [...kept, ...own, ...flags],
     secrets: withoutOverriddenVariables(service.secrets, flags),
@@ -96,7 +109,17 @@ function copyOf(
   }
 }
 
-const withoutAliasesAndAddresses = ({ name, value }: Flag): Flag => ({
+const addressFields = /,ip6?=[^,]*/g
+const aliasFields = /,alias=[^,]*/g
+
+const withoutFields = ({ name, value }: Flag, fields: RegExp): Flag => ({
   name,
-  value: value?.replaceAll(/,(?:alias|ip|ip6)=[^,]*/g, ''),
+  value: value?.replaceAll(fields, ''),
 })
+
+const capabilityOf = ({ value = '' }: Flag): string => value.toUpperCase().replace(/^CAP_/, '')
+
+/** The engine keeps a capability that is both added and dropped, so `--cap-drop` must remove the service's `cap_add`. */
+const isDroppedCapability = (flag: Flag, overrides: readonly Flag[]): boolean =>
+  flag.name === 'cap-add' &&
+  overrides.some((each) => each.name === 'cap-drop' && capabilityOf(each) === capabilityOf(flag))

@@ -49,6 +49,8 @@ export interface ServicePlan {
   clusterSocket?: string
   /** The container starts only when a client is attached to it. */
   readonly waitsForAttach?: true
+  /** The cluster destroys the unit when its container has exited. */
+  readonly autoRemoves?: true
   /** The file has `mode: replicated-job`. */
   isReplicatedJob?: true
   /** The file has `mode: replicated-job` or `global-job`. */

@@ -185,6 +185,7 @@ function placementSection(
       ? []
       : ['KeepAnonymousVolumes=true']),
     ...(service.waitsForAttach ? ['WaitForAttach=true'] : []),
+    ...(service.autoRemoves ? ['AutoRemove=true'] : []),
     ...updateLines(service),
     ...(project.isSpread ? spreadLines(service) : []),
   ]

@@ -208,6 +208,22 @@ function readSpec(
   }
 }
 
+function readOneOff(
+  options: readonly LocatedOption[],
+  isGlobalOrJob: boolean,
+  report: Diagnostics['error'],
+): Pick<ContainerUnitSpec, 'waitsForAttach' | 'autoRemoves'> {
+  const waitsForAttach = readSwitch(options, 'WaitForAttach', report)
+  if (!readSwitch(options, 'AutoRemove', report)) return { waitsForAttach }
+  if (!waitsForAttach || isGlobalOrJob) {
+    report(
+      options.findLast(({ name }) => name === 'AutoRemove')?.line ?? 0,
+      'AutoRemove=true needs WaitForAttach=true, and the unit cannot be global or a job',
+    )
+  }
+  return { waitsForAttach, autoRemoves: true }
+}
+
 /** Reads everything but the commands. */
 function readSettings(
   name: ParsedUnitName,
@@ -241,7 +257,7 @@ function readSettings(
     orderScope: readOrderScope(options, report),
     keepsAnonymousVolumes: readSwitch(options, 'KeepAnonymousVolumes', report),
     restartsUnhealthy: readSwitch(options, 'RestartUnhealthy', report),
-    waitsForAttach: readSwitch(options, 'WaitForAttach', report),
+    ...readOneOff(options, rules.global || job !== undefined, report),
     ...(options.some(isJobMode) && { hasJobMode: true as const }),
     clusterSocket: readClusterSocket(options, report),
     overlay: readOverlay(options, name, report),

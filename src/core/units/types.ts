@@ -240,6 +240,8 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly restartsUnhealthy: boolean
   /** `WaitForAttach=`: the container starts only when a client is attached to its standard streams. */
   readonly waitsForAttach: boolean
+  /** `AutoRemove=`: the leader destroys the unit when it has ended permanently. */
+  readonly autoRemoves?: true
   /** `Mode=job`: the unit is a replica of a Compose service with `mode: replicated-job` or `global-job`. */
   readonly hasJobMode?: true
   /** Undefined for a unit without `OverlayNetwork=`. */

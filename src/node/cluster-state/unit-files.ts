@@ -40,6 +40,8 @@ export interface UnitFile {
   readonly job?: string
   /** The unit has `WaitForAttach=true`, as the containers of `compose run` do. */
   readonly isOneOff?: true
+  /** See `ContainerUnitSpec.autoRemoves`. */
+  readonly autoRemoves?: true
   /** See `ContainerUnitSpec.hasJobMode`. */
   readonly hasJobMode?: true
   readonly overlay?: OverlaySettings
@@ -137,6 +139,7 @@ function toUnitFile(parsed: ParseResult): UnitFile {
     ...(hasPerMachineVolume && { hasPerMachineVolume }),
     ...(parsed.spec.job && { job: parsed.spec.job.job }),
     ...(parsed.spec.waitsForAttach && { isOneOff: true }),
+    ...(parsed.spec.autoRemoves && { autoRemoves: true }),
     ...(parsed.spec.hasJobMode && { hasJobMode: true }),
     ...(overlay && { overlay }),
     ...(parsed.spec.clusterSocket !== undefined && { hasClusterSocket: true }),

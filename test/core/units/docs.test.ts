@@ -26,13 +26,19 @@ t.test('the table lists exactly the keys that the parser accepts', async (t) => 
 const withPorts = (_section: string, line: string): string =>
   `[X-Fleet]\n${line}\nOverlayNetwork=shop\n[Service]\nExecStart=docker run -p 81:81 busybox`
 
+/** `AutoRemove=` needs `WaitForAttach=`. */
+const withAttach = (section: string, line: string): string =>
+  plainUnitWith(section, `${line}\nWaitForAttach=true`)
+
 for (const [section = '', key = '', example] of keyRows) {
   t.test(`[${section}] ${key}`, async (t) => {
     const unitWith = ['ServicePort', 'ForwardPorts', 'ClusterSocket', 'OverlayInternal'].includes(
       key,
     )
       ? withPorts
-      : plainUnitWith
+      : key === 'AutoRemove'
+        ? withAttach
+        : plainUnitWith
     const line = withoutBackquotes(example)
     t.ok(line.startsWith(`${key}=`), 'the example uses this key')
     t.same(refusals(unitWith(section, line)), [], 'the example is accepted')

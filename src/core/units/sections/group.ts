@@ -24,6 +24,7 @@ export const groupKeys: readonly string[] = [
   'KeepAnonymousVolumes',
   'RestartUnhealthy',
   'WaitForAttach',
+  'AutoRemove',
 ]
 
 /**

@@ -8,14 +8,17 @@ import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { features, firstFeatureLevel } from '../../../core/records/features.ts'
 import {
   clusterSettings,
+  crashes,
   generationOf,
   machines,
   placements,
+  unitRevisions,
   units,
 } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import type { Operation } from '../../../core/store/types.ts'
+import { putEvent } from '../../cluster-state/events.ts'
 import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
@@ -73,7 +76,7 @@ export class EndedUnits {
 
   /**
    * Marks the unit as ended, but only for the placement that the agent has reported, and only if the
-   * unit is still launched and its file is unchanged.
+   * unit is still launched and its file is unchanged. A unit with `AutoRemove=true` is destroyed instead.
    */
   async #write(state: UnitStateRecord): Promise<void> {
     const { machine, unit, generation, hash, active, message } = state
@@ -88,7 +91,7 @@ export class EndedUnits {
     const isWanted = storedUnit.value.desired === 'launched' && storedUnit.value.hash === hash
     const isLeavingMachine = placement.fence?.leaving === true
     if (!isCurrent || !isWanted || placement.ended !== undefined || isLeavingMachine) return
-    const { isGlobal } = unitFileOf(storedUnit.value)
+    const { isGlobal, autoRemoves } = unitFileOf(storedUnit.value)
     // If the new copy of a moving unit has failed, do not mark the unit as ended: that would stop the old copy too.
     if (!isGlobal && (await this.#isFailedReplacement(state))) return this.#moving.retry(state)
     const finalState = {
@@ -100,17 +103,28 @@ export class EndedUnits {
     // on other machines, so only its placement is marked as ended. That placement keeps its `needs`, because the
     // scheduler frees them only when the unit record is marked.
     const { moving: _moving, needs, ...rest } = placement
-    const then: Operation[] = isGlobal
+    const marks: Operation[] = isGlobal
       ? [placements.put({ ...rest, ...(needs && { needs }), ended: finalState }, machine, unit)]
       : [
           placements.put({ ...rest, ended: finalState }, machine, unit),
           units.put({ ...storedUnit.value, ended: { ...finalState, machine } }, unit),
         ]
+    const then = autoRemoves ? this.#destruction(state) : marks
     const compare = [
       unchanged(storedPlacement.key, storedPlacement),
       unchanged(storedUnit.key, storedUnit),
     ]
     await store.transact({ compare, then, otherwise: [], term: this.#leaderTerm.term })
+  }
+
+  #destruction({ unit, message: result }: UnitStateRecord): Operation[] {
+    const message = `${unit} was destroyed, because it has ended and has AutoRemove=true${result === '' ? '' : `: ${result}`}`
+    return [
+      { kind: 'delete', key: units.key(unit) },
+      { kind: 'delete', ...unitRevisions.under(unit) },
+      { kind: 'delete', key: crashes.key(unit) },
+      putEvent(this.#context, { kind: 'unit.destroyed', severity: 'info', message, unit }),
+    ]
   }
 
   /** In a rolling update, a replacement has failed even if it exits with 0, because the old container still runs. */

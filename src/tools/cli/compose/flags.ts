@@ -33,7 +33,7 @@ const unsupportedFlags: readonly (readonly [string, string, string])[] = [
   ['config', '--no-consistency --no-env-resolution --no-path-resolution', useConfig],
   ['exec', '--privileged', 'use --user root, or set "privileged: true" in the file'],
   ['exec run', '--interactive=false -i=false', 'redirect the input: < /dev/null'],
-  ['run', '--cap-add --cap-drop -l --label --env-from-file --use-aliases', useService],
+  ['run', '--env-from-file', useService],
   ['run', '--remove-orphans', 'use: jangada compose up --remove-orphans'],
   ['run', '-q --quiet', 'redirect the output: > /dev/null'],
 ]

@@ -78,7 +78,15 @@ const runOptions = {
   ),
   rm: {
     type: 'boolean',
-    describe: 'Has no effect: the container is removed, unless --detach is given',
+    describe:
+      'With --detach: remove the container when it has exited. Otherwise it is always removed',
+  },
+  label: { alias: 'l', ...repeatableText('NAME=VALUE: set a label of the container') },
+  'cap-add': repeatableText('Add a Linux capability'),
+  'cap-drop': repeatableText('Drop a Linux capability'),
+  'use-aliases': {
+    type: 'boolean',
+    describe: "Let the service's names resolve to the container too",
   },
   entrypoint: text("Run this in place of the service's entrypoint and command"),
   ...depsOption,
@@ -137,10 +145,6 @@ export const run = defineCommand({
     })
     const unit = `${plan.name}-${oneOff.name}@1.service`
     if (args.name !== undefined) await requireFreeName(args.name, unit, planned)
-    if (detach && args.rm)
-      environment.stderr(
-        'warning: --rm has no effect with --detach. The container stays when it has exited\n',
-      )
     if (deps) await startDependencies(plan, args.service, current.number, prepare)
     const [{ file } = { file: '' }] = await prepareServices(plan, prepare, [oneOff])
     environment.whenOutputCloses('interrupt')
@@ -193,9 +197,10 @@ function planOneOff(
     ...args,
     env: args.env?.flatMap((each) => withValue(each, loaded.lookup)),
     // The label makes the unit file unique, so that the node refuses a second command with the same `--name`.
-    label: `com.docker.compose.slug=${uniqueName}`,
+    label: [...(args.label ?? []), `com.docker.compose.slug=${uniqueName}`],
   }
-  const flags = (['env', 'user', 'workdir', 'publish', 'label'] as const).flatMap((name) =>
+  const names = ['env', 'user', 'workdir', 'publish', 'label', 'cap-add', 'cap-drop'] as const
+  const flags = names.flatMap((name) =>
     [settings[name] ?? []].flat().map((value) => ({ name, value })),
   )
   return oneOffOf(plan.name, service, {
@@ -203,6 +208,8 @@ function planOneOff(
     name: args.name ?? uniqueName,
     entrypoint: args.entrypoint === undefined ? undefined : entrypointWords(args.entrypoint),
     skipsDependencies: !args.deps,
+    usesAliases: args['use-aliases'],
+    autoRemoves: args.detach && args.rm,
     flags: [...(args['service-ports'] ? portFlagsOf(service) : []), ...flags],
   })
 }

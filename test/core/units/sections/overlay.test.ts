@@ -38,6 +38,8 @@ t.test('settings that cannot work are refused', async (t) => {
     ['UpdateOrder=start-first\nFencing=stop', /never runs a unit twice/],
     ['UpdateOrder=start-first\nKeepAnonymousVolumes=true', /write to the same volumes/],
     ['UpdateOrder=start-first', /cannot publish the same port/, '-p 80:80'],
+    ['AutoRemove=true', /needs WaitForAttach=true/],
+    ['AutoRemove=true\nWaitForAttach=true\nGlobal=true', /cannot be global/],
     ['OrderScope=rack', /expected machine or cluster/],
   ] as const) {
     t.match(parse(rules, flags), { problems: [{ reason }] }, rules)

@@ -33,10 +33,10 @@ t.test('an unsupported Docker Compose command or option fails with an alternativ
   write(web)
   for (const [line, message] of [
     ['run -Tq web true', /does not support -q[^]*redirect the output/],
-    ['run --cap-add=x web true', /does not support --cap-add/],
+    ['run --remove-orphans=true web true', /does not support --remove-orphans/],
     [
-      'run --label a=b web true',
-      /does not support --label[^]*next: add a service with this setting/,
+      'run --env-from-file a web true',
+      /does not support --env-from-file[^]*next: add a service with this setting/,
     ],
     ['exec --interactive=false web true', /dev.null/],
     ['up --no-start', /does not support --no-start/],

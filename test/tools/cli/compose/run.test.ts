@@ -73,7 +73,30 @@ t.test('"run -d" leaves its container running, unless the start fails', async (t
   t.match((await jangada(`cat ${out.trim()}`)).out, 'WaitForAttach=true', 'it runs only once')
   t.match(await compose('run -d db'), { code: 1, out: /^$/ })
   t.notMatch((await jangada('unit-files')).out, 'db-run')
-  t.match((await compose('run -d --rm web')).err, /warning: --rm has no effect/)
+  t.notMatch((await jangada(`cat ${out.trim()}`)).out, 'AutoRemove')
+  await compose('run -d --rm --name once web')
+  t.match((await jangada('cat shop-once@1')).out, 'AutoRemove=true')
+})
+
+t.test('"run" adds labels, changes capabilities, and may use the aliases', async (t) => {
+  let file = ''
+  const { write, compose, jangada } = await setUpShop(t, () => 'waits', {
+    async *unitExec({ unit }) {
+      file = (await jangada(`cat ${unit}`)).out
+      yield { kind: 'exit', code: 0 }
+    },
+  })
+  const keys = 'image: "db:1", labels: [a=file], cap_add: [NET_ADMIN, SYS_TIME], cap_drop: [ALL]'
+  write(`db: {${keys}}`)
+  const flags = '-l a=1 --label b=2 --cap-add SYS_PTRACE --cap-drop cap_net_admin --use-aliases'
+  t.has(await compose(`run ${flags} db ls -l`), { code: 0 })
+  t.match(file, /a=file[^]*--label a=1[^]*--label b=2[^]*db:1 ls -l/)
+  t.same(file.match(/(?<=--cap-add )\S+/g), ['SYS_TIME', 'SYS_PTRACE'])
+  t.same(file.match(/(?<=--cap-drop )\S+/g), ['ALL', 'cap_net_admin'])
+  t.match(file, 'alias=db')
+  write(`db: {${keys}, deploy: {replicas: 2}}`)
+  await compose('run --use-aliases db')
+  t.match(file, /^OverlayNetwork=shop_default:db,tasks.db$/m)
 })
 
 t.test('"run -d --json" names its unit, even if the response to the start is lost', async (t) => {
