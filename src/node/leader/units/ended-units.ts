@@ -109,7 +109,9 @@ export class EndedUnits {
           placements.put({ ...rest, ended: finalState }, machine, unit),
           units.put({ ...storedUnit.value, ended: { ...finalState, machine } }, unit),
         ]
-    const then = autoRemoves ? this.#destruction(state) : marks
+    // A unit that was destroyed and submitted again may inherit the placement, and with it the earlier unit's exit.
+    const isOwnExit = storedPlacement.modRevision > storedUnit.createRevision
+    const then = autoRemoves && isOwnExit ? this.#destroyOperations(state) : marks
     const compare = [
       unchanged(storedPlacement.key, storedPlacement),
       unchanged(storedUnit.key, storedUnit),
@@ -117,7 +119,7 @@ export class EndedUnits {
     await store.transact({ compare, then, otherwise: [], term: this.#leaderTerm.term })
   }
 
-  #destruction({ unit, message: result }: UnitStateRecord): Operation[] {
+  #destroyOperations({ unit, message: result }: UnitStateRecord): Operation[] {
     const message = `${unit} was destroyed, because it has ended and has AutoRemove=true${result === '' ? '' : `: ${result}`}`
     return [
       { kind: 'delete', key: units.key(unit) },

@@ -12,6 +12,7 @@ import type {
   ContainerHealth,
   Containers,
   EngineInfo,
+  ExecProcess,
   FailedProbe,
   LogOptions,
   VolumeFacts,
@@ -581,8 +582,16 @@ export class SimulatedEngine implements Containers {
     return this.exec()
   }
 
-  attach(): Promise<never> {
-    return this.exec()
+  /** A client can attach only to start a container. It gets no output, and cannot send input. */
+  async attach(): Promise<ExecProcess> {
+    const refuse = () => this.exec()
+    return {
+      output: { [Symbol.asyncIterator]: () => ({ next: refuse }) },
+      write: refuse,
+      end: () => undefined,
+      resize: refuse,
+      exitCode: refuse,
+    }
   }
 
   async *logs(
