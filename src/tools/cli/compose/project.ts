@@ -1,7 +1,7 @@
 /** The options that all `compose` commands share, and how the commands find their project. */
 import type { Argv, InferredOptionTypes } from 'yargs'
 import { GrowingBytes } from '../../../base/encoding/bytes.ts'
-import { JangadaError } from '../../../base/errors.ts'
+import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { type LoadedProject, loadProject } from '../../../core/compose/load.ts'
 import { resolvePath } from '../../../core/compose/paths.ts'
 import { type Problem, Report } from '../../../core/compose/values.ts'
@@ -168,4 +168,9 @@ export function chooseServices(
   throw new JangadaError('JGD_NOT_FOUND', `the project has no service ${unknown}`, {
     hint: `its services are ${services.map(({ name }) => name).join(', ')}`,
   })
+}
+
+/** For a request about a unit that a user, or `AutoRemove=`, may have destroyed. Rethrows any other error. */
+export function ignoreUnknownUnit(error: unknown): undefined {
+  if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN')) throw error
 }

@@ -16,6 +16,7 @@ import { flagWithoutEffect } from './flags.ts'
 import {
   chooseServices,
   deploy,
+  ignoreUnknownUnit,
   projectNameOf,
   readRevision,
   servicesPositional,
@@ -39,10 +40,7 @@ async function requestStops(
   const grace = timeout === undefined ? {} : { stopGraceMs: timeout * 1000 }
   for (const unit of units) {
     // Use `loaded`, not `inactive`: the units stay placed, and start again on the same machines.
-    await node.setUnitState(unit, { desired: 'loaded', ...grace }).catch((error: unknown) => {
-      // A user may have destroyed the unit.
-      if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN')) throw error
-    })
+    await node.setUnitState(unit, { desired: 'loaded', ...grace }).catch(ignoreUnknownUnit)
   }
 }
 
@@ -185,7 +183,7 @@ async function removeOrReportOneOffs(
     await waitUntilStopped(args, node, project, units)
   }
   for (const { name } of oneOffs) {
-    if (removeOrphans) await node.destroyUnit(name)
+    if (removeOrphans) await node.destroyUnit(name).catch(ignoreUnknownUnit)
     const text = removeOrphans
       ? 'removed'
       : 'this container of "compose run" stays. To remove it: --remove-orphans'

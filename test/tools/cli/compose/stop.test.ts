@@ -229,3 +229,18 @@ t.test('"down --remove-orphans" stops the containers of "run" with --timeout', a
   t.has(await compose('down -t 2 --remove-orphans', beforeRemoval), { code: 0 })
   t.has(record, { desired: 'loaded', stopGraceMs: 2000 })
 })
+
+t.test('"down --remove-orphans" goes on if a container of "run" has removed itself', async (t) => {
+  const { node, write, compose } = await setUpShop(t, () => 'waits')
+  for (const name of ['n1', 'n2', 'n3'] as const)
+    node.store.put(machine(ids[name], name, { featureLevel: features.execSettings }))
+  write(db)
+  t.has(await compose('run -d --rm --name once db'), { code: 0 })
+  const openNode: CliEnvironment['openNode'] = (target) => ({
+    request: async (request) => {
+      if (request.method === 'DELETE') await node.ask('DELETE', request.path)
+      return openHttpClient(target).request(request)
+    },
+  })
+  t.match(await compose('down --remove-orphans', { openNode }), { code: 0, err: 'once-1: removed' })
+})
