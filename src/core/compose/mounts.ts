@@ -30,9 +30,10 @@ interface Mount {
 /** People put these into a directory that is otherwise empty, because Git does not keep empty directories. */
 const placeholderFile =
   /^(?:\.git(?:keep|ignore)|\.keep|\.placeholder|\.empty|\.DS_Store|readme(?:\.md|\.txt)?)$/i
-/** Mounting these host paths causes no warning: every machine has them, and they hold no data of a service. */
-const systemPath =
-  /^\/(?:$|(?:dev|proc|run|sys|tmp\/?$|tmp\/\.X11-unix|lib|etc\/(?:localtime|timezone)|var\/(?:run|log|lib\/docker))(?:\/|$))/
+/** Mounting these host paths causes no warning: they are interfaces and settings of the machine, and hold no data. */
+const interfacePath = /^\/(?:dev|proc|run|sys|var\/run|etc\/(?:localtime|timezone))(?:\/|$)/
+/** Mounting these host paths in a file causes no warning: every machine has them, and they hold no data of a service. */
+const systemPath = /^\/(?:$|tmp\/?$|(?:tmp\/\.X11-unix|lib|var\/(?:log|lib\/docker))(?:\/|$))/
 /**
  * Every machine has these paths too, but they count as system paths only when mounted read-only. A service might store
  * data below them, for example in `/etc/letsencrypt`.
@@ -259,6 +260,7 @@ function displayPathOf(
 
 /** On a command line, even a system path gets a warning: the user has probably just seen it on their own computer. */
 function warnAboutHostPath({ field, source, isReadOnly }: Mount): void {
+  if (interfacePath.test(source)) return
   if (field.at.file === volumeFlag) {
     field.warn(
       `${source} is a path of the machine that runs the container, not of this computer. To send files, use a relative path with :ro. To get files out, write them to standard output`,

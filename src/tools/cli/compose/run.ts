@@ -24,13 +24,21 @@ import { dependencyChecker } from './dependency-check.ts'
 import { terminalOptions } from './flags.ts'
 import { pullOptions } from './image-options.ts'
 import { type PrepareOptions, prepareServices } from './prepare.ts'
-import { deploy, type ProjectArguments, requireValid, withProjectOptions } from './project.ts'
+import {
+  deploy,
+  ignoreUnknownUnit,
+  type ProjectArguments,
+  requireValid,
+  withProjectOptions,
+} from './project.ts'
 import { statusText } from './ps.ts'
 import { planForCluster, uploadOptions } from './up.ts'
 import { unplacedMsMax } from './wait.ts'
 
 /** How long to retry an unreachable node. The container keeps running while that node restarts. */
 const nodeRestartMsMax = 60_000
+/** Tools such as proxies read a container's project and service from these labels. */
+const composeLabelPrefix = 'com.docker.compose.'
 
 function entrypointWords(written: string): readonly string[] {
   const refuse = (reason: string): never => {
@@ -192,12 +200,19 @@ function planOneOff(
   service: ServicePlan,
   options: Pick<OneOffOptions, 'command' | 'hasTerminal'>,
 ): ServicePlan {
+  const reserved = args.label?.find((label) => label.startsWith(composeLabelPrefix))
+  if (reserved !== undefined) {
+    throw usageError(
+      `--label ${reserved}: labels that start with ${composeLabelPrefix} are reserved`,
+      'choose another name',
+    )
+  }
   const uniqueName = oneOffName(service.name, args.environment.wallMs())
   const settings = {
     ...args,
     env: args.env?.flatMap((each) => withValue(each, loaded.lookup)),
     // The label makes the unit file unique, so that the node refuses a second command with the same `--name`.
-    label: [...(args.label ?? []), `com.docker.compose.slug=${uniqueName}`],
+    label: [...(args.label ?? []), `${composeLabelPrefix}slug=${uniqueName}`],
   }
   const names = ['env', 'user', 'workdir', 'publish', 'label', 'cap-add', 'cap-drop'] as const
   const flags = names.flatMap((name) =>
@@ -212,10 +227,6 @@ function planOneOff(
     autoRemoves: args.detach && args.rm,
     flags: [...(args['service-ports'] ? portFlagsOf(service) : []), ...flags],
   })
-}
-
-function ignoreUnknownUnit(error: unknown): undefined {
-  if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN')) throw error
 }
 
 /** Rejects with JGD_USAGE and JGD_UNIT_EXISTS. */

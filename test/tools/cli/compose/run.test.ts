@@ -94,6 +94,8 @@ t.test('"run" adds labels, changes capabilities, and may use the aliases', async
   t.same(file.match(/(?<=--cap-add )\S+/g), ['SYS_TIME', 'SYS_PTRACE'])
   t.same(file.match(/(?<=--cap-drop )\S+/g), ['ALL', 'cap_net_admin'])
   t.match(file, 'alias=db')
+  t.match(await compose('run -l jangada.unit=other.service db'), { code: 1, err: /are reserved/ })
+  t.match(await compose('run -l com.docker.compose.project=b db'), { code: 2, err: /are reserved/ })
   write(`db: {${keys}, deploy: {replicas: 2}}`)
   await compose('run --use-aliases db')
   t.match(file, /^OverlayNetwork=shop_default:db,tasks.db$/m)
@@ -169,6 +171,8 @@ t.test('"run -v" mounts extra paths and volumes only into its own container', as
       /^warning: .* is a path of the machine .*, not of this computer.*standard output/,
       mount,
     )
+  for (const mount of ['/var/run/docker.sock:/s', '/etc/localtime:/l:ro', '/dev/shm:/m'])
+    t.notMatch((await compose(`run -v ${mount} web`)).err, 'is a path of the machine', mount)
   for (const source of ['./out', directory])
     t.match(await compose(`run -v ${source}:/out web`), { code: 1, err: /add :ro/ })
   t.match(await compose('run -v a::b web'), { code: 1, err: /--volume: .*expected SOURCE:TARGET/ })
