@@ -42,16 +42,14 @@ export function interpolate(
   return result + text.slice(from)
 }
 
-/** An expression without nested expressions, which ends at the only closing brace in the rest of its line. */
-const untilOnlyClosingBrace = /^\{(?:[^}\n$]|\$(?!\{))*\}(?![^}\n]*\})/
-
 /**
  * The prefix of `text` up to the brace that matches the first opening brace. As in Docker Compose, a default may have
- * an unmatched `{`, but only if the end of the expression is unambiguous.
+ * an unmatched `{`, but only if it has no nested expression, and the rest of its line has just one `}`.
  */
 function bracedAt(text: string): string | undefined {
-  const unambiguous = untilOnlyClosingBrace.exec(text)?.[0]
-  if (unambiguous !== undefined) return unambiguous
+  const end = text.search(/[}\n]|\$\{/)
+  const isOnlyClosingBrace = text[end] === '}' && !/^[^}\n]*\}/.test(text.slice(end + 1))
+  if (isOnlyClosingBrace) return text.slice(0, end + 1)
   let depth = 0
   for (const { 0: brace, index } of text.matchAll(/[{}]/g)) {
     depth += brace === '{' ? 1 : -1

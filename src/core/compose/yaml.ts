@@ -72,13 +72,12 @@ function parseOnce(text: string) {
   lineCounter.addNewLine(0)
   const tokens = [...lexemesOf(text).flatMap((each) => parser.next(each)), ...parser.end()]
   const documents = [...composer.compose(tokens)]
+  const errors = documents.flatMap((document) => document.errors)
   // Docker Compose needs no space before a comment. The library reports the missing space, but reads the same values.
-  const errors = documents
-    .flatMap((document) => document.errors)
-    .filter(({ message }) => !message.startsWith('Comments must be separated'))
+  const error = errors.find(({ message }) => !message.startsWith('Comments must be separated'))
   if (text.slice(text.lastIndexOf('\n') + 1).trim() !== '')
     dropAddedNewline(documents.at(-1), text.length)
-  return { documents, error: errors[0], errorCount: errors.length, lineAt }
+  return { documents, error, errorCount: errors.length, lineAt }
 }
 
 /**

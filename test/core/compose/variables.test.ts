@@ -30,6 +30,7 @@ t.test('variables are replaced as in Docker Compose', (t) => {
     ['${SET', '${SET', /^error 1: .* is not closed/],
     ['${UNSET:-a{b} $SET', 'a{b set'],
     ['${SET:-{}x', 'setx'],
+    ['${SET:-{}} $SET ${UNSET:-{}}', 'set set {}'],
     ['${SET:-{a}\n}', 'set\n}'],
     ['${UNSET:-{} ${SET}', '${UNSET:-{} set', /^error 1: .* is not closed/],
     ['${SET/a/b}', '', /^error 1: .* is not a variable/],
@@ -80,4 +81,12 @@ t.test('values that grow exponentially, and deeply nested defaults, are refused'
   t.equal(doubled.errors.length, 1)
   t.equal(nested.errors.length, 1)
   t.end()
+})
+
+t.test('a default of many megabytes does not overflow the stack', async (t) => {
+  const [text, at] = [`\${SET:-${'a'.repeat(10_000_000)}}`, { file: 'f', line: 1, directory: '/' }]
+  t.equal(
+    interpolate(text, () => 'set', at, new Report()),
+    'set',
+  )
 })
