@@ -109,42 +109,6 @@ volumes: {log: }`,
   t.match(await jangada('volumes'), /shop_log/, 'the volumes stay')
 })
 
-await t.test('"run -d --rm" cleans up, and --timeout replaces the grace period', async (t) => {
-  const ci = project('ci')
-  await ci.write(
-    'compose.yaml',
-    `services:
-  stuck: {image: "busybox:jangada", stop_grace_period: 1h, command: sleep 99999, ${notOnN1}}
-  slow: {${serviceDefaults}, volumes: ["log:/log"],
-    command: [sh, -c, "trap 'sleep 2; echo flushed >>/log/stops; exit' TERM; sleep 99999 & wait"]}
-  tool: {${serviceDefaults}, profiles: [tools], volumes: ["log:/log"], command: httpd -fp 80 -h /log}
-volumes: {log: }`,
-  )
-  await ci.run('jangada compose up --no-spread')
-  await ci.run('jangada compose restart -t 1 stuck')
-  await ci.run('jangada compose restart -t 60 slow')
-  await ci.run('jangada compose run -d --use-aliases --label a=b --name server tool')
-  t.equal(
-    await pageOfTool(),
-    'flushed\n',
-    'the service had more time than its grace period, and the alias resolves',
-  )
-  await ci.run(`jangada compose run -d --rm --name once tool sh -c 'echo ran >>/log/stops; exit 3'`)
-  await until(rack.clock, waitOptions('the unit is removed'), async () =>
-    (await jangada('unit-files')).includes('ci-once') ? undefined : true,
-  )
-  t.equal(await pageOfTool(), 'flushed\nran\n')
-  await ci.run('jangada compose stop --no-wait stuck')
-  const host = await ci.host()
-  await ci.run('jangada compose down -t 0 --remove-orphans')
-  t.equal(await rack.sh(host, ['docker', 'ps', '-aq', '--filter', 'name=ci-']), '')
-
-  function pageOfTool(): Promise<string> {
-    const request = 'until wget -qO- http://tool/stops 2>/dev/null; do sleep 1; done'
-    return ci.run(`jangada compose exec -T slow sh -c '${request}'`)
-  }
-})
-
 await t.test('files, variables, secrets and a built image move with the project', async (t) => {
   const site = project('site')
   await site.write('www/index.html', 'first page\n')

@@ -404,3 +404,38 @@ networks: {back: {driver: overlay}}`,
   t.same(await inspect(api, '{{.Id}} {{.State.StartedAt}}'), before, 'the old containers stay')
   await api.run('jangada compose down')
 })
+
+t.test('"run -d --rm" cleans up, and --timeout replaces the grace period', async (t) => {
+  const ci = project('ci')
+  await ci.write(
+    'compose.yaml',
+    `services:
+  stuck: {image: "busybox:jangada", stop_grace_period: 1h, command: sleep 99999}
+  slow: {${serviceDefaults}, volumes: ["log:/log"],
+    command: [sh, -c, "trap 'sleep 2; echo flushed >>/log/stops; exit' TERM; sleep 99999 & wait"]}
+  tool: {${serviceDefaults}, profiles: [tools], volumes: ["log:/log"], command: httpd -fp 80 -h /log}
+volumes: {log: }`,
+  )
+  await ci.run('jangada compose up --no-spread')
+  await ci.run('jangada compose restart -t 1 stuck')
+  await ci.run('jangada compose restart -t 60 slow')
+  await ci.run('jangada compose run -d --use-aliases --label a=b --name server tool')
+  t.equal(
+    await pageOfTool(),
+    'flushed\n',
+    'the service had more time than its grace period, and the alias resolves',
+  )
+  await ci.run(`jangada compose run -d --rm --name once tool sh -c 'echo ran >>/log/stops; exit 3'`)
+  await waitForOutput(ci, 'jangada events', /ci-once@1.service was destroyed.*exit code 3/)
+  t.notMatch(await admin('unit-files'), 'ci-once')
+  t.equal(await pageOfTool(), 'flushed\nran\n')
+  await ci.run('jangada compose stop --no-wait stuck')
+  const host = await ci.host()
+  await ci.run('jangada compose down -t 0 --remove-orphans')
+  t.equal(await rack.sh(host, ['docker', 'ps', '-aq', '--filter', 'name=ci-']), '')
+
+  async function pageOfTool(): Promise<string> {
+    const request = 'until wget -qO- http://tool/stops 2>/dev/null; do sleep 1; done'
+    return (await ci.shell(`jangada compose exec -T slow sh -c '${request}'`)).stdout
+  }
+})
