@@ -153,7 +153,7 @@ export type Work =
       /** The progress of the pull, as text. */
       readonly message: string
     }
-  /** `graceMs` is that of the action. */
+  /** `graceMs` is set if a user has chosen the grace period. */
   | { readonly kind: 'remove'; readonly graceMs?: number | undefined }
 
 /** How the last run of a unit ended, or why its start failed. */

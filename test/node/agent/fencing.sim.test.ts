@@ -10,7 +10,7 @@ import { machines, units } from '../../../src/core/records/keyspace.ts'
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
 import type { SimulatedMachine } from '../../sim/machine.ts'
 import { startCluster, timeoutMs, eventMessages, write } from '../../sim/helpers/cluster-helpers.ts'
-import { nonLeaders, startUnit, unitFile } from '../../sim/helpers/unit-helpers.ts'
+import { nonLeaders, request, startUnit, unitFile } from '../../sim/helpers/unit-helpers.ts'
 import { unitFiles } from '../../sim/actors/unit-files.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'
 
@@ -109,6 +109,23 @@ t.test(
     t.ok(await cluster.runUntil(() => machinesWith(cluster, unfencedUnit).length === 1, timeoutMs))
   },
 )
+
+t.test('a long timeout of a stop does not delay the fencer', async (t) => {
+  const cluster = await startCluster(5)
+  await cluster.runFor(3000)
+  // Without `--init`, the container ignores its stop signal.
+  await startUnit(cluster, fencedUnit, unitFile('Fencing=stop').replace('--init', ''))
+  t.ok(await cluster.runUntil(hasOneCopy(cluster), timeoutMs))
+  const original = machinesWith(cluster, fencedUnit)[0]!
+  const setState = (body: object) => request(cluster, 'POST', `/v1/units/${fencedUnit}/state`, body)
+  await setState({ desired: 'loaded', stopGraceMs: 3_600_000 })
+  await cluster.runFor(longMs)
+  await setState({ desired: 'launched' })
+  t.ok(machinesWith(cluster, fencedUnit).includes(original), 'the container is still stopping')
+  cluster.network.partition([original.host], otherHosts(cluster, original))
+  t.ok(await cluster.runUntil(runsElsewhere(cluster, original), timeoutMs))
+  t.ok(hasOneCopy(cluster)())
+})
 
 t.test('a short partition does not stop or move the unit', async (t) => {
   const { cluster, original } = await startWithUnits()

@@ -158,6 +158,14 @@ t.test('--timeout applies only to its own stop', async (t) => {
   t.same(stopped, ['web'])
 })
 
+t.test('--timeout does not apply to a later update', async (t) => {
+  const { cluster, compose, stopped } = await startShop(t, '--no-spread', slowServices)
+  t.has(await compose('restart -t 0 web'), { code: 0 })
+  await compose('up --force-recreate --no-deps --no-wait web')
+  await cluster.runFor(20_000)
+  t.same(stopped, ['web'])
+})
+
 t.test('--timeout extends the grace period and the wait', async (t) => {
   const { cluster, compose, stopped } = await startShop(t)
   await compose('stop -t 3600 --no-wait web')

@@ -63,7 +63,7 @@ const stateSchema = Type.Object({
       minimum: 0,
       maximum: stopGraceMsMax,
       description:
-        'Only with `loaded`: the time between the stop signal and SIGKILL, for this stop only. If absent, the time in the unit file applies.',
+        'Only with `loaded`: the time between the stop signal and SIGKILL, for this stop only. If absent, a new stop uses the time in the unit file, and a stop that has begun keeps its time.',
     }),
   ),
 })

@@ -2925,7 +2925,7 @@ export interface SetSecretRequest {
 export interface SetUnitStateRequest {
   desired: 'inactive' | 'loaded' | 'launched'
   /**
-   * Only with `loaded`: the time between the stop signal and SIGKILL, for this stop only. If absent, the time in the unit file applies.
+   * Only with `loaded`: the time between the stop signal and SIGKILL, for this stop only. If absent, a new stop uses the time in the unit file, and a stop that has begun keeps its time.
    * @min 0
    * @max 86400000
    */
