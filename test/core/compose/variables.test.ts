@@ -84,7 +84,7 @@ t.test('values that grow exponentially, and deeply nested defaults, are refused'
 })
 
 t.test('a default of many megabytes does not overflow the stack', async (t) => {
-  const [text, at] = [`\${SET:-${'a'.repeat(10_000_000)}}`, { file: 'f', line: 1, directory: '/' }]
+  const text = `\${SET:-${'a'.repeat(10_000_000)}}`
   t.equal(
     interpolate(text, () => 'set', at, new Report()),
     'set',
