@@ -184,7 +184,9 @@ async function readMacs(directory: string): Promise<string[]> {
 
 async function readInterface(directory: string): Promise<Interface> {
   const at = (name: string): string => path.join(directory, name)
-  const [mac, assignType, hasDevice, ...bridgeFiles] = await Promise.all([
+  const [ownMac, mac, assignType, hasDevice, ...bridgeFiles] = await Promise.all([
+    // A bond sets the address of its ports, and remembers their own addresses here.
+    firstLine(at('bonding_slave/perm_hwaddr')),
     firstLine(at('address')),
     firstLine(at('addr_assign_type')),
     fileExists(at('device')),
@@ -193,8 +195,8 @@ async function readInterface(directory: string): Promise<Interface> {
     fileExists(at('master')),
   ])
   return {
-    mac: mac?.toLowerCase() ?? '',
-    assignType: assignType ?? '',
+    mac: (ownMac ?? mac)?.toLowerCase() ?? '',
+    assignType: ownMac === undefined ? (assignType ?? '') : '0',
     hasDevice,
     isBridgeOrBond: bridgeFiles.includes(true),
   }

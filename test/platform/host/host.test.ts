@@ -37,6 +37,22 @@ t.test('a machine is identified by its network cards, not by its bridges', async
   t.match(facts, { bootId: 'b-1', kernel: '6.1.0', cgroupVersion: 2 })
 })
 
+t.test('the cards of a bond keep their own MAC addresses', async (t) => {
+  // A bond sets the address of each port to its own.
+  const address = '52:54:00:ab:00:01\n'
+  const port = (perm_hwaddr: string) => ({
+    ...{ device: {}, master: {}, addr_assign_type: '3\n', address },
+    bonding_slave: { perm_hwaddr },
+  })
+  const net = {
+    bond0: { bonding: {}, addr_assign_type: '2\n', address },
+    eth0: port(address),
+    eth1: port('52:54:00:ab:00:02\n'),
+  }
+  const facts = await readHostFacts(t.testdir({ sys: { class: { net } } }))
+  t.same(facts.macs, ['52:54:00:ab:00:01', '52:54:00:ab:00:02'])
+})
+
 t.test(
   'a host in a namespace has no network card, and is identified by its configured MAC address',
   async (t) => {
