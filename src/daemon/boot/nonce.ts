@@ -14,7 +14,7 @@ import type { BootArguments } from '../machine/machine.ts'
  * rejects.
  */
 export async function requestBootNonce(
-  { nonce, binaryUrl, servers }: Pick<BootArguments, 'nonce' | 'binaryUrl' | 'servers'>,
+  { nonce, binaryUrl, servers, links }: Omit<BootArguments, 'joinAddresses' | 'pin'>,
   log: Log,
   serial: string | undefined,
 ): Promise<string | undefined> {
@@ -26,7 +26,8 @@ export async function requestBootNonce(
     serial: serial ?? '',
     ...(uuid === undefined ? {} : { uuid }),
   })
-  for (const base of [binaryUrl, ...servers.map((server) => `http://${server}`)]) {
+  const toUrl = (server: string): string => `http://${server}`
+  for (const base of [...links.map(toUrl), binaryUrl, ...servers.map(toUrl)]) {
     try {
       const url = new URL('/boot/script.ipxe', base)
       url.search = query.toString()

@@ -58,6 +58,8 @@ export interface BootArguments {
   readonly binaryUrl: string
   /** Other boot nodes, as `ADDRESS:PORT`. */
   readonly servers: readonly string[]
+  /** The boot node's addresses on its other links, if `vlan=` or `ip=` may have moved this machine to one of them. */
+  readonly links: readonly string[]
 }
 
 /** The value of `jangada.NAME` on the kernel's command line. Undefined when it is absent or empty. */
@@ -66,6 +68,9 @@ export async function kernelArgument(name: string): Promise<string | undefined> 
   const start = `jangada.${name}=`
   return words.find((word) => word.startsWith(start))?.slice(start.length) || undefined
 }
+
+const kernelArgumentList = async (name: string): Promise<string[]> =>
+  (await kernelArgument(name))?.split(',').filter(Boolean) ?? []
 
 /** The system image that this machine has booted. Undefined on a machine with an installed system. */
 export async function readRunningImage(): Promise<ImageIdentity | undefined> {
@@ -86,12 +91,12 @@ export async function bootCardMac(): Promise<string | undefined> {
 
 /** Undefined when no cluster booted this machine. */
 export async function bootArguments(): Promise<BootArguments | undefined> {
-  const joinAddresses = (await kernelArgument('join'))?.split(',').filter(Boolean) ?? []
+  const joinAddresses = await kernelArgumentList('join')
   const [pin, nonce] = [await kernelArgument('pin'), await kernelArgument('nonce')]
   if (joinAddresses.length === 0 || pin === undefined || nonce === undefined) return undefined
-  const servers = (await kernelArgument('servers'))?.split(',').filter(Boolean) ?? []
+  const [servers, links] = [await kernelArgumentList('servers'), await kernelArgumentList('links')]
   const binaryUrl = (await kernelArgument('binary')) ?? ''
-  return { joinAddresses, pin, nonce, binaryUrl, servers }
+  return { joinAddresses, pin, nonce, binaryUrl, servers, links }
 }
 
 /**

@@ -20,13 +20,15 @@ import type { Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { Assets } from '../assets/assets.ts'
 import type { NodeBinary } from '../assets/image-copies.ts'
-import type { BootCluster, BootingMachine } from './bindings.ts'
+import type { BootCluster, BootingMachine, BootLink } from './bindings.ts'
 import type { BootsInProgress, MachineAtAddress } from './boots-in-progress.ts'
 
 /** The part of `node/assets` that network boot needs. */
 export type BootAssets = Pick<Assets, 'image' | 'stat' | 'open'>
 
 export interface BootDecisionOptions {
+  /** The links that are open now. */
+  readonly links: ReadonlySet<BootLink>
   readonly cluster: BootCluster
   readonly assets: BootAssets
   readonly binary: NodeBinary
@@ -138,7 +140,7 @@ const wait = (reason: string, next: AfterWait = 'retry'): BootDecision => ({
 })
 
 function bootScript(
-  { cluster, clock, httpPort }: BootDecisionOptions,
+  { cluster, clock, httpPort, links }: BootDecisionOptions,
   subnet: Subnet,
   machine: Pick<BootScript, 'mac' | 'profile' | 'server' | 'image' | 'nonce'>,
 ): BootScript {
@@ -148,6 +150,9 @@ function bootScript(
   return {
     ...machine,
     otherServers: cluster.otherBootNodes(subnet, digests).map(toServer),
+    otherLinks: [...links]
+      .filter(({ address }) => address !== subnet.address)
+      .map(({ address }) => toServer(address)),
     joinAddresses: cluster.joinAddresses(),
     caPin: cluster.caPin(),
     clusterId: cluster.clusterId,

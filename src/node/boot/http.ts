@@ -65,8 +65,6 @@ export interface HttpRange {
 }
 
 export interface BootHttpOptions extends BootDecisionOptions {
-  /** The links that are open now. */
-  readonly links: ReadonlySet<BootLink>
   /** The subnets whose machines reach this node through relays. */
   readonly relayedSubnets: () => readonly RelayedSubnet[]
   readonly bindings: Pick<Bindings, 'lookupAddress'>

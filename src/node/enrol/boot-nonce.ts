@@ -33,7 +33,10 @@ export async function createBootNonce(
 ): Promise<string> {
   const key = await clusterKeys.nonceKey()
   if (key === undefined) throw missingKeyError()
-  if (!machine.hasForeignAddress) await requireBinding(store, machine)
+  if (!machine.hasForeignAddress && !(await isBound(store, machine))) {
+    const { mac, address } = machine
+    throw new JangadaError('JGD_CONFLICT', `${formatIpv4(address)} is not the address of ${mac}`)
+  }
   return makeNonce(crypto, key, machine, Math.floor(clock.wallMs() / 1000))
 }
 
@@ -64,20 +67,19 @@ const missingKeyError = (): JangadaError =>
     hint: 'send the request to a voter',
   })
 
-async function requireBinding(
+/** Whether this cluster's DHCP has given `address` to the card `mac`. */
+export async function isBound(
   store: EnrolContext['store'],
-  { mac, address }: NonceRequest,
-): Promise<void> {
+  { mac, address }: Pick<NonceRequest, 'mac' | 'address'>,
+): Promise<boolean> {
   const text = formatIpv4(address)
-  const isBound = (binding: Stored<BindingRecord> | undefined): boolean =>
+  const matches = (binding: Stored<BindingRecord> | undefined): boolean =>
     binding?.value.mac === mac && binding.value.declinedMs === undefined
   // Fall back to a linearizable read, because the local copy may lack a binding that was committed a moment ago.
-  if (
-    !isBound(await readLocalRecord(store, bindingsByAddress, text)) &&
-    !isBound(await readRecord(store, bindingsByAddress, text))
-  ) {
-    throw new JangadaError('JGD_CONFLICT', `${text} is not the address of ${mac}`)
-  }
+  return (
+    matches(await readLocalRecord(store, bindingsByAddress, text)) ||
+    matches(await readRecord(store, bindingsByAddress, text))
+  )
 }
 
 /** The body of `boot.nonce`. */

@@ -15,6 +15,7 @@ import { decideRedemption } from '../../core/trust/redemption.ts'
 import { checkJoinToken, isGenuine } from '../../core/trust/token-check.ts'
 import { refuse, type Refusal } from '../../core/trust/refusal.ts'
 import { readRecord, unchanged } from '../cluster-state/record-access.ts'
+import { isBound } from './boot-nonce.ts'
 import type { EnrolContext } from './context.ts'
 import type { EnrolRequest, MachineFacts } from './messages.ts'
 import { lookUpToken } from './tokens.ts'
@@ -89,7 +90,7 @@ async function checkNonce(
 ): Promise<CheckedProof | Refusal> {
   const keys = (await context.clusterKeys.nonceKeys()) ?? []
   const claims = readNonceClaims(context, keys, nonce)
-  if (claims === undefined || !isForMachine(claims, joining)) {
+  if (claims === undefined || !(await isForMachine(context, claims, joining))) {
     return refuse('JGD_NONCE_INVALID', 'this boot nonce belongs to another cluster or machine')
   }
   const hash = toHex(context.crypto.sha256(utf8(nonce)))
@@ -136,13 +137,20 @@ function readNonceClaims(
 
 /**
  * Whether the nonce was created for this machine: for its MAC address, its UUID and the IP address that it
- * was given. This finds mistakes, not attacks: an attacker on the link can fake all three.
+ * was given. This finds mistakes, not attacks: an attacker on the link can fake all three. The card's address on
+ * another subnet counts too, because a machine may change to a VLAN after it has loaded its kernel.
  */
-function isForMachine(claims: NonceClaims, { facts, remoteAddress }: JoiningMachine): boolean {
+async function isForMachine(
+  { store }: EnrolContext,
+  claims: NonceClaims,
+  { facts, remoteAddress }: JoiningMachine,
+): Promise<boolean> {
   const uuid = parseUuid(facts.uuid)
   const sameUuid =
     claims.uuid === undefined || (uuid !== undefined && sameMachineUuid(claims.uuid, uuid))
-  return facts.macs.includes(claims.mac) && sameUuid && parseIpv4(remoteAddress) === claims.address
+  const address = parseIpv4(remoteAddress)
+  if (!facts.macs.includes(claims.mac) || !sameUuid || address === undefined) return false
+  return address === claims.address || isBound(store, { mac: claims.mac, address })
 }
 
 /** Whether the machine's admission has this key, either as its current key or as a requested new key. */

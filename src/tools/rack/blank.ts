@@ -107,6 +107,7 @@ export async function startBlank(
   layout: CgroupLayout,
   rack: RackSpec,
   blank: BlankSpec,
+  devices: readonly string[],
 ): Promise<ProcessRef> {
   const directory = rackPaths(rack.stateDir).blank(blank.name)
   const cgroup = cgroupName(rack.name, blank.name)
@@ -121,7 +122,7 @@ export async function startBlank(
   await prepareFirmware(blank.firmware ?? 'bios', serialFile)
   const qemu = withRackClock(rack.slowClock, deps.clock.wallMs(), qemuArguments(blank, serialFile))
   const wrapper = rack.slowClock === undefined ? [] : withOwnSharedMemory
-  const argv = [...inNetwork(rack.switch.pid), ...wrapper, ...qemu]
+  const argv = [...inNetwork(rack.switch.pid), ...wrapper, ...qemu, ...devices]
   const log = path.join(directory, 'qemu.log')
   const vm = await startDetached(withCgroups(cgroupDirs(layout, cgroup), argv), log)
   await writeBoot(directory, { init: vm })

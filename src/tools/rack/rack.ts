@@ -119,14 +119,14 @@ export class Rack {
     return startHost(this.#layout, this.spec, host)
   }
 
-  /** Switches a virtual machine on and resolves when its firmware runs. */
-  async powerOnBlank(name: string): Promise<void> {
+  /** Switches a virtual machine on and resolves when its firmware runs. `devices`: more arguments for QEMU. */
+  async powerOnBlank(name: string, devices: readonly string[] = []): Promise<void> {
     const machine = this.machine(name)
     if (machine.kind !== 'blank') {
       throw new JangadaError('JGD_USAGE', `"${name}" is a host`, { hint: 'Use power-on.' })
     }
     if ((await this.#findInit(machine)) !== undefined) return
-    await startBlank(this.#deps, this.#layout, this.spec, machine)
+    await startBlank(this.#deps, this.#layout, this.spec, machine, devices)
   }
 
   async isOn(name: string): Promise<boolean> {

@@ -29,6 +29,7 @@ const bootScript: BootScript = {
   },
   server: '10.77.0.10:7380',
   otherServers: ['10.77.0.11:7380', '10.77.0.12:7380'],
+  otherLinks: ['10.77.5.10:7380'],
   joinAddresses: ['10.77.0.10:7382', '10.77.0.11:7382'],
   caPin: digestOf('5'),
   clusterId: 'c1'.repeat(16),

@@ -20,7 +20,7 @@ t.test('a running machine gets a new nonce from its boot node', async (t) => {
   await once(server, 'listening')
   const { port } = server.address() as AddressInfo
   const binaryUrl = `http://127.0.0.1:${port}/boot/${'0'.repeat(64)}/jangada`
-  const boot = { nonce: nonceWith('a'), binaryUrl, servers: [] }
+  const boot = { nonce: nonceWith('a'), binaryUrl, servers: [], links: [] }
   t.equal(await requestBootNonce(boot, silent, '7XK2'), nonceWith('b'))
   t.equal(requests[0]?.pathname, '/boot/script.ipxe')
   t.same(Object.fromEntries(requests[0]?.searchParams ?? []), { mac, uuid, serial: '7XK2' })
@@ -31,6 +31,13 @@ t.test('a running machine gets a new nonce from its boot node', async (t) => {
     await requestBootNonce(stoppedNode, silent, '7XK2'),
     nonceWith('c'),
     'another node answers',
+  )
+  scripts.push(`kernel http://n1/vmlinuz jangada.nonce=${nonceWith('d')} BOOTIF=01`)
+  const moved = { ...boot, binaryUrl: 'http://127.0.0.1:1/', links: [`127.0.0.1:${port}`] }
+  t.equal(
+    await requestBootNonce(moved, silent, '7XK2'),
+    nonceWith('d'),
+    'the machine has moved to another link of the node',
   )
   const withoutNode = { ...boot, binaryUrl: '' }
   t.equal(

@@ -198,6 +198,7 @@ t.test(
       // Nothing listens on this port.
       server: '10.0.2.2:1',
       otherServers: [],
+      otherLinks: [],
       joinAddresses: [],
       caPin: '',
       clusterId: '',

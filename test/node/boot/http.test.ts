@@ -19,6 +19,7 @@ import {
   digestOf,
 } from './boot-http.ts'
 import { machineWithDisk, kernelPath, makeBootNode, nonceKey, pieces } from './boot-http.ts'
+import { makeBootLink } from './boot-link.ts'
 
 async function text({ body }: BootResponse): Promise<string> {
   if (typeof body === 'string') return body
@@ -65,6 +66,18 @@ t.test("a script names another node only if that node has all the script's files
   )
   t.equal(named.length, 4)
   t.same(required.toSorted(), named.toSorted())
+})
+
+t.test("a machine that may change to a VLAN gets the node's other addresses", async (t) => {
+  const links = new Set([makeBootLink('10.77.0.10', 24), makeBootLink('10.77.5.10', 24)])
+  const linksFor = async (...kernelArguments: string[]) => {
+    const profileFor = async () => ({ ...defaultProfile, kernelArguments, needsSerial: false })
+    const { ask } = makeBootNode({ links, cluster: { ...cluster, profileFor } })
+    return /jangada\.links=(\S+)/.exec(await text(await ask({})))?.[1]
+  }
+  t.equal(await linksFor('vlan=vlan5:eth0'), '10.77.5.10:7380')
+  t.equal(await linksFor('ip=eth1:dhcp'), '10.77.5.10:7380')
+  t.equal(await linksFor('bond=bond0:eth0,eth1'), undefined)
 })
 
 t.test('GRUB gets the same responses as iPXE, as a GRUB script', async (t) => {

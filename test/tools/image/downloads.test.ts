@@ -72,6 +72,40 @@ t.test('a download continues at another node when the first one stops', { skip }
   t.same(starts, [halfLength], 'no byte is sent twice')
 })
 
+/** A boot node on a subnet that the machine has left, and a route table without that subnet. */
+const afterMove = {
+  root: 'http://10.78.0.1:7380/boot/1/root.squashfs?nonce=N1',
+  routes: `ip() { case $3 in 127.*) echo "$3 dev vlan5" ;; 10.79.*) echo "$3 via 127.0.0.9" ;; esac; }
+wget() { case $* in *//127.*) busybox wget "$@" ;; *) false ;; esac; }; stalled_seconds_max=5`,
+}
+
+t.test("a machine on a VLAN uses its boot node's address there", { skip }, async (t) => {
+  const paths: string[] = []
+  const node = await serve(t, (request, response) => {
+    paths.push(request.url ?? '')
+    response.end(request.url?.includes('report') === true ? 'ok' : file)
+  })
+  const { root, routes } = afterMove
+  const links = `10.80.0.1:7380,10.79.0.1:7380,${node.host}`
+  const shell = await initramfsShell(t)
+  const { code, output } = await shell.run(
+    `${routes}; fetch ${root} /tmp/root ${sha256} && report no-root && wait $! && explain_unreachable_node`,
+    { kernelArguments: `vlan=vlan5:eth0 jangada.root=${root} jangada.links=${links}` },
+  )
+  t.equal(code, 0, output)
+  t.same(paths, ['/boot/1/root.squashfs?nonce=N1', '/boot/report/no-root?nonce=N1'])
+  t.notMatch(output, 'no link')
+})
+
+t.test('the console says that the boot node has no link on the VLAN', { skip }, async (t) => {
+  const shell = await initramfsShell(t)
+  const { output } = await shell.run(
+    `${afterMove.routes}; echo 10.77.5.9 on vlan5 >/tmp/address; explain_unreachable_node`,
+    { kernelArguments: `vlan=vlan5:eth0 jangada.root=${afterMove.root}` },
+  )
+  t.match(output, "no link on the subnet of 10.77.5.9 on vlan5: add one with 'jangada up --link'")
+})
+
 t.test('a download switches away from a node that has gone silent', { skip }, async (t) => {
   const starts: number[] = []
   const silent = await serve(t, (_, response) => {

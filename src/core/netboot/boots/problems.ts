@@ -136,8 +136,10 @@ export const problemRules: readonly ProblemRule[] = [
   },
   {
     symptom: 'has loaded the kernel, but requests no address',
-    cause: 'the image has no driver for the network card, or the switch port does not forward yet',
-    remedy: 'read the serial console; enable port fast on the switch',
+    cause:
+      'the image has no driver for the network card, the switch port does not forward yet, or the machine has changed to a VLAN that the boot node does not serve',
+    remedy:
+      'read the serial console; enable port fast on the switch; make the VLAN a boot link too',
     matches: (stage) => isFile(stage, kernelFiles),
     afterSeconds: 60,
   },

@@ -41,6 +41,8 @@ export interface BootScript {
    * continue their downloads there. The script contains at most `otherServersMax` of them.
    */
   readonly otherServers: readonly string[]
+  /** The boot node's addresses on its other boot links, as `ADDRESS:PORT`. See `linkArguments`. */
+  readonly otherLinks: readonly string[]
   /**
    * The nodes with which a new machine can enrol, as `ADDRESS:PORT`, beginning with the boot node.
    * The script contains the first `joinAddressesMax` of them.
@@ -96,6 +98,8 @@ export interface BootFiles {
 export const joinAddressesMax = 5
 
 export const otherServersMax = 4
+/** Each link takes up to 22 bytes of the kernel's command line. */
+const otherLinksMax = 16
 
 /** The kernel cuts off everything beyond its `COMMAND_LINE_SIZE`: 2048 bytes on x86, with a final zero. */
 export const commandLineBytesMax = 2047
@@ -178,7 +182,19 @@ function joinArguments(boot: BootScript): readonly string[] {
     `jangada.cluster=${boot.clusterId}`,
     `jangada.nonce=${boot.nonce}`,
     `jangada.time=${Math.floor(boot.nowSeconds)}`,
+    ...linkArguments(boot),
   ]
+}
+
+/**
+ * `vlan=` and `ip=` can move a machine to another link after its kernel has started. A boot node serves a machine only
+ * at the node's address on the machine's link, so such a machine needs the other addresses too.
+ */
+function linkArguments({ image, profile, otherLinks }: BootScript): readonly string[] {
+  const words = [...image.bootArguments.split(' '), ...profile.kernelArguments]
+  const mayMove = words.some((word) => /^(vlan|ip)=/.test(word))
+  if (!mayMove || otherLinks.length === 0) return []
+  return [`jangada.links=${otherLinks.slice(0, otherLinksMax).join(',')}`]
 }
 
 /**
