@@ -1,16 +1,21 @@
 /**
  * A netbooted machine gets a new system image with `jangada upgrade`, and the earlier one with `jangada upgrade back`.
  * With `--disk`, the machine is a worker that starts the new image from its disk. With `--voter`, it is one of three
- * voters, and keeps its Raft log on its disk.
+ * voters, and keeps its Raft log on its disk. With `--same-root`, the new image has the same root image, and differs in
+ * its kernel, its initramfs and its kernel arguments.
  *
- *     npm run test:long -- upgrade-image [--disk | --voter]      (as root)
+ *     npm run test:long -- upgrade-image [--disk | --voter] [--same-root]      (as root)
  */
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { parseArgs } from 'node:util'
 import t from 'tap'
 import { assertPresent } from '../../../src/base/assert.ts'
-import { rootImageOf } from '../../../src/base/machines/image-manifest.ts'
+import {
+  imageIdentityOf,
+  imageIdOf,
+  type ImageManifest,
+} from '../../../src/base/machines/image-manifest.ts'
 import { machines as machineRecords } from '../../../src/core/records/keyspace.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import type { PendingMachine } from '../../../src/node/api/response-schemas.ts'
@@ -26,10 +31,15 @@ import { statusOf } from '../../../src/tools/rack/demo/view.ts'
 import { jangadaPath } from '../../../src/tools/rack/cluster.ts'
 import { until } from '../../../src/tools/rack/until.ts'
 import { startRack } from '../../scenarios/rack-fixture.ts'
-import { deriveImage } from '../machines/derived-image.ts'
+import {
+  deriveBootFiles,
+  deriveImage,
+  secondArgument,
+  secondInitramfsLine,
+} from '../machines/derived-image.ts'
 
 const flag = { type: 'boolean', default: false } as const
-const { values: options } = parseArgs({ options: { disk: flag, voter: flag } })
+const { values: options } = parseArgs({ options: { disk: flag, voter: flag, 'same-root': flag } })
 const hasDisk = options.disk || options.voter
 t.setTimeout(1_800_000)
 const wait = { timeoutMs: 600_000, pollMs: 1000 }
@@ -66,6 +76,14 @@ const isUnitActive = async (): Promise<boolean> =>
     ({ machine, active }) => machine === id && active === 'active',
   )
 
+/** Resolves with the kernel's command line, once the unit has printed one with the id of this image. */
+const untilUnitRunsOn = (expected: ImageManifest): Promise<string> =>
+  until(rack.clock, { what: 'the unit runs on the image', ...wait }, async () => {
+    const { stdout } = await rack.exec('n1', [jangadaPath, 'logs', '--lines', '1', 'pinned'])
+    const hasId = stdout.includes(`jangada.image=${imageIdOf(expected)}`)
+    return hasId && (await isUnitActive()) ? stdout : undefined
+  })
+
 /** Prints the reason whenever the upgrade waits. Resolves with the final state of the upgrade. */
 function followUpgrade(): Promise<string> {
   let lastReason = ''
@@ -89,12 +107,13 @@ async function untilVoting(): Promise<number | undefined> {
 
 await rack.powerOnBlank(blank.name)
 const secondImage = path.join(rack.spec.stateDir, 'second.tar.zst')
-const secondRoot = await deriveImage(image, secondImage)
+const second = await (options['same-root'] ? deriveBootFiles : deriveImage)(image, secondImage)
 
 let memberId: number | undefined
 await t.test('a blank machine joins, and runs a unit that cannot move', async (t) => {
   const file = path.join(rack.spec.stateDir, 'pinned.service')
-  const run = `/usr/bin/docker run --init ${await serveRegistry(rack, 'n1')} sleep 1000000`
+  const command = "sh -c 'cat /proc/cmdline; exec sleep 1000000'"
+  const run = `/usr/bin/docker run --init ${await serveRegistry(rack, 'n1')} ${command}`
   await writeFile(file, `[Service]\nExecStart=${run}\nRestart=always\n[X-Fleet]\nMachineID=${id}\n`)
   await until(rack.clock, { what: 'the machine asks for admission', ...wait }, async () => {
     const response = await jangada(rack, 'n1', 'machines', '--pending', '--json')
@@ -110,7 +129,7 @@ await t.test('a blank machine joins, and runs a unit that cannot move', async (t
   say('the unit runs')
   memberId = await untilVoting()
   t.match(await readMachine(), {
-    rootImage: rootImageOf(manifest),
+    ...imageIdentityOf(manifest),
     roleCeiling: options.voter ? 'voter' : 'worker',
     durable: hasDisk,
   })
@@ -123,7 +142,12 @@ await t.test('the machine is drained, and reboots with the new image', async (t)
   await jangada(rack, 'n1', 'upgrade', secondImage, '--yes', '--no-block', '--interval', '0s')
   t.equal(await followUpgrade(), 'done')
   say('the upgrade is complete')
-  t.match(await readMachine(), { rootImage: secondRoot, drain: undefined })
+  t.match(await readMachine(), { ...imageIdentityOf(second), drain: undefined })
+  const commandLine = await untilUnitRunsOn(second)
+  if (options['same-root']) {
+    t.match(commandLine, secondArgument)
+    t.match(await readConsole(), secondInitramfsLine)
+  }
   t.match(await jangada(rack, 'n1', 'image', 'ls'), /\njangada +second .*\njangada\.previous /)
   if (options.disk) t.match(await readConsole(), /starting slot b of this machine's disk/)
   if (options.voter) t.equal(await untilVoting(), memberId, 'the member id is unchanged')
@@ -133,11 +157,9 @@ await t.test('the machine goes back to the earlier image', async (t) => {
   await jangada(rack, 'n1', 'upgrade', 'back', '--no-block')
   t.equal(await followUpgrade(), 'done')
   say('the machine runs the earlier image')
-  t.match(await readMachine(), { rootImage: rootImageOf(manifest), drain: undefined })
+  t.match(await readMachine(), { ...imageIdentityOf(manifest), drain: undefined })
   if (options.voter) t.equal(await untilVoting(), memberId, 'the member id is unchanged')
-  await until(
-    rack.clock,
-    { what: 'the unit runs', ...wait },
-    async () => (await isUnitActive()) || undefined,
-  )
+  t.notMatch(await untilUnitRunsOn(manifest), secondArgument)
+  const starts = (await readConsole()).split(secondInitramfsLine).length - 1
+  t.equal(starts, options['same-root'] ? 1 : 0, 'the earlier initramfs has started')
 })
