@@ -36,7 +36,7 @@ export interface TurnFacts {
   readonly change: ImageChange
   readonly machine: Pick<
     MachineRecord,
-    'name' | 'status' | 'bootId' | 'rootImage' | 'imageId' | 'drain'
+    'name' | 'status' | 'bootId' | 'rootImage' | 'imageId' | 'drain' | 'durable'
   >
   /** Undefined when the machine does not answer. */
   readonly report: MachineReport | undefined
@@ -101,12 +101,13 @@ const waitAtMost = (limitMs: number, { waitedMs }: TurnFacts, why: string): Turn
 
 /** Undefined when the machine and the cluster are ready for the reboot. */
 function checkPreparation(
-  { machine: { name }, obstacle }: TurnFacts,
+  { machine: { name, durable }, obstacle }: TurnFacts,
   { state, reason }: MachineReport,
 ): TurnStep | undefined {
   if (state === 'failed') return { kind: 'fail', reason: `${name}: ${reason}` }
   if (obstacle !== undefined) return wait(obstacle)
-  return state === 'working' ? wait(`${name} stores the image on its disk`) : undefined
+  if (state !== 'working') return undefined
+  return wait(`${name} ${durable ? 'stores the image on its disk' : 'prepares for the reboot'}`)
 }
 
 function drain(facts: TurnFacts): TurnStep {

@@ -14,7 +14,13 @@ const report: MachineReport = {
   isEngineReachable: true,
   activeUnits: ['db.service'],
 }
-const machine = { name: 'n2', status: 'ready', bootId: 'first', rootImage: 'old' } as const
+const machine = {
+  name: 'n2',
+  status: 'ready',
+  bootId: 'first',
+  rootImage: 'old',
+  durable: true,
+} as const
 const drained = { ...machine, drain: { sinceMs: 1 } }
 const beginning: TurnFacts = {
   turn: { stage: 'drain' },
@@ -40,9 +46,12 @@ const rebooted = {
 t.test('a machine is drained only when it and the cluster are ready for the reboot', async (t) => {
   t.same(nextTurnStep(beginning), { kind: 'drain' })
   t.match(nextTurnStep({ ...beginning, obstacle: 'n3 is lost' }), { kind: 'wait', hasLimit: false })
-  t.match(nextTurnStep({ ...beginning, report: { ...report, state: 'working' } }), {
-    why: /stores the image/,
-  })
+  const preparing = (durable: boolean) => {
+    const machine = { ...beginning.machine, durable }
+    return nextTurnStep({ ...beginning, machine, report: { ...report, state: 'working' } })
+  }
+  t.match(preparing(true), { why: /stores the image/ })
+  t.match(preparing(false), { why: /prepares for the reboot/ }, 'a machine without a disk')
   const failed = { ...report, state: 'failed', reason: 'no space' } as const
   t.same(nextTurnStep({ ...beginning, report: failed }), { kind: 'fail', reason: 'n2: no space' })
   t.match(nextTurnStep({ ...beginning, report: undefined }), { kind: 'wait', hasLimit: true })
