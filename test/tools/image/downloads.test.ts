@@ -94,16 +94,16 @@ t.test("a machine on a VLAN uses its boot node's address there", { skip }, async
   )
   t.equal(code, 0, output)
   t.same(paths, ['/boot/1/root.squashfs?nonce=N1', '/boot/report/no-root?nonce=N1'])
-  t.notMatch(output, 'no link')
+  t.notMatch(output, 'does not serve')
 })
 
-t.test('the console says that the boot node has no link on the VLAN', { skip }, async (t) => {
+t.test('the console says that the boot node does not serve the VLAN', { skip }, async (t) => {
   const shell = await initramfsShell(t)
   const { output } = await shell.run(
     `${afterMove.routes}; echo 10.77.5.9 on vlan5 >/tmp/address; explain_unreachable_node`,
     { kernelArguments: `vlan=vlan5:eth0 jangada.root=${afterMove.root}` },
   )
-  t.match(output, "no link on the subnet of 10.77.5.9 on vlan5: add one with 'jangada up --link'")
+  t.match(output, "not serve the subnet of 10.77.5.9 on vlan5: add it with 'jangada up --link'")
 })
 
 t.test('a download switches away from a node that has gone silent', { skip }, async (t) => {
