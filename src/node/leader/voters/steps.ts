@@ -17,7 +17,15 @@ import { formatAddress } from '../../wire/address-book.ts'
 import type { PeerConnections } from '../../wire/peer-connections.ts'
 import { assertStillLeading, type ControllerContext, type LeaderTerm } from '../context.ts'
 
-const prepareTimeoutMs = 5000
+/** The time that a machine has to create the log of a new member. An overloaded machine needs many seconds. */
+const prepareTimeoutMs = 120_000
+/** One step waits at most this long for the machine, because it blocks all other changes of the voters. */
+const prepareWaitMs = 5000
+/**
+ * A response is used for at most this long. The next attempt begins five seconds after a step has stopped waiting, and
+ * a member that is not added shuts down after ten (`leaveWhenRemoved`).
+ */
+const responseValidMs = 7500
 /**
  * A little longer than an election timeout. If the chosen voter is not the leader by then, the transfer is retried
  * later.
@@ -44,7 +52,20 @@ export interface VotersOptions {
 
 type Step<Kind extends VotersStep['kind']> = Extract<VotersStep, { kind: Kind }>
 
+/** A `member.prepare` call. */
+interface Preparation {
+  readonly id: MemberId
+  readonly response: Promise<unknown>
+  /** When the call ended, on the monotonic clock. Infinity while it is in progress. */
+  endedMs: number
+}
+
 export class VotersSteps {
+  /**
+   * The calls whose response no step has used yet, at most one for each machine. The next attempt waits for the same
+   * call. A new call would make a slow machine discard its new log, again and again.
+   */
+  readonly #preparations = new Map<MachineId, Preparation>()
   readonly #options: VotersOptions
   readonly #machines: RecordView<MachineRecord, [string]>
   readonly #members: RecordView<MemberRecord, [string]>
@@ -61,15 +82,10 @@ export class VotersSteps {
 
   /** The machine creates the member's log first, so that every member in the configuration has a log. */
   async addLearner({ machine, why }: Step<'addLearner'>): Promise<void> {
-    const { context, connections, peerPort, leaderTerm } = this.#options
+    const { context, peerPort, leaderTerm } = this.#options
     const record = this.#machines.get(machine)
     if (record === undefined) return
-    // The index of a new log entry serves as the member id, because no two entries share an index.
-    const { index } = await context.store.member.proposeEmpty()
-    const id = memberId(index)
-    const calls = await connections().callStreamTo(machine)
-    assertStillLeading(leaderTerm)
-    const response = await calls.call('member.prepare', { memberId: id }, prepareTimeoutMs)
+    const { id, response } = await this.#awaitPreparation(machine)
     this.#options.forgetReportedMember(machine)
     const incarnation = (response as { incarnation?: unknown }).incarnation
     if (typeof incarnation !== 'string') throw new Error('the machine returned no incarnation')
@@ -95,6 +111,38 @@ export class VotersSteps {
       kind: 'simple',
       steps: [{ kind: 'addLearner', id }],
     })
+  }
+
+  /** Rejects if the machine needs longer than `prepareWaitMs`. The call then continues. */
+  async #awaitPreparation(machine: MachineId): Promise<{ id: MemberId; response: unknown }> {
+    const { clock } = this.#options.context
+    for (const [each, { endedMs }] of this.#preparations) {
+      if (clock.monotonicMs() - endedMs >= responseValidMs) this.#preparations.delete(each)
+    }
+    const preparation = this.#preparations.get(machine) ?? (await this.#startPreparation(machine))
+    const { id, response } = preparation
+    this.#preparations.delete(machine)
+    const ended = new AbortController()
+    const end = (): void => ended.abort()
+    response.then(end, end)
+    await sleep(clock, prepareWaitMs, ended.signal)
+    if (ended.signal.aborted) return { id, response: await response }
+    this.#preparations.set(machine, preparation)
+    throw new Error(`the machine is still creating the log of member ${id}`)
+  }
+
+  async #startPreparation(machine: MachineId): Promise<Preparation> {
+    const { context, connections, leaderTerm } = this.#options
+    // The index of a new log entry serves as the member id, because no two entries share an index.
+    const { index } = await context.store.member.proposeEmpty()
+    const id = memberId(index)
+    const calls = await connections().callStreamTo(machine)
+    assertStillLeading(leaderTerm)
+    const response = calls.call('member.prepare', { memberId: id }, prepareTimeoutMs)
+    const preparation = { id, response, endedMs: Infinity }
+    const end = (): void => void (preparation.endedMs = context.clock.monotonicMs())
+    response.then(end, end)
+    return preparation
   }
 
   async change({ add, demote, remove, why }: Step<'change'>): Promise<void> {
