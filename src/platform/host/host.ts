@@ -142,7 +142,7 @@ export async function readHostFacts(root: string): Promise<HostFacts> {
   return {
     smbiosUuid: smbiosUuid === '' ? undefined : smbiosUuid?.toLowerCase(),
     ...(serial === '' || hasControlCharacters(serial) ? {} : { serial: serial.slice(0, 64) }),
-    macs: await readMacs(at('sys/class/net')),
+    macs: await readMacs(at('sys/class/net'), (await firstLine(at('proc/cmdline'))) ?? ''),
     bootId: (await firstLine(at('proc/sys/kernel/random/boot_id'))) ?? '',
     cpus: os.availableParallelism(),
     memoryBytes: os.totalmem(),
@@ -159,14 +159,19 @@ interface Interface {
   readonly assignType: string
   /** True for a bridge or a bond, and for a port of either. */
   readonly isBridgeOrBond: boolean
+  /** Only for a port of a bond: its own address. `mac` is then the address of the bond. */
+  readonly portMac: string | undefined
 }
 
 /**
  * The permanent MAC addresses of the network cards. A machine that is simulated with a network namespace has no card.
  * In that case explicitly assigned addresses are used: they are equally stable, whereas random addresses change at
  * every start.
+ *
+ * The ports of a bond count only if the machine has booted from one of them, or has no other address. Earlier releases
+ * ignored all ports, and another address could change the machine's id.
  */
-async function readMacs(directory: string): Promise<string[]> {
+async function readMacs(directory: string, kernelCommandLine: string): Promise<string[]> {
   const names = await readdir(directory).catch(() => [])
   const interfaces = await Promise.all(
     names
@@ -179,13 +184,19 @@ async function readMacs(directory: string): Promise<string[]> {
     ({ assignType, isBridgeOrBond }) => assignType === '3' && !isBridgeOrBond,
   )
   const chosen = cards.length > 0 ? cards : assigned
-  return [...new Set(chosen.map(({ mac }) => mac))].toSorted()
+  const ports = usable.flatMap(({ hasDevice, portMac }) => (hasDevice ? (portMac ?? []) : []))
+  const hasBooted = (mac: string): boolean =>
+    kernelCommandLine.toLowerCase().includes(`bootif=01-${mac.replaceAll(':', '-')}`)
+  const macs =
+    chosen.length === 0 || ports.some(hasBooted)
+      ? [...cards.map(({ mac }) => mac), ...ports]
+      : chosen.map(({ mac }) => mac)
+  return [...new Set(macs)].toSorted()
 }
 
 async function readInterface(directory: string): Promise<Interface> {
   const at = (name: string): string => path.join(directory, name)
-  const [ownMac, mac, assignType, hasDevice, ...bridgeFiles] = await Promise.all([
-    // A bond sets the address of its ports, and remembers their own addresses here.
+  const [portMac, mac, assignType, hasDevice, ...bridgeFiles] = await Promise.all([
     firstLine(at('bonding_slave/perm_hwaddr')),
     firstLine(at('address')),
     firstLine(at('addr_assign_type')),
@@ -195,8 +206,9 @@ async function readInterface(directory: string): Promise<Interface> {
     fileExists(at('master')),
   ])
   return {
-    mac: (ownMac ?? mac)?.toLowerCase() ?? '',
-    assignType: ownMac === undefined ? (assignType ?? '') : '0',
+    mac: mac?.toLowerCase() ?? '',
+    assignType: assignType ?? '',
+    portMac: portMac?.toLowerCase(),
     hasDevice,
     isBridgeOrBond: bridgeFiles.includes(true),
   }
