@@ -5,7 +5,6 @@ import { fromUtf8, toHex, utf8 } from '../base/encoding/bytes.ts'
 import { describeError, JangadaError } from '../base/errors.ts'
 import type { MachineId } from '../base/ids.ts'
 import { members } from '../core/records/keyspace.ts'
-import { parseNonce } from '../core/netboot/nonce.ts'
 import { machineIdCandidates } from '../core/trust/machine-id.ts'
 import { binaryFeatureLevel } from '../core/records/features.ts'
 import {
@@ -28,7 +27,7 @@ import {
 import { createFirstMember } from '../node/replica/local-replica.ts'
 import { asidePrefix, walDirectory } from '../node/replica/log/directory.ts'
 import { walPaths } from '../node/wal/paths.ts'
-import { systemClock } from '../platform/clock.ts'
+import { kernelMonotonicMs, systemClock } from '../platform/clock.ts'
 import { runCommand } from '../platform/commands.ts'
 import { nodeCrypto } from '../platform/crypto/crypto.ts'
 import { directoryDisk, makeDurablePath } from '../platform/files/disk.ts'
@@ -37,7 +36,7 @@ import { systemHost } from '../platform/host/host.ts'
 import { nodePinnedHttps } from '../platform/http/pinned-https.ts'
 import { type Disk, replaceFile } from '../ports/files/disk.ts'
 import type { Log } from '../ports/log.ts'
-import { requestBootNonce } from './boot/nonce.ts'
+import { hasExpired, requestBootNonce } from './boot/nonce.ts'
 import { applyCloudConfig, storeCloudConfig } from './machine/cloud-config.ts'
 import type { InitConfig, JoinConfig, MachineConfig } from './config.ts'
 import { requestDisk } from './machine/disk-request.ts'
@@ -225,8 +224,8 @@ export async function spendBootNonce(
   const deps = joinDeps()
   try {
     const boot = await bootArguments()
-    const expiryMs = (parseNonce(boot?.nonce ?? '')?.expirySeconds ?? 0) * 1000
-    if (boot === undefined || deps.clock.wallMs() >= expiryMs) return false
+    if (boot === undefined || hasExpired(boot.nonce, deps.clock.wallMs(), kernelMonotonicMs()))
+      return false
     const addresses = boot.joinAddresses.map((address) => parseHostPort(address, config.ports.api))
     const key = await deps.crypto.importKey(files.privateKeyPem)
     const facts = await machineFacts(config, addresses[0]?.host)

@@ -3,7 +3,7 @@
  * nonce proves that this machine booted from a boot node.
  */
 import { describeError } from '../../base/errors.ts'
-import { nonceInScript, parseNonce } from '../../core/netboot/nonce.ts'
+import { nonceInScript, nonceLifetimeSeconds, parseNonce } from '../../core/netboot/nonce.ts'
 import { fetchText } from '../../platform/http/plain-http.ts'
 import type { Log } from '../../ports/log.ts'
 import type { BootArguments } from '../machine/machine.ts'
@@ -26,8 +26,7 @@ export async function requestBootNonce(
     serial: serial ?? '',
     ...(uuid === undefined ? {} : { uuid }),
   })
-  const toUrl = (server: string): string => `http://${server}`
-  for (const base of [...links.map(toUrl), binaryUrl, ...servers.map(toUrl)]) {
+  for (const base of [binaryUrl, ...[...links, ...servers].map((server) => `http://${server}`)]) {
     try {
       const url = new URL('/boot/script.ipxe', base)
       url.search = query.toString()
@@ -38,4 +37,13 @@ export async function requestBootNonce(
     }
   }
   return undefined
+}
+
+/**
+ * Whether the nonce on the kernel command line has expired. The wall clock alone does not prove this: it is still ahead
+ * if the boot node did not answer the last request of the initramfs.
+ */
+export function hasExpired(nonce: string, wallMs: number, uptimeMs: number): boolean {
+  const expirySeconds = parseNonce(nonce)?.expirySeconds ?? 0
+  return wallMs >= expirySeconds * 1000 && uptimeMs >= nonceLifetimeSeconds * 1000
 }

@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import t from 'tap'
-import { requestBootNonce } from '../../../src/daemon/boot/nonce.ts'
+import { hasExpired, requestBootNonce } from '../../../src/daemon/boot/nonce.ts'
 import { mac, uuid } from '../../core/netboot/clients.ts'
 import { silent } from '../../node/enrol/fixture.ts'
 
@@ -45,4 +45,11 @@ t.test('a running machine gets a new nonce from its boot node', async (t) => {
     undefined,
     'the boot node is not known',
   )
+})
+
+t.test('a clock that is ahead does not make the boot nonce count as expired', async (t) => {
+  const nonce = `N1.${mac.replaceAll(':', '')}.0.0a4d0096.1700000600.${'a'.repeat(64)}`
+  const farAheadMs = Number.MAX_SAFE_INTEGER
+  t.equal(hasExpired(nonce, farAheadMs, 60_000), false)
+  t.equal(hasExpired(nonce, farAheadMs, 600_000), true)
 })
