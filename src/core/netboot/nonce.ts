@@ -2,7 +2,7 @@
  * The one-time proof that a boot node gave a machine its boot script: an HMAC over the machine's identifiers,
  * under a key that only voters have. The nonce is the only secret in the unencrypted boot path, so it is valid for ten
  * minutes and only for one MAC, UUID and address. Creating a nonce writes nothing to the store. Redeeming it records
- * the machine's key, and no other key can redeem it later.
+ * the machine's key, and no other key can redeem it later. `NonceGrant.mayChangeLink` is the only exception to the address.
  *
  * Text: `N1.<mac>.<uuid or 0>.<address>.<expiry, epoch seconds>.<hmac>`. All fields are in hex
  * except the expiry. The text contains only letters, digits and dots, so that it fits a kernel's
@@ -25,8 +25,17 @@ export interface NonceSubject {
   readonly address: Ipv4
 }
 
+/** Everything that the HMAC of a nonce covers, apart from the expiry. */
+export interface NonceGrant extends NonceSubject {
+  /**
+   * True if the machine's kernel arguments may move it to another boot link. The machine can then also enrol from
+   * another address that is bound to `mac`. The text of the nonce does not show this: only the HMAC differs.
+   */
+  readonly mayChangeLink?: boolean
+}
+
 /** A boot node's request for a nonce. */
-export interface NonceRequest extends NonceSubject {
+export interface NonceRequest extends NonceGrant {
   /**
    * True if another DHCP server gave the machine its address, so the cluster has no record of the address. The boot
    * node has seen the machine's own request for the address.
@@ -46,7 +55,7 @@ export interface NonceCrypto {
 }
 
 export type NonceCheck =
-  | { readonly kind: 'genuine'; readonly claims: NonceClaims }
+  | { readonly kind: 'genuine'; readonly claims: NonceClaims; readonly mayChangeLink: boolean }
   | { readonly kind: 'refused'; readonly reason: 'malformed' | 'forged' }
 
 const noncePattern =
@@ -59,7 +68,7 @@ const noncePattern =
 export function makeNonce(
   crypto: Pick<NonceCrypto, 'hmacSha256'>,
   key: Uint8Array,
-  machine: NonceSubject,
+  machine: NonceGrant,
   nowSeconds: number,
 ): string {
   const claims = [
@@ -69,7 +78,8 @@ export function makeNonce(
     toHex(ipv4ToBytes(machine.address)),
     String(Math.floor(nowSeconds) + nonceLifetimeSeconds),
   ].join('.')
-  const nonce = `${claims}.${toHex(crypto.hmacSha256(key, signedBytes(claims)))}`
+  const signed = signedBytes(claims, machine.mayChangeLink === true)
+  const nonce = `${claims}.${toHex(crypto.hmacSha256(key, signed))}`
   assert(noncePattern.test(nonce), 'the new nonce can be parsed')
   return nonce
 }
@@ -88,11 +98,11 @@ export function verifyNonce(
   const claims = parseNonce(nonce)
   if (claims === undefined) return { kind: 'refused', reason: 'malformed' }
   const dot = nonce.lastIndexOf('.')
-  const signed = signedBytes(nonce.slice(0, dot))
   const hmac = fromHex(nonce.slice(dot + 1))
-  for (const key of keys) {
-    if (crypto.constantTimeEqual(crypto.hmacSha256(key, signed), hmac)) {
-      return { kind: 'genuine', claims }
+  for (const mayChangeLink of [false, true]) {
+    const signed = signedBytes(nonce.slice(0, dot), mayChangeLink)
+    if (keys.some((key) => crypto.constantTimeEqual(crypto.hmacSha256(key, signed), hmac))) {
+      return { kind: 'genuine', claims, mayChangeLink }
     }
   }
   return { kind: 'refused', reason: 'forged' }
@@ -117,4 +127,5 @@ export function nonceInScript(script: string): string | undefined {
 }
 
 /** The first line provides domain separation: this HMAC is never valid for any other use of the key. */
-const signedBytes = (claims: string): Uint8Array => utf8(`jangada boot nonce\n${claims}`)
+const signedBytes = (claims: string, mayChangeLink: boolean): Uint8Array =>
+  utf8(`jangada boot nonce\n${claims}${mayChangeLink ? '\nmay change link' : ''}`)

@@ -10,11 +10,12 @@ import {
 import { formatIpv4 } from '../../base/network/ipv4.ts'
 import type { Ipv4, Subnet } from '../../base/network/ipv4.ts'
 import type { NonceRequest } from '../../core/netboot/nonce.ts'
-import type {
-  AfterWait,
-  BootFiles,
-  BootScript,
-  OtherSystemScript,
+import {
+  type AfterWait,
+  type BootFiles,
+  type BootScript,
+  mayChangeLink,
+  type OtherSystemScript,
 } from '../../core/netboot/scripts/boot-script.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
@@ -121,12 +122,12 @@ export async function decideBoot(
     return wait('this machine has begun to start another system', 'new-boot')
   }
   const image = bootFiles(options, manifest)
+  const otherLinks = mayChangeLink({ image, profile }) ? otherLinksOf(options, request.subnet) : []
   try {
-    const nonce = await options.createNonce({ ...machine, uuid, address })
-    return {
-      kind: 'boot',
-      script: bootScript(options, request.subnet, { mac, profile, server, image, nonce }),
-    }
+    const subject = { ...machine, uuid, address }
+    const nonce = await options.createNonce({ ...subject, mayChangeLink: otherLinks.length > 0 })
+    const own = { mac, profile, server, image, nonce, otherLinks }
+    return { kind: 'boot', script: bootScript(options, request.subnet, own) }
   } catch (error) {
     options.log.warn('cannot get a boot nonce', { mac, error: describeError(error) })
     return wait('no voter has issued a boot nonce: see "jangada status"', fallback)
@@ -139,10 +140,15 @@ const wait = (reason: string, next: AfterWait = 'retry'): BootDecision => ({
   next,
 })
 
+const otherLinksOf = ({ links, httpPort }: BootDecisionOptions, subnet: Subnet): string[] =>
+  [...links]
+    .filter(({ address }) => address !== subnet.address)
+    .map(({ address }) => `${formatIpv4(address)}:${httpPort}`)
+
 function bootScript(
-  { cluster, clock, httpPort, links }: BootDecisionOptions,
+  { cluster, clock, httpPort }: BootDecisionOptions,
   subnet: Subnet,
-  machine: Pick<BootScript, 'mac' | 'profile' | 'server' | 'image' | 'nonce'>,
+  machine: Pick<BootScript, 'mac' | 'profile' | 'server' | 'image' | 'nonce' | 'otherLinks'>,
 ): BootScript {
   const toServer = (address: Ipv4): string => `${formatIpv4(address)}:${httpPort}`
   const { kernel, initramfs, root, binary } = machine.image
@@ -150,9 +156,6 @@ function bootScript(
   return {
     ...machine,
     otherServers: cluster.otherBootNodes(subnet, digests).map(toServer),
-    otherLinks: [...links]
-      .filter(({ address }) => address !== subnet.address)
-      .map(({ address }) => toServer(address)),
     joinAddresses: cluster.joinAddresses(),
     caPin: cluster.caPin(),
     clusterId: cluster.clusterId,

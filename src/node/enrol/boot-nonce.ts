@@ -88,6 +88,7 @@ export const encodeNonceRequest = (request: NonceRequest) => ({
   uuid: request.uuid ?? '',
   address: formatIpv4(request.address),
   hasForeignAddress: request.hasForeignAddress,
+  mayChangeLink: request.mayChangeLink === true,
 })
 
 /** Undefined when the body is malformed. */
@@ -99,9 +100,10 @@ export function decodeNonceRequest(body: unknown): NonceRequest | undefined {
   const address = parseIpv4(text(fields['address']))
   if (mac === undefined || address === undefined) return undefined
   const hasForeignAddress = fields['hasForeignAddress'] === true
+  const mayChangeLink = fields['mayChangeLink'] === true
   return uuid === undefined && fields['uuid'] !== ''
     ? undefined
-    : { mac, uuid, address, hasForeignAddress }
+    : { mac, uuid, address, hasForeignAddress, mayChangeLink }
 }
 
 export const isBootNonce = (response: unknown): response is string =>

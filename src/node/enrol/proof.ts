@@ -5,7 +5,7 @@ import type { MachineId } from '../../base/ids.ts'
 import type { RoleCeiling } from '../../base/machines/role-ceiling.ts'
 import { parseUuid, sameMachineUuid } from '../../core/netboot/hardware.ts'
 import { parseIpv4 } from '../../base/network/ipv4.ts'
-import { verifyNonce, type NonceClaims } from '../../core/netboot/nonce.ts'
+import { verifyNonce, type NonceClaims, type NonceGrant } from '../../core/netboot/nonce.ts'
 import { clusterSettings, nonces, tokens } from '../../core/records/keyspace.ts'
 import type { ClusterSettingsRecord } from '../../core/records/schemas/cluster.ts'
 import type { AdmissionRecord } from '../../core/records/schemas/trust.ts'
@@ -130,19 +130,21 @@ function readNonceClaims(
   { crypto }: EnrolContext,
   nonceKeys: readonly Uint8Array[],
   nonce: string,
-): NonceClaims | undefined {
+): (NonceClaims & NonceGrant) | undefined {
   const result = verifyNonce(crypto, nonceKeys, nonce)
-  return result.kind === 'genuine' ? result.claims : undefined
+  return result.kind === 'genuine'
+    ? { ...result.claims, mayChangeLink: result.mayChangeLink }
+    : undefined
 }
 
 /**
  * Whether the nonce was created for this machine: for its MAC address, its UUID and the IP address that it
- * was given. This finds mistakes, not attacks: an attacker on the link can fake all three. The card's address on
- * another subnet counts too, because a machine may change to a VLAN after it has loaded its kernel.
+ * was given. This finds mistakes, not attacks: an attacker on the link can fake all three. With `mayChangeLink`,
+ * the card's address on another subnet counts too.
  */
 async function isForMachine(
   { store }: EnrolContext,
-  claims: NonceClaims,
+  claims: NonceGrant,
   { facts, remoteAddress }: JoiningMachine,
 ): Promise<boolean> {
   const uuid = parseUuid(facts.uuid)
@@ -150,7 +152,8 @@ async function isForMachine(
     claims.uuid === undefined || (uuid !== undefined && sameMachineUuid(claims.uuid, uuid))
   const address = parseIpv4(remoteAddress)
   if (!facts.macs.includes(claims.mac) || !sameUuid || address === undefined) return false
-  return address === claims.address || isBound(store, { mac: claims.mac, address })
+  if (address === claims.address) return true
+  return claims.mayChangeLink === true && isBound(store, { mac: claims.mac, address })
 }
 
 /** Whether the machine's admission has this key, either as its current key or as a requested new key. */

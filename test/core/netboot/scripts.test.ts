@@ -29,7 +29,7 @@ const bootScript: BootScript = {
   },
   server: '10.77.0.10:7380',
   otherServers: ['10.77.0.11:7380', '10.77.0.12:7380'],
-  otherLinks: ['10.77.5.10:7380'],
+  otherLinks: [],
   joinAddresses: ['10.77.0.10:7382', '10.77.0.11:7382'],
   caPin: digestOf('5'),
   clusterId: 'c1'.repeat(16),
@@ -141,6 +141,23 @@ t.test('the kernel command line lists as many other boot nodes as fit', (t) => {
     t.same(serversIn(lineWith(withoutServers)), [])
     t.throws(() => lineWith(withoutServers + 1), { code: 'JGD_TOO_LARGE' })
   }
+  t.end()
+})
+
+t.test("the boot node's other links never make the command line too long", (t) => {
+  const otherLinks = Array.from({ length: 40 }, (_, at) => `192.168.${100 + at}.100:7380`)
+  const countLinks = (argumentLength: number): number => {
+    const kernelArguments = ['vlan=vlan5:eth0', 'a'.repeat(argumentLength)]
+    const script = ipxe.boot({
+      ...bootScript,
+      otherLinks,
+      profile: { ...defaultProfile, kernelArguments },
+    })
+    return /jangada\.links=(\S+)/.exec(script)?.[1]?.split(',').length ?? 0
+  }
+  t.equal(countLinks(1), 16)
+  const count = countLinks(1200)
+  t.ok(count > 0 && count < 16, `${count} links fit`)
   t.end()
 })
 

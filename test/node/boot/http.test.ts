@@ -1,7 +1,12 @@
 import t from 'tap'
 import { concat, fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
 import type { Mac } from '../../../src/core/netboot/hardware.ts'
-import { makeNonce, parseNonce } from '../../../src/core/netboot/nonce.ts'
+import {
+  makeNonce,
+  nonceInScript,
+  parseNonce,
+  verifyNonce,
+} from '../../../src/core/netboot/nonce.ts'
 import { defaultProfile } from '../../../src/core/netboot/profiles/profile.ts'
 import { BootTimeline } from '../../../src/node/boot/boot-timeline.ts'
 import { Downloads } from '../../../src/node/boot/downloads.ts'
@@ -68,16 +73,33 @@ t.test("a script names another node only if that node has all the script's files
   t.same(required.toSorted(), named.toSorted())
 })
 
-t.test("a machine that may change to a VLAN gets the node's other addresses", async (t) => {
-  const links = new Set([makeBootLink('10.77.0.10', 24), makeBootLink('10.77.5.10', 24)])
-  const linksFor = async (...kernelArguments: string[]) => {
-    const profileFor = async () => ({ ...defaultProfile, kernelArguments, needsSerial: false })
-    const { ask } = makeBootNode({ links, cluster: { ...cluster, profileFor } })
-    return /jangada\.links=(\S+)/.exec(await text(await ask({})))?.[1]
+t.test('only a machine that may change to a VLAN can use other links', async (t) => {
+  const both = [makeBootLink('10.77.0.10', 24), makeBootLink('10.77.5.10', 24)]
+  const verifier = {
+    ...crypto,
+    constantTimeEqual: (a: Uint8Array, b: Uint8Array) => Buffer.compare(a, b) === 0,
   }
-  t.equal(await linksFor('vlan=vlan5:eth0'), '10.77.5.10:7380')
-  t.equal(await linksFor('ip=eth1:dhcp'), '10.77.5.10:7380')
-  t.equal(await linksFor('bond=bond0:eth0,eth1'), undefined)
+  const bootWith = async (argument: string, links = both) => {
+    const profileFor = async () => ({
+      ...defaultProfile,
+      kernelArguments: [argument],
+      needsSerial: false,
+    })
+    const { ask } = makeBootNode({ links: new Set(links), cluster: { ...cluster, profileFor } })
+    const script = await text(await ask({}))
+    const check = verifyNonce(verifier, [nonceKey], nonceInScript(script) ?? '')
+    return {
+      links: /jangada\.links=(\S+)/.exec(script)?.[1],
+      mayChangeLink: check.kind === 'genuine' ? check.mayChangeLink : check.reason,
+    }
+  }
+  const moves = { links: '10.77.5.10:7380', mayChangeLink: true }
+  const stays = { links: undefined, mayChangeLink: false }
+  t.strictSame(await bootWith('vlan=vlan5:eth0'), moves)
+  t.strictSame(await bootWith('ip=eth1:dhcp'), moves)
+  t.strictSame(await bootWith('ip=dhcp'), stays)
+  t.strictSame(await bootWith('bond=bond0:eth0,eth1'), stays)
+  t.strictSame(await bootWith('vlan=vlan5:eth0', both.slice(0, 1)), stays, 'the node has one link')
 })
 
 t.test('GRUB gets the same responses as iPXE, as a GRUB script', async (t) => {

@@ -14,7 +14,13 @@ import { ClusterKeys } from '../../../src/node/enrol/cluster-keys.ts'
 import { ip, mac, uuid } from '../../core/netboot/clients.ts'
 import { crypto, makeCluster } from './fixture.ts'
 
-const machine = { mac, uuid, address: ip('10.77.0.150'), hasForeignAddress: false }
+const machine = {
+  mac,
+  uuid,
+  address: ip('10.77.0.150'),
+  hasForeignAddress: false,
+  mayChangeLink: false,
+}
 const binding = bindingsByAddress.put(
   { v: 1, mac, address: '10.77.0.150', subnet: '10.77.0.0/24', boundMs: 0, seenMs: 0 },
   '10.77.0.150',
@@ -72,7 +78,10 @@ t.test(
 )
 
 t.test('malformed `boot.nonce` requests and responses are rejected', (t) => {
-  for (const request of [machine, { ...machine, uuid: undefined, hasForeignAddress: true }]) {
+  for (const request of [
+    machine,
+    { ...machine, uuid: undefined, hasForeignAddress: true, mayChangeLink: true },
+  ]) {
     t.same(decodeNonceRequest(encodeNonceRequest(request)), request)
   }
   const validRequest = encodeNonceRequest(machine)

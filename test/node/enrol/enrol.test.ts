@@ -572,22 +572,28 @@ t.test('a captured nonce is useless with another key', async (t) => {
   t.match(alarm, { severity: 'alarm', machine: idOf(facts) })
 })
 
-t.test('a machine that has changed to a VLAN joins from its address there', async (t) => {
-  const cluster = await makeCluster(t, 'auto')
-  const facts = factsOf(5)
-  const nonce = await nonceFor(cluster, { ...facts, address: '10.9.9.9' })
-  const bind = ([mac = '']: readonly string[]) => {
-    const { address } = facts
-    const binding = { v: 1, mac, address, subnet: '127.0.0.0/8', boundMs: 0, seenMs: 0 } as const
-    const then = [keyspace.bindingsByAddress.put(binding, address)]
-    return cluster.access.transact({ compare: [], then, otherwise: [] })
-  }
-  await bind(factsOf(6).macs)
-  await t.rejects(boot(cluster, nonce, facts), { code: 'JGD_NONCE_INVALID' }, 'another card')
-  await bind(facts.macs)
-  await boot(cluster, nonce, facts)
-  t.match(await admissionOf(cluster, facts), { state: 'joined' })
-})
+t.test(
+  'only the nonce of a machine that may change to a VLAN is valid on another link',
+  async (t) => {
+    const cluster = await makeCluster(t, 'auto')
+    const facts = factsOf(5)
+    const onFirstLink = { ...facts, address: '10.9.9.9' }
+    const nonce = await nonceFor(cluster, onFirstLink, true)
+    const bind = ([mac = '']: readonly string[]) => {
+      const { address } = facts
+      const binding = { v: 1, mac, address, subnet: '127.0.0.0/8', boundMs: 0, seenMs: 0 } as const
+      const then = [keyspace.bindingsByAddress.put(binding, address)]
+      return cluster.access.transact({ compare: [], then, otherwise: [] })
+    }
+    await bind(factsOf(6).macs)
+    await t.rejects(boot(cluster, nonce, facts), { code: 'JGD_NONCE_INVALID' }, 'another card')
+    await bind(facts.macs)
+    const captured = await nonceFor(cluster, onFirstLink)
+    await t.rejects(boot(cluster, captured, facts), { code: 'JGD_NONCE_INVALID' }, 'no VLAN')
+    await boot(cluster, nonce, facts)
+    t.match(await admissionOf(cluster, facts), { state: 'joined' })
+  },
+)
 
 t.test('an expired, forged or foreign nonce is refused', async (t) => {
   const cluster = await makeCluster(t, 'auto')

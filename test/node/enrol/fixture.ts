@@ -181,12 +181,16 @@ export function factsOf(n: number): MachineFacts {
 export const idOf = (facts: MachineFacts): MachineId => machineId(facts.uuid.replaceAll('-', ''))
 
 /** The nonce that a boot node of the cluster puts on the machine's kernel command line. */
-export async function nonceFor(cluster: Cluster, facts: MachineFacts): Promise<string> {
+export async function nonceFor(
+  cluster: Cluster,
+  facts: MachineFacts,
+  mayChangeLink = false,
+): Promise<string> {
   const key = await cluster.context.clusterKeys.nonceKey()
   const mac = parseMac(facts.macs[0] ?? '')
   const address = parseIpv4(facts.address)
   if (key === undefined || mac === undefined || address === undefined) throw new Error('no nonce')
-  const claims = { mac, uuid: parseUuid(facts.uuid), address }
+  const claims = { mac, uuid: parseUuid(facts.uuid), address, mayChangeLink }
   return makeNonce(crypto, key, claims, cluster.context.clock.wallMs() / 1000)
 }
 

@@ -41,7 +41,10 @@ export interface BootScript {
    * continue their downloads there. The script contains at most `otherServersMax` of them.
    */
   readonly otherServers: readonly string[]
-  /** The boot node's addresses on its other boot links, as `ADDRESS:PORT`. See `linkArguments`. */
+  /**
+   * The boot node's addresses on its other boot links, as `ADDRESS:PORT`. Empty unless `mayChangeLink` is true. A node
+   * serves a machine only at its address on that machine's link.
+   */
   readonly otherLinks: readonly string[]
   /**
    * The nodes with which a new machine can enrol, as `ADDRESS:PORT`, beginning with the boot node.
@@ -116,8 +119,8 @@ const fileUrl = (boot: BootScript | OtherSystemScript, file: BootFile): string =
   `http://${boot.server}${pathOf(boot, file)}`
 
 /**
- * The kernel's command line. It includes as many of `otherServers` as fit. The initramfs and the `jangada` binary
- * read the arguments that begin with `jangada.`. A new argument never changes the meaning of an old one.
+ * The kernel's command line. It includes as many of `otherLinks` and `otherServers` as fit. The initramfs and the
+ * `jangada` binary read the arguments that begin with `jangada.`. A new argument never changes the meaning of an old one.
  *
  * `initrd` is the argument with which the kernel finds its initramfs, if the loader needs one. The loader itself adds
  * `loaderBytes` to the line. Throws JGD_TOO_LARGE.
@@ -127,21 +130,24 @@ export function kernelArguments(
   { initrd, loaderBytes }: { readonly initrd: readonly string[]; readonly loaderBytes: number },
 ): readonly string[] {
   const bytesMax = commandLineBytesMax - loaderBytes
-  const withServers = (count: number): readonly string[] => {
-    const servers = 'nonce' in boot ? boot.otherServers.slice(0, count).join(',') : ''
-    return [
-      ...initrd,
-      ...commonArguments(boot),
-      ...('nonce' in boot ? joinArguments(boot) : []),
-      ...(servers === '' ? [] : [`jangada.servers=${servers}`]),
-    ]
-  }
-  const lengthOf = (words: readonly string[]): number => words.join(' ').length
-  for (let count = otherServersMax; count >= 0; count -= 1) {
-    const words = withServers(count)
-    if (lengthOf(words) <= bytesMax) return words
-  }
-  const excess = lengthOf(withServers(0)) - bytesMax
+  const links = 'nonce' in boot ? boot.otherLinks.slice(0, otherLinksMax) : []
+  const servers = 'nonce' in boot ? boot.otherServers.slice(0, otherServersMax) : []
+  const listArgument = (name: string, list: readonly string[]): readonly string[] =>
+    list.length === 0 ? [] : [`${name}=${list.join(',')}`]
+  const currentWords = (): readonly string[] => [
+    ...initrd,
+    ...commonArguments(boot),
+    ...('nonce' in boot ? joinArguments(boot) : []),
+    ...listArgument('jangada.links', links),
+    ...listArgument('jangada.servers', servers),
+  ]
+  let excess: number
+  do {
+    const words = currentWords()
+    excess = words.join(' ').length - bytesMax
+    if (excess <= 0) return words
+    // The servers are dropped first, because a machine needs them only if its boot node fails.
+  } while ((servers.pop() ?? links.pop()) !== undefined)
   throw new JangadaError(
     'JGD_TOO_LARGE',
     `the kernel arguments are ${excess} characters too long`,
@@ -182,19 +188,13 @@ function joinArguments(boot: BootScript): readonly string[] {
     `jangada.cluster=${boot.clusterId}`,
     `jangada.nonce=${boot.nonce}`,
     `jangada.time=${Math.floor(boot.nowSeconds)}`,
-    ...linkArguments(boot),
   ]
 }
 
-/**
- * `vlan=` and `ip=` can move a machine to another link after its kernel has started. A boot node serves a machine only
- * at the node's address on the machine's link, so such a machine needs the other addresses too.
- */
-function linkArguments({ image, profile, otherLinks }: BootScript): readonly string[] {
+/** Whether `vlan=` or `ip=LINK:dhcp` may move the machine to another link after its kernel has started. */
+export function mayChangeLink({ image, profile }: Pick<BootScript, 'image' | 'profile'>): boolean {
   const words = [...image.bootArguments.split(' '), ...profile.kernelArguments]
-  const mayMove = words.some((word) => /^(vlan|ip)=/.test(word))
-  if (!mayMove || otherLinks.length === 0) return []
-  return [`jangada.links=${otherLinks.slice(0, otherLinksMax).join(',')}`]
+  return words.some((word) => /^(vlan=|ip=.+:dhcp$)/.test(word))
 }
 
 /**
