@@ -113,7 +113,7 @@ await t.test('a migration runs once, after its database is healthy', async (t) =
   t.match(await shop.shell('jangada compose up'), { code: 1, stderr: /db-1 has failed.*unhealthy/ })
   t.match(
     await shop.run('jangada compose ps'),
-    /app-1 .*waits until \S*migrate[^]*migrate-1 .*waits until \S*db\S* is healthy/,
+    /app-1 .*waiting until \S*migrate[^]*migrate-1 .*waiting until \S*db\S* is healthy/,
   )
   t.equal(await migrations(), 0)
 
@@ -368,7 +368,7 @@ for (const mode of ['no-spread', 'spread']) {
   app: {${serviceDefaults}, command: sleep 99999, depends_on: {db: {condition: service_healthy}}}`,
     )
     await shop.run(`jangada compose up --${mode} --no-wait`)
-    const waits = /app-1 .*waits until \S*db\S* is healthy[^]*db-1 .*health: starting/
+    const waits = /app-1 .*waiting until \S*db\S* is healthy[^]*db-1 .*health: starting/
     t.ok(await waitForOutput(shop, 'jangada compose ps', waits))
     await shop.run('jangada compose exec db touch /ready')
     const runs = /app-1 .* running[^]*db-1 .*\(healthy\)/
