@@ -7,8 +7,8 @@ import type { Constraint } from './constraint.ts'
 export const jobExclusion: Constraint<{ readonly kind: 'excludedByJob' }> = {
   enforced: 'atPlacement',
   titles: { excludedByJob: 'excluded by the job' },
-  findObstacle: ({ excludedByJob, rules }, { machine }) =>
-    excludedByJob?.includes(machine.id) === true && rules.machineId === undefined
+  findObstacle: (unit, { machine }) =>
+    unit.excludedByJob?.includes(machine.id) === true && unit.rules.machineId === undefined
       ? { kind: 'excludedByJob' }
       : undefined,
   describe: () => 'the job excludes this machine for now, because its rows have failed here',
