@@ -47,8 +47,12 @@ t.test('a machine is drained only when it and the cluster are ready for the rebo
   t.same(nextTurnStep(beginning), { kind: 'drain' })
   t.match(nextTurnStep({ ...beginning, obstacle: 'n3 is lost' }), { kind: 'wait', hasLimit: false })
   const preparing = (durable: boolean) => {
-    const machine = { ...beginning.machine, durable }
-    return nextTurnStep({ ...beginning, machine, report: { ...report, state: 'working' } })
+    const upgraded = { ...beginning.machine, durable }
+    return nextTurnStep({
+      ...beginning,
+      machine: upgraded,
+      report: { ...report, state: 'working' },
+    })
   }
   t.match(preparing(true), { why: /stores the image/ })
   t.match(preparing(false), { why: /prepares for the reboot/ }, 'a machine without a disk')
