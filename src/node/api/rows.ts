@@ -531,13 +531,14 @@ export const eventRow = ({
 })
 
 /**
- * The public text that follows the unit's name, keyed by event kind. The full message may reveal a command line, the
- * digest of a blob (an uploaded archive), or the user that ran a command in a container.
+ * The public text that follows the unit's name, keyed by event kind. The full message may reveal a command line, a
+ * container's output, the digest of a blob (an uploaded archive), or the user that ran a command in a container.
  */
 const publicTexts: ReadonlyMap<string, string> = new Map([
   ['unit.crash-loop', 'fails repeatedly'],
   ['unit.start-limit-hit', 'fails repeatedly'],
   ['unit.outdated-file', 'has an outdated file'],
+  ['unit.destroyed', 'was destroyed'],
   ['unit.rolled-back', 'was rolled back'],
   ['unit.rollback-failed', 'cannot be rolled back'],
   ['unit.exec', 'had a command executed in its container'],

@@ -408,6 +408,7 @@ t.test('a monitor token reads states, but no files, messages, keys or output', a
       '9999999999999-x',
     ),
     ...[
+      'unit.destroyed',
       'unit.rolled-back',
       'unit.rollback-failed',
       'project.rolled-back',
