@@ -1,4 +1,4 @@
-/** One step of a job: the transaction that it builds, and the time of the next step. */
+/** Collects the transaction that a step of a job builds, and the time of the next step. */
 import type { Compare, Operation } from '../../../core/store/types.ts'
 
 /** A step adds no more work to a transaction that has this many operations or bytes. */

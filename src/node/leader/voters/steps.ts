@@ -19,7 +19,7 @@ import { assertStillLeading, type ControllerContext, type LeaderTerm } from '../
 
 /** The time that a machine has to create the log of a new member. An overloaded machine needs many seconds. */
 const prepareTimeoutMs = 120_000
-/** One step waits at most this long for the machine, because it blocks all other changes of the voters. */
+/** The leader waits at most this long for the machine in each step, because no other voter can change meanwhile. */
 const prepareWaitMs = 5000
 /**
  * A response is used for at most this long. The next attempt begins five seconds after a step has stopped waiting, and
