@@ -7,6 +7,7 @@ import { statusOf } from '../../base/machines/status.ts'
 import { plainReasons } from '../../base/network/overlay.ts'
 import { forEachYielding, runWithoutYielding } from '../../base/concurrency/parts.ts'
 import { type Capacity, noNeeds } from '../../base/units/resources.ts'
+import { publicMessageOf } from '../../core/records/event-kinds.ts'
 import { generationOf } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/schemas/power.ts'
 import type { Stored } from '../../core/records/record.ts'
@@ -531,47 +532,19 @@ export const eventRow = ({
 })
 
 /**
- * The public text that follows the unit's name, keyed by event kind. The full message may reveal a command line, a
- * container's output, the digest of a blob (an uploaded archive), or the user that ran a command in a container.
+ * The public form of an event. It says that a user or token has acted, but not which one. `machines` has the record of
+ * the event's machine, if that record exists.
  */
-const publicTexts: ReadonlyMap<string, string> = new Map([
-  ['unit.crash-loop', 'fails repeatedly'],
-  ['unit.start-limit-hit', 'fails repeatedly'],
-  ['unit.outdated-file', 'has an outdated file'],
-  ['unit.destroyed', 'was destroyed'],
-  ['unit.rolled-back', 'was rolled back'],
-  ['unit.rollback-failed', 'cannot be rolled back'],
-  ['unit.exec', 'had a command executed in its container'],
-  ['job.blocked', 'starts no more rows'],
-  ['job.start-failed', 'has rows that could not start'],
-  ['job.machine-excluded', 'excludes a machine on which its rows fail'],
-])
-
-/**
- * The public messages, keyed by the event kind or by the part before its dot. The full messages contain names that only
- * an admin may list, or quote a unit file or the output of a container.
- */
-const publicMessages: ReadonlyMap<string, string> = new Map([
-  ['project.rolled-back', 'the update of a project has failed'],
-  ['project.update-warning', 'the update of a project interrupts a service'],
-  ['user', 'a user was added, changed or removed'],
-  ['token', 'a token was created or revoked'],
-  ['secret', 'a secret was stored or removed'],
-  ['registry', 'the credentials for a registry were stored or removed'],
-  ['receiver', 'a receiver of alerts was changed, or has missed a notification'],
-])
-
-/** The public form of an event. It says that a user or token has acted, but not which one. */
-export function publicEventRow(event: PublicEvent): PublicEvent {
-  const text = publicTexts.get(event.kind)
-  const message =
-    publicMessages.get(event.kind) ?? publicMessages.get(event.kind.split('.')[0] ?? '')
-  const { author } = event
+export function publicEventRow(
+  event: PublicEvent,
+  machines: ClusterRecords['machines'],
+): PublicEvent {
+  const { kind, message, unit, author } = event
+  const machine = machines.get(event.machine)?.name ?? event.machine.slice(0, 8)
   const isClient = author?.kind === 'user' || author?.kind === 'token'
   return {
     ...event,
-    ...(message !== undefined && { message }),
-    ...(text !== undefined && { message: `${event.unit} ${text}` }),
+    message: publicMessageOf(kind, message, { unit, machine }),
     ...(isClient && { author: { kind: author.kind, name: '' } }),
   }
 }

@@ -4,6 +4,7 @@ import { toHex } from '../../base/encoding/bytes.ts'
 import { describeError, isJangadaError } from '../../base/errors.ts'
 import { type Revision, revision } from '../../base/ids.ts'
 import type { EventMatcher } from '../../core/records/event-filter.ts'
+import type { EventKind } from '../../core/records/event-kinds.ts'
 import { eventKey, events } from '../../core/records/keyspace.ts'
 import { latestPages } from '../../core/records/latest.ts'
 import { type EventRecord, eventRecord } from '../../core/records/schemas/event.ts'
@@ -29,7 +30,12 @@ export interface EventWriter {
   readonly author?: () => Author | undefined
 }
 
-export type NewEvent = Pick<EventRecord, 'kind' | 'severity' | 'message'> & Partial<EventRecord>
+/** A stored event may have any kind, but a new event needs a kind from the table in `event-kinds.ts`. */
+export interface NewEvent extends Partial<EventRecord> {
+  readonly kind: EventKind
+  readonly severity: EventRecord['severity']
+  readonly message: string
+}
 
 /** `message` is a sentence that says what happened. It also says why, unless a user requested the action. */
 export function putEvent(writer: EventWriter, event: NewEvent): Operation {

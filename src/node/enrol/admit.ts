@@ -2,6 +2,7 @@
 import { JangadaError } from '../../base/errors.ts'
 import type { MachineId } from '../../base/ids.ts'
 import type { RoleCeiling } from '../../base/machines/role-ceiling.ts'
+import type { EventKind } from '../../core/records/event-kinds.ts'
 import { admissions, clusterSettings, machines } from '../../core/records/keyspace.ts'
 import { adviseOnDisks, eraseCommand, permissionFor } from '../../core/disks/decide-disk.ts'
 import type { DiskPermission } from '../../core/records/schemas/machine.ts'
@@ -238,7 +239,7 @@ function toAdmissionUpdate(
   context: OperatorContext,
   found: FoundAdmission,
   value: AdmissionRecord,
-  event: { readonly kind: string; readonly message: string },
+  event: { readonly kind: EventKind; readonly message: string },
 ): Decision<AdmissionRecord> {
   const { machineId } = found.value
   return {

@@ -6,6 +6,7 @@ import { JangadaError } from '../../base/errors.ts'
 import { instanceName, jobExistsError, jobLimits, type JobRow } from '../../base/units/jobs.ts'
 import { startingStatus } from '../../core/jobs/progress.ts'
 import { findColumnsProblem, rowCount } from '../../core/jobs/table.ts'
+import type { EventKindIn } from '../../core/records/event-kinds.ts'
 import type { JobRecord, JobSpec, JobStatusRecord } from '../../core/records/schemas/job.ts'
 import { jobAttempts, jobs, jobStatuses, units } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
@@ -178,7 +179,7 @@ export function decideRemove(
   }
 }
 
-const eventAbout = (context: EventWriter, name: string, kind: string, text: string) =>
+const eventAbout = (context: EventWriter, name: string, kind: EventKindIn<'job'>, text: string) =>
   putEvent(
     context,
     jobEvent(name, { kind: `job.${kind}`, severity: 'info', message: `the job ${name} ${text}` }),

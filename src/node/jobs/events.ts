@@ -3,6 +3,7 @@
  * instances would displace all other events.
  */
 import { templateOfJob } from '../../base/units/jobs.ts'
+import type { EventKindIn } from '../../core/records/event-kinds.ts'
 import type { JobStatusRecord, MachineExclusion } from '../../core/records/schemas/job.ts'
 import type { NewEvent } from '../cluster-state/events.ts'
 
@@ -21,7 +22,7 @@ export function eventsBetween(
   after: JobStatusRecord,
 ): readonly NewEvent[] {
   const { name, state, message, done, total } = after
-  const event = (kind: string, severity: NewEvent['severity'], text: string) => [
+  const event = (kind: EventKindIn<'job'>, severity: NewEvent['severity'], text: string) => [
     jobEvent(name, { kind: `job.${kind}`, severity, message: `the job ${name} ${text}` }),
   ]
   const counts = `${done} of ${total} ${total === 1 ? 'row is' : 'rows are'} done`

@@ -5,6 +5,7 @@
 import { JangadaError } from '../../base/errors.ts'
 import { scheduledJobName, scheduleLimits } from '../../base/units/schedules.ts'
 import { sumOf } from '../../base/collections/sum.ts'
+import type { EventKindIn } from '../../core/records/event-kinds.ts'
 import { schedules, scheduleStatuses } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { ScheduleRecord, ScheduleStatusRecord } from '../../core/records/schemas/schedule.ts'
@@ -47,7 +48,11 @@ export const guardsOf = (name: string, found: FoundSchedule | undefined): Compar
 export const putScheduleEvent = (
   writer: EventWriter,
   { name, atMs = writer.clock.wallMs() }: { readonly name: string; readonly atMs?: number },
-  { kind, severity, message }: Pick<NewEvent, 'kind' | 'severity' | 'message'>,
+  {
+    kind,
+    severity,
+    message,
+  }: Pick<NewEvent, 'severity' | 'message'> & { readonly kind: EventKindIn<'schedule'> },
 ): Operation =>
   putEvent(
     writer,
@@ -58,7 +63,11 @@ export const putScheduleEvent = (
     }),
   )
 
-const putChangeEvent = (writer: EventWriter, name: string, kind: string): Operation =>
+const putChangeEvent = (
+  writer: EventWriter,
+  name: string,
+  kind: EventKindIn<'schedule'>,
+): Operation =>
   putScheduleEvent(writer, { name }, { kind, severity: 'info', message: `was ${kind}` })
 
 /** Makes the leader ignore run times before `activeSinceMs`, so that they do not count as missed. */

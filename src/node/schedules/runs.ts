@@ -6,6 +6,7 @@ import { isJangadaError } from '../../base/errors.ts'
 import { isJobOfSchedule, scheduledJobName, utcText } from '../../base/units/schedules.ts'
 import { cutText } from '../../base/text/text.ts'
 import { clockErrorMsMax } from '../../core/conditions/clock-in-sync.ts'
+import type { EventKindIn } from '../../core/records/event-kinds.ts'
 import { textMax } from '../../core/records/fields.ts'
 import { jobStatuses, scheduleStatuses } from '../../core/records/keyspace.ts'
 import { prefixEnd } from '../../core/records/record.ts'
@@ -140,7 +141,7 @@ function timeEvents(
   { schedule, status }: FoundSchedule,
   { missed, progress }: Due,
 ): Operation[] {
-  const warn = (kind: string, message: string): Operation[] => [
+  const warn = (kind: EventKindIn<'schedule'>, message: string): Operation[] => [
     putScheduleEvent(context, schedule.value, { kind, severity: 'warning', message }),
   ]
   if (missed !== undefined) {

@@ -8,7 +8,9 @@ import { ids, unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, pipedTerminal, type TestCluster } from './fixture.ts'
 
 const write = ({ node }: TestCluster, message: string, about: Partial<NewEvent> = {}): void =>
-  node.store.put(putEvent(node.context, { kind: 'test', severity: 'info', message, ...about }))
+  node.store.put(
+    putEvent(node.context, { kind: 'unit.submitted', severity: 'info', message, ...about }),
+  )
 
 async function until(condition: () => boolean): Promise<void> {
   while (!condition()) await new Promise(setImmediate)

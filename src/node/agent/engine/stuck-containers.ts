@@ -9,6 +9,7 @@ import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import { sleep, type Clock } from '../../../ports/clock.ts'
 import type { ContainerFacts, Containers } from '../../../ports/engine/containers.ts'
 import type { Log } from '../../../ports/log.ts'
+import type { NewEvent } from '../../cluster-state/events.ts'
 
 const firstPauseMs = 10_000
 const pauseMsMax = 600_000
@@ -21,7 +22,7 @@ export interface StuckContainersOptions {
   readonly log: Log
   /** Cancels all further removal attempts. */
   readonly signal: AbortSignal
-  readonly onEvent: (event: Pick<EventRecord, 'kind' | 'severity' | 'message' | 'unit'>) => void
+  readonly onEvent: (event: NewEvent & Pick<EventRecord, 'unit'>) => void
   /** Called when a container is no longer stuck. */
   readonly onChange: () => void
 }

@@ -8,6 +8,7 @@ import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import type { ContainerFacts } from '../../../ports/engine/containers.ts'
 import type { Host } from '../../../ports/host/host.ts'
 import { StartNotAllowed } from '../fence.ts'
+import type { NewEvent } from '../../cluster-state/events.ts'
 
 export interface UnlistedContainersOptions {
   readonly machineId: MachineId
@@ -16,9 +17,7 @@ export interface UnlistedContainersOptions {
   readonly host: Pick<Host, 'containersWithProcesses'>
   /** The containers that the engine listed last. */
   readonly lastContainerList: () => readonly ContainerFacts[] | undefined
-  readonly onEvent: (
-    event: Pick<EventRecord, 'kind' | 'severity' | 'message' | 'unit' | 'machine'>,
-  ) => void
+  readonly onEvent: (event: NewEvent & Pick<EventRecord, 'unit' | 'machine'>) => void
 }
 
 export class UnlistedContainers {

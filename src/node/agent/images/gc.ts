@@ -15,7 +15,6 @@ import {
   needsCleanup,
 } from '../../../core/image-gc/choose-images.ts'
 import { clusterSettings } from '../../../core/records/keyspace.ts'
-import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import { imageGcCeilingPercentMin, imageGcBounds } from '../../../core/records/settings.ts'
 import { sleep, type Clock } from '../../../ports/clock.ts'
 import type { ContainerFacts, Containers } from '../../../ports/engine/containers.ts'
@@ -23,6 +22,7 @@ import type { Disk } from '../../../ports/files/disk.ts'
 import type { DiskSpace, Images } from '../../../ports/engine/images.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { Metrics } from '../../../ports/metrics.ts'
+import type { NewEvent } from '../../cluster-state/events.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { StoreAccess } from '../../replica/store-access.ts'
 import { neededImages, type PlacedUnitsView, placementsKey } from './needed-images.ts'
@@ -71,9 +71,7 @@ export interface ImageGcOptions {
    * Called at the end of each check, with the space on the engine's disk after the removal of unused images.
    */
   readonly onDiskMeasured: (disk: DiskSpace) => void
-  readonly onEvent: (
-    event: Pick<EventRecord, 'kind' | 'severity' | 'message'> & Partial<EventRecord>,
-  ) => void
+  readonly onEvent: (event: NewEvent) => void
 }
 
 /**

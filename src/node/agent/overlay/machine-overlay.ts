@@ -17,13 +17,13 @@ import {
   machines,
   overlaySubnets,
 } from '../../../core/records/keyspace.ts'
-import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import type { EncryptionRecord, EndpointRecord } from '../../../core/records/schemas/service.ts'
 import { defaults } from '../../../core/records/settings.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { Entropy } from '../../../ports/entropy.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { OverlayDevice } from '../../../ports/network/overlay.ts'
+import type { NewEvent } from '../../cluster-state/events.ts'
 import { follow } from '../../cluster-state/follow.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import { RecordView } from '../../cluster-state/record-view.ts'
@@ -55,7 +55,7 @@ export interface MachineOverlayOptions {
   /** Configures the bridges that the engine has for the overlay. */
   readonly prepareBridges: () => void
   readonly onEncryptionChange: () => void
-  readonly onEvent: (event: Pick<EventRecord, 'kind' | 'severity' | 'message'>) => void
+  readonly onEvent: (event: NewEvent) => void
 }
 
 export type OverlayStatus =

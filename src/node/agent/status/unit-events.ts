@@ -13,6 +13,7 @@ import type { UnitHistory } from '../../../core/reconcile/types.ts'
 import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import type { ContainerFacts } from '../../../ports/engine/containers.ts'
+import type { NewEvent } from '../../cluster-state/events.ts'
 
 /**
  * Minimum time between two events of one kind about one unit. Without it, a health check that flaps or a unit
@@ -26,7 +27,7 @@ const eventEveryMs = 600_000
  */
 const newContainerMs = 60_000
 
-export type UnitEvent = Pick<EventRecord, 'kind' | 'severity' | 'message' | 'unit' | 'machine'>
+export type UnitEvent = NewEvent & Pick<EventRecord, 'unit' | 'machine'>
 
 export class UnitEvents {
   readonly #machineName: string

@@ -16,6 +16,7 @@ import { localVolumesOf } from '../../../core/units/docker/volumes.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { Containers } from '../../../ports/engine/containers.ts'
 import type { Log } from '../../../ports/log.ts'
+import type { NewEvent } from '../../cluster-state/events.ts'
 import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
 import type { StoreAccess } from '../../replica/store-access.ts'
 import { StartNotAllowed } from '../fence.ts'
@@ -38,9 +39,7 @@ export interface VolumeGuardOptions {
   readonly clock: Clock
   readonly log: Log
   readonly signal: AbortSignal
-  readonly onEvent: (
-    event: Pick<EventRecord, 'kind' | 'severity' | 'message' | 'unit' | 'machine'>,
-  ) => void
+  readonly onEvent: (event: NewEvent & Pick<EventRecord, 'unit' | 'machine'>) => void
 }
 
 export class VolumeGuard {

@@ -1,13 +1,15 @@
 /** Lists the events of the cluster, and streams new ones. */
 import * as Type from 'typebox'
-import { type Revision, revision } from '../../../base/ids.ts'
+import { isMachineId, type Revision, revision } from '../../../base/ids.ts'
 import { eventMatcher, type EventMatcher } from '../../../core/records/event-filter.ts'
 import { admissions, machines } from '../../../core/records/keyspace.ts'
 import type { EventRecord } from '../../../core/records/schemas/event.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { coversMachine, allowsUnit } from '../../../core/trust/token-limits.ts'
 import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { followEvents, type NewEvents, readEvents } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
+import { readLocalRecord, type RecordReader } from '../../cluster-state/record-access.ts'
 import {
   type EventsResponse,
   eventsResponseSchema,
@@ -189,17 +191,27 @@ async function findMachineId(
   return findByIdOrName(candidates, text, (each) => each, texts).id
 }
 
-function rowsOf(
+async function rowsOf(
   context: ApiContext,
   permissions: Permissions,
   events: readonly EventRecord[],
 ): Promise<readonly PublicEvent[]> {
+  const store = timeSlicedReader(context)
   const rows = events.map(eventRow)
-  return readVisibleEvents(
-    timeSlicedReader(context),
-    permissions,
-    permissions.hasOnlyMonitorScope ? rows.map(publicEventRow) : rows,
-  )
+  const readable = permissions.hasOnlyMonitorScope ? await publicRowsOf(store, rows) : rows
+  return readVisibleEvents(store, permissions, readable)
+}
+
+async function publicRowsOf(
+  store: RecordReader,
+  rows: readonly PublicEvent[],
+): Promise<readonly PublicEvent[]> {
+  const records = new Map<string, MachineRecord>()
+  for (const id of new Set(rows.map(({ machine }) => machine).filter(isMachineId))) {
+    const found = await readLocalRecord(store, machines, id)
+    if (found !== undefined) records.set(id, found.value)
+  }
+  return rows.map((row) => publicEventRow(row, records))
 }
 
 function startRevisionOf({

@@ -113,7 +113,9 @@ function* listsYielding(
   yield undefined
   const otherFields = jsonWithoutBraces({
     machines,
-    events: shouldRedactMessages ? events.map(publicEventRow) : events,
+    events: shouldRedactMessages
+      ? events.map((each) => publicEventRow(each, records.machines))
+      : events,
   })
   return `"units":[${units.join(',')}],${otherFields}`
 }

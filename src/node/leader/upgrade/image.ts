@@ -9,6 +9,7 @@ import { type MachineId, machineId } from '../../../base/ids.ts'
 import type { ImageManifest } from '../../../base/machines/image-manifest.ts'
 import { drainWaitsForJobsMs } from '../../../base/units/jobs.ts'
 import { countBootDrives } from '../../../core/disks/boot-drives.ts'
+import type { EventKind } from '../../../core/records/event-kinds.ts'
 import { bootFiles, machines, placements, upgrades } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
@@ -239,7 +240,7 @@ export class ImageSteps {
   #changeDrain(
     stored: Stored<MachineRecord>,
     value: MachineRecord,
-    kind: string,
+    kind: EventKind,
     text: string,
   ): Writes {
     return {
@@ -248,7 +249,7 @@ export class ImageSteps {
     }
   }
 
-  #event({ id, name }: MachineRecord, kind: string, text: string): Operation {
+  #event({ id, name }: MachineRecord, kind: EventKind, text: string): Operation {
     return putEvent(this.#options.context, {
       kind,
       severity: 'info',

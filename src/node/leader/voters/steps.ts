@@ -4,6 +4,7 @@
  */
 import { JangadaError } from '../../../base/errors.ts'
 import { type MachineId, machineId, type MemberId, memberId } from '../../../base/ids.ts'
+import type { EventKind } from '../../../core/records/event-kinds.ts'
 import { members } from '../../../core/records/keyspace.ts'
 import type { MemberRecord } from '../../../core/records/schemas/cluster.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
@@ -201,7 +202,7 @@ export class VotersSteps {
   }
 
   /** Writes an event. The event is lost if the membership change itself ends this term. */
-  async writeEvent(kind: string, message: string, about: MemberId | undefined): Promise<void> {
+  async writeEvent(kind: EventKind, message: string, about: MemberId | undefined): Promise<void> {
     const { context, leaderTerm } = this.#options
     const machine = this.#members.get(String(about))?.value.machineId ?? ''
     try {

@@ -2,12 +2,14 @@ import t from 'tap'
 import { memberId, term } from '../../../../src/base/ids.ts'
 import { fromUtf8, utf8 } from '../../../../src/base/encoding/bytes.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
+import { eventRecord } from '../../../../src/core/records/schemas/event.ts'
 import type { StatusReport } from '../../../../src/node/api/response-schemas.ts'
 import { createApi } from '../../../../src/node/api/api.ts'
 import type { ApiContext } from '../../../../src/node/api/context.ts'
 import { pagePaths } from '../../../../src/node/api/dashboard/views.ts'
 import { loadRenderer } from '../../../../src/platform/dashboard.ts'
 import { callApi } from '../../../support/call-api.ts'
+import { createTokenText } from '../dashboard/sample-cluster.ts'
 import {
   type AskOptions,
   ids,
@@ -175,6 +177,43 @@ t.test('the output of a failed unit is shown only to clients that may read logs'
   t.equal(startLimitHit.message, 'a.service fails repeatedly')
   t.notMatch(publicStatus.text, /hunter2/)
   t.match((await node.ask('GET', '/v1/status')).text, /hunter2/)
+})
+
+t.test('the message of an event is hidden unless its kind is known to be public', async (t) => {
+  const stop = new AbortController()
+  t.teardown(() => stop.abort())
+  const node = await populatedNode({ dashboard: { loadRenderer, stopSignal: stop.signal } })
+  const put = (kind: string, message: string, machineId: string = ids.n1): void => {
+    const about = { unit: 'a.service', machine: machineId }
+    const event = eventRecord(9e12, { kind, severity: 'warning', message, ...about })
+    node.store.put(keyspace.events.put(event, keyspace.eventKey(9e12, kind)))
+  }
+  const unknownKinds = ['unit.of-a-newer-release', 'machine', 'constructor']
+  const detailedKinds = [
+    ...['container.stuck', 'engine.deadlocked', 'machine.condition', 'machine.disk'],
+    ...['machine.power-off-failed', 'overlay.failed', 'overlay.not-encrypted', 'placement.stuck'],
+    ...['profile.changed', 'schedule.failed', 'settings.changed', 'unit.anonymous-volume'],
+    ...['unit.scaled', 'upgrade.failed', 'upgrade.waiting', 'volume.forgotten', 'volume.missing'],
+  ]
+  for (const kind of [...unknownKinds, ...detailedKinds]) put(kind, 'hunter2')
+  put('machine.lost', 'n1 is lost')
+  put('container.unlisted', 'hunter2', 'not/an/id')
+  const monitor = { listener: 'tls', bearer: await createTokenText(node, 'monitor') } as const
+  for (const [path, client] of [
+    ['/status', plain],
+    ['/events', browser],
+    ['/v1/status', monitor],
+    ['/v1/events', monitor],
+  ] as const) {
+    const { text } = await node.ask('GET', path, undefined, client)
+    t.notMatch(text, 'hunter2', path)
+    t.match(text, 'n1 is lost', path)
+    t.match(text, 'a condition of n1 has changed', path)
+    t.match(text, 'an event of the kind unit.of-a-newer-release', path)
+  }
+  const reader = { listener: 'tls', bearer: await createTokenText(node, 'read') } as const
+  const { text } = await node.ask('GET', '/v1/events', undefined, reader)
+  t.equal(text.match(/hunter2/g)?.length, unknownKinds.length + detailedKinds.length + 1)
 })
 
 t.test('all requests share one rendering of the status until something changes', async (t) => {

@@ -131,7 +131,7 @@ export const machineLink = ({ overview }: PageSource, id: string): MachineLink =
 
 /** The event without the details that this viewer is not allowed to read. */
 export const readableEvent = (source: PageSource, event: PublicEvent): PublicEvent =>
-  mayRead(source) ? event : publicEventRow(event)
+  mayRead(source) ? event : publicEventRow(event, source.overview.records.machines)
 
 export function eventItem(source: PageSource, event: PublicEvent): EventItem {
   const { atMs, kind, severity, message, unit, machine, author } = readableEvent(source, event)

@@ -1,0 +1,220 @@
+/**
+ * All kinds of events, and what the public sees of each: clients without a credential, and tokens with the scope
+ * `monitor`. Only an event of a kind in this table can be written.
+ */
+
+/** The names that a public message may use. Both are public in every event. */
+interface Subject {
+  readonly unit: string
+  readonly machine: string
+}
+
+/**
+ * `public` shows the message as it was written. A function replaces the message. Choose `public` only if no message of
+ * the kind can ever contain one of these:
+ * - the output of a container, a command line, or an environment value
+ * - text from a unit file, a boot profile or the parameters of a job
+ * - the name of a user, token, secret, registry, receiver or volume
+ * - the digest of a blob
+ * - the text of an error from the container engine or another program, because it may quote any of the above
+ */
+type Visibility = 'public' | ((subject: Subject) => string)
+
+const eventKinds = {
+  'access.refused': 'public',
+
+  // These messages quote only the summaries of alerts, which are public.
+  'alert.firing': 'public',
+  'alert.resolved': 'public',
+
+  'autoscaler.removed': 'public',
+  'autoscaler.set': 'public',
+  'autoscaler.stalled': 'public',
+
+  'boot.dhcp-mode': 'public',
+  'boot.foreign-dhcp': 'public',
+  'boot.pool-full': 'public',
+  'boot.unknown-relay': 'public',
+
+  'ca.rotated': 'public',
+
+  'cluster.created': 'public',
+  'cluster.feature-level': 'public',
+  'cluster.recovered': 'public',
+
+  'container.stuck': ({ unit, machine }) =>
+    `${machine} cannot remove an earlier container of ${unit}`,
+  'container.unlisted': ({ unit, machine }) =>
+    `${unit} cannot start on ${machine}: its earlier container still runs`,
+
+  'engine.deadlocked': ({ machine }) =>
+    `the container engine of ${machine} has deadlocked, and was not restarted`,
+  'engine.no-live-restore': 'public',
+  'engine.restarted': 'public',
+
+  'images.no-space': 'public',
+  'images.removed': 'public',
+
+  'job.blocked': ({ unit }) => `${unit} starts no more rows`,
+  'job.expired': 'public',
+  'job.failed': 'public',
+  'job.machine-excluded': ({ unit }) => `${unit} excludes a machine on which its rows fail`,
+  'job.removed': 'public',
+  'job.rerun': 'public',
+  'job.start-failed': ({ unit }) => `${unit} has rows that could not start`,
+  'job.started': 'public',
+  'job.stopped': 'public',
+  'job.succeeded': 'public',
+  'job.unblocked': 'public',
+
+  'leader.transfer': 'public',
+
+  'lease.changed': 'public',
+
+  'machine.admitted': 'public',
+  'machine.approved': 'public',
+  'machine.condition': ({ machine }) => `a condition of ${machine} has changed`,
+  'machine.disk': ({ machine }) => `${machine} has reported the result of its disk setup`,
+  'machine.drained': 'public',
+  'machine.leaving': 'public',
+  'machine.left': 'public',
+  'machine.lost': 'public',
+  'machine.metadata-changed': 'public',
+  'machine.off': 'public',
+  'machine.pending': 'public',
+  'machine.power-off': 'public',
+  'machine.power-off-failed': ({ machine }) => `${machine} could not be switched off`,
+  'machine.power-on': 'public',
+  'machine.ready': 'public',
+  'machine.refused': 'public',
+  'machine.requests-deleted': 'public',
+  'machine.revoked': 'public',
+  'machine.shutting-down': 'public',
+  'machine.stays-on': 'public',
+  'machine.undrained': 'public',
+  'machine.unreachable': 'public',
+  'machine.wake-failed': 'public',
+  'machine.waking': 'public',
+  'machine.waking-paused': 'public',
+
+  'member.added': 'public',
+  'member.removed': 'public',
+  'member.voting-changed': 'public',
+
+  'overlay.failed': ({ machine }) => `${machine} cannot configure its overlay network`,
+  'overlay.not-encrypted': ({ machine }) => `the overlay traffic of ${machine} is not encrypted`,
+  'overlay.port-in-use': 'public',
+
+  'placement.stuck': ({ unit }) =>
+    unit === '' ? 'placement has stopped' : `${unit} is neither placed nor moved`,
+  'placement.summary': 'public',
+
+  'profile.changed': () => 'a boot profile was changed or deleted',
+  'profile.unreadable': 'public',
+
+  'project.deployed': 'public',
+  'project.removed': 'public',
+  'project.rolled-back': () => 'the update of a project has failed',
+  'project.update-stalled': 'public',
+  'project.update-warning': () => 'the update of a project interrupts a service',
+
+  'quorum.regained': 'public',
+
+  'receiver.added': () => 'a receiver of alerts was added',
+  'receiver.changed': () => 'a receiver of alerts was changed',
+  'receiver.failed': () => 'a receiver of alerts has missed a notification',
+  'receiver.removed': () => 'a receiver of alerts was removed',
+
+  'registry.login': () => 'the credentials for a registry were stored',
+  'registry.logout': () => 'the credentials for a registry were removed',
+
+  'replacements.rate-limited': 'public',
+
+  'schedule.clock-set-back': 'public',
+  'schedule.created': 'public',
+  'schedule.failed': ({ unit }) => `a schedule could not start ${unit}`,
+  'schedule.missed': 'public',
+  'schedule.paused': 'public',
+  'schedule.removed': 'public',
+  'schedule.replaced': 'public',
+  'schedule.resumed': 'public',
+  'schedule.skipped': 'public',
+
+  'secret.removed': () => 'a secret was removed',
+  'secret.restart': () => 'units restart, because a secret has changed',
+  'secret.restart-paused': () => 'the restart for a changed secret has paused',
+  'secret.set': () => 'a secret was stored',
+
+  'settings.changed': () => 'a setting of the cluster was changed',
+
+  'store.full': 'public',
+  'store.has-space': 'public',
+  'store.quota-changed': 'public',
+
+  'subnet.changed': 'public',
+
+  'token.created': () => 'a token was created',
+  'token.deleted': () => 'a token was revoked',
+
+  'unit.anonymous-volume': ({ unit }) => `${unit} keeps data in a volume that has no name`,
+  'unit.crash-loop': ({ unit }) => `${unit} fails repeatedly`,
+  'unit.destroyed': ({ unit }) => `${unit} was destroyed`,
+  'unit.exec': ({ unit }) => `${unit} had a command executed in its container`,
+  'unit.failed': 'public',
+  'unit.fenced': 'public',
+  'unit.healthy': 'public',
+  'unit.image-pull-failed': 'public',
+  'unit.inactive': 'public',
+  'unit.launched': 'public',
+  'unit.loaded': 'public',
+  'unit.moved': 'public',
+  'unit.moving': 'public',
+  'unit.out-of-memory': 'public',
+  'unit.outdated-file': ({ unit }) => `${unit} has an outdated file`,
+  'unit.placed': 'public',
+  'unit.preempted': 'public',
+  'unit.ran-twice': 'public',
+  'unit.replaced': 'public',
+  'unit.rollback-failed': ({ unit }) => `${unit} cannot be rolled back`,
+  'unit.rolled-back': ({ unit }) => `${unit} was rolled back`,
+  'unit.scaled': ({ unit }) => `${unit} was scaled`,
+  'unit.start-limit-hit': ({ unit }) => `${unit} fails repeatedly`,
+  'unit.submitted': 'public',
+  'unit.unhealthy': 'public',
+  'unit.unplaced': 'public',
+  'unit.update-stalled': 'public',
+
+  'upgrade.changed': 'public',
+  'upgrade.done': 'public',
+  'upgrade.failed': () => 'an upgrade has stopped',
+  'upgrade.incomplete': 'public',
+  'upgrade.reboot': 'public',
+  'upgrade.waiting': () => 'an upgrade cannot continue yet',
+
+  'user.added': () => 'a user got a certificate',
+  'user.removed': () => 'a user was removed',
+
+  'volume.forgotten': ({ machine }) => `the record of a volume on ${machine} was removed`,
+  'volume.missing': ({ unit, machine }) => `a volume of ${unit} is missing on ${machine}`,
+
+  'voters.changed': 'public',
+  'voters.target-changed': 'public',
+  'voters.waiting': 'public',
+} as const satisfies Record<string, Visibility>
+
+export type EventKind = keyof typeof eventKinds
+
+/** The kinds that begin with `Group` and a dot, without that prefix. */
+export type EventKindIn<
+  Group extends string,
+  Kind = EventKind,
+> = Kind extends `${Group}.${infer Rest}` ? Rest : never
+
+const isEventKind = (kind: string): kind is EventKind => Object.hasOwn(eventKinds, kind)
+
+/** The message of an unknown kind is hidden. Another release may have written it, and it may contain anything. */
+export function publicMessageOf(kind: string, message: string, subject: Subject): string {
+  if (!isEventKind(kind)) return `an event of the kind ${kind}`
+  const visibility: Visibility = eventKinds[kind]
+  return visibility === 'public' ? message : visibility(subject)
+}
