@@ -2,13 +2,7 @@
 import { JangadaError } from '../../../base/errors.ts'
 import type { CallerPermissions } from '../../../core/records/schemas/autoscale.ts'
 import { binaryFeatureLevel } from '../../../core/records/features.ts'
-import {
-  clusterSettings,
-  crashes,
-  secrets,
-  unitRevisions,
-  units,
-} from '../../../core/records/keyspace.ts'
+import { clusterSettings, crashes, secrets, units } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { DesiredState, UnitRecord } from '../../../core/records/schemas/unit.ts'
 import type { Operation } from '../../../core/store/types.ts'
@@ -28,6 +22,7 @@ import type {
   UnitSpec,
 } from '../../../core/units/types.ts'
 import { parseUnit } from '../../../core/units/unit.ts'
+import { destroyOperations } from '../../cluster-state/destroy-unit.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import {
   type Decision,
@@ -386,25 +381,14 @@ export async function decideDestroy(
   const { name, kind } = parsedName
   const found = await findUnit(context, permissions, parsedName)
   if (found === undefined) throw unknownUnitError(name)
-  const message = `${name} was destroyed`
   return {
     value: toResponse({ ...found.value, desired: 'inactive' }, kind),
     compare: [unchanged(found.key, found)],
-    then: [
-      { kind: 'delete', key: found.key },
-      ...(found.value.revision === undefined ? [] : [forgetRevisions(name)]),
-      forgetCrashes(name),
-      putEvent(context, { kind: 'unit.destroyed', severity: 'info', message, unit: name }),
-    ],
+    then: destroyOperations(context, found.value, `${name} was destroyed`),
   }
 }
 
 const forgetCrashes = (name: string): Operation => ({ kind: 'delete', key: crashes.key(name) })
-
-const forgetRevisions = (name: string): Operation => ({
-  kind: 'delete',
-  ...unitRevisions.under(name),
-})
 
 /** `fileChange` is absent when the request neither creates nor replaces the unit's file. */
 const toResponse = (

@@ -8,17 +8,15 @@ import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { features, firstFeatureLevel } from '../../../core/records/features.ts'
 import {
   clusterSettings,
-  crashes,
   generationOf,
   machines,
   placements,
-  unitRevisions,
   units,
 } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import type { Operation } from '../../../core/store/types.ts'
-import { putEvent } from '../../cluster-state/events.ts'
+import { destroyOperations } from '../../cluster-state/destroy-unit.ts'
 import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
@@ -34,6 +32,9 @@ export interface MovingUnits {
   /** Takes the unit off `state.machine`. The unit is placed again after a pause. */
   readonly retry: (state: UnitStateRecord) => void
 }
+
+const autoRemovalText = ({ unit, message }: UnitStateRecord): string =>
+  `${unit} was destroyed, because it has ended and has AutoRemove=true${message === '' ? '' : `: ${message}`}`
 
 export class EndedUnits {
   readonly #moving: MovingUnits
@@ -111,22 +112,15 @@ export class EndedUnits {
         ]
     // A unit that was destroyed and submitted again may inherit the placement, and with it the earlier unit's exit.
     const isOwnExit = storedPlacement.modRevision > storedUnit.createRevision
-    const then = autoRemoves && isOwnExit ? this.#destroyOperations(state) : marks
+    const then =
+      autoRemoves && isOwnExit
+        ? destroyOperations(this.#context, storedUnit.value, autoRemovalText(state))
+        : marks
     const compare = [
       unchanged(storedPlacement.key, storedPlacement),
       unchanged(storedUnit.key, storedUnit),
     ]
     await store.transact({ compare, then, otherwise: [], term: this.#leaderTerm.term })
-  }
-
-  #destroyOperations({ unit, message: result }: UnitStateRecord): Operation[] {
-    const message = `${unit} was destroyed, because it has ended and has AutoRemove=true${result === '' ? '' : `: ${result}`}`
-    return [
-      { kind: 'delete', key: units.key(unit) },
-      { kind: 'delete', ...unitRevisions.under(unit) },
-      { kind: 'delete', key: crashes.key(unit) },
-      putEvent(this.#context, { kind: 'unit.destroyed', severity: 'info', message, unit }),
-    ]
   }
 
   /** In a rolling update, a replacement has failed even if it exits with 0, because the old container still runs. */
