@@ -5,7 +5,14 @@ import { mergeMappings } from './merge.ts'
 import { localPath, volumeFlag } from './mounts.ts'
 import type { PlanOptions, ServicePlan } from './plan.ts'
 import { planProject } from './project.ts'
-import { type Mapping, mappingOf, Report, type Scalar, type SourceLocation } from './values.ts'
+import {
+  type Mapping,
+  mappingOf,
+  type Problem,
+  Report,
+  type Scalar,
+  type SourceLocation,
+} from './values.ts'
 
 /**
  * Plans `service` again with the `mounts`, each as `[SOURCE:]TARGET[:OPTIONS]`. `options.spread` must be the same as
@@ -24,9 +31,12 @@ export function withExtraMounts(
   const root = mergeMappings(project.root, overrideOf(project, service.name, mounts, at))
   const all = new Report()
   const { services } = planProject({ ...project, root }, options, all)
-  for (const problem of all.errors) report.error({ ...at, ...problem }, problem.reason)
+  // A message about a mount names only the flag, because the user has not written the key `volumes`.
+  const reasonOf = ({ file, reason }: Problem): string =>
+    file === at.file ? reason.replace(`services.${service.name}.volumes: `, '') : reason
+  for (const problem of all.errors) report.error({ ...at, ...problem }, reasonOf(problem))
   // The caller has already reported the warnings about the file.
-  for (const { file, reason } of all.warnings) if (file === at.file) report.warn(at, reason)
+  for (const each of all.warnings) if (each.file === at.file) report.warn(at, reasonOf(each))
   const planned = assertPresent(
     services.find(({ name }) => name === service.name),
     'the chosen service',

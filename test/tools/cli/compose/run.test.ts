@@ -168,7 +168,7 @@ t.test('"run -v" mounts extra paths and volumes only into its own container', as
   for (const mount of ['/tmp/x:/y', '/tmp:/y', '/var/log:/y', '/etc/app.conf:/y:ro'])
     t.match(
       (await compose(`run -v ${mount} web`)).err,
-      /^warning: .* is a path of the machine .*, not of this computer.*standard output/,
+      /^warning: --volume: \/\S+ is a path of the machine .*, not of this computer.*standard output/,
       mount,
     )
   for (const mount of ['/var/run/docker.sock:/s', '/etc/localtime:/l:ro', '/dev/shm:/m'])
@@ -176,6 +176,7 @@ t.test('"run -v" mounts extra paths and volumes only into its own container', as
   for (const source of ['./out', directory])
     t.match(await compose(`run -v ${source}:/out web`), { code: 1, err: /add :ro/ })
   t.match(await compose('run -v a::b web'), { code: 1, err: /--volume: .*expected SOURCE:TARGET/ })
+  t.notMatch((await compose('run -v a::b web')).err, 'services.web')
 
   const { text: bearer } = await createToken(node.context, node.init.files.caCertificatePem, {
     scope: 'deploy',
