@@ -148,6 +148,17 @@ t.test('unindented lines are not repaired if each repair attempt finds very many
   t.end()
 })
 
+t.test('comments without a space count towards the limit on errors in repair attempts', (t) => {
+  const withComments = (comment: string, unindentedLines: number): string =>
+    `services: {web: {image: a}}\nx-a: [${'\na,'.repeat(unindentedLines)}]\nx-b:\n${`- ""${comment}\n`.repeat(1000)}`
+  t.same(compose(withComments('#', 2)).errors, [])
+  t.same(compose(withComments(' #', 25)).errors, [], 'the file is within the limit on characters')
+  t.match(compose(withComments('#', 25)).errors, [
+    /^compose.yaml:3: .* must be sufficiently indented/,
+  ])
+  t.end()
+})
+
 t.test('a key that is a list or a mapping is refused', (t) => {
   for (const value of ['{{ name }}', '{[a]: b}', `${'{'.repeat(40)}${'}'.repeat(40)}`]) {
     const { errors } = compose(`services: {web: {image: a}}\nx-a: ${value}`)
