@@ -8,7 +8,6 @@
  * container.
  */
 import { toHex } from '../../base/encoding/bytes.ts'
-import { describeError, isJangadaError } from '../../base/errors.ts'
 import type { UnitName } from '../../base/ids.ts'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import type { EndedInstances } from '../../core/jobs/results.ts'
@@ -19,13 +18,12 @@ import { reconcile } from '../../core/reconcile/reconcile.ts'
 import { propagateStops } from '../../core/reconcile/stop-propagation.ts'
 import type { DesiredUnit, UnitState, UnitHistory } from '../../core/reconcile/types.ts'
 import type { UnitStateRecord } from '../../core/records/schemas/unit.ts'
-import type { Operation } from '../../core/store/types.ts'
 import { hostPortsOf } from '../../core/units/data-paths.ts'
-import { sleep, type Timer } from '../../ports/clock.ts'
+import type { Timer } from '../../ports/clock.ts'
 import type { ContainerFacts, EngineInfo } from '../../ports/engine/containers.ts'
 import type { Images } from '../../ports/engine/images.ts'
 import type { HostFacts } from '../../ports/host/host.ts'
-import { putEvent } from '../cluster-state/events.ts'
+import type { NewEvent } from '../cluster-state/events.ts'
 import { silentForMsMax } from '../replica/heartbeat-messages.ts'
 import { countEngineCalls, countReconcile, type ReconcileCause } from './agent-metrics.ts'
 import type { AgentOptions } from './agent-options.ts'
@@ -50,7 +48,9 @@ import { MachineDevices } from './status/devices.ts'
 import { VolumeGuard } from './volumes/guard.ts'
 import { PreviousRuns } from './logs/previous-runs.ts'
 import { stopNoticeTimeoutMsMin, HeartbeatLoop } from './status/heartbeat.ts'
-import { type MachineFacts, register } from './status/register.ts'
+import { Registration } from './status/registration.ts'
+import { writeEvent } from './status/write-event.ts'
+import { type RetryContext, retryUntilDone } from './retry.ts'
 import { readStoredUnitNames, readReportedStates, RemovedPlacements } from './stored-units.ts'
 import { Reports } from './status/reports.ts'
 import { historyAfterStart, type StartAction, type StartOutcome } from './starts/starts.ts'
@@ -62,14 +62,12 @@ import { Usage, type UsageContext } from './status/usage.ts'
 import { ActionRunner } from './action-runner.ts'
 import { UnitBlobs, withBlobImages } from './resources/blobs.ts'
 import { KeptVolumes } from './volumes/kept-volumes.ts'
+import { HostPorts } from './resources/host-ports.ts'
 import { UnitNetworks } from './resources/networks.ts'
 import { Attachments } from './exec/attachments.ts'
 import { UnusedResources } from './resources/unused.ts'
 import { UnitSecrets } from './resources/secrets.ts'
 
-const retryMs = 250
-/** How often a machine that has left the cluster checks whether it has been readmitted. */
-const readmissionCheckMs = 5000
 /** Length of the random id that distinguishes this agent process from the previous one. */
 const runIdBytes = 8
 
@@ -93,7 +91,7 @@ interface UnitResources {
 }
 
 export class Agent {
-  readonly #options: AgentOptions
+  readonly #options: AgentOptions & RetryContext
   readonly usage: Usage
   readonly exec: ExecSessions
   readonly runs: UnitRuns
@@ -105,7 +103,7 @@ export class Agent {
   readonly #heartbeatLoop: HeartbeatLoop
   readonly #fence: Fence
   readonly #hostUnits: HostUnitRunner
-  readonly #registerTask: CoalescedTask
+  readonly #registration: Registration
   readonly #reportRemovedUnitsTask: CoalescedTask
   readonly #removedPlacements = new RemovedPlacements()
   readonly #foreignContainers: ForeignContainers
@@ -123,6 +121,7 @@ export class Agent {
   readonly #unitSecrets: UnitSecrets
   readonly #resources: UnitResources
   readonly #attachments: Attachments
+  readonly #hostPorts: HostPorts
   #actionRunner: ActionRunner | undefined
   #history: ReadonlyMap<UnitName, UnitHistory> = new Map()
   /**
@@ -133,14 +132,12 @@ export class Agent {
   #reconcileTimer: Timer | undefined
   #engineInfo: EngineInfo | undefined
   #warnedOfLiveRestore = false
-  #warnedOfPorts = false
-  #hasLeft = false
   /** While true, all units are treated as `loaded`. This is not recorded in the store. */
   #isKeepingUnitsStopped = false
 
   constructor(options: AgentOptions) {
     const containers = countEngineCalls(options.containers, options.metrics)
-    this.#options = { ...options, containers }
+    this.#options = { ...options, containers, signal: this.#stop.signal }
     const { clock, log, host } = options
     this.#hostFacts = host.facts()
     this.#devices = new MachineDevices({ ...options, onChange: () => this.factsChanged() })
@@ -157,6 +154,7 @@ export class Agent {
     })
     this.#unitEvents = new UnitEvents(options.facts.name)
     this.#foreignContainers = new ForeignContainers(options)
+    this.#hostPorts = new HostPorts(options)
     this.#unitSecrets = new UnitSecrets(options)
     this.#lastOutputLines = this.#createLastOutputLines()
     this.#dataMounts = new DataMounts({
@@ -186,7 +184,7 @@ export class Agent {
     this.exec = new ExecSessions(this.#engineContext, this.#attachments)
     this.#fence = this.#createFence()
     this.#hostUnits = this.#createHostUnitRunner()
-    this.#registerTask = new CoalescedTask(() => this.#registerUntilDone())
+    this.#registration = this.#createRegistration()
     this.#heartbeatLoop = this.#createHeartbeatLoop()
   }
 
@@ -194,12 +192,12 @@ export class Agent {
   start(): void {
     const { signal } = this.#stop
     void this.#heartbeatLoop.run(signal)
-    this.#registerTask.request()
+    this.#registration.request()
     void this.#devices.run(signal)
     this.#hostUnits.start()
     void this.#placedUnits.run(signal)
     void this.#resources.addresses.run()
-    void this.#retryUntilDone('cannot read the last unit states', async () => {
+    void retryUntilDone(this.#options, 'cannot read the last unit states', async () => {
       // The first report may quote the output of a container. Load the secrets first, so that they can be
       // redacted from that output.
       await this.#unitSecrets.load()
@@ -222,7 +220,7 @@ export class Agent {
 
   /** Writes this machine's record again, because facts about the machine have changed. */
   factsChanged(): void {
-    this.#registerTask.request()
+    this.#registration.request()
   }
 
   /**
@@ -331,7 +329,6 @@ export class Agent {
   #createResources(): UnitResources {
     const options = {
       ...this.#options,
-      signal: this.#stop.signal,
       specs: () => this.#placedUnits.specs,
       specOf: (unit: UnitName, hash: string) => this.#placedUnits.specOf(unit, hash),
       placedUnits: () => this.#placedUnits.desired,
@@ -350,7 +347,7 @@ export class Agent {
       keptVolumes,
       addresses: new UnitAddresses({
         ...options,
-        onEncryptionChange: () => this.#registerTask.request(),
+        onEncryptionChange: () => this.#registration.request(),
         onEvent: (event) => void this.#writeEvent(event),
       }),
       clusterSocket: new ClusterSocket(options),
@@ -371,6 +368,19 @@ export class Agent {
     })
   }
 
+  #createRegistration(): Registration {
+    return new Registration({
+      ...this.#options,
+      hostFacts: this.#hostFacts,
+      machineDevices: this.#devices,
+      engineInfo: () => this.#engineInfo,
+      encryption: () => this.#resources.addresses.encryption,
+      // Send a heartbeat now: heartbeats are acknowledged only after the registration, and the fencer's deadline may
+      // be near.
+      onRegistered: () => this.#heartbeatLoop.sendSoon(),
+    })
+  }
+
   #createHeartbeatLoop(): HeartbeatLoop {
     const options = this.#options
     const { clock, log, metrics } = options
@@ -386,7 +396,7 @@ export class Agent {
       bootId: async () => (await this.#hostFacts).bootId,
       memberId: options.memberId,
       machineCount: options.machineCount,
-      onRegister: () => this.#registerTask.request(),
+      onRegister: () => this.#registration.request(),
       onDuplicateIdentity: options.onDuplicateIdentity,
       onAcknowledged: (sentMs) => this.#fence.extendDeadline(sentMs),
     })
@@ -400,7 +410,6 @@ export class Agent {
       onDiskMeasured: (disk) => this.#machineConditions.updateEngineDisk(disk),
       name: this.#options.facts.name,
       placedUnits: this.#placedUnits,
-      signal: this.#stop.signal,
       onEvent: (event) => void this.#writeEvent(event),
     })
   }
@@ -408,7 +417,6 @@ export class Agent {
   #createVolumeGuard(): VolumeGuard {
     return new VolumeGuard({
       ...this.#options,
-      signal: this.#stop.signal,
       onEvent: (event) => void this.#writeEvent(event),
     })
   }
@@ -456,7 +464,6 @@ export class Agent {
     const { machineId } = this.#options
     return new StuckContainers({
       ...this.#options,
-      signal: this.#stop.signal,
       onEvent: (event) => void this.#writeEvent({ ...event, machine: machineId }),
       onChange: () => void this.#engineWatch.refresh(),
     })
@@ -482,7 +489,6 @@ export class Agent {
       fence: this.#fence,
       refreshContainers: () => this.#engineWatch.refresh(),
       onChange: () => this.#reconcile('work'),
-      signal: this.#stop.signal,
     })
   }
 
@@ -556,23 +562,8 @@ export class Agent {
   async #prepare(
     ...[unit, container, report, signal]: Parameters<DataMounts['waitUntilMounted']>
   ): Promise<void> {
-    await this.#reservePorts(hostPortsOf(container.HostConfig ?? {}))
+    await this.#hostPorts.reserve(hostPortsOf(container.HostConfig ?? {}))
     await this.#dataMounts.waitUntilMounted(unit, container, report, signal)
-  }
-
-  async #reservePorts(ports: readonly number[]): Promise<void> {
-    const { host, log } = this.#options
-    if (ports.length === 0) return
-    try {
-      if ((await host.reservePorts(ports)) || this.#warnedOfPorts) return
-      this.#warnedOfPorts = true
-      log.warn(
-        'units publish more than half of the ephemeral port range. An outgoing connection can take the port of a unit ' +
-          'while that unit restarts. Next: publish ports below ip_local_port_range',
-      )
-    } catch (error) {
-      log.debug('cannot reserve ports', { cause: describeError(error) })
-    }
   }
 
   /** Compares the placed units with the containers, and starts the actions that are needed. */
@@ -803,7 +794,7 @@ export class Agent {
     this.#engineInfo = info
     const { log } = this.#options
     log.info('connected to the container engine', { engine: info.name, version: info.version })
-    if (previousInfo?.liveRestore !== info.liveRestore) this.#registerTask.request()
+    if (previousInfo?.liveRestore !== info.liveRestore) this.#registration.request()
     if (info.liveRestore || this.#warnedOfLiveRestore) return
     this.#warnedOfLiveRestore = true
     const event = noLiveRestoreEvent(this.#options.machineId, this.#options.facts.name)
@@ -811,82 +802,8 @@ export class Agent {
     void this.#writeEvent(event)
   }
 
-  /** Never rejects. */
-  #writeEvent(event: Parameters<typeof putEvent>[1]): Promise<void> {
-    let then: readonly Operation[]
-    try {
-      const author = { kind: 'node', name: this.#options.facts.name } as const
-      // Always set `machine`, because a restricted worker is allowed to write only events about itself.
-      then = [putEvent(this.#options, { machine: this.#options.machineId, author, ...event })]
-    } catch (error) {
-      // An invalid event must not crash the process, which may host a voter.
-      const { kind } = event
-      this.#options.log.error('an event record is invalid', { kind, cause: describeError(error) })
-      return Promise.resolve()
-    }
-    return this.#retryUntilDone('cannot write an event', async () => {
-      try {
-        await this.#options.store.transact({ compare: [], then, otherwise: [] })
-      } catch (error) {
-        if (!isJangadaError(error, 'JGD_FORBIDDEN')) throw error
-        this.#options.log.error('the cluster refused an event', { cause: describeError(error) })
-      }
-      return true
-    })
-  }
-
-  #registerUntilDone(): Promise<void> {
-    return this.#retryUntilDone('cannot register this machine yet', async () => {
-      const host = await this.#hostFacts
-      await this.#devices.firstRead
-      const outcome = await register(this.#options, () => this.#machineFacts(host))
-      if (outcome === 'written') {
-        this.#options.log.info('this machine is registered as ready')
-        // Send a heartbeat now: heartbeats are acknowledged only after the registration, and the fencer's deadline may
-        // be near.
-        this.#heartbeatLoop.sendSoon()
-      }
-      if (outcome === 'left') await this.#pauseAfterLeaving()
-      return outcome !== 'conflict'
-    })
-  }
-
-  /**
-   * Delays the next registration attempt after this machine has left the cluster. The delay is needed because the
-   * leader keeps asking the machine to register.
-   */
-  async #pauseAfterLeaving(): Promise<void> {
-    const { log, clock } = this.#options
-    if (!this.#hasLeft) log.warn('this machine has left the cluster: stopping its units')
-    this.#hasLeft = true
-    await sleep(clock, readmissionCheckMs, this.#stop.signal)
-  }
-
-  #machineFacts({ bootId, cpus, memoryBytes }: HostFacts): MachineFacts {
-    const engine = this.#engineInfo
-    const bootAddresses = this.#options.bootAddresses?.() ?? []
-    const dhcpSubnets = this.#options.dhcpSubnets?.() ?? []
-    const caKeyHash = this.#options.caKeyHash?.()
-    const certificateExpiresMs = this.#options.certificateExpiresMs?.()
-    const { encryption } = this.#resources.addresses
-    const devices = this.#devices.reported
-    return {
-      ...this.#options.facts,
-      ...(caKeyHash !== undefined && { caKeyHash }),
-      ...(certificateExpiresMs !== undefined && { certificateExpiresMs }),
-      ...(this.#options.hasBootSlot?.() === true && { hasBootSlot: true }),
-      address: this.#options.address(),
-      ...(bootAddresses.length === 0 ? {} : { bootAddresses: [...bootAddresses] }),
-      ...(dhcpSubnets.length === 0 ? {} : { dhcpSubnets: [...dhcpSubnets] }),
-      bootId,
-      // Use the smaller value: the engine does not know the host's limits, and the host does not know the
-      // engine's.
-      cpus: Math.min(cpus, engine?.cpus ?? cpus),
-      memoryBytes: Math.min(memoryBytes, engine?.memoryBytes ?? memoryBytes),
-      liveRestore: engine?.liveRestore ?? false,
-      ...(encryption && { encryption }),
-      ...(devices && { devices: [...devices] }),
-    }
+  #writeEvent(event: NewEvent): Promise<void> {
+    return writeEvent(this.#options, event)
   }
 
   /**
@@ -895,7 +812,7 @@ export class Agent {
    */
   #reportGoneUnits(): Promise<void> {
     const { store, machineId, clock } = this.#options
-    return this.#retryUntilDone('cannot read earlier unit states', async () => {
+    return retryUntilDone(this.#options, 'cannot read earlier unit states', async () => {
       if (this.#engineWatch.containers === undefined) return false
       const storedUnits = await readStoredUnitNames(store, machineId)
       const placed = this.#placedUnits.desired
@@ -907,19 +824,5 @@ export class Agent {
       }
       return true
     })
-  }
-
-  /** Repeats `attempt` until it resolves with true or the agent stops. Never rejects. */
-  async #retryUntilDone(failureText: string, attempt: () => Promise<boolean>): Promise<void> {
-    const { clock, log } = this.#options
-    const { signal } = this.#stop
-    while (!signal.aborted) {
-      try {
-        if (await attempt()) return
-      } catch (error) {
-        log.debug(failureText, { cause: describeError(error) })
-      }
-      await sleep(clock, retryMs, signal)
-    }
   }
 }
