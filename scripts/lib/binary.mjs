@@ -10,6 +10,7 @@ import { root, say, seconds } from './project.mjs'
 import { bundle, bundleNameOf, separatePackages } from './bundle.mjs'
 import { buildDashboard } from './dashboard.mjs'
 import { buildDocsSite } from './docs-site.mjs'
+import { trimIcuData } from './icu-data.mjs'
 import { loaders } from './loaders.mjs'
 import { staticAssets } from './static-files.mjs'
 
@@ -201,6 +202,7 @@ async function embedInNode() {
   copyFileSync(pinnedNode, draft)
   chmodSync(draft, 0o755)
   await runOrThrow('strip', [draft])
+  trimIcuData(draft)
   const postject = inRoot('node_modules/postject/dist/cli.js')
   const blob = path.join(buildDirectory, 'jangada.blob')
   const fuse = ['--sentinel-fuse', sentinelFuse]
