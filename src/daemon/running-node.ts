@@ -7,7 +7,7 @@ import { binaryFeatureLevel } from '../core/records/features.ts'
 import { parseMac } from '../core/netboot/hardware.ts'
 import { Agent } from '../node/agent/agent.ts'
 import type { OwnFacts } from '../node/agent/agent-options.ts'
-import { type Api, createApi } from '../node/api/api.ts'
+import type { Api } from '../node/api/api.ts'
 import type { ApiContext } from '../node/api/context.ts'
 import { ApiForwarder } from '../node/api/forward.ts'
 import type { Assets } from '../node/assets/assets.ts'
@@ -108,6 +108,12 @@ export interface Logging {
   readonly flush: () => void
 }
 
+/** Returns a function that loads the code of the API and creates the API, both only once. */
+function apiLoader(context: ApiContext): () => Promise<Api> {
+  let api: Promise<Api> | undefined
+  return () => (api ??= import('../node/api/api.ts').then(({ createApi }) => createApi(context)))
+}
+
 export class RunningNode {
   readonly #config: UpConfig
   readonly #initialAddress: string
@@ -126,7 +132,7 @@ export class RunningNode {
    */
   readonly #apiForwarder = new ApiForwarder({
     entropy: () => this.#entropy,
-    api: () => this.#api,
+    api: () => this.#loadApi?.(),
     connectToMember: () => this.#startedCore().connectToMember(),
   })
   readonly #etcdPorts = new EtcdPorts({
@@ -159,7 +165,8 @@ export class RunningNode {
     onChange: () => this.#agent?.factsChanged(),
   })
   #bootService: Awaited<ReturnType<typeof openBootService>>
-  #api: Api | undefined
+  /** Undefined while the node starts. */
+  #loadApi: (() => Promise<Api>) | undefined
   #metrics: MetricsRegistry | undefined
   #shutdownStep: string | undefined
   readonly #program: InstalledProgram | undefined
@@ -243,7 +250,7 @@ export class RunningNode {
     const assets = await openAssets(disk)
     const images = this.#startImageCopies(core, assets)
     const service = this.#bootServiceOptions(core, nodeForwarder, disk, metricsRegistry)
-    this.#api = createApi({
+    this.#loadApi = apiLoader({
       ...context,
       blobs,
       builds: engine.builds,
@@ -252,7 +259,7 @@ export class RunningNode {
       importImage: imageImport(core, images),
       apiForwarder: () => (core.isThisMachineRestrictedWorker ? this.#apiForwarder : undefined),
     })
-    await this.#openListeners(this.#api, {
+    await this.#openListeners(core, this.#loadApi, {
       metrics: metricsRegistry.metrics,
       isMachineAddress: (address) => core.isMachineAddress(address),
     })
@@ -800,7 +807,14 @@ export class RunningNode {
     return undefined
   }
 
-  async #openListeners(api: Api, options: ListenerOptions): Promise<void> {
+  async #openListeners(
+    core: ClusterCore,
+    loadApi: () => Promise<Api>,
+    options: ListenerOptions,
+  ): Promise<void> {
+    // Loading the API is a quarter of a node's start, and most workers never get a request. A machine that may vote
+    // loads it now, because the pause could cause an election later.
+    const api = core.isThisMachineRestrictedWorker ? loadApi : await loadApi()
     const { ports, socketPath } = this.#config
     const host = '0.0.0.0'
     const addresses: readonly ListenerAddress[] = [

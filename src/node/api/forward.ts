@@ -79,7 +79,7 @@ type StreamingHandler = NonNullable<ReturnType<CallMethods['streamingCalls']['ge
 export interface ApiForwarderOptions {
   readonly entropy: () => Entropy
   /** The API that answers requests of workers; undefined while this node starts. */
-  readonly api: () => Api | undefined
+  readonly api: () => Api | Promise<Api> | undefined
   /** Connects to a voter or a standby; either can answer requests. Rejects with JGD_UNREACHABLE. */
   readonly connectToMember: () => Promise<Pick<CallStream, 'streamingCall'>>
 }
@@ -266,7 +266,7 @@ export class ApiForwarder implements Forwarder {
     { callsToPeer, peer }: CallContext,
     signal: AbortSignal,
   ): AsyncGenerator {
-    const api = this.#options.api()
+    const api = await this.#options.api()
     if (api === undefined) throw new JangadaError('JGD_UNREACHABLE', 'this node is starting')
     const group = api.groups.find(({ prefix }) => prefix === request.prefix)
     const route = group?.routes.find(

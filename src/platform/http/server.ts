@@ -2,17 +2,18 @@
  * Serves the API on its listeners: port 7380 plain, port 7381 with TLS 1.3, and a unix socket. `app.ts`
  * registers the routes, and `clients.ts` identifies the clients.
  */
+import { once } from 'node:events'
 import { chmodSync } from 'node:fs'
 import { lstat, rm } from 'node:fs/promises'
-import type { Server as HttpsServer } from 'node:https'
+import { createServer as createHttpServer, type Server } from 'node:http'
+import { createServer as createHttpsServer, type Server as HttpsServer } from 'node:https'
 import { connect, type Socket } from 'node:net'
 import { dirname } from 'node:path'
 import { assert, assertNever } from '../../base/assert.ts'
 import type { Log } from '../../ports/log.ts'
 import { makeDirectories } from '../files/file-tree.ts'
 import { type IdentityFiles, TlsIdentity } from '../tls/identity.ts'
-import type { Server } from 'node:http'
-import type { FastifyHttpOptions, FastifyInstance } from 'fastify'
+import type { FastifyInstance } from 'fastify'
 import { describeError, JangadaError } from '../../base/errors.ts'
 import type { Api } from '../../node/api/api.ts'
 import type { ApiListener, Caller } from '../../node/api/route.ts'
@@ -21,6 +22,7 @@ import { createApp, registerApi } from './app.ts'
 import type { Metrics } from '../../ports/metrics.ts'
 import { reportLimits } from '../limits/client-limits.ts'
 import type { ConnectionLimits } from '../limits/connection-limits.ts'
+import { RequestHandler } from './request-handler.ts'
 import { type ResponseLimits, HttpResponses } from './responses.ts'
 import { HttpClients } from './clients.ts'
 import { LimitedServer } from '../limits/limited-server.ts'
@@ -131,11 +133,14 @@ const graceMs = 500
 const socketPathBytesMax = 107
 
 /**
- * Resolves once the listener accepts connections. Rejects with JGD_PORT_TAKEN, with JGD_USAGE for a socket
- * whose path is too long, or with JGD_STATE_DIR when the identity cannot be read.
+ * Resolves once the listener accepts connections. If `api` is a function, the listener calls it and registers the routes
+ * only when the first request arrives, which delays that request.
+ *
+ * Rejects with JGD_PORT_TAKEN, with JGD_USAGE for a socket whose path is too long, or with JGD_STATE_DIR when the
+ * identity cannot be read.
  */
 export async function openListener(
-  api: Api,
+  api: Api | (() => Promise<Api>),
   address: ListenerAddress,
   log: Log,
   { limits, metrics, isMachineAddress = () => false }: ListenerOptions = {},
@@ -146,8 +151,7 @@ export async function openListener(
     ...limits,
   }
   const onLimit = reportLimits(address.kind, log, metrics)
-  const app = await createApp(api, serverOptions(address.kind, identity))
-  const { server } = app
+  const server = createServer(address.kind, identity)
   const limitedServer = new LimitedServer(server, {
     limits: connections,
     isMachineAddress,
@@ -158,40 +162,43 @@ export async function openListener(
     () => identity,
     (socket) => limitedServer.setAuthenticated(socket),
   )
-  clients.addHooks(app)
-  limitRequests(app, limitedServer, new HttpResponses(responseLimits, onLimit))
-  await registerApi(app, api, {
-    listener: address.kind,
-    clientOf: clients.clientOf,
-    bodyDeadlineMs,
+  const handler = new RequestHandler(server, async () => {
+    const loadedApi = typeof api === 'function' ? await api() : api
+    const app = await createApp(loadedApi, { serverFactory: () => server })
+    clients.addHooks(app)
+    limitRequests(app, limitedServer, new HttpResponses(responseLimits, onLimit))
+    const options = { listener: address.kind, clientOf: clients.clientOf, bodyDeadlineMs }
+    await registerApi(app, loadedApi, options)
+    return app
   })
-  const sockets = new Set<Socket>()
-  server.on('connection', (socket) => {
-    sockets.add(socket)
-    socket.once('close', () => sockets.delete(socket))
-  })
-  let requestCount = 0
-  server.on('request', () => (requestCount += 1))
-  try {
-    await listen(app, address)
-  } catch (error) {
-    await app.close()
+  if (typeof api !== 'function') await handler.prepare()
+  const sockets = openSocketsOf(server)
+  await listen(server, address).catch((error: unknown) => {
     throw toListenError(address, error)
-  }
+  })
   const bound = server.address()
   const port = typeof bound === 'object' ? bound?.port : undefined
   log.info('listening', { listener: address.kind, port })
   return {
     kind: address.kind,
     port,
-    requestCount: () => requestCount,
+    requestCount: () => handler.requestCount,
     replaceIdentity: (files) => {
       assert(address.kind === 'tls', 'only the TLS listener has an identity')
       identity = new TlsIdentity(files)
       ;(server as HttpsServer).setSecureContext(identity.contextOptions)
     },
-    close: () => close(app, sockets),
+    close: () => close(server, handler, sockets),
   }
+}
+
+function openSocketsOf(server: Server): ReadonlySet<Socket> {
+  const sockets = new Set<Socket>()
+  server.on('connection', (socket) => {
+    sockets.add(socket)
+    socket.once('close', () => sockets.delete(socket))
+  })
+  return sockets
 }
 
 /**
@@ -219,36 +226,30 @@ function limitRequests(
   app.addHook('onSend', responses.onSend)
 }
 
-function serverOptions(
-  kind: ApiListener,
-  identity: TlsIdentity | undefined,
-): FastifyHttpOptions<Server> {
-  // Whole requests have no time limit, because an image upload may take a long time. Only the headers have a limit.
-  const http = {
+function createServer(kind: ApiListener, identity: TlsIdentity | undefined): Server {
+  const options = {
     connectionsCheckingInterval: headersCheckEveryMs,
     headersTimeout: headersTimeoutMs,
+    // Whole requests have no time limit, because an image upload may take a long time.
+    requestTimeout: 0,
+    keepAliveTimeout: keepAliveTimeoutMs,
   }
-  const keepAliveTimeout = keepAliveTimeoutMs
-  if (kind === 'plain') {
-    return { http: { ...http, ServerResponse: GrubResponse }, keepAliveTimeout }
-  }
-  if (identity === undefined) return { http, keepAliveTimeout }
-  const https = {
-    ...http,
+  if (kind === 'plain') return createHttpServer({ ...options, ServerResponse: GrubResponse })
+  if (identity === undefined) return createHttpServer(options)
+  return createHttpsServer({
+    ...options,
     ...identity.contextOptions,
     handshakeTimeout: handshakeTimeoutMs,
     requestCert: true,
     rejectUnauthorized: false,
-  }
-  // fastify has a type of its own for apps with TLS, but the apps differ only in their server.
-  return { https, keepAliveTimeout } as FastifyHttpOptions<Server>
+  })
 }
 
-async function listen(app: FastifyInstance, address: ListenerAddress): Promise<void> {
+async function listen(server: Server, address: ListenerAddress): Promise<void> {
   switch (address.kind) {
     case 'plain':
     case 'tls':
-      await app.listen({ host: address.host, port: address.port })
+      await once(server.listen({ host: address.host, port: address.port }), 'listening')
       return
     case 'socket':
       if (Buffer.byteLength(address.path) > socketPathBytesMax) {
@@ -259,7 +260,7 @@ async function listen(app: FastifyInstance, address: ListenerAddress): Promise<v
       // Without systemd the directory may be missing, and libuv would report that as a missing permission.
       await makeDirectories(dirname(address.path))
       await removeStaleSocket(address.path)
-      await listenPrivately(app, address.path)
+      await listenPrivately(server, address.path)
       return
     default:
       assertNever(address)
@@ -269,12 +270,10 @@ async function listen(app: FastifyInstance, address: ListenerAddress): Promise<v
 /**
  * Listens on a unix socket to which only root may connect. The umask restricts the socket from its creation on.
  */
-async function listenPrivately(app: FastifyInstance, path: string): Promise<void> {
-  await app.ready()
+async function listenPrivately(server: Server, path: string): Promise<void> {
   const previousMask = process.umask(0o177)
-  const listening = app.listen({ path })
   try {
-    await listening
+    await once(server.listen({ path }), 'listening')
     chmodSync(path, 0o600)
   } finally {
     process.umask(previousMask)
@@ -330,8 +329,11 @@ function toListenError(address: ListenerAddress, error: unknown): unknown {
   )
 }
 
-async function close(app: FastifyInstance, sockets: ReadonlySet<Socket>): Promise<void> {
-  const { server } = app
+async function close(
+  server: Server,
+  handler: RequestHandler,
+  sockets: ReadonlySet<Socket>,
+): Promise<void> {
   const graceTimer = setTimeout(() => {
     server.closeAllConnections()
     // `closeAllConnections` leaves out clients that have not finished their TLS handshake.
@@ -339,7 +341,7 @@ async function close(app: FastifyInstance, sockets: ReadonlySet<Socket>): Promis
   }, graceMs)
   const idleTimer = setInterval(() => server.closeIdleConnections(), 50)
   try {
-    await app.close()
+    await Promise.all([new Promise((resolve) => server.close(resolve)), handler.close()])
   } finally {
     clearTimeout(graceTimer)
     clearInterval(idleTimer)

@@ -1,0 +1,47 @@
+/** Passes the requests of an HTTP server to a fastify app, which is built when it is first needed. */
+import type { IncomingMessage, Server, ServerResponse } from 'node:http'
+import type { FastifyInstance } from 'fastify'
+
+export class RequestHandler {
+  readonly #buildApp: () => Promise<FastifyInstance>
+  /** Invariant: the app is built at most once. */
+  #preparing: Promise<void> | undefined
+  /** Undefined until the app is ready for requests. */
+  #app: FastifyInstance | undefined
+  #requestCount = 0
+
+  /** `buildApp` must not reject. A rejection is a bug, and ends the process. */
+  constructor(server: Server, buildApp: () => Promise<FastifyInstance>) {
+    this.#buildApp = buildApp
+    server.on('request', (request, response) => {
+      this.#requestCount += 1
+      this.#handle(request, response)
+    })
+  }
+
+  get requestCount(): number {
+    return this.#requestCount
+  }
+
+  /** Resolves when the app is ready for requests. */
+  prepare(): Promise<void> {
+    return (this.#preparing ??= this.#buildApp().then(async (app) => {
+      await app.ready()
+      this.#app = app
+    }))
+  }
+
+  /** Ends the open streams, and refuses further requests. */
+  async close(): Promise<void> {
+    await this.#preparing
+    await this.#app?.close()
+  }
+
+  #handle(request: IncomingMessage, response: ServerResponse): void {
+    if (this.#app !== undefined) return this.#app.routing(request, response)
+    void this.prepare().then(() => {
+      // The hooks of the app wait for the event `close`, which a closed connection has already emitted.
+      if (!request.socket.destroyed) this.#handle(request, response)
+    })
+  }
+}
