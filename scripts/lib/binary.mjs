@@ -44,10 +44,15 @@ export const daemonV8Flags = [
 ]
 
 /**
- * The build runs this command to fill the code cache. Most functions that it calls are needed by every command. It
- * fails in the same way on every computer, because /dev/null is not a socket.
+ * The code caches of the main bundle, each with the command that the build runs to fill it. entry.cjs chooses one. The
+ * commands fail in the same way on every computer, because /dev/null is neither a socket nor a directory.
  */
-const warmUpCommand = ['units', '--endpoint', 'unix:///dev/null']
+const warmUpCommands = {
+  // Most functions that this command calls are needed by every command.
+  'main.cache': ['units', '--endpoint', 'unix:///dev/null'],
+  // This command loads the modules of a node. Other commands would start more slowly with its larger cache.
+  'up.cache': ['up', '--state-dir', '/dev/null'],
+}
 
 const output = inRoot('dist/jangada')
 const inputsHashFile = inRoot('dist/.jangada-inputs')
@@ -128,18 +133,30 @@ async function makeBundles() {
   const outputs = {}
   const files = {}
   for (const [name, entry] of entries) {
-    const [script, cache] = [`${name}.cjs`, `${name}.cache`]
-    for (const each of [script, cache]) files[each] = path.join(buildDirectory, each)
+    const script = `${name}.cjs`
+    files[script] = path.join(buildDirectory, script)
     Object.assign(outputs, (await bundle(entry, files[script])).metafile.outputs)
     const program = readFileSync(files[script], 'latin1')
     writeFileSync(files[script], `(function (${parameters}) {${program}\n})`)
-    // A code cache is valid for one set of flags. The separate packages are mostly loaded by the daemon, after it has
-    // set `daemonV8Flags`.
-    const options = name === 'main' ? { warmUp: warmUpCommand } : { flags: daemonV8Flags }
-    await writeCodeCache(script, cache, buildDirectory, options)
+    for (const [cache, options] of codeCachesOf(name)) {
+      files[cache] = path.join(buildDirectory, cache)
+      await writeCodeCache(script, cache, buildDirectory, options)
+    }
   }
   writeFileSync(bundleContentsFile, JSON.stringify({ outputs }))
   return files
+}
+
+/** The file names of a bundle's code caches, with their options for `writeCodeCache`. */
+function codeCachesOf(name) {
+  if (name === 'main')
+    return Object.entries(warmUpCommands).map(([cache, warmUp]) => [cache, { warmUp }])
+  // A code cache is valid for one set of flags. The separate packages are mostly loaded by the daemon, after it has
+  // set `daemonV8Flags`.
+  if (name !== 'peculiar-x509') return [[`${name}.cache`, { flags: daemonV8Flags }]]
+  // Every netbooted machine loads this package when it starts, so the build runs its modules first.
+  const polyfill = ['--import', inRoot('src/platform/crypto/reflect-metadata.ts')]
+  return [[`${name}.cache`, { flags: [...daemonV8Flags, ...polyfill], warmUp: ['load'] }]]
 }
 
 async function makeBlob(assets) {

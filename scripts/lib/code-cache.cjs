@@ -9,6 +9,8 @@ const { Script } = require('node:vm')
 
 const [script = '', cache = ''] = process.argv.splice(2, 2)
 const compiled = new Script(readFileSync(script, 'latin1'), { filename: script })
+// A node changes flags after it has loaded the cache. V8 would reject a cache that was made with these flags.
+require('node:v8').setFlagsFromString = () => undefined
 if (process.argv.length > 2) compiled.runInThisContext()({}, require, {}, script, '.')
 process.once('beforeExit', () => {
   writeFileSync(cache, compiled.createCachedData())

@@ -9,12 +9,12 @@
 'use strict'
 
 /** Runs a bundle, and returns its exports. */
-function loadBundle(name) {
+function loadBundle(name, cache = name) {
   const { getRawAsset } = require('node:sea')
   const { Script } = require('node:vm')
   const script = new Script(Buffer.from(getRawAsset(`${name}.cjs`)).latin1Slice(), {
     filename: name === 'main' ? process.execPath : `${process.execPath}/${name}`,
-    cachedData: Buffer.from(getRawAsset(`${name}.cache`)),
+    cachedData: Buffer.from(getRawAsset(`${cache}.cache`)),
   })
   const loaded = { exports: {} }
   script.runInThisContext()(loaded.exports, require, loaded, __filename, __dirname, loadBundle)
@@ -23,4 +23,4 @@ function loadBundle(name) {
 
 if (process.argv.length === 3 && process.argv[2] === '--version') {
   process.stdout.write('JANGADA_VERSION\n')
-} else loadBundle('main')
+} else loadBundle('main', process.argv[2] === 'up' ? 'up' : 'main')
