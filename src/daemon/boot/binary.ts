@@ -4,7 +4,7 @@ import path from 'node:path'
 import { Readable } from 'node:stream'
 import { describeError } from '../../base/errors.ts'
 import { filePath } from '../../node/assets/assets.ts'
-import type { FileContent, NodeBinary } from '../../node/assets/image-copies.ts'
+import type { FileWithDigest, NodeBinary } from '../../node/assets/image-copies.ts'
 import { compressFile } from '../../platform/files/archive.ts'
 import { isBinary } from '../../platform/assets.ts'
 import { digestOfFile } from '../../platform/crypto/digest.ts'
@@ -13,7 +13,6 @@ import {
   makeDirectories,
   namesIn,
   removePaths,
-  sizeOfFile,
 } from '../../platform/files/file-tree.ts'
 import type { Log } from '../../ports/log.ts'
 
@@ -34,14 +33,10 @@ export async function ownBinary(options: OwnBinaryOptions): Promise<NodeBinary> 
   const file = isBinary()
     ? '/proc/self/exe'
     : path.join(import.meta.dirname, '../../../dist/jangada')
-  const { sha256, size } = await digestOfFile(file)
+  const content = await contentOf(file)
   const originalOf = (digest: string): string =>
-    digest === sha256 ? file : path.join(options.stateDirectory, filePath(digest))
-  return {
-    sha256,
-    ...contentOf(file, size),
-    compressed: createCompressedBinaryCache(originalOf, options),
-  }
+    digest === content.sha256 ? file : path.join(options.stateDirectory, filePath(digest))
+  return { ...content, compressed: createCompressedBinaryCache(originalOf, options) }
 }
 
 /**
@@ -51,10 +46,10 @@ export async function ownBinary(options: OwnBinaryOptions): Promise<NodeBinary> 
 export function createCompressedBinaryCache(
   originalOf: (digest: string) => string,
   { stateDirectory, log, signal }: OwnBinaryOptions,
-): (digest: string) => FileContent | undefined {
+): (digest: string) => FileWithDigest | undefined {
   const directory = path.join(stateDirectory, compressedDirectory)
   /** Needs no size limit: the entries are this node's binary and the few binaries copied from other nodes. */
-  const copies = new Map<string, FileContent | undefined>()
+  const copies = new Map<string, FileWithDigest | undefined>()
   const create = async (digest: string): Promise<void> => {
     try {
       const digestsToKeep = [...copies.keys()]
@@ -89,7 +84,7 @@ export async function compressAndPrune(
   sha256: string,
   keep: readonly string[],
   signal: AbortSignal,
-): Promise<FileContent> {
+): Promise<FileWithDigest> {
   const target = path.join(directory, `${sha256}.zst`)
   if (!(await fileExists(target))) {
     await makeDirectories(directory)
@@ -98,10 +93,10 @@ export async function compressAndPrune(
     await removePaths(directory, obsolete)
     await compressFile(file, target, signal)
   }
-  return contentOf(target, await sizeOfFile(target))
+  return contentOf(target)
 }
 
-const contentOf = (file: string, size: number): FileContent => ({
-  size,
+const contentOf = async (file: string): Promise<FileWithDigest> => ({
+  ...(await digestOfFile(file)),
   open: ({ start, end }) => Readable.from(createReadStream(file, { start, end: end - 1 })),
 })

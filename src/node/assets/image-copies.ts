@@ -39,15 +39,18 @@ export interface FileContent {
   }) => AsyncIterable<Uint8Array>
 }
 
-/** The program that a boot node runs. Every machine that boots from that node runs the same program. */
-export interface NodeBinary extends FileContent {
+export interface FileWithDigest extends FileContent {
   /** 64 lower-case hex digits. */
   readonly sha256: string
+}
+
+/** The program that a boot node runs. Every machine that boots from that node runs the same program. */
+export interface NodeBinary extends FileWithDigest {
   /**
    * Returns a zstd-compressed copy of the binary with the digest `sha256`: this node's own, or another node's that is
    * stored here. The first call starts the compression. Returns undefined until the copy is complete.
    */
-  readonly compressed?: (sha256: string) => FileContent | undefined
+  readonly compressed?: (sha256: string) => FileWithDigest | undefined
 }
 
 export interface ImageCopiesOptions {

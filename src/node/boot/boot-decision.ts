@@ -194,4 +194,5 @@ const bootFiles = ({ binary }: BootDecisionOptions, manifest: ImageManifest): Bo
   id: imageIdOf(manifest),
   root: fileNamed(manifest, 'root.squashfs'),
   binary: { name: 'jangada', sha256: binary.sha256 },
+  compressedBinarySha256: binary.compressed?.(binary.sha256)?.sha256,
 })

@@ -126,6 +126,8 @@ const fileCompression = {
   [constants.ZSTD_c_compressionLevel]: 4,
   [constants.ZSTD_c_enableLongDistanceMatching]: 1,
   [constants.ZSTD_c_windowLog]: 24,
+  // With a checksum, unpacking fails if the file was damaged on this machine's disk.
+  [constants.ZSTD_c_checksumFlag]: 1,
 }
 /** After each chunk, compression pauses for this multiple of the time that the chunk took. */
 const pauseFactor = 4

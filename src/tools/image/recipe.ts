@@ -123,6 +123,8 @@ export const removedFromRoot = [
   'usr/sbin/dhclient',
   'usr/share/zoneinfo/posix',
   'usr/share/zoneinfo/right',
+  // A link to an empty list of modules, for which systemd would run a service.
+  'etc/modules-load.d/modules.conf',
   // Login prompts and Debian's timers.
   'etc/systemd/system/getty.target.wants',
   'etc/systemd/system/timers.target.wants',
@@ -133,6 +135,7 @@ export const removedModules = [
   'sound',
   'drivers/accessibility',
   'drivers/atm',
+  'drivers/block/floppy.ko',
   'drivers/bluetooth',
   'drivers/comedi',
   'drivers/firewire',
@@ -140,6 +143,8 @@ export const removedModules = [
   'drivers/greybus',
   'drivers/iio',
   'drivers/input/joystick',
+  'drivers/input/misc/pcspkr.ko',
+  'drivers/input/mouse',
   'drivers/input/tablet',
   'drivers/input/touchscreen',
   'drivers/isdn',
@@ -361,8 +366,8 @@ export const maskedGenerators = [
 ]
 
 /**
- * udev rules that are masked to speed up the boot: the node starts only when udev has applied its rules to every
- * device. Each of these rules is for desktops, or needs the removed hardware database or a driver in `removedModules`.
+ * udev rules that are masked to speed up the boot: Docker, and the node of a machine with disks, wait until udev has
+ * handled every device. Each of these rules is for desktops, or needs the removed hardware database or a driver in `removedModules`.
  */
 export const maskedDeviceRules = [
   '60-autosuspend',

@@ -59,7 +59,13 @@ export function rootEntries(readAsset: ReadAsset): readonly TreeEntry[] {
   const link = (from: string, target: string): TreeEntry => ({ kind: 'link', path: from, target })
   const units = 'etc/systemd/system'
   return [
-    file(`${units}/jangada.service`, 'systemd/jangada.service'),
+    // The initramfs has configured the network, which stays up until the machine is off. A drop-in cannot remove `After=`.
+    {
+      kind: 'file',
+      path: `${units}/jangada.service`,
+      content: readAsset('systemd/jangada.service').replace('After=network.target\n', ''),
+      mode: 0o644,
+    },
     file(`${units}/jangada.service.d/image.conf`, 'systemd/image/jangada-image.conf'),
     file(`${units}/jangada-disk.service`, 'systemd/image/jangada-disk.service'),
     file(`${units}/jangada-disk.path`, 'systemd/image/jangada-disk.path'),

@@ -5,6 +5,7 @@ import { defaultProfile } from '../../../src/core/netboot/profiles/profile.ts'
 import {
   type BootScript,
   commandLineBytesMax,
+  kernelArguments,
   type ScriptWriter,
 } from '../../../src/core/netboot/scripts/boot-script.ts'
 import { createGrubWriter } from '../../../src/core/netboot/scripts/grub.ts'
@@ -61,6 +62,16 @@ const wordsOf = (script: string, command: string): string[] | undefined =>
     .find((line) => line.trim().startsWith(`${command} `))
     ?.trim()
     .split(' ')
+
+t.test('the digest of the compressed binary is left out first when the line is full', async (t) => {
+  const argument = `jangada.binary_zst_sha256=${digestOf('6')}`
+  const lineOf = (loaderBytes: number) => {
+    const image = { ...bootScript.image, compressedBinarySha256: digestOf('6') }
+    return kernelArguments({ ...bootScript, image }, { initrd: [], loaderBytes })
+  }
+  t.ok(lineOf(0).includes(argument))
+  t.same(lineOf(commandLineBytesMax - lineOf(0).join(' ').length + 1), commonArguments)
+})
 
 t.test("iPXE loads the kernel with the image and the machine's nonce", (t) => {
   const script = ipxe.boot(bootScript)

@@ -413,11 +413,13 @@ t.test('the binary is also served compressed, if a compressed copy exists', asyn
   }
   const copy = utf8('small')
   const compressed = (sha256: string) => ({
+    sha256: digestOf('c'),
     size: copy.length + Number(sha256 !== own.sha256),
     open: ({ start, end }: { start: number; end: number }) => pieces(copy.subarray(start, end)),
   })
   const binaryPath = `/boot/${digestOf('b')}/jangada`
   const { ask } = makeBootNode({ binary: { ...own, compressed } })
+  t.match(await text(await ask({})), `jangada.binary_zst_sha256=${digestOf('c')}`)
   t.equal(await text(await ask({ path: binaryPath })), 'the agent')
   t.equal(await text(await ask({ path: `${binaryPath}.zst` })), 'small')
   t.match(await ask({ path: `${binaryPath}.zst`, method: 'HEAD' }), { status: 200, body: '' })

@@ -193,6 +193,21 @@ t.test('a compressed file is unpacked, and its content is checked', { skip }, as
   t.match(output, sha256)
 })
 
+t.test('either digest of a compressed file is enough', { skip }, async (t) => {
+  const compressed = zstdCompressSync(file)
+  const compressedSha256 = createHash('sha256').update(compressed).digest('hex')
+  const node = await serve(t, serveWholeFile([], compressed))
+  const shell = await initramfsShell(t)
+  const fetchWith = (digests: string, preparation = ':') =>
+    shell.run(`wrong_digests_max=1; ${preparation}
+      fetch http://${node.host}/jangada.zst /tmp/jangada.zst ${digests} && sha256sum </tmp/jangada`)
+  t.match(await fetchWith(`not-compared ${compressedSha256}`), { code: 0, output: sha256 })
+  t.match(await fetchWith(`${sha256} of-another-node`), { code: 0, output: sha256 })
+  t.match(await fetchWith('wrong wrong'), { code: 1, output: 'wanted wrong' })
+  const unwritable = 'rm /tmp/jangada; mkdir /tmp/jangada'
+  t.match(await fetchWith(`${sha256} ${compressedSha256}`, unwritable), { output: 'wanted' })
+})
+
 t.test('a machine without enough memory reports it to the boot node', { skip }, async (t) => {
   const paths: string[] = []
   const respond = serveWholeFile([])

@@ -97,6 +97,12 @@ t.test(
   },
 )
 
+t.test('in the system image, the node does not wait for systemd-networkd', async (t) => {
+  const files = rootEntries(readAsset).filter(({ path }) => /system\/jangada\.service/.test(path))
+  t.equal(files.length, 2, 'the unit and its drop-in')
+  for (const file of files) t.notMatch(file, { content: /^After=.*network/m }, file.path)
+})
+
 t.test('the system image has no mount unit, which systemd would tie to the disk', async (t) => {
   t.same(
     rootEntries(readAsset).filter(

@@ -90,6 +90,8 @@ export interface BootFiles {
   readonly root: BootFile
   /** The `jangada` binary. It is always the boot node's own version, for every image. */
   readonly binary: BootFile
+  /** The digest of the binary's compressed copy, which a machine checks faster. Undefined until the copy exists. */
+  readonly compressedBinarySha256?: string | undefined
   /** Kernel arguments that the image itself needs. */
   readonly bootArguments: string
 }
@@ -132,12 +134,14 @@ export function kernelArguments(
   const bytesMax = commandLineBytesMax - loaderBytes
   const links = 'nonce' in boot ? boot.otherLinks.slice(0, otherLinksMax) : []
   const servers = 'nonce' in boot ? boot.otherServers.slice(0, otherServersMax) : []
+  const digests = 'nonce' in boot ? [boot.image.compressedBinarySha256 ?? []].flat() : []
   const listArgument = (name: string, list: readonly string[]): readonly string[] =>
     list.length === 0 ? [] : [`${name}=${list.join(',')}`]
   const currentWords = (): readonly string[] => [
     ...initrd,
     ...commonArguments(boot),
     ...('nonce' in boot ? joinArguments(boot) : []),
+    ...listArgument('jangada.binary_zst_sha256', digests),
     ...listArgument('jangada.links', links),
     ...listArgument('jangada.servers', servers),
   ]
@@ -146,8 +150,8 @@ export function kernelArguments(
     const words = currentWords()
     excess = words.join(' ').length - bytesMax
     if (excess <= 0) return words
-    // The servers are dropped first, because a machine needs them only if its boot node fails.
-  } while ((servers.pop() ?? links.pop()) !== undefined)
+    // The digest only saves time, and a machine needs the servers only if its boot node fails.
+  } while ((digests.pop() ?? servers.pop() ?? links.pop()) !== undefined)
   throw new JangadaError(
     'JGD_TOO_LARGE',
     `the kernel arguments are ${excess} characters too long`,
