@@ -21,10 +21,11 @@ import { inNetwork, ip } from '../../src/tools/rack/network/network.ts'
 import { runOrThrow } from '../../src/tools/rack/processes/processes.ts'
 import type { BlankSpec } from '../../src/tools/rack/spec.ts'
 import { until } from '../../src/tools/rack/until.ts'
+import { dnsmasqCommand } from '../node/boot/office-network.ts'
 import { UnitClient, unitFile } from './unit-client.ts'
 import { waitForEvent, startRack } from './rack-fixture.ts'
 
-const testMs = 600_000
+const testMs = 900_000
 const bootMs = 420_000
 t.setTimeout(testMs)
 
@@ -33,11 +34,12 @@ if (!existsSync(image)) await runScript('build-image.mjs', ['--quick'])
 
 const rack = await startRack(t, {
   hosts: 2,
-  blanks: [{}, { firmware: 'secure-boot' }, { firmware: 'uefi-http' }],
+  blanks: [{}, {}, { firmware: 'secure-boot' }, { firmware: 'uefi-http' }],
 })
 const [{ address: nodeAddress } = { address: '' }] = rack.spec.hosts
-const [blank, ...blanksWithUefi] = rack.spec.blanks
-if (blank === undefined) throw new Error('the rack has no blank machine')
+const [blank, blankBesideDnsmasq, ...blanksWithUefi] = rack.spec.blanks
+if (blank === undefined || blankBesideDnsmasq === undefined)
+  throw new Error('the rack has too few blank machines')
 const switchPid = rack.spec.switch.pid
 
 /** Holds all traffic through the switch. The recording starts before the cluster exists. */
@@ -77,25 +79,6 @@ await client.waitForHosts(
 const blankId = blank.uuid.replaceAll('-', '')
 const boot = { timeoutMs: bootMs, pollMs: 250 }
 const consoleOf = (name: string): Promise<string> => readFile(serialLog(rack.spec, name), 'utf8')
-
-await t.test('machines with UEFI boot by PXE with Secure Boot, and by HTTP', async (t) => {
-  const bootUntilKernelRuns = async ({ name, mac, firmware }: BlankSpec): Promise<void> => {
-    await rack.powerOnBlank(name)
-    const what = `the kernel of the machine with ${firmware} runs`
-    await until(
-      rack.clock,
-      { what, ...boot },
-      async () => /jangada-boot: .* kernel .* is up/.test(await consoleOf(name)) || undefined,
-    )
-    // Retry, because n1 waits only a second for the boot node, which is busy sending the root image.
-    const stages = await retryJangada(rack, 'n1', 'boots', mac)
-    t.match(stages, /firmware has an address[^]*has loaded grubx64\.efi[^]*has its boot script/)
-    // From here on, the boot is the same as with BIOS, which the next test covers.
-    await rack.powerOffBlank(name)
-  }
-  // One at a time, because each boot takes a whole processor away from tests that run in parallel.
-  for (const machine of blanksWithUefi) await bootUntilKernelRuns(machine)
-})
 
 await t.test(
   'the blank machine asks to join, and gets no unit before it is admitted',
@@ -200,11 +183,7 @@ await t.test('unencrypted traffic contains no secret except the nonce', async (t
     // This text is sent unencrypted. If the search does not find it, the search is broken.
     ['the boot script', Buffer.from('Jangada: booting')],
   ])
-  // The other machines have nonces of their own.
-  const inScript = new RegExp(
-    `BOOTIF=01-${blank.mac.replaceAll(':', '-')}[^]*?` +
-      'jangada\\.pin=([0-9a-f]{64})[^]*?jangada\\.nonce=(N1\\.[0-9a-f.]+)',
-  )
+  const inScript = /jangada\.pin=([0-9a-f]{64})[^]*?jangada\.nonce=(N1\.[0-9a-f.]+)/
   const { found, match } = await search(needles, inScript)
   t.same(found, ['the boot script'])
   ;[, pin = '', nonce = ''] = match ?? []
@@ -250,3 +229,36 @@ await t.test(
     })
   },
 )
+
+/**
+ * Boots a machine until its node asks to join with a valid nonce, and resolves with the stages of this boot. From then
+ * on, every firmware gives the same result. Only one machine runs at a time, because each takes a whole processor.
+ */
+async function bootUntilPending({ name, mac }: BlankSpec): Promise<string> {
+  await rack.powerOnBlank(name)
+  await until(
+    rack.clock,
+    { what: `${name} waits for admission`, ...boot },
+    async () => (await consoleOf(name)).includes('waiting to be admitted') || undefined,
+  )
+  await rack.powerOffBlank(name)
+  return retryJangada(rack, 'n1', 'boots', mac)
+}
+
+await t.test('machines with UEFI boot by PXE with Secure Boot, and by HTTP', async (t) => {
+  for (const machine of blanksWithUefi) {
+    const stages = /has loaded grubx64\.efi[^]*has its boot script[^]*waits for admission/
+    t.match(await bootUntilPending(machine), stages, machine.firmware)
+  }
+})
+
+await t.test('a machine boots by ProxyDHCP, with an address from dnsmasq', async (t) => {
+  const leaseFile = path.join(rack.spec.stateDir, 'leases')
+  const [command = '', ...words] = [...inNetwork(switchPid), ...dnsmasqCommand(leaseFile)]
+  const dnsmasq = spawn(command, words, { stdio: 'ignore' })
+  t.teardown(() => void dnsmasq.kill())
+  await jangada(rack, 'n1', 'subnets', 'set', '10.77.0.0/24', 'dhcp=proxy')
+  t.match(await bootUntilPending(blankBesideDnsmasq), 'waits for admission')
+  t.match(await readFile(leaseFile, 'utf8'), blankBesideDnsmasq.mac)
+  t.notMatch(await jangada(rack, 'n1', 'leases', 'ls'), blankBesideDnsmasq.mac)
+})
