@@ -48,12 +48,15 @@ interface Boot {
   /** Unlike `seconds`, this leaves out the time in which QEMU waits for a processor. */
   readonly processorSeconds: number
   readonly megabytes: number
+  /** A machine can be ready before its container engine. It starts units only after this time. */
+  readonly engineSeconds: number
 }
 
 const measures = [
   { key: 'seconds', name: 'power-on to ready', unit: 's' },
   { key: 'processorSeconds', name: 'processor time of QEMU', unit: 's' },
   { key: 'megabytes', name: 'received by the machine', unit: 'MB' },
+  { key: 'engineSeconds', name: 'power-on until the engine answers', unit: 's' },
 ] as const
 
 export async function benchPowerOn(
@@ -113,17 +116,24 @@ async function prepareBootFiles(rack: Rack, image: string): Promise<void> {
 async function measureBoot(rack: Rack): Promise<Boot> {
   const hosts = hostNames(rack)
   const startedMs = rack.clock.monotonicMs()
+  const elapsedSeconds = () => (rack.clock.monotonicMs() - startedMs) / 1000
   await rack.powerOnBlank(blankMachine)
   const errorDetails = () => tail(serialLog(rack.spec, blankMachine), 20)
   await until(rack.clock, { what: `${blankMachine} is ready`, errorDetails, ...wait }, async () => {
     const { machines } = await statusOf(rack, 'n1')
     return machines.find(({ name, status }) => status === 'ready' && !hosts.includes(name))
   })
-  return {
-    seconds: (rack.clock.monotonicMs() - startedMs) / 1000,
+  const atReady = {
+    seconds: elapsedSeconds(),
     processorSeconds: await qemuProcessorSeconds(rack),
     megabytes: (await receivedBytes(rack)) / 1e6,
   }
+  await until(
+    rack.clock,
+    { what: 'the engine answers', errorDetails, ...wait },
+    async () => (await errorDetails()).includes('connected to the container engine') || undefined,
+  )
+  return { ...atReady, engineSeconds: elapsedSeconds() }
 }
 
 async function qemuProcessorSeconds(rack: Rack): Promise<number> {
