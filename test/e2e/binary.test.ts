@@ -16,7 +16,7 @@ const startFactorMax = 2
  * The size limit for the binary after `zstd -3`, which is fast. `npm run bench -- footprint` measures the size
  * after `zstd -19`. The signed UEFI boot loaders, the documentation with its site, and the dashboard account for 3 MB.
  */
-const compressedBytesMax = 44.5e6
+const compressedBytesMax = 37e6
 const startCount = 21
 
 /**
