@@ -90,7 +90,7 @@ const eventKinds = {
   'machine.requests-deleted': 'public',
   'machine.revoked': 'public',
   'machine.shutting-down': 'public',
-  'machine.stays-on': 'public',
+  'machine.stays-on': ({ machine }) => `${machine} stays on`,
   'machine.undrained': 'public',
   'machine.unreachable': 'public',
   'machine.wake-failed': 'public',

@@ -194,6 +194,7 @@ t.test('the message of an event is hidden unless its kind is known to be public'
     ...['machine.power-off-failed', 'overlay.failed', 'overlay.not-encrypted', 'placement.stuck'],
     ...['profile.changed', 'schedule.failed', 'settings.changed', 'unit.anonymous-volume'],
     ...['unit.scaled', 'upgrade.failed', 'upgrade.waiting', 'volume.forgotten', 'volume.missing'],
+    'machine.stays-on',
   ]
   for (const kind of [...unknownKinds, ...detailedKinds]) put(kind, 'hunter2')
   put('machine.lost', 'n1 is lost')
