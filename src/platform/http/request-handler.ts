@@ -8,6 +8,7 @@ export class RequestHandler {
   #preparing: Promise<void> | undefined
   /** Undefined until the app is ready for requests. */
   #app: FastifyInstance | undefined
+  #isClosing = false
   #requestCount = 0
 
   /** `buildApp` must not reject. A rejection is a bug, and ends the process. */
@@ -33,12 +34,15 @@ export class RequestHandler {
 
   /** Ends the open streams, and refuses further requests. */
   async close(): Promise<void> {
+    this.#isClosing = true
     await this.#preparing
     await this.#app?.close()
   }
 
   #handle(request: IncomingMessage, response: ServerResponse): void {
     if (this.#app !== undefined) return this.#app.routing(request, response)
+    // An app that is built now would delay the node's exit, and would never be closed.
+    if (this.#isClosing) return void request.socket.destroy()
     void this.prepare().then(() => {
       // The hooks of the app wait for the event `close`, which a closed connection has already emitted.
       if (!request.socket.destroyed) this.#handle(request, response)

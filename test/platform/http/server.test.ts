@@ -132,6 +132,26 @@ t.test('a listener closes before and while it loads the API', async (t) => {
   t.pass('the connection has ended')
 })
 
+t.test('a request that arrives while the listener closes does not load the API', async (t) => {
+  const node = await makeNode()
+  const address = { kind: 'plain', host: '127.0.0.1', port: 0 } as const
+  let loads = 0
+  const loadApi = () => {
+    loads += 1
+    return Promise.resolve(node.api)
+  }
+  const listener = await openListener(loadApi, address, silentLog)
+  const socket = connect({ host: address.host, port: listener.port ?? 0 })
+  // Node itself answers an unknown expectation. The answer proves that it has read the start of the next request.
+  const start = 'GET /status HTTP/1.1\r\nHost: node\r\n'
+  socket.write(`${start}Expect: nothing\r\n\r\n${start}`)
+  await once(socket, 'data')
+  const closed = listener.close()
+  socket.write('\r\n')
+  await Promise.all([closed, once(socket, 'close')])
+  t.same({ requests: listener.requestCount(), loads }, { requests: 1, loads: 0 })
+})
+
 t.test('boot responses spell Content-Length with capitals, as GRUB requires', async (t) => {
   const responses: Readonly<Record<string, string | AsyncIterable<Uint8Array>>> = {
     '/boot/script.grub': 'a script',
