@@ -14,6 +14,7 @@ for alias; do
     usb:*ic03*) printf 'insmod /kernel/drivers/%s.ko\\n' usb/core/usbcore hid/usbhid/usbhid ;;
     virtio:d00000002*) echo insmod /kernel/drivers/block/virtio_blk.ko ;;
     pci:*bc01sc08*) echo insmod /kernel/drivers/nvme/host/nvme.ko ;;
+    acpi:ACPI0012:) printf 'insmod /kernel/drivers/%s.ko\\n' nvdimm/libnvdimm acpi/nfit/nfit ;;
   esac
 done
 `
@@ -35,6 +36,7 @@ const machines: readonly (readonly [what: string, devices: string, mayHaveDisks:
   ['a controller without a driver', nvme, true],
   ['a USB disk', device('stick', 'usb:v1p1ic08'), true],
   ['a virtual disk', device('virtio1', 'virtio:d00000002v1'), true],
+  ['persistent memory', device('nvdimm', 'acpi:ACPI0012:'), true],
 ]
 
 for (const [what, devices, mayHaveDisks] of machines) {
