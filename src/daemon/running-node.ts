@@ -92,6 +92,7 @@ import { keepCertificateValid } from './renewal.ts'
 import { shutDown } from './shutdown.ts'
 
 const bootRetryMs = 1000
+const roleCheckMs = 1000
 /**
  * Event loop delay is measured only after this time, because startup blocks the loop for longer than normal operation
  * does.
@@ -824,6 +825,17 @@ export class RunningNode {
     ]
     for (const address of addresses)
       this.#listeners.push(await openListener(api, address, this.#log, options))
+    void this.#loadApiWhenAllowedToVote(core)
+  }
+
+  /** An operator can allow a running worker to vote. */
+  async #loadApiWhenAllowedToVote(core: ClusterCore): Promise<void> {
+    const { signal } = this.#stopController
+    while (core.isThisMachineRestrictedWorker) {
+      await sleep(this.#clock, roleCheckMs, signal)
+      if (signal.aborted) return
+    }
+    for (const listener of this.#listeners) await listener.prepare()
   }
 
   /**

@@ -24,8 +24,9 @@ export class RequestHandler {
     return this.#requestCount
   }
 
-  /** Resolves when the app is ready for requests. */
+  /** Resolves when the app is ready for requests. Does nothing after `close`. */
   prepare(): Promise<void> {
+    if (this.#isClosing) return Promise.resolve()
     return (this.#preparing ??= this.#buildApp().then(async (app) => {
       await app.ready()
       this.#app = app

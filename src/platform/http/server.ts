@@ -43,6 +43,8 @@ export interface OpenListener {
   readonly port: number | undefined
   /** The number of requests that have arrived so far. */
   requestCount(): number
+  /** Loads the API now, instead of at the first request. */
+  prepare(): Promise<void>
   /** Uses a renewed certificate for new connections. Only for the TLS listener. */
   replaceIdentity(files: IdentityFiles): void
   /** Accepts no new requests, ends open streams, and cuts every connection after `graceMs`. Never rejects. */
@@ -183,6 +185,7 @@ export async function openListener(
     kind: address.kind,
     port,
     requestCount: () => handler.requestCount,
+    prepare: () => handler.prepare(),
     replaceIdentity: (files) => {
       assert(address.kind === 'tls', 'only the TLS listener has an identity')
       identity = new TlsIdentity(files)

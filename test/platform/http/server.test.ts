@@ -115,6 +115,25 @@ t.test('a listener that gets a function loads the API at its first request', asy
   t.equal(loads, 1)
 })
 
+t.test('a listener loads the API without a request on demand, unless it is closed', async (t) => {
+  const node = await makeNode()
+  const address = { kind: 'plain', host: '127.0.0.1', port: 0 } as const
+  let loads = 0
+  const loadApi = () => {
+    loads += 1
+    return Promise.resolve(node.api)
+  }
+  const listener = await openListener(loadApi, address, silentLog)
+  t.teardown(() => listener.close())
+  await listener.prepare()
+  t.equal(loads, 1)
+
+  const closed = await openListener(loadApi, address, silentLog)
+  await closed.close()
+  await closed.prepare()
+  t.equal(loads, 1)
+})
+
 t.test('a listener closes before and while it loads the API', async (t) => {
   const node = await makeNode()
   const address = { kind: 'plain', host: '127.0.0.1', port: 0 } as const
