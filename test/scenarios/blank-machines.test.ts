@@ -248,7 +248,7 @@ async function bootUntilPending({ name, mac }: BlankSpec): Promise<string> {
 await t.test('machines with UEFI boot by PXE with Secure Boot, and by HTTP', async (t) => {
   for (const machine of blanksWithUefi) {
     const stages = /has loaded grubx64\.efi[^]*has its boot script[^]*waits for admission/
-    t.match(await bootUntilPending(machine), stages, machine.firmware)
+    t.match(await bootUntilPending(machine), stages, machine.name)
   }
 })
 
