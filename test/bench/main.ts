@@ -36,7 +36,7 @@ const usage = `usage: npm run bench -- failover [--cuts N] [--swarm-cuts N | --b
        npm run bench -- dashboard [--only logs] [--runs N] [--json]
        npm run bench -- jobs [--only rows|people] [--rows N] [--json]
        npm run bench -- ports [--runs N] [--json]
-       npm run bench -- boot [--runs N] [--json]
+       npm run bench -- boot [--only dhcp] [--runs N] [--json]
        npm run bench -- power-on [--runs N] [--baseline CHECKOUT] [--json]
        npm run bench -- footprint [--json]
        npm run bench -- leader-loss [--cuts N] [--json]
@@ -123,13 +123,11 @@ async function measure(
       const benchOptions = { seconds: parsePositiveInteger(seconds), loads, baseline }
       return { json, ...resultFromFigures(await benchOverload(benchOptions, printProgress)) }
     }
-    case 'boot':
-      return {
-        json,
-        ...resultFromFigures(
-          await benchBoot({ runs: parsePositiveInteger(values.runs) }, printProgress),
-        ),
-      }
+    case 'boot': {
+      const isDhcpOnly = values.only === 'dhcp'
+      const benchOptions = { runs: parsePositiveInteger(values.runs), isDhcpOnly }
+      return { json, ...resultFromFigures(await benchBoot(benchOptions, printProgress)) }
+    }
     case 'power-on': {
       const benchOptions = { runs: parsePositiveInteger(values.runs), baseline: values.baseline }
       return { json, ...resultFromFigures(await benchPowerOn(benchOptions, printProgress)) }

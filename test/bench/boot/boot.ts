@@ -49,6 +49,8 @@ const fileBytes = 24e6
 
 export interface BootBenchOptions {
   readonly runs: number
+  /** Leaves out TFTP and HTTP. */
+  readonly isDhcpOnly: boolean
 }
 
 interface Lans {
@@ -71,7 +73,7 @@ interface Comparison {
 }
 
 export async function benchBoot(
-  { runs }: BootBenchOptions,
+  { runs, isDhcpOnly }: BootBenchOptions,
   progress: (line: string) => void,
 ): Promise<readonly Figure[]> {
   return withRack({ hosts: 4, clusterHosts: members, bootLink }, async (rack) => {
@@ -98,6 +100,7 @@ export async function benchBoot(
       figure('time until all 200 machines have an address', 's', [seconds], Infinity),
     ]
     figures.push(...(await compare(dhcp(rack, lans), Math.min(runs, stormRunsMax), progress)))
+    if (isDhcpOnly) return figures
     // From now on, the clients have addresses. A node serves boot files only to booting machines, which it recognizes
     // by their addresses.
     const addresses = together.result.addresses.slice(0, httpClients)
