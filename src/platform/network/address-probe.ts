@@ -6,6 +6,7 @@
  */
 import { closeSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { ConcurrencyLimit } from '../../base/concurrency/limit.ts'
 import { toHex } from '../../base/encoding/bytes.ts'
 import type { AddressProbe } from '../../ports/network/address-probe.ts'
 import { LinkSocketError, openLinkSocket } from '../sockets/link-sockets.ts'
@@ -22,54 +23,72 @@ const responseWaitMs = 100
 const discardPort = 9
 const payload = new Uint8Array(1)
 /**
- * The maximum number of probes within `arpEntryLifetimeMs`. The kernel keeps the entry of an unanswered address for
- * about three seconds. The ARP table has 1024 entries by default, and this machine needs some for its own connections.
+ * The maximum number of probes at the same time. Further probes wait. Each probe needs an entry of the ARP table, which
+ * has 1024 entries by default, and this machine needs some for its own connections.
  */
-const probesMax = 256
-const arpEntryLifetimeMs = 3000
+export const probesMax = 256
+/** A datagram that waits for an ARP response takes about 1 KiB of its socket's send buffer. */
+const sendBufferBytes = probesMax * 2048
 
 /** The first probe may write a temporary file to `codeDirectory`, which must not be mounted noexec. */
 export function arpProbe(codeDirectory: string): AddressProbe {
-  let probes = 0
-  return {
-    userOf: async (address, device) => {
-      if (probes >= probesMax) return undefined
-      probes += 1
-      setTimeout(() => {
-        probes -= 1
-      }, arpEntryLifetimeMs).unref()
-      const socket = connectTo(codeDirectory, address, device)
-      if (socket === undefined) return undefined
-      try {
-        const calls = loadSocketCalls(codeDirectory)
-        const request = encodeArpRequest(address, device)
-        const earlier = readEntry(calls, socket, request)
-        if (earlier?.isPermanent === true) return earlier.mac
-        if (earlier !== undefined) calls.ioctl(socket, linux.SIOCDARP, request)
-        calls.send(socket, payload, payload.length, 0)
-        await sleep(responseWaitMs)
-        return readEntry(calls, socket, request)?.mac
-      } finally {
-        closeSync(socket)
+  const limit = new ConcurrencyLimit(probesMax)
+  /** The probes of an interface share a socket. Invariant: `users` is the number of these probes, and at least 1. */
+  const sockets = new Map<string, { readonly descriptor: number; users: number }>()
+  const userOf: AddressProbe['userOf'] = async (address, device) => {
+    const descriptor = sockets.get(device)?.descriptor ?? openSocket(codeDirectory, device)
+    if (descriptor === undefined) return undefined
+    const socket = sockets.get(device) ?? { descriptor, users: 0 }
+    sockets.set(device, socket)
+    socket.users += 1
+    try {
+      return await probe(loadSocketCalls(codeDirectory), descriptor, address, device)
+    } finally {
+      socket.users -= 1
+      if (socket.users === 0) {
+        sockets.delete(device)
+        closeSync(descriptor)
       }
+    }
+  }
+  /** Callers share the probe of an address, because a second probe would remove the ARP entry of the first. */
+  const pending = new Map<string, Promise<string | undefined>>()
+  return {
+    userOf: (address, device) => {
+      const key = `${address} ${device}`
+      const user =
+        pending.get(key) ??
+        limit.run(() => userOf(address, device)).finally(() => pending.delete(key))
+      pending.set(key, user)
+      return user
     },
   }
 }
 
-/**
- * Each probe has its own socket. Datagrams that wait for an ARP response use up the send buffer of their socket, and
- * would delay the next ones. Returns undefined on failure, for example when the interface is gone.
- */
-function connectTo(codeDirectory: string, address: string, device: string): number | undefined {
-  const peer = { address, port: discardPort }
+async function probe(
+  calls: SocketCalls,
+  socket: number,
+  address: string,
+  device: string,
+): Promise<string | undefined> {
+  const peer = encodeSocketAddress(address, discardPort)
+  const request = encodeArpRequest(peer, device)
+  const earlier = readEntry(calls, socket, request)
+  if (earlier?.isPermanent === true) return earlier.mac
+  if (earlier !== undefined) calls.ioctl(socket, linux.SIOCDARP, request)
+  calls.sendto(socket, payload, payload.length, 0, peer, peer.length)
+  await sleep(responseWaitMs)
+  const entry = readEntry(calls, socket, request)
+  // The kernel would keep the entry, and repeat an unanswered request for three seconds.
+  if (entry?.isPermanent !== true) calls.ioctl(socket, linux.SIOCDARP, request)
+  return entry?.mac
+}
+
+/** Returns undefined on failure, for example when the interface is gone. */
+function openSocket(codeDirectory: string, device: string): number | undefined {
   try {
-    return openLinkSocket(codeDirectory, {
-      device,
-      address: '0.0.0.0',
-      port: 0,
-      shared: false,
-      peer,
-    })
+    const options = { device, address: '0.0.0.0', port: 0, shared: false, sendBufferBytes }
+    return openLinkSocket(codeDirectory, options)
   } catch (error) {
     if (error instanceof LinkSocketError) return undefined
     throw error
@@ -83,9 +102,9 @@ const completeFlag = 2
 /** The flag ATF_PERM: an administrator has made the entry. */
 const permanentFlag = 4
 
-function encodeArpRequest(address: string, device: string): Buffer {
+function encodeArpRequest(socketAddress: Uint8Array, device: string): Buffer {
   const request = Buffer.allocUnsafe(arpRequest.bytes).fill(0)
-  request.set(encodeSocketAddress(address, 0))
+  request.set(socketAddress)
   request.write(device, arpRequest.deviceAt)
   return request
 }

@@ -23,6 +23,7 @@ export interface LinkSocketOptions {
   readonly shared: boolean
   /** Connects the socket, so that it exchanges datagrams only with this peer. */
   readonly peer?: Endpoint | undefined
+  readonly sendBufferBytes?: number
 }
 
 /** The failed call and the name of its error, such as EADDRINUSE. */
@@ -41,7 +42,7 @@ export class LinkSocketError extends Error {
  * a temporary file in `codeDirectory`.
  */
 export function openLinkSocket(codeDirectory: string, options: LinkSocketOptions): number {
-  const { device, address, port, shared, peer } = options
+  const { device, address, port, shared, peer, sendBufferBytes } = options
   const library = loadSocketCalls(codeDirectory)
   const check = (call: string, result: number): number => {
     if (result === -1) throw new LinkSocketError(call, library.errno())
@@ -53,11 +54,11 @@ export function openLinkSocket(codeDirectory: string, options: LinkSocketOptions
     const name = Buffer.from(`${device}\0`)
     const { SOL_SOCKET, SO_BINDTODEVICE } = linux
     check('setsockopt', library.setsockopt(socket, SOL_SOCKET, SO_BINDTODEVICE, name, name.length))
-    if (peer === undefined) {
-      // This fails without CAP_NET_ADMIN, which leaves the default size.
-      const size = new Uint8Array(new Uint32Array([receiveBufferBytes]).buffer)
-      library.setsockopt(socket, SOL_SOCKET, linux.SO_RCVBUFFORCE, size, size.length)
-    }
+    // This fails without CAP_NET_ADMIN, which leaves the default size.
+    const setBufferSize = (option: number, bytes: number): void =>
+      void library.setsockopt(socket, SOL_SOCKET, option, Uint32Array.of(bytes), 4)
+    if (peer === undefined) setBufferSize(linux.SO_RCVBUFFORCE, receiveBufferBytes)
+    if (sendBufferBytes !== undefined) setBufferSize(linux.SO_SNDBUFFORCE, sendBufferBytes)
     setShared(codeDirectory, socket, shared)
     const socketAddress = encodeSocketAddress(address, port)
     check('bind', library.bind(socket, socketAddress, socketAddress.length))

@@ -16,6 +16,14 @@ export interface SocketCalls {
   readonly bind: (socket: number, address: Uint8Array, length: number) => number
   readonly connect: (socket: number, address: Uint8Array, length: number) => number
   readonly send: (socket: number, bytes: Uint8Array, length: number, flags: number) => number
+  readonly sendto: (
+    socket: number,
+    bytes: Uint8Array,
+    length: number,
+    flags: number,
+    address: Uint8Array,
+    addressLength: number,
+  ) => number
   readonly recv: (socket: number, into: Uint8Array, length: number, flags: number) => number
   readonly poll: (entries: Uint8Array, count: number, timeoutMs: number) => number
   readonly ioctl: (socket: number, request: number, argument: Uint8Array) => number
@@ -31,6 +39,7 @@ export const linux = {
   SOL_SOCKET: 1,
   SO_REUSEADDR: 2,
   SO_BINDTODEVICE: 25,
+  SO_SNDBUFFORCE: 32,
   SO_RCVBUFFORCE: 33,
   SOL_UDP: 17,
   UDP_SEGMENT: 103,
@@ -61,6 +70,7 @@ export function loadSocketCalls(codeDirectory: string): SocketCalls {
     bind: library.func('int bind(int, const void *, uint32_t)'),
     connect: library.func('int connect(int, const void *, uint32_t)'),
     send: library.func('long send(int, const void *, size_t, int)'),
+    sendto: library.func('long sendto(int, const void *, size_t, int, const void *, uint32_t)'),
     recv: library.func('long recv(int, void *, size_t, int)'),
     poll: library.func('int poll(void *, unsigned long, int)'),
     ioctl: library.func('int ioctl(int, unsigned long, void *)'),

@@ -2,7 +2,8 @@
 export interface AddressProbe {
   /**
    * The MAC address of the host that is using the IPv4 address on the interface `device`. Undefined when
-   * no host responds in time, or when too many addresses are being checked. Never rejects.
+   * no host responds in time. Waits while too many addresses are being checked, so the caller must limit its calls.
+   * Never rejects.
    */
   userOf(address: string, device: string): Promise<string | undefined>
 }
