@@ -43,6 +43,8 @@ export interface BindRequest {
    * client gets the address back.
    */
   readonly address?: Ipv4 | undefined
+  /** The addresses of the other boot nodes on the subnet's link. They may be binding addresses at the same time. */
+  readonly otherNodes?: readonly Ipv4[]
 }
 
 export interface Bindings {

@@ -260,14 +260,17 @@ class Server implements DhcpServer {
       return
     }
     const isNetbootClient = classifyClient(packet.options).kind !== 'os'
-    if (this.#defersToOtherNode(packet)) {
+    const { cluster, link } = this.#options
+    const otherNodes = cluster.otherBootNodes(link, [])
+    if (this.#defersToOtherNode(packet, otherNodes)) {
       // The machine may need this node later, if the other node fails.
       if (isNetbootClient) this.#options.boots.begin(mac, 'full')
       return this.#countDropped('left-to-other-node')
     }
     if (this.#waiting.size >= bindingsInFlightMax) return this.#countDropped('too-many-waiting')
     this.#waiting.set(key, packet)
-    void this.#bind({ mac, subnet, isNetbootClient, address }, key, this.#options.clock.wallMs())
+    const request = { mac, subnet, isNetbootClient, address, otherNodes }
+    void this.#bind(request, key, this.#options.clock.wallMs())
   }
 
   /**
@@ -275,12 +278,14 @@ class Server implements DhcpServer {
    * cause no conflicting writes. That node may be down, so all nodes answer when the machine asks again. Relayed
    * packets are always answered, because a relay may send them only to this node.
    */
-  #defersToOtherNode({ mac, messageType, subnet }: ClientPacket): boolean {
-    const { cluster, link } = this.#options
+  #defersToOtherNode(
+    { mac, messageType, subnet }: ClientPacket,
+    otherNodes: readonly Ipv4[],
+  ): boolean {
+    const { link } = this.#options
     if (subnet !== link || messageType !== 'discover' || this.#deferredMacs.delete(mac))
       return false
-    const nodes = [link.address, ...cluster.otherBootNodes(link, [])]
-    if (firstNodeFor(mac, nodes) === link.address) return false
+    if (firstNodeFor(mac, [link.address, ...otherNodes]) === link.address) return false
     this.#deferredMacs.add(mac)
     const [oldest] = this.#deferredMacs
     if (this.#deferredMacs.size > bindingsInFlightMax && oldest !== undefined) {

@@ -13,6 +13,7 @@ import { assert } from '../../base/assert.ts'
 import { describeError, JangadaError } from '../../base/errors.ts'
 import { bindingState, isQuarantineOver, isUnusedAfter } from '../../core/netboot/binding-state.ts'
 import type { BindingState } from '../../core/netboot/binding-state.ts'
+import { isInShareOf } from '../../core/netboot/dhcp/first-node.ts'
 import type { Binding } from '../../core/netboot/dhcp/link.ts'
 import { parseMac } from '../../core/netboot/hardware.ts'
 import type { Mac } from '../../core/netboot/hardware.ts'
@@ -32,6 +33,7 @@ import type { StoreAccess } from '../replica/store-access.ts'
 import { BindingCopy, type StoredBinding } from './binding-copy.ts'
 import { BindingWriter, replaceBindings } from './binding-writes.ts'
 import type { BindRequest, Bindings, ServedSubnet } from './bindings.ts'
+import { SpareAddresses } from './spare-addresses.ts'
 
 export interface StoreBindingsOptions {
   readonly store: Pick<StoreAccess, 'transact' | 'range' | 'watch'>
@@ -53,6 +55,9 @@ const attemptsMax = 8
  * makes every address seem taken. Without this limit, no machine would get an address.
  */
 const probesMax = 4
+
+/** When this many machines wait for an address from this node, more are likely to follow. This is a *burst*. */
+export const burstMin = 8
 
 /** If a probe finds another host at an address, the address is not tried again for this long. */
 const usedByOtherHostMs = 60_000
@@ -109,6 +114,7 @@ export class StoreBindings implements Bindings {
   readonly #writer: BindingWriter
   /** The addresses that this node is about to bind, with their requests. */
   readonly #claims = new Map<Ipv4, BindRequest>()
+  readonly #spares = new WeakMap<ServedSubnet, SpareAddresses>()
   /** Addresses that other hosts use, with the time until which they are not tried again. */
   readonly #usedUntilMs = new Map<Ipv4, number>()
   /** The leases that were passed to `noteUse`, and are not written to the store yet. */
@@ -400,15 +406,15 @@ export class StoreBindings implements Bindings {
    * address until the caller deletes that entry. Rejects with JGD_POOL_FULL.
    */
   async #claimAddress(request: BindRequest): Promise<Claim> {
-    const { probe, clock, log } = this.#options
-    const { link } = request.subnet
+    const { clock, log } = this.#options
+    const spares = this.#sparesOn(request.subnet)
     for (let probes = 0; ; probes += 1) {
-      const address = this.#chooseAddress(request)
+      const address = this.#chooseAddress(request, spares)
       this.#claims.set(address, request)
       const claim = { address, previous: this.#copy.bindingAt(address) }
       // ARP does not reach a subnet behind a relay, so skip the probe there. Also stop after `probesMax` probes.
-      if (link === undefined || probes === probesMax) return claim
-      const user = await probe.userOf(formatIpv4(address), link.name)
+      if (spares === undefined || probes === probesMax) return claim
+      const user = await spares.userOf(address)
       if (user === undefined || user === request.mac) return claim
       this.#claims.delete(address)
       if (this.#usedUntilMs.size >= usedByOtherHostsMax) this.#usedUntilMs.clear()
@@ -420,11 +426,38 @@ export class StoreBindings implements Bindings {
     }
   }
 
+  /** Undefined for a subnet behind a relay. */
+  #sparesOn(subnet: ServedSubnet): SpareAddresses | undefined {
+    if (subnet.link === undefined) return undefined
+    const { probe, clock } = this.#options
+    const spares = this.#spares.get(subnet) ?? new SpareAddresses(probe, clock, subnet.link.name)
+    this.#spares.set(subnet, spares)
+    return spares
+  }
+
+  /**
+   * Returns a spare address, if there is one. During a burst, this node first adds spare addresses from its share of the
+   * range, until it has one for each waiting machine.
+   */
+  #chooseSpare(
+    { mac, subnet, otherNodes = [] }: BindRequest,
+    spares: SpareAddresses,
+    isTaken: (address: Ipv4) => boolean,
+  ): Ipv4 | undefined {
+    const { pool } = subnet.settings()
+    const isUnsuitable = (address: Ipv4): boolean =>
+      !isInShareOf(subnet.address, otherNodes, address) || spares.has(address) || isTaken(address)
+    if (this.#claims.size >= burstMin) {
+      spares.fill(this.#claims.size, () => chooseAddress(pool, mac, isUnsuitable))
+    }
+    return spares.first((address) => poolContains(pool, address) && !isTaken(address))
+  }
+
   /**
    * Returns a free address for the request. If there is none, throws JGD_POOL_FULL with a message that tells the
    * operator what to do.
    */
-  #chooseAddress(request: BindRequest): Ipv4 {
+  #chooseAddress(request: BindRequest, spares: SpareAddresses | undefined): Ipv4 {
     const { mac, subnet } = request
     const { pool, leaseSeconds } = subnet.settings()
     const name = formatSubnet(subnet)
@@ -440,12 +473,12 @@ export class StoreBindings implements Bindings {
     if (reservedAddress !== undefined) return reservedAddress
     this.#requireCapacityFor(request)
     const reserved = this.#reservedOn(subnet)
-    const address = chooseAddress(
-      pool,
-      mac,
-      (candidate) => reserved.has(candidate) || this.#isTaken(candidate, leaseSeconds),
-      parseIpv4(declined[0]?.value.address ?? ''),
-    )
+    const isTaken = (candidate: Ipv4): boolean =>
+      reserved.has(candidate) || this.#isTaken(candidate, leaseSeconds)
+    const declinedAddress = parseIpv4(declined[0]?.value.address ?? '')
+    const mayUseSpare = spares !== undefined && declinedAddress === undefined
+    const spare = mayUseSpare ? this.#chooseSpare(request, spares, isTaken) : undefined
+    const address = spare ?? chooseAddress(pool, mac, isTaken, declinedAddress)
     if (address !== undefined) return address
     throw this.#reportPoolFull(
       subnet,

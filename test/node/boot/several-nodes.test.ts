@@ -1,9 +1,16 @@
 /** Several boot nodes on one link. All of them receive the broadcasts of a new machine. */
 import t from 'tap'
-import { firstNodeFor } from '../../../src/core/netboot/dhcp/first-node.ts'
+import { firstNodeFor, isInShareOf } from '../../../src/core/netboot/dhcp/first-node.ts'
 import type { Mac } from '../../../src/core/netboot/hardware.ts'
-import { ip, ipxe } from '../../core/netboot/clients.ts'
-import { bootLink, simulatedCluster, simulatedLink, unconfigured } from './simulated-link.ts'
+import { burstMin } from '../../../src/node/boot/store-bindings.ts'
+import { ip, ipxe, request } from '../../core/netboot/clients.ts'
+import {
+  bootLink,
+  runLoopTurns,
+  simulatedCluster,
+  simulatedLink,
+  unconfigured,
+} from './simulated-link.ts'
 
 const nodeAddress = bootLink.address
 const others = [ip('10.77.0.11'), ip('10.77.0.12')]
@@ -20,6 +27,20 @@ t.test('each node is the first responder for a third of the machines', (t) => {
   }
   t.ok(macs.every((mac) => firstNodeFor(mac, nodes) === firstNodeFor(mac, nodes.toReversed())))
   t.end()
+})
+
+t.test('during a burst, a node offers addresses from its own share of the range', async (t) => {
+  const cluster = { ...simulatedCluster, otherBootNodes: () => others }
+  const { bindings, receive } = await simulatedLink(t, bootLink, { cluster })
+  const own = macs.filter((mac) => firstNodeFor(mac, [nodeAddress, ...others]) === nodeAddress)
+  const burst = own.slice(0, burstMin + 10)
+  for (const mac of burst)
+    receive(request({ type: 'discover', client: ipxe, mac }), unconfigured, 67)
+  await runLoopTurns()
+  for (const mac of burst.slice(burstMin)) {
+    const address = bindings.lookup(mac, bootLink)?.address
+    t.ok(address !== undefined && isInShareOf(nodeAddress, others, address))
+  }
 })
 
 t.test(

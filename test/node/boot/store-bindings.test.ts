@@ -8,8 +8,10 @@ import { chooseAddress } from '../../../src/core/netboot/pool.ts'
 import { admissions, bindingsByAddress } from '../../../src/core/records/keyspace.ts'
 import { bindingsByMachine } from '../../../src/core/records/keyspace.ts'
 import type { AdmissionRecord } from '../../../src/core/records/schemas/trust.ts'
-import { StoreBindings } from '../../../src/node/boot/store-bindings.ts'
+import { probeValidMs, spareAddressesMax } from '../../../src/node/boot/spare-addresses.ts'
+import { burstMin, StoreBindings } from '../../../src/node/boot/store-bindings.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
+import type { BootLink } from '../../../src/node/boot/bindings.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
 import { ip, mac } from '../../core/netboot/clients.ts'
 import { makeBootLink, makeRelayedSubnet } from './boot-link.ts'
@@ -31,6 +33,8 @@ interface Node {
   /** Makes the wall clock wrong, without any time passing. */
   readonly shiftWallClock: (ms: number) => void
   readonly alarms: readonly string[]
+  /** The addresses that the node has probed by ARP, in order. */
+  readonly probed: readonly string[]
 }
 
 interface NodeOptions {
@@ -39,12 +43,15 @@ interface NodeOptions {
   readonly hosts?: ReadonlyMap<string, string>
   /** Called while the node waits for responses to its ARP request. */
   readonly duringProbe?: () => Promise<unknown>
+  /** The monotonic clock moves only when the test calls `advanceClock`. */
+  readonly isTimeStopped?: boolean
 }
 
 function makeBootNode(t: Test, access: LocalAccess, options: NodeOptions = {}): Node {
-  const { reserved = [], hosts, duringProbe } = options
+  const { reserved = [], hosts, duringProbe, isTimeStopped = false } = options
   const stop = new AbortController()
   const alarms: string[] = []
+  const probed: string[] = []
   let aheadMs = 0
   let wallErrorMs = 0
   const system = systemClock()
@@ -52,7 +59,7 @@ function makeBootNode(t: Test, access: LocalAccess, options: NodeOptions = {}): 
   const clock: Clock = {
     ...system,
     wallMs: () => 1_700_000_000_000 + aheadMs + wallErrorMs,
-    monotonicMs: () => system.monotonicMs() + aheadMs,
+    monotonicMs: () => (isTimeStopped ? 0 : system.monotonicMs()) + aheadMs,
     // Timers of 5 s or more fire only when the test calls `advanceClock`.
     after: (delayMs, fire) => {
       if (delayMs < 5000) return system.after(delayMs, fire)
@@ -68,6 +75,7 @@ function makeBootNode(t: Test, access: LocalAccess, options: NodeOptions = {}): 
     log,
     probe: {
       userOf: async (address) => {
+        probed.push(address)
         await duringProbe?.()
         return hosts?.get(address)
       },
@@ -83,6 +91,7 @@ function makeBootNode(t: Test, access: LocalAccess, options: NodeOptions = {}): 
   return {
     bindings,
     alarms,
+    probed,
     shiftWallClock: (ms) => void (wallErrorMs += ms),
     advanceClock: (ms) => {
       aheadMs += ms
@@ -653,6 +662,104 @@ t.test('an address that another host uses is not given out', async (t) => {
   await runLoopTurns()
   const binding = await bindings.bind({ mac, isNetbootClient: false, subnet: smallLink })
   t.equal(formatIpv4(binding.address), '10.78.0.5')
+})
+
+/** Asks for the addresses of `count` new machines at the same time. `first` is the number of the first machine. */
+async function bindMany(
+  { bindings }: Node,
+  link: BootLink,
+  { first = 0, count, otherNodes = [] }: { first?: number; count: number; otherNodes?: Ipv4[] },
+): Promise<string[]> {
+  const macs = Array.from({ length: count }, (_, at) => bulkMacOf(first + at))
+  const bound = await Promise.all(
+    macs.map((each) =>
+      bindings.bind({ mac: each, isNetbootClient: true, subnet: link, otherNodes }),
+    ),
+  )
+  return bound.map(({ address }) => formatIpv4(address))
+}
+
+t.test('during a burst, a node probes addresses before machines ask for them', async (t) => {
+  const node = makeBootNode(t, localStore().access, { isTimeStopped: true })
+  await runLoopTurns()
+  const link = makeBootLink('10.76.0.1', 16)
+  await bindMany(node, link, { count: burstMin })
+  t.equal(node.probed.length, burstMin, 'a few machines cause no extra probes')
+  const burst = await bindMany(node, link, { first: 100, count: 1000 })
+  const probed = new Set(node.probed)
+  t.ok(burst.every((address) => probed.has(address)))
+  t.ok(probed.size <= burstMin + burst.length + spareAddressesMax)
+  t.equal(node.probed.length, probed.size, 'no address is probed twice')
+  const following = await bindMany(node, link, { first: 2000, count: 100 })
+  t.ok(
+    following.every((address) => probed.has(address)),
+    'the next machines wait for no probe',
+  )
+  node.advanceClock(probeValidMs)
+  const probeCount = node.probed.length
+  const late = await bindMany(node, link, { first: 3000, count: 1 })
+  t.same(node.probed.slice(probeCount), late, 'an old probe is not trusted')
+})
+
+t.test('a spare address is not given out if it is no longer available', async (t) => {
+  const cluster = localStore()
+  const link = makeBootLink('10.76.0.1', 16)
+  const hosts = new Map<string, string>()
+  const node = makeBootNode(t, cluster.access, { hosts, isTimeStopped: true })
+  await runLoopTurns()
+  for (let host = 0; host < 256; host += 1) hosts.set(`10.76.200.${host}`, '52:54:00:00:00:99')
+  let pool = { first: ip('10.76.200.240'), last: ip('10.76.210.0') }
+  const changing = { ...link, settings: () => ({ ...link.settings(), pool }) }
+  const burst = await bindMany(node, changing, { count: 500 })
+  t.ok(node.probed.some((address) => hosts.has(address)))
+  t.notOk(
+    burst.some((address) => hosts.has(address)),
+    'another host uses it',
+  )
+
+  const [spare = ''] = node.probed.filter((each) => !burst.includes(each) && !hosts.has(each))
+  const single = makeBootLink('10.76.0.2', 16, { pool: { first: ip(spare), last: ip(spare) } })
+  const other = makeBootNode(t, cluster.access)
+  await runLoopTurns()
+  await admit(cluster.access, [bulkMacOf(1000)])
+  await runLoopTurns()
+  t.same(await bindMany(other, single, { first: 1000, count: 1 }), [spare])
+  await runLoopTurns()
+  const next = await bindMany(node, changing, { first: 2000, count: 20 })
+  t.notOk(next.includes(spare), 'another node has bound it')
+  t.equal(node.bindings.lookupAddress(ip(spare)), bulkMacOf(1000))
+
+  pool = { first: ip('10.76.220.0'), last: ip('10.76.220.255') }
+  const [moved] = await bindMany(node, changing, { first: 3000, count: 1 })
+  t.match(moved, /^10\.76\.220\./, 'it is outside the new range')
+})
+
+t.test('during a burst, the nodes of a link choose different addresses', async (t) => {
+  const cluster = localStore()
+  const links = ['10.76.0.1', '10.76.0.2', '10.76.0.3'].map((own) => makeBootLink(own, 22))
+  const nodes = links.map((link) => ({
+    link,
+    node: makeBootNode(t, cluster.access, { isTimeStopped: true }),
+    otherNodes: links.filter((each) => each !== link).map(({ address }) => address),
+  }))
+  await runLoopTurns()
+  const probed = await Promise.all(
+    nodes.map(async ({ link, node, otherNodes }, at) => {
+      await bindMany(node, link, { first: 1000 * at, count: 60, otherNodes })
+      // The first machines get their addresses before the node notices the burst.
+      return node.probed.slice(burstMin)
+    }),
+  )
+  t.equal(new Set(probed.flat()).size, probed.flat().length)
+  t.equal(readBindings(t, cluster).length, 180)
+})
+
+t.test('a node uses the shares of other nodes when its own share is full', async (t) => {
+  const node = makeBootNode(t, localStore().access)
+  await runLoopTurns()
+  const otherNodes = [ip('10.77.0.11'), ip('10.77.0.12')]
+  const addresses = await bindMany(node, subnet, { count: 100, otherNodes })
+  t.equal(new Set(addresses).size, 100)
 })
 
 t.test('a machine behind a relay does not wait for an ARP probe', async (t) => {
