@@ -30,24 +30,37 @@ export const probesMax = 256
 /** A datagram that waits for an ARP response takes about 1 KiB of its socket's send buffer. */
 const sendBufferBytes = probesMax * 2048
 
+interface SharedSocket {
+  readonly descriptor: number
+  /** The number of probes that use the socket. The last of them closes it. */
+  users: number
+}
+
 /** The first probe may write a temporary file to `codeDirectory`, which must not be mounted noexec. */
 export function arpProbe(codeDirectory: string): AddressProbe {
   const limit = new ConcurrencyLimit(probesMax)
-  /** The probes of an interface share a socket. Invariant: `users` is the number of these probes, and at least 1. */
-  const sockets = new Map<string, { readonly descriptor: number; users: number }>()
-  const userOf: AddressProbe['userOf'] = async (address, device) => {
-    const descriptor = sockets.get(device)?.descriptor ?? openSocket(codeDirectory, device)
-    if (descriptor === undefined) return undefined
-    const socket = sockets.get(device) ?? { descriptor, users: 0 }
+  /** The socket that new probes of each interface use. */
+  const sockets = new Map<string, SharedSocket>()
+  const userOf = async (
+    address: string,
+    device: string,
+    isRetry = false,
+  ): Promise<string | undefined> => {
+    const socket = sockets.get(device) ?? openSocket(codeDirectory, device)
+    if (socket === undefined) return undefined
     sockets.set(device, socket)
     socket.users += 1
     try {
-      return await probe(loadSocketCalls(codeDirectory), descriptor, address, device)
+      const result = await probe(loadSocketCalls(codeDirectory), socket.descriptor, address, device)
+      if (result !== 'not-sent') return result?.mac
+      // The send buffer may be full, or the socket may belong to an interface that was replaced.
+      if (sockets.get(device) === socket) sockets.delete(device)
+      return isRetry ? undefined : await userOf(address, device, true)
     } finally {
       socket.users -= 1
       if (socket.users === 0) {
-        sockets.delete(device)
-        closeSync(descriptor)
+        if (sockets.get(device) === socket) sockets.delete(device)
+        closeSync(socket.descriptor)
       }
     }
   }
@@ -70,25 +83,25 @@ async function probe(
   socket: number,
   address: string,
   device: string,
-): Promise<string | undefined> {
+): Promise<ArpEntry | 'not-sent' | undefined> {
   const peer = encodeSocketAddress(address, discardPort)
   const request = encodeArpRequest(peer, device)
   const earlier = readEntry(calls, socket, request)
-  if (earlier?.isPermanent === true) return earlier.mac
+  if (earlier?.isPermanent === true) return earlier
   if (earlier !== undefined) calls.ioctl(socket, linux.SIOCDARP, request)
-  calls.sendto(socket, payload, payload.length, 0, peer, peer.length)
+  if (calls.sendto(socket, payload, payload.length, 0, peer, peer.length) === -1) return 'not-sent'
   await sleep(responseWaitMs)
   const entry = readEntry(calls, socket, request)
   // The kernel would keep the entry, and repeat an unanswered request for three seconds.
   if (entry?.isPermanent !== true) calls.ioctl(socket, linux.SIOCDARP, request)
-  return entry?.mac
+  return entry
 }
 
 /** Returns undefined on failure, for example when the interface is gone. */
-function openSocket(codeDirectory: string, device: string): number | undefined {
+function openSocket(codeDirectory: string, device: string): SharedSocket | undefined {
   try {
     const options = { device, address: '0.0.0.0', port: 0, shared: false, sendBufferBytes }
-    return openLinkSocket(codeDirectory, options)
+    return { descriptor: openLinkSocket(codeDirectory, options), users: 0 }
   } catch (error) {
     if (error instanceof LinkSocketError) return undefined
     throw error

@@ -8,6 +8,7 @@ import {
   connectClient,
   makeNamespace,
   runIn,
+  untilLinkRuns,
 } from '../../node/boot/namespaces.ts'
 
 t.test(
@@ -54,5 +55,22 @@ t.test(
     t.equal(await probe(), mac)
     execFileSync('ip', ['-n', node, 'link', 'delete', 'eth0'])
     t.equal(await probe(), 'unused', 'a missing interface is not an error')
+  },
+)
+
+t.test(
+  'a probe finds a host although its interface was replaced during an earlier probe',
+  { skip: cannotMakeNamespaces },
+  async (t) => {
+    const node = makeNamespace(t)
+    connectClient(t, node, 'eth0')
+    const client = connectClient(t, node, 'eth1')
+    addAddress(node, 'eth1', '10.77.0.10/24')
+    addAddress(client, 'eth0', '10.77.0.150/24')
+    await untilLinkRuns(node, 'eth1')
+    await untilLinkRuns(client, 'eth0')
+    const script = path.join(import.meta.dirname, 'probe-new-interface.ts')
+    const { output } = await runIn(node, process.execPath, script, t.testdir(), '10.77.0.150')
+    t.match(output.trim(), /^([0-9a-f]{2}:){5}[0-9a-f]{2}$/)
   },
 )
