@@ -409,7 +409,8 @@ export class StoreBindings implements Bindings {
     const { clock, log } = this.#options
     const spares = this.#sparesOn(request.subnet)
     for (let probes = 0; ; probes += 1) {
-      const address = this.#chooseAddress(request, spares)
+      // Spare addresses are often adjacent. If another host uses one, then hosts probably use the next ones too.
+      const address = this.#chooseAddress(request, probes === 0 ? spares : undefined)
       this.#claims.set(address, request)
       const claim = { address, previous: this.#copy.bindingAt(address) }
       // ARP does not reach a subnet behind a relay, so skip the probe there. Also stop after `probesMax` probes.

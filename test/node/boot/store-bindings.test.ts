@@ -734,6 +734,23 @@ t.test('a spare address is not given out if it is no longer available', async (t
   t.match(moved, /^10\.76\.220\./, 'it is outside the new range')
 })
 
+t.test('a machine gets a free address although other hosts use all spare addresses', async (t) => {
+  const link = makeBootLink('10.76.0.1', 16)
+  const hosts = new Map<string, string>()
+  const runBurst = async (): Promise<{ node: Node; spares: string[] }> => {
+    const node = makeBootNode(t, localStore().access, { hosts, isTimeStopped: true })
+    await runLoopTurns()
+    const bound = await bindMany(node, link, { count: 3 * burstMin })
+    return { node, spares: node.probed.filter((address) => !bound.includes(address)) }
+  }
+  // The first burst only shows which addresses the second one will leave as spare addresses.
+  for (const address of (await runBurst()).spares) hosts.set(address, '52:54:00:00:00:99')
+  const { node, spares } = await runBurst()
+  t.same(spares, [...hosts.keys()])
+  const [address = ''] = await bindMany(node, link, { first: 1000, count: 1 })
+  t.notOk(hosts.has(address))
+})
+
 t.test('during a burst, the nodes of a link choose different addresses', async (t) => {
   const cluster = localStore()
   const links = ['10.76.0.1', '10.76.0.2', '10.76.0.3'].map((own) => makeBootLink(own, 22))
