@@ -34,12 +34,17 @@ export function jobSummary(
   }
 }
 
-/**
- * In the message of a blocked job, the details follow a colon. They may contain a blob's digest, so a caller needs the
- * scope `read` to see them. They are removed for a caller that has only the scope `monitor`.
- */
-export const messageWithoutDetails = ({ isBlocked, message }: JobStatusRecord): string =>
-  isBlocked ? message.replace(/:.*/s, '') : message
+/** The beginnings of a job's message that are known to be harmless. The rest may contain a blob's digest, for example. */
+const publicBeginnings = [
+  /^a user has stopped it/,
+  /^its (?:deadline has passed|results cannot be stored|table cannot be read)/,
+  /^\d+ (?:row has|rows have) failed(?:, and it allows \d+)?/,
+  /^--rate allows no more starts while instances wait for a machine/,
+]
+
+/** The message for a caller without the scope `read`. It is empty if the message is not known to be harmless. */
+export const messageWithoutDetails = ({ message }: JobStatusRecord): string =>
+  publicBeginnings.flatMap((beginning) => beginning.exec(message) ?? [])[0] ?? ''
 
 const visibleStatus = (
   { hasOnlyMonitorScope }: Permissions,

@@ -259,6 +259,25 @@ t.test('a monitor token sees counts, but no file, columns or results', async (t)
   t.equal((await node.ask('GET', '/v1/jobs/load/results', undefined, monitor)).status, 403)
 })
 
+t.test('a monitor token sees only the known part of the message of a job', async (t) => {
+  const node = await makeJobsNode()
+  await node.ask('PUT', '/v1/jobs/load', { file })
+  const monitor = await newTokenOptions(node, { scope: 'monitor' })
+  const heldBack = '--rate allows no more starts while instances wait for a machine'
+  for (const [message, visible = message] of [
+    ['HUNTER', ''],
+    ['its results cannot be stored: HUNTER', 'its results cannot be stored'],
+    [`${heldBack}. For details: jangada why load@1.service`, heldBack],
+    ['a user has stopped it'],
+    ['its deadline has passed'],
+    ['1 row has failed'],
+    ['12 rows have failed, and it allows 10'],
+  ] as const) {
+    await changeStatus(node, 'load', { message })
+    t.equal((await node.ask('GET', '/v1/jobs/load', undefined, monitor)).value.job.message, visible)
+  }
+})
+
 t.test('a limited token can access a job only if its limits cover the instances', async (t) => {
   const node = await makeJobsNode()
   const { ask } = node
