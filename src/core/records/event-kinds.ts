@@ -16,12 +16,13 @@ interface Subject {
  * - text from a unit file, a boot profile or the parameters of a job
  * - the name of a user, token, secret, registry, receiver or volume
  * - the digest of a blob
+ * - text from a host that is not admitted, such as the name that it claims
  * - the text of an error from the container engine or another program, because it may quote any of the above
  */
 type Visibility = 'public' | ((subject: Subject) => string)
 
 const eventKinds = {
-  'access.refused': 'public',
+  'access.refused': () => 'a client or machine was refused',
 
   // These messages quote only the summaries of alerts, which are public.
   'alert.firing': 'public',
@@ -81,18 +82,19 @@ const eventKinds = {
   'machine.lost': 'public',
   'machine.metadata-changed': 'public',
   'machine.off': 'public',
-  'machine.pending': 'public',
+  'machine.pending': () => 'a machine waits for admission',
   'machine.power-off': 'public',
   'machine.power-off-failed': ({ machine }) => `${machine} could not be switched off`,
   'machine.power-on': 'public',
   'machine.ready': 'public',
-  'machine.refused': 'public',
+  'machine.refused': () => 'an operator has refused a machine',
   'machine.requests-deleted': 'public',
   'machine.revoked': 'public',
   'machine.shutting-down': 'public',
   'machine.stays-on': ({ machine }) => `${machine} stays on`,
   'machine.undrained': 'public',
-  'machine.unreachable': 'public',
+  'machine.unreachable': ({ machine }) =>
+    `the cluster cannot reach ${machine} at the address that it announces`,
   'machine.wake-failed': 'public',
   'machine.waking': 'public',
   'machine.waking-paused': 'public',

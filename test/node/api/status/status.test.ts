@@ -194,7 +194,8 @@ t.test('the message of an event is hidden unless its kind is known to be public'
     ...['machine.power-off-failed', 'overlay.failed', 'overlay.not-encrypted', 'placement.stuck'],
     ...['profile.changed', 'schedule.failed', 'settings.changed', 'unit.anonymous-volume'],
     ...['unit.scaled', 'upgrade.failed', 'upgrade.waiting', 'volume.forgotten', 'volume.missing'],
-    'machine.stays-on',
+    ...['machine.stays-on', 'access.refused', 'machine.pending', 'machine.refused'],
+    'machine.unreachable',
   ]
   for (const kind of [...unknownKinds, ...detailedKinds]) put(kind, 'hunter2')
   put('machine.lost', 'n1 is lost')
