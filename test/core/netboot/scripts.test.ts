@@ -5,7 +5,7 @@ import { defaultProfile } from '../../../src/core/netboot/profiles/profile.ts'
 import {
   type BootScript,
   commandLineBytesMax,
-  kernelArguments,
+  kernelArguments as commandLineOf,
   type ScriptWriter,
 } from '../../../src/core/netboot/scripts/boot-script.ts'
 import { createGrubWriter } from '../../../src/core/netboot/scripts/grub.ts'
@@ -67,7 +67,7 @@ t.test('the digest of the compressed binary is left out first when the line is f
   const argument = `jangada.binary_zst_sha256=${digestOf('6')}`
   const lineOf = (loaderBytes: number) => {
     const image = { ...bootScript.image, compressedBinarySha256: digestOf('6') }
-    return kernelArguments({ ...bootScript, image }, { initrd: [], loaderBytes })
+    return commandLineOf({ ...bootScript, image }, { initrd: [], loaderBytes })
   }
   t.ok(lineOf(0).includes(argument))
   t.same(lineOf(commandLineBytesMax - lineOf(0).join(' ').length + 1), commonArguments)
