@@ -10,6 +10,7 @@
  */
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
 import t from 'tap'
 import type { PendingMachine, StatusReport } from '../../../src/node/api/response-schemas.ts'
 import { serialLog } from '../../../src/tools/rack/blank.ts'
@@ -148,9 +149,17 @@ await t.test('after a power cut of all machines, the cluster is back by itself',
   await Promise.all(rack.spec.blanks.map(({ name }) => rack.powerOff(name)))
   say('all machines are off')
   for (const { name } of rack.spec.blanks) await rack.powerOnBlank(name)
-  const after = await waitForStatus('a leader is elected', ({ term }) => term > before.term)
+  // A node knows the new leader before it has applied its whole log, and shows an older revision until then.
+  const after = await waitForStatus(
+    'a leader is elected',
+    ({ term, revision }) => term > before.term && revision > before.revision,
+  )
   t.equal(after.cluster, before.cluster, 'it is the same cluster')
-  t.ok(after.revision >= before.revision, 'no write is lost')
+  const lastEvent = before.events.at(-1)
+  t.ok(
+    after.events.some((event) => isDeepStrictEqual(event, lastEvent)),
+    'the last event before the power cut is not lost',
+  )
   // The records still say that the units run. Only the containers' own output proves that they have restarted.
   for (const { name } of firstThree) {
     const what = `the container on ${name} runs again, with its data`
