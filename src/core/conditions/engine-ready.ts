@@ -42,6 +42,8 @@ export interface EngineProbe {
 
 export interface EngineState {
   readonly isReady: boolean
+  /** False until the engine's first answer to this node. */
+  readonly hasStarted: boolean
   /** When the probes began to disagree with `isReady`; undefined if the last probe agreed with it. */
   readonly changingSinceMs: number | undefined
   /** The number of consecutive outages, each of which began within `engineFailureResetMs` of the previous recovery. */
@@ -52,6 +54,7 @@ export interface EngineState {
 
 export const initialEngineState: EngineState = {
   isReady: true,
+  hasStarted: false,
   changingSinceMs: undefined,
   failures: 0,
   readySinceMs: -Infinity,
@@ -73,6 +76,8 @@ export function updateEngineState(
 ): EngineState {
   const { sentMs, nowMs, failedProbe } = probe
   const hasAnswered = failedProbe === undefined
+  // When a machine boots, its node starts before its engine. A slow start is no reason to distrust the engine.
+  if (hasAnswered && !previous.hasStarted) return { ...initialEngineState, hasStarted: true }
   if (previous.isReady === hasAnswered) {
     const wasRecovering = !hasAnswered && previous.condition?.reason === engineRecovering
     const condition = wasRecovering ? notReady(failedProbe, name) : previous.condition

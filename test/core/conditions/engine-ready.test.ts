@@ -63,8 +63,19 @@ t.test('an engine that restarts stays ready; an engine that hangs does not', asy
   t.equal(engine.state.condition, undefined)
 })
 
+t.test('an engine that starts long after the node is ready at its first answer', async (t) => {
+  const engine = new Engine()
+  t.notOk(engine.isReadyAfterHanging(3 * engineResponseTimeoutMs), 'units go elsewhere meanwhile')
+  t.ok(engine.isReadyAfterAnswering(0))
+  t.equal(engine.state.condition, undefined)
+  t.notOk(engine.isReadyAfterHanging(engineResponseTimeoutMs))
+  t.equal(engine.state.failures, 1, 'the slow start was no failure')
+  t.notOk(engine.isReadyAfterAnswering(0))
+})
+
 t.test('after each further hang, an engine must respond for longer to become ready', async (t) => {
   const engine = new Engine()
+  engine.isReadyAfterAnswering(0)
   for (const failures of [1, 2, 3]) {
     t.notOk(engine.isReadyAfterHanging(engineResponseTimeoutMs))
     t.equal(engine.state.failures, failures)
