@@ -9,6 +9,7 @@ import { createServer as createHttpServer, type Server } from 'node:http'
 import { createServer as createHttpsServer, type Server as HttpsServer } from 'node:https'
 import { connect, type Socket } from 'node:net'
 import { dirname } from 'node:path'
+import { setImmediate } from 'node:timers/promises'
 import { assert, assertNever } from '../../base/assert.ts'
 import type { Log } from '../../ports/log.ts'
 import { makeDirectories } from '../files/file-tree.ts'
@@ -166,7 +167,10 @@ export async function openListener(
   )
   const handler = new RequestHandler(server, async () => {
     const loadedApi = typeof api === 'function' ? await api() : api
+    // Each step blocks the event loop. Heartbeats are sent between the steps.
+    await setImmediate()
     const app = await createApp(loadedApi, { serverFactory: () => server })
+    await setImmediate()
     clients.addHooks(app)
     limitRequests(app, limitedServer, new HttpResponses(responseLimits, onLimit))
     const options = { listener: address.kind, clientOf: clients.clientOf, bodyDeadlineMs }
