@@ -9,11 +9,10 @@
  */
 import { createSocket } from 'node:dgram'
 import { performance } from 'node:perf_hooks'
-import { option } from '../../../src/core/netboot/dhcp/options.ts'
-import { decodePacket } from '../../../src/core/netboot/dhcp/packet.ts'
-import type { DhcpPacket } from '../../../src/core/netboot/dhcp/packet.ts'
+import { assertPresent } from '../../../src/base/assert.ts'
+import { formatIpv4, type Ipv4 } from '../../../src/base/network/ipv4.ts'
+import { messageType, option } from '../../../src/core/netboot/dhcp/options.ts'
 import type { Mac } from '../../../src/core/netboot/hardware.ts'
-import { formatIpv4 } from '../../../src/base/network/ipv4.ts'
 import { biosRom, request, requestedIpOption } from '../../core/netboot/clients.ts'
 
 export interface ClientsResult {
@@ -28,81 +27,97 @@ export interface ClientsResult {
   readonly addresses: readonly string[]
 }
 
-/**
- * iPXE sends a request at these times, and gives up at `giveUpMs`, when the next retry would be due. No other
- * firmware gives up earlier.
- */
-const triesAtMs = [0, 1000, 3000, 7000]
-const giveUpMs = 15_000
+/** iPXE waits this long for each of its four tries, and then gives up. No other firmware gives up earlier. */
+const waitsMs = [1000, 2000, 4000, 8000]
 
 const [count = 1, first = 0, window] = process.argv.slice(2).map(Number)
 
 interface Client {
-  readonly xid: number
-  readonly mac: Mac
+  readonly discover: Buffer
+  /** `onReply` fills in the offered address and the server. */
+  readonly request: Buffer
   state: 'discover' | 'request' | 'done'
-  timers: NodeJS.Timeout[]
+  timer?: NodeJS.Timeout
 }
 
-const clients = new Map<number, Client>()
-const addresses = new Set<string>()
-let [started, finished, withoutAddress, duplicates, lastAckMs] = [0, 0, 0, 0, 0]
-
-// All machines share this socket, so it gets many replies at the same time.
-const socket = createSocket({ type: 'udp4', recvBufferSize: 4e6 })
-socket.on('message', (bytes) => {
-  const decoded = decodePacket(bytes)
-  if (decoded.kind === 'packet') onReply(decoded.packet)
-})
-await new Promise<void>((resolve) => socket.bind(68, '0.0.0.0', resolve))
-socket.setBroadcast(true)
-
-/** Sends the packet now, and again at the times of `triesAtMs`. */
-function sendRepeatedly(client: Client, bytes: Uint8Array): void {
-  new DataView(bytes.buffer, bytes.byteOffset).setUint32(4, client.xid)
-  // The client has no address yet, so it asks for broadcast replies.
-  bytes[10] = 0x80
-  for (const timer of client.timers) clearTimeout(timer)
-  client.timers = triesAtMs.map((atMs) =>
-    setTimeout(() => socket.send(bytes, 67, '255.255.255.255'), atMs),
-  )
-  client.timers.push(setTimeout(() => finish(client, false), giveUpMs))
-}
-
-function start(): void {
-  const number = first + started
+/**
+ * The packets are made before the measurement begins, because this program shares the processors with the servers. A
+ * client's `xid` is its `number` plus 1.
+ */
+function newClient(number: number): Client {
   // The MAC addresses of a rack are not in sequence. Multiplying by an odd number scatters them without collisions.
   const spread = Math.imul(number, 0x9e3779b1)
-  started += 1
   const mac = `02:00:${[24, 16, 8, 0]
     .map((shift) => ((spread >>> shift) & 0xff).toString(16).padStart(2, '0'))
     .join(':')}` as Mac
-  const client: Client = { xid: number + 1, mac, state: 'discover', timers: [] }
-  clients.set(client.xid, client)
-  discover(client)
+  const packet = (fields: Pick<Parameters<typeof request>[0], 'type' | 'extraOptions'>): Buffer => {
+    const bytes = Buffer.from(request({ ...fields, client: biosRom, mac }))
+    bytes.writeUInt32BE(number + 1, 4)
+    // The client has no address yet, so it asks for broadcast replies.
+    bytes[10] = 0x80
+    return bytes
+  }
+  const extraOptions = [
+    requestedIpOption('0.0.0.0'),
+    [option.serverIdentifier, new Uint8Array(4)] as const,
+  ]
+  return {
+    discover: packet({ type: 'discover' }),
+    request: packet({ type: 'request', extraOptions }),
+    state: 'discover',
+  }
 }
 
-function discover(client: Client): void {
-  client.state = 'discover'
-  sendRepeatedly(client, request({ type: 'discover', client: biosRom, mac: client.mac }))
+const clients = Array.from({ length: count }, (_, at) => newClient(first + at))
+const addresses = new Set<Ipv4>()
+let [started, finished, withoutAddress, duplicates, lastAckMs] = [0, 0, 0, 0, 0]
+
+// All machines share this socket, so it gets many replies at the same time.
+const socket = createSocket({
+  type: 'udp4',
+  recvBufferSize: 4e6,
+  lookup: (numeric, _options, done) => done(null, numeric, 4),
+})
+socket.on('message', onReply)
+await new Promise<void>((resolve) => socket.bind(68, '0.0.0.0', resolve))
+socket.setBroadcast(true)
+
+/** Sends the packet of `state` now, and again after each of `waitsMs`. */
+function send(client: Client, state: 'discover' | 'request', attempt = 0): void {
+  const waitMs = waitsMs[attempt]
+  if (waitMs === undefined) return finish(client, false)
+  client.state = state
+  socket.send(client[state], 67, '255.255.255.255')
+  clearTimeout(client.timer)
+  client.timer = setTimeout(send, waitMs, client, state, attempt + 1)
 }
 
-function onReply(packet: DhcpPacket): void {
-  const client = clients.get(packet.xid)
+function start(): void {
+  send(assertPresent(clients[started], 'the next client'), 'discover')
+  started += 1
+}
+
+/** The offset of an option's value. No server of these tests puts options into other fields. */
+function offsetOf(packet: Buffer, code: number): number {
+  let at = 240
+  while (packet.readUInt8(at) !== code) at += 2 + packet.readUInt8(at + 1)
+  return at + 2
+}
+
+function onReply(reply: Buffer): void {
+  const client = clients[reply.readUInt32BE(4) - 1 - first]
   if (client === undefined) return
-  const server = packet.options.get(option.serverIdentifier) ?? new Uint8Array()
-  const address = formatIpv4(packet.yiaddr)
-  if (packet.messageType === 'offer' && client.state === 'discover') {
-    client.state = 'request'
-    const extraOptions = [requestedIpOption(address), [option.serverIdentifier, server] as const]
-    sendRepeatedly(
-      client,
-      request({ type: 'request', client: biosRom, mac: client.mac, extraOptions }),
-    )
-  } else if (packet.messageType === 'nak' && client.state === 'request') {
+  const type = reply[offsetOf(reply, option.messageType)]
+  const address = reply.readUInt32BE(16) as Ipv4
+  if (type === messageType.offer && client.state === 'discover') {
+    const server = reply.readUInt32BE(offsetOf(reply, option.serverIdentifier))
+    client.request.writeUInt32BE(server, offsetOf(client.request, option.serverIdentifier))
+    client.request.writeUInt32BE(address, offsetOf(client.request, option.requestedAddress))
+    send(client, 'request')
+  } else if (type === messageType.nak && client.state === 'request') {
     // dnsmasq may offer one address to several clients.
-    discover(client)
-  } else if (packet.messageType === 'ack' && client.state === 'request') {
+    send(client, 'discover')
+  } else if (type === messageType.ack && client.state === 'request') {
     if (addresses.has(address)) duplicates += 1
     addresses.add(address)
     lastAckMs = performance.now()
@@ -113,7 +128,7 @@ function onReply(packet: DhcpPacket): void {
 function finish(client: Client, hasAddress: boolean): void {
   if (client.state === 'done') return
   client.state = 'done'
-  for (const timer of client.timers) clearTimeout(timer)
+  clearTimeout(client.timer)
   finished += 1
   if (!hasAddress) withoutAddress += 1
   if (window !== undefined && started < count) start()
@@ -124,12 +139,14 @@ function finish(client: Client, hasAddress: boolean): void {
     withoutAddress,
     duplicates,
     seconds,
-    addresses: [...addresses],
+    addresses: [...addresses].map(formatIpv4),
   }
   process.stdout.write(`${JSON.stringify(result)}\n`)
   socket.close()
+  process.getBuiltinModule('fs').appendFileSync('/tmp/q/wins', `${t0} ${Number(process.hrtime.bigint())/1e9} ${process.pid}\n`)
 }
 
+const t0=Number(process.hrtime.bigint())/1e9
 const startMs = performance.now()
 for (let at = 0; at < Math.min(count, window ?? count); at += 1) {
   setTimeout(start, window === undefined ? (at * 1000) / count : 0)
