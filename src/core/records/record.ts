@@ -4,7 +4,7 @@
  * unknown version.
  */
 import { type Static, type TSchema } from 'typebox'
-import { Compile } from 'typebox/compile'
+import { schemaGuard } from './schema-guard.ts'
 import { assert, AssertionError } from '../../base/assert.ts'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import type { Revision } from '../../base/ids.ts'
@@ -51,12 +51,7 @@ export function recordKind<S extends TSchema, Parts extends readonly string[]>(
   schema: S,
 ): RecordKind<Static<S>, Parts> {
   assert(prefix.endsWith('/'), 'a prefix ends in a slash')
-  let check: { Check(value: unknown): boolean } | undefined
-  // Compiling a schema takes a millisecond, so each schema is compiled when it is first used.
-  const isValid = (value: unknown): boolean => {
-    check ??= Compile(schema)
-    return check.Check(value)
-  }
+  const isValid = schemaGuard(schema)
   const join = (parts: readonly string[]): string => {
     const invalid = parts.find((part) => !isKeyPart(part))
     if (invalid !== undefined) throw new AssertionError(`"${invalid}" is not valid in a key`)
@@ -89,7 +84,7 @@ export function recordKind<S extends TSchema, Parts extends readonly string[]>(
       if (!isValid(value)) return undefined
       return {
         key: item.key,
-        value: value as Static<S>,
+        value,
         createRevision: item.createRevision,
         modRevision: item.modRevision,
       }

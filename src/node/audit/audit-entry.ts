@@ -1,6 +1,6 @@
 /** One line of the audit log, and the query that selects lines. */
 import * as Type from 'typebox'
-import { Compile } from 'typebox/compile'
+import { schemaGuard } from '../../core/records/schema-guard.ts'
 
 export const auditEntrySchema = Type.Object({
   /** The time of the request, by the clock of the machine that answered it. */
@@ -67,14 +67,13 @@ export const newestEntries = <T extends { readonly atMs: number }>(
   limit: number,
 ): T[] => entries.toSorted((a, b) => a.atMs - b.atMs).slice(-limit)
 
-let compiled: { Check(value: unknown): boolean } | undefined
+const isAuditEntry = schemaGuard(auditEntrySchema)
 
 /** Undefined for a line that a crash has cut off. */
 export function parseEntry(line: string): AuditEntry | undefined {
-  compiled ??= Compile(auditEntrySchema)
   try {
     const value: unknown = JSON.parse(line)
-    return compiled.Check(value) ? (value as AuditEntry) : undefined
+    return isAuditEntry(value) ? value : undefined
   } catch {
     return undefined
   }

@@ -1,13 +1,12 @@
 /** `hardware.json`: the hardware that the state directory belongs to. */
 import * as Type from 'typebox'
-import { Compile } from 'typebox/compile'
+import { schemaGuard } from '../../core/records/schema-guard.ts'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { MachineId } from '../../base/ids.ts'
 import { hardwareOf, isOtherHardware } from '../../core/trust/hardware.ts'
 import type { HardwareFacts } from '../../core/trust/machine-id.ts'
 import { type Disk, replaceFile } from '../../ports/files/disk.ts'
-import { compileLazily } from './messages.ts'
 
 const hardwarePath = 'hardware.json'
 const macsMax = 64
@@ -16,9 +15,7 @@ const hardwareSchema = Type.Object({
   smbiosUuid: Type.Union([Type.String(), Type.Null()]),
   macs: Type.Array(Type.String(), { maxItems: macsMax }),
 })
-const isHardwareFile = compileLazily<Type.Static<typeof hardwareSchema>>(() =>
-  Compile(hardwareSchema),
-)
+const isHardwareFile = schemaGuard(hardwareSchema)
 
 /** Records that the state directory belongs to this hardware. */
 export async function writeHardware(

@@ -12,10 +12,10 @@ import {
   type MachineId,
 } from '../../base/ids.ts'
 import * as Type from 'typebox'
-import { Compile } from 'typebox/compile'
+import { schemaGuard } from '../../core/records/schema-guard.ts'
 import type { Crypto, KeyPair } from '../../ports/crypto.ts'
 import { type Disk, DiskError, replaceFile } from '../../ports/files/disk.ts'
-import { compileLazily, peerSchema, type Peer } from './messages.ts'
+import { peerSchema, type Peer } from './messages.ts'
 
 export interface IdentityFiles {
   readonly clusterId: ClusterId
@@ -54,9 +54,9 @@ const peersSchema = Type.Object({
   v: Type.Literal(1),
   peers: Type.Array(peerSchema, { maxItems: peersMax }),
 })
-const isIdentity = compileLazily<Type.Static<typeof identitySchema>>(() => Compile(identitySchema))
-const isNextIdentity = compileLazily<NextIdentity>(() => Compile(nextIdentitySchema))
-const isPeersFile = compileLazily<Type.Static<typeof peersSchema>>(() => Compile(peersSchema))
+const isIdentity = schemaGuard(identitySchema)
+const isNextIdentity = schemaGuard(nextIdentitySchema)
+const isPeersFile = schemaGuard(peersSchema)
 
 /**
  * If an identity already exists, the whole new identity is first written to `identity-next.json`. Otherwise a power

@@ -1,6 +1,6 @@
 /** The messages between a joining machine and the cluster, as JSON over TLS. */
 import * as Type from 'typebox'
-import { Compile } from 'typebox/compile'
+import { schemaGuard } from '../../core/records/schema-guard.ts'
 import { plainTextPattern } from '../../base/text/control-characters.ts'
 import { macPattern } from '../../base/ids.ts'
 import { diskPermissionSchema, disksSchema } from '../../core/records/schemas/machine.ts'
@@ -109,18 +109,7 @@ const errorBodySchema = Type.Object({
 })
 export type RemoteError = Type.Static<typeof errorBodySchema>
 
-type Checker<T> = (value: unknown) => value is T
-
-/** Compiles the schema once, at the first use, because most processes never enrol a machine. */
-export function compileLazily<T>(compile: () => { Check(value: unknown): boolean }): Checker<T> {
-  let compiled: { Check(value: unknown): boolean } | undefined
-  return (value): value is T => {
-    compiled ??= compile()
-    return compiled.Check(value)
-  }
-}
-
-export const isEnrolRequest = compileLazily<EnrolRequest>(() => Compile(enrolRequestSchema))
-export const isEnrolResponse = compileLazily<EnrolResponse>(() => Compile(enrolResponseSchema))
-export const isRenewRequest = compileLazily<RenewRequest>(() => Compile(renewRequestSchema))
-export const isRemoteError = compileLazily<RemoteError>(() => Compile(errorBodySchema))
+export const isEnrolRequest = schemaGuard(enrolRequestSchema)
+export const isEnrolResponse = schemaGuard(enrolResponseSchema)
+export const isRenewRequest = schemaGuard(renewRequestSchema)
+export const isRemoteError = schemaGuard(errorBodySchema)

@@ -1,6 +1,6 @@
 /** The messages that carry heartbeats between agents, voters and the leader, with their schemas. */
 import * as Type from 'typebox'
-import { Compile } from 'typebox/compile'
+import { schemaGuard } from '../../core/records/schema-guard.ts'
 import { conditionsMax, reportedConditionSchema } from '../../core/records/schemas/machine.ts'
 import { unitStateSchema } from '../../core/records/schemas/unit.ts'
 import { trackedMachinesMax, type HeartbeatStatus } from '../../core/liveness/heartbeat-table.ts'
@@ -51,7 +51,7 @@ const checkHeartbeatSchema = checker(heartbeatSchema)
 export const checkHeartbeat = (body: unknown): Heartbeat =>
   checkHeartbeatSchema(withoutInvalidConditions(body))
 
-let conditionSchema: { Check(value: unknown): boolean } | undefined
+const isCondition = schemaGuard(reportedConditionSchema)
 
 /**
  * Removes conditions that do not match the schema: a machine must not count as lost because of an invalid
@@ -59,9 +59,8 @@ let conditionSchema: { Check(value: unknown): boolean } | undefined
  */
 function withoutInvalidConditions(heartbeat: unknown): unknown {
   if (!isObject(heartbeat) || !Array.isArray(heartbeat.conditions)) return heartbeat
-  conditionSchema ??= Compile(reportedConditionSchema)
   const { conditions } = heartbeat
-  const valid = conditions.filter((each) => conditionSchema?.Check(each)).slice(0, conditionsMax)
+  const valid = conditions.filter(isCondition).slice(0, conditionsMax)
   return valid.length === conditions.length ? heartbeat : { ...heartbeat, conditions: valid }
 }
 

@@ -1,6 +1,6 @@
 /** The schemas of store calls between machines, checked on arrival. */
 import * as Type from 'typebox'
-import { Compile } from 'typebox/compile'
+import { schemaGuard } from '../../core/records/schema-guard.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { revision } from '../../base/ids.ts'
 import { maxKeyLength, maxLeaseIdLength } from '../../core/store/types.ts'
@@ -61,18 +61,14 @@ const leaseQuerySchema = Type.Object({
 
 const leaseListSchema = Type.Object({ after: Type.String({ maxLength: maxLeaseIdLength }) })
 
-/**
- * Returns a function that throws JGD_BAD_REQUEST for a body that does not match. The schema is
- * compiled when the function is first used.
- */
+/** Returns a function that throws JGD_BAD_REQUEST for a body that does not match. */
 export function checker<S extends Type.TSchema>(schema: S): (body: unknown) => Type.Static<S> {
-  let compiled: { Check(value: unknown): boolean } | undefined
+  const isValid = schemaGuard(schema)
   return (body) => {
-    compiled ??= Compile(schema)
-    if (!compiled.Check(body)) {
+    if (!isValid(body)) {
       throw new JangadaError('JGD_BAD_REQUEST', 'the call does not match the schema of its method')
     }
-    return body as Type.Static<S>
+    return body
   }
 }
 

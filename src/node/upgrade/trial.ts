@@ -5,7 +5,7 @@
  * binary and records the rollback in this file.
  */
 import * as Type from 'typebox'
-import { Compile } from 'typebox/compile'
+import { schemaGuard } from '../../core/records/schema-guard.ts'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { type Disk, replaceFile } from '../../ports/files/disk.ts'
 
@@ -37,15 +37,14 @@ const trialSchema = Type.Object({
 })
 export type Trial = Type.Static<typeof trialSchema>
 
-let check: { Check(value: unknown): boolean } | undefined
+const isTrial = schemaGuard(trialSchema)
 
 /** Undefined before the first replacement, and when the file is damaged. */
 export async function readTrial(disk: Disk): Promise<Trial | undefined> {
   if (!(await disk.exists(trialPath))) return undefined
   try {
     const value: unknown = JSON.parse(fromUtf8(await disk.readFile(trialPath)))
-    check ??= Compile(trialSchema)
-    return check.Check(value) ? (value as Trial) : undefined
+    return isTrial(value) ? value : undefined
   } catch (error) {
     if (error instanceof SyntaxError) return undefined
     throw error

@@ -3,7 +3,7 @@
  * stream, and the wire format and feature level that the sender supports.
  */
 import * as Type from 'typebox'
-import { Compile } from 'typebox/compile'
+import { schemaGuard } from '../../core/records/schema-guard.ts'
 import { Packr } from 'msgpackr/pack'
 
 /** Increased when frames change in a way that an older node could misread. */
@@ -28,7 +28,7 @@ export const helloSchema = Type.Object({
 export type Hello = Type.Static<typeof helloSchema>
 
 const packr = new Packr({ useRecords: false })
-const check = Compile(helloSchema)
+const isHello = schemaGuard(helloSchema)
 
 export const encodeHello = (hello: Hello): Uint8Array => packr.pack(hello)
 
@@ -36,7 +36,7 @@ export const encodeHello = (hello: Hello): Uint8Array => packr.pack(hello)
 export function decodeHello(payload: Uint8Array): Hello | undefined {
   try {
     const value: unknown = packr.unpack(payload)
-    return check.Check(value) ? value : undefined
+    return isHello(value) ? value : undefined
   } catch {
     return undefined
   }
