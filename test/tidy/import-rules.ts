@@ -54,6 +54,7 @@ export const importRules: Readonly<Record<string, Rule>> = {
       'pino',
       'prom-client',
       '@peculiar/x509',
+      'asn1js',
       'tar-stream',
       '@balena/dockerignore',
     ],

@@ -33,6 +33,7 @@ import {
   publicKeyOf,
   userOrganizationalUnit,
 } from './certificates.ts'
+import { writeCsr } from './csr.ts'
 import { sealTo, unsealWith } from './sealing.ts'
 
 const ecdsa = { name: 'ECDSA', namedCurve: 'P-256' } as const
@@ -54,7 +55,7 @@ export function nodeCrypto(): Crypto {
     },
     importKey: async (privateKeyPem) => importKey(privateKeyPem),
     createCaCertificate,
-    createCsr,
+    createCsr: async (key, name) => writeCsr(key, name),
     readCsr,
     issueCertificate,
     issueUserCertificate,
@@ -169,16 +170,6 @@ const createCaCertificate: Crypto['createCaCertificate'] = async (key, claims, p
     ],
   })
   return toPemFile(certificate)
-}
-
-const createCsr: Crypto['createCsr'] = async (key, name) => {
-  const x509 = await x509Library()
-  const request = await x509.Pkcs10CertificateRequestGenerator.create({
-    name: [{ CN: [name] }],
-    keys: await toCryptoKeys(key),
-    signingAlgorithm: signing,
-  })
-  return toPemFile(request)
 }
 
 const readCsr: Crypto['readCsr'] = async (csrPem) => {

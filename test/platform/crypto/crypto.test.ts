@@ -1,5 +1,5 @@
 /** Checks our certificates with OpenSSL's own command. */
-import { execFileSync } from 'node:child_process'
+import { execFileSync, spawnSync } from 'node:child_process'
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -50,4 +50,12 @@ t.test('openssl verifies our chain and reads its fields', async (t) => {
 t.test('a key of another type is refused as a machine key', async (t) => {
   const pem = execFileSync('openssl', ['genpkey', '-algorithm', 'ED25519'], { encoding: 'utf8' })
   await t.rejects(crypto.importKey(pem), { code: 'JGD_STATE_DIR' })
+})
+
+t.test('openssl verifies our certificate request and reads its name', async (t) => {
+  const input = await crypto.createCsr(await crypto.generateKey(), 'joão, O=other')
+  const args = ['req', '-verify', '-noout', '-subject', '-nameopt', 'utf8,sep_multiline']
+  const { stdout, stderr } = spawnSync('openssl', args, { input, encoding: 'utf8' })
+  t.match(stdout + stderr, 'verify OK')
+  t.match(stdout, /subject=\s+CN=joão, O=other\n$/)
 })
