@@ -31,6 +31,7 @@ import {
   logJoinRetry,
   openStateDirectory,
   spendBootNonce,
+  type StartIdentity,
   storedIdentity,
 } from './membership.ts'
 import { installedProgram } from './upgrade/program.ts'
@@ -61,22 +62,19 @@ export async function runDaemon(config: UpConfig, stop: AbortSignal): Promise<vo
   if (!raisePriority())
     log.warn('cannot raise the priority of this process; heartbeats may be late')
   try {
-    const files = await waitForIdentity(config, log, signal)
-    if (files !== undefined) {
+    const identity = await waitForIdentity(config, log, signal)
+    if (identity !== undefined) {
+      const { files, isNonceSpent } = identity
       await lockStateDirectory(config, log)
       await requireSameHardware(config, files)
       const address = await waitForAddress(config, systemClock(), log, signal)
-      const spending = spendBootNonce(config, files, log, signal).then((hasNewIdentity) => {
-        if (hasNewIdentity) end.abort()
-        // The cluster may have changed this machine's labels.
-        else node?.factsChanged()
-      })
-      // The cloud-config may have changed too. If the cluster is unreachable, the machine uses the stored one.
-      void Promise.race([spending, sleep(systemClock(), cloudConfigMsMax, signal)]).then(
-        async () => {
-          if (!signal.aborted) await applyCloudConfig(await openStateDirectory(config), log)
-        },
-      )
+      if (!isNonceSpent) {
+        void confirmBoot(config, files, log, signal, (hasNewIdentity) => {
+          if (hasNewIdentity) end.abort()
+          // The cluster may have changed this machine's labels.
+          else node?.factsChanged()
+        })
+      }
       const program = installedProgram({
         stateDirectory: config.stateDirectory,
         restart: () => end.abort(),
@@ -94,6 +92,20 @@ export async function runDaemon(config: UpConfig, stop: AbortSignal): Promise<vo
     end.abort()
     flush()
   }
+}
+
+/** Spends the boot nonce of a machine that already has an identity, and applies its cloud-config. */
+async function confirmBoot(
+  config: UpConfig,
+  files: IdentityFiles,
+  log: Log,
+  signal: AbortSignal,
+  onSpent: (hasNewIdentity: boolean) => void,
+): Promise<void> {
+  const spending = spendBootNonce(config, files, log, signal).then(onSpent)
+  // The cloud-config may have changed. If the cluster is unreachable, the machine uses the stored one.
+  await Promise.race([spending, sleep(systemClock(), cloudConfigMsMax, signal)])
+  if (!signal.aborted) await applyCloudConfig(await openStateDirectory(config), log)
 }
 
 /**
@@ -126,12 +138,12 @@ async function waitForIdentity(
   config: UpConfig,
   log: Log,
   signal: AbortSignal,
-): Promise<IdentityFiles | undefined> {
+): Promise<StartIdentity | undefined> {
   const clock = systemClock()
   await waitUntilDiskIsPrepared(clock)
   await finishIdentityChange(await openStateDirectory(config))
   const stored = await storedIdentity(config)
-  if (stored !== undefined) return stored
+  if (stored !== undefined) return withoutNonce(stored)
   if (config.join !== undefined) {
     await waitForAddress(config, clock, log, signal)
     const progress = {
@@ -139,7 +151,8 @@ async function waitForIdentity(
       onRetry: (reason: JangadaError) => logJoinRetry(log, reason),
     }
     const { host, readToken } = config.join
-    return joinCluster({ ...config, host, token: await readToken() }, progress, signal)
+    const token = await readToken()
+    return withoutNonce(await joinCluster({ ...config, host, token }, progress, signal))
   }
   if ((await bootArguments()) !== undefined) {
     await waitForAddress(config, clock, log, signal)
@@ -154,13 +167,17 @@ async function waitForIdentity(
     })
     const found = await pollForIdentity(read, clock, signal, diskRetryMs)
     if (found === undefined && !signal.aborted) await rebootMachine()
-    return found
+    return withoutNonce(found)
   }
   log.info('this machine does not belong to a cluster yet', {
     next: 'run "jangada init" to create a cluster, or "jangada join ADDRESS" to join one',
   })
-  return pollForIdentity(read, clock, signal)
+  return withoutNonce(await pollForIdentity(read, clock, signal))
 }
+
+/** An identity that the machine has got without its boot nonce. */
+const withoutNonce = (files: IdentityFiles | undefined): StartIdentity | undefined =>
+  files && { files, isNonceSpent: false }
 
 /** Undefined when `signal` aborts, or after `limitMs`. */
 export async function pollForIdentity(

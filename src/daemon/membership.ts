@@ -151,6 +151,12 @@ export async function joinCluster(
   return saveIdentity(disk, outcome)
 }
 
+export interface StartIdentity {
+  readonly files: IdentityFiles
+  /** Whether this process has joined with the boot nonce, so that `spendBootNonce` has nothing to do. */
+  readonly isNonceSpent: boolean
+}
+
 /**
  * Joins the cluster that netbooted this machine. The machine has no identity yet. If the disk with the machine's state
  * appears meanwhile, resolves to the identity on that disk. Undefined when this machine was not booted by a cluster.
@@ -159,7 +165,7 @@ export async function joinWithBootArguments(
   config: MachineConfig,
   log: Log,
   signal: AbortSignal,
-): Promise<IdentityFiles | undefined> {
+): Promise<StartIdentity | undefined> {
   const boot = await bootArguments()
   if (boot === undefined) return undefined
   const disk = await openStateDirectory(config)
@@ -197,7 +203,8 @@ export async function joinWithBootArguments(
   )
   if (outcome === undefined) {
     log.info('the disk with the state of this machine has appeared')
-    return storedIdentity(config)
+    const files = await storedIdentity(config)
+    return files && { files, isNonceSpent: false }
   }
   await setClock(outcome.wallMs, log)
   await storeCloudConfig(disk, outcome.cloudConfig)
@@ -205,7 +212,7 @@ export async function joinWithBootArguments(
   const files = await saveIdentity(disk, outcome)
   if (outcome.disk !== undefined && !(await isStateDurable(config.stateDirectory)))
     await requestDisk(config.stateDirectory, files, outcome.disk, deps.clock, log)
-  return files
+  return { files, isNonceSpent: true }
 }
 
 /**
