@@ -5,7 +5,8 @@
  */
 import path from 'node:path'
 import { escapeControlCharacters } from './base/text/control-characters.ts'
-import { describeError } from './base/errors.ts'
+import { describeError, isJangadaError } from './base/errors.ts'
+import { plainUpConfig, type UpConfig } from './daemon/config.ts'
 import { StandardOutput, writeBytes } from './platform/standard-output.ts'
 import { version } from './platform/version.ts'
 import type { CliEnvironment } from './tools/cli/environment.ts'
@@ -64,8 +65,23 @@ async function main(argv: readonly string[]): Promise<number> {
     )
     return 2
   }
+  const interrupt = interruptOnSignals()
+  const upConfig = plainUpConfig(argv)
+  if (upConfig !== undefined) return runPlainUp(upConfig, interrupt)
   const { runCli } = await import('./tools/cli/main.ts')
-  return runCli(argv, await environment())
+  return runCli(argv, await environment(interrupt))
+}
+
+async function runPlainUp(upConfig: UpConfig, interrupt: AbortController): Promise<number> {
+  const { runDaemon } = await import('./daemon/daemon.ts')
+  try {
+    await runDaemon(upConfig, interrupt.signal)
+    return 0
+  } catch (error) {
+    if (!isJangadaError(error)) throw error
+    const { reportError } = await import('./tools/cli/report-error.ts')
+    return reportError(error, false, await environment(interrupt))
+  }
 }
 
 /** yargs needs the working directory as soon as it is loaded. */
@@ -78,7 +94,7 @@ function hasWorkingDirectory(): boolean {
   }
 }
 
-async function environment(): Promise<CliEnvironment> {
+async function environment(interrupt: AbortController): Promise<CliEnvironment> {
   const { openHttpClient } = await import('./platform/http/client.ts')
   const { createPrivateFile, openFile, readUserBytes, readUserFile, unreadableFileError } =
     await import('./platform/files/file-tree.ts')
@@ -88,7 +104,6 @@ async function environment(): Promise<CliEnvironment> {
   const config = await import('./daemon/config.ts')
   const { sleep } = await import('./ports/clock.ts')
   const clock = systemClock()
-  const interrupt = interruptOnSignals()
   const { signal } = interrupt
   return {
     version: version(),

@@ -50,8 +50,9 @@ export const daemonV8Flags = [
 const warmUpCommands = {
   // Most functions that this command calls are needed by every command.
   'main.cache': ['units', '--endpoint', 'unix:///dev/null'],
-  // This command loads the modules of a node. Other commands would start more slowly with its larger cache.
-  'up.cache': ['up', '--state-dir', '/dev/null'],
+  // This command loads the modules of a node, and with "=" also the CLI. Other commands would start more slowly with its
+  // larger cache.
+  'up.cache': ['up', '--state-dir=/dev/null'],
 }
 
 const output = inRoot('dist/jangada')
@@ -154,7 +155,7 @@ function codeCachesOf(name) {
   // A code cache is valid for one set of flags. The separate packages are mostly loaded by the daemon, after it has
   // set `daemonV8Flags`.
   if (name !== 'peculiar-x509') return [[`${name}.cache`, { flags: daemonV8Flags }]]
-  // Every netbooted machine loads this package when it starts, so the build runs its modules first.
+  // The voters pause while they load this package, so the build runs its modules first.
   const polyfill = ['--import', inRoot('src/platform/crypto/reflect-metadata.ts')]
   return [[`${name}.cache`, { flags: [...daemonV8Flags, ...polyfill], warmUp: ['load'] }]]
 }

@@ -62,3 +62,27 @@ export interface UpConfig extends MachineConfig {
    */
   readonly join: { readonly host: string; readonly readToken: () => Promise<string> } | undefined
 }
+
+/**
+ * Returns the configuration if `argv` is `up --state-dir /PATH`, the command line of jangada.service without further
+ * options. Such a node needs none of the CLI, which would take a tenth of its start.
+ */
+export function plainUpConfig(argv: readonly string[]): UpConfig | undefined {
+  const [command, option, stateDirectory = ''] = argv
+  const isPlain = argv.length === 3 && command === 'up' && option === '--state-dir'
+  if (!isPlain || !/^(?:\/[\w-]+)+$/.test(stateDirectory)) return undefined
+  return {
+    stateDirectory,
+    name: undefined,
+    address: undefined,
+    ports: defaultPorts,
+    socketPath: defaultSocketPath,
+    dockerSocket: defaultDockerSocket,
+    allowsEngineRestart: true,
+    metadata: {},
+    bootLinks: [],
+    kernelArguments: [],
+    logLevel: 'info',
+    join: undefined,
+  }
+}

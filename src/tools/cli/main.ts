@@ -1,15 +1,15 @@
 /** Runs a command line of `jangada`. */
 import yargs, { type Argv, type CommandModule } from 'yargs'
-import { errorCodes, isJangadaError, type JangadaError } from '../../base/errors.ts'
+import { isJangadaError, type JangadaError } from '../../base/errors.ts'
 import { type CommandContext, globalOptions, usageError } from './command.ts'
 import { commands } from './commands.ts'
 import { printCompletion } from './completion/complete.ts'
 import { normalizeComposeArguments, refuseComposeFlags } from './compose/compose.ts'
-import { documentedRemedy } from './docs.ts'
 import { type CliEnvironment, interruptedCode } from './environment.ts'
 import { normalizeRunArguments } from './jobs/run-arguments.ts'
-import { type CommandOutput, filterOutput } from './output-filter.ts'
+import { filterOutput } from './output-filter.ts'
 import { overview } from './overview.ts'
+import { reportError } from './report-error.ts'
 
 /** `@types/yargs` lacks this method of yargs. */
 type WithUsageConfiguration = Argv & {
@@ -134,8 +134,7 @@ export async function runCli(
       environment.stderr('jangada: interrupted; accepted changes are still carried out\n')
       return interruptedCode
     }
-    await printError(withHelpOf(command, error), argv.includes('--json'), environment, filtered)
-    return errorCodes[error.code].exit === 2 ? 2 : 1
+    return reportError(withHelpOf(command, error), argv.includes('--json'), environment, filtered)
   }
   if (output !== '') filtered.printText(`${output}\n`)
   // If the last argument is "help", yargs shows the help and does not run the command. The user may have meant the word
@@ -150,38 +149,3 @@ const withHelpOf = (command: string, error: JangadaError): JangadaError =>
   error.code === 'JGD_USAGE' && error.hint === undefined && error.details === undefined
     ? usageError(error.message, `${command} --help`)
     : error
-
-async function printError(
-  error: JangadaError,
-  json: boolean,
-  environment: CliEnvironment,
-  { stderr }: CommandOutput,
-): Promise<void> {
-  if (json) {
-    stderr(`${JSON.stringify({ error: error.toBody() })}\n`)
-    return
-  }
-  const problems = problemsOf(error)
-  const message = problems.length === 0 ? error.message : `${problems.length} errors`
-  const lines = [`jangada: ${message} (${error.code})`]
-  for (const { file, line, reason } of problems) {
-    lines.push(`  ${file}${line === 0 ? '' : `:${line}`}: ${reason}`)
-  }
-  const remedy = error.hint ?? (await documentedRemedy(environment, error.code))
-  if (remedy !== undefined) lines.push(`next: ${remedy}`)
-  stderr(lines)
-}
-
-interface Problem {
-  readonly file: string
-  readonly line: number
-  readonly reason: string
-}
-
-/**
- * All problems of a refused unit file. Empty when there is only one, because the error's message already describes it.
- */
-function problemsOf({ details }: JangadaError): readonly Problem[] {
-  const { problems } = (details ?? {}) as { problems?: unknown }
-  return Array.isArray(problems) && problems.length > 1 ? (problems as Problem[]) : []
-}

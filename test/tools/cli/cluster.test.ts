@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs'
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
 import {
@@ -11,7 +12,13 @@ import {
 } from '../../../src/core/records/keyspace.ts'
 import type { AdmissionRecord } from '../../../src/core/records/schemas/trust.ts'
 import { parseToken } from '../../../src/core/trust/token-text.ts'
-import type { InitConfig, JoinConfig, UpConfig } from '../../../src/daemon/config.ts'
+import {
+  defaultSocketPath,
+  type InitConfig,
+  type JoinConfig,
+  plainUpConfig,
+  type UpConfig,
+} from '../../../src/daemon/config.ts'
 import { firstAttempt, unitOf } from '../../../src/node/jobs/instance-units.ts'
 import { targetOf } from '../../../src/tools/cli/connection.ts'
 import { fakeSystemImage } from '../../sim/system-images.ts'
@@ -674,3 +681,19 @@ t.test('"top" shows usage beside reservations, and lists unreachable machines', 
   t.equal(JSON.parse((await jangada('top n1 --json')).out).units[0].used.cpus, 0.25)
   t.match(await jangada('top n9'), { code: 1, err: /JGD_NOT_FOUND/ })
 })
+
+t.test(
+  'the command line of jangada.service gives the same node with and without the CLI',
+  async (t) => {
+    const { jangada } = await makeTestCluster(t)
+    const unit = readFileSync(new URL('../../../systemd/jangada.service', import.meta.url), 'utf8')
+    const line = /^ExecStart=\S+ (.*) \$JANGADA_OPTIONS$/m.exec(unit)?.[1] ?? ''
+    let parsed: UpConfig | undefined
+    await jangada(line, { up: async (config: UpConfig) => void (parsed = config) })
+    t.ok(parsed)
+    // The fixture has a socket of its own.
+    t.strictSame(plainUpConfig(line.split(' ')), { ...parsed, socketPath: defaultSocketPath })
+    for (const other of [`${line} --link eth0`, 'up --state-dir state', 'up --state-dir /a/../b'])
+      t.equal(plainUpConfig(other.split(' ')), undefined, `the CLI reads "${other}"`)
+  },
+)

@@ -1,0 +1,51 @@
+/** Tells the user why a command has failed, and what to do next. */
+import { errorCodes, type JangadaError } from '../../base/errors.ts'
+import { documentedRemedy } from './docs.ts'
+import type { CliEnvironment } from './environment.ts'
+import { type CommandOutput, filterOutput } from './output-filter.ts'
+
+/** Prints the error, and resolves with the command's exit code. */
+export async function reportError(
+  error: JangadaError,
+  json: boolean,
+  environment: CliEnvironment,
+  output: CommandOutput = filterOutput(environment),
+): Promise<number> {
+  await printError(error, json, environment, output)
+  return errorCodes[error.code].exit === 2 ? 2 : 1
+}
+
+async function printError(
+  error: JangadaError,
+  json: boolean,
+  environment: CliEnvironment,
+  { stderr }: CommandOutput,
+): Promise<void> {
+  if (json) {
+    stderr(`${JSON.stringify({ error: error.toBody() })}\n`)
+    return
+  }
+  const problems = problemsOf(error)
+  const message = problems.length === 0 ? error.message : `${problems.length} errors`
+  const lines = [`jangada: ${message} (${error.code})`]
+  for (const { file, line, reason } of problems) {
+    lines.push(`  ${file}${line === 0 ? '' : `:${line}`}: ${reason}`)
+  }
+  const remedy = error.hint ?? (await documentedRemedy(environment, error.code))
+  if (remedy !== undefined) lines.push(`next: ${remedy}`)
+  stderr(lines)
+}
+
+interface Problem {
+  readonly file: string
+  readonly line: number
+  readonly reason: string
+}
+
+/**
+ * All problems of a refused unit file. Empty when there is only one, because the error's message already describes it.
+ */
+function problemsOf({ details }: JangadaError): readonly Problem[] {
+  const { problems } = (details ?? {}) as { problems?: unknown }
+  return Array.isArray(problems) && problems.length > 1 ? (problems as Problem[]) : []
+}
