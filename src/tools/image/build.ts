@@ -25,7 +25,12 @@ import type { AptFile, AptSource } from './apt-sources.ts'
 import { StepCache } from './cache.ts'
 import type { Progress } from './cache.ts'
 import { downloadFirmware } from './firmware.ts'
-import { buildInitramfs, initramfsCompression, initramfsEntries } from './initramfs.ts'
+import {
+  blake2bEntry,
+  buildInitramfs,
+  initramfsCompression,
+  initramfsEntries,
+} from './initramfs.ts'
 import { kernelRelease } from './kernel.ts'
 import { buildLoaders } from './loaders.ts'
 import { installPackages, readPackages, sourceLines } from './packages.ts'
@@ -125,7 +130,10 @@ export async function buildImage(options: BuildOptions): Promise<BuiltImage> {
     (directory) =>
       buildRoot(directory, { ...shared, loaders: loaders.directory, entries, compressionOptions }),
   )
-  const bootEntries = initramfsEntries(options.readAsset)
+  const bootEntries = [
+    ...initramfsEntries(options.readAsset),
+    await blake2bEntry(path.join(root.directory, 'root.squashfs')),
+  ]
   const compression = initramfsCompression[options.quick === true ? 'quick' : 'small']
   const boot = await cache.step(
     'boot',

@@ -4,6 +4,7 @@
  * system. So each driver is downloaded once, and only the drivers in use are unpacked.
  */
 import path from 'node:path'
+import { digestOfFile } from '../../platform/crypto/digest.ts'
 import {
   copyOneFile,
   followLinksInTree,
@@ -51,6 +52,13 @@ export function initramfsEntries(readAsset: ReadAsset): readonly TreeEntry[] {
       mode: 0o755,
     })),
   ]
+}
+
+/** The file with which `has_digest` in initramfs-functions checks `file` faster than by its SHA-256. */
+export async function blake2bEntry(file: string): Promise<TreeEntry> {
+  const { sha256 } = await digestOfFile(file)
+  const content = await runTool('sh', ['-c', 'b2sum <"$1"', 'b2sum', file])
+  return { kind: 'file', path: `blake2b/${sha256}`, content, mode: 0o644 }
 }
 
 /** The mksquashfs options for the drivers, and the zstd level for the whole initramfs. */

@@ -299,10 +299,15 @@ export const initramfsPrograms = [
 /**
  * Programs that are copied into the initramfs from the root file system, with the libraries that they need:
  * - `kmod` loads modules with their soft dependencies, which busybox ignores.
- * - `sha256sum` checks every byte that the machine will run, several times as fast as busybox's version.
+ * - `sha256sum` and `b2sum` check every byte that the machine will run, several times as fast as busybox would.
  * - `zstd` unpacks the `jangada` binary.
  */
-export const initramfsProgramsFromRoot = ['usr/bin/kmod', 'usr/bin/sha256sum', 'usr/bin/zstd']
+export const initramfsProgramsFromRoot = [
+  'usr/bin/b2sum',
+  'usr/bin/kmod',
+  'usr/bin/sha256sum',
+  'usr/bin/zstd',
+]
 
 /**
  * Units and generators for disks, logins and consoles. A machine that runs from memory without local users does not
@@ -360,6 +365,7 @@ export const maskedGenerators = [
   'systemd-hibernate-resume-generator',
   'systemd-integritysetup-generator',
   'systemd-rc-local-generator',
+  'systemd-run-generator',
   'systemd-system-update-generator',
   'systemd-sysv-generator',
   'systemd-veritysetup-generator',

@@ -1,10 +1,14 @@
 /** How a booting machine downloads its files when boot nodes are slow, silent or gone. */
 import { createHash, randomBytes } from 'node:crypto'
+import { writeFileSync } from 'node:fs'
 import { createServer, type RequestListener, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import path from 'node:path'
 import { zstdCompressSync } from 'node:zlib'
 import t from 'tap'
 import type { Test } from 'tap'
+import { writeTree } from '../../../src/platform/files/file-tree.ts'
+import { blake2bEntry } from '../../../src/tools/image/initramfs.ts'
 import { initramfsShell } from './initramfs-shell.ts'
 
 t.setTimeout(300_000)
@@ -206,6 +210,19 @@ t.test('either digest of a compressed file is enough', { skip }, async (t) => {
   t.match(await fetchWith('wrong wrong'), { code: 1, output: 'wanted wrong' })
   const unwritable = 'rm /tmp/jangada; mkdir /tmp/jangada'
   t.match(await fetchWith(`${sha256} ${compressedSha256}`, unwritable), { output: 'wanted' })
+})
+
+t.test('the root image of the same build is checked by its BLAKE2b digest', { skip }, async (t) => {
+  const shell = await initramfsShell(t)
+  const rootImage = path.join(shell.root, 'tmp/root')
+  writeFileSync(rootImage, file)
+  await writeTree(shell.root, [await blake2bEntry(rootImage)])
+  const withoutSha256 = 'digest_of() { echo not-computed; }'
+  t.match(await shell.run(`${withoutSha256}; has_digest /tmp/root ${sha256}`), { code: 0 })
+  const otherImage = await shell.run(`has_digest /tmp/root ${'0'.repeat(64)}`)
+  t.match(otherImage, { code: 1 }, 'it does not pass for an image with another SHA-256')
+  const damaged = await shell.run(`echo >>/tmp/root; has_digest /tmp/root ${sha256}`)
+  t.same(damaged, { code: 1, output: '' })
 })
 
 t.test('a machine without enough memory reports it to the boot node', { skip }, async (t) => {
