@@ -56,6 +56,16 @@ t.test('a node that stops leaves no incomplete copy', async (t) => {
   t.notOk(existsSync(path.join(directory, 'aa.zst')))
 })
 
+t.test('a copy that was damaged on the disk cannot be unpacked', async (t) => {
+  // Random bytes are stored as they are, so only a checksum can reveal a change.
+  const directory = t.testdir({ binary: randomBytes(10_000) })
+  const copies = path.join(directory, 'copies')
+  await compressAndPrune(path.join(directory, 'binary'), copies, 'aa', [], neverAborted)
+  const copy = readFileSync(path.join(copies, 'aa.zst'))
+  copy.writeUInt8(copy.readUInt8(5000) ^ 1, 5000)
+  t.throws(() => zstdDecompressSync(copy), /checksum/)
+})
+
 t.test('compression deduplicates blocks that are 3 MB apart', async (t) => {
   const part = randomBytes(3_000_000)
   const directory = t.testdir({ binary: Buffer.concat([part, part]) })

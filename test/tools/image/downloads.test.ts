@@ -9,7 +9,7 @@ import t from 'tap'
 import type { Test } from 'tap'
 import { writeTree } from '../../../src/platform/files/file-tree.ts'
 import { blake2bEntry } from '../../../src/tools/image/initramfs.ts'
-import { initramfsShell } from './initramfs-shell.ts'
+import { initramfsShell, readAsset } from './initramfs-shell.ts'
 
 t.setTimeout(300_000)
 // Most of these tests wait for a timeout, so they run in parallel.
@@ -195,6 +195,40 @@ t.test('a compressed file is unpacked, and its content is checked', { skip }, as
   )
   t.equal(code, 0, output)
   t.match(output, sha256)
+})
+
+t.test('the zeros of an unpacked file take no space', { skip }, async (t) => {
+  const content = Buffer.concat([file, Buffer.alloc(file.length), file])
+  const digest = createHash('sha256').update(content).digest('hex')
+  const node = await serve(t, serveWholeFile([], zstdCompressSync(content)))
+  const shell = await initramfsShell(t)
+  const { code, output } = await shell.run(
+    `mount -t tmpfs tmpfs /mnt; fetch http://${node.host}/jangada.zst /mnt/jangada.zst ${digest} && stat -c %b /mnt/jangada`,
+  )
+  t.equal(code, 0, output)
+  t.ok(Number(output) * 512 < 0.7 * content.length, output)
+})
+
+t.test('the original binary replaces a compressed one that stays damaged', { skip }, async (t) => {
+  const paths: string[] = []
+  const damaged = zstdCompressSync('another program')
+  const node = await serve(t, (request, response) => {
+    paths.push(request.url ?? '')
+    response.end(request.url?.includes('.zst') === true ? damaged : file)
+  })
+  const shell = await initramfsShell(t)
+  const [fetchBinary] =
+    /^fetch_binary\(\) [^]*?^}$/m.exec(readAsset('systemd/image/initramfs-init')) ?? []
+  const directory = '/mnt/upper/usr/local/bin'
+  const { code, output } = await shell.run(
+    `${fetchBinary}; mkdir -p ${directory}; fetch_binary && sha256sum ${directory}/jangada`,
+    {
+      kernelArguments: `jangada.binary=http://${node.host}/jangada?nonce=N1 jangada.binary_sha256=${sha256} jangada.binary_zst_sha256=0`,
+    },
+  )
+  t.equal(code, 0, output)
+  t.match(output, `${sha256}  ${directory}/jangada`)
+  t.same(paths, [...Array<string>(5).fill('/jangada.zst?nonce=N1'), '/jangada?nonce=N1'])
 })
 
 t.test('either digest of a compressed file is enough', { skip }, async (t) => {
