@@ -32,7 +32,8 @@ const eventKinds = {
   'autoscaler.set': 'public',
   'autoscaler.stalled': 'public',
 
-  'boot.dhcp-mode': 'public',
+  'boot.dhcp-mode': ({ machine }) =>
+    `${machine} has changed its DHCP mode, or cannot look for other DHCP servers`,
   'boot.foreign-dhcp': 'public',
   'boot.pool-full': 'public',
   'boot.unknown-relay': 'public',

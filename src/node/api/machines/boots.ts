@@ -23,6 +23,7 @@ import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { type BootRow, type BootsResponse, bootsResponseSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
+import { permissionsOf } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
 import { findByIdOrName, isNamedBy, namesOf } from './find-machine.ts'
 
@@ -51,9 +52,10 @@ export const bootRoutes = (context: ApiContext): Route[] => {
         }),
         responses: { 200: bootsResponseSchema },
       },
-      handler: async ({ query: { machine } }): Promise<BootsResponse> => {
+      handler: async ({ caller, query: { machine } }): Promise<BootsResponse> => {
         const records = await listRecords(timeSlicedReader(context), machines, 'local')
-        const response = await source.read(records.map(({ value }) => value))
+        const views = await source.read(records.map(({ value }) => value))
+        const response = permissionsOf(caller).hasOnlyMonitorScope ? views.public : views.full
         if (machine === undefined) return response
         const known = await listRecords(timeSlicedReader(context), admissions, 'local')
         const admitted = known.map(({ value }) => value).filter(isApproved)
@@ -99,16 +101,22 @@ function findBoot(boots: readonly BootRow[], text: string): BootRow {
   )
 }
 
+interface BootsViews {
+  readonly full: BootsResponse
+  /** For anonymous callers and the scope `monitor`. */
+  readonly public: BootsResponse
+}
+
 export class BootsSource {
   readonly #context: ApiContext
-  #last: { readonly atMs: number; readonly response: Promise<BootsResponse> } | undefined
+  #last: { readonly atMs: number; readonly response: Promise<BootsViews> } | undefined
 
   constructor(context: ApiContext) {
     this.#context = context
   }
 
   /** Returns the cached result while it is fresh. */
-  read(machineRecords: readonly MachineRecord[]): Promise<BootsResponse> {
+  read(machineRecords: readonly MachineRecord[]): Promise<BootsViews> {
     const nowMs = this.#context.clock.monotonicMs()
     if (this.#last !== undefined && nowMs - this.#last.atMs < cacheTtlMs) return this.#last.response
     const response = this.#read(machineRecords)
@@ -118,7 +126,7 @@ export class BootsSource {
     return response
   }
 
-  async #read(machineRecords: readonly MachineRecord[]): Promise<BootsResponse> {
+  async #read(machineRecords: readonly MachineRecord[]): Promise<BootsViews> {
     const { clock, machineId } = this.#context
     // Skip restricted workers (machines that are not allowed to vote): they boot no other machines, and a forged
     // response could mislead the operator.
@@ -136,9 +144,11 @@ export class BootsSource {
         : (await listRecords(timeSlicedReader(this.#context), admissions, 'local')).map(
             ({ value }) => value,
           )
+    const rows = bootRows(boots, admissionRecords, machineRecords, clock.wallMs())
+    const silentNodes = responses.flatMap(({ machine, response }) => (response ? [] : machine.name))
     return {
-      boots: bootRows(boots, admissionRecords, machineRecords, clock.wallMs()),
-      silentNodes: responses.flatMap(({ machine, response }) => (response ? [] : machine.name)),
+      full: { boots: rows, silentNodes },
+      public: { boots: withoutClaims(rows, admissionRecords), silentNodes },
     }
   }
 
@@ -154,6 +164,19 @@ export class BootsSource {
       answered.abort()
     }
   }
+}
+
+/** A machine that is not admitted can claim any text as its name and address. Such text is not public. */
+function withoutClaims(
+  rows: readonly BootRow[],
+  admissionRecords: readonly AdmissionRecord[],
+): BootRow[] {
+  const admitted = new Set<string | null>(
+    admissionRecords.filter(isApproved).map(({ machineId }) => machineId),
+  )
+  return rows.map((row) =>
+    admitted.has(row.machine) ? row : { ...row, name: null, address: null },
+  )
 }
 
 /** Clock skew below this value does not matter, and cannot be distinguished from network latency. */

@@ -40,7 +40,7 @@ export class StatusText {
   }
   readonly #sent = new Map<Audience, SentStatus>()
   readonly #boots: BootsSource
-  #bootsText: { readonly rows: readonly BootRow[]; readonly text: string } | undefined
+  readonly #bootsTexts = new WeakMap<readonly BootRow[], string>()
 
   constructor(context: ApiContext) {
     this.#context = context
@@ -50,7 +50,7 @@ export class StatusText {
   /** JSON in UTF-8. Returns the same `Uint8Array` until the status changes. */
   async json(snapshot: StatusSnapshot, audience: Audience): Promise<Uint8Array> {
     const lists = await this.#listsOf(snapshot, audience)
-    const boots = showsCounts(snapshot, audience) ? '' : await this.#renderBoots(snapshot)
+    const boots = showsCounts(snapshot, audience) ? '' : await this.#renderBoots(snapshot, audience)
     const head = this.#headOf(snapshot, audience, boots)
     const lastSent = this.#sent.get(audience)
     if (lastSent?.head === head && lastSent.lists === lists) return lastSent.bytes
@@ -75,10 +75,12 @@ export class StatusText {
     return `${fields},"boots":${boots}`
   }
 
-  async #renderBoots({ records }: StatusSnapshot): Promise<string> {
-    const { boots: rows } = await this.#boots.read([...records.machines.values()])
-    if (this.#bootsText?.rows !== rows) this.#bootsText = { rows, text: JSON.stringify(rows) }
-    return this.#bootsText.text
+  async #renderBoots({ records }: StatusSnapshot, audience: Audience): Promise<string> {
+    const views = await this.#boots.read([...records.machines.values()])
+    const { boots: rows } = audience === 'readers' ? views.full : views.public
+    const text = this.#bootsTexts.get(rows) ?? JSON.stringify(rows)
+    this.#bootsTexts.set(rows, text)
+    return text
   }
 
   #listsOf(snapshot: StatusSnapshot, audience: Audience): Promise<string> {

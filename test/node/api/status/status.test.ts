@@ -1,12 +1,16 @@
 import t from 'tap'
 import { memberId, term } from '../../../../src/base/ids.ts'
 import { fromUtf8, utf8 } from '../../../../src/base/encoding/bytes.ts'
+import { applyBootStep } from '../../../../src/core/netboot/boots/boot.ts'
+import { parseMac } from '../../../../src/core/netboot/hardware.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
 import { eventRecord } from '../../../../src/core/records/schemas/event.ts'
+import { approve, pendingRecord } from '../../../../src/core/trust/admission.ts'
 import type { StatusReport } from '../../../../src/node/api/response-schemas.ts'
 import { createApi } from '../../../../src/node/api/api.ts'
 import type { ApiContext } from '../../../../src/node/api/context.ts'
 import { pagePaths } from '../../../../src/node/api/dashboard/views.ts'
+import type { BootsOfNode } from '../../../../src/node/boot/boots-call.ts'
 import { loadRenderer } from '../../../../src/platform/dashboard.ts'
 import { callApi } from '../../../support/call-api.ts'
 import { createTokenText } from '../dashboard/sample-cluster.ts'
@@ -195,7 +199,7 @@ t.test('the message of an event is hidden unless its kind is known to be public'
     ...['profile.changed', 'schedule.failed', 'settings.changed', 'unit.anonymous-volume'],
     ...['unit.scaled', 'upgrade.failed', 'upgrade.waiting', 'volume.forgotten', 'volume.missing'],
     ...['machine.stays-on', 'access.refused', 'machine.pending', 'machine.refused'],
-    'machine.unreachable',
+    ...['machine.unreachable', 'boot.dhcp-mode'],
   ]
   for (const kind of [...unknownKinds, ...detailedKinds]) put(kind, 'hunter2')
   put('machine.lost', 'n1 is lost')
@@ -217,6 +221,43 @@ t.test('the message of an event is hidden unless its kind is known to be public'
   const { text } = await node.ask('GET', '/v1/events', undefined, reader)
   t.equal(text.match(/hunter2/g)?.length, unknownKinds.length + detailedKinds.length + 1)
 })
+
+t.test(
+  'the name and address that a machine claims are public only after its admission',
+  async (t) => {
+    const stop = new AbortController()
+    t.teardown(() => stop.abort())
+    const mac = parseMac('52:54:00:00:00:09')!
+    const boots = [applyBootStep(undefined, mac, { kind: 'discover', client: 'pxe' }, 1000)]
+    const claims = { name: 'claimed-name', address: 'claimed-address', macs: [mac], uuid: '' }
+    const applicant = { ...claims, machineId: ids.n3, keyHash: 'a'.repeat(64), publicKey: '' }
+    const pending = pendingRecord(undefined, applicant, 1)
+    const refused = { ...pending, state: 'refused' } as const
+    for (const admission of [pending, refused, approve(pending, 'sticky', 'worker', 2)]) {
+      const node = await populatedNode({
+        dashboard: { loadRenderer, stopSignal: stop.signal },
+        readBoots: async () => ({ wallMs: 2000, boots }) as BootsOfNode,
+      })
+      node.store.put(keyspace.admissions.put(admission, ids.n3))
+      const monitor = { listener: 'tls', bearer: await createTokenText(node, 'monitor') } as const
+      const isPublic = admission.state === 'approved'
+      for (const [path, client, showsClaims] of [
+        ['/v1/status', {}, true],
+        ['/v1/boots', {}, true],
+        ['/status', plain, isPublic],
+        ['/boots', browser, isPublic],
+        ['/v1/status', monitor, isPublic],
+        ['/v1/boots', monitor, isPublic],
+      ] as const) {
+        const { text } = await node.ask('GET', path, undefined, client)
+        t.match(text, mac, path)
+        t.equal(text.includes('claimed-'), showsClaims, `${admission.state}: ${path}`)
+      }
+      const byName = await node.ask('GET', '/v1/boots?machine=claimed-name', undefined, monitor)
+      t.equal(byName.status, isPublic ? 200 : 404)
+    }
+  },
+)
 
 t.test('all requests share one rendering of the status until something changes', async (t) => {
   const node = await populatedNode()
