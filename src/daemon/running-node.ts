@@ -67,7 +67,13 @@ import { sleep } from '../ports/clock.ts'
 import type { PeerIdentity } from '../ports/network/streams.ts'
 import type { Disk } from '../ports/files/disk.ts'
 import type { Log } from '../ports/log.ts'
-import { type BootServiceOptions, imageImport, openAssets, openBootService } from './boot/boot.ts'
+import {
+  type BootServiceOptions,
+  imageImport,
+  openAssets,
+  openBootService,
+  workerMayNotBootOthers,
+} from './boot/boot.ts'
 import type { UpConfig } from './config.ts'
 import { maintainContainerFirewall } from './container-firewall.ts'
 import { maintainDiskBoot, openBootSlots } from './boot/disk-boot.ts'
@@ -91,7 +97,6 @@ import { bootOthersWhileAllowed, ownBootLink } from './boot/own-link.ts'
 import { keepCertificateValid } from './renewal.ts'
 import { shutDown } from './shutdown.ts'
 
-const bootRetryMs = 1000
 const roleCheckMs = 1000
 /**
  * Event loop delay is measured only after this time, because startup blocks the loop for longer than normal operation
@@ -257,7 +262,7 @@ export class RunningNode {
       builds: engine.builds,
       staticFiles: embeddedStaticFiles(),
       dashboard: { loadRenderer, stopSignal: this.#stopController.signal },
-      importImage: imageImport(core, images),
+      importImage: imageImport(core, context.machineId, images),
       apiForwarder: () => (core.isThisMachineRestrictedWorker ? this.#apiForwarder : undefined),
     })
     await this.#openListeners(core, this.#loadApi, {
@@ -267,7 +272,7 @@ export class RunningNode {
     this.#etcdPorts.start(context, metricsRegistry.metrics, this.#stopController.signal)
     void upgrade?.confirm()
     void blobs.run()
-    void this.#openBoot(service, assets, images)
+    void this.#startWhenAllowedToVote(service, assets, images)
     this.#watchLoad(core, metricsRegistry, nodeMetrics)
     void reportDisk({ ...context, signal: this.#stopController.signal })
     this.#startCertificateRenewal(core, key, disk, streams, nodeForwarder)
@@ -624,8 +629,6 @@ export class RunningNode {
       signal: this.#stopController.signal,
     })
     this.#images = images
-    // A restricted worker is not allowed to read the records of the images.
-    if (!core.isThisMachineRestrictedWorker) void images.start()
     this.#maintainDiskBoot(core, assets)
     return images
   }
@@ -639,12 +642,9 @@ export class RunningNode {
       entropy: this.#entropy,
       ...shared,
     })
-    // A node that started as a restricted worker never starts copying images, even after an operator allows it to vote.
-    // The node reads the images from other nodes instead.
-    const hasCopies = !core.isThisMachineRestrictedWorker
     this.#bootSlots = openBootSlots({
       ...shared,
-      images: () => (hasCopies && !core.isThisMachineRestrictedWorker ? local : remote),
+      images: () => (core.isThisMachineRestrictedWorker ? remote : local),
       onStored: () => {
         this.#hasBootSlot = true
         this.factsChanged()
@@ -768,7 +768,7 @@ export class RunningNode {
       void this.#openBoot({ ...service, config, signal: whileAllowed }, assets, images)
     }
     // Store the images even while this machine serves no network boot, because it needs an image to boot from disk.
-    if (!service.core.isThisMachineRestrictedWorker) images.storeAllImages()
+    images.storeAllImages()
     const { store } = service.core
     void bootOthersWhileAllowed({ store, clock, log, signal, findLink: ownBootLink, serve })
   }
@@ -780,8 +780,7 @@ export class RunningNode {
       return
     }
     try {
-      const open = () => openBootService(service, assets, images)
-      const bootService = await this.#openWhenPossible(open, service.signal)
+      const bootService = await openBootService(service, assets, images)
       if (bootService === undefined || service.signal.aborted) return
       this.#bootService = bootService
       this.#bootLinks = service.config.bootLinks
@@ -789,23 +788,6 @@ export class RunningNode {
     } catch (error) {
       this.#log.error('cannot serve network boot', { cause: describeError(error) })
     }
-  }
-
-  /**
-   * Retries `open` while this machine is a restricted worker, which is not allowed to serve network boot. An operator
-   * may admit the machine as a voter later.
-   */
-  async #openWhenPossible<T>(open: () => Promise<T>, signal: AbortSignal): Promise<T | undefined> {
-    for (let isLogged = false; !signal.aborted; isLogged = true) {
-      try {
-        return await open()
-      } catch (error) {
-        if (!isJangadaError(error, 'JGD_FORBIDDEN')) throw error
-        if (!isLogged) this.#log.warn('network boot is not ready', { cause: describeError(error) })
-        await sleep(this.#clock, bootRetryMs, signal)
-      }
-    }
-    return undefined
   }
 
   async #openListeners(
@@ -825,16 +807,32 @@ export class RunningNode {
     ]
     for (const address of addresses)
       this.#listeners.push(await openListener(api, address, this.#log, options))
-    void this.#loadApiWhenAllowedToVote(core)
   }
 
-  /** An operator can allow a running worker to vote. */
-  async #loadApiWhenAllowedToVote(core: ClusterCore): Promise<void> {
-    const { signal } = this.#stopController
-    while (core.isThisMachineRestrictedWorker) {
+  /**
+   * Starts the parts that a restricted worker does not run: the copies of images, network boot and the API. An operator
+   * can allow a running worker to vote.
+   */
+  async #startWhenAllowedToVote(
+    service: BootServiceOptions,
+    assets: Assets,
+    images: ImageCopies,
+  ): Promise<void> {
+    const { core, config, machineId, signal } = service
+    for (let checks = 0; core.isThisMachineRestrictedWorker; checks += 1) {
+      // The first check may rely on the certificate, which does not show a later admission.
+      if (checks === 1 && config.bootLinks.length > 0) {
+        const error = workerMayNotBootOthers(machineId)
+        this.#log.warn('network boot is not ready', {
+          cause: describeError(error),
+          next: error.hint,
+        })
+      }
       await sleep(this.#clock, roleCheckMs, signal)
       if (signal.aborted) return
     }
+    void images.start()
+    void this.#openBoot(service, assets, images)
     for (const listener of this.#listeners) await listener.prepare()
   }
 

@@ -1,11 +1,13 @@
 /**
- * Runs the binary as a one-node cluster, with shells, pipes and disks that misbehave. Each test has namespaces of its
- * own.
+ * Runs the binary as a one-node cluster, with shells, pipes and disks that misbehave, and with workers that join. Each
+ * test has namespaces of its own.
  */
 import { execFile } from 'node:child_process'
+import { hash } from 'node:crypto'
 import path from 'node:path'
 import { promisify } from 'node:util'
 import t from 'tap'
+import { imageFileNames, type ImageManifest } from '../../src/base/machines/image-manifest.ts'
 
 const binaryDirectory = path.join(import.meta.dirname, '../../dist')
 
@@ -119,4 +121,96 @@ t.test('errors about an unusable directory suggest a next step', async (t) => {
   )
   t.match(output, /ENOTDIR \(JGD_STATE_DIR\)\nnext: give a directory/)
   t.match(output, /the working directory was deleted \(JGD_USAGE\)\nnext: cd/)
+})
+
+/** Each file of this image contains its own name. */
+const manifest: ImageManifest = {
+  format: 1,
+  name: 'jangada',
+  version: '1',
+  kernel: '6.1',
+  architecture: 'amd64',
+  bootArguments: 'quiet',
+  files: imageFileNames.map((name) => ({ name, sha256: hash('sha256', name), size: name.length })),
+}
+
+/**
+ * Imports an image, and joins two workers over a switch: n2 with `--link`, and n3 as a netbooted machine with its
+ * state on a disk. Their process ids are `$n2` and `$n3`.
+ */
+const joinWorkers = `
+eventually() { for _ in {1..400}; do eval "$1" &>/dev/null && return; sleep 0.1; done; echo never: $1; tail n?/log; exit; }
+mount -t tmpfs tmpfs /run
+ip link add switch up type bridge; ip link set cable master switch
+echo '${JSON.stringify(manifest)}' >manifest.json
+for name in ${imageFileNames.join(' ')}; do printf $name >$name; done
+tar --zstd -cf image manifest.json ${imageFileNames.join(' ')}
+jangada image import image --sha256 $(sha256sum <image | cut -c-64) &>/dev/null
+jangada subnets set 192.0.2.0/24 dhcp=full >/dev/null
+jangada token --uses 2 | grep -om1 'J1[.][0-9a-f.]*' >token
+echo jangada.sha256=$(printf %064d) jangada.binary=http://192.0.2.1/ >cmdline
+for n in 2 3; do
+  ip netns add n$n; mkdir n$n
+  ip link add port$n up master switch type veth peer eth0 address 52:54:00:00:00:0$n netns n$n
+  ip -n n$n -batch - <<<"link set lo up
+    link set eth0 up
+    address add 192.0.2.$n/24 dev eth0"
+done
+worker="$up --join 192.0.2.1 --token-file /var/log/token --log-level debug"
+ip netns exec n2 sh -c "cd n2; exec $worker --name n2 --link eth0 >log" & n2=$!
+ip netns exec n3 sh -c "mount --bind cmdline /proc/cmdline; mount -t tmpfs /dev/disk /mnt
+  exec >n3/log; cd /mnt; exec $worker --name n3" & n3=$!
+eventually '[ $(cat n?/log | grep -c "registered as ready\\|\\"up\\"") -ge 4 ]'
+`
+
+/** `boot_from ADDRESS` acts as a blank machine, and prints what it gets by DHCP, TFTP and HTTP. */
+const blankMachine = `
+ip netns add blank
+ip link add port up master switch type veth peer eth0 address 52:54:00:00:00:09 netns blank
+ip -n blank link set eth0 up
+blank() { ip netns exec blank "$@"; }
+boot_from() {
+  ip -n blank address flush eth0
+  eventually "blank busybox udhcpc -nqf -t 1 -T 1 -s /bin/true -V PXEClient -x 0x5d:0000 2>lease"
+  grep -o 'obtained from [0-9.]*' lease
+  ip -n blank address add $(grep -oP 'lease of \\K[0-9.]+' lease)/24 dev eth0
+  blank busybox tftp -g -r undionly.kpxe $1 2>/dev/null && echo has the loader
+  eventually "blank curl -f http://$1:7380/boot/script.ipxe?mac=52:54:00:00:00:09 | grep jangada.nonce= >script"
+  url=$(grep -oP "/boot/[0-9a-f]{64}/vmlinuz[^ ]*" script | head -1)
+  blank curl -sf "http://$1:7380$url" | cmp - vmlinuz && echo has the kernel
+}
+`
+
+t.test('running workers that get the right to vote become voters and boot nodes', async (t) => {
+  const output = await runBesideNode(
+    `${joinWorkers}${blankMachine}
+    loaded() { grep 'API is loaded' $1/log | grep -oP '"listener":"\\K\\w+'; }
+    echo at the start: $(loaded n2) $(loaded n3)
+    curl -s 192.0.2.2:7380/health >/dev/null; eventually 'loaded n2'; echo after a request: $(loaded n2)
+    eventually 'grep "network boot is not ready" n2/log'; grep -ho '"next":"[^"]*' n?/log | grep admit
+    jangada members promote n2 |& grep next
+
+    jangada admit n2 --voter >/dev/null
+    eventually 'loaded n2 | grep socket'; echo as a voter: $(loaded n2)
+    eventually 'grep "network boot is ready" n2/log'; boot_from 192.0.2.2
+
+    jangada admit n3 --voter >/dev/null
+    eventually 'jangada quorum | grep "3 voters"'
+    eventually 'grep "network boot is ready" n3/log'
+    kill $n2; wait $n2; eventually 'jangada kv put without n2'; boot_from 192.0.2.3`,
+  )
+  const bootFrom = (address: string) => [
+    `obtained from ${address}`,
+    'has the loader',
+    'has the kernel',
+  ]
+  t.same(output.trimEnd().split('\n'), [
+    'at the start:',
+    'after a request: plain',
+    '"next":"allow it to vote: jangada admit 6a616e676164616d6163525400000002 --voter',
+    'next: allow it to vote: jangada admit 6a616e676164616d6163525400000002 --voter',
+    'as a voter: plain tls socket',
+    ...bootFrom('192.0.2.2'),
+    ...bootFrom('192.0.2.3'),
+  ])
 })

@@ -84,12 +84,14 @@ const secondMachine: Story = {
     'jangada admit ID',
     'jangada leave n2 --force',
     'jangada admit MACHINE',
+    'jangada admit MACHINE --voter',
   ),
   // Here the machine is already powered on and admitted. `long-stories.ts` tests admitting a pending machine.
   replace: { ID: '$(cat n2.id)', MACHINE: '$(cat n2.id)' },
   steps: {
     'jangada power': { ...onNewMachine, prints: /is on/ },
     'jangada admit': onNewMachine,
+    'jangada admit MACHINE --voter': { on: 'n2', prints: /admitted, and may vote/ },
     'jangada leave': { prints: /n2 has left/ },
   },
 }

@@ -94,7 +94,7 @@ export async function openBootService(
 ): Promise<Pick<Bootd, 'routes' | 'foreignServer' | 'otherServerOn'> | undefined> {
   const { config, core, clock, log, metrics, timeline, signal } = options
   if (config.bootLinks.length === 0) return undefined
-  requireMayBootOthers(core)
+  if (core.isThisMachineRestrictedWorker) throw workerMayNotBootOthers(options.machineId)
   // The name servers are the same for all links.
   const nameServers = (): readonly Ipv4[] => options.networkOf('').nameServers
   const shared = { store: core.store, clock, log, signal }
@@ -258,23 +258,22 @@ async function keepLinkOpen(
 const ownAddresses = (): readonly Ipv4[] =>
   localAddresses().flatMap(({ address }) => parseIpv4(address) ?? [])
 
-function requireMayBootOthers(core: ClusterCore): void {
-  if (core.isThisMachineRestrictedWorker) {
-    throw new JangadaError(
-      'JGD_FORBIDDEN',
-      'this machine was admitted as a worker, so it may not boot others',
-      {
-        hint: 'admit it as a voter: jangada admit --voter MACHINE',
-      },
-    )
-  }
-}
+export const workerMayNotBootOthers = (machineId: string): JangadaError =>
+  new JangadaError(
+    'JGD_FORBIDDEN',
+    'this machine was admitted as a worker, so it may not boot others',
+    { hint: `allow it to vote: jangada admit ${machineId} --voter` },
+  )
 
 /** Imports system images through this machine, for the API. */
 export const imageImport =
-  (core: ClusterCore, images: ImageCopies): NonNullable<ApiContext['importImage']> =>
+  (
+    core: ClusterCore,
+    machineId: string,
+    images: ImageCopies,
+  ): NonNullable<ApiContext['importImage']> =>
   async (...args) => {
-    requireMayBootOthers(core)
+    if (core.isThisMachineRestrictedWorker) throw workerMayNotBootOthers(machineId)
     return images.import(...args)
   }
 

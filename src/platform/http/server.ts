@@ -175,6 +175,7 @@ export async function openListener(
     limitRequests(app, limitedServer, new HttpResponses(responseLimits, onLimit))
     const options = { listener: address.kind, clientOf: clients.clientOf, bodyDeadlineMs }
     await registerApi(app, loadedApi, options)
+    log.debug('the API is loaded', { listener: address.kind })
     return app
   })
   if (typeof api !== 'function') await handler.prepare()

@@ -82,6 +82,17 @@ t.test(
   },
 )
 
+t.test('an impostor does not get the right to vote that is meant for a worker', async (t) => {
+  const { ask, store } = await makeNode()
+  const allowToVote = (text: string) =>
+    ask('POST', `/v1/machines/${text}/admit`, { roleCeiling: 'voter' })
+  store.put(put(owner))
+  t.match(await allowToVote(ownerId.slice(0, 8)), { status: 404 }, 'other ids may begin alike')
+  t.match(await allowToVote('db'), { value: { id: ownerId, mayVote: true } })
+  store.put(put(impostor('db')))
+  t.match(await allowToVote('db'), { value: { error: { code: 'JGD_CONFLICT' } } })
+})
+
 t.test('a boot node still recognises the admitted machine', async (t) => {
   const swapped = parseUuid('00eeffc0-2211-4433-5566-778899aabbcc')
   for (const sent of [undefined, swapped]) {

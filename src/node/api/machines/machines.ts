@@ -2,8 +2,11 @@
 import * as Type from 'typebox'
 import { assert } from '../../../base/assert.ts'
 import { isMachineId, machineId, type MachineId } from '../../../base/ids.ts'
+import { admissions } from '../../../core/records/keyspace.ts'
 import type { AdmissionRecord } from '../../../core/records/schemas/trust.ts'
+import { awaitsOperator, isApproved } from '../../../core/trust/admission.ts'
 import { readCluster, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
 import { commitAndAwaitApplied } from '../../cluster-state/record-access.ts'
 import { admit, defaultGrant, pendingMachines } from '../../enrol/admit.ts'
 import {
@@ -103,7 +106,7 @@ export const machineRoutes = (context: ApiContext): Route[] => [
       responses: { 200: admissionResponseSchema },
     },
     handler: async ({ params, body: { keyHash, roleCeiling, disk } }) => {
-      const id = await findPending(context, params.id)
+      const id = await findMachineToAdmit(context, params.id)
       const admission = await admit(context, id, {
         ...(keyHash === undefined ? {} : { keyHash }),
         ...(roleCeiling === undefined ? {} : { roleCeiling }),
@@ -171,13 +174,18 @@ function pendingRow(
   }
 }
 
-async function findPending(context: ApiContext, text: string): Promise<MachineId> {
-  // Admitting is idempotent, so a full id may also name a machine that no longer waits.
+/**
+ * An admitted machine can be admitted again, for example to let it vote. It matches only by its full id or its name,
+ * because the ids of one vendor's machines begin alike. A pending machine can claim that name, which is then ambiguous.
+ */
+async function findMachineToAdmit(context: ApiContext, text: string): Promise<MachineId> {
   if (isMachineId(text)) return text
-  const pending = await pendingMachines(context.store)
-  const found = findByIdOrName(pending, text, ({ machineId: id, name }) => ({ id, name }), {
+  const candidates = (await listRecords(context.store, admissions, 'linearizable'))
+    .map(({ value }) => value)
+    .filter((each) => awaitsOperator(each) || (isApproved(each) && each.name === text))
+  const found = findByIdOrName(candidates, text, ({ machineId: id, name }) => ({ id, name }), {
     noMatch: `no machine ${text} waits for admission`,
-    hint: 'jangada machines --pending',
+    hint: 'jangada machines --pending; for an admitted machine, jangada machines --full',
   })
   return machineId(found.machineId)
 }

@@ -149,11 +149,11 @@ const preferenceTexts: Readonly<Record<RolePreference, string>> = {
 
 function requireAbleToVote(
   records: ClusterRecords,
-  { name, roleCeiling, durable }: MachineRecord,
+  { id, name, roleCeiling, durable }: MachineRecord,
 ): void {
   if (roleCeiling !== 'voter') {
     throw new JangadaError('JGD_CONFLICT', `${name} was admitted as a worker and may not vote`, {
-      hint: 'join it again with a token from "jangada token --voter"',
+      hint: `allow it to vote: jangada admit ${id} --voter`,
     })
   }
   if (!durable && records.settings?.disklessVoters !== true) {

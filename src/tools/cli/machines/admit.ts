@@ -29,6 +29,7 @@ export const admit = defineCommand({
       .example([
         ['$0 admit 4c4c4544', ''],
         ['$0 admit 4c4c4544 --disk', ''],
+        ['$0 admit n2 --voter', 'Let a running worker vote'],
       ])
       .epilogue(
         '"jangada machines --pending" lists the waiting machines. Without options, the machine\'s profile decides ' +

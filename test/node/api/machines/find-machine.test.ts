@@ -19,6 +19,6 @@ t.test('an error says that a machine is unknown only if it does not exist', asyn
     await messageOf('DELETE', '/v1/volumes/data?machine=n1'),
     'volume data is not on machine n1',
   )
-  t.equal(await messageOf('POST', '/v1/machines/n1/admit'), 'no machine n1 waits for admission')
+  t.equal(await messageOf('POST', '/v1/machines/n2/admit'), 'no machine n2 waits for admission')
   t.equal(await messageOf('POST', '/v1/machines/n3/drain'), 'the cluster has no machine n3')
 })
