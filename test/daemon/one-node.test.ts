@@ -139,9 +139,15 @@ const manifest: ImageManifest = {
  * state on a disk. Their process ids are `$n2` and `$n3`.
  */
 const joinWorkers = `
-eventually() { for _ in {1..400}; do eval "$1" &>/dev/null && return; sleep 0.1; done; echo never: $1; tail n?/log; exit; }
+eventually() {
+  until eval "$1" &>/dev/null; do
+    ((SECONDS < 90)) || { echo never: $1; tail n?/log; exit; }
+    sleep 0.1
+  done
+}
 mount -t tmpfs tmpfs /run
-ip link add switch up type bridge; ip link set cable master switch
+# With ARP, the switch would answer for eth0, and its MAC address changes when it gets a new port.
+ip link add switch up arp off type bridge; ip link set cable master switch
 echo '${JSON.stringify(manifest)}' >manifest.json
 for name in ${imageFileNames.join(' ')}; do printf $name >$name; done
 tar --zstd -cf image manifest.json ${imageFileNames.join(' ')}

@@ -217,7 +217,7 @@ t.test('the original binary replaces a compressed one that stays damaged', { ski
     response.end(request.url?.includes('.zst') === true ? damaged : file)
   })
   const shell = await initramfsShell(t)
-  const [fetchBinary] =
+  const [fetchBinary = ''] =
     /^fetch_binary\(\) [^]*?^}$/m.exec(readAsset('systemd/image/initramfs-init')) ?? []
   const directory = '/mnt/upper/usr/local/bin'
   const { code, output } = await shell.run(
