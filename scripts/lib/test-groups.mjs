@@ -143,6 +143,7 @@ export const groups = [
       'test/regressions/port-in-use',
       'test/daemon/one-node',
       'test/regressions/boot/rack-switched-on-together',
+      'test/regressions/boot/machine-on-another-link',
     ],
   },
   // These need root and Debian packages. With more test clusters (racks) running than there are cores, nodes on a slow

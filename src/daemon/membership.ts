@@ -173,7 +173,7 @@ export async function joinWithBootArguments(
   const key = await loadOrCreateKey(disk, deps.crypto)
   const addresses = boot.joinAddresses.map((address) => parseHostPort(address, config.ports.api))
   const facts = await machineFacts(config, addresses[0]?.host)
-  const newNonce = (): Promise<string | undefined> => requestBootNonce(boot, log, facts.serial)
+  const newNonce = (): Promise<string | undefined> => requestBootNonce(boot, log, facts)
   const input = {
     addresses,
     key,

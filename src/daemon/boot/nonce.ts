@@ -5,6 +5,8 @@
 import { describeError } from '../../base/errors.ts'
 import { nonceInScript, nonceLifetimeSeconds, parseNonce } from '../../core/netboot/nonce.ts'
 import { fetchText } from '../../platform/http/plain-http.ts'
+import { networkLinks } from '../../platform/sockets/datagrams.ts'
+import type { MachineFacts } from '../../node/enrol/messages.ts'
 import type { Log } from '../../ports/log.ts'
 import type { BootArguments } from '../machine/machine.ts'
 
@@ -16,11 +18,13 @@ import type { BootArguments } from '../machine/machine.ts'
 export async function requestBootNonce(
   { nonce, binaryUrl, servers, links }: Omit<BootArguments, 'joinAddresses' | 'pin'>,
   log: Log,
-  serial: string | undefined,
+  { address, serial }: Pick<MachineFacts, 'address' | 'serial'>,
 ): Promise<string | undefined> {
   const machine = parseNonce(nonce)
   if (machine === undefined) return undefined
-  const { mac, uuid } = machine
+  const { uuid } = machine
+  // The nonce must be for the card over which the machine joins. With `ip=`, another card may have booted.
+  const mac = networkLinks().find((link) => link.address === address)?.mac ?? machine.mac
   const query = new URLSearchParams({
     mac,
     serial: serial ?? '',
@@ -33,7 +37,9 @@ export async function requestBootNonce(
       const newNonce = nonceInScript(await fetchText(url))
       if (newNonce !== undefined) return newNonce
     } catch (error) {
-      log.warn('cannot get a new boot nonce', { server: base, cause: describeError(error) })
+      // The query of `binaryUrl` contains the nonce.
+      const server = base.replace(/\?.*/, '')
+      log.warn('cannot get a new boot nonce', { server, cause: describeError(error) })
     }
   }
   return undefined

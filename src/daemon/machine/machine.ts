@@ -58,7 +58,7 @@ export interface BootArguments {
   readonly binaryUrl: string
   /** Other boot nodes, as `ADDRESS:PORT`. */
   readonly servers: readonly string[]
-  /** The boot node's addresses on its other links, if `vlan=` or `ip=` may have moved this machine to one of them. */
+  /** The boot nodes on other links, if `vlan=` or `ip=` may have moved this machine to one of them. */
   readonly links: readonly string[]
 }
 

@@ -15,6 +15,7 @@ import {
   type BootFiles,
   type BootScript,
   mayChangeLink,
+  otherServersMax,
   type OtherSystemScript,
 } from '../../core/netboot/scripts/boot-script.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -122,7 +123,9 @@ export async function decideBoot(
     return wait('this machine has begun to start another system', 'new-boot')
   }
   const image = bootFiles(options, manifest)
-  const otherLinks = mayChangeLink({ image, profile }) ? otherLinksOf(options, request.subnet) : []
+  const otherLinks = mayChangeLink({ image, profile })
+    ? otherLinksOf(options, request.subnet, image)
+    : []
   try {
     const subject = { ...machine, uuid, address }
     const nonce = await options.createNonce({ ...subject, mayChangeLink: otherLinks.length > 0 })
@@ -140,10 +143,27 @@ const wait = (reason: string, next: AfterWait = 'retry'): BootDecision => ({
   next,
 })
 
-const otherLinksOf = ({ links, httpPort }: BootDecisionOptions, subnet: Subnet): string[] =>
-  [...links]
+const digestsOf = ({ kernel, initramfs, root, binary }: BootFiles): readonly string[] =>
+  [kernel, initramfs, root, binary].map(({ sha256 }) => sha256)
+
+/**
+ * See `BootScript.otherLinks`. This node does not know to which link the machine will move, and the end of the list may
+ * not fit the command line. So the list has one node for each link before it has a second one for any link.
+ */
+function otherLinksOf(
+  { links, cluster, httpPort }: BootDecisionOptions,
+  subnet: Subnet,
+  image: BootFiles,
+): readonly string[] {
+  return [...links]
     .filter(({ address }) => address !== subnet.address)
+    .flatMap((link) => {
+      const others = cluster.otherBootNodes(link, digestsOf(image)).slice(0, otherServersMax)
+      return [link.address, ...others].map((address, rank) => ({ address, rank }))
+    })
+    .toSorted((a, b) => a.rank - b.rank)
     .map(({ address }) => `${formatIpv4(address)}:${httpPort}`)
+}
 
 function bootScript(
   { cluster, clock, httpPort }: BootDecisionOptions,
@@ -151,11 +171,9 @@ function bootScript(
   machine: Pick<BootScript, 'mac' | 'profile' | 'server' | 'image' | 'nonce' | 'otherLinks'>,
 ): BootScript {
   const toServer = (address: Ipv4): string => `${formatIpv4(address)}:${httpPort}`
-  const { kernel, initramfs, root, binary } = machine.image
-  const digests = [kernel, initramfs, root, binary].map(({ sha256 }) => sha256)
   return {
     ...machine,
-    otherServers: cluster.otherBootNodes(subnet, digests).map(toServer),
+    otherServers: cluster.otherBootNodes(subnet, digestsOf(machine.image)).map(toServer),
     joinAddresses: cluster.joinAddresses(),
     caPin: cluster.caPin(),
     clusterId: cluster.clusterId,

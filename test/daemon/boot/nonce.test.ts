@@ -20,28 +20,29 @@ t.test('a running machine gets a new nonce from its boot node', async (t) => {
   await once(server, 'listening')
   const { port } = server.address() as AddressInfo
   const binaryUrl = `http://127.0.0.1:${port}/boot/${'0'.repeat(64)}/jangada`
+  const facts = { address: '192.0.2.150', serial: '7XK2' }
   const boot = { nonce: nonceWith('a'), binaryUrl, servers: [], links: [] }
-  t.equal(await requestBootNonce(boot, silent, '7XK2'), nonceWith('b'))
+  t.equal(await requestBootNonce(boot, silent, facts), nonceWith('b'))
   t.equal(requests[0]?.pathname, '/boot/script.ipxe')
   t.same(Object.fromEntries(requests[0]?.searchParams ?? []), { mac, uuid, serial: '7XK2' })
-  t.equal(await requestBootNonce(boot, silent, '7XK2'), undefined, 'a wait script has no nonce')
+  t.equal(await requestBootNonce(boot, silent, facts), undefined, 'a wait script has no nonce')
   scripts.push(`kernel http://n2/vmlinuz jangada.nonce=${nonceWith('c')} BOOTIF=01`)
   const stoppedNode = { ...boot, binaryUrl: 'http://127.0.0.1:1/', servers: [`127.0.0.1:${port}`] }
   t.equal(
-    await requestBootNonce(stoppedNode, silent, '7XK2'),
+    await requestBootNonce(stoppedNode, silent, facts),
     nonceWith('c'),
     'another node answers',
   )
   scripts.push(`kernel http://n1/vmlinuz jangada.nonce=${nonceWith('d')} BOOTIF=01`)
   const moved = { ...boot, binaryUrl: 'http://127.0.0.1:1/', links: [`127.0.0.1:${port}`] }
   t.equal(
-    await requestBootNonce(moved, silent, '7XK2'),
+    await requestBootNonce(moved, silent, facts),
     nonceWith('d'),
     'the machine has moved to another link of the node',
   )
   const withoutNode = { ...boot, binaryUrl: '' }
   t.equal(
-    await requestBootNonce(withoutNode, silent, '7XK2'),
+    await requestBootNonce(withoutNode, silent, facts),
     undefined,
     'the boot node is not known',
   )

@@ -1,5 +1,6 @@
 import t from 'tap'
 import { concat, fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
+import { formatIpv4, type Subnet } from '../../../src/base/network/ipv4.ts'
 import type { Mac } from '../../../src/core/netboot/hardware.ts'
 import {
   makeNonce,
@@ -12,7 +13,7 @@ import { BootTimeline } from '../../../src/node/boot/boot-timeline.ts'
 import { Downloads } from '../../../src/node/boot/downloads.ts'
 import { readRange } from '../../../src/node/boot/http.ts'
 import type { BootResponse } from '../../../src/node/boot/http.ts'
-import { mac } from '../../core/netboot/clients.ts'
+import { ip, mac } from '../../core/netboot/clients.ts'
 import {
   address,
   assets,
@@ -85,21 +86,31 @@ t.test('only a machine that may change to a VLAN can use other links', async (t)
       kernelArguments: [argument],
       needsSerial: false,
     })
-    const { ask } = makeBootNode({ links: new Set(links), cluster: { ...cluster, profileFor } })
+    const otherBootNodes = ({ address: own }: Subnet) =>
+      [1, 2, 3, 4, 5].map((host) => ip(formatIpv4(own).replace(/\d+$/, String(host))))
+    const { ask } = makeBootNode({
+      links: new Set(links),
+      cluster: { ...cluster, profileFor, otherBootNodes },
+    })
     const script = await text(await ask({}))
     const check = verifyNonce(verifier, [nonceKey], nonceInScript(script) ?? '')
     return {
-      links: /jangada\.links=(\S+)/.exec(script)?.[1],
+      links: /jangada\.links=(\S+)/.exec(script)?.[1]?.replace(/10\.77\.|:7380/g, ''),
       mayChangeLink: check.kind === 'genuine' ? check.mayChangeLink : check.reason,
     }
   }
-  const moves = { links: '10.77.5.10:7380', mayChangeLink: true }
+  const moves = { links: '5.10,5.1,5.2,5.3,5.4', mayChangeLink: true }
   const stays = { links: undefined, mayChangeLink: false }
   t.strictSame(await bootWith('vlan=vlan5:eth0'), moves)
   t.strictSame(await bootWith('ip=eth1:dhcp'), moves)
   t.strictSame(await bootWith('ip=dhcp'), stays)
   t.strictSame(await bootWith('bond=bond0:eth0,eth1'), stays)
   t.strictSame(await bootWith('vlan=vlan5:eth0', both.slice(0, 1)), stays, 'the node has one link')
+  t.match(
+    await bootWith('vlan=vlan5:eth0', [...both, makeBootLink('10.77.6.10', 24)]),
+    { links: /^5.10,6.10,5.1,6.1,5.2,/ },
+    'the links take turns, because the end of the list may not fit',
+  )
 })
 
 t.test('GRUB gets the same responses as iPXE, as a GRUB script', async (t) => {

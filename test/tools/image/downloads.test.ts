@@ -101,6 +101,21 @@ t.test("a machine on a VLAN uses its boot node's address there", { skip }, async
   t.notMatch(output, 'does not serve')
 })
 
+t.test('a machine on a VLAN asks only the boot nodes on that VLAN', { skip }, async (t) => {
+  const shell = await initramfsShell(t)
+  const nodesWith = async (links: string): Promise<string> => {
+    const kernelArguments = `jangada.servers=10.78.0.2:7380,10.78.0.3:7380 jangada.links=${links}`
+    const script = `${afterMove.routes}; boot_nodes ${afterMove.root}`
+    return (await shell.run(script, { kernelArguments })).output
+  }
+  t.equal(await nodesWith('127.0.0.1:1,10.79.0.1:1,127.0.0.2:1'), '127.0.0.1:1 127.0.0.2:1\n')
+  t.equal(
+    await nodesWith('10.79.0.1:1'),
+    '10.78.0.1:7380 10.78.0.2:7380 10.78.0.3:7380\n',
+    'the machine has stayed on its link',
+  )
+})
+
 t.test('the console says that the boot node does not serve the VLAN', { skip }, async (t) => {
   const shell = await initramfsShell(t)
   const { output } = await shell.run(

@@ -42,8 +42,9 @@ export interface BootScript {
    */
   readonly otherServers: readonly string[]
   /**
-   * The boot node's addresses on its other boot links, as `ADDRESS:PORT`. Empty unless `mayChangeLink` is true. A node
-   * serves a machine only at its address on that machine's link.
+   * The boot node's addresses on its other boot links, and then those of other nodes with the same files on these
+   * links, as `ADDRESS:PORT`. Empty unless `mayChangeLink` is true. A node serves a machine only at its address on that
+   * machine's link.
    */
   readonly otherLinks: readonly string[]
   /**
@@ -103,7 +104,7 @@ export interface BootFiles {
 export const joinAddressesMax = 5
 
 export const otherServersMax = 4
-/** Each link takes up to 22 bytes of the kernel's command line. */
+/** Each address takes up to 22 bytes of the kernel's command line. */
 const otherLinksMax = 16
 
 /** The kernel cuts off everything beyond its `COMMAND_LINE_SIZE`: 2048 bytes on x86, with a final zero. */
