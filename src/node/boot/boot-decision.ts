@@ -123,9 +123,7 @@ export async function decideBoot(
     return wait('this machine has begun to start another system', 'new-boot')
   }
   const image = bootFiles(options, manifest)
-  const otherLinks = mayChangeLink({ image, profile })
-    ? otherLinksOf(options, request.subnet, image)
-    : []
+  const otherLinks = otherLinksOf(options, request.subnet, { image, profile })
   try {
     const subject = { ...machine, uuid, address }
     const nonce = await options.createNonce({ ...subject, mayChangeLink: otherLinks.length > 0 })
@@ -153,8 +151,9 @@ const digestsOf = ({ kernel, initramfs, root, binary }: BootFiles): readonly str
 function otherLinksOf(
   { links, cluster, httpPort }: BootDecisionOptions,
   subnet: Subnet,
-  image: BootFiles,
+  { image, profile }: Pick<BootScript, 'image' | 'profile'>,
 ): readonly string[] {
+  if (!mayChangeLink({ image, profile })) return []
   return [...links]
     .filter(({ address }) => address !== subnet.address)
     .flatMap((link) => {
