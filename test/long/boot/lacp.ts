@@ -100,7 +100,8 @@ for port in port0 port1; do ip tuntap add $port mode tap; ip link set $port arp 
   await run('ovs-vsctl --retry --no-wait init')
   serve('ovs-vswitchd -vconsole:err -vdpif_netdev:off --pidfile --disable-system')
   await run('ovs-vsctl add-br switch -- set bridge switch datapath_type=netdev')
-  serve(`busybox httpd -f -p 8080 -h ${directory}`)
+  // The process namespace also ends the children that httpd starts for its connections.
+  serve(`unshare --pid --kill-child busybox httpd -f -p 8080 -h ${directory}`)
   serve(
     'dnsmasq --keep-in-foreground --user=root --pid-file --conf-file=/dev/null --port=0 --interface=lan --no-ping ' +
       `--leasefile-ro --dhcp-range=10.77.0.0,static,1h --dhcp-host=${macs[1]},${address}`,
