@@ -130,27 +130,40 @@ export async function buildImage(options: BuildOptions): Promise<BuiltImage> {
     (directory) =>
       buildRoot(directory, { ...shared, loaders: loaders.directory, entries, compressionOptions }),
   )
-  const bootEntries = [
-    ...initramfsEntries(options.readAsset),
-    await blake2bEntry(path.join(root.directory, 'root.squashfs')),
-  ]
-  const compression = initramfsCompression[options.quick === true ? 'quick' : 'small']
-  const boot = await cache.step(
-    'boot',
-    'creating the initramfs',
-    [
-      sharedInputs,
-      bootEntries,
-      compression,
-      recipe.initramfsFirstModules,
-      recipe.initramfsProgramsFromRoot,
-    ],
-    (directory) => buildInitramfs(directory, { ...shared, entries: bootEntries, compression }),
-  )
+  const boot = await bootStep(cache, options, { shared, sharedInputs, root })
   const kernel = await kernelRelease(path.join(packages.directory, 'kernel'))
   const built = await packStep(cache, options, { kernel, root, boot })
   const installed = await readPackages(packages.directory)
   return { ...built, packages: [...installed, ...(await readPackages(firmware.directory))] }
+}
+
+/** Builds the kernel and the initramfs for the root image `root`. */
+async function bootStep(
+  cache: StepCache,
+  options: BuildOptions,
+  {
+    shared,
+    sharedInputs,
+    root,
+  }: { shared: { packages: string; firmware: string }; sharedInputs: unknown; root: Step },
+): Promise<Step> {
+  const entries = [
+    ...initramfsEntries(options.readAsset),
+    await blake2bEntry(path.join(root.directory, 'root.squashfs')),
+  ]
+  const compression = initramfsCompression[options.quick === true ? 'quick' : 'small']
+  return cache.step(
+    'boot',
+    'creating the initramfs',
+    [
+      sharedInputs,
+      entries,
+      compression,
+      recipe.initramfsFirstModules,
+      recipe.initramfsProgramsFromRoot,
+    ],
+    (directory) => buildInitramfs(directory, { ...shared, entries, compression }),
+  )
 }
 
 const stampFile = (cacheDirectory: string): string => path.join(cacheDirectory, 'refreshed')
