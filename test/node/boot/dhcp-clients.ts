@@ -143,15 +143,8 @@ function finish(client: Client, hasAddress: boolean): void {
   }
   process.stdout.write(`${JSON.stringify(result)}\n`)
   socket.close()
-  process
-    .getBuiltinModule('fs')
-    .appendFileSync(
-      '/tmp/q/wins',
-      `${t0} ${Number(process.hrtime.bigint()) / 1e9} ${process.pid}\n`,
-    )
 }
 
-const t0 = Number(process.hrtime.bigint()) / 1e9
 const startMs = performance.now()
 for (let at = 0; at < Math.min(count, window ?? count); at += 1) {
   setTimeout(start, window === undefined ? (at * 1000) / count : 0)
