@@ -36,7 +36,10 @@ export const machineId = (text: string): MachineId => {
   return text as MachineId
 }
 export const isMachineId = (text: string): text is MachineId => hexId.test(text)
-/** The length of fleet's short form of a machine id. Lists show this form, and unit files may use it. */
+/**
+ * The length of fleet's short form of a machine id. Unit files may use this form, and tables show it where it is
+ * unambiguous. All other output has the full id, because the ids of one vendor's machines begin alike.
+ */
 export const shortIdDigits = 8
 const shortId = /^[0-9a-f]{8}$/
 export const isShortMachineId = (text: string): boolean => shortId.test(text)

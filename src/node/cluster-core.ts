@@ -529,7 +529,7 @@ export class ClusterCore {
   /** This machine's name, or the first characters of its id until it has registered. */
   get #ownName(): string {
     const { machineId: id } = this.#options
-    return this.machine(id)?.name ?? id.slice(0, 8)
+    return this.machine(id)?.name ?? id
   }
 
   /** Whether a machine of this cluster has this address, as far as this machine knows. */

@@ -177,7 +177,7 @@ function whyLabelledDiskIsUnused(
   const isOwn = isOwnLabel(input, label)
   if (isOwn && failure === undefined)
     return 'is one of several disks with the data of this machine; only the newest is used, and no copies'
-  const machine = isOwn ? 'this machine' : `machine ${label.machineId.slice(0, 8)}`
+  const machine = isOwn ? 'this machine' : `machine ${label.machineId}`
   const cluster = isOfOtherCluster(input, label)
     ? ` in another cluster, ${label.clusterId.slice(0, 8)}`
     : ''
@@ -198,7 +198,7 @@ export function adviseOnDisks(disks: readonly DiskRecord[], machineId: string): 
 }
 
 export const eraseCommand = (machineId: string, diskId: string): string =>
-  `jangada admit ${machineId.slice(0, 8)} --erase-disk ${diskId.slice(0, 8)}`
+  `jangada admit ${machineId} --erase-disk ${diskId.slice(0, 8)}`
 
 /**
  * The permission that an operator gives with `jangada admit --disk` or `--erase-disk`. `eraseDiskId` may be a prefix

@@ -60,7 +60,7 @@ export function decideAdmission(request: AdmissionRequest): AdmissionDecision {
   const { machine } = request
   if (machine !== undefined && isLive(machine, keyHash)) {
     const { id, name, address } = machine
-    const message = `the id ${id.slice(0, 8)} belongs to ${name} (${address}), which is ready in the cluster with another key`
+    const message = `the id ${id} belongs to ${name} (${address}), which is ready in the cluster with another key`
     return refuse('JGD_MACHINE_LIVE', message, 'stop that machine first, or wait until it is lost')
   }
   if (admission?.state === 'refused') return refusedByOperator

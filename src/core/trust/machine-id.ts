@@ -3,7 +3,7 @@
  * address. On some boards the UUID is all zeros, all ones or the BIOS vendor's sample value. Some manufacturers give
  * one UUID to a whole batch. So a machine has up to two candidate ids.
  */
-import { machineId, type MachineId } from '../../base/ids.ts'
+import { machineId, shortIdDigits, type MachineId } from '../../base/ids.ts'
 
 export interface HardwareFacts {
   /** As reported by the firmware or the kernel: in upper or lower case, with or without dashes. */
@@ -18,6 +18,19 @@ const macTag = '6a616e676164616d6163'
 /** The SMBIOS UUID that an id was made from; undefined when it was made from a MAC address. */
 export const uuidOfMachineId = (id: MachineId): string | undefined =>
   id.startsWith(macTag) ? undefined : id
+
+/** Ids from a MAC address, Dell's `DELL` in both byte orders, and UUIDs that are only a MAC address (Supermicro). */
+const sharedPrefixes = [macTag, '4c4c4544', '44454c4c', '00000000']
+
+/**
+ * Whether the short forms of `ids` identify their machines. A well-known prefix never does, even if `ids` has it only
+ * once: the cluster may have more such machines, now or later.
+ */
+export function areShortIdsDistinct(ids: readonly string[]): boolean {
+  const shortIds = new Set(ids.map((id) => id.slice(0, shortIdDigits)))
+  const isShared = ids.some((id) => sharedPrefixes.some((prefix) => id.startsWith(prefix)))
+  return !isShared && shortIds.size === new Set(ids).size
+}
 
 /** UUIDs that BIOS vendors ship as samples or derive from an empty service tag. */
 const vendorDefaults: ReadonlySet<string> = new Set([

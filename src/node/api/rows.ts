@@ -58,7 +58,7 @@ function memberRow(records: ClusterRecords, view: MemberView, member: MemberReco
   return {
     id: memberId,
     machineId,
-    name: machine?.name ?? machineId.slice(0, 8),
+    name: machine?.name ?? machineId,
     address: peerAddressOf(member, machine),
     role: view.voters.some((id) => id === memberId) ? 'voter' : 'learner',
     isLeader: view.leader === memberId,
@@ -363,7 +363,7 @@ function volumeText(records: ClusterRecords, unit: UnitRecord): string {
   const machine = records.machines.get(volume.machine)
   const status =
     machine?.status === 'ready' ? '' : `, which is ${machine ? statusOf(machine) : 'gone'}`
-  return ` (its volume ${volume.name} is on ${machine?.name ?? volume.machine.slice(0, 8)}${status})`
+  return ` (its volume ${volume.name} is on ${machine?.name ?? volume.machine}${status})`
 }
 
 function placedRow(
@@ -540,7 +540,7 @@ export function publicEventRow(
   machines: ClusterRecords['machines'],
 ): PublicEvent {
   const { kind, message, unit, author } = event
-  const machine = machines.get(event.machine)?.name ?? event.machine.slice(0, 8)
+  const machine = machines.get(event.machine)?.name ?? event.machine
   const isClient = author?.kind === 'user' || author?.kind === 'token'
   return {
     ...event,

@@ -1,4 +1,5 @@
 /** Formats values for tables and messages: ids, machines, labels, sizes and times. */
+import { shortIdDigits } from '../../base/ids.ts'
 
 /** A machine as fleetctl shows it: `1a2b3c4d.../10.77.0.1`. */
 export function machineText(
@@ -10,8 +11,9 @@ export function machineText(
   return `${idText(id, full)}/${address ?? '-'}`
 }
 
+/** A column that uses this function needs `Column.machineId`. */
 export const idText = (id: string, full: boolean): string =>
-  full || id.length <= 8 ? id : `${id.slice(0, 8)}...`
+  full || id.length <= shortIdDigits ? id : `${id.slice(0, shortIdDigits)}...`
 
 export const metadataText = (metadata: Readonly<Record<string, string>>): string =>
   Object.entries(metadata)

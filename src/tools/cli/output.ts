@@ -4,6 +4,7 @@ import {
   escapeControlCharacters,
   escapeTerminalControls,
 } from '../../base/text/control-characters.ts'
+import { areShortIdsDistinct } from '../../core/trust/machine-id.ts'
 import type { Colour, Span } from './colour.ts'
 import { type GlobalArguments, usageError } from './command.ts'
 import type { tableOptions } from './options.ts'
@@ -20,6 +21,8 @@ export interface Column<Row> {
   /** Shown only with `--full`, or if `--fields` names it. */
   readonly isExtra?: boolean
   readonly cell: (row: Row, full: boolean) => string
+  /** The machine id that the cell abbreviates. If the short ids of a column are ambiguous, its cells are `full`. */
+  readonly machineId?: (row: Row) => string | null | undefined
   /** The colour of the cell on a terminal. It only adds emphasis: the text must be complete without it. */
   readonly colour?: (row: Row) => Colour | undefined
 }
@@ -42,13 +45,28 @@ export function printTable<Row>(
     environment.stderr(emptyMessage.split('\n'))
     return
   }
-  const cells = rows.map((row) => shown.map(({ cell }) => cell(row, full) || '-'))
+  const cells = cellsOf(shown, rows, full)
   const titles = shown.map(({ name }) => name.toUpperCase())
   const colours = rows.map((row) => shown.map(({ colour }) => colour?.(row)))
   const lines = legend
     ? alignColumns([titles, ...cells], [[], ...colours])
     : alignColumns(cells, colours)
   environment.printLines(lines)
+}
+
+/** The text of each row's cells. */
+export function cellsOf<Row>(
+  columns: readonly Column<Row>[],
+  rows: readonly Row[],
+  full: boolean,
+): string[][] {
+  const isFull = columns.map(
+    ({ machineId }) =>
+      full ||
+      (machineId !== undefined &&
+        !areShortIdsDistinct(rows.flatMap((row) => machineId(row) ?? []))),
+  )
+  return rows.map((row) => columns.map(({ cell }, at) => cell(row, isFull[at] === true) || '-'))
 }
 
 function shownColumns<Row>(

@@ -56,7 +56,7 @@ t.test(
       problemsOf(machineLost, { machines: [machine(changes)] })[0]
     t.equal(lossOf({ status: 'left' }), undefined)
     t.match(lossOf({ status: 'lost', drain: { sinceMs: 1 } }), { forMs: 900_000 })
-    t.match(lossOf({ status: 'lost', name: '$(reboot)' })?.description, /jangada leave a{8}$/)
+    t.match(lossOf({ status: 'lost', name: '$(reboot)' })?.description, /jangada leave a{32}$/)
   },
 )
 

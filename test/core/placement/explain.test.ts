@@ -17,7 +17,7 @@ t.test('a remedy is suggested when a machine refuses a unit', async (t) => {
   t.equal(remedyOf({}, { drain: 'replacing' }), 'jangada undrain n0')
   t.equal(remedyOf({}, { status: 'lost' }), 'start n0 again')
   t.equal(remedyOf({ metadata: { disk: ['ssd'] } }), 'jangada metadata n0 disk=ssd')
-  t.match(remedyOf({ metadata: { 'restricted.zone': ['a'] } }), /^jangada metadata 0{8} /)
+  t.match(remedyOf({ metadata: { 'restricted.zone': ['a'] } }), /^jangada metadata [0-9a-f]{32} /)
   t.match(
     remedyOf({ metadata: { disk: ['$(reboot)'] } }),
     /^add a machine/,

@@ -42,6 +42,6 @@ t.test('a suggested command does not contain a name that a shell would run', asy
   const { node, jangada } = await makeTestCluster(t)
   node.store.put(machine(ids.n2, shellText, { status: 'lost' }))
   const { err } = await jangada(['leave', ids.n2])
-  t.match(err, /next: .*jangada leave 22222222 --force\n/)
+  t.match(err, /next: .*jangada leave 2{32} --force\n/)
   t.notMatch(err, /next: .*curl/)
 })

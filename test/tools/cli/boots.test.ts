@@ -112,7 +112,7 @@ t.test(
           '',
           'n4',
           '  problem: an operator has to admit the machine',
-          '  next: .* "jangada admit 44444444"',
+          '  next: .* "jangada admit 4{32}"',
           '',
         ].join('\n'),
       ),

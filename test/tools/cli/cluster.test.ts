@@ -81,7 +81,7 @@ t.test(
     const admit = `admit ${ids.n3}`
     const refused = await jangada(`${admit} --disk`)
     t.match(refused, { code: 1, err: /b1 cannot use a disk: sda has the data .*JGD_NO_DISK/ })
-    t.match(refused.err, `jangada admit ${ids.n3.slice(0, 8)} --erase-disk 7750fc98`)
+    t.match(refused.err, `jangada admit ${ids.n3} --erase-disk 7750fc98`)
     const unknownDisk = await jangada(`${admit} --erase-disk 12345678`)
     t.match(unknownDisk, { code: 1, err: /no disk with the id/ })
     const erase = `${admit} --erase-disk 7750fc98`

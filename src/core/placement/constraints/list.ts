@@ -191,6 +191,6 @@ export const isTemporary = (obstacle: Obstacle): boolean =>
 /** Describes the obstacle in one line, for `jangada why` and `jangada plan`. */
 export const describeObstacle = (
   obstacle: Obstacle,
-  nameOf = (machine: MachineId): string => machine.slice(0, 8),
+  nameOf = (machine: MachineId): string => machine,
   refused?: DescribeContext['refused'],
 ): string => constraintOf(obstacle).describe(obstacle, { nameOf, ...(refused && { refused }) })

@@ -92,7 +92,7 @@ export async function register(
   if (labelsBeforeRegistration !== undefined)
     then.push({ kind: 'delete', key: labelsBeforeRegistration.key })
   if (isNewlyReady) {
-    const message = `${facts.name} (${machineId.slice(0, 8)}) is ready at ${facts.address}`
+    const message = `${facts.name} (${machineId}) is ready at ${facts.address}`
     const event = { kind: 'machine.ready', severity: 'info', message, machine: machineId } as const
     then.push(putEvent(context, { ...event, author: authorOf(facts, admission?.value) }))
   }

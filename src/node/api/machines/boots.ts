@@ -232,7 +232,7 @@ function bootRow(
   const current = currentStage(boot)
   const problem = findProblem(boot, nowMs)
   // Use the id in the suggested command: the name of a machine that is not admitted yet could contain shell code.
-  const argument = admission?.machineId.slice(0, 8) ?? boot.mac
+  const argument = admission?.machineId ?? boot.mac
   return {
     mac: boot.mac,
     machine: admission?.machineId ?? null,

@@ -25,8 +25,11 @@ export const namesOf = (admission: AdmissionRecord): MachineNames => ({
   isAdmitted: isApproved(admission),
 })
 
+const isPrefixOf = (id: string, text: string): boolean =>
+  idPrefixPattern.test(text) && id.startsWith(text)
+
 export const isNamedBy = ({ id, name }: MachineNames, text: string): boolean =>
-  name === text || id === text || (idPrefixPattern.test(text) && id.startsWith(text))
+  name === text || id === text || isPrefixOf(id, text)
 
 /** Ignores machines that have left. Throws JGD_NOT_FOUND or JGD_CONFLICT. */
 export function findMachine(
@@ -43,13 +46,15 @@ export function findMachine(
 
 /**
  * Finds the item in `all` whose machine matches `text`. Throws JGD_CONFLICT if several items match, and JGD_NOT_FOUND
- * with the message `noMatch` if none does.
+ * with the message `noMatch` if none does. If `all` has only some of the machines, `allIds` must have the others, because
+ * the operator may have meant one of them by an id prefix.
  */
 export function findByIdOrName<T>(
   all: readonly T[],
   text: string,
   identify: (item: T) => MachineNames,
   { noMatch, hint }: { readonly noMatch: string; readonly hint: string },
+  allIds: readonly string[] = [],
 ): T {
   const matches = all.filter((item) => isNamedBy(identify(item), text))
   const admitted = matches.filter((item) => identify(item).isAdmitted !== false)
@@ -57,7 +62,8 @@ export function findByIdOrName<T>(
   if (first === undefined) {
     throw new JangadaError('JGD_NOT_FOUND', noMatch, { hint })
   }
-  if (second !== undefined) {
+  const { id } = identify(first)
+  if (second !== undefined || allIds.some((other) => other !== id && isPrefixOf(other, text))) {
     throw new JangadaError('JGD_CONFLICT', `more than one machine matches ${text}`, {
       hint: `use its id: ${hint}`,
     })

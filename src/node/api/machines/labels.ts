@@ -124,7 +124,7 @@ async function decideLabelsOfUnknownMachine(
   checkLabelCount(metadata, overrides)
   const record: LabelsRecord = { v: 1, machineId: id, overrides, setMs: context.clock.wallMs() }
   return {
-    value: { name: id.slice(0, 8), metadata },
+    value: { name: id, metadata },
     compare: [
       unchanged(labels.key(id), found),
       // Fail if the machine has registered in the meantime, because it would then never read these labels.

@@ -180,12 +180,18 @@ function pendingRow(
  */
 async function findMachineToAdmit(context: ApiContext, text: string): Promise<MachineId> {
   if (isMachineId(text)) return text
-  const candidates = (await listRecords(context.store, admissions, 'linearizable'))
-    .map(({ value }) => value)
-    .filter((each) => awaitsOperator(each) || (isApproved(each) && each.name === text))
-  const found = findByIdOrName(candidates, text, ({ machineId: id, name }) => ({ id, name }), {
-    noMatch: `no machine ${text} waits for admission`,
-    hint: 'jangada machines --pending; for an admitted machine, jangada machines --full',
-  })
+  const all = (await listRecords(context.store, admissions, 'linearizable')).map(
+    ({ value }) => value,
+  )
+  const found = findByIdOrName(
+    all.filter((each) => awaitsOperator(each) || (isApproved(each) && each.name === text)),
+    text,
+    ({ machineId: id, name }) => ({ id, name }),
+    {
+      noMatch: `no machine ${text} waits for admission`,
+      hint: 'jangada machines --pending; for an admitted machine, jangada machines --full',
+    },
+    all.filter(isApproved).map(({ machineId: id }) => id),
+  )
   return machineId(found.machineId)
 }

@@ -362,7 +362,7 @@ function keyOf(units: ReadonlyMap<string, UnitRecord>, { unit, machine }: Decisi
 const namesOf =
   ({ machines }: ClusterRecords) =>
   (id: string): string =>
-    machines.get(id)?.name ?? id.slice(0, 8)
+    machines.get(id)?.name ?? id
 
 function stayingRows(
   records: ClusterRecords,
@@ -394,7 +394,7 @@ function toRow(
     machine,
     machineName: record?.name ?? null,
     machineAddress: record?.address ?? null,
-    from: from === undefined ? null : (machines.get(from)?.name ?? from.slice(0, 8)),
+    from: from === undefined ? null : (machines.get(from)?.name ?? from),
     reason,
   }
 }

@@ -80,7 +80,7 @@ async function listMoves(
 ): Promise<RebalanceResponse> {
   const view = await readMemberView(context)
   const records = await readClusterWithFiles(context)
-  const nameOf = (id: string): string => records.machines.get(id)?.name ?? id.slice(0, 8)
+  const nameOf = (id: string): string => records.machines.get(id)?.name ?? id
   const search = planRebalanceYielding(await snapshotOf(records, context.clock), max)
   const moves = await new TimeSlices(context.clock).runToEnd(search)
   const { isVisible, redactOthers } = visibleTo(permissions, records)
@@ -145,7 +145,7 @@ async function decideMove(
   await readAndRequireFeature(context.store, 'moving')
   const { machine } = placed.value
   const moving = { untilMs: nowMs + moveTimeoutMs }
-  const from = records.machines.get(machine)?.name ?? machine.slice(0, 8)
+  const from = records.machines.get(machine)?.name ?? machine
   const message = `${name} moves away from ${from}: it stops there when its replacement runs`
   const event = { kind: 'unit.moving', severity: 'info', message, unit: name, machine } as const
   return {

@@ -209,8 +209,7 @@ async function explainPlacement(
       hint: 'a newer release submitted it: upgrade this node',
     })
   }
-  const nameOf = (machine: string): string =>
-    records.machines.get(machine)?.name ?? machine.slice(0, 8)
+  const nameOf = (machine: string): string => records.machines.get(machine)?.name ?? machine
   const explainer = await new TimeSlices(clock).runToEnd(Explainer.fromSnapshotYielding(snapshot))
   const reasons = explainer.why(unit, nameOf).filter(({ machine }) => records.machines.has(machine))
   const rows = unitRows(records, name)

@@ -132,7 +132,7 @@ async function planUpdate(
   if (evictions.size === 0) return () => undefined
   const after = afterPlan(snapshot, decisions)
   const explainer = await slices.runToEnd(Explainer.fromSnapshotYielding(after))
-  const nameOf = (id: string): string => visibleMachines.get(id)?.name ?? id.slice(0, 8)
+  const nameOf = (id: string): string => visibleMachines.get(id)?.name ?? id
   return (record, machine) => {
     const eviction = evictions.get(`${machine}/${record.name}`)
     // A global unit does not move. It is meant to leave the machines that its file excludes.

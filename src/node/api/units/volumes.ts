@@ -127,13 +127,10 @@ async function decideForget(
     })
   }
   const identify = (row: VolumeRow) => ({ id: row.machine, name: row.machineName ?? '' })
+  const texts = { noMatch: `volume ${name} is not on machine ${machine}`, hint: 'jangada volumes' }
+  const allIds = [...records.machines.keys()]
   const row =
-    machine === undefined
-      ? rows[0]
-      : findByIdOrName(rows, machine, identify, {
-          noMatch: `volume ${name} is not on machine ${machine}`,
-          hint: 'jangada volumes',
-        })
+    machine === undefined ? rows[0] : findByIdOrName(rows, machine, identify, texts, allIds)
   if (row === undefined) throw new JangadaError('JGD_NOT_FOUND', `volume ${name} does not exist`)
   const usingUnit = records.placements.find(
     ({ value }) => value.machine === row.machine && row.units.includes(value.unit),
@@ -148,7 +145,7 @@ async function decideForget(
     )
   }
   const stored = await readRecord(context.store, volumes, name, row.machine)
-  const machineName = row.machineName ?? row.machine.slice(0, 8)
+  const machineName = row.machineName ?? row.machine
   const event = {
     kind: 'volume.forgotten',
     severity: 'warning',

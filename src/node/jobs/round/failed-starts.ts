@@ -94,7 +94,7 @@ export class FailedStarts {
       const then = [placements.put({ ...placement.value, moving }, machine, unit)]
       if (!this.#announced.has(machine)) {
         this.#announced.add(machine)
-        const name = this.#context.machine(machine)?.name ?? machine.slice(0, 8)
+        const name = this.#context.machine(machine)?.name ?? machine
         const text = `the job ${job} tries other machines for rows that do not start on ${name}: ${failure}`
         const message = cutText(text, textMax)
         const event = jobEvent(job, { kind: 'job.start-failed', severity: 'warning', message })

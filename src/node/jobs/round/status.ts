@@ -99,7 +99,7 @@ export class RoundStatus {
   }
 
   nameOf(machine: string): string {
-    return this.#context.machine(machine)?.name ?? machine.slice(0, 8)
+    return this.#context.machine(machine)?.name ?? machine
   }
 
   /** Adds `status`, the history and the events to the step, and commits. */

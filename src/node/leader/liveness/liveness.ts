@@ -430,7 +430,7 @@ function lostEvent(
   isReachable: boolean | undefined,
 ): NewEvent {
   const probeText = isReachable ? agentHangsText : ', and its operating system does not answer'
-  const message = `${name} (${id.slice(0, 8)}) is lost: no heartbeat for ${silentMs} ms`
+  const message = `${name} (${id}) is lost: no heartbeat for ${silentMs} ms`
   return {
     kind: 'machine.lost',
     severity: 'alarm',

@@ -133,7 +133,7 @@ export class CrashLoops {
     nowMs: number,
   ): Promise<Operation> {
     const record = await readLocalRecord(this.#context.store, machines, machine)
-    const name = record?.value.name ?? machine.slice(0, 8)
+    const name = record?.value.name ?? machine
     const why = `${unit} fails repeatedly on ${name} (${crash.message})`
     const message = crash.startLimitHit
       ? `${why} and on other machines: start limit hit. Next: correct the cause, then run "jangada start ${unit}"`

@@ -126,7 +126,7 @@ export class PlacementEvents {
   }
 
   #nameOf(machine: string): string {
-    return this.#records.machines.get(machine)?.value.name ?? machine.slice(0, 8)
+    return this.#records.machines.get(machine)?.value.name ?? machine
   }
 
   #count(outcomes: readonly Outcome[]): void {

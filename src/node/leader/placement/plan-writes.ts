@@ -244,7 +244,7 @@ export class PlanWrites {
   }
 
   #nameOf(machine: MachineId): string {
-    return this.#records.machines.get(machine)?.value.name ?? machine.slice(0, 8)
+    return this.#records.machines.get(machine)?.value.name ?? machine
   }
 
   /**

@@ -4,7 +4,7 @@ import { agoText, idText } from '../format.ts'
 import { type NodeClient, openNode, type QueryOf } from '../node-client.ts'
 import { tableOptions, text, wholeNumber } from '../options.ts'
 import { timeOf } from '../time-argument.ts'
-import { type Column, formatColumns, printJson, printTable } from '../output.ts'
+import { cellsOf, type Column, formatColumns, printJson, printTable } from '../output.ts'
 import { resolveUnit } from '../units/unit-names.ts'
 
 const linesMax = 1000
@@ -32,7 +32,11 @@ const columns = (nowMs: number): readonly Column<AuditRow>[] => [
     name: 'when',
     cell: ({ atMs }, full) => (full ? new Date(atMs).toISOString() : agoText(atMs, nowMs)),
   },
-  { name: 'caller', cell: callerText },
+  {
+    name: 'caller',
+    cell: callerText,
+    machineId: ({ caller, id }) => (caller === 'machine' ? id : null),
+  },
   { name: 'address', cell: ({ address }) => address },
   { name: 'node', cell: ({ node }) => node },
   { name: 'request', cell: ({ method, url }) => `${method} ${url}` },
@@ -122,7 +126,7 @@ async function followEntries(
     const { entries } = await node.readAuditLog({ ...query, since, limit })
     const added = entries.filter((entry) => !printed.has(JSON.stringify(entry)))
     for (const entry of added) printed.set(JSON.stringify(entry), entry.atMs)
-    const cells = added.map((row) => columns(wallMs()).map(({ cell }) => cell(row, full) || '-'))
+    const cells = cellsOf(columns(wallMs()), added, full)
     environment.printLines(
       json ? added.map((entry) => JSON.stringify(entry)) : formatColumns(cells),
     )

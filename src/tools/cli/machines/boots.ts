@@ -93,9 +93,8 @@ function printProblems({ environment }: GlobalArguments, rows: readonly BootRow[
   }
 }
 
-/** The short machine id or the MAC address, as it appears in the commands that `problem.remedy` suggests. */
-const machineArgumentOf = (boot: BootRow | undefined): string =>
-  boot?.machine?.slice(0, 8) ?? boot?.mac ?? ''
+/** The machine id or the MAC address, as it appears in the commands that `problem.remedy` suggests. */
+const machineArgumentOf = (boot: BootRow | undefined): string => boot?.machine ?? boot?.mac ?? ''
 
 function printBoot({ environment }: GlobalArguments, boot: BootRow): void {
   const { mac, address, stage, sinceMs, isReady, problem, failedBoots, stages } = boot

@@ -12,7 +12,7 @@ import { tableOptions } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 
 const columns: readonly Column<MachineDetails>[] = [
-  { name: 'machine', cell: ({ id }, full) => idText(id, full) },
+  { name: 'machine', cell: ({ id }, full) => idText(id, full), machineId: ({ id }) => id },
   { name: 'ip', cell: ({ address }) => address },
   { name: 'metadata', cell: ({ metadata }) => metadataText(metadata) },
   { name: 'name', cell: ({ name }) => name },
@@ -40,7 +40,8 @@ const columns: readonly Column<MachineDetails>[] = [
 ]
 
 const pendingColumns = (nowMs: number): readonly Column<PendingMachine>[] => [
-  { name: 'machine', cell: ({ id }, full) => idText(id, full) },
+  // A short id could also be that of an admitted machine, or of a machine that asks before the operator has typed it.
+  { name: 'machine', cell: ({ id }) => id },
   { name: 'ip', cell: ({ address }) => address },
   { name: 'name', cell: ({ name }) => name },
   { name: 'mac', cell: ({ macs }) => macs.join(',') },

@@ -11,7 +11,11 @@ const pinnedRoles = { auto: '', voter: 'voter', worker: 'worker' } as const
 
 const columns: readonly Column<MemberDetails>[] = [
   { name: 'member', cell: ({ id }) => String(id) },
-  { name: 'machine', cell: ({ machineId }, full) => idText(machineId, full) },
+  {
+    name: 'machine',
+    cell: ({ machineId }, full) => idText(machineId, full),
+    machineId: ({ machineId }) => machineId,
+  },
   { name: 'name', cell: ({ name }) => name },
   { name: 'role', cell: ({ role }) => role },
   { name: 'leader', cell: ({ isLeader }) => (isLeader ? 'leader' : '') },

@@ -14,7 +14,12 @@ const columns = (nowMs: number): readonly Column<LeaseRow>[] => [
   { name: 'reserved', cell: ({ isReserved }) => yesNo(isReserved) },
   { name: 'admitted', cell: ({ isAdmitted }) => yesNo(isAdmitted) },
   { name: 'machine', cell: ({ machineName }) => machineName ?? '' },
-  { name: 'id', isExtra: true, cell: ({ machineId }, full) => idText(machineId ?? '', full) },
+  {
+    name: 'id',
+    isExtra: true,
+    cell: ({ machineId }, full) => idText(machineId ?? '', full),
+    machineId: ({ machineId }) => machineId,
+  },
   { name: 'subnet', isExtra: true, cell: ({ subnet }) => subnet },
   { name: 'since', cell: ({ boundMs }) => agoText(boundMs, nowMs) },
   { name: 'seen', cell: ({ seenMs }) => (seenMs === null ? '' : agoText(seenMs, nowMs)) },

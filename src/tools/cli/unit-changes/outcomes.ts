@@ -108,7 +108,7 @@ const failureIfLost: CheckOutcome = (rows, unchangedMs, name) =>
     : undefined
 
 function lostText(name: string, rows: readonly UnitRow[]): string {
-  const machines = rows.map(({ machine, machineName }) => machineName ?? machine?.slice(0, 8) ?? '')
+  const machines = rows.map(({ machine, machineName }) => machineName ?? machine ?? '')
   const verb = machines.length === 1 ? 'is' : 'are'
   return `Unit ${name} may still run: ${machines.join(', ')} ${verb} lost`
 }

@@ -13,6 +13,7 @@ const columns: readonly Column<PlanRow>[] = [
   {
     name: 'machine',
     cell: ({ machine, machineAddress }, full) => machineText(machine, machineAddress, { full }),
+    machineId: ({ machine }) => machine,
   },
   { name: 'host', cell: ({ machineName }) => machineName ?? '' },
   { name: 'from', cell: ({ from }) => from ?? '' },

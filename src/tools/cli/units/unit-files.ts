@@ -11,12 +11,16 @@ const columns: readonly Column<UnitFileRow>[] = [
   { name: 'hash', cell: ({ hash }, full) => (full ? hash : hash.slice(0, 7)) },
   { name: 'dstate', cell: ({ desired }) => desired },
   { name: 'state', cell: ({ state, isGlobal }) => (isGlobal ? '-' : state) },
-  { name: 'target', cell: targetText },
+  { name: 'target', cell: targetText, machineId: targetId },
   // fleetctl's older name for the column `target`.
-  { name: 'tmachine', isExtra: true, cell: targetText },
+  { name: 'tmachine', isExtra: true, cell: targetText, machineId: targetId },
   { name: 'global', isExtra: true, cell: ({ isGlobal }) => String(isGlobal) },
   { name: 'desc', isExtra: true, cell: ({ description }) => description },
 ]
+
+function targetId({ targets, isGlobal }: UnitFileRow): string | undefined {
+  return isGlobal ? undefined : targets[0]?.machine
+}
 
 function targetText({ targets, isGlobal }: UnitFileRow, full: boolean): string {
   const [first] = targets

@@ -23,9 +23,7 @@ export const unitStateText = (row: UnitRow): string => {
 
 /** `n1 (10.77.0.1)` */
 export const machineOf = ({ machineName, machineAddress, machine }: UnitRow): string =>
-  machine === null
-    ? 'no machine'
-    : `${machineName ?? machine.slice(0, 8)} (${machineAddress ?? 'no address'})`
+  machine === null ? 'no machine' : `${machineName ?? machine} (${machineAddress ?? 'no address'})`
 
 /** Only states that need attention have a colour, so that they stand out in a long table. */
 export function stateColour({ active, sub, health }: UnitRow): Colour | undefined {

@@ -13,6 +13,7 @@ const columns: readonly Column<UnitRow>[] = [
   {
     name: 'machine',
     cell: ({ machine, machineAddress }, full) => machineText(machine, machineAddress, { full }),
+    machineId: ({ machine }) => machine,
   },
   { name: 'load', isExtra: true, cell: ({ load }) => load ?? '' },
   { name: 'active', cell: ({ active }) => active, colour: stateColour },

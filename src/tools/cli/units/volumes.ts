@@ -1,16 +1,13 @@
 import type { VolumeRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand } from '../command.ts'
-import { agoText, idText } from '../format.ts'
+import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, text } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 
 const columns = (nowMs: number): readonly Column<VolumeRow>[] => [
   { name: 'volume', cell: ({ name }) => name },
-  {
-    name: 'machine',
-    cell: ({ machine, machineName }, full) => machineName ?? idText(machine, full),
-  },
+  { name: 'machine', cell: ({ machine, machineName }) => machineName ?? machine },
   { name: 'status', cell: ({ status }) => status },
   { name: 'driver', cell: ({ driver }) => driver },
   { name: 'units', cell: ({ units }) => units.join(' ') },

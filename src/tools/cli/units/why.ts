@@ -10,7 +10,11 @@ import { resolveUnits, unitsPositional } from './unit-names.ts'
 type Row = WhyResponse['machines'][number]
 
 const columns: readonly Column<Row>[] = [
-  { name: 'machine', cell: ({ id, address }, full) => machineText(id, address, { full }) },
+  {
+    name: 'machine',
+    cell: ({ id, address }, full) => machineText(id, address, { full }),
+    machineId: ({ id }) => id,
+  },
   { name: 'name', cell: ({ name }) => name },
   { name: 'verdict', cell: ({ verdict }) => verdict },
   { name: 'reason', cell: ({ reason }) => reason },

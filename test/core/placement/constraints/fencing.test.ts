@@ -98,7 +98,7 @@ t.test('a unit on a lost machine moves only after the fencer has certainly stopp
     { machines, units: [fencedUnit], placements: [placementOn(1, running)] },
     fencedUnit,
   )
-  t.match(first?.text, /waits until its earlier container on 00000000 has certainly stopped/)
+  t.match(first?.text, /waits until its earlier container on [0-9a-f]{32} has certainly stopped/)
   t.same(planFor(machines, [placementOn(1, stoppedByFencer)]).decisions, ['move 2'])
   const unfenced = unit('db.service')
   t.same(

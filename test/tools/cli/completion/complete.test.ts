@@ -149,7 +149,7 @@ t.test('services come from the Compose file, or from the named project', async (
 t.test('a machine with a hostile name is offered by its id', async (t) => {
   const { node, complete } = await setUp(t)
   node.store.put(machine(ids.n2, '$(reboot)'))
-  t.same((await complete('drain ')).split(' ').toSorted(), [ids.n2.slice(0, 8), 'n1'].toSorted())
+  t.same((await complete('drain ')).split(' ').toSorted(), [ids.n2, 'n1'].toSorted())
 })
 
 t.test(

@@ -88,7 +88,7 @@ export function volumesPage(source: PageSource): Page {
     kind: 'volumes',
     volumes: pageOf(problemsFirst(listed, healthOf), query.page, (volume) => ({
       name: volume.name,
-      machine: { id: volume.machine, name: volume.machineName ?? volume.machine.slice(0, 8) },
+      machine: { id: volume.machine, name: volume.machineName ?? volume.machine },
       health: healthOf(volume),
       state: volume.status === 'ready' ? 'available' : `machine ${volume.status}`,
       driver: volume.driver,

@@ -126,7 +126,7 @@ export function instancesOf(
 
 export const machineLink = ({ overview }: PageSource, id: string): MachineLink => ({
   id,
-  name: overview.records.machines.get(id)?.name ?? id.slice(0, 8),
+  name: overview.records.machines.get(id)?.name ?? id,
 })
 
 /** The event without the details that this viewer is not allowed to read. */
