@@ -80,6 +80,14 @@ const blankId = blank.uuid.replaceAll('-', '')
 const boot = { timeoutMs: bootMs, pollMs: 250 }
 const consoleOf = (name: string): Promise<string> => readFile(serialLog(rack.spec, name), 'utf8')
 
+// Without this digest, a machine still boots, but more slowly. So no other test would notice its absence.
+await t.test('the initramfs has b2sum and the BLAKE2b digest of the root image', async (t) => {
+  const script = `cd "$1"; tar --zstd -xf "$2" initrd.img root.squashfs
+    zstd -dc initrd.img | cpio --extract --make-directories --quiet 'blake2b/*' usr/bin/b2sum
+    test -x usr/bin/b2sum && b2sum --check blake2b/$(sha256sum <root.squashfs | cut -c-64) <root.squashfs`
+  t.equal(await runOrThrow(['sh', '-c', script, 'sh', t.testdir(), image]), '-: OK\n')
+})
+
 await t.test(
   'the blank machine asks to join, and gets no unit before it is admitted',
   async (t) => {
