@@ -272,7 +272,7 @@ export class RunningNode {
     this.#etcdPorts.start(context, metricsRegistry.metrics, this.#stopController.signal)
     void upgrade?.confirm()
     void blobs.run()
-    void this.#startWhenAllowedToVote(service, assets, images)
+    void this.#runWhileAllowedToVote(service, assets, images)
     this.#watchLoad(core, metricsRegistry, nodeMetrics)
     void reportDisk({ ...context, signal: this.#stopController.signal })
     this.#startCertificateRenewal(core, key, disk, streams, nodeForwarder)
@@ -644,7 +644,7 @@ export class RunningNode {
     })
     this.#bootSlots = openBootSlots({
       ...shared,
-      images: () => (core.isThisMachineRestrictedWorker ? remote : local),
+      images: () => (core.mayThisMachineBootOthers ? local : remote),
       onStored: () => {
         this.#hasBootSlot = true
         this.factsChanged()
@@ -759,11 +759,7 @@ export class RunningNode {
   #bootOthers(service: BootServiceOptions, assets: Assets, images: ImageCopies): void {
     const { clock, log, signal } = service
     const serve = (link: string, whileAllowed: AbortSignal): void => {
-      whileAllowed.addEventListener('abort', () => {
-        this.#bootLinks = []
-        this.#bootService = undefined
-        this.#agent?.factsChanged()
-      })
+      whileAllowed.addEventListener('abort', () => this.#forgetBootService())
       const config = { ...service.config, bootLinks: [link] }
       void this.#openBoot({ ...service, config, signal: whileAllowed }, assets, images)
     }
@@ -811,15 +807,42 @@ export class RunningNode {
 
   /**
    * Starts the parts that a restricted worker does not run: the copies of images, network boot and the API. An operator
-   * can allow a running worker to vote.
+   * can allow a running worker to vote, and can take that right away again, which ends network boot.
    */
-  async #startWhenAllowedToVote(
+  async #runWhileAllowedToVote(
     service: BootServiceOptions,
     assets: Assets,
     images: ImageCopies,
   ): Promise<void> {
-    const { core, config, machineId, signal } = service
-    for (let checks = 0; core.isThisMachineRestrictedWorker; checks += 1) {
+    const { core, signal } = service
+    while (await this.#waitUntilAllowedToVote(service)) {
+      const allowed = new AbortController()
+      void images.start()
+      const whileAllowed = AbortSignal.any([signal, allowed.signal])
+      void this.#openBoot({ ...service, signal: whileAllowed }, assets, images)
+      for (const listener of this.#listeners) await listener.prepare()
+      while (core.mayThisMachineBootOthers && !signal.aborted)
+        await sleep(this.#clock, roleCheckMs, signal)
+      if (signal.aborted) return
+      allowed.abort()
+      this.#forgetBootService()
+    }
+  }
+
+  #forgetBootService(): void {
+    this.#bootLinks = []
+    this.#bootService = undefined
+    this.#agent?.factsChanged()
+  }
+
+  /** Resolves with false if the node stops first. */
+  async #waitUntilAllowedToVote({
+    core,
+    config,
+    machineId,
+    signal,
+  }: BootServiceOptions): Promise<boolean> {
+    for (let checks = 0; !core.mayThisMachineBootOthers; checks += 1) {
       // The first check may rely on the certificate, which does not show a later admission.
       if (checks === 1 && config.bootLinks.length > 0) {
         const error = workerMayNotBootOthers(machineId)
@@ -829,11 +852,9 @@ export class RunningNode {
         })
       }
       await sleep(this.#clock, roleCheckMs, signal)
-      if (signal.aborted) return
+      if (signal.aborted) return false
     }
-    void images.start()
-    void this.#openBoot(service, assets, images)
-    for (const listener of this.#listeners) await listener.prepare()
+    return true
   }
 
   /**

@@ -497,6 +497,14 @@ export class ClusterCore {
     return this.isRestrictedWorker({ machineId: machine, roleCeiling, keyHash: key.keyHash })
   }
 
+  /** False on a restricted worker, and on a member that an operator has admitted again as a worker. */
+  get mayThisMachineBootOthers(): boolean {
+    const { machineId: machine, key } = this.#options
+    // Only the admission counts for a member, because its certificate may be older than its right to vote.
+    const self = { machineId: machine, keyHash: key.keyHash, roleCeiling: 'voter' } as const
+    return !this.isThisMachineRestrictedWorker && this.#listedKeys.roleCeilingOf(self) === 'voter'
+  }
+
   /** Connects to any member that answers. Rejects with JGD_UNREACHABLE when none does. */
   connectToMember(): Promise<CallStream> {
     return this.#remoteStore.connect()

@@ -28,18 +28,18 @@ export JANGADA_ENDPOINT=unix://$PWD/run/api.sock
 up='jangada up --state-dir state --socket run/api.sock --docker-socket none'
 wait_for_node() { until jangada kv put ready yes &>/dev/null; do kill -0 $node || exit 0; sleep 0.1; done; }
 jangada init --state-dir state --address 192.0.2.1 >/dev/null
-$up >log & node=$!
+$up $options >log & node=$!
 wait_for_node
 `
 
-/** Resolves with the output of both streams. All processes end with the script. */
-async function runBesideNode(script: string): Promise<string> {
+/** Resolves with the output of both streams. All processes end with the script. `options` are for `jangada up`. */
+async function runBesideNode(script: string, options = ''): Promise<string> {
   const namespaces = ['--net', '--mount', '--pid', '--fork', '--kill-child', '--mount-proc']
   const { stdout } = await promisify(execFile)(
     'unshare',
     [...namespaces, 'bash', '-c', `exec 2>&1 ${startCluster}${script}`],
     {
-      env: { PATH: `${binaryDirectory}:${process.env['PATH']}` },
+      env: { PATH: `${binaryDirectory}:${process.env['PATH']}`, options },
       timeout: 120_000,
       killSignal: 'SIGKILL',
     },
@@ -117,9 +117,11 @@ t.test('a user keeps the old certificate if the disk has no space for the new on
 t.test('errors about an unusable directory suggest a next step', async (t) => {
   const output = await runBesideNode(
     `touch file; jangada recover --state-dir file
+    jangada up --state-dir $PWD/state; echo code $?
     mkdir gone; cd gone; rmdir ../gone; jangada status; true`,
   )
   t.match(output, /ENOTDIR \(JGD_STATE_DIR\)\nnext: give a directory/)
+  t.match(output, /another node uses .* \(JGD_CONFLICT\)\nnext: stop it first.*\ncode 1/)
   t.match(output, /the working directory was deleted \(JGD_USAGE\)\nnext: cd/)
 })
 
@@ -134,11 +136,8 @@ const manifest: ImageManifest = {
   files: imageFileNames.map((name) => ({ name, sha256: hash('sha256', name), size: name.length })),
 }
 
-/**
- * Imports an image, and joins two workers over a switch: n2 with `--link`, and n3 as a netbooted machine with its
- * state on a disk. Their process ids are `$n2` and `$n3`.
- */
-const joinWorkers = `
+/** Connects the node to a switch, and imports an image. */
+const prepareBoot = `
 eventually() {
   until eval "$1" &>/dev/null; do
     ((SECONDS < 90)) || { echo never: $1; tail n?/log; exit; }
@@ -153,6 +152,13 @@ for name in ${imageFileNames.join(' ')}; do printf $name >$name; done
 tar --zstd -cf image manifest.json ${imageFileNames.join(' ')}
 jangada image import image --sha256 $(sha256sum <image | cut -c-64) &>/dev/null
 jangada subnets set 192.0.2.0/24 dhcp=full >/dev/null
+`
+
+/**
+ * Joins two workers: n2 with `--link`, and n3 as a netbooted machine with its state on a disk. Their process ids are
+ * `$n2` and `$n3`.
+ */
+const joinWorkers = `${prepareBoot}
 jangada token --uses 2 | grep -om1 'J1[.][0-9a-f.]*' >token
 echo jangada.sha256=$(printf %064d) jangada.binary=http://192.0.2.1/ >cmdline
 for n in 2 3; do
@@ -187,7 +193,7 @@ boot_from() {
 }
 `
 
-t.test('running workers that get the right to vote become voters and boot nodes', async (t) => {
+t.test('running workers are voters and boot nodes while they have the right to vote', async (t) => {
   const output = await runBesideNode(
     `${joinWorkers}${blankMachine}
     loaded() { grep 'API is loaded' $1/log | grep -oP '"listener":"\\K\\w+'; }
@@ -199,6 +205,11 @@ t.test('running workers that get the right to vote become voters and boot nodes'
     jangada admit n2 --voter >/dev/null
     eventually 'loaded n2 | grep socket'; echo as a voter: $(loaded n2)
     eventually 'grep "network boot is ready" n2/log'; boot_from 192.0.2.2
+
+    serves_dhcp() { ip netns exec n2 ss -Hlun sport 67 | grep -q .; }
+    serves_dhcp && jangada admit n2 --no-voter >/dev/null
+    eventually '! serves_dhcp'; curl -s 192.0.2.2:7380/boot/script.ipxe | grep -o 'does not serve network boot'
+    jangada admit n2 --voter >/dev/null; eventually serves_dhcp
 
     jangada admit n3 --voter >/dev/null
     eventually 'jangada quorum | grep "3 voters"'
@@ -217,6 +228,39 @@ t.test('running workers that get the right to vote become voters and boot nodes'
     'next: allow it to vote: jangada admit 6a616e676164616d6163525400000002 --voter',
     'as a voter: plain tls socket',
     ...bootFrom('192.0.2.2'),
+    'does not serve network boot',
     ...bootFrom('192.0.2.3'),
+  ])
+})
+
+t.test('a netbooted machine leaves no usable nonce to its containers', async (t) => {
+  const output = await runBesideNode(
+    `jangada settings admission=auto >/dev/null
+    ${prepareBoot}${blankMachine}
+    start() {
+      mkdir -p $1; : >$1/log
+      ip netns exec blank sh -c "mount --bind script /proc/cmdline; cd $1; exec $up --name $1 >log 2>&1" & pid=$!
+    }
+    wait_until_ready() { eventually 'grep \\"up\\" n1/log && jangada machines | grep "n1  *ready"'; }
+    # While the machine is ready, the cluster refuses another key without spending the nonce.
+    steal() { eventually 'start n0; wait $pid; grep JGD_NONCE_REUSED n0/log'; echo refused; }
+
+    boot_from 192.0.2.1 >/dev/null
+    # The cluster refuses the nonce on the command line, so the machine fetches a second one.
+    sed -Ei 's/(jangada[.]nonce=[^ ]*[.])[0-9a-f]{8}/\\100000000/' script
+    start n1; wait_until_ready
+    echo $(grep -om1 JGD_NONCE_INVALID log), second enrolments: $(grep -c 'cannot invalidate' n1/log)
+    echo further nonces: $(blank curl -s 192.0.2.1:7380/boot/script.ipxe?mac=52:54:00:00:00:09 | grep -c jangada.nonce=)
+    kill $pid; wait $pid
+
+    boot_from 192.0.2.1 >/dev/null
+    start n1; wait_until_ready
+    echo with a stored identity: $(steal)`,
+    '--link eth0',
+  )
+  t.same(output.trimEnd().split('\n'), [
+    'JGD_NONCE_INVALID, second enrolments: 0',
+    'further nonces: 0',
+    'with a stored identity: refused',
   ])
 })
