@@ -218,7 +218,7 @@ for (const [vlan, lease] of expectedLeases) {
     t.match(actual, lease, actual)
     t.match(await getLoader(vlan, nodeOn(vlan)), loaderSha256)
     const script = await getScript(vlan, nodeOn(vlan))
-    t.match(script, `kernel --timeout 15000 http://${nodeOn(vlan)}:7380/boot/`)
+    t.match(script, `imgfetch --timeout 15000 --name vmlinuz http://${nodeOn(vlan)}:7380/boot/`)
     t.match(script, `jangada.image=${imageIdOf(image.manifest)}`)
     const rootUrl = /jangada\.root=(\S+)/.exec(script)?.[1]
     t.equal(await onClient(vlan, `${busybox} wget -qO- '${rootUrl}'`), 'root.squashfs')
