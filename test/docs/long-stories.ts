@@ -105,13 +105,13 @@ const blankMachine: readonly Story[] = [
   {
     page: 'docs/boot.md',
     selects: inSections('From power-on to work', 'Admitting machines', 'Disks'),
-    prepare: `until jangada machines --pending | grep 4c4c4544; do sleep 2; done
+    prepare: `until jangada machines --pending | grep 68908c56; do sleep 2; done
       key=$(jangada machines --pending --json | jq -r .machines[0].keyHash)`,
     steps: {
       'jangada boots': { prints: /52:54:00:12:34:56|jangada-123456/ },
       'jangada boots --follow': { interruptsAfterOutput: true },
       // These are alternatives to the first `admit`. The machine is no longer pending, so `admit` needs its full id.
-      'jangada admit 4c4c4544 --': { replace: { '4c4c4544': blankId, HASH: '$key' } },
+      'jangada admit 68908c56 --': { replace: { '68908c56': blankId, HASH: '$key' } },
       e2fsck: {
         before: loopDisk(`mkfs.ext4 -q -L JANGADA $disk
           mkdir -p /dev/disk/by-label; ln -s $disk /dev/disk/by-label/JANGADA; ln -s $disk /dev/DISK`),
@@ -124,7 +124,7 @@ const blankMachine: readonly Story[] = [
     page: 'README.md',
     selects: isAdmission,
     steps: { 'jangada admit': { replace: { ID: blankId } } },
-    cleanUp: `until jangada machines | grep '4c4c4544.* ready'; do sleep 2; done`,
+    cleanUp: `until jangada machines | grep '68908c56.* ready'; do sleep 2; done`,
   },
   { page: 'docs/operations.md', selects: inSections('Upgrading the system image') },
 ]

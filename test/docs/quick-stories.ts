@@ -112,7 +112,7 @@ const security: Story = {
   steps: {
     'jangada token rm': { replace: { ID: '$(jangada token ls --json | jq -r .tokens[-1].id)' } },
     curl: { prints: /"units":\[/ },
-    'jangada metadata': { replace: { '4c4c4544': '$(cut -c 1-8 /etc/machine-id)' } },
+    'jangada metadata': { replace: { '68908c56': '$(cut -c 1-8 /etc/machine-id)' } },
   },
 }
 

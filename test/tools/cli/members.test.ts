@@ -8,6 +8,7 @@ import { JangadaError } from '../../../src/base/errors.ts'
 import { machineId, memberId } from '../../../src/base/ids.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import {
+  admissions,
   clusterSettings,
   members,
   placements,
@@ -380,4 +381,26 @@ t.test('a promotion is refused while a member runs the previous release', async 
     /needs feature level 2, and the cluster has level 1 \(JGD_FEATURE_LEVEL\)\nnext: upgrade n3;/,
   )
   t.equal(await requestedRole(cluster, ids.n2), undefined)
+})
+
+t.test('taking the right to vote from a member names the next step', async (t) => {
+  const cluster = await threeVoters(t)
+  for (const id of [ids.n3, machineId('4'.repeat(32))]) {
+    const joined = {
+      v: 1,
+      machineId: id,
+      state: 'joined',
+      roleCeiling: 'voter',
+      sticky: true,
+    } as const
+    const key = { keyHash: 'a'.repeat(64), publicKey: '', by: 'token', tokenId: '' } as const
+    const facts = { name: 'n', macs: [], uuid: '', address: '10.0.0.3' }
+    cluster.node.store.put(
+      admissions.put({ ...joined, ...key, ...facts, requestedMs: 1, decidedMs: 1 }, id),
+    )
+  }
+  const member = await cluster.jangada(`admit ${ids.n3} --no-voter`)
+  t.match(member, { code: 0, out: `next: jangada members demote ${ids.n3}` })
+  const other = await cluster.jangada(`admit ${'4'.repeat(32)} --no-voter`)
+  t.match(other, { code: 0, out: /admitted\n$/ })
 })

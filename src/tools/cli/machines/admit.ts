@@ -27,8 +27,8 @@ export const admit = defineCommand({
         },
       })
       .example([
-        ['$0 admit 4c4c4544', ''],
-        ['$0 admit 4c4c4544 --disk', ''],
+        ['$0 admit 68908c56', ''],
+        ['$0 admit 68908c56 --disk', ''],
         ['$0 admit n2 --voter', 'Let a running worker vote'],
       ])
       .epilogue(
@@ -40,15 +40,22 @@ export const admit = defineCommand({
   handler: async (args) => {
     const { environment, machine, key: keyHash, voter, disk, 'erase-disk': eraseId, json } = args
     const { yes: isConfirmed = false } = args
-    const response = await openNode(args).admitMachine(machine, {
+    const node = openNode(args)
+    const response = await node.admitMachine(machine, {
       ...(keyHash === undefined ? {} : { keyHash }),
       ...(voter === undefined ? {} : { roleCeiling: voter ? 'voter' : 'worker' }),
       ...(eraseId === undefined ? (disk ? { disk: {} } : {}) : { disk: { eraseId, isConfirmed } }),
     })
-    if (json) printJson(environment, response)
-    else {
-      const role = response.mayVote ? ', and may vote' : ''
-      environment.printLines(`Machine ${response.name} (${response.id}) admitted${role}\n`)
+    if (json) return printJson(environment, response)
+    const role = response.mayVote ? ', and may vote' : ''
+    environment.printLines(`Machine ${response.name} (${response.id}) admitted${role}\n`)
+    if (voter !== false) return
+    const { members } = await node.listMembers()
+    if (members.some(({ machineId }) => machineId === response.id)) {
+      environment.printLines([
+        'It keeps all permissions while it is a member of the Raft group.',
+        `next: jangada members demote ${response.id}`,
+      ])
     }
   },
 })
