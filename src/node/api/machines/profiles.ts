@@ -135,7 +135,7 @@ async function checkCloudConfig(text: string): Promise<void> {
   const faults = findCloudConfigFaults(text)
   if (faults.length === 0) return
   throw badRequest(
-    `the cloud-config is not valid:\n${faults.join('\n')}`,
+    `the cloud-config is not valid: ${faults.join('; ')}`,
     '"jangada docs boot" lists the keys that netbooted machines support',
   )
 }
