@@ -3,7 +3,7 @@ import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { bindingState, isLeased } from '../../../core/netboot/binding-state.ts'
 import { parseMac } from '../../../core/netboot/hardware.ts'
-import { formatIpv4, isHostIn, parseIpv4 } from '../../../base/network/ipv4.ts'
+import { formatIpv4, isHostIn, isIn, parseIpv4 } from '../../../base/network/ipv4.ts'
 import { defaultLeaseSeconds } from '../../../core/netboot/subnet-settings.ts'
 import { admissions, bindingsByAddress, machines } from '../../../core/records/keyspace.ts'
 import type { BindingRecord } from '../../../core/records/schemas/boot.ts'
@@ -184,6 +184,12 @@ async function decideReservation(
   requested: string | undefined,
 ): Promise<Decision<string>> {
   const { store, clock } = context
+  if (parseIpv4(client) !== undefined && parseMac(requested ?? '') !== undefined) {
+    throw badRequest(
+      'the MAC address must come before the IP address',
+      `jangada leases reserve ${requested} ${client}`,
+    )
+  }
   const all = await listRecords(store, bindingsByAddress, 'linearizable')
   const clientLeases = selectBindings(all, client).filter(
     ({ value }) => value.declinedMs === undefined,
@@ -263,9 +269,16 @@ async function requireAddressUnused(
 /** Resolves with the subnet of the address. Rejects when DHCP can never give the address to a machine. */
 async function requireAssignableAddress(context: ApiContext, text: string): Promise<KnownSubnet> {
   const address = parseIpv4(text)
-  const found = findSubnet(await readSubnets(context), text)
+  const known = await readSubnets(context)
+  const found = findSubnet(known, text)
   if (found === undefined || address === undefined) {
-    throw badRequest(`${text} is on no subnet of the cluster`, 'see jangada subnets ls')
+    const around = known.find(({ subnet }) => address !== undefined && isIn(subnet, address))
+    throw badRequest(
+      around === undefined
+        ? `${text} is on no subnet of the cluster`
+        : `${text} is the network or broadcast address of ${around.name}`,
+      'see jangada subnets ls',
+    )
   }
   const { router, nameServers, timeServers, relays } = found.settings
   if ([router, ...nameServers, ...timeServers, ...relays].includes(address)) {
@@ -308,9 +321,9 @@ async function decideRelease(
 const usesAddress = (machine: MachineRecord, address: string): boolean =>
   machine.address === address || machine.bootAddresses?.includes(address) === true
 
-const addressInUse = ({ name }: MachineRecord, address: string): JangadaError =>
+const addressInUse = ({ id, name }: MachineRecord, address: string): JangadaError =>
   new JangadaError('JGD_CONFLICT', `${name} uses ${address}`, {
-    hint: 'a machine of the cluster keeps its address: switch it off first, or remove it with "jangada leave"',
+    hint: `a machine of the cluster keeps its address: switch it off first, or remove it with "jangada leave ${id}"`,
   })
 
 const toDecision = <T>(

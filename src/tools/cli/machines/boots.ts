@@ -27,7 +27,7 @@ const columns = (nowMs: number): readonly Column<BootRow>[] => [
 ]
 
 const emptyMessage =
-  'no boot node remembers a boot\nnext: jangada subnets shows the links where machines can boot'
+  'no boot node remembers a boot\nnext: jangada subnets ls shows the links where machines can boot'
 
 export const boots = defineCommand({
   command: 'boots [machine]',

@@ -44,7 +44,7 @@ const ls = defineCommand({
     if (json) printJson(environment, response)
     else {
       const emptyMessage =
-        'DHCP has given no address to a machine yet\nnext: jangada subnets shows where it answers'
+        'DHCP has given no address to a machine yet\nnext: jangada subnets ls shows where it answers'
       printTable(args, columns(environment.wallMs()), response.leases, emptyMessage)
       environment.stderr(warningLines(response))
     }

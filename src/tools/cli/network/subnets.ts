@@ -33,9 +33,8 @@ const columns: readonly Column<SubnetRow>[] = [
 const print = (
   args: TableArguments & Pick<GlobalArguments, 'json'>,
   response: SubnetsResponse,
+  emptyMessage = 'no node serves DHCP, and no subnet has settings\nnext: jangada up --link LINK',
 ): void => {
-  const emptyMessage =
-    'no node serves DHCP, and no subnet has settings\nnext: jangada up --link LINK'
   if (args.json) printJson(args.environment, response)
   else printTable(args, columns, response.subnets, emptyMessage)
 }
@@ -96,6 +95,12 @@ const set = defineCommand({
     })
     const response = await change(args, args.subnet, Object.fromEntries(settings))
     print(args, response)
+    if (!args.json && response.subnets.some(({ nodes }) => nodes.length === 0)) {
+      args.environment.stderr([
+        `warning: no node serves ${args.subnet}, so its settings have no effect yet`,
+        'next: compare it with the subnets of the boot nodes: jangada subnets ls',
+      ])
+    }
     const targets = response.subnets.flatMap(({ relayTargets }) => relayTargets)
     if (!args.json && targets.length > 0 && settings.some(([name]) => name === 'relay')) {
       const next = `configure the router to forward DHCP requests to ${targets.join(' or ')}`
@@ -124,7 +129,7 @@ const unset = defineCommand({
   handler: async (args) => {
     const names: readonly string[] = args.settings.length === 0 ? settingNames : args.settings
     const defaults = Object.fromEntries(names.map((name) => [name, '']))
-    print(args, await change(args, args.subnet, defaults))
+    print(args, await change(args, args.subnet, defaults), `${args.subnet} has no settings now`)
   },
 })
 

@@ -81,6 +81,9 @@ t.test('an operator reserves addresses, and frees them', async (t) => {
     [reserve(newcomer, '10.77.0.150'), 409, /leased to 52:54:00:00:00:21/],
     [reserve(newcomer, '10.77.0.1'), 400, /address of a router/],
     [reserve(newcomer, '10.78.0.1'), 400, /on no subnet/],
+    [reserve(newcomer, '10.77.0.255'), 400, /network or broadcast address of 10\.77\.0\.0\/24/],
+    [reserve('10.77.0.30', newcomer), 400, /MAC address must come before the IP address/],
+    [reserve('10.77.0.150', newcomer), 400, /MAC address must come before the IP address/],
     [reserve('52:54:00:00:00:99'), 400, /has no lease/],
     [reserve('x', '10.77.0.20'), 400, /neither a MAC address nor an IP address/],
     [free('10.77.0.77'), 404, /has no lease/],
@@ -118,6 +121,8 @@ t.test('a machine that is ready keeps its address', async (t) => {
   node.store.put(keyspace.machines.put(machine, id))
   const refused = await node.ask('DELETE', '/v1/leases/10.77.0.9')
   t.match(refused, { status: 409, value: { error: { message: /rack7 uses 10\.77\.0\.9/ } } })
+  // Without an id, the command would remove the machine on which the operator types it.
+  t.match(refused.value.error.hint, /"jangada leave [0-9a-f]{32}"/)
   const setRouter = { subnet, settings: { router: '10.77.0.9' } }
   t.match(await node.ask('PATCH', '/v1/subnets', setRouter), { status: 409 })
 
