@@ -110,10 +110,24 @@ async function build({ deps, print }: RackCommandContext, args: RackUpArguments)
   }
   for (const blank of rack.spec.blanks) await rack.powerOnBlank(blank.name)
   if (args.blanks > 0) print(`switched on ${args.blanks} blank machines (${seconds()} s)`)
+  for (const line of nextSteps(args)) print(line)
+}
+
+/** Tells the user how to continue with a new rack. */
+export function nextSteps(args: RackUpArguments): string[] {
   const nameOption = args.name === undefined ? '' : ` --name ${args.name}`
   const locationOptions =
     args.stateDir === undefined ? nameOption : `${nameOption} --state-dir ${args.stateDir}`
-  print(`next: jangada rack ls${locationOptions}; jangada rack --help lists the other commands`)
+  const list = `next: jangada rack ls${locationOptions}; jangada rack --help lists the other commands`
+  if (args.blanks === 0 || args.bare === true) return [list]
+  const onHost = `jangada rack exec${locationOptions} n1 -- jangada`
+  return [
+    'the blank machines wait for a system image, which "npm run build:image" builds. To import it:',
+    `  ${onHost} image import dist/jangada-image.tar.zst --sha256 $(cut -c 1-64 dist/jangada-image.tar.zst.sha256)`,
+    'they then join as workers, without "jangada admit". To admit them yourself, run this before the import:',
+    `  ${onHost} settings admission=sticky`,
+    list,
+  ]
 }
 
 /** The binary for the hosts: this program's own executable. Undefined when Node runs the program from source. */

@@ -68,7 +68,10 @@ t.test('from one voter to three: two learners are added, then one change promote
 
 t.test('a machine that is not allowed to vote is never added as a learner', (t) => {
   const machines = [machine(1), machine(2, { eligible: false }), machine(3, { eligible: false })]
-  t.match(decideVoters(viewOf([1], machines)), { kind: 'none', why: /too few machines may vote/ })
+  t.match(decideVoters(viewOf([1], machines)), {
+    kind: 'none',
+    why: /too few machines may vote.*admit MACHINE --disk/,
+  })
   t.end()
 })
 

@@ -112,7 +112,7 @@ t.test(
           '',
           'n4',
           '  problem: an operator has to admit the machine',
-          '  next: .* "jangada admit 4{32}"',
+          '  next: .* "jangada admit 4{32}"; add --disk to let it use an empty disk and vote',
           '',
         ].join('\n'),
       ),
@@ -234,7 +234,10 @@ t.test(
       },
     })
     t.match(await jangada('power on n9'), { code: 1, err: /knows no machine n9[^]*jangada boots/ })
-    t.match(await jangada(`power on ${macs.n5}`), { code: 1, err: /knows no machine/ })
+    t.match(await jangada(`power on ${macs.n5}`), {
+      code: 1,
+      err: new RegExp(`does not know the link of .*\\nnext: .*leases reserve ${macs.n5} ADDRESS`),
+    })
     const binding = {
       v: 1,
       mac: macs.n5,

@@ -3,7 +3,7 @@ import t from 'tap'
 import { isJangadaError } from '../../../src/base/errors.ts'
 import { qemuArguments } from '../../../src/tools/rack/blank.ts'
 import { hierarchyArguments, parseCgroupLayout } from '../../../src/tools/rack/processes/cgroups.ts'
-import { statusTable } from '../../../src/tools/rack/commands.ts'
+import { nextSteps, statusTable } from '../../../src/tools/rack/commands.ts'
 import {
   faultRules,
   withoutMachine,
@@ -189,4 +189,12 @@ await t.test('the status table has a line for each machine', async (t) => {
   })
   t.equal(lines.length, 2)
   t.match(lines[1], /^n1 +off +none +10\.77\.0\.1 +02:77:00:00:00:01 +- +- +-$/)
+})
+
+t.test('"rack up" tells the user that blank machines need a system image', async (t) => {
+  const text = (blanks: number, bare = false): string =>
+    nextSteps({ name: 'a', hosts: 1, blanks, bare }).join('\n')
+  t.match(text(1), /rack exec --name a n1 -- jangada image import [^]*admission=sticky/)
+  t.match(text(0), /^next: jangada rack ls --name a;/)
+  t.equal(text(1, true), text(0))
 })

@@ -82,7 +82,7 @@ async function findTarget(
   const byMac = mac && admissionsByMac(admissionRecords).get(mac)
   if (mac !== undefined && byMac === undefined) {
     const target = await readWakeTarget(context.store, [mac], [])
-    if (target.addresses.length === 0) throw unknownMachineError(text)
+    if (target.addresses.length === 0) throw unknownLinkError(mac)
     return { ...target, machine: null, name: mac, isReady: false }
   }
   const found =
@@ -104,7 +104,11 @@ async function findTarget(
 
 const listMachinesHint = 'see "jangada machines" and "jangada boots"'
 
-const unknownMachineError = (text: string): JangadaError =>
-  new JangadaError('JGD_NOT_FOUND', `the cluster knows no machine ${text}`, {
-    hint: listMachinesHint,
-  })
+const unknownLinkError = (mac: string): JangadaError =>
+  new JangadaError(
+    'JGD_NOT_FOUND',
+    `the cluster does not know the link of ${mac}: it has no lease`,
+    {
+      hint: `reserve an address on its link first: jangada leases reserve ${mac} ADDRESS`,
+    },
+  )

@@ -1,4 +1,4 @@
-import { defineCommand } from '../command.ts'
+import { defineCommand, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { completes, text } from '../options.ts'
 import { printJson } from '../output.ts'
@@ -27,8 +27,8 @@ export const admit = defineCommand({
         },
       })
       .example([
-        ['$0 admit 68908c56', ''],
-        ['$0 admit 68908c56 --disk', ''],
+        ['$0 admit jangada-123456', ''],
+        ['$0 admit jangada-123456 --disk', ''],
         ['$0 admit n2 --voter', 'Let a running worker vote'],
       ])
       .epilogue(
@@ -40,6 +40,18 @@ export const admit = defineCommand({
   handler: async (args) => {
     const { environment, machine, key: keyHash, voter, disk, 'erase-disk': eraseId, json } = args
     const { yes: isConfirmed = false } = args
+    if (keyHash !== undefined && !/^[0-9a-f]{64}$/.test(keyHash)) {
+      throw usageError(
+        '--key needs all 64 digits of the key',
+        "copy them from the machine's console; jangada machines --pending --full shows them too",
+      )
+    }
+    if (eraseId !== undefined && !/^[0-9a-f]{8,32}$/.test(eraseId)) {
+      throw usageError(
+        `"${eraseId}" is not the id of a disk`,
+        'jangada machines --pending shows the ids in the column DISK. For an empty disk, use --disk',
+      )
+    }
     const node = openNode(args)
     const response = await node.admitMachine(machine, {
       ...(keyHash === undefined ? {} : { keyHash }),

@@ -58,6 +58,18 @@ const pendingColumns = (nowMs: number): readonly Column<PendingMachine>[] => [
   },
 ]
 
+/** A machine that is admitted without `--disk` has to reboot before it can use its disk, so the list names the option. */
+function admissionAdvice(pending: readonly PendingMachine[]): string[] {
+  const [first, second] = pending
+  if (first === undefined) return []
+  const command = `jangada admit ${second === undefined ? first.id : 'MACHINE'}`
+  const hasEmptyDisk = pending.some(({ disks }) => disks.some(({ status }) => status === 'empty'))
+  return [
+    `next: compare the key with the machine's console, then run: ${command}`,
+    ...(hasEmptyDisk ? [`or, to let it use its empty disk and vote: ${command} --disk`] : []),
+  ]
+}
+
 function statusText({ status, drain, power, conditions }: MachineDetails): string {
   const powerText = status === 'off' ? 'waking' : 'switching off'
   return [
@@ -121,6 +133,7 @@ export const machines = defineCommand({
           response.machines,
           'no machine waits for admission\nnext: jangada boots shows machines that boot',
         )
+        environment.stderr(admissionAdvice(response.machines))
       }
       return
     }
