@@ -815,7 +815,7 @@ export class RunningNode {
     images: ImageCopies,
   ): Promise<void> {
     const { core, signal } = service
-    while (await this.#waitUntilAllowedToVote(service)) {
+    while (await this.#waitUntilAllowedToVote(service, images)) {
       const allowed = new AbortController()
       void images.start()
       const whileAllowed = AbortSignal.any([signal, allowed.signal])
@@ -836,13 +836,13 @@ export class RunningNode {
   }
 
   /** Resolves with false if the node stops first. */
-  async #waitUntilAllowedToVote({
-    core,
-    config,
-    machineId,
-    signal,
-  }: BootServiceOptions): Promise<boolean> {
+  async #waitUntilAllowedToVote(
+    { core, config, machineId, signal }: BootServiceOptions,
+    images: ImageCopies,
+  ): Promise<boolean> {
     for (let checks = 0; !core.mayThisMachineBootOthers; checks += 1) {
+      // Repeated, because a member keeps its permissions until it is demoted.
+      if (core.isThisMachineRestrictedWorker) images.pause()
       // The first check may rely on the certificate, which does not show a later admission.
       if (checks === 1 && config.bootLinks.length > 0) {
         const error = workerMayNotBootOthers(machineId)

@@ -107,7 +107,8 @@ export class ImageCopies {
   readonly #nodes: RecordView<BootFilesRecord, [string]>
   readonly #syncTask = new CoalescedTask(() => this.#sync())
   #retryTimer: Timer | undefined
-  #isFollowing = false
+  /** Undefined while this node does not follow the records. */
+  #following: AbortController | undefined
   #storesAllImages = false
   /** Undefined while this node boots no machines. */
   #binary: NodeBinary | undefined
@@ -140,6 +141,15 @@ export class ImageCopies {
     } catch (error) {
       this.#options.log.warn('cannot read the system images', { cause: describeError(error) })
     }
+  }
+
+  /**
+   * Stops following the records of images, which a restricted worker may not read. `start` and the methods below resume
+   * it.
+   */
+  pause(): void {
+    this.#following?.abort()
+    this.#following = undefined
   }
 
   /** From now on, this node stores all images of the cluster. */
@@ -209,9 +219,10 @@ export class ImageCopies {
   }
 
   #follow(): void {
-    if (this.#isFollowing) return
-    this.#isFollowing = true
-    const { store, clock, log, signal } = this.#options
+    if (this.#following !== undefined) return
+    this.#following = new AbortController()
+    const { store, clock, log } = this.#options
+    const signal = AbortSignal.any([this.#options.signal, this.#following.signal])
     const shared = { store, clock, log, signal }
     void follow({ ...shared, range: systemImages.range, copy: this.#images })
     void follow({ ...shared, range: bootFiles.range, copy: this.#nodes })
@@ -221,7 +232,7 @@ export class ImageCopies {
     const { signal, clock } = this.#options
     // The views are empty until their first listing. Do not mistake that for the deletion of all images.
     const isListed = this.#images.revision !== undefined && this.#nodes.revision !== undefined
-    if (!isListed || signal.aborted) return
+    if (!isListed || this.#following === undefined || signal.aborted) return
     this.#retryTimer?.cancel()
     let isComplete = false
     try {

@@ -40,11 +40,17 @@ async function startNode() {
   })
   const { access, store } = localStore()
   let hasQuorum = true
+  const reads = { count: 0, areForbidden: false }
   const copies = new ImageCopies({
     machineId: machineId('1'.repeat(32)),
     assets,
     store: {
       ...access,
+      range: async (request, consistency) => {
+        reads.count += 1
+        if (reads.areForbidden) throw new JangadaError('JGD_FORBIDDEN', 'this is a worker')
+        return access.range(request, consistency)
+      },
       transact: async (transaction: Transaction) => {
         if (!hasQuorum) throw new JangadaError('JGD_NO_QUORUM', 'no quorum answers')
         return access.transact(transaction)
@@ -61,7 +67,7 @@ async function startNode() {
     hasQuorum = value
   }
   const isListed = (): boolean => store.get(systemImages.key('jangada')) !== undefined
-  return { access, assets, copies, disk, isListed, setQuorum, store, time }
+  return { access, assets, copies, disk, isListed, reads, setQuorum, store, time }
 }
 
 t.test('the files of a deleted image are removed once no booting machine needs them', async (t) => {
@@ -140,3 +146,21 @@ t.test('a starting node records an image that was imported while it was stopped'
   await copies.start()
   t.ok(await time.runUntil(isListed, 10_000))
 })
+
+t.test(
+  'a node that has become a worker stops asking for images until it may vote again',
+  async (t) => {
+    const { assets, copies, isListed, reads, time } = await startNode()
+    await assets.importImage(archive(), image.sha256)
+    reads.areForbidden = true
+    await copies.start()
+    await time.runFor(1000)
+    copies.pause()
+    reads.count = 0
+    await time.runFor(10_000)
+    t.equal(reads.count, 0)
+    reads.areForbidden = false
+    await copies.start()
+    t.ok(await time.runUntil(isListed, 10_000))
+  },
+)
