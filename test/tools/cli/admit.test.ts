@@ -1,6 +1,7 @@
 import t from 'tap'
 import { admissions } from '../../../src/core/records/keyspace.ts'
 import type { AdmissionRecord } from '../../../src/core/records/schemas/trust.ts'
+import type { Forwarder } from '../../../src/node/api/route.ts'
 import { ids } from '../../node/api/fixture.ts'
 import { makeTestCluster } from './fixture.ts'
 
@@ -36,6 +37,41 @@ t.test(
     t.match(await jangada(command), { code: 0, out: /admitted, and may vote/ })
   },
 )
+
+t.test(
+  'an empty disk is not suggested for a machine that may have data on another disk',
+  async (t) => {
+    const { node, jangada } = await makeTestCluster(t)
+    const empty = { name: 'sdb', bytes: 8 * 2 ** 30, status: 'empty', reason: '' } as const
+    const damaged = { ...empty, name: 'sda', status: 'labelled', isOwn: true } as const
+    const { name, address, publicKey, requestedMs } = waiting
+    const newKey = { name, address, publicKey, requestedMs, keyHash: 'b'.repeat(64) }
+    const cases: Record<string, AdmissionRecord> = {
+      'its disk is late': {
+        ...waiting,
+        state: 'joined',
+        newKeyRequest: { ...newKey, disks: [empty] },
+      },
+      'its disk needs a repair': { ...waiting, disks: [damaged, empty] },
+    }
+    for (const [cause, admission] of Object.entries(cases)) {
+      node.store.put(admissions.put(admission, ids.n3))
+      t.match((await jangada('machines --pending')).err, new RegExp(`admit ${ids.n3}\n$`), cause)
+    }
+  },
+)
+
+t.test('root can take the right to vote from the machine that it works on', async (t) => {
+  const isWorker = (): boolean => {
+    const item = node.store.store.get(admissions.key(ids.n1))
+    return item !== undefined && admissions.read(item)?.value.roleCeiling === 'worker'
+  }
+  const apiForwarder = () => (isWorker() ? ({} as Forwarder) : undefined)
+  const { node, jangada } = await makeTestCluster(t, { apiForwarder })
+  const joined = { machineId: ids.n1, state: 'joined', roleCeiling: 'voter' } as const
+  node.store.put(admissions.put({ ...waiting, ...joined }, ids.n1))
+  t.match(await jangada(`admit ${ids.n1} --no-voter`), { code: 0, err: /^$/ })
+})
 
 t.test('a shortened key and the name of a disk are refused with the next step', async (t) => {
   const { jangada } = await makeTestCluster(t)

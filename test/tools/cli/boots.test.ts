@@ -112,7 +112,7 @@ t.test(
           '',
           'n4',
           '  problem: an operator has to admit the machine',
-          '  next: .* "jangada admit 4{32}"; add --disk to let it use an empty disk and vote',
+          '  next: .* "jangada admit 4{32}"; add --disk to let a new machine use an empty disk and vote',
           '',
         ].join('\n'),
       ),

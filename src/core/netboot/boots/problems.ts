@@ -191,7 +191,7 @@ export const problemRules: readonly ProblemRule[] = [
     symptom: 'waits for admission',
     cause: 'an operator has to admit the machine',
     remedy:
-      'compare its key with "jangada machines --pending", then run "jangada admit MACHINE"; add --disk to let it use an empty disk and vote',
+      'compare its key with "jangada machines --pending", then run "jangada admit MACHINE"; add --disk to let a new machine use an empty disk and vote',
     matches: (stage) => stage.kind === 'admission' && stage.state === 'running',
     afterSeconds: 0,
   },

@@ -53,6 +53,8 @@ export const admit = defineCommand({
       )
     }
     const node = openNode(args)
+    // Read the members first, because the node that answers may be the one that loses its permissions.
+    const members = voter === false && !json ? (await node.listMembers()).members : []
     const response = await node.admitMachine(machine, {
       ...(keyHash === undefined ? {} : { keyHash }),
       ...(voter === undefined ? {} : { roleCeiling: voter ? 'voter' : 'worker' }),
@@ -61,8 +63,6 @@ export const admit = defineCommand({
     if (json) return printJson(environment, response)
     const role = response.mayVote ? ', and may vote' : ''
     environment.printLines(`Machine ${response.name} (${response.id}) admitted${role}\n`)
-    if (voter !== false) return
-    const { members } = await node.listMembers()
     if (members.some(({ machineId }) => machineId === response.id)) {
       environment.printLines([
         'It keeps all permissions while it is a member of the Raft group.',

@@ -58,15 +58,23 @@ const pendingColumns = (nowMs: number): readonly Column<PendingMachine>[] => [
   },
 ]
 
-/** A machine that is admitted without `--disk` has to reboot before it can use its disk, so the list names the option. */
+/**
+ * A machine that is admitted without `--disk` has to reboot before it can use its disk, so the list names the option.
+ * But a known machine may have its data on a late or damaged disk, which it never uses again after `--disk`.
+ */
 function admissionAdvice(pending: readonly PendingMachine[]): string[] {
   const [first, second] = pending
   if (first === undefined) return []
   const command = `jangada admit ${second === undefined ? first.id : 'MACHINE'}`
   const hasEmptyDisk = pending.some(({ disks }) => disks.some(({ status }) => status === 'empty'))
+  const mayHaveData = pending.some(
+    ({ isReplacement, disks }) => isReplacement || disks.some(({ isOwn }) => isOwn === true),
+  )
   return [
     `next: compare the key with the machine's console, then run: ${command}`,
-    ...(hasEmptyDisk ? [`or, to let it use its empty disk and vote: ${command} --disk`] : []),
+    ...(hasEmptyDisk && !mayHaveData
+      ? [`or, to let it use its empty disk and vote: ${command} --disk`]
+      : []),
   ]
 }
 
