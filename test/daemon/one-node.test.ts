@@ -151,7 +151,7 @@ echo '${JSON.stringify(manifest)}' >manifest.json
 for name in ${imageFileNames.join(' ')}; do printf $name >$name; done
 tar --zstd -cf image manifest.json ${imageFileNames.join(' ')}
 jangada image import image --sha256 $(sha256sum <image | cut -c-64) &>/dev/null
-jangada subnets set 192.0.2.0/24 dhcp=full >/dev/null
+jangada subnets set 192.0.2.0/24 dhcp=full &>/dev/null
 `
 
 /**

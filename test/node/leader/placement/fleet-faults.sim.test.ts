@@ -68,7 +68,7 @@ t.test(
     t.ok(await cluster.runUntil(() => outcome !== '', timeoutMs))
     t.match(
       outcome,
-      /^JGD_MACHINE_LIVE the id 51710000 belongs to m2 \(10\.0\.0\.2\), which is ready/,
+      /^JGD_MACHINE_LIVE the id 51710{27}2 belongs to m2 \(10\.0\.0\.2\), which is ready/,
     )
     await cluster.runFor(3000)
     t.equal(cluster.records.machines.values.length, 3)
