@@ -130,6 +130,7 @@ export const groups = [
     paths: [
       'test/etcd/',
       'test/tools/image/addresses',
+      'test/tools/image/bond-options',
       'test/tools/image/clock',
       'test/tools/image/downloads',
       'test/tools/image/initramfs-disk',
