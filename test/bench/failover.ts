@@ -31,8 +31,6 @@ import { type Figure, median, medianAndWorst } from './figures.ts'
 import { swarmCuts } from './failover-swarm.ts'
 import { withRack } from './rack.ts'
 
-/** Before the first cut, Docker's container start time without Jangada is measured this many times. */
-const dockerOnlyRounds = 5
 const unitCount = 12
 const unitsPerFailover = 6
 /** The interval between writes. */
@@ -55,12 +53,16 @@ const writeTemplate = `[Service]
 ExecStart=/usr/bin/docker run busybox:jangada true
 `
 
-/**
- * Measures `cuts` power cuts with Jangada, and then `swarmCutCount` power cuts with Docker Swarm on the same hosts. If
- * `swarmCutCount` is 0, Docker Swarm is skipped.
- */
+export interface FailoverOptions {
+  readonly cuts: number
+  /** The number of power cuts with Docker Swarm, afterwards on the same hosts. 0 skips Docker Swarm. */
+  readonly swarmCuts: number
+  /** Before the first cut, Docker's container start time without Jangada is measured this many times. */
+  readonly dockerOnlyRounds: number
+}
+
 export function benchFailover(
-  { cuts, swarmCutCount }: { readonly cuts: number; readonly swarmCutCount: number },
+  { cuts, swarmCuts: swarmCutCount, dockerOnlyRounds }: FailoverOptions,
   progress: (line: string) => void,
 ): Promise<readonly Figure[]> {
   return withRack({ hosts: 3 }, async (rack) => {

@@ -22,10 +22,15 @@ import type { Rack } from '../../src/tools/rack/rack.ts'
 import { type Figure, median } from './figures.ts'
 import { withRack } from './rack.ts'
 
-const unitCount = 20
-/** Long enough for the garbage collector to free the memory that was needed only to start the units. */
-const settleMs = 60_000
-const sampleCount = 5
+export interface FootprintOptions {
+  readonly units: number
+  /** The time for the garbage collector to free the memory that was needed only to start the units. */
+  readonly settleSeconds: number
+  /** How often the memory of each node is read. */
+  readonly samples: number
+  readonly zstdLevel: number
+}
+
 const sampleEveryMs = 5000
 const startCount = 21
 
@@ -42,8 +47,11 @@ const hosts = ['n1', 'n2', 'n3', 'n4']
 /** This host joins as a worker, so it never has a Raft log or a copy of the store in memory. */
 const worker = 'n4'
 
-export async function benchFootprint(progress: (line: string) => void): Promise<readonly Figure[]> {
-  const binary = await binaryFigures(progress)
+export async function benchFootprint(
+  { units, settleSeconds, samples, zstdLevel }: FootprintOptions,
+  progress: (line: string) => void,
+): Promise<readonly Figure[]> {
+  const binary = await binaryFigures(zstdLevel, progress)
   const memory = await withRack({ hosts: hosts.length, workers: [worker] }, async (rack) => {
     const isSettled = (status: StatusReport): boolean =>
       votersOf(status).length === 3 && status.machines.length === hosts.length
@@ -52,19 +60,19 @@ export async function benchFootprint(progress: (line: string) => void): Promise<
     const expected: ExpectedUnits = { rack, units: new Map() }
     const file = path.join(rack.spec.stateDir, 'footprint@.service')
     await writeFile(file, unitFile)
-    const names = Array.from({ length: unitCount }, (_, at) => `footprint@${at + 1}.service`)
+    const names = Array.from({ length: units }, (_, at) => `footprint@${at + 1}.service`)
     await addExpectedUnits(expected.units, file, names)
     await jangada(rack, 'n1', 'submit', file)
     await jangada(rack, 'n1', 'start', ...names)
     const status = await waitForUnits(expected, hosts)
     if (votersOf(status.status).includes(worker)) throw new Error(`${worker} has become a voter`)
-    progress(`${unitCount} units run on ${worker}, a worker; waiting ${settleMs / 1000} s`)
-    await sleep(rack.clock, settleMs)
-    const workerMemory = await memoryOf(rack, worker)
-    const voterSamples = await Promise.all(voters.map((name) => memoryOf(rack, name)))
+    progress(`${units} units run on ${worker}, a worker; waiting ${settleSeconds} s`)
+    await sleep(rack.clock, settleSeconds * 1000)
+    const workerMemory = await memoryOf(rack, worker, samples)
+    const voterSamples = await Promise.all(voters.map((name) => memoryOf(rack, name, samples)))
     const voter = voterSamples.toSorted((a, b) => median(b) - median(a))[0] ?? []
     return [
-      newFigure('memory of a worker with 20 units', 'MB', workerMemory, 110),
+      newFigure(`memory of a worker with ${units} units`, 'MB', workerMemory, 110),
       newFigure('memory of a voter, the largest of three', 'MB', voter, 180),
     ]
   })
@@ -79,19 +87,22 @@ const newFigure = (
 ): Figure => ({ name, unit, value: median(samples), goal, samples })
 
 /** Reads the resident memory several times, in MB (1e6 bytes). */
-async function memoryOf(rack: Rack, host: string): Promise<number[]> {
+async function memoryOf(rack: Rack, host: string, count: number): Promise<number[]> {
   const samples: number[] = []
-  while (samples.length < sampleCount) {
+  while (samples.length < count) {
+    if (samples.length > 0) await sleep(rack.clock, sampleEveryMs)
     const pid = await rack.servicePid(host, nodeService)
     const status = await rack.sh(host, ['cat', `/proc/${pid}/status`])
     const kibibytes = Number(/^VmRSS:\s+(\d+) kB$/m.exec(status)?.[1])
     samples.push((kibibytes * 1024) / 1e6)
-    await sleep(rack.clock, sampleEveryMs)
   }
   return samples
 }
 
-async function binaryFigures(progress: (line: string) => void): Promise<Figure[]> {
+async function binaryFigures(
+  zstdLevel: number,
+  progress: (line: string) => void,
+): Promise<Figure[]> {
   const timesMs = Array.from({ length: startCount }, () => {
     const startMs = performance.now()
     spawnSync(binaryFile, ['--version'])
@@ -101,12 +112,12 @@ async function binaryFigures(progress: (line: string) => void): Promise<Figure[]
   const directory = await mkdtemp(path.join(tmpdir(), 'footprint-'))
   try {
     const compressed = path.join(directory, 'jangada.zst')
-    const argv = ['zstd', '-q', '-19', '-T0', binaryFile, '-o', compressed]
+    const argv = ['zstd', '-q', `-${zstdLevel}`, '-T0', binaryFile, '-o', compressed]
     await runOrThrow(argv, { timeoutMs: 600_000 })
     const { size } = await stat(compressed)
     return [
       newFigure('start: jangada --version', 'ms', timesMs, 50),
-      newFigure('the binary, zstd -19', 'MB', [size / 1e6], 36),
+      newFigure(`the binary, zstd -${zstdLevel}`, 'MB', [size / 1e6], 36),
     ]
   } finally {
     await rm(directory, { recursive: true })

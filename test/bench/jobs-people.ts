@@ -19,10 +19,13 @@ import { examplesDirectory } from '../../src/tools/rack/demo/expected-state.ts'
 import { onInterrupt } from '../../src/tools/rack/processes/interrupt.ts'
 import { runOrThrow } from '../../src/tools/rack/processes/processes.ts'
 import { rackDependencies } from '../tools/rack/dependencies.ts'
+import type { Progress } from './benchmark.ts'
 import type { Figure } from './figures.ts'
 
 const example = path.join(examplesDirectory, 'load-test')
 const chromium = '/usr/lib/chromium/chromium-headless-shell'
+/** The number of people in each browser, as in docs/load-testing.md. */
+const batch = 25
 const peoplePerGbGoal = 60
 const sampleEveryMs = 500
 const driverMsMax = 600_000
@@ -33,11 +36,10 @@ const cgroupNames = {
 }
 
 export interface PeopleOptions {
-  /** The number of rows to take from the start of `people.csv`; at most 100, which is the default. */
-  readonly people?: number
-  /** The number of people in each browser. The default is the batch size that docs/load-testing.md uses. */
-  readonly batch?: number
-  readonly onProgress: (line: string) => void
+  /** The number of rows to take from the start of `people.csv`; at most 100. */
+  readonly people: number
+  /** The people type, read and leave this many times faster than `people.csv` says. */
+  readonly speedUp: number
 }
 
 interface Event {
@@ -53,10 +55,10 @@ interface BenchEnvironment {
 }
 
 /**
- * Needs root, and takes four minutes. Throws if a person has an error, or if the people were never all in the chat at
- * the same time.
+ * Needs root, and takes four minutes at full size. Throws if a person has an error, or if the people were never all in
+ * the chat at the same time.
  */
-export async function benchPeople(options: PeopleOptions): Promise<Figure[]> {
+export async function benchPeople(options: PeopleOptions, progress: Progress): Promise<Figure[]> {
   const deps = rackDependencies()
   const layout = await cgroups.readCgroupLayout()
   const directory = await mkdtemp(path.join(tmpdir(), 'jangada-people-'))
@@ -71,24 +73,27 @@ export async function benchPeople(options: PeopleOptions): Promise<Figure[]> {
   try {
     await cgroups.enableControllers(layout)
     for (const name of Object.values(cgroupNames)) await cgroups.createCgroups(layout, name)
-    return await measure({ layout, directory, target: await startChat(layout) }, options)
+    return await measure({ layout, directory, target: await startChat(layout) }, options, progress)
   } finally {
     await cleanUp()
     release()
   }
 }
 
-async function measure(stage: BenchEnvironment, options: PeopleOptions): Promise<Figure[]> {
-  const { people = 100, batch = 25, onProgress } = options
-  const rows = (await readRows()).slice(0, people)
+async function measure(
+  stage: BenchEnvironment,
+  { people, speedUp }: PeopleOptions,
+  progress: Progress,
+): Promise<Figure[]> {
+  const rows = (await readRows()).slice(0, people).map((row) => faster(row, speedUp))
   // The page cache of a file is charged to the cgroup that read it first. In a cluster, that is Docker's cgroup,
   // because Docker unpacked the image. So run Chromium in another cgroup first, to keep its files out of the browsers'
   // memory figure.
-  onProgress('one person loads the files of Chromium into the page cache')
+  progress('one person loads the files of Chromium into the page cache')
   await drive(stage, [{ row: 0, values: { ...rows[0]?.values, staySeconds: '0' } }], 'others')
 
   const batches = Map.groupBy(rows, (_, index) => Math.floor(index / batch))
-  onProgress(`${rows.length} people in ${batches.size} browsers`)
+  progress(`${rows.length} people in ${batches.size} browsers`)
   const { clock } = rackDependencies()
   const run = Promise.all(batches.values().map((each) => drive(stage, each, 'browsers')))
   const browsersMb: number[] = []
@@ -121,6 +126,13 @@ async function measure(stage: BenchEnvironment, options: PeopleOptions): Promise
 
 function figure(name: string, unit: Figure['unit'], value: number, goal = Infinity): Figure {
   return { name, unit, value, goal, samples: [value] }
+}
+
+function faster({ row, values }: JobRow, factor: number): JobRow {
+  const keysPerMinute = String(Number(values['keysPerMinute']) * factor)
+  const readSeconds = String(Number(values['readSeconds']) / factor)
+  const staySeconds = String(Number(values['staySeconds']) / factor)
+  return { row, values: { ...values, keysPerMinute, readSeconds, staySeconds } }
 }
 
 /** Splitting at commas is enough, because no cell of `people.csv` is quoted. */

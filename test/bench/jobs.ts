@@ -1,5 +1,5 @@
 /**
- * Measures the time to run `true` in 1,000 containers ("rows") on three Docker engines: as a Jangada job, with GNU
+ * Measures the time to run `true` in many containers ("rows") on three Docker engines: as a Jangada job, with GNU
  * parallel and `docker run --rm`, and as a `replicated-job` of Docker Swarm. No image has to be pulled.
  */
 import path from 'node:path'
@@ -15,15 +15,23 @@ import { startSwarm, swarmImage } from './failover-swarm.ts'
 import type { Figure } from './figures.ts'
 import { withRack } from './rack.ts'
 
-/** Each system tries these values on a few rows, and then runs all rows with its fastest value. */
-const parallelisms = [6, 16, 48]
-const trialRows = 96
+export interface JobRowsOptions {
+  readonly rows: number
+  /** Each system tries these values on `trialRows` rows, and then runs all rows with its fastest value. */
+  readonly parallelisms: readonly number[]
+  /** Must differ from `rows`, because the number of rows is part of a job's name. */
+  readonly trialRows: number
+}
+
 const timeoutMs = 1_800_000
 
 /** Runs `rows` containers, `parallel` at a time. Throws unless all succeed. */
 type Runner = (rows: number, parallel: number) => Promise<unknown>
 
-export function benchJobRows(rows: number, progress: (line: string) => void): Promise<Figure[]> {
+export function benchJobRows(
+  { rows, parallelisms, trialRows }: JobRowsOptions,
+  progress: (line: string) => void,
+): Promise<Figure[]> {
   return withRack({ hosts: 3 }, async (rack) => {
     const measure = async (name: string, count: number, run: () => Promise<unknown>) => {
       const startMs = rack.clock.monotonicMs()

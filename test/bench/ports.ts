@@ -16,24 +16,30 @@ import {
   underLoad,
   waitOptions,
 } from '../scenarios/compose-fixture.ts'
+import type { Progress } from './benchmark.ts'
 import { debianPrograms } from './debian-programs.ts'
 import { type Figure, median, worst } from './figures.ts'
 import { withRack } from './rack.ts'
 
-/**
- * The speed of a shared computer changes within seconds. So the rounds are short, and each target is compared with
- * `docker run -p` within the same round.
- */
-const roundsPerRun = 5
+export interface PortsOptions {
+  readonly runs: number
+  /**
+   * The speed of a shared computer changes within seconds. So the rounds are short, and each target is compared with
+   * `docker run -p` within the same round.
+   */
+  readonly roundsPerRun: number
+}
+
 const nginxConfig = `daemon off; user root; pid /tmp/pid; error_log stderr; events {}
 http { access_log off; keepalive_requests 1000000; server { listen 80; return 200 "ok"; }
   ${['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((kind) => `${kind}_temp_path /tmp;`).join(' ')} }`
 
-type Progress = (line: string) => void
-
-export function benchPorts(runs: number, progress: Progress): Promise<Figure[]> {
+export function benchPorts(
+  { runs, roundsPerRun }: PortsOptions,
+  progress: Progress,
+): Promise<Figure[]> {
   return withRack({ hosts: 4, clusterHosts: ['n1', 'n2', 'n3'] }, async (rack) => [
-    ...(await measureThroughput(rack, runs, progress)),
+    ...(await measureThroughput(rack, runs * roundsPerRun, progress)),
     await measurePowerCuts(rack, runs, progress),
   ])
 }
@@ -42,7 +48,11 @@ const urlOf = (rack: Rack, host: string, port: number): string =>
   `http://${rack.host(host).address}:${port}/`
 
 /** Debian's nginx runs in the containers, with the libraries of the host. */
-async function measureThroughput(rack: Rack, runs: number, progress: Progress): Promise<Figure[]> {
+async function measureThroughput(
+  rack: Rack,
+  rounds: number,
+  progress: Progress,
+): Promise<Figure[]> {
   const programs = await debianPrograms(['nginx', 'wrk', 'libluajit-5.1-2'])
   await rack.sh('n2', ['sh', '-c', 'cat > /run/nginx.conf'], { input: nginxConfig })
   const mounts = ['/lib', '/lib64', '/etc/passwd', '/etc/group', '/run/nginx.conf', programs].map(
@@ -84,7 +94,7 @@ async function measureThroughput(rack: Rack, runs: number, progress: Progress): 
   const libraries = `LD_LIBRARY_PATH=${programs}/usr/lib/x86_64-linux-gnu`
   const wrk = ['env', libraries, `${programs}/usr/bin/wrk`, '-t1', '-c32', '-d1s']
   for (const { url } of targets) await pageAt(rack, 'n4', url, /ok/)
-  for (let round = 0; round < runs * roundsPerRun; round += 1) {
+  for (let round = 0; round < rounds; round += 1) {
     for (const { url, rates } of targets) {
       const output = await rack.sh('n4', [...wrk, url])
       rates.push(Number(/Requests\/sec:\s+(\d+)/.exec(output)?.[1]))

@@ -36,20 +36,20 @@ interface LoadFigures {
 }
 
 export function benchStability(
-  minutes: number,
+  { seconds, idleSeconds }: { readonly seconds: number; readonly idleSeconds: number },
   progress: (line: string) => void,
 ): Promise<readonly Figure[]> {
   return withRack({ hosts: 3 }, async (rack) => {
     const [first = ''] = rack.spec.hosts.map(({ name }) => name)
     await waitForStatus(rack, first, 'three voters', (status) => votersOf(status).length === 3)
     await pause(settleMs)
-    const idle = await measureLoad(rack, 'without other load', 15_000, progress)
+    const idle = await measureLoad(rack, 'without other load', idleSeconds * 1000, progress)
     const nice = await niceOfNodes(rack)
-    progress(`stress-ng --cpu ${busyProcesses.join(' + ')} at nice ${nice}, for ${minutes} min`)
+    progress(`stress-ng --cpu ${busyProcesses.join(' + ')} at nice ${nice}, for ${seconds} s`)
     const [busy] = await Promise.all([
-      measureLoad(rack, 'under full load', minutes * 60_000, progress),
+      measureLoad(rack, 'under full load', seconds * 1000, progress),
       ...rack.spec.hosts.map(({ name }, at) =>
-        runStress(rack, name, busyProcesses[at] ?? 0, nice, minutes),
+        runStress(rack, name, busyProcesses[at] ?? 0, nice, seconds),
       ),
     ])
     return [...figuresOf(idle), ...figuresOf(busy)]
@@ -62,10 +62,10 @@ async function runStress(
   host: string,
   cpus: number,
   nice: number,
-  minutes: number,
+  seconds: number,
 ): Promise<void> {
-  const stress = ['stress-ng', '--cpu', String(cpus), '--timeout', `${minutes * 60}s`]
-  const timeoutMs = minutes * 60_000 + 30_000
+  const stress = ['stress-ng', '--cpu', String(cpus), '--timeout', `${seconds}s`]
+  const timeoutMs = seconds * 1000 + 30_000
   await rack.sh(host, ['nice', '-n', String(nice), ...stress], { timeoutMs })
 }
 

@@ -2,6 +2,7 @@
 import { globSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import MarkdownIt from 'markdown-it'
+import { benchmarks } from '../bench/list.ts'
 import { longTests } from '../long/list.ts'
 
 export const repository = path.join(import.meta.dirname, '../..')
@@ -48,9 +49,7 @@ export function isTestOrBenchmark({ text }: Command): boolean {
   const [, script, name] =
     /^npm run (test:long|example|bench) -- ([\w-]+)[\w -]*(#.*)?$/.exec(text) ?? []
   if (name === undefined) return /^npm test *(#.*)?$/.test(text)
-  if (script !== 'bench') return longTests.has(name)
-  const benchmarks = readFileSync(path.join(repository, 'test/bench/main.ts'), 'utf8')
-  return benchmarks.includes(`case '${name}':`)
+  return script === 'bench' ? name === 'all' || benchmarks.has(name) : longTests.has(name)
 }
 
 const markdown = new MarkdownIt({ html: true })

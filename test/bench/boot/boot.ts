@@ -31,14 +31,12 @@ const compressionMsMax = 600_000
 /** This many machines are switched on together. Each machine retries at the same intervals as iPXE. */
 const simultaneousMachines = 200
 /** A storm is one run of the DHCP load test: `stormMachines` new clients, at most `stormConcurrency` at a time. */
-const stormMachines = 600
 const stormConcurrency = 256
 /** More storms would exceed the server's limit of 3,584 addresses for machines that are not admitted yet. */
 const stormRunsMax = 4
 
 /** The largest file that firmware fetches by TFTP. */
 const loaderName = 'grubx64.efi'
-const tftpClients = 10
 const tftpFilesEach = 2
 /** UEFI firmware asks for these options. */
 const tftpOptions = ['--option', 'blksize 1468', '--option', 'windowsize 4']
@@ -49,8 +47,10 @@ const fileBytes = 24e6
 
 export interface BootBenchOptions {
   readonly runs: number
-  /** Leaves out TFTP and HTTP. */
-  readonly isDhcpOnly: boolean
+  readonly stormMachines: number
+  readonly tftpClients: number
+  /** The comparisons to run: `dhcp`, and `files` for TFTP and HTTP. */
+  readonly only: readonly string[]
 }
 
 interface Lans {
@@ -73,7 +73,7 @@ interface Comparison {
 }
 
 export async function benchBoot(
-  { runs, isDhcpOnly }: BootBenchOptions,
+  { runs, stormMachines, tftpClients, only }: BootBenchOptions,
   progress: (line: string) => void,
 ): Promise<readonly Figure[]> {
   return withRack({ hosts: 4, clusterHosts: members, bootLink }, async (rack) => {
@@ -99,19 +99,23 @@ export async function benchBoot(
       figure('machines without an address, of 200', '', [withoutAddress], 0),
       figure('time until all 200 machines have an address', 's', [seconds], Infinity),
     ]
-    figures.push(...(await compare(dhcp(rack, lans), Math.min(runs, stormRunsMax), progress)))
-    if (isDhcpOnly) return figures
+    if (only.includes('dhcp')) {
+      const storms = dhcp(rack, lans, stormMachines)
+      figures.push(...(await compare(storms, Math.min(runs, stormRunsMax), progress)))
+    }
+    if (!only.includes('files')) return figures
     // From now on, the clients have addresses. A node serves boot files only to booting machines, which it recognizes
     // by their addresses.
     const addresses = together.result.addresses.slice(0, httpClients)
     for (const lan of Object.values(lans)) await addClientAddresses(lan, addresses)
+    const tftpLoad = { loaderBytes: loader.length, tftpClients }
     for (const comparison of [
-      tftp(rack, lans, loader.length, {
+      tftp(rack, lans, tftpLoad, {
         name: 'TFTP without options',
         competitor: 'tftpd-hpa',
         options: [],
       }),
-      tftp(rack, lans, loader.length, {
+      tftp(rack, lans, tftpLoad, {
         name: 'TFTP with windows',
         competitor: 'atftpd',
         options: tftpOptions,
@@ -206,7 +210,7 @@ async function runMachines(
   return { result, processorSeconds }
 }
 
-const dhcp = (rack: Rack, { jangada, debian }: Lans): Comparison => ({
+const dhcp = (rack: Rack, { jangada, debian }: Lans, stormMachines: number): Comparison => ({
   name: 'DHCP, per new machine',
   competitor: 'dnsmasq --no-ping',
   goal: 1 / 3,
@@ -230,7 +234,7 @@ const dhcp = (rack: Rack, { jangada, debian }: Lans): Comparison => ({
 const tftp = (
   rack: Rack,
   { jangada, debian }: Lans,
-  loaderBytes: number,
+  { loaderBytes, tftpClients }: { readonly loaderBytes: number; readonly tftpClients: number },
   {
     name,
     competitor,

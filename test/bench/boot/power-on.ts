@@ -32,6 +32,8 @@ const ticksPerSecond = 100
 
 export interface PowerOnOptions {
   readonly runs: number
+  /** Compresses the system image less. It is built minutes sooner, but is larger than that of a release. */
+  readonly isQuickImage: boolean
   /** The checkout to compare with. Its binary and its system image must already be built. */
   readonly baseline?: string | undefined
 }
@@ -60,12 +62,12 @@ const measures = [
 ] as const
 
 export async function benchPowerOn(
-  { runs, baseline }: PowerOnOptions,
+  { runs, isQuickImage, baseline }: PowerOnOptions,
   onProgress: (line: string) => void,
 ): Promise<Figure[]> {
   // Always rebuild the image. An existing one could be outdated, or be a larger variant left by the tests or the demo.
   onProgress(`building the system image; see ${logFile}`)
-  await startScript('build-image.mjs', { logFile }).finished
+  await startScript('build-image.mjs', { logFile, args: isQuickImage ? ['--quick'] : [] }).finished
   const own = findBuild('this build', path.dirname(binaryFile))
   const other =
     baseline === undefined ? undefined : findBuild('baseline', path.resolve(baseline, 'dist'))

@@ -7,7 +7,7 @@ import type { Rack } from '../../../src/tools/rack/rack.ts'
 import { median } from '../figures.ts'
 import { withRack } from '../rack.ts'
 import type { LoadResult } from './load.ts'
-import { batchKeys, type LoadKind, keyCount, type StoreName } from './load-request.ts'
+import { batchKeys, type LoadKind, type StoreName } from './load-request.ts'
 import { members, type Security, startStore, stopJangada } from './stores.ts'
 import { etcdPrograms } from '../debian-programs.ts'
 
@@ -26,6 +26,10 @@ export interface ConsensusOptions {
   readonly runs: number
   readonly seconds: number
   readonly clients: readonly number[]
+  /** The number of different keys. */
+  readonly keys: number
+  /** The duration of each round of puts before the measurements. */
+  readonly warmUpSeconds: number
 }
 
 export interface ConsensusReport {
@@ -63,15 +67,15 @@ export async function benchConsensus(
       for (const security of securities) {
         for (const name of names) {
           progress(`run ${run} of ${options.runs}: ${name}, ${security}`)
-          const keys = acknowledged[name]
+          const written = acknowledged[name]
           const isLast = run === options.runs && security === 'tls'
           // etcd starts with an empty directory each time, so its earlier keys are gone on purpose.
-          if (name === 'etcd') keys.clear()
+          if (name === 'etcd') written.clear()
           const outcome = await runOnce(rack, name, security, {
             ...options,
             seed: run,
             isLast,
-            keys,
+            written,
           })
           lost[name] += outcome.lost
           for (const [caseKey, result] of outcome.results) {
@@ -93,7 +97,8 @@ export async function benchConsensus(
 interface RunOptions extends ConsensusOptions {
   readonly seed: number
   readonly isLast: boolean
-  readonly keys: Set<number>
+  /** The numbers of the keys with an acknowledged put. */
+  readonly written: Set<number>
 }
 
 async function runOnce(
@@ -102,21 +107,21 @@ async function runOnce(
   security: Security,
   options: RunOptions,
 ): Promise<{ readonly results: ReadonlyMap<string, LoadResult>; readonly lost: number }> {
-  const { seconds, seed } = options
+  const { seconds, seed, keys } = options
   const store = await startStore(rack, name, security)
   try {
     // First write all keys, so that reads find them and the code is already compiled.
     await fill(store, options)
     const loads = loadsOf(options).map((load) => ({ ...load, seconds }))
-    const { loadResults, acknowledged } = await store.load({ seed, loads })
-    for (const key of acknowledged) options.keys.add(key)
+    const { loadResults, acknowledged } = await store.load({ seed, keyCount: keys, loads })
+    for (const key of acknowledged) options.written.add(key)
     const results = new Map(
       loads.map(({ kind, clients }, at) => [
         caseKeyOf({ security, kind, clients }),
         loadResults[at]!,
       ]),
     )
-    return { results, lost: options.isLast ? await countLost(store, options.keys) : 0 }
+    return { results, lost: options.isLast ? await countLost(store, options) : 0 }
   } finally {
     await store.stop()
   }
@@ -126,19 +131,31 @@ type Store = Awaited<ReturnType<typeof startStore>>
 const fillClients = 64
 const fillSecondsMax = 60
 
-async function fill(store: Store, { keys, seed }: RunOptions): Promise<void> {
+async function fill(
+  store: Store,
+  { keys, written, seed, warmUpSeconds }: RunOptions,
+): Promise<void> {
   // The first round always runs: each start is a new process, whose code is not compiled yet.
-  const isDone = (seconds: number): boolean => seconds > 0 && keys.size >= keyCount
-  for (let seconds = 0; seconds < fillSecondsMax && !isDone(seconds); seconds += 5) {
-    const loads = [{ kind: 'put', clients: fillClients, seconds: 5 }] as const
-    const { acknowledged } = await store.load({ seed: seed * 1000 + seconds, loads })
-    for (const key of acknowledged) keys.add(key)
+  const isDone = (seconds: number): boolean => seconds > 0 && written.size >= keys
+  for (let seconds = 0; seconds < fillSecondsMax && !isDone(seconds); seconds += warmUpSeconds) {
+    const loads = [{ kind: 'put', clients: fillClients, seconds: warmUpSeconds }] as const
+    const { acknowledged } = await store.load({
+      seed: seed * 1000 + seconds,
+      keyCount: keys,
+      loads,
+    })
+    for (const key of acknowledged) written.add(key)
   }
 }
 
-async function countLost(store: Store, keys: ReadonlySet<number>): Promise<number> {
+async function countLost(store: Store, { keys, written }: RunOptions): Promise<number> {
   await store.killAllAndRestart()
-  const { missing } = await store.load({ seed: 0, loads: [], keysToRead: [...keys] })
+  const { missing } = await store.load({
+    seed: 0,
+    keyCount: keys,
+    loads: [],
+    keysToRead: [...written],
+  })
   return missing.length
 }
 

@@ -2,30 +2,31 @@
  * The load generator. It runs as a separate process in the network namespace of a host that runs no store member.
  * Usage: `node generator.ts REQUEST`, where REQUEST is a `LoadRequest` as JSON. It prints a `LoadReport` as JSON.
  */
+import { ConcurrencyLimit } from '../../../src/base/concurrency/limit.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import type { Connection, Operation } from './connection.ts'
 import { openGrpc } from './grpc-connection.ts'
 import { openHttp } from './http-connection.ts'
 import { load, type LoadResult } from './load.ts'
-import {
-  batchKeys,
-  keyCount,
-  type LoadRequest,
-  type LoadReport,
-  valueBytes,
-} from './load-request.ts'
+import { batchKeys, type LoadRequest, type LoadReport, valueBytes } from './load-request.ts'
 
 /**
  * The largest number of gRPC connections, each with many calls. etcd's own load generator opens a hundred,
  * but 99 can be distributed evenly over the three nodes.
  */
 const grpcConnectionsMax = 99
+/**
+ * A node keeps only 256 connections of one address that have not authenticated yet (docs/operations.md), and a
+ * connection authenticates with its first request. So only this many are opened at a time, as a connection pool grows.
+ */
+const openingMax = 64
 const readers = 48
 
 const keyOf = (number: number): string => `bench-${String(number).padStart(5, '0')}`
 const numberOf = (key: string): number => Number(key.slice(-5))
 
 async function run(request: LoadRequest): Promise<LoadReport> {
+  const { keyCount } = request
   const random = new SeededRandom(request.seed)
   const acknowledged = new Set<number>()
   const loadResults: LoadResult[] = []
@@ -61,12 +62,14 @@ async function run(request: LoadRequest): Promise<LoadReport> {
 function connect(request: LoadRequest, clients: number): Promise<Connection[]> {
   const grpc = request.store === 'etcd'
   const count = grpc ? Math.min(clients, grpcConnectionsMax) : clients
-  return Promise.all(
-    Array.from({ length: count }, (_, at) => {
-      const endpoint = request.endpoints[at % request.endpoints.length]!
-      return grpc ? openGrpc(endpoint) : openHttp(endpoint, request.bearer)
-    }),
-  )
+  const open = async (at: number): Promise<Connection> => {
+    const endpoint = request.endpoints[at % request.endpoints.length]!
+    const connection = await (grpc ? openGrpc(endpoint) : openHttp(endpoint, request.bearer))
+    await connection.request({ keys: [keyOf(0)], value: undefined })
+    return connection
+  }
+  const opening = new ConcurrencyLimit(openingMax)
+  return Promise.all(Array.from({ length: count }, (_, at) => opening.run(() => open(at))))
 }
 
 async function findMissing(request: LoadRequest): Promise<number[]> {

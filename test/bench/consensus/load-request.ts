@@ -12,6 +12,8 @@ export interface LoadRequest {
   /** For Jangada's API over TLS: the text after `Bearer`. */
   readonly bearer?: string
   readonly seed: number
+  /** The number of different keys, from `batchKeys` to 100,000. */
+  readonly keyCount: number
   readonly loads: readonly {
     readonly kind: LoadKind
     readonly clients: number
@@ -29,6 +31,5 @@ export interface LoadReport {
   readonly missing: readonly number[]
 }
 
-export const keyCount = 10_000
 export const valueBytes = 256
 export const batchKeys = 32

@@ -11,9 +11,16 @@ import { members, type RunningStore, startStore, stopJangada } from './stores.ts
 import { etcdPrograms } from '../debian-programs.ts'
 
 const clients = 64
-const roundSeconds = 5
 const roundsMax = 60
 const names = ['jangada', 'etcd'] as const
+
+export interface StoreSizeOptions {
+  readonly puts: number
+  /** The number of different keys. */
+  readonly keys: number
+  /** The puts are counted after each round of this duration. */
+  readonly roundSeconds: number
+}
 
 export interface MemberUsage {
   readonly residentMb: number
@@ -29,7 +36,7 @@ export interface StoreSizeReport {
 }
 
 export async function benchStoreSize(
-  puts: number,
+  options: StoreSizeOptions,
   progress: (line: string) => void,
 ): Promise<StoreSizeReport> {
   await etcdPrograms()
@@ -40,7 +47,7 @@ export async function benchStoreSize(
       const store = await startStore(rack, name, 'plain')
       try {
         report['before']![name] = await readUsage(rack, store)
-        report['puts']![name] = await put(store, puts, progress)
+        report['puts']![name] = await put(store, options, progress)
         report['after']![name] = await readUsage(rack, store)
       } finally {
         await store.stop()
@@ -53,14 +60,14 @@ export async function benchStoreSize(
 /** Writes at least `puts` keys in large transactions, the fastest way for both systems. */
 async function put(
   store: RunningStore,
-  puts: number,
+  { puts, keys, roundSeconds }: StoreSizeOptions,
   progress: (line: string) => void,
 ): Promise<number> {
   let written = 0
   for (let seed = 1; written < puts; seed += 1) {
     if (seed > roundsMax) throw new Error(`${store.name} accepted only ${written} puts`)
     const loads = [{ kind: 'batch', clients, seconds: roundSeconds }] as const
-    const report = await store.load({ seed, loads })
+    const report = await store.load({ seed, keyCount: keys, loads })
     written += Math.round((report.loadResults[0]?.perSecond ?? 0) * roundSeconds)
     progress(`${store.name}: ${written} puts`)
   }

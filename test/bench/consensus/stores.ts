@@ -43,7 +43,9 @@ export interface RunningStore {
   readonly service: string
   /** The directory in which each member stores its data. */
   readonly directory: string
-  load(request: Pick<LoadRequest, 'seed' | 'loads' | 'keysToRead'>): Promise<LoadReport>
+  load(
+    request: Pick<LoadRequest, 'seed' | 'keyCount' | 'loads' | 'keysToRead'>,
+  ): Promise<LoadReport>
   /** Kills all members at the same time with SIGKILL, and starts them again with their data. */
   killAllAndRestart(): Promise<void>
   stop(): Promise<void>

@@ -6,9 +6,10 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Figure } from '../figures.ts'
 
 const viewers = 100
-const seconds = 20
 
 export interface CostOptions {
+  /** The duration of each measurement. */
+  readonly seconds: number
   readonly origin: string
   readonly token: string
   /** The dashboards are divided evenly among these pages. */
@@ -21,7 +22,7 @@ export interface CostOptions {
 }
 
 /** Changes a unit once per second, and returns the node's processor usage meanwhile, in percent of one core. */
-async function cpuWhileChanging({ cpuMs, changeUnit }: CostOptions): Promise<number> {
+async function cpuWhileChanging({ seconds, cpuMs, changeUnit }: CostOptions): Promise<number> {
   const [startMs, beforeMs] = [performance.now(), await cpuMs()]
   for (let count = 0; count < seconds; count += 1)
     await Promise.all([changeUnit(count), sleep(1000)])

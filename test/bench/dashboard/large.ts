@@ -1,5 +1,5 @@
 /**
- * Measures the dashboard with 2,000 machines and 50,000 units. No computer can run that many, so this process acts as
+ * Measures the dashboard with thousands of machines. No computer can run that many, so this process acts as
  * one node, with a real store, API and listener. It writes the records of the other machines itself.
  */
 import { monitorEventLoopDelay } from 'node:perf_hooks'
@@ -17,17 +17,26 @@ import { launchBrowser, saveScreenshot } from '../../support/browser.ts'
 import { type Figure, medianAndWorst, worst } from '../figures.ts'
 import { type CostOptions, measureCost, measureWithoutDashboards } from './cost.ts'
 
-const machines = 2000
-const units = 50_000
+export interface LargeOptions extends Pick<CostOptions, 'seconds'> {
+  readonly machines: number
+  readonly units: number
+  /** How often the first view is measured. */
+  readonly views: number
+  /** The duration of the scrolling on each page. */
+  readonly scrollSeconds: number
+}
+
 const services = 250
-const rounds = 5
 const pages = ['/', '/', '/', '/units', '/machines', '/machine?name=n2', '/events', '/members']
 
 /** Half of the units belong to one template, as in a load test. */
 const unitName = (at: number): string =>
   at % 2 === 0 ? `browser@${at / 2 + 1}.service` : `app-${(at >> 1) % services}@${at}.service`
 
-async function largeCluster(stopSignal: AbortSignal): Promise<Node> {
+async function largeCluster(
+  { machines, units }: LargeOptions,
+  stopSignal: AbortSignal,
+): Promise<Node> {
   const context = { staticFiles: embeddedStaticFiles() }
   const node = await sampleMachines({ machines, perRack: 40, stopSignal, context })
   const file = fileOf('A unit', '-m 256m registry.example/app:1 serve --port 80')
@@ -51,7 +60,9 @@ async function largeCluster(stopSignal: AbortSignal): Promise<Node> {
  * The page records the time itself, because polling from Puppeteer would add latency. `DOMContentLoaded` comes after
  * the page's script has run.
  */
-const recordFirstView = `window.firstViewMs = new Promise((resolve) => {
+const recordFirstView = (
+  machines: number,
+): string => `window.firstViewMs = new Promise((resolve) => {
   const check = () => requestAnimationFrame(() => {
     if (document.querySelectorAll('a.tile').length !== ${machines}) check()
     else setTimeout(() => resolve(performance.now()))
@@ -66,17 +77,18 @@ const recordFirstView = `window.firstViewMs = new Promise((resolve) => {
 async function timeFirstView(
   browser: Browser,
   origin: string,
+  { machines, units }: LargeOptions,
 ): Promise<{ page: Page; ms: number; countedMs: number }> {
   const page = await (await browser.createBrowserContext()).newPage()
-  await page.evaluateOnNewDocument(recordFirstView)
+  await page.evaluateOnNewDocument(recordFirstView(machines))
   await page.goto(`${origin}/`, { waitUntil: 'domcontentloaded' })
   const ms = await page.evaluate('window.firstViewMs')
-  await seeText(page, '/ 50,000')
+  await seeText(page, `/ ${units.toLocaleString('en-US')}`)
   return { page, ms: Number(ms), countedMs: Number(await page.evaluate('performance.now()')) }
 }
 
-/** The longest time between two frames, while the page scrolls up and down for four seconds. */
-const longestFrame = `new Promise((resolve) => {
+/** The longest time between two frames, while the page scrolls up and down. */
+const longestFrame = (seconds: number): string => `new Promise((resolve) => {
   const startMs = performance.now()
   let [lastMs, longestMs] = [startMs, 0]
   const frame = () => {
@@ -84,16 +96,16 @@ const longestFrame = `new Promise((resolve) => {
     longestMs = Math.max(longestMs, nowMs - lastMs)
     lastMs = nowMs
     scrollTo(0, Math.abs(Math.sin((nowMs - startMs) / 600)) * (document.body.scrollHeight - innerHeight))
-    if (nowMs - startMs < 4000) requestAnimationFrame(frame)
+    if (nowMs - startMs < ${seconds * 1000}) requestAnimationFrame(frame)
     else resolve(longestMs)
   }
   requestAnimationFrame(frame)
 })`
 
 /** Each round creates a new API server that has not read the records yet, as if the dashboard was never opened. */
-async function timeFirstViews(node: Node, browser: Browser): Promise<Figure[]> {
+async function timeFirstViews(node: Node, browser: Browser, size: LargeOptions): Promise<Figure[]> {
   const [cold, counted, warm]: [number[], number[], number[]] = [[], [], []]
-  for (let round = 0; round < rounds; round += 1) {
+  for (let round = 0; round < size.views; round += 1) {
     const stop = new AbortController()
     const api = createApi({ ...node.context, dashboard: { loadRenderer, stopSignal: stop.signal } })
     const listener = await openListener(
@@ -105,6 +117,7 @@ async function timeFirstViews(node: Node, browser: Browser): Promise<Figure[]> {
       const { page, ms, countedMs } = await timeFirstView(
         browser,
         `http://127.0.0.1:${listener.port}`,
+        size,
       )
       samples.push(ms)
       if (samples === cold) counted.push(countedMs)
@@ -127,8 +140,9 @@ async function timeFirstViews(node: Node, browser: Browser): Promise<Figure[]> {
 async function timeScrolling(
   browser: Browser,
   { origin, changeUnit }: CostOptions,
+  size: LargeOptions,
 ): Promise<Figure> {
-  const { page } = await timeFirstView(browser, origin)
+  const { page } = await timeFirstView(browser, origin, size)
   await saveScreenshot(page, 'dashboard-large-desktop')
   let count = 0
   const changing = setInterval(() => void changeUnit((count += 1)), 1000)
@@ -136,7 +150,7 @@ async function timeScrolling(
   for (const url of ['/', '/machines', '/units', '/unit?name=browser@.service']) {
     await page.goto(`${origin}${url}`)
     await seeText(page, 'live')
-    samples.push(Number(await page.evaluate(longestFrame)))
+    samples.push(Number(await page.evaluate(longestFrame(size.scrollSeconds))))
   }
   clearInterval(changing)
   await page.browserContext().close()
@@ -149,10 +163,13 @@ async function timeScrolling(
   }
 }
 
-export async function benchLargeDashboard(progress: (line: string) => void): Promise<Figure[]> {
+export async function benchLargeDashboard(
+  size: LargeOptions,
+  progress: (line: string) => void,
+): Promise<Figure[]> {
   const stop = new AbortController()
-  progress(`writing ${machines} machines and ${units} units`)
-  const node = await largeCluster(stop.signal)
+  progress(`writing ${size.machines} machines and ${size.units} units`)
+  const node = await largeCluster(size, stop.signal)
   const listener = await openListener(
     node.api,
     { kind: 'plain', host: '127.0.0.1', port: 0 },
@@ -161,6 +178,7 @@ export async function benchLargeDashboard(progress: (line: string) => void): Pro
   const browser = await launchBrowser()
   const options: CostOptions = {
     ...{ origin: `http://127.0.0.1:${listener.port}`, token: '', pages, prefix: [] },
+    seconds: size.seconds,
     cpuMs: async () => (process.cpuUsage().user + process.cpuUsage().system) / 1000,
     changeUnit: async (count) =>
       runOn(node, unitName(0), 1, count % 2 === 0 ? { active: 'failed', sub: 'failed' } : {}),
@@ -171,9 +189,9 @@ export async function benchLargeDashboard(progress: (line: string) => void): Pro
     const delays = monitorEventLoopDelay({ resolution: 1 })
     delays.enable()
     progress('first views and scrolling')
-    const scrolling = await timeScrolling(browser, options)
+    const scrolling = await timeScrolling(browser, options, size)
     delays.disable()
-    const views = await timeFirstViews(node, browser)
+    const views = await timeFirstViews(node, browser, size)
     progress('the node with dashboards')
     const delay = {
       name: 'large: longest delay of the event loop',

@@ -1,6 +1,6 @@
 /**
- * Compares `jangada logs -f` with one `docker logs -f` for each container. 50 containers on one engine print 1,000,000
- * lines in total, without a pause. The time is measured from the signal that starts the output until the last line is
+ * Compares `jangada logs -f` with one `docker logs -f` for each container. The containers of one engine print
+ * lines without a pause. The time is measured from the signal that starts the output until the last line is
  * in a file.
  */
 import { jangada, waitForStatus } from '../../../src/tools/rack/demo/expected-state.ts'
@@ -9,8 +9,13 @@ import type { Rack } from '../../../src/tools/rack/rack.ts'
 import { type Figure, median } from '../figures.ts'
 import { withRack } from '../rack.ts'
 
-const containers = 50
-const linesEach = 20_000
+export interface LogsOptions {
+  readonly runs: number
+  /** At most 99 containers, with at most 99,999 lines each, so that all lines have the same length. */
+  readonly containers: number
+  readonly linesEach: number
+}
+
 /** Together with the container number and the line number, a line has 80 bytes. */
 const padding = 'x'.repeat(70)
 const lineBytes = 80
@@ -19,7 +24,9 @@ const timeoutMs = 300_000
 const timeRatioGoal = 1 / 0.8
 
 /** Each container prints `ready` whenever it waits for the next signal. */
-const script = `flood() { awk -v c="$1" 'BEGIN { for (n = 1; n <= ${linesEach}; n++) printf "%02d %05d ${padding}\\n", c, n }'; }
+const script = (
+  linesEach: number,
+): string => `flood() { awk -v c="$1" 'BEGIN { for (n = 1; n <= ${linesEach}; n++) printf "%02d %05d ${padding}\\n", c, n }'; }
 trap 'flood $1; echo ready' USR1
 trap 'exit 0' TERM
 echo ready
@@ -50,15 +57,19 @@ const readers: readonly Reader[] = [
 ]
 
 /** Each run measures all readers, one after the other, so that they are compared under the same conditions. */
-export function benchLogs(runs: number, progress: (line: string) => void): Promise<Figure[]> {
+export function benchLogs(
+  options: LogsOptions,
+  progress: (line: string) => void,
+): Promise<Figure[]> {
+  const { runs, containers, linesEach } = options
   return withRack({ hosts: 2, metadata: { n1: { engine: 'flood' } } }, async (rack) => {
-    const pids = await startContainers(rack)
+    const pids = await startContainers(rack, options)
     // This warm-up is not counted. Without it, only the first reader would have a cold start.
-    await measure(rack, readers[0] as Reader, pids)
+    await measure(rack, readers[0] as Reader, pids, options)
     const seconds = readers.map((): number[] => [])
     for (let run = 1; run <= runs; run += 1) {
       for (const [at, reader] of readers.entries()) {
-        seconds[at]?.push(await measure(rack, reader, pids))
+        seconds[at]?.push(await measure(rack, reader, pids, options))
         progress(`run ${run}: ${reader.name}: ${seconds[at]?.at(-1)?.toFixed(2)} s`)
       }
     }
@@ -85,8 +96,11 @@ const shell = (rack: Rack, host: string, text: string): Promise<string> =>
   rack.sh(host, ['sh', '-ec', text], { timeoutMs })
 
 /** Resolves with the process ids of the containers. */
-async function startContainers(rack: Rack): Promise<readonly string[]> {
-  await rack.sh('n1', ['sh', '-c', 'cat >/run/flood.sh'], { input: script })
+async function startContainers(
+  rack: Rack,
+  { containers, linesEach }: LogsOptions,
+): Promise<readonly string[]> {
+  await rack.sh('n1', ['sh', '-c', 'cat >/run/flood.sh'], { input: script(linesEach) })
   await rack.sh('n1', ['sh', '-c', 'cat >/run/flood@.service'], { input: unitFile })
   await jangada(
     rack,
@@ -112,6 +126,7 @@ async function measure(
   rack: Rack,
   { name, host, command }: Reader,
   pids: readonly string[],
+  { containers, linesEach }: LogsOptions,
 ): Promise<number> {
   const bytes = `$(( $(stat -c '%s +' /run/out/*) 0 ))`
   const ready = `until [ "$(cat /run/out/* | wc -l)" -ge ${containers} ]; do sleep 0.1; done`

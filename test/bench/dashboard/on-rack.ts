@@ -18,18 +18,26 @@ import { type Figure, medianAndWorst } from '../figures.ts'
 import { withRack } from '../rack.ts'
 import { type CostOptions, measureCost, measureWithoutDashboards } from './cost.ts'
 
-const changes = 30
-const instances = 9
+export interface RackDashboardOptions extends Pick<CostOptions, 'seconds'> {
+  /** The number of commands whose result the page must show. */
+  readonly changes: number
+  /** The number of containers, at least 2. Each is killed once. */
+  readonly instances: number
+}
+
 const pages = [
   ...['/', '/', '/', '/units', '/machines', '/machine?name=n2', '/events', '/members'],
   ...['/unit?name=hello@.service', '/unit?name=hello@2.service'],
 ]
 
-export const benchDashboardOnRack = (progress: (line: string) => void): Promise<Figure[]> =>
+export const benchDashboardOnRack = (
+  { seconds, changes, instances }: RackDashboardOptions,
+  progress: (line: string) => void,
+): Promise<Figure[]> =>
   withRack({ hosts: 3 }, async (rack) => {
     await jangada(rack, 'n1', 'submit', `${examplesDirectory}/hello@.service`)
     await jangada(rack, 'n1', 'start', `hello@{1..${instances}}`)
-    const options = await costOptions(rack)
+    const options = await costOptions(rack, seconds)
     progress('the node without dashboards')
     const without = await measureWithoutDashboards(options)
     progress('the node with dashboards')
@@ -40,7 +48,7 @@ export const benchDashboardOnRack = (progress: (line: string) => void): Promise<
       const page = await browser.newPage()
       await page.goto(`http://${rack.host('n2').address}:7380/`)
       const goals = { median: 150, worst: 150 }
-      const commands = await timeCommands(rack, page)
+      const commands = await timeCommands(rack, page, changes)
       const { fromEvent, fromKill } = await timeKills(rack, page)
       return [
         ...medianAndWorst('command to changed pixel', 'ms', commands, goals),
@@ -53,7 +61,7 @@ export const benchDashboardOnRack = (progress: (line: string) => void): Promise<
     }
   })
 
-async function costOptions(rack: Rack): Promise<CostOptions> {
+async function costOptions(rack: Rack, seconds: number): Promise<CostOptions> {
   const created = await requestNode(rack, 'n1', 'POST', '/v1/tokens', { role: 'read' })
   const pid = await rack.servicePid('n2', nodeService)
   const stat = `/proc/${await rack.initPid('n2')}/root/proc/${pid}/stat`
@@ -62,6 +70,7 @@ async function costOptions(rack: Rack): Promise<CostOptions> {
       origin: `https://${rack.host('n2').address}:7381`,
       token: JSON.parse(created).token,
       pages,
+      seconds,
     },
     prefix: inNetwork(rack.spec.switch.pid),
     cpuMs: async () => {
@@ -99,7 +108,7 @@ async function timeUntilPainted(
 }
 
 /** Measures the time from sending a request to one node until the dashboard of another node shows the result. */
-async function timeCommands(rack: Rack, page: Page): Promise<number[]> {
+async function timeCommands(rack: Rack, page: Page, changes: number): Promise<number[]> {
   const samples: number[] = []
   const file = await readFile(`${examplesDirectory}/hello@.service`, 'utf8')
   await seeText(page, 'The cluster is healthy')

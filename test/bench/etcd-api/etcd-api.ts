@@ -21,6 +21,13 @@ const generatorTimeoutMs = 600_000
 const modes = ['local', 'tls'] as const
 type Mode = (typeof modes)[number]
 
+export interface EtcdApiOptions {
+  readonly runs: number
+  readonly seconds: number
+  /** The number of different keys. */
+  readonly keys: number
+}
+
 interface Run {
   readonly mode: Mode
   readonly jangada: GeneratorReport
@@ -28,12 +35,13 @@ interface Run {
 }
 
 export async function benchEtcdApi(
-  { runs, seconds }: { readonly runs: number; readonly seconds: number },
+  options: EtcdApiOptions,
   progress: (line: string) => void,
 ): Promise<{
   readonly data: { readonly runs: readonly Run[] }
   readonly lines: readonly string[]
 }> {
+  const { runs } = options
   const results: Run[] = []
   for (let run = 1; run <= runs; run += 1) {
     for (const mode of modes) {
@@ -41,7 +49,7 @@ export async function benchEtcdApi(
         name: string,
         start: typeof startNodes,
       ): Promise<GeneratorReport> => {
-        const report = await withScope((scope) => measure(scope, start, mode, seconds))
+        const report = await withScope((scope) => measure(scope, start, mode, options))
         const [puts, reads] = [report.put, report.read].map(({ perSecond }) => perSecond.toFixed(0))
         progress(`run ${run} of ${runs}, ${mode}, ${name}: ${puts} puts/s, ${reads} reads/s`)
         return report
@@ -71,13 +79,13 @@ async function measure(
   scope: Scope,
   start: typeof startNodes,
   mode: Mode,
-  seconds: number,
+  { seconds, keys }: EtcdApiOptions,
 ): Promise<GeneratorReport> {
   const hosts = await connectHosts(scope, 4)
   const loadHost = assertPresent(hosts.pop(), 'the host of the generator')
   const credentials = await start(hosts, mode)
   const members = hosts.map((host) => (mode === 'tls' ? host.address : host.commandPrefix))
-  const request: GeneratorRequest = { members, clients, seconds, ...credentials }
+  const request: GeneratorRequest = { members, clients, seconds, keyCount: keys, ...credentials }
   const generator = [process.execPath, path.join(import.meta.dirname, 'generator.ts')]
   const argv = [...loadHost.commandPrefix, ...generator, JSON.stringify(request)]
   return JSON.parse(await runOrThrow(argv, { timeoutMs: generatorTimeoutMs })) as GeneratorReport

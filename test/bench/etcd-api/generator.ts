@@ -9,7 +9,7 @@ import { SeededRandom } from '../../../src/base/random.ts'
 import type { Connection, Operation } from '../consensus/connection.ts'
 import { GrpcConnection, openGrpc } from '../consensus/grpc-connection.ts'
 import { load, type LoadResult } from '../consensus/load.ts'
-import { keyCount, valueBytes } from '../consensus/load-request.ts'
+import { valueBytes } from '../consensus/load-request.ts'
 
 export interface GeneratorRequest {
   /** For each member: its address (with TLS), or a command prefix that runs a program on its host (without TLS). */
@@ -17,6 +17,8 @@ export interface GeneratorRequest {
   readonly token?: string
   readonly clients: number
   readonly seconds: number
+  /** The number of different keys. */
+  readonly keyCount: number
 }
 
 export type GeneratorReport = Readonly<Record<'put' | 'read', LoadResult>>
@@ -47,6 +49,7 @@ async function openLocally(inside: readonly string[], count: number): Promise<Co
 /** Puts `value` to all keys, or reads all keys if `value` is undefined. */
 async function warmUp(
   connections: readonly Connection[],
+  keyCount: number,
   value: string | undefined,
 ): Promise<void> {
   let sent = 0
@@ -65,6 +68,7 @@ async function run({
   token,
   clients,
   seconds,
+  keyCount,
 }: GeneratorRequest): Promise<GeneratorReport> {
   // Each client has a connection of its own.
   const byMember = members.map((member, at) => {
@@ -86,9 +90,9 @@ async function run({
       onAcknowledged: () => undefined,
     })
   }
-  await warmUp(connections, value)
+  await warmUp(connections, keyCount, value)
   const put = await measure(value, seconds)
-  await warmUp(connections, undefined)
+  await warmUp(connections, keyCount, undefined)
   const read = await measure(undefined, seconds)
   for (const connection of connections) connection.close()
   return { put, read }

@@ -37,8 +37,6 @@ const pageValue = 'v'.repeat(100_000)
 const watchedValue = 'w'.repeat(200_000)
 const watchedWriteEveryMs = 1000
 const observeEveryMs = 500
-/** The pause before each load. It lets the previous load's connections close, and the node release memory. */
-const settleMs = 5000
 /** The latency target for `/health`. */
 const healthLatencyGoalMs = 100
 
@@ -50,6 +48,8 @@ ExecStart=/usr/bin/docker run busybox:jangada true
 
 export interface OverloadOptions {
   readonly seconds: number
+  /** The pause before each load. It lets the previous load's connections close, and the node release memory. */
+  readonly settleSeconds: number
   readonly loads: readonly LoadKind[]
   /** The path of another binary to compare with. */
   readonly baseline: string | undefined
@@ -67,7 +67,7 @@ interface LoadFigures {
 }
 
 export async function benchOverload(
-  { seconds, loads, baseline }: OverloadOptions,
+  { seconds, settleSeconds, loads, baseline }: OverloadOptions,
   progress: (line: string) => void,
 ): Promise<readonly Figure[]> {
   const builds = [
@@ -81,6 +81,8 @@ export async function benchOverload(
     await withRack({ hosts: 4, clusterHosts: members, ...options }, async (rack) => {
       const bearer = await prepare(rack)
       for (const kind of loads) {
+        await makeLeader(rack, leader, observer)
+        await sleep(rack.clock, settleSeconds * 1000)
         const result = await measure(rack, {
           kind,
           host: rack.host(leader).address,
@@ -123,8 +125,6 @@ async function prepare(rack: Rack): Promise<string> {
 
 async function measure(rack: Rack, request: LoadRequest): Promise<LoadFigures> {
   const { kind, seconds } = request
-  await makeLeader(rack, leader, observer)
-  await sleep(rack.clock, settleMs)
   // Another member may have become the leader during the pause.
   await makeLeader(rack, leader, observer)
   const beforeMb = await memoryOf(rack)
@@ -136,6 +136,9 @@ async function measure(rack: Rack, request: LoadRequest): Promise<LoadFigures> {
     observe(rack, untilMs),
     kind === 'watchers' ? writeWatchedKey(rack, untilMs) : undefined,
   ])
+  if (kind === 'none' && health.every((ms) => typeof ms === 'string')) {
+    throw new Error(`/health fails without any load: ${health[0]}`)
+  }
   return {
     kind,
     health,

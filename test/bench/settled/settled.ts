@@ -28,16 +28,16 @@ import {
 
 const hostCount = 5
 const voterCount = 3
-/**
- * The pause after the last unit has started. It keeps the start-up work, and the garbage collection
- * after it, out of the figures.
- */
-const settleMs = 30_000
 
 export interface IdleClusterOptions {
   readonly units: number
   readonly seconds: number
   readonly changes: number
+  /**
+   * The pause after the last unit has started. It keeps the start-up work, and the garbage collection
+   * after it, out of the figures.
+   */
+  readonly settleSeconds: number
 }
 
 /** The resources that a host used while nothing changed. */
@@ -87,9 +87,9 @@ export async function benchSettled(
     const names = unitNames(options.units)
     const startedInMs = await startAll(rack, names, progress)
     progress(
-      `all units run after ${(startedInMs / 1000).toFixed(0)} s; waiting ${settleMs / 1000} s`,
+      `all units run after ${(startedInMs / 1000).toFixed(0)} s; waiting ${options.settleSeconds} s`,
     )
-    await sleep(rack.clock, settleMs)
+    await sleep(rack.clock, options.settleSeconds * 1000)
     await waitUntilIdle(rack)
     const idle = await measureIdle(rack, options.seconds, progress)
     const changed = await changeOneByOne(rack, names, options.changes, progress)

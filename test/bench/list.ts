@@ -1,0 +1,240 @@
+/**
+ * The benchmarks of `npm run bench`, each with its full size and its smoke size. A benchmark is imported when it runs,
+ * so that it cannot break the others.
+ */
+import { appendFile, writeFile } from 'node:fs/promises'
+import { type Benchmark, defineBenchmark, resultFromFigures } from './benchmark.ts'
+import { figureLines } from './figures.ts'
+import { commitNow, machineNow } from './machine.ts'
+import { loadKinds } from './overload/load-request.ts'
+
+const runs = { full: 3, smoke: 1 }
+/** The number of different keys in a store. */
+const keys = { full: 10_000, smoke: 100 }
+
+const schedule = defineBenchmark({
+  sizes: { sizes: { full: [100_000], smoke: [1000] }, runs, seed: { full: 1, smoke: 1 } },
+  paths: { out: 'FILE', picture: 'FILE' },
+  async run(options, progress) {
+    const { benchSchedule } = await import('./schedule/schedule.ts')
+    const data = await benchSchedule(options, progress)
+    return { data, lines: [`seed ${options.seed}`, ...figureLines(data.figures)] }
+  },
+})
+
+const consensus = defineBenchmark({
+  sizes: {
+    runs,
+    seconds: { full: 10, smoke: 1 },
+    // The smoke size keeps the largest number of clients, because only that comes near the limits of a node.
+    clients: { full: [1, 64, 256, 1000], smoke: [1000] },
+    keys,
+    warmUpSeconds: { full: 5, smoke: 1 },
+  },
+  choices: { peer: ['etcd'] },
+  async run(options, progress) {
+    const { benchConsensus, consensusLines } = await import('./consensus/consensus.ts')
+    const data = await benchConsensus(options, progress)
+    return { data, lines: consensusLines(data) }
+  },
+})
+
+const storeSize = defineBenchmark({
+  sizes: { puts: { full: 1_000_000, smoke: 1000 }, keys, roundSeconds: { full: 5, smoke: 1 } },
+  choices: { peer: ['etcd'] },
+  async run(options, progress) {
+    const { benchStoreSize, storeSizeLines } = await import('./consensus/store-size.ts')
+    const data = await benchStoreSize(options, progress)
+    return { data, lines: storeSizeLines(data) }
+  },
+})
+
+const etcdApi = defineBenchmark({
+  sizes: { runs, seconds: { full: 10, smoke: 1 }, keys },
+  async run(options, progress) {
+    const { benchEtcdApi } = await import('./etcd-api/etcd-api.ts')
+    return benchEtcdApi(options, progress)
+  },
+})
+
+const leaderLoss = defineBenchmark({
+  sizes: { cuts: { full: 20, smoke: 1 } },
+  async run({ cuts }, progress) {
+    const { benchLeaderLoss } = await import('./leader-loss.ts')
+    return resultFromFigures(await benchLeaderLoss(cuts, progress))
+  },
+})
+
+const stability = defineBenchmark({
+  sizes: { seconds: { full: 600, smoke: 2 }, idleSeconds: { full: 15, smoke: 1 } },
+  async run(options, progress) {
+    const { benchStability } = await import('./stability.ts')
+    return resultFromFigures(await benchStability(options, progress))
+  },
+})
+
+const overload = defineBenchmark({
+  sizes: { seconds: { full: 20, smoke: 2 }, settleSeconds: { full: 5, smoke: 0 } },
+  choices: { loads: loadKinds },
+  paths: { baseline: 'BINARY' },
+  async run(options, progress) {
+    const { benchOverload } = await import('./overload/overload.ts')
+    const loads = loadKinds.filter((kind) => options.loads.includes(kind))
+    return resultFromFigures(await benchOverload({ ...options, loads }, progress))
+  },
+})
+
+const failover = defineBenchmark({
+  sizes: {
+    cuts: { full: 20, smoke: 1 },
+    swarmCuts: { full: 0, smoke: 0 },
+    dockerOnlyRounds: { full: 5, smoke: 1 },
+  },
+  paths: { baseline: 'BINARY' },
+  async run({ baseline, ...options }, progress) {
+    const { benchFailover, benchFailoverAgainst } = await import('./failover.ts')
+    return resultFromFigures(
+      baseline === undefined
+        ? await benchFailover(options, progress)
+        : await benchFailoverAgainst({ cuts: options.cuts, baseline }, progress),
+    )
+  },
+})
+
+const footprint = defineBenchmark({
+  sizes: {
+    units: { full: 20, smoke: 2 },
+    settleSeconds: { full: 60, smoke: 0 },
+    samples: { full: 5, smoke: 1 },
+    zstdLevel: { full: 19, smoke: 1 },
+  },
+  async run(options, progress) {
+    const { benchFootprint } = await import('./footprint.ts')
+    return resultFromFigures(await benchFootprint(options, progress))
+  },
+})
+
+const settled = defineBenchmark({
+  sizes: {
+    units: { full: 1000, smoke: 10 },
+    seconds: { full: 120, smoke: 2 },
+    changes: { full: 20, smoke: 2 },
+    settleSeconds: { full: 30, smoke: 0 },
+  },
+  paths: { out: 'FILE' },
+  async run({ out, ...options }, progress) {
+    const { benchSettled } = await import('./settled/settled.ts')
+    const { idleClusterPage } = await import('./settled/page.ts')
+    // If the file cannot be written, fail now, and not after the long run.
+    if (out !== undefined) await appendFile(out, '')
+    const { cpus, model, load } = machineNow()
+    const machine = `${cpus} x ${model} with a load of ${load.toFixed(1)} before the bench`
+    const runInfo = { commit: await commitNow(), machine }
+    const data = await benchSettled(options, progress)
+    if (out !== undefined) await writeFile(out, idleClusterPage(data, runInfo))
+    return { data, lines: figureLines(data.figures) }
+  },
+})
+
+const compose = defineBenchmark({
+  sizes: { runs, services: { full: 10, smoke: 1 }, checkSeconds: { full: 10, smoke: 1 } },
+  async run(options, progress) {
+    const { benchCompose } = await import('./compose.ts')
+    return resultFromFigures(await benchCompose(options, progress))
+  },
+})
+
+const ports = defineBenchmark({
+  sizes: { runs, roundsPerRun: { full: 5, smoke: 1 } },
+  async run(options, progress) {
+    const { benchPorts } = await import('./ports.ts')
+    return resultFromFigures(await benchPorts(options, progress))
+  },
+})
+
+const jobs = defineBenchmark({
+  sizes: {
+    rows: { full: 1000, smoke: 6 },
+    trialRows: { full: 96, smoke: 3 },
+    parallelisms: { full: [6, 16, 48], smoke: [3] },
+    people: { full: 100, smoke: 2 },
+    speedUp: { full: 1, smoke: 12 },
+  },
+  choices: { only: ['rows', 'people'] },
+  async run({ only, ...options }, progress) {
+    const { benchJobRows } = await import('./jobs.ts')
+    const { benchPeople } = await import('./jobs-people.ts')
+    return resultFromFigures([
+      ...(only.includes('rows') ? await benchJobRows(options, progress) : []),
+      ...(only.includes('people') ? await benchPeople(options, progress) : []),
+    ])
+  },
+})
+
+const dashboard = defineBenchmark({
+  sizes: {
+    seconds: { full: 20, smoke: 1 },
+    changes: { full: 30, smoke: 2 },
+    instances: { full: 9, smoke: 2 },
+    machines: { full: 2000, smoke: 80 },
+    units: { full: 50_000, smoke: 1000 },
+    views: { full: 5, smoke: 1 },
+    scrollSeconds: { full: 4, smoke: 1 },
+    runs,
+    containers: { full: 50, smoke: 2 },
+    linesEach: { full: 20_000, smoke: 1000 },
+  },
+  choices: { only: ['rack', 'large', 'logs'] },
+  async run({ only, ...options }, progress) {
+    const { benchDashboardOnRack } = await import('./dashboard/on-rack.ts')
+    const { benchLargeDashboard } = await import('./dashboard/large.ts')
+    const { benchLogs } = await import('./dashboard/logs.ts')
+    return resultFromFigures([
+      ...(only.includes('rack') ? await benchDashboardOnRack(options, progress) : []),
+      ...(only.includes('large') ? await benchLargeDashboard(options, progress) : []),
+      ...(only.includes('logs') ? await benchLogs(options, progress) : []),
+    ])
+  },
+})
+
+const boot = defineBenchmark({
+  sizes: { runs, stormMachines: { full: 600, smoke: 50 }, tftpClients: { full: 10, smoke: 1 } },
+  choices: { only: ['dhcp', 'files'] },
+  async run(options, progress) {
+    const { benchBoot } = await import('./boot/boot.ts')
+    return resultFromFigures(await benchBoot(options, progress))
+  },
+})
+
+const powerOn = defineBenchmark({
+  sizes: { runs, quickImage: { full: 0, smoke: 1 } },
+  paths: { baseline: 'CHECKOUT' },
+  async run({ quickImage, ...options }, progress) {
+    const { benchPowerOn } = await import('./boot/power-on.ts')
+    return resultFromFigures(
+      await benchPowerOn({ ...options, isQuickImage: quickImage > 0 }, progress),
+    )
+  },
+})
+
+/** By name, in the order in which `all` runs them. */
+export const benchmarks: ReadonlyMap<string, Benchmark> = new Map(
+  Object.entries({
+    schedule,
+    consensus,
+    'store-size': storeSize,
+    'etcd-api': etcdApi,
+    'leader-loss': leaderLoss,
+    stability,
+    overload,
+    failover,
+    footprint,
+    settled,
+    compose,
+    ports,
+    jobs,
+    dashboard,
+    boot,
+    'power-on': powerOn,
+  }),
+)
