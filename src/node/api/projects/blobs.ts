@@ -8,6 +8,7 @@ import type { BuildRequest } from '../../blobs/builds.ts'
 import { auditOutcome } from '../audited.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
+import { permissionsOf } from '../permissions.ts'
 import { type ApiRequest, type Route, route, asByteStream } from '../route.ts'
 import { readUpload } from '../upload.ts'
 import {
@@ -82,15 +83,33 @@ export const blobRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'buildImage',
       summary: 'Builds an image and stores it as a blob; responds with JSON lines',
+      description: 'Needs the permission `privileged`.',
       body: buildSchema,
       responses: {
         200: jsonLines(buildLineSchema, 'The output of the build, and then its result.'),
       },
     },
-    handler: (request, reply) =>
-      reply.type('application/x-ndjson').stream(buildLines(context, request.body, request)),
+    handler: (request, reply) => {
+      requireMayBuild(request)
+      return reply.type('application/x-ndjson').stream(buildLines(context, request.body, request))
+    },
   }),
 ]
+
+/**
+ * The engine fetches the remote sources of a build from the network of its machine, and the build can print them. No
+ * check of the Dockerfile finds all sources: arguments, the triggers of base images and frontends can name them too.
+ */
+function requireMayBuild({ caller }: ApiRequest): void {
+  if (permissionsOf(caller).isPrivileged) return
+  throw new JangadaError(
+    'JGD_FORBIDDEN',
+    'a build can send requests from the network of its machine: you may not build images',
+    {
+      hint: 'push the image to a registry, or use a token that may: jangada token create --scope deploy --privileged',
+    },
+  )
+}
 
 /** The build proceeds only as fast as the client reads its output. */
 async function* buildLines(
