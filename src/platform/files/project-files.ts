@@ -1,5 +1,12 @@
 /** Implements `ports/ProjectFiles` with the files and variables of this computer. */
-import { createReadStream, readdirSync, readFileSync, type Stats, statSync } from 'node:fs'
+import {
+  createReadStream,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  type Stats,
+  statSync,
+} from 'node:fs'
 import { lstat, readdir, readlink, stat } from 'node:fs/promises'
 import { homedir } from 'node:os'
 import path from 'node:path'
@@ -31,6 +38,13 @@ export function projectFiles(workingDirectory = process.cwd()): ProjectFiles {
     read: (file) =>
       kindOf(file) === 'file' ? orUnreadable(file, () => readFileSync(file)) : undefined,
     list: (directory) => orUnreadable(directory, () => readdirSync(directory)),
+    realPath: (file) => {
+      try {
+        return realpathSync.native(file)
+      } catch {
+        return file
+      }
+    },
     pack: packBlob,
   }
 }

@@ -50,6 +50,8 @@ export interface BuildOptions {
 
 /** Access to the user's computer during a deployment: reads a project's files, and packs them into blobs. */
 export interface ProjectFiles extends LocalComputer {
+  /** The path with all symbolic links resolved. A path that cannot be resolved is returned as it is. */
+  realPath(path: string): string
   /** Finds all files of a blob, without reading them. Rejects with JGD_USAGE and JGD_TOO_LARGE. */
   pack(source: BlobSource): Promise<PackedBlob>
 }

@@ -97,6 +97,38 @@ export async function prepareServices(
   })
 }
 
+/**
+ * Throws JGD_COMPOSE_INVALID if the plan would send the cluster a file whose real path is outside `allowedPaths`: the user may
+ * not have written the Compose file, and others can read what it sends. `readPaths` are the files whose content is in the
+ * plan, such as secrets. Links below an uploaded directory need no check, because they are uploaded as links.
+ */
+export function requireFilesInside(
+  allowedPaths: readonly string[],
+  { services }: ProjectPlan,
+  readPaths: readonly string[],
+  files: ProjectFiles,
+): void {
+  const realPathOf = (path: string): string =>
+    files.realPath(resolvePath(files.workingDirectory, path))
+  const allowed = allowedPaths.map((path) => realPathOf(path).replace(/\/?$/, '/'))
+  const sources = services.flatMap(({ blobMounts, image }) => [
+    ...blobMounts.map(({ source }) => source),
+    ...(typeof image === 'string' ? [] : [image.context]),
+  ])
+  const packedPaths = sources.flatMap((source) => (source.kind === 'text' ? [] : source.path))
+  const outside = [...packedPaths, ...readPaths]
+    .filter((path) => files.kindOf(path) !== undefined)
+    .map(realPathOf)
+    .filter((path) => !allowed.some((each) => `${path}/`.startsWith(each)))
+  if (outside.length === 0) return
+  const paths = [...new Set(outside)]
+  throw new JangadaError(
+    'JGD_COMPOSE_INVALID',
+    `the project would send files from outside its directory: ${paths.join(', ')}`,
+    { hint: `if the cluster may have them, add: --upload ${paths.join(' --upload ')}` },
+  )
+}
+
 async function createMachineResolver(
   { services }: ProjectPlan,
   node: NodeClient,

@@ -23,7 +23,12 @@ import { flagWithoutEffect } from './flags.ts'
 import { pullOptions, withImageOptions } from './image-options.ts'
 import { logFormatOptions } from './logs.ts'
 import { checkPlacement } from './placement-check.ts'
-import { draftService, type PrepareOptions, prepareServices } from './prepare.ts'
+import {
+  draftService,
+  type PrepareOptions,
+  prepareServices,
+  requireFilesInside,
+} from './prepare.ts'
 import {
   deploy,
   problemText,
@@ -47,7 +52,7 @@ export const uploadOptions = {
     describe: 'Build images even if their files have not changed; --no-build never builds',
   },
   upload: {
-    ...repeatableText('Upload this mounted path even if it is large'),
+    ...repeatableText('Upload this path even if it is large or outside the project'),
     ...completes('files'),
   },
   volume: {
@@ -347,8 +352,14 @@ export async function planForCluster(
   )
   const wasSpread = current.services[0] && isSpreadFile(current.services[0].file)
   const planOptions = { ...options, otherNetworks, services, spread: args.spread ?? wasSpread }
-  const plan = planProject(loaded, planOptions, report)
+  const readPaths: string[] = []
+  const read: typeof files.read = (path) => {
+    readPaths.push(path)
+    return files.read(path)
+  }
+  const plan = planProject({ ...loaded, computer: { ...files, read } }, planOptions, report)
   requireValid(environment, report)
+  requireFilesInside([loaded.directory, ...(args.upload ?? [])], plan, readPaths, files)
   const prepare: PrepareOptions = {
     node,
     files,
