@@ -15,7 +15,9 @@ const cores = 2
 const regressionsOfTheApi = [
   'test/regressions/boot/boot-node-does-not-recognise',
   'test/regressions/security/a-forged-certificate',
+  'test/regressions/security/compose-uploads',
   'test/regressions/security/idle-connections',
+  'test/regressions/security/limited-token-reads',
   'test/regressions/security/pending-machine',
   'test/regressions/security/revoked-token',
   'test/regressions/security/worker-suggests',

@@ -2,7 +2,7 @@
  * Stores and reads the table of a job, which has one row of parameters for each run. The rows are grouped into
  * *blocks*. Each block is a blob: a file that the members store by its hash.
  */
-import { concat, fromUtf8 } from '../../base/encoding/bytes.ts'
+import { concat, fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { jobLimits, type JobRow } from '../../base/units/jobs.ts'
 import {
@@ -63,6 +63,12 @@ export const readBlob = (
 const invalidTableError = (message: string): JangadaError =>
   new JangadaError('JGD_BAD_REQUEST', message, { hint: 'see "jangada docs jobs"' })
 
+interface UploadOptions {
+  readonly checkQuota?: (block: Uint8Array) => void
+  /** Becomes part of each block: see `JobSpec.tableOwner`. */
+  readonly owner?: string | undefined
+}
+
 /**
  * Stores a table on two members. Each item of `rows` must be an array with one string per column. The blobs are
  * removed after an hour unless a job uses them. Rejects with JGD_BAD_REQUEST, JGD_TOO_LARGE, and the errors of `Blobs`
@@ -72,7 +78,7 @@ export async function storeTable(
   blobs: Pick<JobBlobs, 'receive' | 'replicate'>,
   columns: readonly string[],
   rows: AsyncIterable<unknown> | Iterable<unknown>,
-  checkQuota: (block: Uint8Array) => void = () => undefined,
+  { checkQuota, owner }: UploadOptions = {},
 ): Promise<StoredTable> {
   const columnsProblem = findColumnsProblem(columns)
   if (columnsProblem !== undefined) throw invalidTableError(columnsProblem)
@@ -80,8 +86,9 @@ export async function storeTable(
   const store = async (block: Block | undefined): Promise<void> => {
     if (block === undefined) return
     if (blocks.length >= jobLimits.blocks) throw tooLargeError('512 MiB')
-    checkQuota(block.bytes)
-    blocks.push({ digest: (await storeBlob(blobs, block.bytes)).digest, rows: block.rows })
+    const bytes = owner === undefined ? block.bytes : concat([block.bytes, utf8(`\n${owner}`)])
+    checkQuota?.(bytes)
+    blocks.push({ digest: (await storeBlob(blobs, bytes)).digest, rows: block.rows })
   }
   let count = 0
   for await (const values of rows) {
@@ -105,14 +112,22 @@ const tooLargeError = (limit: string): JangadaError =>
 export class TableReader {
   readonly #blobs: Pick<JobBlobs, 'read'>
   readonly #table: JobSpec['table']
+  readonly #owner: string | undefined
   #block: { readonly firstRow: number; readonly rows: readonly unknown[] } | undefined
 
-  constructor(blobs: Pick<JobBlobs, 'read'>, { table }: Pick<JobSpec, 'table'>) {
+  constructor(
+    blobs: Pick<JobBlobs, 'read'>,
+    { table, tableOwner }: Pick<JobSpec, 'table' | 'tableOwner'>,
+  ) {
+    this.#owner = tableOwner
     this.#blobs = blobs
     this.#table = table
   }
 
-  /** Rejects with JGD_BAD_REQUEST if the row's blob is not a block, and with the errors of `Blobs.read`. */
+  /**
+   * Rejects with JGD_BAD_REQUEST if the row's blob is not a block, with JGD_FORBIDDEN if it has another owner, and with
+   * the errors of `Blobs.read`.
+   */
   async read(row: number, signal: AbortSignal): Promise<JobRow> {
     const table = this.#table
     if (table === undefined) return { row, values: {} }
@@ -136,7 +151,13 @@ export class TableReader {
         continue
       }
       const blob = { digest, bytesMax: blobBytesMax }
-      const rows = parseJson(await readBlob(this.#blobs, blob, signal))
+      const [json = '', owner] = fromUtf8(await readBlob(this.#blobs, blob, signal)).split('\n', 2)
+      if (this.#owner !== undefined && owner !== this.#owner) {
+        throw new JangadaError('JGD_FORBIDDEN', `another user has uploaded the block ${digest}`, {
+          hint: 'upload the table with the token that starts the job',
+        })
+      }
+      const rows = parseJson(json)
       if (Array.isArray(rows) && rows.length === count) return { firstRow, rows }
       throw invalidTableError(`the blob ${digest} is not a block of ${count} rows`)
     }
@@ -144,9 +165,9 @@ export class TableReader {
   }
 }
 
-function parseJson(bytes: Uint8Array): unknown {
+function parseJson(text: string): unknown {
   try {
-    return JSON.parse(fromUtf8(bytes))
+    return JSON.parse(text)
   } catch {
     return undefined
   }

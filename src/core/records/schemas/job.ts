@@ -14,7 +14,7 @@ export const jobNameSchema = Type.String({ pattern: jobNamePattern })
 
 /**
  * A table that a user has uploaded. Each block is a blob (content that the members store by its digest) that holds a
- * JSON array of rows. Each row is an array of strings.
+ * JSON array of rows. Each row is an array of strings. In the upload of a limited caller, a second line has the owner.
  */
 export const storedTableSchema = Type.Object({
   kind: Type.Literal('blocks'),
@@ -40,6 +40,8 @@ export const jobSpecSchema = Type.Object({
   blobs: Type.Optional(Type.Array(digest, { maxItems: 1024 })),
   /** If absent, the job has one row without columns. */
   table: Type.Optional(Type.Union([storedTableSchema, rangeSchema])),
+  /** Set by the API for a limited caller. Only blocks that were uploaded with this owner are read. */
+  tableOwner: Type.Optional(digest),
   /**
    * Each instance gets up to this many rows, in `JANGADA_ROWS`. If absent, it gets one row, with its columns as
    * variables.

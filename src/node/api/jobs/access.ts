@@ -1,8 +1,10 @@
 /** Decides which jobs a limited token (a token for only some units or machines) may see and change. */
+import { toHex, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import type { JobRecord, JobPermissions } from '../../../core/records/schemas/job.ts'
 import { noAccessProblem } from '../../../core/trust/token-limits.ts'
 import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
+import type { ApiContext } from '../context.ts'
 import {
   hasJobAccess,
   authorizeSubmit,
@@ -23,6 +25,15 @@ export function requireJobAccess(
   )
   throw new JangadaError('JGD_FORBIDDEN', message, { hint })
 }
+
+/**
+ * A digest is no permission, so the tables of a limited caller have an owner. Callers with the same limits are one
+ * owner, because they have access to the same jobs.
+ */
+export const tableOwnerOf = (
+  { crypto }: Pick<ApiContext, 'crypto'>,
+  { limits }: Permissions,
+): string | undefined => limits && toHex(crypto.sha256(utf8(JSON.stringify(limits))))
 
 /** Throws JGD_FORBIDDEN if the job or schedule is privileged and the caller is not. */
 export function requireMayRerun(

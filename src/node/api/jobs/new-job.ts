@@ -33,7 +33,7 @@ import {
   requireName,
   requireSecretAccess,
 } from '../units/decisions.ts'
-import { requireJobAccess } from './access.ts'
+import { requireJobAccess, tableOwnerOf } from './access.ts'
 import { type JobSettings, jobSettingsSchema, type NewJob } from './response-schemas.ts'
 
 const defaults = { attempts: 1, retentionMs: 7 * 86_400_000 }
@@ -62,7 +62,13 @@ export async function checkNewJob(
   requireJobAccess(callerPermissions, name)
   await readAndRequireFeature(context.store, 'jobs')
   const { file, fileName = `${name}.service`, table } = job
-  const given: JobSpec = { file, ...(table && { table: tableOf(table) }), ...settingsOf(job) }
+  const tableOwner = table?.kind === 'blocks' && tableOwnerOf(context, callerPermissions)
+  const given: JobSpec = {
+    file,
+    ...(table && { table: tableOf(table) }),
+    ...(tableOwner && { tableOwner }),
+    ...settingsOf(job),
+  }
   requireValidTable(given)
   await requireCapacityForTable(context, given)
   await requireBlocks(context, given)

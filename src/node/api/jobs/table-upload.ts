@@ -7,9 +7,11 @@ import { storeTable } from '../../jobs/tables.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
+import { permissionsOf } from '../permissions.ts'
 import { requireBlobStore } from '../projects/blobs.ts'
 import { type Route, route, asByteStream } from '../route.ts'
 import { readUpload } from '../upload.ts'
+import { tableOwnerOf } from './access.ts'
 import { jobTableSchema } from './response-schemas.ts'
 
 /** In JSON, a single character can take six bytes (`\u0001`). */
@@ -34,16 +36,17 @@ export const jobTableRoute = (context: ApiContext, quota: TableQuota): Route =>
         'and each further line is a row.',
       responses: { 200: jobTableSchema },
     },
-    handler: async ({ body }) => {
+    handler: async ({ body, caller }) => {
       const chunks = asByteStream(body)
       if (chunks === undefined) throw badRequest('the table is missing', formatHint)
       await readAndRequireFeature(context.store, 'jobs')
       const checkQuota = await quota.beginUpload()
+      const owner = tableOwnerOf(context, permissionsOf(caller))
       return readUpload(chunks, jobLimits.blocks * blockBytesMax, async (upload) => {
         const lines = parseLines(upload)
         const { value: columns } = await lines.next()
         if (!isStringArray(columns)) throw badRequest('line 1 must name the columns', formatHint)
-        return storeTable(requireBlobStore(context), columns, lines, checkQuota)
+        return storeTable(requireBlobStore(context), columns, lines, { checkQuota, owner })
       })
     },
   })
