@@ -14,7 +14,7 @@ import { wordBudget } from './syntax/budget.ts'
 import { parseUnitName, unitTypeOf } from './names.ts'
 import { parseOptions } from './syntax/options.ts'
 import { readPlacement } from './sections/placement.ts'
-import type { RunLine } from './docker/run.ts'
+import { knownRegistryOf, type RunLine } from './docker/run.ts'
 import {
   checkStartFirst,
   readChoice,
@@ -45,7 +45,13 @@ import type {
   ContainerUnitSpec,
 } from './types.ts'
 import { refuseImpossibleNames } from './sections/impossible-names.ts'
-import { formatUnexpanded, placeholderReason, placeholders, unknownValue } from './syntax/words.ts'
+import {
+  expandValue,
+  formatUnexpanded,
+  placeholderReason,
+  placeholders,
+  unknownValue,
+} from './syntax/words.ts'
 import type { Resolver } from './syntax/words.ts'
 
 export interface ParseOptions {
@@ -195,6 +201,8 @@ function readSpec(
     ...settings,
     runsAs: 'container',
     image: run.image ?? container.words.map(formatUnexpanded).join(' '),
+    registries: registriesOf(run, steps, check.resolver, settings.environmentFiles.length > 0),
+    project: service.valuesOfKey(options, 'X-Compose', 'Project').at(-1)?.value,
     container,
     pullPolicy: run.pullPolicy,
     containerName: run.name?.includes(unknownValue) === true ? undefined : run.name,
@@ -206,6 +214,23 @@ function readSpec(
     blobs: [...new Set(blobs.flat())],
     steps,
   }
+}
+
+function registriesOf(
+  run: RunLine,
+  steps: ContainerUnitSpec['steps'],
+  resolver: Resolver,
+  hasEnvironmentFiles: boolean,
+): ContainerUnitSpec['registries'] {
+  const pulled = steps.flatMap(({ action }) =>
+    action.kind === 'pull'
+      ? [knownRegistryOf(expandValue(action.image, { ...resolver, budget: wordBudget() }))]
+      : [],
+  )
+  const all = [run.registry, ...pulled]
+  // Without such files, an unknown value is the machine's address, and a worker chooses its own address.
+  if (hasEnvironmentFiles && all.includes(undefined)) return 'any'
+  return all.filter((registry) => registry !== undefined)
 }
 
 function readOneOff(

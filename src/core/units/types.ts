@@ -199,6 +199,13 @@ export interface ContainerUnitSpec extends ParsedUnitName {
    * `ContainerSpec.Image`.
    */
   readonly image: string
+  /**
+   * The registries of the image and of the `docker pull` steps. `any` if an environment file, which only a privileged
+   * unit can have, may choose a registry.
+   */
+  readonly registries: readonly string[] | 'any'
+  /** `Project=` of `[X-Compose]`. */
+  readonly project: string | undefined
   readonly container: UnexpandedRunCommand
   readonly pullPolicy: PullPolicy
   readonly restart: RestartPolicy
@@ -274,6 +281,8 @@ export interface ContainerUnitSpec extends ParsedUnitName {
    * that it requires. The unit also runs as a host unit if a timer, path or socket activates it.
    */
   readonly mayRunOnHost?: true
+  /** See `UnitRecord.isUnprivileged`. */
+  readonly isUnprivileged?: true
 }
 
 export type ContainerParseResult = ParseResult<ContainerUnitSpec>

@@ -29,6 +29,7 @@ export interface UnitFile {
   readonly isGlobal: boolean
   /** See `ContainerUnitSpec.image`. */
   readonly image: string
+  readonly registries: ContainerUnitSpec['registries']
   readonly needs: Needs
   /** See `ContainerUnitSpec.hasPerMachineVolume`. */
   readonly hasPerMachineVolume?: true
@@ -124,18 +125,18 @@ function isIndependentOfName(name: string, text: string): boolean {
 }
 
 function toUnitFile(parsed: ParseResult): UnitFile {
-  const noUses = { image: '', needs: noNeeds, secrets: [], blobs: [] }
+  const noUses = { image: '', registries: [], needs: noNeeds, secrets: [], blobs: [] }
   if (!parsed.ok) return { description: '', isGlobal: false, ...noUses, rules: undefined }
   if (parsed.spec.runsAs === 'host') {
     const { description, needs, placement: rules } = parsed.spec
     return { description, isGlobal: rules.global, ...noUses, needs, rules }
   }
   const { description, image, needs, secrets, blobs, placement, hasPerMachineVolume } = parsed.spec
-  const { overlay, forwardedPorts, orderScope, startConditions, update } = parsed.spec
+  const { overlay, forwardedPorts, orderScope, startConditions, update, registries } = parsed.spec
   const networks = createdNetworks(parsed.spec).map(({ network }) => network.Name)
   return {
     ...{ description, isGlobal: placement.global, rules: placement },
-    ...{ image, needs, secrets, blobs },
+    ...{ image, registries, needs, secrets, blobs },
     ...(hasPerMachineVolume && { hasPerMachineVolume }),
     ...(parsed.spec.job && { job: parsed.spec.job.job }),
     ...(parsed.spec.waitsForAttach && { isOneOff: true }),

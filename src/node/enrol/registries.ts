@@ -8,7 +8,6 @@ import * as Type from 'typebox'
 import { fromBase64, fromUtf8, toBase64, utf8 } from '../../base/encoding/bytes.ts'
 import { plainTextPattern } from '../../base/text/control-characters.ts'
 import { JangadaError } from '../../base/errors.ts'
-import { dockerHub } from '../../base/units/registry-name.ts'
 import { registries } from '../../core/records/keyspace.ts'
 import type { RegistryRecord } from '../../core/records/schemas/trust.ts'
 import { putEvent } from '../cluster-state/events.ts'
@@ -19,6 +18,7 @@ import {
   unchanged,
 } from '../cluster-state/record-access.ts'
 import { startableUnits } from '../cluster-state/startable-units.ts'
+import { unitFileOf } from '../cluster-state/unit-files.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import { readCa } from './ca.ts'
 import type { EnrolContext } from './context.ts'
@@ -74,18 +74,15 @@ export async function deleteRegistry(context: Context, registry: string): Promis
   await context.store.transact({ compare: [], then, otherwise: [] })
 }
 
-/**
- * Whether a unit on `machine` may pull images from the registry: its file names the registry, or uses an environment
- * file that might name it. Any unit may pull from Docker Hub, because most image names omit that registry.
- */
+/** Whether a unit on `machine` may pull an image from the registry. */
 export async function pullsFrom(
   store: RecordReader,
   machine: string,
   registry: string,
 ): Promise<boolean> {
-  for await (const { file } of startableUnits(store, machine)) {
-    const words = [registry, 'EnvironmentFile', '--env-file']
-    if (registry === dockerHub || words.some((word) => file.includes(word))) return true
+  for await (const unit of startableUnits(store, machine)) {
+    const used = unitFileOf(unit).registries
+    if (used === 'any' || used.includes(registry)) return true
   }
   return false
 }

@@ -3,6 +3,7 @@
  * on the words, variables and files. `test/contract/docker-run.test.ts` compares it with the request that
  * Docker 20.10's own command sends.
  */
+import { registryOfImage } from '../../../base/units/registry-name.ts'
 import type { BlobMount } from '../../../base/units/blobs.ts'
 import type { ContainerSpec, EndpointSettings } from '../../../base/units/container-spec.ts'
 import type { Needs } from '../../../base/units/resources.ts'
@@ -23,6 +24,8 @@ export interface RunLine {
   readonly container: ContainerSpec | undefined
   /** Undefined while the image depends on the machine. */
   readonly image: string | undefined
+  /** The image's registry. Undefined while it depends on the machine. */
+  readonly registry: string | undefined
   /** The value of `--name`. Only the unit's own kill, rm and stop lines use it. */
   readonly name: string | undefined
   readonly pullPolicy: PullPolicy
@@ -77,6 +80,7 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
   const partial: RunLine = {
     container: undefined,
     image: undefined,
+    registry: rest?.[0] === undefined ? undefined : knownRegistryOf(withoutMarks(rest[0])),
     name: draft.name,
     pullPolicy: draft.pullPolicy,
     needs: needsOf(draft),
@@ -106,6 +110,13 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
   const isIncomplete = command.some((word) => word.includes(unknownValue))
   const container = isIncomplete ? undefined : toContainerSpec(draft, image, command)
   return { ok: true, run: { ...partial, image, container } }
+}
+
+/** Undefined if a value that depends on the machine can change the registry. In `redis:${TAG}`, the value is a tag. */
+export function knownRegistryOf(image: string): string | undefined {
+  const registry = registryOfImage(image)
+  const [start = ''] = image.split(/[/:]/, 1)
+  return `${start}${registry}`.includes(unknownValue) ? undefined : registry
 }
 
 const linkedContainers = ({

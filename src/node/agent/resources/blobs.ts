@@ -47,10 +47,10 @@ export class UnitBlobs {
   /** Serializes the changes to each copy of a blob, because several units may mount the same copy. */
   readonly #copyQueues = new KeyedQueues()
   /**
-   * The latest download. Downloads run one after the other, because a member sends at most two files to a machine at a
-   * time. Never rejects.
+   * The downloads of a project run one after the other. A member sends two files to a machine at a time, so the large
+   * files of one project leave a transfer for the others. Units outside projects share one queue.
    */
-  #lastDownload: Promise<unknown> = Promise.resolve()
+  readonly #downloadQueues = new KeyedQueues()
   /** Unused copies that are kept, because a container has written to them. */
   readonly #changedCopies = new Set<string>()
 
@@ -104,11 +104,9 @@ export class UnitBlobs {
         this.#changedCopies.delete(copy)
         await this.#copyQueues.run(copy, async () => {
           if ((await blobs.directories.list()).includes(copy)) return
-          const download = this.#lastDownload.then(() =>
+          await this.#downloadQueues.run(spec.project ?? '', () =>
             blobs.read(digest, (archive) => blobs.directories.unpack(copy, archive), signal),
           )
-          this.#lastDownload = download.catch(() => undefined)
-          await download
         })
       }
       return undefined

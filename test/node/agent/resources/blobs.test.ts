@@ -97,6 +97,20 @@ t.test('downloads run one at a time, and do not delay units that have their file
   t.same([ready, downloadCount], [['present'], 1])
 })
 
+t.test('a long download of one project does not delay the files of another', async (t) => {
+  const { blobs, machine } = setUp()
+  const fileOf = (project: string): string => unitFile('a', `[X-Compose]\nProject=${project}\n`)
+  let downloadCount = 0
+  machine.download = () => new Promise(() => (downloadCount += 1))
+  for (const digest of ['large', 'larger']) void blobs.unpack(mountOf(digest, fileOf('video')))
+  await settlePromises()
+  t.equal(downloadCount, 1, 'the project takes one of the two transfers that a member allows')
+  machine.download = async () => undefined
+  void blobs.unpack(mountOf('small', fileOf('shop')))
+  await settlePromises()
+  t.same([...machine.unpacked], ['small'])
+})
+
 t.test('files are removed only when no unit and no container needs them', async (t) => {
   const { blobs, machine } = setUp('placed', 'mounted', 'written', 'unused')
   const specs = [{ blobs: ['placed'] } as unknown as ContainerUnitSpec]
