@@ -333,6 +333,8 @@ function removesImages(t: Test, tester: EngineTester): void {
     await run(tester.fixture.makeImage('contract:1'))
     const imageId = (await run(engine.imageId('contract:1'))) ?? ''
     t.match(await find(imageId), { names: ['contract:1'], isInUse: false })
+    t.match(await run(engine.imageNames(imageId)), ['contract:1'])
+    t.equal(await run(engine.imageNames('missing/image:1')), undefined)
     t.ok(((await find(imageId))?.sizeBytes ?? 0) > 0)
     const spec = { ...tester.specOf('image', ['sh', '-c', 'sleep 1000']), Image: 'contract:1' }
     const id = await run(engine.create('contract-image', spec))

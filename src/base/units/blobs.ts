@@ -32,9 +32,12 @@ const blobRegistry = 'blob.jangada.invalid'
 export const blobImageName = (name: string, digest: string): string =>
   `${blobRegistry}/${name}:${digest}`
 
-/** The digest of the blob that holds the image. Undefined for an image of a registry. */
+/**
+ * The digest of the blob that holds the image. Undefined for an image of a registry. A prefix does not make it such an
+ * image, because the engine drops the prefix `docker.io/` when it looks up a name.
+ */
 export const blobOfImage = (image: string): string | undefined =>
-  image.startsWith(`${blobRegistry}/`) ? /:([0-9a-f]{64})$/.exec(image)?.[1] : undefined
+  `/${image}`.includes(`/${blobRegistry}/`) ? /:([0-9a-f]{64})$/.exec(image)?.[1] : undefined
 
 /** Shortens the name of an image that is stored in a blob, for progress messages. Other names stay as they are. */
 export const readableImageName = (image: string): string =>

@@ -10,6 +10,9 @@
  * The rules apply to the request that the engine would get, so it does not matter how a file writes a
  * setting: as a flag, as a key of `[Container]`, or with variables. Outside `ExecStart=`, only `docker network create`
  * needs a rule. All other commands in `Exec…=` lines only pull images or stop the unit's own container.
+ *
+ * Only a machine knows what the name of a volume, a network or an image stands for. Its agent checks these objects
+ * (`node/agent/resources/privileged-objects.ts`).
  */
 import type { ContainerSpec, HostConfig } from '../../base/units/container-spec.ts'
 import { machineId } from '../../base/ids.ts'
@@ -74,8 +77,9 @@ const harmlessSecurityOption = /^(?:no-new-privileges(?:[:=]true)?|apparmor[:=]d
  * sockets. If no driver is set, the engine uses its default driver, whose options are not known here.
  */
 const localLogDrivers: ReadonlySet<string> = new Set(['', 'json-file', 'local', 'journald', 'none'])
-const harmlessLogOption =
-  /^(?:max-size|max-file|max-buffer-size|compress|mode|tag|labels|labels-regex|env|env-regex)$/
+const harmlessLogOption = /^(?:max-size|max-file|max-buffer-size|compress|mode)$/
+/** With journald, these options set the fields of an entry, such as the identifier of its sender. */
+const logFieldOption = /^(?:tag|labels|labels-regex|env|env-regex)$/
 
 /** Any other option counts as privileged: the engine passes it to mount(2), and it could be `bind`. */
 const harmlessTmpfsOption =
@@ -98,6 +102,10 @@ const confinement = effectOf('changes how the container is confined')
 const mountOptions = effectOf('mounts with options of its own')
 const enginePlugin = effectOf('lets a plugin of the engine decide what the container reaches')
 const remoteLogs = effectOf('lets the engine send output elsewhere', 'let the container send it')
+const journalFields = effectOf(
+  "can make output look like that of another program in the machine's journal",
+  'set the log driver json-file or local',
+)
 const hostPriority = effectOf('takes precedence over the processes of the machine')
 const otherEnvironment = effectOf(
   'gives the container the environment of another one',
@@ -169,7 +177,9 @@ const rules: { readonly [Field in keyof Fields]: (value: Fields[Field]) => reado
   LogConfig: ({ Type, Config }) => [
     ...useIf(!localLogDrivers.has(Type), 'log-driver', Type, remoteLogs),
     ...Object.keys(Config).flatMap((key) =>
-      useIf(!harmlessLogOption.test(key), 'log-opt', key, remoteLogs),
+      logFieldOption.test(key)
+        ? useIf(Type === '' || Type === 'journald', 'log-opt', key, journalFields)
+        : useIf(!harmlessLogOption.test(key), 'log-opt', key, remoteLogs),
     ),
   ],
 
@@ -309,8 +319,12 @@ export function namedVolumes({ spec, options }: ParsedFile): readonly string[] {
     return instance === undefined ? [] : namedVolumes(instance)
   }
   const result = engineRequest(spec, new FileReadRecorder())
-  if (result.kind !== 'ready') return []
-  const { Binds = [], Mounts = [] } = result.container.HostConfig ?? {}
+  return result.kind === 'ready' ? volumesOf(result.container) : []
+}
+
+/** The named volumes of a container, of any driver. */
+export function volumesOf({ HostConfig }: ContainerSpec): readonly string[] {
+  const { Binds = [], Mounts = [] } = HostConfig ?? {}
   return [
     ...Binds.map((bind) => bind.split(':')[0] ?? '').filter((source) => !source.startsWith('/')),
     ...Mounts.flatMap(({ Type, Source }) => (Type === 'volume' && Source ? Source : [])),
@@ -337,13 +351,17 @@ export function namedNetworks({ spec, options }: ParsedFile): readonly string[] 
     return instance === undefined ? [] : namedNetworks(instance)
   }
   const result = engineRequest(spec, new FileReadRecorder())
-  const { HostConfig, NetworkingConfig } = result.kind === 'ready' ? result.container : {}
-  return [
-    ...createdNetworks(spec).map(({ network }) => network.Name),
+  const created = createdNetworks(spec).map(({ network }) => network.Name)
+  const joined = result.kind === 'ready' ? networksOf(result.container) : []
+  return [...created.filter(isUserDefinedNetwork), ...joined]
+}
+
+/** The names or ids of the networks that a container joins, except those that every engine has. */
+export const networksOf = ({ HostConfig, NetworkingConfig }: ContainerSpec): readonly string[] =>
+  [
     ...Object.keys(NetworkingConfig?.EndpointsConfig ?? {}),
     HostConfig?.NetworkMode ?? 'default',
   ].filter(isUserDefinedNetwork)
-}
 
 /**
  * Finds the privileged flags of `docker network create`. A custom subnet can shadow the routes to other machines.

@@ -8,7 +8,7 @@
  * container.
  */
 import { toHex } from '../../base/encoding/bytes.ts'
-import type { UnitName } from '../../base/ids.ts'
+import { type UnitName, unitName } from '../../base/ids.ts'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import type { EndedInstances } from '../../core/jobs/results.ts'
 import { hostUnitOf, jobOf, ownerOf } from '../../core/reconcile/labels.ts'
@@ -29,7 +29,8 @@ import { countEngineCalls, countReconcile, type ReconcileCause } from './agent-m
 import type { AgentOptions } from './agent-options.ts'
 import { EngineWatch, noLiveRestoreEvent } from './engine/watch.ts'
 import { DataMounts, type RunningUnit } from './volumes/data-mounts.ts'
-import { ExecSessions } from './exec/exec.ts'
+import { resolveContainer } from './unit-container.ts'
+import { earlierFileError, ExecSessions } from './exec/exec.ts'
 import { Fence, fencedEvent } from './fence.ts'
 import { ForeignContainers } from './engine/foreign-containers.ts'
 import { HostUnitRunner } from './host-unit-runner.ts'
@@ -65,6 +66,7 @@ import { KeptVolumes } from './volumes/kept-volumes.ts'
 import { HostPorts } from './resources/host-ports.ts'
 import { UnitNetworks } from './resources/networks.ts'
 import { Attachments } from './exec/attachments.ts'
+import { PrivilegedObjects } from './resources/privileged-objects.ts'
 import { UnusedResources } from './resources/unused.ts'
 import { UnitSecrets } from './resources/secrets.ts'
 
@@ -83,6 +85,7 @@ interface UnitResources {
   readonly blobs: UnitBlobs
   readonly networks: UnitNetworks
   readonly keptVolumes: KeptVolumes
+  readonly privilegedObjects: PrivilegedObjects
   readonly addresses: UnitAddresses
   readonly clusterSocket: ClusterSocket
   readonly permits: Permits
@@ -181,7 +184,9 @@ export class Agent {
     this.runs = new UnitRuns({ ...this.#options, previousRuns: this.#previousRuns })
     this.usage = new Usage(this.#engineContext)
     this.#attachments = new Attachments(containers)
-    this.exec = new ExecSessions(this.#engineContext, this.#attachments)
+    this.exec = new ExecSessions(this.#engineContext, this.#attachments, (unit, hash) =>
+      this.#requireUnprivileged(unit, hash),
+    )
     this.#fence = this.#createFence()
     this.#hostUnits = this.#createHostUnitRunner()
     this.#registration = this.#createRegistration()
@@ -345,6 +350,7 @@ export class Agent {
       blobs,
       networks,
       keptVolumes,
+      privilegedObjects: new PrivilegedObjects(options),
       addresses: new UnitAddresses({
         ...options,
         onEncryptionChange: () => this.#registration.request(),
@@ -467,6 +473,13 @@ export class Agent {
       onEvent: (event) => void this.#writeEvent({ ...event, machine: machineId }),
       onChange: () => void this.#engineWatch.refresh(),
     })
+  }
+
+  async #requireUnprivileged(unit: string, hash: string): Promise<void> {
+    const spec = this.#placedUnits.specOf(unitName(unit), hash)
+    if (spec === undefined) throw earlierFileError(unit)
+    const { container } = await resolveContainer(this.#options, spec)
+    await this.#resources.privilegedObjects.requireMayExec(container)
   }
 
   #createFence(): Fence {

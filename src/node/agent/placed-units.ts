@@ -262,6 +262,7 @@ export class PlacedUnits implements RangeCopy {
         ...parsed.spec,
         ...(isFromOlderRelease && { allowsUnsafeEmptyVariables: true }),
         ...(record.mayRunOnHost && { mayRunOnHost: true }),
+        ...(record.isUnprivileged && { isUnprivileged: true }),
       }
       // A host unit runs the `docker` CLI, which cannot provide Jangada's secrets and blobs.
       const mayRunOnHost =

@@ -34,17 +34,18 @@ export const firstAttempt = (
 
 /** Builds the unit record for an instance, without validating the unit file. */
 export function unitOf(
-  { file: jobFile }: JobSpec,
+  { spec, permissions }: Pick<JobRecord, 'spec' | 'permissions'>,
   name: string,
   instance: JobInstance,
   state: Pick<UnitRecord, 'desired' | 'submittedMs'> &
     Partial<Pick<Instance, 'excludedMachines' | 'failedOn'>>,
 ): UnitRecord {
-  const file = instanceFile(jobFile, instance)
+  const file = instanceFile(spec.file, instance)
   const hash = unitHash(parseOptions(file).options)
   const { desired, submittedMs, excludedMachines = [], failedOn } = state
   return {
     ...{ v: 1, name, file, hash, desired, submittedMs, acceptedLevel: binaryFeatureLevel },
+    ...(!permissions.isPrivileged && { isUnprivileged: true }),
     ...(excludedMachines.length > 0 && { excludedMachines: [...excludedMachines] }),
     ...(failedOn !== undefined && { failedOn }),
   }

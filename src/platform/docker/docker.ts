@@ -406,10 +406,12 @@ class DockerEngine implements Containers {
   async volume(name: string): Promise<VolumeFacts> {
     const disk = await this.#images.volumesDisk()
     try {
-      await this.#connection.read((docker, abortSignal) =>
+      const { Driver, Options } = await this.#connection.read((docker, abortSignal) =>
         docker.getVolume(name).inspect({ abortSignal }),
       )
-      return { exists: true, disk }
+      if (Driver !== 'local') return { exists: true, disk, customSetting: `the driver ${Driver}` }
+      const [option] = Object.keys(Options ?? {})
+      return { exists: true, disk, ...(option && { customSetting: `the option ${option}` }) }
     } catch (error) {
       if (!isNotFoundError(error)) throw error
       return { exists: false, disk }
@@ -418,6 +420,10 @@ class DockerEngine implements Containers {
 
   imageId(reference: string): Promise<string | undefined> {
     return this.#images.imageId(reference)
+  }
+
+  imageNames(reference: string): Promise<readonly string[] | undefined> {
+    return this.#images.imageNames(reference)
   }
 
   pull(reference: string, options: PullOptions): Promise<void> {

@@ -38,6 +38,11 @@ export class DockerImages {
     return (await this.#inspect(reference))?.Id
   }
 
+  async imageNames(reference: string): Promise<readonly string[] | undefined> {
+    const image = await this.#inspect(reference)
+    return image && [...namesOf(image.RepoTags), ...(image.RepoDigests ?? [])]
+  }
+
   async pull(
     reference: string,
     { limits, signal, onProgress }: Parameters<Images['pull']>[1],

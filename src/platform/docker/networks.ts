@@ -16,7 +16,11 @@ export function dockerNetworks(connection: DockerConnection): Networks {
       const networks = await connection.read((docker, abortSignal) =>
         docker.listNetworks({ abortSignal }),
       )
-      return networks.map(({ Id, Name, Labels }) => ({ id: Id, name: Name, labels: Labels ?? {} }))
+      return networks.map((network) => {
+        const { Id: id, Name: name, Labels } = network
+        const customSetting = customSettingOf(network)
+        return { id, name, labels: Labels ?? {}, ...(customSetting && { customSetting }) }
+      })
     },
     create: async (spec) => {
       // Without `CheckDuplicate`, engines before Docker 25 create a second network with the same name.
@@ -38,8 +42,25 @@ export function dockerNetworks(connection: DockerConnection): Networks {
   }
 }
 
+const bridgeNameOf = (network: string): string =>
+  `${jangadaBridgePrefix}${sha256OfText(network)}`.slice(0, interfaceNameMax)
+
 function withBridgeName(spec: NetworkSpec): NetworkSpec {
   if (spec.Driver !== 'bridge') return spec
-  const name = `${jangadaBridgePrefix}${sha256OfText(spec.Name)}`.slice(0, interfaceNameMax)
-  return { ...spec, Options: { [bridgeNameOption]: name, ...spec.Options } }
+  return { ...spec, Options: { [bridgeNameOption]: bridgeNameOf(spec.Name), ...spec.Options } }
+}
+
+/**
+ * These options leave a network on a bridge of its own. Docker 28 adds the first two to every network, and an engine
+ * adds its `default-network-opts`.
+ */
+const harmlessOption =
+  /^com\.docker\.network\.(?:enable_ipv[46]|driver\.mtu|bridge\.(?:enable_icc|enable_ip_masquerade|host_binding_ipv4))$/
+
+function customSettingOf({ Name, Driver, Options }: Docker.NetworkInspectInfo): string | undefined {
+  if (Driver !== 'bridge') return `the driver ${Driver}`
+  const custom = Object.entries(Options ?? {}).find(([option, value]) =>
+    option === bridgeNameOption ? value !== bridgeNameOf(Name) : !harmlessOption.test(option),
+  )
+  return custom && `the option ${custom[0]}`
 }

@@ -80,7 +80,11 @@ export interface Containers extends Images {
   removeStopped(id: string): Promise<boolean>
   /** Rejects with `JGD_CONFLICT` when the name is taken. */
   rename(id: string, name: string): Promise<void>
-  /** A volume of the engine's `local` driver. */
+  /**
+   * All names of the image that the engine finds for `reference`, as `name:tag` and `name@digest`. The engine also finds
+   * an image by its id, or by the start of its id. Undefined when the image is absent.
+   */
+  imageNames(reference: string): Promise<readonly string[] | undefined>
   volume(name: string): Promise<VolumeFacts>
   /** The resource usage of these containers. Containers that are not running are left out. Does not need the engine. */
   usage(ids: readonly string[]): Promise<ReadonlyMap<string, ResourceUsage>>
@@ -118,6 +122,11 @@ export interface VolumeFacts {
    * Undefined if the disk cannot be determined.
    */
   readonly disk: string | undefined
+  /**
+   * The setting by which the volume may be more than a directory of the engine, such as `the option device`. It may then
+   * be any path or device of the machine.
+   */
+  readonly customSetting?: string
 }
 
 export interface ExecOptions {

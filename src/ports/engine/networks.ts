@@ -16,4 +16,9 @@ export interface NetworkFacts {
   readonly id: string
   readonly name: string
   readonly labels: Readonly<Record<string, string>>
+  /**
+   * The setting by which the network may be more than a bridge of its own, such as `the driver macvlan`. Its containers
+   * may then be on a link of the machine.
+   */
+  readonly customSetting?: string
 }

@@ -59,6 +59,10 @@ const privileged: readonly string[] = [
   '--label-file /etc/labels',
   '--log-driver syslog',
   '--log-opt syslog-address=unix:///run/jangada/jangada.sock',
+  '--log-opt tag=jangada --log-driver journald',
+  '--log-opt env=SYSLOG_IDENTIFIER --log-driver journald',
+  // The default driver of an engine may be journald.
+  '--log-opt labels=PRIORITY',
   '--storage-opt dm.thinpooldev=/dev/sda',
   '--oom-score-adj -999',
   '--oom-kill-disable',
@@ -83,6 +87,8 @@ const harmless: readonly string[] = [
   '--network back --network-alias www --ip 10.0.0.9',
   '--memory 64m --cpus 1 --pids-limit 9 --ulimit nofile=9:9 --oom-score-adj 100 --shm-size 64m',
   '--log-driver json-file --log-opt max-size=10m --storage-opt size=1g',
+  '--log-driver local --log-opt tag=web --log-opt env=A',
+  '--log-driver journald --log-opt mode=non-blocking',
   '-e A=1 -l a=b --user 0 --group-add audio --hostname %H -v cache-%m:/d',
 ]
 

@@ -3,37 +3,25 @@ import path from 'node:path'
 import { randomBytes } from 'node:crypto'
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
-import { SeededRandom } from '../../../src/base/random.ts'
-import { clusterId, machineId } from '../../../src/base/ids.ts'
 import * as keyspace from '../../../src/core/records/keyspace.ts'
 import type { UnitStateRecord } from '../../../src/core/records/schemas/unit.ts'
 import { unknownSecretError } from '../../../src/core/trust/secret-access.ts'
-import { Agent } from '../../../src/node/agent/agent.ts'
+import type { Agent } from '../../../src/node/agent/agent.ts'
 import { type ExecInput, type ExecPeer, relayExec } from '../../../src/node/agent/exec/relay.ts'
-import { dockerContainers } from '../../../src/platform/docker/docker.ts'
 import { DockerConnection } from '../../../src/platform/docker/connection.ts'
 import { dockerVolumes } from '../../../src/platform/docker/volumes.ts'
-import { kernelEntropy } from '../../../src/platform/crypto/entropy.ts'
-import { systemHost } from '../../../src/platform/host/host.ts'
-import { resultDirectories } from '../../../src/platform/files/result-directories.ts'
-import { directorySecretFiles } from '../../../src/platform/files/secret-files.ts'
 import { engineSocket } from '../../../src/tools/rack/host/engine.ts'
 import { rackDown, rackUp } from '../../../src/tools/rack/lifecycle/lifecycle.ts'
 import { until } from '../../../src/tools/rack/until.ts'
 import { allLines } from '../../support/fixed-logs.ts'
-import { noMetrics } from '../../sim/ports/logs-and-metrics.ts'
 import { LocalStore } from '../../support/local-store.ts'
-import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
-import { noBlobs, SimulatedNetworks } from '../../sim/ports/engine/networks.ts'
-import { SimulatedSystemd } from '../../sim/ports/host-units.ts'
-import { SimulatedOverlay } from '../../sim/ports/overlay.ts'
-import { SimulatedSocketServer } from '../../sim/ports/socket-server.ts'
 import { rackDependencies } from '../../tools/rack/dependencies.ts'
+import { ownId } from './fixture.ts'
+import { realAgent } from './real-agent.ts'
 
 t.setTimeout(600_000)
 /** The timeout for each wait. No test here is about speed. */
 const timeoutMs = 60_000
-const ownId = machineId('1'.repeat(32))
 const deps = rackDependencies()
 const name = `a${process.pid}`
 t.teardown(() => rackDown(deps, { name }))
@@ -43,45 +31,13 @@ const store = new LocalStore()
 const secrets = new Map<string, string>()
 
 const makeAgent = (): Agent =>
-  new Agent({
-    networks: new SimulatedNetworks(),
-    volumes: dockerVolumes(new DockerConnection({ socketPath: engineSocket(initPid ?? 0) })),
-    hostUnits: new SimulatedSystemd(deps.clock).connect(),
-    overlay: new SimulatedOverlay(),
-    socketServer: new SimulatedSocketServer(),
-    blobs: noBlobs,
-    copyImage: async () => false,
-    machineId: ownId,
-    clusterId: clusterId('c'.repeat(32)),
+  realAgent(deps, initPid ?? 0, {
     store,
-    containers: dockerContainers({ socketPath: engineSocket(initPid ?? 0) }),
-    disk: new SimulatedDisk(new SeededRandom(1)).mount(),
-    fencer: { send: () => Promise.reject(new Error('no fencer')) },
-    clock: deps.clock,
-    entropy: kernelEntropy(),
-    host: systemHost(),
-    log: deps.log,
-    metrics: noMetrics,
-    facts: {
-      name: 'n1',
-      keyHash: 'a'.repeat(64),
-      metadata: {},
-      durable: true,
-      version: '0.1.0',
-    },
-    address: () => '10.0.0.1',
-    onDuplicateIdentity: () => undefined,
     fetchSecret: async (request) => {
       const value = secrets.get(request.name)
       if (value === undefined) throw unknownSecretError(request.name)
       return utf8(value)
     },
-    resultDirectories: resultDirectories('/run/jangada/results', `/proc/${initPid}/root`),
-    jobReports: { send: async () => undefined, isNeeded: async () => false },
-    secretFiles: directorySecretFiles('/run/jangada/secrets', `/proc/${initPid}/root`),
-    heartbeats: { targets: () => [], send: () => Promise.reject(new Error('no voter')) },
-    memberId: () => 0,
-    machineCount: () => 1,
   })
 
 function place(unit: string, command: string, lines: readonly string[] = []): void {

@@ -29,8 +29,6 @@ export function putJob(
 export function putInstance({ store }: Node, job: JobRecord, row: number, values = {}): string {
   const name = instanceName(job.name, row)
   const instance = firstAttempt(job, '1.1', [{ row, values }])
-  store.put(
-    units.put(unitOf(job.spec, name, instance, { desired: 'launched', submittedMs: 1 }), name),
-  )
+  store.put(units.put(unitOf(job, name, instance, { desired: 'launched', submittedMs: 1 }), name))
   return name
 }

@@ -42,6 +42,7 @@ function createStarts(time: SimulatedTime, random: SeededRandom): Starts {
     },
     clusterSocket: { addToContainer: (container) => container, link: async () => undefined },
     jobInstances: { addToContainer: async (container) => container },
+    privilegedObjects: { requireMayCreate: async () => undefined },
     keptVolumes: { addToContainer: async (container) => container },
     networks: { create: () => Promise.resolve(), addToContainer: async (container) => container },
     isStoppingContainers: () => false,

@@ -525,7 +525,10 @@ t.test('a drain reports that it is waiting for a job instance', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   const spec = { file: unitFile('busybox'), attempts: 1, retentionMs: 1000 }
   const instance = firstAttempt({ name: 'load', spec }, '1.1', [{ row: 1, values: {} }])
-  const record = unitOf(spec, 'load@1.service', instance, { desired: 'launched', submittedMs: 0 })
+  const record = unitOf({ spec, permissions: { isPrivileged: true } }, 'load@1.service', instance, {
+    desired: 'launched',
+    submittedMs: 0,
+  })
   node.store.put(unitRecords.put(record, record.name))
   node.store.put(placement(record.name, ids.n2))
   let nowMs = 0

@@ -46,6 +46,11 @@ export const unitSchema = Type.Object({
    */
   mayRunOnHost: Type.Optional(Type.Literal(true)),
   /**
+   * The caller who created the unit, or the submitter of its stored file, was not allowed to submit privileged units.
+   * The agent then refuses privileged volumes and networks, and images that are named by their id.
+   */
+  isUnprivileged: Type.Optional(Type.Literal(true)),
+  /**
    * The permissions of the caller who submitted the file; absent if that caller had all permissions. Instances and jobs
    * that are made from the file are limited to these permissions. An instance does not have this field.
    */

@@ -56,7 +56,7 @@ export type ExecCommand = Type.Static<typeof execCommandSchema>
 const checkStart = checker(
   Type.Object({
     unit: Type.String({ maxLength: 256 }),
-    /** The hash of the unit file that the sender's permissions were checked against. */
+    /** Only for an unprivileged sender: the hash of the unit file that its permissions were checked against. */
     hash: Type.Optional(Type.String({ maxLength: 256 })),
     /** The session id: a secret that only the caller knows. */
     session: Type.String({ minLength: 32, maxLength: 32 }),
@@ -95,14 +95,28 @@ interface Session {
   wake: () => void
 }
 
+export const earlierFileError = (unit: string): JangadaError =>
+  new JangadaError('JGD_CONFLICT', `${unit} still runs with an earlier file`, {
+    hint: `wait until the new file runs: jangada status ${unit}`,
+  })
+
+/** Rejects if the unit's file with this hash names a privileged volume or network of this machine. */
+type RequireUnprivileged = (unit: string, hash: string) => Promise<void>
+
 export class ExecSessions {
   readonly #context: EngineContext
   readonly #attachments: Pick<Attachments, 'attach'>
+  readonly #requireUnprivileged: RequireUnprivileged
   readonly #sessions = new Map<string, Session>()
   /** The number of sessions, including those that are being started. Invariant: at most `sessionsMax`. */
   #count = 0
 
-  constructor(context: EngineContext, attachments: Pick<Attachments, 'attach'>) {
+  constructor(
+    context: EngineContext,
+    attachments: Pick<Attachments, 'attach'>,
+    requireUnprivileged: RequireUnprivileged,
+  ) {
+    this.#requireUnprivileged = requireUnprivileged
     this.#context = context
     this.#attachments = attachments
   }
@@ -119,6 +133,7 @@ export class ExecSessions {
     this.#count += 1
     const sessionEnded = new AbortController()
     try {
+      if (hash !== undefined) await this.#requireUnprivileged(unit, hash)
       const ended = AbortSignal.any([signal, sessionEnded.signal])
       if (command.isDetached === true) {
         await this.#startDetached({ unit, hash }, command, ended)
@@ -174,11 +189,7 @@ export class ExecSessions {
     }
     // After a change of the unit file, the old container runs until its replacement can start. The sender's permissions
     // were not checked against the old unit file.
-    if (hash !== undefined && ownerOf(container)?.hash !== hash) {
-      throw new JangadaError('JGD_CONFLICT', `${unit} still runs with an earlier file`, {
-        hint: `wait until the new file runs: jangada status ${unit}`,
-      })
-    }
+    if (hash !== undefined && ownerOf(container)?.hash !== hash) throw earlierFileError(unit)
     return container.id
   }
 

@@ -7,8 +7,7 @@ import type { ContainerSpec, NetworkSpec } from '../../../base/units/container-s
 import { describeError } from '../../../base/errors.ts'
 import { networkLabels } from '../../../core/reconcile/labels.ts'
 import { type CreatedNetwork, createdNetworks } from '../../../core/units/docker/network-create.ts'
-import { isUserDefinedNetwork } from '../../../core/units/docker/setters.ts'
-import { namedNetworks } from '../../../core/units/privileged-settings.ts'
+import { namedNetworks, networksOf } from '../../../core/units/privileged-settings.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { NetworkFacts, Networks } from '../../../ports/engine/networks.ts'
@@ -58,11 +57,8 @@ export class UnitNetworks {
 
   /** Records the settings of the container's networks in a label, for `core/reconcile/network-change.ts`. */
   async addToContainer(container: ContainerSpec): Promise<ContainerSpec> {
-    const { HostConfig, NetworkingConfig, Labels } = container
-    const joined = [
-      HostConfig?.NetworkMode ?? 'default',
-      ...Object.keys(NetworkingConfig?.EndpointsConfig ?? {}),
-    ].filter(isUserDefinedNetwork)
+    const { Labels } = container
+    const joined = networksOf(container)
     if (joined.length === 0) return container
     const settings = (await this.#options.networks.list())
       .filter((each) => this.#isOwn(each) && joined.includes(each.name))

@@ -36,6 +36,7 @@ import { StartTimeout } from './timeout.ts'
 import { AdaptiveStartLimit } from './adaptive-limit.ts'
 import type { UnitBlobs } from '../resources/blobs.ts'
 import type { UnitNetworks } from '../resources/networks.ts'
+import type { PrivilegedObjects } from '../resources/privileged-objects.ts'
 import type { UnitSecrets } from '../resources/secrets.ts'
 import {
   type ContainerContext,
@@ -89,6 +90,7 @@ export interface StartsOptions extends ContainerContext {
   readonly blobs: Pick<UnitBlobs, 'addToContainer' | 'unpack'>
   readonly jobInstances: Pick<JobInstances, 'addToContainer'>
   readonly networks: Pick<UnitNetworks, 'create' | 'addToContainer'>
+  readonly privilegedObjects: Pick<PrivilegedObjects, 'requireMayCreate'>
   readonly keptVolumes: Pick<KeptVolumes, 'addToContainer'>
   readonly clusterSocket: Pick<ClusterSocket, 'addToContainer' | 'link'>
   readonly addresses: Pick<UnitAddresses, 'addToContainer' | 'waitUntilWithdrawn'>
@@ -146,6 +148,8 @@ interface Attempt {
   readonly areImagesPulled: boolean
   readonly onReady: (ready: ReadyContainer) => void
 }
+/** `container` includes what the agent has added, such as the overlay's network. `requested` does not. */
+type CompleteContainer = ReadyContainer & { readonly requested: ContainerSpec }
 type PullContext = Pick<Attempt, 'spec' | 'signal' | 'timeout' | 'report'>
 
 export class Starts {
@@ -287,10 +291,11 @@ export class Starts {
       this.#options.addresses.addToContainer(withNetworks, action.unit, spec),
       signal,
     )
-    if (spec.waitsForAttach) return this.#startAttached({ ...ready, container }, attempt)
-    if (await this.#createAndStart({ ...ready, container }, attempt)) return
+    const complete = { ...ready, container, requested: ready.container }
+    if (spec.waitsForAttach) return this.#startAttached(complete, attempt)
+    if (await this.#createAndStart(complete, attempt)) return
     await this.#fetchMissing(container.Image, attempt)
-    if (await this.#createAndStart({ ...ready, container }, attempt)) return
+    if (await this.#createAndStart(complete, attempt)) return
     throw missingAfterPullError(container.Image)
   }
 
@@ -308,7 +313,7 @@ export class Starts {
    * Starts the container once a client has attached. Fetches the image first, because an attached client would
    * not see the progress of the pull.
    */
-  async #startAttached(ready: ReadyContainer, attempt: Attempt): Promise<void> {
+  async #startAttached(ready: CompleteContainer, attempt: Attempt): Promise<void> {
     const { containers, attachments } = this.#options
     const { action, signal, report } = attempt
     const image = ready.container.Image
@@ -500,8 +505,12 @@ export class Starts {
    * Resolves with true once the container has started. Resolves with false if the image is missing and the pull policy
    * allows a pull.
    */
-  #createAndStart(ready: ReadyContainer, attempt: Attempt, client?: Attachment): Promise<boolean> {
-    const { containers, fence, refresh } = this.#options
+  #createAndStart(
+    ready: CompleteContainer,
+    attempt: Attempt,
+    client?: Attachment,
+  ): Promise<boolean> {
+    const { containers, fence, refresh, privilegedObjects } = this.#options
     const { action, signal } = attempt
     attempt.timeout.pause()
     const starting = this.#startLimit.run(async () => {
@@ -515,6 +524,7 @@ export class Starts {
       const permit = await this.#permit(attempt)
       let id: string
       try {
+        if (attempt.spec.isUnprivileged) await privilegedObjects.requireMayCreate(ready.requested)
         const name = containerName(action.unit, action.generation)
         const startsFirst = attempt.spec.update?.startsFirst === true
         id = await this.#create(startsFirst ? nameWithHash(name, action.hash) : name, spec)

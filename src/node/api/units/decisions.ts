@@ -225,6 +225,7 @@ export async function decideNew(
   }
   const mayRunOnHost =
     permissions.mayUseHostUnits && submitter?.mayUseHostUnits !== false && areHostUnitsAllowed
+  const isUnprivileged = !permissions.isPrivileged || submitter?.isPrivileged === false
   if (kind === 'template' && desired !== 'inactive') throw templateCannotRunError(name)
   const usedSecrets = kind !== 'template' && spec.runsAs === 'container' ? spec.secrets : []
   const submittedMs = context.clock.wallMs()
@@ -241,6 +242,7 @@ export async function decideNew(
     submittedMs,
     acceptedLevel,
     ...(mayRunOnHost && { mayRunOnHost }),
+    ...(isUnprivileged && { isUnprivileged }),
     ...(kind !== 'instance' && recorded && { submitter: recorded }),
     ...source.history,
   }

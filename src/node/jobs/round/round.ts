@@ -286,7 +286,7 @@ export class JobRound {
     const outcome = outcomeOf(instance, report, origin, spec.attempts)
     if (outcome.retried.length === 0) return outcome
     const next = { ...instance, rows: outcome.retried, attempt: instance.attempt + 1 }
-    const record = unitOf(spec, instance.unit, next, { desired: 'inactive', submittedMs: 0 })
+    const record = unitOf(this.#job, instance.unit, next, { desired: 'inactive', submittedMs: 0 })
     const problem = findUnitProblem(this.#context, this.#job, record)
     if (problem === undefined) return outcome
     const { results } = outcomeOf(instance, report, origin, instance.attempt)

@@ -80,7 +80,7 @@ export class RoundUnits {
     const instance = firstAttempt(this.#job, this.#id, rows)
     const [submittedMs, excludedMachines] = [this.#context.clock.wallMs(), this.#excluded.current]
     const state = { desired: 'launched', submittedMs, excludedMachines } as const
-    const record = unitOf(this.#job.spec, name, instance, state)
+    const record = unitOf(this.#job, name, instance, state)
     const problem = this.#foreignUnits.has(name)
       ? `the unit ${name} exists already, and does not belong to the job`
       : findUnitProblem(this.#context, this.#job, record)
@@ -97,7 +97,7 @@ export class RoundUnits {
     const next = { ...instance, rows, attempt: instance.attempt + 1 }
     const state = { desired: 'inactive', submittedMs: this.#context.clock.wallMs() } as const
     const failedOn = instance.placement?.machine
-    const record = unitOf(this.#job.spec, instance.unit, next, { ...state, failedOn })
+    const record = unitOf(this.#job, instance.unit, next, { ...state, failedOn })
     this.#instances.delete(instance)
     this.#ends.delete(instance)
     step.add(keyspace.units.put(record, record.name))
@@ -172,6 +172,6 @@ export class RoundUnits {
     const excludedMachines = this.#excluded.current
     instance.excludedMachines = excludedMachines
     const state = { desired: 'launched', submittedMs: this.#context.clock.wallMs() } as const
-    return unitOf(this.#job.spec, unit, instance, { ...state, excludedMachines, failedOn })
+    return unitOf(this.#job, unit, instance, { ...state, excludedMachines, failedOn })
   }
 }

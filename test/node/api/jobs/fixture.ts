@@ -30,7 +30,7 @@ export async function newTokenOptions(
   node: Node,
   permissions: Pick<TokenRecord, 'scope'> & Partial<TokenRecord>,
 ) {
-  const request = { roleCeiling: 'worker', uses: 1, lifetimeMs: 60_000, ...permissions } as const
+  const request = { roleCeiling: 'worker', uses: 1, lifetimeMs: 600_000, ...permissions } as const
   const { text } = await createToken(node.context, node.init.files.caCertificatePem, request)
   return { listener: 'tls', bearer: text } as const
 }

@@ -332,7 +332,7 @@ t.test("a limited token cannot reach another team's secret via a later table row
   const problemWith = (KEY: string): string | undefined => {
     const instance = firstAttempt(job, '1.1', [{ row: 2, values: { KEY } }])
     const state = { desired: 'launched', submittedMs: 0 } as const
-    const unit = unitOf(job.spec, 'web-load@2.service', instance, state)
+    const unit = unitOf(job, 'web-load@2.service', instance, state)
     return findUnitProblem({ authorizeSubmit: requireInstanceAllowed }, job, unit)
   }
   t.equal(problemWith('own'), undefined)

@@ -248,7 +248,12 @@ function storeWithInstance(): LocalStore {
     timeoutMs: undefined,
   }
   const state = { desired: 'launched', submittedMs: 0 } as const
-  const record = unitOf({ file, attempts: 1, retentionMs: 0 }, 'load@1.service', instance, state)
+  const record = unitOf(
+    { spec: { file, attempts: 1, retentionMs: 0 }, permissions: { isPrivileged: true } },
+    'load@1.service',
+    instance,
+    state,
+  )
   store.put(machine(ids.n1, 'n1', { status: 'lost' }), machine(ids.n3, 'n3'))
   store.put(machine(ids.n2, 'n2', { metadata: { web: 'yes' } }))
   store.put(units.put(record, record.name), placement(record.name, ids.n2, { hash: record.hash }))

@@ -127,6 +127,11 @@ export class SimulatedImages {
     return [...this.#images.values()].find(({ names }) => names.has(name))?.id
   }
 
+  namesOf(reference: string): readonly string[] | undefined {
+    const image = this.#images.get(this.find(reference) ?? '')
+    return image && [...image.names]
+  }
+
   list(used: ReadonlySet<string>): ImageFacts[] {
     return [...this.#images.values()].map(({ id, names, sizeBytes }) => {
       return { id, names: [...names], sizeBytes, isInUse: used.has(id) }

@@ -506,6 +506,10 @@ export class SimulatedEngine implements Containers {
     return this.#execute(1, 3, () => this.imageStore.find(reference))
   }
 
+  imageNames(reference: string): Promise<readonly string[] | undefined> {
+    return this.#execute(1, 3, () => this.imageStore.namesOf(reference))
+  }
+
   volume(name: string): Promise<VolumeFacts> {
     return this.#execute(1, 3, () => {
       return { exists: this.#volumesOnDisk.has(name), disk: this.#volumesDisk }

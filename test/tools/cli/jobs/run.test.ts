@@ -27,7 +27,7 @@ async function withInstance(t: Test, ...starts: readonly Exec[]) {
   const create = async (attempt: number): Promise<string> => {
     const job = (await recordOf(node, 'once'))!
     const instance = { ...firstAttempt(job, '1.1', [{ row: 1, values: {} }]), attempt }
-    const record = unitOf(job.spec, unit, instance, { desired: 'launched', submittedMs: 0 })
+    const record = unitOf(job, unit, instance, { desired: 'launched', submittedMs: 0 })
     node.store.put(units.put(record, unit))
     return record.hash
   }
@@ -105,7 +105,7 @@ t.test('status does not complain about shell syntax in the flags of an instance'
   await jangada(['run', '-d', '--name', 'once', '-e', 'A=$(id)', 'busybox'])
   const job = (await recordOf(node, 'once'))!
   const instance = firstAttempt(job, '1.1', [{ row: 1, values: {} }])
-  const record = unitOf(job.spec, unit, instance, { desired: 'launched', submittedMs: 0 })
+  const record = unitOf(job, unit, instance, { desired: 'launched', submittedMs: 0 })
   node.store.put(units.put(record, unit))
   const { out } = await jangada(['status', unit])
   t.match(out, 'Runs as: container')
