@@ -104,8 +104,9 @@ function portChain(route: PortRoute): string {
 }
 
 /**
- * These chains enforce three rules. Only containers of the overlay may reach other containers directly. Only machines
- * of the cluster may send VXLAN packets. A peer that has a WireGuard tunnel to this machine must use the tunnel.
+ * These chains enforce four rules. Only containers of the overlay may reach other containers directly. Only machines
+ * of the cluster may send VXLAN packets. A peer that has a WireGuard tunnel to this machine must use the tunnel. Only
+ * this machine's containers of the overlay may reach the name server.
  */
 const guardChains = ({ subnet, address, overlayAddress }: OverlayMachine): string => `
 chain guard { type filter hook prerouting priority raw;
@@ -122,6 +123,7 @@ chain guard-input { type filter hook input priority filter;
   udp dport ${vxlanPort} ip daddr != ${address} drop
   udp dport ${vxlanPort} fib saddr . iif oif missing drop
   udp dport ${nameServerPort} iifname ${vxlan} drop
+  udp dport ${nameServerPort} iifname != ${anyLink} drop
 }
 chain guard-forward { type filter hook forward priority filter;
   udp dport { ${vxlanPort}, ${wireguardPort} } ip daddr @machines drop comment "a container leaves with the address of its machine"

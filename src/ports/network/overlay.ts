@@ -31,8 +31,11 @@ export interface OverlayDevice {
   otherRoutes(): Promise<readonly Subnet[]>
   /** Lets service ports route to this bridge from 127.0.0.1, and from a container back to itself (hairpin mode). */
   prepareBridge(name: string): Promise<void>
-  /** Answers DNS queries on `address` until `signal` aborts. Resolves when it listens. Rejects if it cannot. */
-  serveNames(address: string, resolve: ResolveName, signal: AbortSignal): Promise<void>
+  /**
+   * Answers the DNS queries of the containers in `subnet`, such as `10.192.4.0/22`, on its first address, until `signal`
+   * aborts. Resolves when it listens. Rejects if it cannot.
+   */
+  serveNames(subnet: string, resolve: ResolveName, signal: AbortSignal): Promise<void>
 }
 
 /**

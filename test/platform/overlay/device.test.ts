@@ -9,7 +9,11 @@ import path from 'node:path'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import t from 'tap'
-import { type OverlayTables, wireguardPort } from '../../../src/base/network/overlay.ts'
+import {
+  nameServerPort,
+  type OverlayTables,
+  wireguardPort,
+} from '../../../src/base/network/overlay.ts'
 import {
   addAddress,
   connectClient,
@@ -164,6 +168,17 @@ await t.test('a container cannot send to the WireGuard port of a machine', async
   first.container.send('tunnel', `0.0.0.0:${wireguardPort}`, `10.77.0.2:${wireguardPort}`)
   first.container.send('other', inContainer, '10.77.0.2:4002')
   t.match(await machine.receive(), /^other from/)
+})
+
+await t.test('only the containers of a machine reach its name server', async (t) => {
+  const machine = await startUdp(second.namespace, nameServerPort)
+  const marker = await startUdp(second.namespace, 4003)
+  shell(outside, 'ip route add 10.192.8.0/22 via 10.77.0.2')
+  for (const to of ['10.192.8.0:53', `10.192.8.0:${nameServerPort}`, '10.77.0.2:4003'])
+    client.send('stranger', `${outsideAddress}:4001`, to)
+  await marker.receive()
+  second.container.send('container', inContainer, '10.192.8.0:53')
+  t.match(await machine.receive(), /^container from/)
 })
 
 const routeTo = (

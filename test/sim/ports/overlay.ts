@@ -65,7 +65,7 @@ export class SimulatedOverlay implements OverlayDevice {
 
   async prepareBridge(): Promise<void> {}
 
-  async serveNames(_address: string, resolve: ResolveName): Promise<void> {
+  async serveNames(_subnet: string, resolve: ResolveName): Promise<void> {
     this.resolve = resolve
   }
 }

@@ -49,8 +49,8 @@ export function decodeTftp(bytes: Uint8Array): TftpPacket | undefined {
     case opcode.ack:
       return { kind: 'ack', block: number }
     case opcode.error: {
-      const end = bytes.indexOf(0, 4)
-      const text = bytes.subarray(4, end < 0 ? Math.min(bytes.length, requestBytesMax) : end)
+      const rest = bytes.subarray(4, requestBytesMax)
+      const text = rest.includes(0) ? rest.subarray(0, rest.indexOf(0)) : rest
       return { kind: 'error', code: number, message: fromUtf8(text) }
     }
     case opcode.data:

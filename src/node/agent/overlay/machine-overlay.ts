@@ -79,7 +79,7 @@ export class MachineOverlay {
   /** The machines whose subnets overlap another network. Packets to their containers would go to that network. */
   #unreachableMachines: ReadonlySet<string> = new Set()
   #isWatchingRecords = false
-  #nameServer: { readonly address: string; readonly stop: AbortController } | undefined
+  #nameServer: { readonly subnet: string; readonly stop: AbortController } | undefined
   /** The last check for local listeners: the service ports that it checked, and those that were in use. */
   #ports: { readonly wanted: ReadonlySet<string>; readonly taken: ReadonlySet<string> } | undefined
   #isCheckDue = false
@@ -202,7 +202,7 @@ export class MachineOverlay {
       tablesFor({ ownSubnet: own, publicKey, subnets, addressOf, endpoints: all, listeningPorts })
     if (tables !== undefined) {
       await overlay.apply(tables)
-      await this.#serveNames(tables.own.overlayAddress)
+      await this.#serveNames(tables.own.subnet)
       this.#status = { kind: 'ready', subnet: tables.own.subnet }
       if (isPeriodicCheck) prepareBridges()
     }
@@ -275,14 +275,14 @@ export class MachineOverlay {
     return taken
   }
 
-  async #serveNames(address: string): Promise<void> {
-    if (this.#nameServer?.address === address) return
+  async #serveNames(subnet: string): Promise<void> {
+    if (this.#nameServer?.subnet === subnet) return
     this.#nameServer?.stop.abort()
     this.#nameServer = undefined
     const stop = new AbortController()
     const signal = AbortSignal.any([stop.signal, this.#options.signal])
-    await this.#options.overlay.serveNames(address, (...query) => this.#resolve(...query), signal)
-    this.#nameServer = { address, stop }
+    await this.#options.overlay.serveNames(subnet, (...query) => this.#resolve(...query), signal)
+    this.#nameServer = { subnet, stop }
   }
 
   /** Most clients use the first address, so the order changes with each response. */
