@@ -18,6 +18,7 @@ const regressionsOfTheApi = [
   'test/regressions/security/compose-uploads',
   'test/regressions/security/idle-connections',
   'test/regressions/security/limited-token-reads',
+  'test/regressions/security/one-tls-handshake',
   'test/regressions/security/pending-machine',
   'test/regressions/security/revoked-token',
   'test/regressions/security/worker-suggests',
@@ -29,6 +30,7 @@ const regressionsInRealTime = [
   'test/regressions/agent/pipe-as-environment-file',
   'test/regressions/boot/node-serves-dhcp-before',
   'test/regressions/machine-without-network',
+  'test/regressions/security/one-dns-datagram',
   'test/regressions/placement/broken-plan-for-one-unit',
   'test/regressions/placement/plan-is-committed-after',
 ]

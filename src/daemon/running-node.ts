@@ -46,6 +46,7 @@ import { systemPower } from '../platform/host/power.ts'
 import { directorySecretFiles } from '../platform/files/secret-files.ts'
 import { kernelEntropy } from '../platform/crypto/entropy.ts'
 import { localAddresses, systemHost } from '../platform/host/host.ts'
+import { enableChainLimits } from '../platform/tls/chain-limits.ts'
 import { cacheNetworkInterfaces } from '../platform/network/interfaces.ts'
 import {
   type ListenerAddress,
@@ -221,7 +222,7 @@ export class RunningNode {
   async start(): Promise<void> {
     const key = await this.#crypto.importKey(this.#identityFiles.privateKeyPem)
     const disk = await openStateDirectory(this.#config)
-    this.#cacheNetworkInterfaces()
+    this.#loadNativeCalls()
     await this.#reservePorts()
     await this.#readMachineFacts(disk)
     const metricsRegistry = await openMetrics()
@@ -418,11 +419,15 @@ export class RunningNode {
     }
   }
 
-  #cacheNetworkInterfaces(): void {
+  #loadNativeCalls(): void {
     try {
+      enableChainLimits(this.#config.stateDirectory)
       cacheNetworkInterfaces(this.#config.stateDirectory)
     } catch (error) {
-      this.#log.debug('cannot watch the network interfaces', { cause: describeError(error) })
+      this.#log.warn(
+        'cannot limit the cost of TLS handshakes, or watch the network interfaces; is the state directory mounted noexec?',
+        { cause: describeError(error) },
+      )
     }
   }
 

@@ -105,7 +105,7 @@ export class EtcdListener {
   /** Uses a renewed certificate for new connections. */
   replaceIdentity(files: IdentityFiles): void {
     if (!(this.#server instanceof TlsServer)) return
-    this.#server.setSecureContext(new TlsIdentity(files).contextOptions)
+    new TlsIdentity(files).applyTo(this.#server)
   }
 
   /** Frees the port and cuts all connections. Clients of etcd then connect again and resume their watches. */
@@ -128,7 +128,6 @@ export class EtcdListener {
   #createTlsServer(): Server {
     const options = {
       ...socketOptions,
-      ...new TlsIdentity(this.#options.identity).contextOptions,
       // Clients such as curl offer both protocols, and must get HTTP/1.1, because only gRPC is served over HTTP/2. So
       // HTTP/1.1 comes first.
       ALPNProtocols: ['http/1.1', 'h2'],
@@ -136,7 +135,7 @@ export class EtcdListener {
       requestCert: true,
       rejectUnauthorized: false,
     }
-    return createTlsServer(options, (socket) => {
+    const server = createTlsServer(options, (socket) => {
       socket.on('error', () => socket.destroy())
       try {
         this.#accept(socket, socket.alpnProtocol === 'h2')
@@ -147,6 +146,7 @@ export class EtcdListener {
         socket.destroy()
       }
     }).on('tlsClientError', (_error, socket) => socket.destroy())
+    return new TlsIdentity(this.#options.identity).applyTo(server)
   }
 
   #accept(socket: Socket, isHttp2: boolean): void {

@@ -194,7 +194,7 @@ export async function openListener(
     replaceIdentity: (files) => {
       assert(address.kind === 'tls', 'only the TLS listener has an identity')
       identity = new TlsIdentity(files)
-      ;(server as HttpsServer).setSecureContext(identity.contextOptions)
+      identity.applyTo(server as HttpsServer)
     },
     close: () => close(server, handler, sockets),
   }
@@ -244,13 +244,13 @@ function createServer(kind: ApiListener, identity: TlsIdentity | undefined): Ser
   }
   if (kind === 'plain') return createHttpServer({ ...options, ServerResponse: GrubResponse })
   if (identity === undefined) return createHttpServer(options)
-  return createHttpsServer({
+  const server = createHttpsServer({
     ...options,
-    ...identity.contextOptions,
     handshakeTimeout: handshakeTimeoutMs,
     requestCert: true,
     rejectUnauthorized: false,
   })
+  return identity.applyTo(server)
 }
 
 async function listen(server: Server, address: ListenerAddress): Promise<void> {

@@ -4,10 +4,12 @@ import {
   createSecureContext,
   type SecureContext,
   type SecureContextOptions,
+  type Server,
   type TLSSocket,
 } from 'node:tls'
 import { JangadaError } from '../../base/errors.ts'
 import type { KeyStatus, PeerIdentity } from '../../ports/network/streams.ts'
+import { limitPeerChain } from './chain-limits.ts'
 import { ownCipherOptions } from './ciphers.ts'
 import {
   factsOf,
@@ -39,7 +41,7 @@ export type PeerCheck =
 export class TlsIdentity {
   readonly clusterId: string
   readonly caKey: KeyObject
-  /** The options from which a server creates its TLS context. */
+  /** Use `applyTo` for a server that strangers can reach. */
   readonly contextOptions: SecureContextOptions
   /**
    * The TLS context of all outgoing connections. Most of its memory is outside of the JavaScript heap, so V8
@@ -70,6 +72,15 @@ export class TlsIdentity {
       secureOptions: secureOptions | constants.SSL_OP_NO_TICKET,
     }
     this.clientContext = createSecureContext(this.contextOptions)
+    limitPeerChain(this.clientContext)
+  }
+
+  /** Makes `server` present this identity on new connections. */
+  applyTo<S extends Server>(server: S): S {
+    server.setSecureContext(this.contextOptions)
+    // A server accepts only options, and keeps the context that it makes of them in this undocumented field.
+    limitPeerChain(Reflect.get(server, '_sharedCreds') as SecureContext)
+    return server
   }
 }
 

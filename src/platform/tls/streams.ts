@@ -104,7 +104,7 @@ class NodeTlsStreams implements TlsStreams {
 
   setIdentity(identity: IdentityFiles): void {
     this.#identity = new TlsIdentity(identity)
-    for (const server of this.#servers) server.setSecureContext(this.#identity.contextOptions)
+    for (const server of this.#servers) this.#identity.applyTo(server)
   }
 
   close(): void {
@@ -202,12 +202,12 @@ class NodeTlsStreams implements TlsStreams {
 
   listen(address: StreamAddress, onStream: (stream: Stream) => void): Promise<StreamListener> {
     const server = createServer({
-      ...this.#identity.contextOptions,
       requestCert: true,
       rejectUnauthorized: false,
       handshakeTimeout: handshakeTimeoutMs,
       ALPNProtocols: [protocol],
     })
+    this.#identity.applyTo(server)
     server.maxConnections = streamsPerListenerMax
     const handshakes = new LimitedServer(server, {
       limits: handshakeLimits,
