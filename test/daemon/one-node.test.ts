@@ -8,6 +8,7 @@ import path from 'node:path'
 import { promisify } from 'node:util'
 import t from 'tap'
 import { imageFileNames, type ImageManifest } from '../../src/base/machines/image-manifest.ts'
+import { documentedPorts } from '../docs/sockets.ts'
 
 const binaryDirectory = path.join(import.meta.dirname, '../../dist')
 
@@ -113,6 +114,27 @@ t.test('a user keeps the old certificate if the disk has no space for the new on
   )
   t.match(output, /cannot create full\/ann.pem: ENOSPC.*\n.*\nother\nyes/)
 })
+
+t.test(
+  'a node has only the documented ports, and limits the certificates of clients',
+  async (t) => {
+    const output = await runBesideNode(
+      `jangada settings etcd=tls &>/dev/null
+    until [ $(ss -Hlntu '( sport = 4001 or sport = 69 )' | wc -l) = 2 ]; do sleep 0.1; done
+    jangada user add ann &>/dev/null
+    (cat ann.pem; for _ in {1..30}; do cat state/ca.pem; done) >padded.pem
+    for file in ann padded; do
+      curl -so /dev/null -w '%{http_code} ' --cert $file.pem --cacert ann.pem https://192.0.2.1:7381/v1/units
+    done
+    ss -Hlntu | awk '{ sub(/.*:/, "", $5); print $5 "/" $1 }'`,
+      '--link eth0',
+    )
+    const [usual, padded, ...ports] = output.trim().split(/\s+/)
+    t.same([usual, padded], ['200', '000'])
+    t.same([...new Set(ports).difference(documentedPorts)], [])
+    t.ok(ports.includes('7382/udp'))
+  },
+)
 
 t.test('errors about an unusable directory suggest a next step', async (t) => {
   const output = await runBesideNode(
