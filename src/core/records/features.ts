@@ -41,10 +41,7 @@ export const features = {
   fleetUnits: 5,
   /** `/jangada/trust/secrets/NAME`, `--secret` in unit files, and `secret.open` between machines. */
   secrets: 5,
-  /**
-   * Rotation of the CA. Earlier releases accept only certificates of the first CA. So all machines, including workers,
-   * must support this level.
-   */
+  /** Rotation of the CA. */
   caRotation: 5,
   /** `/jangada/users/NAME`, and the certificates of users. */
   users: 5,
@@ -93,10 +90,7 @@ export const features = {
   schedules: 5,
   /** `/jangada/unit-revisions/NAME/NUMBER`. Earlier releases would not delete them with their unit. */
   unitRevisions: 5,
-  /**
-   * The field `stopGraceMs` of units and placements. An older agent would ignore the field, and an older node would keep
-   * it for a later stop. So the field is written only while all ready machines, including workers, support this level.
-   */
+  /** The field `stopGraceMs` of units and placements. */
   stopGrace: 5,
 } as const
 export type Feature = keyof typeof features

@@ -1,5 +1,5 @@
 /** Checks values against TypeBox schemas. */
-import type { Static, TSchema } from 'typebox'
+import type { Static, TObject, TSchema } from 'typebox'
 import { Compile, type Validator } from 'typebox/compile'
 
 /**
@@ -12,4 +12,22 @@ export function schemaGuard<S extends TSchema>(schema: S): (value: unknown) => v
     compiled ??= Compile(schema)
     return compiled.Check(value)
   }
+}
+
+/**
+ * Returns a copy of `value` without the fields that `schema` does not name, in all nested objects and arrays. `value` must
+ * match the schema. Unions are not looked into. TypeBox 1.4 has `Clean` for this, which is a hundred times slower than
+ * a check: too slow for every unit state of a large cluster.
+ */
+export function withKnownFields<S extends TSchema>(schema: S, value: Static<S>): Static<S> {
+  const { properties, items } = schema as Partial<TObject> & { readonly items?: TSchema }
+  if (items !== undefined && Array.isArray(value))
+    return value.map((item) => withKnownFields(items, item)) as Static<S>
+  if (properties === undefined || value === undefined) return value
+  const fields = value as Readonly<Record<string, unknown>>
+  const known: Record<string, unknown> = {}
+  for (const name in properties) {
+    if (name in fields) known[name] = withKnownFields(properties[name] as TSchema, fields[name])
+  }
+  return known as Static<S>
 }

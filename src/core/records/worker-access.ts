@@ -47,6 +47,8 @@ const readableByAll = [
 /** The limit for one transaction of a worker. A machine registration needs fewer operations. */
 const operationsMax = 8
 const recordBytesMax = 65_536
+/** Lower than for other records, because a worker has one record of its own, but can write thousands of events. */
+const eventBytesMax = 8192
 
 /**
  * Whether a worker may watch this range. A worker is not allowed to watch unit files or container descriptions, because
@@ -165,7 +167,8 @@ function mayPut(
   const event = read<EventRecord>(keyspace.events)
   if (event !== undefined) {
     const isKeyCorrect = keyspace.isRefusalKey(key) === (event.after.kind === keyspace.refusalKind)
-    return current === undefined && isKeyCorrect && mayWriteEvent(machine, event.after, records)
+    const isNewAndSmall = current === undefined && value.length <= eventBytesMax
+    return isNewAndSmall && isKeyCorrect && mayWriteEvent(machine, event.after, records)
   }
   if (!isGuarded(key, current, compare)) return false
   if (key === keyspace.machines.key(machine)) {

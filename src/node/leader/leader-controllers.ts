@@ -180,7 +180,8 @@ export class LeaderControllers {
     const liveness = new LivenessController({
       ...this.#options,
       leaderTerm,
-      onReports: (machine, reports) => {
+      onReports: (machine, all) => {
+        const reports = all.filter((report) => states.concernsMachine(report, machine))
         states.receive(machine, reports)
         crashLoops.receive(machine, reports)
         endedUnits.receive(machine, reports)

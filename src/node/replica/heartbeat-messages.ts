@@ -1,6 +1,7 @@
 /** The messages that carry heartbeats between agents, voters and the leader, with their schemas. */
 import * as Type from 'typebox'
-import { schemaGuard } from '../../core/records/schema-guard.ts'
+import { utf8Length } from '../../base/encoding/bytes.ts'
+import { schemaGuard, withKnownFields } from '../../core/records/schema-guard.ts'
 import { conditionsMax, reportedConditionSchema } from '../../core/records/schemas/machine.ts'
 import { unitStateSchema } from '../../core/records/schemas/unit.ts'
 import { trackedMachinesMax, type HeartbeatStatus } from '../../core/liveness/heartbeat-table.ts'
@@ -9,7 +10,11 @@ import { checker } from './wire-schemas.ts'
 
 /** The maximum number of unit states in one heartbeat. Any more wait for the next heartbeat. */
 export const maxStatesPerHeartbeat = 256
-const maxHeartbeatsPerRelay = 4096
+/** The maximum size of the reports in one heartbeat; see `bytesOfReport`. Any more wait too. */
+export const maxReportBytesPerHeartbeat = 262_144
+/** The maximum size of one report. The longest state that an agent writes is about half of this. */
+const reportBytesMax = 16_384
+export const maxHeartbeatsPerRelay = 4096
 /** The longest silence that an agent may announce, for example before it restarts (ARCHITECTURE 7). */
 export const silentForMsMax = 60_000
 
@@ -20,9 +25,15 @@ const unitReportSchema = Type.Union([
 ])
 export type UnitReport = Type.Static<typeof unitReportSchema>
 
+/** The size of the report as JSON, which is how the store holds it. */
+export const bytesOfReport = (report: UnitReport): number => utf8Length(JSON.stringify(report))
+
+/** Only ASCII, so that decoding and encoding the text cannot change its length. */
+const printable = '^[ -~]*$'
+
 const positionFields = {
   /** Identifies the agent's process: a random name chosen at start-up. */
-  run: Type.String({ minLength: 1, maxLength: 64 }),
+  run: Type.String({ minLength: 1, maxLength: 64, pattern: printable }),
   /** Grows with each heartbeat of that process: 1 is the first. */
   sequence: Type.Integer({ minimum: 1 }),
 }
@@ -30,7 +41,7 @@ const positionFields = {
 const heartbeatSchema = Type.Object({
   /** Absent from older agents, which do not number their heartbeats. */
   position: Type.Optional(Type.Object(positionFields)),
-  bootId: Type.String({ maxLength: 128 }),
+  bootId: Type.String({ maxLength: 128, pattern: printable }),
   /** The id of the member on this machine, or 0 if there is no member. A wiped machine reports 0. */
   memberId: Type.Integer({ minimum: 0 }),
   /** The length of the planned silence that starts now because the agent is restarting; 0 if none is planned. */
@@ -48,20 +59,53 @@ const heartbeatSchema = Type.Object({
 })
 export type Heartbeat = Type.Static<typeof heartbeatSchema>
 const checkHeartbeatSchema = checker(heartbeatSchema)
-export const checkHeartbeat = (body: unknown): Heartbeat =>
-  checkHeartbeatSchema(withoutInvalidConditions(body))
-
 const isCondition = schemaGuard(reportedConditionSchema)
+const isReport = schemaGuard(unitReportSchema)
+
+export interface AcceptedHeartbeat {
+  readonly heartbeat: Heartbeat
+  /** The size of its reports. At most `maxReportBytesPerHeartbeat`. */
+  readonly reportBytes: number
+  /** The number of reports that were invalid or beyond a limit. */
+  readonly droppedReports: number
+}
 
 /**
- * Removes conditions that do not match the schema: a machine must not count as lost because of an invalid
- * condition.
+ * Returns the part of an agent's heartbeat that is safe to forward and to store together with those of other machines:
+ * the known fields of the valid reports and conditions, within the limits above. The rest is dropped, because a machine
+ * must not count as lost for a bad report. Throws JGD_BAD_REQUEST if the other fields are invalid.
  */
-function withoutInvalidConditions(heartbeat: unknown): unknown {
-  if (!isObject(heartbeat) || !Array.isArray(heartbeat.conditions)) return heartbeat
-  const { conditions } = heartbeat
-  const valid = conditions.filter(isCondition).slice(0, conditionsMax)
-  return valid.length === conditions.length ? heartbeat : { ...heartbeat, conditions: valid }
+export function acceptHeartbeat(body: unknown): AcceptedHeartbeat {
+  const valid = checkHeartbeatSchema(withoutInvalidItems(body))
+  const heartbeat = withKnownFields(heartbeatSchema, { ...valid, reports: [] })
+  let reportBytes = 0
+  for (const each of valid.reports) {
+    const report: UnitReport =
+      each.kind === 'gone'
+        ? { kind: 'gone', unit: each.unit }
+        : { kind: 'state', state: withKnownFields(unitStateSchema, each.state) }
+    const bytes = bytesOfReport(report)
+    if (bytes > reportBytesMax) continue
+    if (reportBytes + bytes > maxReportBytesPerHeartbeat) break
+    reportBytes += bytes
+    heartbeat.reports.push(report)
+  }
+  const droppedReports = (body as Heartbeat).reports.length - heartbeat.reports.length
+  return { heartbeat, reportBytes, droppedReports }
+}
+
+function withoutInvalidItems(heartbeat: unknown): unknown {
+  if (!isObject(heartbeat)) return heartbeat
+  const { reports, conditions } = heartbeat
+  return {
+    ...heartbeat,
+    ...(Array.isArray(reports) && {
+      reports: reports.slice(0, maxStatesPerHeartbeat).filter(isReport),
+    }),
+    ...(Array.isArray(conditions) && {
+      conditions: conditions.slice(0, conditionsMax).filter(isCondition),
+    }),
+  }
 }
 
 const isObject = (value: unknown): value is Readonly<Record<string, unknown>> =>
@@ -134,10 +178,11 @@ const relaySchema = Type.Object({
 })
 const checkRelaySchema = checker(relaySchema)
 
+/** One machine's invalid report or condition does not make the frame invalid. Throws JGD_BAD_REQUEST. */
 export function checkRelay(body: unknown): Type.Static<typeof relaySchema> {
   if (!isObject(body) || !Array.isArray(body.heartbeats)) return checkRelaySchema(body)
   const heartbeats = body.heartbeats.map((each: unknown) =>
-    isObject(each) ? { ...each, heartbeat: withoutInvalidConditions(each.heartbeat) } : each,
+    isObject(each) ? { ...each, heartbeat: withoutInvalidItems(each.heartbeat) } : each,
   )
   return checkRelaySchema({ ...body, heartbeats })
 }

@@ -3,8 +3,12 @@
  * to the leader in one message (a *frame*) every 50 ms, and returns the leader's verdicts (`ok`, or `register` again)
  * to the agents. A heartbeat with unit states is forwarded at once, unless other states were forwarded within the last
  * 50 ms.
+ *
+ * The machines of a frame share its fate, so no heartbeat may be able to fail it. `acceptHeartbeat` bounds each
+ * heartbeat, each machine has its own limit of unanswered heartbeats, and a full frame is sent early.
  */
 import { describeError, JangadaError } from '../../base/errors.ts'
+import { TokenBucket } from '../../base/concurrency/token-bucket.ts'
 import { isMachineId, type MachineId, noMember } from '../../base/ids.ts'
 import { deadlines, fencingWaitMs } from '../../core/liveness/deadlines.ts'
 import {
@@ -20,11 +24,12 @@ import type { CallContext, CallMethods } from '../wire/calls.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
 import type { MemberStore } from './store/member-store.ts'
 import {
+  acceptHeartbeat,
   checkProbe,
-  checkHeartbeat,
   checkRelay,
   toBootIdentity,
   heartbeatStatus,
+  maxHeartbeatsPerRelay,
 } from './heartbeat-messages.ts'
 import type {
   Heartbeat,
@@ -46,9 +51,13 @@ const tableWindowMs = 60_000
  */
 const crashSilenceMs = 10_000
 /**
- * The maximum number of heartbeats queued for the next frame. Further ones are refused, and the agents retry.
+ * The maximum number of one machine's heartbeats that wait for the leader's verdict. Further ones are refused. An agent
+ * has at most four, and a few more while it restarts.
  */
-const maxWaiting = 4096
+const unansweredPerMachineMax = 16
+/** A frame is sent at once when its reports have this many bytes. */
+const frameReportBytesMax = 1_048_576
+const warningsPerSecond = 1 / 10
 
 /** The leader's part: see `leader/liveness/liveness.ts`. */
 export type LeaderHeartbeatHandler = (
@@ -88,7 +97,13 @@ export class HeartbeatRelay {
   readonly table = new HeartbeatTable()
   readonly bootIdentities: BootIdentities
   readonly #options: HeartbeatRelayOptions
+  /** The next frame. */
   #waiting: PendingHeartbeat[] = []
+  /** Invariant: the size of the reports in `#waiting`. */
+  #waitingReportBytes = 0
+  /** The number of each machine's heartbeats without a verdict. Invariant: 1 to `unansweredPerMachineMax`. */
+  readonly #unanswered = new Map<MachineId, number>()
+  readonly #warnings: TokenBucket
   /** The last heartbeat of each agent that has not announced its stop. */
   readonly #lastHeartbeats = new Map<MachineId, LastHeartbeat>()
   /** The timer for the next frame. Invariant: it is defined if and only if heartbeats are waiting. */
@@ -98,6 +113,7 @@ export class HeartbeatRelay {
 
   constructor(options: HeartbeatRelayOptions) {
     this.#options = options
+    this.#warnings = new TokenBucket(warningsPerSecond, 1, options.clock.monotonicMs())
     this.bootIdentities = new BootIdentities(() =>
       fencingWaitMs(deadlines(options.machineCount()), 0),
     )
@@ -106,10 +122,7 @@ export class HeartbeatRelay {
   methods(): CallMethods {
     return {
       calls: new Map<string, (body: unknown, context: CallContext) => Promise<unknown>>([
-        [
-          'heartbeat.send',
-          (body, { peer }) => this.receive(peer.machineId, checkHeartbeat(body), peer),
-        ],
+        ['heartbeat.send', (body, { peer }) => this.receive(peer.machineId, body, peer)],
         ['heartbeat.relay', (body) => this.#receiveRelayed(checkRelay(body).heartbeats)],
         ['heartbeat.table', () => Promise.resolve({ ages: this.ages() })],
         ['heartbeat.probe', (body) => this.#probe(checkProbe(body).machines)],
@@ -118,20 +131,39 @@ export class HeartbeatRelay {
     }
   }
 
-  /** Receives a heartbeat directly from an agent. `machine` is the identity in the agent's certificate. */
-  receive(
+  /**
+   * Receives a heartbeat directly from an agent. `machine` is the identity in the agent's certificate. Rejects with
+   * JGD_BAD_REQUEST, with JGD_OVERLOADED, or with the error of the leader.
+   */
+  async receive(
     machine: string,
-    heartbeat: Heartbeat,
+    body: unknown,
     peer?: PeerIdentity,
   ): Promise<AgentHeartbeatResponse> {
-    const from = peer?.remoteAddress
-    if (this.#options.store() === undefined) return Promise.reject(notMemberError())
-    if (!isMachineId(machine) || this.#waiting.length >= maxWaiting) {
-      return Promise.reject(
-        new JangadaError('JGD_OVERLOADED', 'too many heartbeats are waiting on this member'),
-      )
+    if (this.#options.store() === undefined) throw notMemberError()
+    const unanswered = this.#unanswered.get(machine as MachineId) ?? 0
+    if (!isMachineId(machine) || unanswered >= unansweredPerMachineMax)
+      throw new JangadaError('JGD_OVERLOADED', 'too many heartbeats of this machine are waiting')
+    this.#unanswered.set(machine, unanswered + 1)
+    try {
+      return await this.#addToFrame(machine, body, peer)
+    } finally {
+      const left = (this.#unanswered.get(machine) ?? 1) - 1
+      if (left > 0) this.#unanswered.set(machine, left)
+      else this.#unanswered.delete(machine)
     }
-    const receivedAtMs = this.#options.clock.monotonicMs()
+  }
+
+  #addToFrame(
+    machine: MachineId,
+    body: unknown,
+    peer: PeerIdentity | undefined,
+  ): Promise<AgentHeartbeatResponse> {
+    const { clock, log } = this.#options
+    const { heartbeat, reportBytes, droppedReports } = acceptHeartbeat(body)
+    const [receivedAtMs, from] = [clock.monotonicMs(), peer?.remoteAddress]
+    if (droppedReports > 0 && this.#warnings.take(receivedAtMs))
+      log.warn('dropped unit states that are invalid or too large', { machine, droppedReports })
     this.table.record(machine, receivedAtMs, heartbeatStatus(heartbeat, receivedAtMs))
     this.#rememberLast(machine, { heartbeat, atMs: receivedAtMs, peer })
     this.bootIdentities.check(machine, toBootIdentity(heartbeat, receivedAtMs, from))
@@ -139,6 +171,9 @@ export class HeartbeatRelay {
     this.#scheduleRelay(intervalStartMs + relayIntervalMs)
     return new Promise((resolve, reject) => {
       this.#waiting.push({ machine, receivedAtMs, from, heartbeat, resolve, reject })
+      this.#waitingReportBytes += reportBytes
+      const isFull = this.#waiting.length >= maxHeartbeatsPerRelay
+      if (isFull || this.#waitingReportBytes >= frameReportBytesMax) void this.#relay()
     })
   }
 
@@ -204,6 +239,8 @@ export class HeartbeatRelay {
   async #relay(): Promise<void> {
     const waiting = this.#waiting
     this.#waiting = []
+    this.#waitingReportBytes = 0
+    this.#next?.timer.cancel()
     this.#next = undefined
     const nowMs = this.#options.clock.monotonicMs()
     if (waiting.some(({ heartbeat }) => hasReports(heartbeat))) this.#reportsRelayedMs = nowMs

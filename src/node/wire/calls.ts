@@ -77,8 +77,11 @@ interface IncomingStreamingCall {
   wake: (() => void) | undefined
 }
 
-/** `useToJSON` is off, because users choose some keys, such as label names, so an object may have a key `toJSON`. */
-const packr = new Packr({ useRecords: false, useToJSON: false })
+/**
+ * `useToJSON` is off, because users choose some keys, such as label names, so an object may have a key `toJSON`.
+ * `structuredClone` is off, because with references to earlier values a short frame could stand for a huge message.
+ */
+const packr = new Packr({ useRecords: false, useToJSON: false, structuredClone: false })
 
 export class CallStream {
   readonly #stream: Stream

@@ -2,12 +2,13 @@ import t from 'tap'
 import { machineId } from '../../../src/base/ids.ts'
 import { HeartbeatTable } from '../../../src/core/liveness/heartbeat-table.ts'
 import {
-  checkHeartbeat,
+  acceptHeartbeat,
   checkRelay,
   checkTable,
   heartbeatStatus,
 } from '../../../src/node/replica/heartbeat-messages.ts'
 
+const checkHeartbeat = (body: unknown) => acceptHeartbeat(body).heartbeat
 const machine = 'a'.repeat(32)
 /**
  * The heartbeat of an older agent. Newer agents add a `position`: a random id for their process, and the heartbeat's

@@ -99,13 +99,3 @@ t.test('"token ls" warns about tokens that were created before the rotation', as
   await jangada('ca rotate', { signal: stop.signal, sleep: async () => stop.abort() })
   t.match((await jangada('token ls')).err, /^created before the CA was rotated: [0-9a-f]{16};/)
 })
-
-t.test('a machine with an older release prevents a rotation', async (t) => {
-  const { jangada, node } = await withRotation(t)
-  node.store.put(
-    machine(ids.n1, 'n1', { featureLevel }),
-    machine(ids.n2, 'n2', { featureLevel: 4 }),
-  )
-  const refused = await jangada('ca rotate')
-  t.match(refused, { code: 1, err: /cannot follow a rotation of the CA: n2/ })
-})

@@ -5,7 +5,12 @@
  */
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
-import { maxStatesPerHeartbeat, type UnitReport } from '../../replica/heartbeat-messages.ts'
+import {
+  bytesOfReport,
+  maxReportBytesPerHeartbeat,
+  maxStatesPerHeartbeat,
+  type UnitReport,
+} from '../../replica/heartbeat-messages.ts'
 
 const resendAllEveryMs = 10_000
 /** How long the agent keeps reporting a unit as gone before it forgets the unit. */
@@ -73,9 +78,12 @@ export class Reports {
     if (nowMs - this.#resentAllAtMs >= resendAllEveryMs) this.resendAll(nowMs)
     const reports: UnitReport[] = []
     const versions = new Map<string, number>()
+    let bytes = 0
     for (const [unit, { report, version, hold }] of this.#entries) {
       if (reports.length >= maxStatesPerHeartbeat) break
       if (this.#acknowledged.get(unit) === version || nowMs < hold.untilMs) continue
+      bytes += bytesOfReport(report)
+      if (bytes > maxReportBytesPerHeartbeat) break
       reports.push(report)
       versions.set(unit, version)
     }

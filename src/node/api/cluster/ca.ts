@@ -1,7 +1,5 @@
 /** Shows the cluster CA, rotates the CA, and shows the progress of a rotation. */
 import * as Type from 'typebox'
-import { JangadaError } from '../../../base/errors.ts'
-import { features, firstFeatureLevel } from '../../../core/records/features.ts'
 import { isRotating } from '../../../core/trust/ca.ts'
 import { readCluster } from '../../cluster-state/cluster-records.ts'
 import { readCa } from '../../enrol/ca.ts'
@@ -13,7 +11,7 @@ import {
 } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
-import { requireFeature } from './feature-level.ts'
+import { readAndRequireFeature } from './feature-level.ts'
 
 const rotationSchema = Type.Object({
   force: Type.Optional(
@@ -46,7 +44,7 @@ export const caRoutes = (context: ApiContext): Route[] => [
       responses: { 200: caRotatedSchema },
     },
     handler: async ({ body: { force = false } }): Promise<CaRotated> => {
-      await requireUpgradedMachines(context)
+      await readAndRequireFeature(context.store, 'caRotation')
       const author = context.author?.()
       const { isNewRotation } = await context.rotateCa({ force, ...(author && { author }) })
       return { isNewRotation, ...(await readResponse(context)) }
@@ -73,21 +71,4 @@ async function readResponse({ store, crypto }: ApiContext): Promise<CaResponse> 
       hasNewCertificate: caKeyHash === keyHash,
     })),
   }
-}
-
-/** After a rotation, a machine with an older release would reject all other machines. */
-async function requireUpgradedMachines({ store }: ApiContext): Promise<void> {
-  const records = await readCluster(store, 'linearizable')
-  requireFeature(records, 'caRotation')
-  const outdated = [...records.machines.values()].filter(
-    ({ status, featureLevel = firstFeatureLevel }) =>
-      status !== 'left' && featureLevel < features.caRotation,
-  )
-  if (outdated.length === 0) return
-  const names = outdated.map(({ name }) => name).join(', ')
-  throw new JangadaError(
-    'JGD_FEATURE_LEVEL',
-    `these machines run a release that cannot follow a rotation of the CA: ${names}`,
-    { hint: 'upgrade them first, or remove them: jangada leave MACHINE' },
-  )
 }

@@ -2,6 +2,7 @@
  * Routes that enrol machines, renew machine certificates, and describe this node. `/v1/enrol` needs no
  * authentication, because the request body carries the machine's credential, such as a join token.
  */
+import { withKnownFields } from '../../../core/records/schema-guard.ts'
 import { readCluster } from '../../cluster-state/cluster-records.ts'
 import {
   enrolPath,
@@ -46,7 +47,8 @@ export const enrolmentRoutes = (context: ApiContext): Route[] => [
           'the body is not a valid request to join',
           'names have at most 256 characters, and no control characters',
         )
-      const response = await context.enrol(body satisfies EnrolRequest, client.address)
+      const request: EnrolRequest = withKnownFields(enrolRequestSchema, body)
+      const response = await context.enrol(request, client.address)
       reply.code(response.state === 'pending' ? 202 : 200)
       return response
     },

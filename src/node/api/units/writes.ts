@@ -1,14 +1,11 @@
 /** Changes of units: submit, start, stop, destroy. Each is one transaction. */
 import * as Type from 'typebox'
-import { isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { isJangadaError } from '../../../base/errors.ts'
 import { stopGraceMsMax } from '../../../base/units/projects.ts'
-import { features, firstFeatureLevel } from '../../../core/records/features.ts'
-import { machines } from '../../../core/records/keyspace.ts'
 import type { DesiredState, UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { parseContainerUnit } from '../../../core/units/container-unit.ts'
 import { unitTextBytesMax } from '../../../core/units/syntax/options.ts'
 import type { ParsedUnitName } from '../../../core/units/types.ts'
-import { listRecords } from '../../cluster-state/follow.ts'
 import { commitAndAwaitApplied, type Decision } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { readAndRequireFeature } from '../cluster/feature-level.ts'
@@ -141,16 +138,6 @@ async function requireStopGraceSupport(
   if (desired !== 'loaded' || unitFileOf(unit).rules?.needsSystemd === true)
     throw badRequest('stopGraceMs needs the desired state "loaded", and a container unit')
   await readAndRequireFeature(store, 'stopGrace')
-  const outdated = (await listRecords(store, machines, 'local')).find(
-    ({ value: { status, featureLevel = firstFeatureLevel } }) =>
-      status === 'ready' && featureLevel < features.stopGrace,
-  )?.value.name
-  if (outdated === undefined) return
-  throw new JangadaError(
-    'JGD_FEATURE_LEVEL',
-    `the release on ${outdated} cannot change the time that a container has to stop`,
-    { hint: `leave out the timeout, or upgrade ${outdated}: jangada upgrade status` },
-  )
 }
 
 /**

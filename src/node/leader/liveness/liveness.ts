@@ -125,15 +125,7 @@ export class LivenessController {
    * Returns the verdicts in the order of `heartbeats`, after a quorum has confirmed this leader once more.
    */
   async handleHeartbeats(heartbeats: readonly RelayedHeartbeat[]): Promise<RelayResponse> {
-    const {
-      context,
-      leaderTerm,
-      table,
-      bootIdentities,
-      onReports,
-      onHeartbeat,
-      onDuplicateIdentity,
-    } = this.#options
+    const { context, leaderTerm, table, bootIdentities, onDuplicateIdentity } = this.#options
     const nowMs = context.clock.monotonicMs()
     const unacknowledged = new Set<number>()
     const duplicates: number[] = []
@@ -155,8 +147,7 @@ export class LivenessController {
       if (this.#reportedMembers.get(machine)?.memberId !== heartbeat.memberId) {
         this.#reportedMembers.set(machine, { memberId: heartbeat.memberId, sinceMs: nowMs })
       }
-      if (heartbeat.reports.length > 0) onReports(machine, heartbeat.reports)
-      onHeartbeat(relayed)
+      this.#passOn(machine, relayed)
     }
     const isUrgent = heartbeats.some((relayed) => this.#isUrgent(relayed, nowMs))
     await context.store.member.barrier(isUrgent ? 'now' : 'next-tick')
@@ -173,6 +164,20 @@ export class LivenessController {
       term: leaderTerm.term,
       verdicts,
       ...(duplicates.length > 0 && { duplicates }),
+    }
+  }
+
+  /** A failure costs the machine its reports, which it repeats. It must not cost other machines their verdicts. */
+  #passOn(machine: MachineId, relayed: RelayedHeartbeat): void {
+    const { context, onReports, onHeartbeat } = this.#options
+    try {
+      if (relayed.heartbeat.reports.length > 0) onReports(machine, relayed.heartbeat.reports)
+      onHeartbeat(relayed)
+    } catch (error) {
+      context.log.warn('cannot use the heartbeat of a machine', {
+        machine,
+        cause: describeError(error),
+      })
     }
   }
 

@@ -7,15 +7,16 @@
 import { bytesEqual } from '../../../base/encoding/bytes.ts'
 import { describeError } from '../../../base/errors.ts'
 import type { MachineId } from '../../../base/ids.ts'
-import { leavingUnits, placements, states, units } from '../../../core/records/keyspace.ts'
-import type { Operation } from '../../../core/store/types.ts'
+import { leavingUnits, placements, states } from '../../../core/records/keyspace.ts'
+import { maxOperationsPerTransaction, type Operation } from '../../../core/store/types.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
 import type { Timer } from '../../../ports/clock.ts'
 import type { UnitReport } from '../../replica/heartbeat-messages.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
 
 const batchEveryMs = 50
-const reportsPerTransaction = 512
+/** A batch is full when its values have this many bytes, which is well below the limit of a transaction. */
+const batchBytesMax = 1_048_576
 /**
  * The maximum number of waiting reports. Agents repeat all reports every ten seconds, so any excess can be dropped.
  */
@@ -32,7 +33,8 @@ export class UnitStates {
   readonly #leaderTerm: LeaderTerm
   readonly #waiting = new Map<string, Report>()
   #timer: Timer | undefined
-  #writing = false
+  /** The keys of the batch that is being written. */
+  #writing: ReadonlySet<string> | undefined
   /** The next batch does not begin before this time, on the monotonic clock. */
   #pausedUntilMs = -Infinity
 
@@ -41,11 +43,26 @@ export class UnitStates {
     this.#leaderTerm = leaderTerm
   }
 
+  /**
+   * Whether the unit is placed on the machine, is leaving it, or still has a state there that the report removes. The
+   * leader ignores all other reports. So a machine can neither speak for the units of others, nor fill the store or the
+   * leader's queues with invented names.
+   */
+  concernsMachine(report: UnitReport, machine: MachineId): boolean {
+    const unit = unitOf(report)
+    // The name may be invalid: agents read unit names from container labels, which anybody can set.
+    if (!parseUnitName(unit).ok) return false
+    if (this.#stored(placements.key(machine, unit))) return true
+    if (this.#stored(leavingUnits.key(machine, unit))) return true
+    if (report.kind !== 'gone') return false
+    const key = states.key(machine, unit)
+    return this.#waiting.has(key) || this.#writing?.has(key) || this.#stored(key) !== undefined
+  }
+
+  /** Each report must have passed `concernsMachine`. */
   receive(machine: MachineId, reports: readonly UnitReport[]): void {
     for (const report of reports) {
-      const unit = report.kind === 'gone' ? report.unit : report.state.unit
-      // The name may be invalid: agents read unit names from container labels, which anybody can set.
-      if (!parseUnitName(unit).ok) continue
+      const unit = unitOf(report)
       const key = states.key(machine, unit)
       if (this.#waiting.size >= maxWaiting && !this.#waiting.has(key)) continue
       if (report.kind === 'gone') {
@@ -60,7 +77,7 @@ export class UnitStates {
   }
 
   #schedule(): void {
-    if (this.#writing || this.#timer !== undefined || this.#waiting.size === 0) return
+    if (this.#writing || this.#timer || this.#waiting.size === 0) return
     const { clock } = this.#context
     this.#timer = clock.after(Math.max(0, this.#pausedUntilMs - clock.monotonicMs()), () => {
       this.#timer = undefined
@@ -69,13 +86,10 @@ export class UnitStates {
   }
 
   async #write(): Promise<void> {
-    this.#writing = true
-    const batch = [...this.#waiting.values()].slice(0, reportsPerTransaction)
-    for (const { key } of batch) this.#waiting.delete(key)
-    const then: Operation[] = []
+    const { changes, isFull } = this.#takeBatch()
+    this.#writing = new Set(changes.map(({ key }) => key))
+    const then = changes.map(operationOf)
     try {
-      for (const report of batch)
-        if (await this.#differsFromStore(report)) then.push(operationOf(report))
       const { term } = this.#leaderTerm
       if (then.length > 0) {
         await this.#context.store.transact({ compare: [], then, otherwise: [], term })
@@ -85,33 +99,41 @@ export class UnitStates {
       this.#context.log.debug('cannot write unit states', { cause: describeError(error) })
     }
     // A small batch that wrote nothing causes no pause. It was cheap, and must not delay the next change.
-    if (then.length > 0 || batch.length === reportsPerTransaction) {
+    if (then.length > 0 || isFull) {
       this.#pausedUntilMs = this.#context.clock.monotonicMs() + batchEveryMs
     }
-    this.#writing = false
+    this.#writing = undefined
     if (!this.#leaderTerm.signal.aborted) this.#schedule()
   }
 
   /**
-   * Whether the report differs from the store. Batches are written one at a time, so no write of an earlier report is
-   * still pending. The first state of a unit on a machine is written only if the unit exists, is placed there, or is
-   * leaving that machine. So no machine can fill the store with invented names.
+   * Takes the oldest waiting reports, and returns those that differ from the store. Batches are written
+   * one at a time, so no write of an earlier report is still pending.
    */
-  async #differsFromStore({ key, value }: Report): Promise<boolean> {
-    const { store } = this.#context
-    const { items } = await store.range({ key }, 'local')
-    const stored = items[0]?.value
-    if (value === undefined) return stored !== undefined
-    if (stored !== undefined) return !bytesEqual(value, stored)
-    if (!key.startsWith(states.prefix)) return true
-    const [machine, unit] = states.partsOf(key)
-    const keys = [units.key(unit), placements.key(machine, unit), leavingUnits.key(machine, unit)]
-    for (const known of keys) {
-      if ((await store.range({ key: known, keysOnly: true }, 'local')).items.length > 0) return true
+  #takeBatch(): { readonly changes: readonly Report[]; readonly isFull: boolean } {
+    const changes: Report[] = []
+    let [count, bytes] = [0, 0]
+    for (const report of this.#waiting.values()) {
+      if (count === maxOperationsPerTransaction || bytes >= batchBytesMax)
+        return { changes, isFull: true }
+      const { key, value } = report
+      this.#waiting.delete(key)
+      count += 1
+      bytes += value?.length ?? 0
+      const stored = this.#stored(key)
+      const isSame = value && stored ? bytesEqual(value, stored) : value === stored
+      if (!isSame) changes.push(report)
     }
-    return false
+    return { changes, isFull: false }
+  }
+
+  #stored(key: string): Uint8Array | undefined {
+    return this.#context.store.member.store.get(key)?.value
   }
 }
+
+const unitOf = (report: UnitReport): string =>
+  report.kind === 'gone' ? report.unit : report.state.unit
 
 const operationOf = ({ key, value }: Report): Operation =>
   value === undefined ? { kind: 'delete', key } : { kind: 'put', key, value }

@@ -208,9 +208,6 @@ t.test('--timeout is refused if it might be ignored, and nothing stops', async (
   write(db)
   await compose('up')
   t.match(await compose('down -t 0 --no-wait'), { code: 2, err: /exclude each other/ })
-  node.store.put(machine(ids.n1, 'n1', { featureLevel: features.stopGrace - 1 }))
-  for (const command of ['down', 'stop', 'restart'])
-    t.match(await compose(`${command} -t 0`), { code: 1, err: /release on n1 cannot/ })
   const body = { desired: 'launched', stopGraceMs: 0 }
   t.equal((await node.ask('POST', '/v1/units/shop-db@1.service/state', body)).status, 400)
   t.equal((await compose('ps --services')).out, 'db\n')
@@ -218,8 +215,6 @@ t.test('--timeout is refused if it might be ignored, and nothing stops', async (
 
 t.test('"down --remove-orphans" stops the containers of "run" with --timeout', async (t) => {
   const { node, write, compose } = await setUpShop(t, () => 'waits')
-  for (const name of ['n1', 'n2', 'n3'] as const)
-    node.store.put(machine(ids[name], name, { featureLevel: features.stopGrace }))
   write(db)
   await compose('run -d --name debug db')
   let record: unknown

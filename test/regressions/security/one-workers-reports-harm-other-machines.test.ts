@@ -1,0 +1,126 @@
+/**
+ * A voter forwards the heartbeats of many machines in one frame, and the leader writes their unit states in one
+ * transaction. The bugs: one worker's report could fail the frame or the transaction for all machines, and the leader
+ * stored whatever the worker sent, for any unit.
+ */
+import t from 'tap'
+import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
+import { leavingUnits, machines, states } from '../../../src/core/records/keyspace.ts'
+import { SimulatedCluster } from '../../sim/cluster.ts'
+import { timeoutMs, write } from '../../sim/helpers/cluster-helpers.ts'
+import { requestFrom, startUnit, unitFile } from '../../sim/helpers/unit-helpers.ts'
+import { waitUntilUnitsRunExactlyOnce } from '../../sim/helpers/unit-helpers.ts'
+import { stateMachineSafety } from '../../sim/invariants/state-machine-safety.ts'
+import type { SimulatedMachine } from '../../sim/machine.ts'
+
+const shape = { machines: 5, voters: 3, workers: 2 } as const
+const cluster = new SimulatedCluster({ seed: 5, shape, invariants: [stateMachineSafety] })
+await cluster.start()
+const [worker, other] = cluster.machines.filter(({ spec }) => spec.roleCeiling === 'worker') as [
+  SimulatedMachine,
+  SimulatedMachine,
+]
+const leader = cluster.leader!.machine
+const follower = cluster.machines.find(
+  (each) => each !== leader && each.spec.roleCeiling === 'voter',
+)!
+await startUnit(cluster, 'other.service', unitFile(`MachineID=${other.id}`))
+await waitUntilUnitsRunExactlyOnce(cluster, 'other.service')
+/** Units that are leaving the worker, which may therefore report on them. */
+const ownUnits = Array.from({ length: 120 }, (_, at) => `own@${at}.service`)
+const needs = { memoryBytes: 0, nanoCpus: 0, ports: [] }
+await write(
+  cluster,
+  ...ownUnits.map((unit) =>
+    leavingUnits.put({ v: 1, unit, machine: worker.id, needs, sinceMs: 0 }, worker.id, unit),
+  ),
+)
+await cluster.runFor(1000)
+
+const storedText = ({ id }: SimulatedMachine, unit: string): string =>
+  fromUtf8(cluster.records.get(states.key(id, unit))?.value ?? new Uint8Array())
+const example: object = JSON.parse(storedText(other, 'other.service'))
+const report = (unit: string, fields: object): object => ({
+  kind: 'state',
+  state: { ...example, unit, ...fields },
+})
+
+/** Hands a heartbeat to the follower. Those of one moment share a frame. Resolves with the verdict, or `refused`. */
+const send = ({ id, bootId }: SimulatedMachine, reports: object[], fields = {}): Promise<string> =>
+  follower
+    .process!.core!.relay.receive(id, { bootId, memberId: 0, silentForMs: 0, reports, ...fields })
+    .then(({ verdict }) => verdict)
+    .catch(() => 'refused')
+
+/** Sends the worker's heartbeats, and one of the other machine behind them. Returns the last two verdicts. */
+async function sendTogether(message: string, heartbeats: object[][]): Promise<string[]> {
+  const all = Promise.all([
+    ...heartbeats.map((reports) => send(worker, reports)),
+    send(other, [report('other.service', { message })]),
+  ])
+  const verdicts = await cluster.time.runUntilSettled(all, timeoutMs)
+  await cluster.runFor(300)
+  return verdicts.slice(-2)
+}
+
+const padding = (bytes: number): string => 'x'.repeat(bytes)
+/** JSON needs six bytes for each of these characters. */
+const escapes = '\u0001'.repeat(1024)
+
+const cases: Readonly<Record<string, object[][]>> = {
+  'a field that JSON cannot hold': [[report('own@0.service', { note: 2n ** 63n })]],
+  'a state that exceeds a value of the store': [
+    [report('own@0.service', { note: padding(1_100_000) })],
+  ],
+  'states that together exceed a transaction': Array.from({ length: 8 }, (_, at) =>
+    ownUnits
+      .slice(15 * at, 15 * at + 15)
+      .map((unit) => report(unit, { message: escapes, image: escapes, sub: padding(1024) })),
+  ),
+  'a state that is invalid': [[report('own@0.service', { restarts: -1 })]],
+  'heartbeats that together exceed a frame': Array.from({ length: 3 }, () => [
+    report('own@0.service', { note: padding(6_000_000) }),
+  ]),
+}
+
+for (const [name, heartbeats] of Object.entries(cases)) {
+  await t.test(`another machine is not affected by ${name}`, async (t) => {
+    t.same(await sendTogether(name, heartbeats), ['ok', 'ok'])
+    t.match(storedText(other, 'other.service'), name)
+  })
+}
+
+await t.test('a flood of heartbeats is refused, and those of other machines are not', async (t) => {
+  const flood = Array.from({ length: 5000 }, () => [])
+  t.same(await sendTogether('', flood), ['refused', 'ok'])
+})
+
+await t.test('only the known fields of a report are stored', async (t) => {
+  const addresses = [{ address: '10.192.0.9', isReady: true, note: 'marker' }]
+  const state = report('own@0.service', { message: 'known', note: 'marker', addresses })
+  const condition = { type: 'DiskPressure', status: true, reason: '', message: 'known' }
+  const conditions = [{ ...condition, note: 'marker' }]
+  const from = cluster.records.revision
+  await cluster.time.runUntilSettled(send(worker, [state], { conditions }), timeoutMs)
+  await cluster.runFor(300)
+  for (const key of [states.key(worker.id, 'own@0.service'), machines.key(worker.id)]) {
+    const versions = cluster.records.versionsSince(key, from).flatMap((item) => item ?? [])
+    const text = versions.map(({ value }) => fromUtf8(value)).join()
+    t.match(text, '"message":"known"')
+    t.notMatch(text, 'marker')
+  }
+})
+
+await t.test('the state of a unit that is placed elsewhere is not stored', async (t) => {
+  await sendTogether('', [[report('other.service', { active: 'failed' })]])
+  t.equal(storedText(worker, 'other.service'), '')
+})
+
+await t.test('a worker that reports a low feature level does not block a new CA', async (t) => {
+  const record = cluster.records.machines.values.find(({ id }) => id === worker.id)!
+  await write(cluster, machines.put({ ...record, featureLevel: 1 }, worker.id))
+  const stop = { desired: 'loaded', stopGraceMs: 1000 }
+  const stopped = await requestFrom(cluster, leader, 'POST', '/v1/units/other.service/state', stop)
+  t.equal(stopped.status, 200, 'nor a stop with a timeout on another machine')
+  t.equal((await requestFrom(cluster, leader, 'POST', '/v1/ca/rotation', {})).status, 200)
+})
