@@ -15,6 +15,7 @@ import type { ControllerContext, LeaderTerm } from '../../leader/context.ts'
 import { type MonitoredUpdate, monitorUpdates } from '../../leader/units/update-monitors.ts'
 import { isRollbackRefusal } from '../units/revisions/rollback.ts'
 import { decideDeployment } from './deployment.ts'
+import { parseServiceFiles } from './service-files.ts'
 
 type Project = Stored<ProjectRecord>
 
@@ -89,6 +90,7 @@ async function buildRollbackTransaction(
     const deployment = {
       project: name,
       services: earlier.value.services,
+      files: await parseServiceFiles(context.clock, name, earlier.value.services),
       // No service is started: each unit keeps its desired state.
       start: [],
       basedOn: current,

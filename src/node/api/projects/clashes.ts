@@ -1,15 +1,16 @@
 /** Refuses a deployment whose ports or networks would silently conflict with another project. */
 import { JangadaError } from '../../../base/errors.ts'
 import { portKey } from '../../../base/network/overlay.ts'
-import { unitsOfService } from '../../../base/units/projects.ts'
 import { projectRevisions, projects } from '../../../core/records/keyspace.ts'
-import { type ServiceRecord, versionsOf } from '../../../core/records/schemas/project.ts'
+import { versionsOf } from '../../../core/records/schemas/project.ts'
 import { createdNetworks } from '../../../core/units/docker/network-create.ts'
 import { parseContainerUnit } from '../../../core/units/container-unit.ts'
+import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { StoreContext } from '../context.ts'
+import { firstUnitOf, type ServiceFile } from './service-files.ts'
 
 interface UsedPortsAndNetworks {
   /** The service ports, which every machine forwards to a service's containers. In the format of `portKey`. */
@@ -24,16 +25,8 @@ interface UsedPortsAndNetworks {
   readonly sharedBridges: readonly string[]
 }
 
-function portsAndNetworksOf(
-  project: string,
-  { name, replicas, file }: ServiceRecord,
-): UsedPortsAndNetworks {
-  const [unit = ''] = unitsOfService(project, {
-    name,
-    replicas: replicas === 'global' ? replicas : 1,
-  })
-  const parsed = parseContainerUnit(unit, file)
-  const { overlay, needs, steps = [] } = parsed.ok ? parsed.spec : {}
+function portsAndNetworksOf(spec: ContainerUnitSpec | undefined): UsedPortsAndNetworks {
+  const { overlay, needs, steps = [] } = spec ?? {}
   return {
     ports: overlay?.ports.map(portKey) ?? [],
     machinePorts:
@@ -53,9 +46,9 @@ function portsAndNetworksOf(
 export async function requireNoClash(
   { store, clock }: StoreContext,
   project: string,
-  services: readonly ServiceRecord[],
+  files: readonly ServiceFile[],
 ): Promise<void> {
-  const claims = services.flatMap(versionsOf).map((service) => portsAndNetworksOf(project, service))
+  const claims = files.map(({ spec }) => portsAndNetworksOf(spec))
   const own = (key: keyof UsedPortsAndNetworks): ReadonlySet<string> =>
     new Set(claims.flatMap((each) => each[key]))
   const [ports, overlayNetworks, bridges] = [
@@ -71,7 +64,8 @@ export async function requireNoClash(
     const number = String(other.revisions.at(-1)?.number)
     const revision = await readLocalRecord(store, projectRevisions, other.name, number)
     for (const service of revision?.value.services.flatMap(versionsOf) ?? []) {
-      const theirs = portsAndNetworksOf(other.name, service)
+      const parsed = parseContainerUnit(firstUnitOf(other.name, service), service.file)
+      const theirs = portsAndNetworksOf(parsed.ok ? parsed.spec : undefined)
       const port =
         theirs.ports.find((each) => ports.has(each) || machinePorts.has(each)) ??
         theirs.machinePorts.find((each) => ports.has(each))

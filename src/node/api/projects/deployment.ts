@@ -4,12 +4,7 @@
  * passes the same checks as a unit that is submitted alone.
  */
 import { JangadaError } from '../../../base/errors.ts'
-import {
-  filesOfService,
-  requireUnitCount,
-  templateOfService,
-  unitsOfService,
-} from '../../../base/units/projects.ts'
+import { filesOfService, templateOfService, unitsOfService } from '../../../base/units/projects.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import { keepAutoscaledReplicas } from '../../../core/compose/replicas.ts'
 import {
@@ -35,6 +30,7 @@ import { isEvent } from '../../../core/records/worker-access.ts'
 import { faultOfTransaction } from '../../../core/store/check.ts'
 import { maxOperationsPerTransaction, type Operation } from '../../../core/store/types.ts'
 import { parseOptions, unitHash } from '../../../core/units/syntax/options.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
@@ -45,27 +41,27 @@ import {
 } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { StoreContext } from '../context.ts'
-import { badRequest } from '../errors.ts'
 import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
-import { describeHostUnit, authorizeSubmit, type Permissions } from '../permissions.ts'
+import { authorizeSubmit, type Permissions } from '../permissions.ts'
 import {
   decideDesired,
   decideDestroy,
   decideNew,
   findUnit,
   hasContent,
-  hashOf,
-  parseNewFile,
   requireName,
 } from '../units/decisions.ts'
 import { requireNoClash } from './clashes.ts'
 import { checkInterruptions } from './interruptions.ts'
 import type { DeployedUnit, DeploymentResponse } from './response-schemas.ts'
+import type { ServiceFile } from './service-files.ts'
 
 export interface Deployment {
   readonly project: string
   /** All services that the project has after the deployment. */
   readonly services: readonly ServiceRecord[]
+  /** The result of `parseServiceFiles` for `services`. */
+  readonly files: readonly ServiceFile[]
   /** The services that must run afterwards. The units of the other services keep their desired state. */
   readonly start: readonly string[]
   /** The number of the revision that the client has seen; 0 for a new project. */
@@ -97,21 +93,13 @@ const unprivileged = { isPrivileged: false, mayUseHostUnits: false } as const
 
 type UnitDecision = Decision<DeployedUnit>
 
-/** The blobs and secrets that the services use. Throws if a unit file is invalid or there are too many units. */
-export function referencedBlobsAndSecrets(
-  project: string,
-  services: readonly ServiceRecord[],
-): Pick<ProjectRecord['revisions'][number], 'blobs' | 'secrets'> {
-  requireUnitCount(services)
-  if (new Set(services.map(({ name }) => name)).size < services.length) {
-    throw badRequest('two services have the same name')
-  }
-  const specs = services.flatMap(versionsOf).map((each) => parseService(project, each).spec)
-  return {
-    blobs: [...new Set(specs.flatMap((spec) => spec.blobs))],
-    secrets: [...new Set(specs.flatMap((spec) => spec.secrets))],
-  }
-}
+/** The blobs and secrets that the services use. */
+export const referencedBlobsAndSecrets = (
+  files: readonly ServiceFile[],
+): Pick<ProjectRecord['revisions'][number], 'blobs' | 'secrets'> => ({
+  blobs: [...new Set(files.flatMap(({ spec }) => spec.blobs))],
+  secrets: [...new Set(files.flatMap(({ spec }) => spec.secrets))],
+})
 
 /** Maps the name of each unit to the service version that the unit runs. */
 const unitsOf = (
@@ -128,47 +116,43 @@ const unitsOf = (
     }),
   )
 
-/** Parses the service's file under the name of its first unit. */
-function parseService(project: string, { name, replicas, file }: ServiceRecord): ParsedFile {
-  const [unit = ''] = unitsOfService(project, {
-    name,
-    replicas: replicas === 'global' ? replicas : 1,
-  })
-  const { spec, options } = parseNewFile(unit, { text: file, fileName: unit })
-  if (spec.runsAs === 'container') return { spec, options }
-  throw badRequest(`a project has only containers, but ${describeHostUnit(spec, unit)}`)
-}
-
 /**
  * Identifies a file of a service. The id ignores comments. It includes the service's name, because `%p` expands to that
  * name.
  */
-const versionIdOf = ({ name, file }: ServiceRecord): string =>
-  `${name}/${unitHash(parseOptions(file).options)}`
+const versionIdOf = ({ name }: ServiceRecord, options: ParsedFile['options']): string =>
+  `${name}/${unitHash(options)}`
 
-/** Returns the service versions that are in `services` but not in `before`. */
-function newVersions(
-  services: readonly ServiceRecord[],
+/** Returns the files that are not among those of the services `before`. */
+async function findNewFiles(
+  slices: TimeSlices,
+  files: readonly ServiceFile[],
   before: readonly ServiceRecord[],
-): readonly ServiceRecord[] {
-  const old = new Set(before.flatMap(versionsOf).map(versionIdOf))
-  return services.flatMap(versionsOf).filter((each) => !old.has(versionIdOf(each)))
+): Promise<readonly ServiceFile[]> {
+  const old = new Set<string>()
+  for (const service of before.flatMap(versionsOf)) {
+    old.add(versionIdOf(service, parseOptions(service.file).options))
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
+  }
+  return files.filter(({ service, options }) => !old.has(versionIdOf(service, options)))
 }
 
 /**
  * Checks the caller's permissions for new files that no unit uses yet, such as the file of a service with 0 replicas.
  * Without this check, the user who later scales the service up would get the error.
  */
-function requireMaySubmitUnusedFiles(
+async function requireMaySubmitUnusedFiles(
+  slices: TimeSlices,
   permissions: Permissions,
   { project, services }: Deployment,
-  before: readonly ServiceRecord[],
-): void {
-  const used = new Set([...new Set(unitsOf(project, services).values())].map(versionIdOf))
-  for (const service of newVersions(services, before)) {
-    if (used.has(versionIdOf(service))) continue
-    const parsed = parseService(project, service)
+  newFiles: readonly ServiceFile[],
+): Promise<void> {
+  const used = [...new Set(unitsOf(project, services).values())]
+  for (const parsed of newFiles) {
+    const { name, file } = parsed.service
+    if (used.some((each) => each.name === name && each.file === file)) continue
     authorizeSubmit(permissions, parsed, parsed.spec.name)
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
   }
 }
 
@@ -179,16 +163,16 @@ function requireMaySubmitUnusedFiles(
  */
 function findUnprivilegedFiles(
   { isPrivileged }: Permissions,
-  services: readonly ServiceRecord[],
-  current: Pick<Awaited<ReturnType<typeof readProject>>, 'stored' | 'services'>,
+  files: readonly ServiceFile[],
+  newFiles: readonly ServiceFile[],
+  project: ProjectRecord | undefined,
 ): readonly string[] {
+  const idOf = ({ service, options }: ServiceFile): string => versionIdOf(service, options)
   const known = new Set([
-    ...(current.stored?.value.revisions.flatMap((each) => each.unprivilegedFiles ?? []) ?? []),
-    ...(isPrivileged ? [] : newVersions(services, current.services).map(versionIdOf)),
+    ...(project?.revisions.flatMap((each) => each.unprivilegedFiles ?? []) ?? []),
+    ...(isPrivileged ? [] : newFiles.map(idOf)),
   ])
-  return [...new Set(services.flatMap(versionsOf).map(versionIdOf))].filter((each) =>
-    known.has(each),
-  )
+  return [...new Set(files.map(idOf)).intersection(known)]
 }
 
 /**
@@ -243,7 +227,7 @@ export async function decideDeployment(
   context: Context,
   requested: Deployment,
 ): Promise<Decision<DeploymentResponse>> {
-  const { project, basedOn } = requested
+  const { project, files, basedOn } = requested
   const current = await readProject(context, project)
   if (current.number !== basedOn) {
     const message = `somebody else has changed the project ${project} meanwhile`
@@ -252,10 +236,12 @@ export async function decideDeployment(
   const autoscaled = await findAutoscaled(context, project, current.services)
   const marked = markUnprivilegedBuilds(context.permissions, requested.services, current.services)
   const services = keepAutoscaledReplicas(marked, { ...current, autoscaled })
-  const unprivilegedFiles = findUnprivilegedFiles(context.permissions, services, current)
+  const [slices, record] = [new TimeSlices(context.clock), current.stored?.value]
+  const newFiles = await findNewFiles(slices, files, current.services)
+  const unprivilegedFiles = findUnprivilegedFiles(context.permissions, files, newFiles, record)
   const deployment = { ...requested, services, unprivilegedFiles }
-  requireMaySubmitUnusedFiles(context.permissions, deployment, current.services)
-  await requireNoClash(context, project, services)
+  await requireMaySubmitUnusedFiles(slices, context.permissions, deployment, newFiles)
+  await requireNoClash(context, project, files)
   const unitDecisions = await decideUnits(context, deployment, current.services)
   const deployed = unitDecisions.map(({ value }) => value)
   const warnings = await checkInterruptions(context, deployment, deployed)
@@ -271,10 +257,10 @@ export async function decideDeployment(
     return combine(response, unitDecisions, { compare: current.guards, then })
   }
   const number = current.number + 1
-  const all = [...(current.stored?.value.revisions ?? []), summaryOf(context, deployment, number)]
+  const all = [...(record?.revisions ?? []), summaryOf(context, deployment, number)]
   const revisions = all.slice(-revisionsKept)
   const dropped = all.slice(0, -revisionsKept)
-  const restored = await findIdenticalRevision(context, requested, current.stored?.value)
+  const restored = await findIdenticalRevision(context, requested, record)
   const decision = combine({ ...response, number }, unitDecisions, {
     compare: current.guards,
     then: [
@@ -298,12 +284,12 @@ export async function decideDeployment(
 
 const summaryOf = (
   { clock }: Context,
-  { project, services, rollbackCause, unprivilegedFiles }: CheckedDeployment,
+  { files, rollbackCause, unprivilegedFiles }: CheckedDeployment,
   number: number,
 ): ProjectRecord['revisions'][number] => ({
   number,
   createdMs: clock.wallMs(),
-  ...referencedBlobsAndSecrets(project, services),
+  ...referencedBlobsAndSecrets(files),
   ...(unprivilegedFiles.length > 0 && { unprivilegedFiles: [...unprivilegedFiles] }),
   ...(rollbackCause !== undefined && { rollbackCause }),
 })
@@ -432,12 +418,14 @@ export const unknownProjectError = (name: string): JangadaError =>
 
 async function decideUnits(
   context: Context,
-  { project, services, start, unprivilegedFiles }: Omit<CheckedDeployment, 'basedOn'>,
+  { project, services, start, unprivilegedFiles }: Omit<CheckedDeployment, 'basedOn' | 'files'>,
   before: readonly ServiceRecord[],
 ): Promise<readonly UnitDecision[]> {
   const [oldUnits, newUnits] = [unitsOf(project, before), unitsOf(project, services)]
   const decisions: UnitDecision[] = []
+  const slices = new TimeSlices(context.clock)
   for (const [name, service] of newUnits) {
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
     const found = await findUnit(context, context.permissions, requireName(name))
     const old = oldUnits.get(name)
     const isOwn = (unit: UnitRecord): boolean =>
@@ -460,6 +448,7 @@ async function decideUnits(
     )
   }
   for (const [name, service] of oldUnits) {
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
     const found = newUnits.has(name) ? undefined : await readLocalRecord(context.store, units, name)
     if (found === undefined || !hasFileOf(found.value, service)) continue
     const { then } = await decideDestroy(context, context.permissions, requireName(name))
@@ -493,8 +482,9 @@ async function decideUnit(
   const source = { text: service.file, fileName: name }
   const desired = mustRun ? 'launched' : (found?.value.desired ?? 'launched')
   const unit = { name, service: service.name }
-  if (found === undefined || !hasContent(found.value, hashOf(name, source))) {
-    const submitter = unprivilegedFiles.includes(versionIdOf(service)) ? unprivileged : undefined
+  if (found === undefined || !hasFileOf(found.value, service)) {
+    const id = versionIdOf(service, parseOptions(service.file).options)
+    const submitter = unprivilegedFiles.includes(id) ? unprivileged : undefined
     // A project has only containers, even if the expansion of `%i` would turn a file into a host unit.
     const permissions = { ...context.permissions, mayUseHostUnits: false }
     const stored = { ...source, record: { submitter } }

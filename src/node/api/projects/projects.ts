@@ -5,7 +5,7 @@ import { JangadaError } from '../../../base/errors.ts'
 import { listNames } from '../../../base/text/text.ts'
 import { isProjectName, projectUnitsMax, unitsOfService } from '../../../base/units/projects.ts'
 import { members, projectRevisions, projects, secrets } from '../../../core/records/keyspace.ts'
-import type { ProjectRecord, ServiceRecord } from '../../../core/records/schemas/project.ts'
+import type { ProjectRecord } from '../../../core/records/schemas/project.ts'
 import { secretBytesMax } from '../../../core/records/schemas/trust.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
@@ -47,6 +47,7 @@ import {
   unknownProjectError,
   referencedBlobsAndSecrets,
 } from './deployment.ts'
+import { parseServiceFiles, type ServiceFile } from './service-files.ts'
 
 const deploymentSchema = Type.Object({
   services: Type.Array(serviceSchema, { maxItems: projectUnitsMax }),
@@ -127,9 +128,17 @@ export const projectRoutes = (context: ApiContext): Route[] => [
     handler: async ({ params, body, caller }) => {
       const project = requireProjectName(params.name)
       await readAndRequireFeature(context.store, 'projects')
-      const copyWarnings = await replicateBlobs(context, project, body.services)
       const { services, start, basedOn, rollsBack } = body
-      const deployment = { project, services, start, basedOn, ...(rollsBack && { rollsBack }) }
+      const files = await parseServiceFiles(context.clock, project, services)
+      const copyWarnings = await replicateBlobs(context, project, files)
+      const deployment = {
+        project,
+        services,
+        files,
+        start,
+        basedOn,
+        ...(rollsBack && { rollsBack }),
+      }
       const response = await commitAndAwaitApplied(context.store, () =>
         decideDeployment({ ...context, permissions: permissionsOf(caller) }, deployment),
       )
@@ -194,21 +203,21 @@ const pauseRoute = (context: ApiContext): Route =>
 async function replicateBlobs(
   context: ApiContext,
   project: string,
-  services: readonly ServiceRecord[],
+  files: readonly ServiceFile[],
 ): Promise<DeploymentWarning[]> {
   const singleCopies = new Set<string>()
-  for (const digest of referencedBlobsAndSecrets(project, services).blobs) {
+  for (const digest of referencedBlobsAndSecrets(files).blobs) {
     if ((await requireBlobStore(context).replicate(digest)) < 2) singleCopies.add(digest)
   }
   if (singleCopies.size === 0) return []
   const allMembers = await listRecords(context.store, members, 'local')
   // With one member, the blobs are as safe as the store itself.
   if (new Set(allMembers.map(({ value }) => value.machineId)).size < 2) return []
-  const affected = services.filter((service) =>
-    referencedBlobsAndSecrets(project, [service]).blobs.some((digest) => singleCopies.has(digest)),
+  const affected = files.flatMap(({ service, spec }) =>
+    spec.blobs.some((digest) => singleCopies.has(digest)) ? service : [],
   )
   const reason =
-    `only one member has the files or built images of ${listNames(affected.map(({ name }) => name))}: the others did not ` +
+    `only one member has the files or built images of ${listNames([...new Set(affected.map(({ name }) => name))])}: the others did not ` +
     'take a copy, and will try again. If that member is lost first, run "jangada compose up" again. ' +
     'Next: check the members and their disks with "jangada status"'
   return affected.slice(0, 1).map((service) => {

@@ -3,7 +3,7 @@
  * that includes these units.
  */
 import * as Type from 'typebox'
-import { isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { isJangadaError } from '../../../base/errors.ts'
 import type { MachineId } from '../../../base/ids.ts'
 import { reasonsByMachine } from '../../../base/text/reasons.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
@@ -45,6 +45,7 @@ import {
   submitterOfCopy,
   missingTemplateError,
 } from './decisions.ts'
+import { RequestBudget } from './request-budget.ts'
 import {
   requireAccess,
   authorizeSubmit,
@@ -56,22 +57,6 @@ import {
 import { type Caller, type Route, route } from '../route.ts'
 
 const unitsMax = 1000
-/**
- * Maximum total length of the unit files that the node reads for one request. A template's file is counted again for
- * each instance.
- */
-const textCharactersMax = 8 * 1024 * 1024
-/**
- * Maximum number of `Conflicts=` and `Replaces=` patterns in one request, because the scheduler compares each pattern
- * with the names of all units. Without this limit, a template of 30 kB with 256 patterns and a thousand
- * instances took minutes.
- */
-const patternsMax = 4096
-/**
- * Maximum total number of ports in the units of one request. Each port is a record in memory, and a port range of ten
- * characters can cover thousands of ports.
- */
-const portsMax = 100_000
 /**
  * Only this many waiting units get detailed reasons, because each of them needs a check of all machines. The
  * other units get only the number of machines for each obstacle.
@@ -228,37 +213,27 @@ async function withUnits(
     replace: request.replace === true,
     areHostUnitsOn: records.settings?.hostUnits === true,
   }
-  const remaining = { characters: textCharactersMax, patterns: patternsMax, ports: portsMax }
+  const budget = new RequestBudget('plan', 'plan fewer units at a time')
   for (const { name, file } of ordered) {
-    remaining.characters -= (file ?? fileFor(units, name)).length
-    if (remaining.characters < 0)
-      throw tooLargeError(`${textCharactersMax} characters of unit files`)
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
+    budget.spendText(file ?? fileFor(units, name))
+    let record: UnitRecord
     try {
-      const record = recordOf(permissions, units, name, file, options)
-      units.set(name, record)
-      names.add(name)
-      if (slices.isSliceOver) await slices.yieldToEventLoop()
-      // Parse the file here, where the loop yields to the event loop between files. Later callers get the cached
-      // result.
-      const { needs, rules } = unitFileOf(record)
-      remaining.ports -= needs.ports.length
-      remaining.patterns -= (rules?.conflicts.length ?? 0) + (rules?.replaces.length ?? 0)
+      record = recordOf(permissions, units, name, file, options)
     } catch (error) {
       if (!isJangadaError(error)) throw error
       refused.push(toRow(records, name, 'refused', null, error.message))
+      continue
     }
-    if (remaining.ports < 0) throw tooLargeError(`${portsMax} ports`)
-    if (remaining.patterns < 0)
-      throw tooLargeError(`${patternsMax} names in Conflicts= and Replaces=`)
+    units.set(name, record)
+    names.add(name)
     if (slices.isSliceOver) await slices.yieldToEventLoop()
+    // Parse the file here, where the loop yields to the event loop between files. Later callers get the cached result.
+    const { needs, rules } = unitFileOf(record)
+    budget.spendParsed(needs, rules)
   }
   return { units, names, refused }
 }
-
-const tooLargeError = (limit: string): JangadaError =>
-  new JangadaError('JGD_TOO_LARGE', `the units of one plan have at most ${limit}`, {
-    hint: 'plan fewer units at a time',
-  })
 
 /** The file to read when the request has none for the unit: the template's file, or else the unit's current file. */
 function fileFor(units: ReadonlyMap<string, UnitRecord>, name: string): string {

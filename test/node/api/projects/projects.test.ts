@@ -290,3 +290,23 @@ t.test('a worker replicates the blobs of a submitted unit to the members', async
   t.equal((await node.ask('PUT', '/v1/units/b.service', { file })).status, 201)
   t.same(replicated, [digest])
 })
+
+t.test('a project with many services does not block the event loop', async (t) => {
+  const node = await makeNode()
+  const { clock } = node.context
+  // Every reading of this clock ends a time slice, so each file gets a turn of the event loop, however fast it is parsed.
+  let nowMs = clock.monotonicMs()
+  t.intercept(clock, 'monotonicMs', { value: () => (nowMs += 5) })
+  const turns = t.capture(clock, 'atEndOfLoopTurn', clock.atEndOfLoopTurn)
+  const services = Array.from({ length: 200 }, (_, at) => service(`web${at}`))
+  t.equal((await deploy(node, 0, services)).status, 200)
+  t.ok(turns().length >= 2 * services.length, 'between the files, and between the units')
+})
+
+t.test('the files of a project have limits together, and every replica counts', async (t) => {
+  const node = await makeNode()
+  const file = unitFile('-p 20000-20599:20000-20599 busybox true')
+  t.equal(codeOf(await deploy(node, 0, [service('web', file, 200)])), 'JGD_TOO_LARGE')
+  t.same(await unitNames(node), [])
+  t.equal((await deploy(node, 0, [service('web', file, 2)])).status, 200)
+})

@@ -1,0 +1,48 @@
+/** Parses the unit files of a deployment: each once, in time slices, and within the limits for one request. */
+import { requireUnitCount, unitsOfService } from '../../../base/units/projects.ts'
+import { type ServiceRecord, versionsOf } from '../../../core/records/schemas/project.ts'
+import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
+import type { ContainerUnitSpec } from '../../../core/units/types.ts'
+import type { Clock } from '../../../ports/clock.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
+import { badRequest } from '../errors.ts'
+import { describeHostUnit } from '../permissions.ts'
+import { parseNewFile } from '../units/decisions.ts'
+import { RequestBudget } from '../units/request-budget.ts'
+
+/** One version of a service (a service with canaries has two), parsed under the name of its first unit. */
+export interface ServiceFile extends ParsedFile {
+  readonly service: ServiceRecord
+  readonly spec: ContainerUnitSpec
+}
+
+export const firstUnitOf = (project: string, { name, replicas }: ServiceRecord): string =>
+  unitsOfService(project, { name, replicas: replicas === 'global' ? replicas : 1 })[0] ?? ''
+
+/** Rejects if a file is invalid, and with JGD_TOO_MANY or JGD_TOO_LARGE if the project exceeds a limit. */
+export async function parseServiceFiles(
+  clock: Clock,
+  project: string,
+  services: readonly ServiceRecord[],
+): Promise<readonly ServiceFile[]> {
+  requireUnitCount(services)
+  if (new Set(services.map(({ name }) => name)).size < services.length) {
+    throw badRequest('two services have the same name')
+  }
+  const budget = new RequestBudget('project', 'split the project, or use fewer replicas')
+  const slices = new TimeSlices(clock)
+  const files: ServiceFile[] = []
+  for (const service of services.flatMap(versionsOf)) {
+    const { file, replicas } = service
+    const copies = replicas === 'global' ? 1 : Math.max(1, replicas)
+    const unit = firstUnitOf(project, service)
+    budget.spendText(file, copies)
+    const { spec, options } = parseNewFile(unit, { text: file, fileName: unit })
+    if (spec.runsAs !== 'container')
+      throw badRequest(`a project has only containers, but ${describeHostUnit(spec, unit)}`)
+    budget.spendParsed(spec.needs, spec.placement, copies)
+    files.push({ service, spec, options })
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
+  }
+  return files
+}
