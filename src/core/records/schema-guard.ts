@@ -22,7 +22,7 @@ export function schemaGuard<S extends TSchema>(schema: S): (value: unknown) => v
 export function withKnownFields<S extends TSchema>(schema: S, value: Static<S>): Static<S> {
   const { properties, items } = schema as Partial<TObject> & { readonly items?: TSchema }
   if (items !== undefined && Array.isArray(value))
-    return value.map((item) => withKnownFields(items, item)) as Static<S>
+    return value.map((item: unknown) => withKnownFields(items, item)) as Static<S>
   if (properties === undefined || value === undefined) return value
   const fields = value as Readonly<Record<string, unknown>>
   const known: Record<string, unknown> = {}

@@ -194,8 +194,7 @@ export class LeaderControllers {
     })
     this.#liveness = liveness
     this.#leases = new LeaseController(context, leaderTerm)
-    const msUntilFenced = (machine: MachineId, graceMs: number): number =>
-      liveness.msUntilFenced(machine, graceMs)
+    const msUntilFenced = liveness.msUntilFenced.bind(liveness)
     const placement = new PlacementController(context, leaderTerm, msUntilFenced)
     this.#placement = placement
     const afterPlan = this.#options.createPowerController(context, leaderTerm, placement)

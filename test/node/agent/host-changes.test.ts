@@ -5,7 +5,7 @@
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { instanceFile } from '../../../src/core/units/sections/job-instance.ts'
-import { checkHeartbeat } from '../../../src/node/replica/heartbeat-messages.ts'
+import { acceptHeartbeat } from '../../../src/node/replica/heartbeat-messages.ts'
 import { replaceFile } from '../../../src/ports/files/disk.ts'
 import { AgentFixture } from './fixture.ts'
 
@@ -215,7 +215,7 @@ t.test('a heartbeat stays valid even if the missing disks have very long paths',
   await fixture.time.runFor(20_000)
   const heartbeat = fixture.heartbeats.at(-1)?.heartbeat
   t.match(heartbeat?.conditions, [{ type: 'MountMissing' }])
-  t.doesNotThrow(() => checkHeartbeat(heartbeat))
+  t.doesNotThrow(() => acceptHeartbeat(heartbeat))
 })
 
 t.test(

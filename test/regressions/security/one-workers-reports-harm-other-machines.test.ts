@@ -100,11 +100,10 @@ await t.test('only the known fields of a report are stored', async (t) => {
   const state = report('own@0.service', { message: 'known', note: 'marker', addresses })
   const condition = { type: 'DiskPressure', status: true, reason: '', message: 'known' }
   const conditions = [{ ...condition, note: 'marker' }]
-  const from = cluster.records.revision
   await cluster.time.runUntilSettled(send(worker, [state], { conditions }), timeoutMs)
   await cluster.runFor(300)
   for (const key of [states.key(worker.id, 'own@0.service'), machines.key(worker.id)]) {
-    const versions = cluster.records.versionsSince(key, from).flatMap((item) => item ?? [])
+    const versions = cluster.records.versionsSince(key, 0).flatMap((item) => item ?? [])
     const text = versions.map(({ value }) => fromUtf8(value)).join()
     t.match(text, '"message":"known"')
     t.notMatch(text, 'marker')
