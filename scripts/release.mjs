@@ -40,7 +40,8 @@ await runMain(async () => {
   rmSync(directory, { recursive: true, force: true })
   mkdirSync(directory, { recursive: true })
   const inRelease = (name) => path.join(directory, name)
-  for (const file of [binary, image.path, inRoot('systemd/jangada.service')]) {
+  const services = ['jangada', 'jangada-shutdown'].map((name) => inRoot(`systemd/${name}.service`))
+  for (const file of [binary, image.path, ...services]) {
     copyFileSync(file, inRelease(path.basename(file)))
   }
   await writeBinarySbom(binary, inRelease('jangada.cdx.json'))

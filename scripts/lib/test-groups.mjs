@@ -56,6 +56,7 @@ export const longScenarios = [
   'test/node/jobs/tables.rack',
   'test/node/agent/fencing.rack',
   'test/node/agent/restart.rack',
+  'test/node/agent/shut-down.rack',
   'test/scenarios/untrusted',
   'test/node/secrets/secrets.rack',
   'test/node/enrol/ca-rotation.rack',

@@ -57,6 +57,8 @@ export async function runDaemon(config: UpConfig, stop: AbortSignal): Promise<vo
   const signal = AbortSignal.any([stop, end.signal])
   let node: RunningNode | undefined
   forceExitAfterDeadline(signal, { log, flush, step: () => node?.shutdownStep ?? 'starting' })
+  // From systemd/jangada-shutdown.service.
+  process.on('SIGUSR2', () => void Promise.resolve(node?.stopUnits()).then(() => end.abort()))
   nameProcess('jangada')
   tuneGcWhenHeapIsLarge()
   if (!raisePriority())

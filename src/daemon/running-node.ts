@@ -6,6 +6,7 @@ import type { ImageIdentity } from '../base/machines/image-manifest.ts'
 import { binaryFeatureLevel } from '../core/records/features.ts'
 import { parseMac } from '../core/netboot/hardware.ts'
 import { Agent } from '../node/agent/agent.ts'
+import { stopUnits } from '../node/agent/shut-down.ts'
 import type { OwnFacts } from '../node/agent/agent-options.ts'
 import type { Api } from '../node/api/api.ts'
 import type { ApiContext } from '../node/api/context.ts'
@@ -519,6 +520,16 @@ export class RunningNode {
   /** Writes the record of this machine again. */
   factsChanged(): void {
     this.#agent?.factsChanged()
+  }
+
+  /** Stops the units because the machine shuts down. Heartbeats go on, so no unit starts elsewhere yet. Never rejects. */
+  async stopUnits(): Promise<void> {
+    if (this.#agent?.knowsItsUnits !== true) return
+    this.#log.info('the machine shuts down: stopping its units')
+    const context = { clock: this.#clock, signal: this.#stopController.signal }
+    await stopUnits(context, this.#agent).catch((error: unknown) =>
+      this.#log.warn('cannot stop all units', { cause: describeError(error) }),
+    )
   }
 
   /** The current step of `stop`; undefined before `stop` is called. */

@@ -20,7 +20,7 @@ export const findDocumentedCommands = (...texts: readonly string[]): Command[] =
 /** The commands come from all pages. Here, `page` only names the working directory that the stories share. */
 const page = 'docs/README.md'
 export const install =
-  'install dist/jangada /usr/local/bin/; cp systemd/jangada.service /etc/systemd/system/'
+  'install dist/jangada /usr/local/bin/; cp systemd/*.service /etc/systemd/system/'
 /** The blank machine (a machine without an operating system) that the pages use as their example. */
 export const blank = { mac: '52:54:00:12:34:56', uuid: '68908c56-0000-4000-8000-000000000001' }
 export const blankId = blank.uuid.replaceAll('-', '')

@@ -58,7 +58,7 @@ async function onDefaultRack(t: Test, stories: readonly Story[]): Promise<void> 
 
 /** Removes Jangada from all hosts. */
 async function uninstall(rack: Rack): Promise<void> {
-  const uninstallScript = `umount ${jangadaPath}; rm ${jangadaPath}; rm /lib/systemd/system/jangada.service
+  const uninstallScript = `umount ${jangadaPath}; rm ${jangadaPath}; rm /lib/systemd/system/jangada*.service
     mkdir /etc/systemd/system; systemctl daemon-reload`
   for (const { name } of rack.spec.hosts) await rack.sh(name, ['sh', '-ec', uninstallScript])
 }

@@ -260,6 +260,11 @@ export class Agent {
     this.#reconcile('placements')
   }
 
+  /** False until the agent has read its placements. Until then, it neither starts nor stops anything. */
+  get knowsItsUnits(): boolean {
+    return this.#placedUnits.desired !== undefined && this.#previousStates !== undefined
+  }
+
   get isKeepingUnitsStopped(): boolean {
     return this.#isKeepingUnitsStopped
   }

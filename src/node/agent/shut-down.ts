@@ -1,4 +1,7 @@
-/** Stops the units of this machine, and then reboots it or switches it off. */
+/**
+ * Stops the units of this machine before it reboots or switches off. With live-restore, the containers keep running
+ * when the engine stops, so the shutdown would kill them.
+ */
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Agent } from './agent.ts'
 
@@ -30,10 +33,7 @@ export async function stopUnitsAndShutDown(
 ): Promise<void> {
   const { clock, signal } = context
   try {
-    // Stop the units first. With live-restore, the containers keep running when the engine stops, so the shutdown
-    // would kill them.
-    agent.stopUnits()
-    await waitUntilStopped(context, agent)
+    await stopUnits(context, agent)
     if (signal.aborted) return
     await shutDown()
     await sleep(clock, shutdownMsMax, signal)
@@ -44,7 +44,9 @@ export async function stopUnitsAndShutDown(
   }
 }
 
-async function waitUntilStopped({ clock, signal }: Context, agent: StoppableAgent): Promise<void> {
+/** Resolves when all units have stopped, or the node stops. Rejects after `stopMsMax`. */
+export async function stopUnits({ clock, signal }: Context, agent: StoppableAgent): Promise<void> {
+  agent.stopUnits()
   const endMs = clock.monotonicMs() + stopMsMax
   while (!signal.aborted) {
     const [unit] = agent.busyUnits()

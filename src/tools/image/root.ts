@@ -67,6 +67,7 @@ export function rootEntries(readAsset: ReadAsset): readonly TreeEntry[] {
       mode: 0o644,
     },
     file(`${units}/jangada.service.d/image.conf`, 'systemd/image/jangada-image.conf'),
+    file(`${units}/jangada-shutdown.service`, 'systemd/jangada-shutdown.service'),
     file(`${units}/jangada-disk.service`, 'systemd/image/jangada-disk.service'),
     file(`${units}/jangada-disk.path`, 'systemd/image/jangada-disk.path'),
     file(`${units}/jangada-late-disk.service`, 'systemd/image/jangada-late-disk.service'),

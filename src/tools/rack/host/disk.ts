@@ -159,6 +159,7 @@ async function readPackagedUnits(): Promise<Files> {
 
 const rackUnits = (): Files => ({
   'jangada.service': embeddedAsset('systemd/jangada.service'),
+  'jangada-shutdown.service': embeddedAsset('systemd/jangada-shutdown.service'),
   // The unit's hardening options give the node a new /proc, which would show the computer's boot id. Newer versions of
   // systemd also mount a new /sys. So bind-mount the host's own boot id and /sys/class again.
   'jangada.service.d/rack.conf': `[Service]
