@@ -3,13 +3,20 @@
 /**
  * What the clients do while the benchmark measures `/health`. `none`: nothing. `idle`: they open connections
  * and send nothing. `slow-readers` and `watchers`: they request a list or a watch, and never read the response.
- * `status`: they request the status page.
+ * `status`: they request the status page. `datagrams`: they flood each UDP port in turn (`datagrams.ts`).
  */
-export const loadKinds = ['none', 'idle', 'slow-readers', 'watchers', 'status'] as const
+export const loadKinds = [
+  'none',
+  'idle',
+  'slow-readers',
+  'watchers',
+  'status',
+  'datagrams',
+] as const
 export type LoadKind = (typeof loadKinds)[number]
 
 export interface LoadRequest {
-  readonly kind: LoadKind
+  readonly kind: Exclude<LoadKind, 'datagrams'>
   readonly host: string
   readonly seconds: number
   /** A token that may read keys. */
@@ -23,6 +30,7 @@ export const idlePerPort = 1000
 /** The number of slow readers, and of watchers. */
 export const readers = 200
 export const statusPerSecond = 1000
+export const datagramsPerSecond = 2000
 /** The number of clients that poll the status. */
 export const statusClients = 100
 /** The keys that slow readers list, and the key that is watched. */

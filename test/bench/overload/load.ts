@@ -8,7 +8,6 @@ import { setTimeout as pause } from 'node:timers/promises'
 import { connect as connectTls } from 'node:tls'
 import {
   idlePerPort,
-  type LoadKind,
   type LoadRequest,
   pagePrefix,
   ports,
@@ -24,7 +23,7 @@ const request = JSON.parse(process.argv[2] ?? '') as LoadRequest
 const { host, bearer } = request
 const endMs = performance.now() + request.seconds * 1000
 
-const loads: Readonly<Record<LoadKind, () => Promise<number>>> = {
+const loads: Readonly<Record<LoadRequest['kind'], () => Promise<number>>> = {
   none: async () => 0,
   idle: async () => {
     await Promise.all(

@@ -4,6 +4,7 @@
  * of the node. With `baseline`, the same run also measures a second build for comparison.
  */
 import path from 'node:path'
+import { nameServerPort } from '../../../src/base/network/overlay.ts'
 import { formatBearer, parseToken } from '../../../src/core/trust/token-text.ts'
 import { sleep } from '../../../src/ports/clock.ts'
 import { nodeService } from '../../../src/tools/rack/cluster.ts'
@@ -16,6 +17,7 @@ import {
 import { requestNode, statusOf } from '../../../src/tools/rack/demo/view.ts'
 import { runOrThrow } from '../../../src/tools/rack/processes/processes.ts'
 import type { Rack } from '../../../src/tools/rack/rack.ts'
+import { until } from '../../../src/tools/rack/until.ts'
 import { type Figure, quantile } from '../figures.ts'
 import { withRack } from '../rack.ts'
 import { type LoadKind, type LoadRequest, pagePrefix, watchedKey } from './load-request.ts'
@@ -46,6 +48,13 @@ Description=A unit that does not run
 ExecStart=/usr/bin/docker run busybox:jangada true
 `
 
+const overlayUnitFile = `[Service]
+ExecStart=/usr/bin/docker run --init --pull never busybox:jangada sleep 86400
+[X-Fleet]
+Global=true
+OverlayNetwork=bench:web
+`
+
 export interface OverloadOptions {
   readonly seconds: number
   /** The pause before each load. It lets the previous load's connections close, and the node release memory. */
@@ -55,8 +64,14 @@ export interface OverloadOptions {
   readonly baseline: string | undefined
 }
 
+/** One period of load. `run` resolves with the JSON that its clients have printed. */
+interface Load {
+  readonly kind: string
+  readonly run: () => Promise<string>
+}
+
 interface LoadFigures {
-  readonly kind: LoadKind
+  readonly kind: string
   /** The latency of each `/health` request in milliseconds, or the reason why it failed. */
   readonly health: readonly (number | string)[]
   readonly elections: number
@@ -64,6 +79,8 @@ interface LoadFigures {
   readonly grownMb: number
   /** The number of responses that the load clients received; 0 for loads that never read. */
   readonly responses: number
+  /** The rate at which a flood of datagrams was sent. */
+  readonly perSecond?: number
 }
 
 export async function benchOverload(
@@ -78,21 +95,22 @@ export async function benchOverload(
   ]
   const figures: Figure[] = []
   for (const { name, options, hasGoals } of builds) {
-    await withRack({ hosts: 4, clusterHosts: members, ...options }, async (rack) => {
-      const bearer = await prepare(rack)
-      for (const kind of loads) {
-        await makeLeader(rack, leader, observer)
-        await sleep(rack.clock, settleSeconds * 1000)
-        const result = await measure(rack, {
-          kind,
-          host: rack.host(leader).address,
-          seconds,
-          bearer,
-        })
-        progress(`${name}: ${lineOf(result)}`)
-        figures.push(...figuresOf(name, result, hasGoals))
-      }
-    })
+    await withRack(
+      { hosts: 4, clusterHosts: members, bootLink: 'eth0', ...options },
+      async (rack) => {
+        const bearer = await prepare(rack)
+        const request = { host: rack.host(leader).address, seconds, bearer }
+        const periods: Load[] = []
+        for (const kind of loads) periods.push(...(await periodsOf(rack, kind, request)))
+        for (const load of periods) {
+          await makeLeader(rack, leader, observer)
+          await sleep(rack.clock, settleSeconds * 1000)
+          const result = await measure(rack, load, seconds)
+          progress(`${name}: ${lineOf(result)}`)
+          figures.push(...figuresOf(name, result, hasGoals))
+        }
+      },
+    )
   }
   return figures
 }
@@ -123,15 +141,63 @@ async function prepare(rack: Rack): Promise<string> {
   return formatBearer(token)
 }
 
-async function measure(rack: Rack, request: LoadRequest): Promise<LoadFigures> {
-  const { kind, seconds } = request
+async function periodsOf(
+  rack: Rack,
+  kind: LoadKind,
+  request: Omit<LoadRequest, 'kind'>,
+): Promise<readonly Load[]> {
+  const { host, seconds } = request
+  if (kind !== 'datagrams') {
+    const argument = JSON.stringify({ ...request, kind })
+    return [{ kind, run: () => runInLoadHost(rack, seconds, 'load.ts', argument) }]
+  }
+  const { pid, nameServer } = await startOverlayContainer(rack)
+  const sockets = await rack.sh(leader, ['ss', '-Hlun'])
+  const ports = new Set(
+    sockets.matchAll(/^\S+ +\d+ +\d+ +\S+:(\d+) /gm).map(([, port = '']) => port),
+  )
+  const script = path.join(import.meta.dirname, 'datagrams.ts')
+  const inContainer = ['nsenter', '-t', pid, '-n', process.execPath, script, nameServer]
+  return [...ports]
+    .toSorted((a, b) => Number(a) - Number(b))
+    .map((port) => ({
+      kind: `datagrams to ${port}`,
+      // The firewall lets only containers reach the name server.
+      run: () =>
+        port === String(nameServerPort)
+          ? rack.sh(leader, [...inContainer, port, String(seconds)], {
+              timeoutMs: seconds * 1000 + 60_000,
+            })
+          : runInLoadHost(rack, seconds, 'datagrams.ts', host, port, String(seconds)),
+    }))
+}
+
+/** Starts a container on every machine, so that they open the ports of the overlay. Describes that of the leader. */
+async function startOverlayContainer(rack: Rack): Promise<{ pid: string; nameServer: string }> {
+  const unit = { file: overlayUnitFile, desired: 'launched' }
+  await requestNode(rack, leader, 'PUT', '/v1/units/web.service', unit)
+  const inspect =
+    'docker ps -q | xargs -r docker inspect -f "{{.State.Pid}} {{index .HostConfig.Dns 0}}"'
+  return until(
+    rack.clock,
+    { what: 'the container runs', timeoutMs: 120_000, pollMs: 500 },
+    async () => {
+      const [pid = '', nameServer] = (await rack.sh(leader, ['sh', '-c', inspect]))
+        .trim()
+        .split(' ')
+      return nameServer === undefined ? undefined : { pid, nameServer }
+    },
+  )
+}
+
+async function measure(rack: Rack, { kind, run }: Load, seconds: number): Promise<LoadFigures> {
   // Another member may have become the leader during the pause.
   await makeLeader(rack, leader, observer)
   const beforeMb = await memoryOf(rack)
   const { term } = await statusOf(rack, observer)
   const untilMs = rack.clock.monotonicMs() + seconds * 1000
   const [load, health, observed] = await Promise.all([
-    runInLoadHost(rack, seconds, 'load.ts', JSON.stringify(request)),
+    run(),
     requestHealth(rack, seconds),
     observe(rack, untilMs),
     kind === 'watchers' ? writeWatchedKey(rack, untilMs) : undefined,
@@ -145,7 +211,7 @@ async function measure(rack: Rack, request: LoadRequest): Promise<LoadFigures> {
     elections: (await statusOf(rack, observer)).term - term,
     lost: observed.lost,
     grownMb: observed.highestMb - beforeMb,
-    responses: (JSON.parse(load) as { responses: number }).responses,
+    ...(JSON.parse(load) as Pick<LoadFigures, 'responses' | 'perSecond'>),
   }
 }
 
@@ -208,7 +274,7 @@ const shareInTime = ({ health }: LoadFigures): number =>
   health.filter((ms) => typeof ms === 'number' && ms <= healthLatencyGoalMs).length / health.length
 
 function lineOf(result: LoadFigures): string {
-  const { kind, health, elections, lost, grownMb, responses } = result
+  const { kind, health, elections, lost, grownMb, responses, perSecond } = result
   const share = (shareInTime(result) * 100).toFixed(1)
   const times = health.filter((ms) => typeof ms === 'number')
   const failures = Map.groupBy(
@@ -220,7 +286,8 @@ function lineOf(result: LoadFigures): string {
   return (
     `${kind}: ${share} % of /health within ${healthLatencyGoalMs} ms, p99 ${p99} ms${failed.join('')}, ` +
     `${elections} elections, lost: ${lost.join(' ') || 'none'}, ${grownMb.toFixed(0)} MB more` +
-    (responses === 0 ? '' : `, ${responses} responses`)
+    (responses === 0 ? '' : `, ${responses} responses`) +
+    (perSecond === undefined ? '' : `, ${perSecond.toFixed(0)} sent a second`)
   )
 }
 
