@@ -65,14 +65,24 @@ export interface UnitFile {
 /** Twice the number of units that the scheduler is designed for. The oldest entry is dropped first. */
 const filesMax = 200_000
 
-/** Keyed by unit name, with the hash of the file. `parseUnitFiles` and `forgetUnitFile` drop removed units. */
-const parsedFiles = new Map<string, { readonly hash: string; readonly file: UnitFile }>()
+interface HashedFile {
+  readonly hash: string
+  readonly file: UnitFile
+}
+
+/**
+ * The last two files of each unit, by unit name. `parseUnitFiles` and `forgetUnitFile` drop removed units. One file
+ * would not be enough: a request that checks new files would evict the current ones, and the leader's controllers
+ * would parse those again, all in one turn of the event loop.
+ */
+const parsedFiles = new Map<string, HashedFile & { readonly other: HashedFile | undefined }>()
 
 export function unitFileOf({ name, hash, file }: UnitRecord): UnitFile {
   const cached = parsedFiles.get(name)
   if (cached?.hash === hash) return cached.file
-  const parsed = parseOrShare(name, file)
-  parsedFiles.set(name, { hash, file: parsed })
+  const parsed = cached?.other?.hash === hash ? cached.other.file : parseOrShare(name, file)
+  const other = cached && { hash: cached.hash, file: cached.file }
+  parsedFiles.set(name, { hash, file: parsed, other })
   if (parsedFiles.size > filesMax) {
     for (const oldest of parsedFiles.keys().take(1)) parsedFiles.delete(oldest)
   }

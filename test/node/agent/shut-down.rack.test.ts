@@ -56,7 +56,7 @@ await t.test('the node stops a database before the power goes off, without a quo
   await powerOffAndOn()
   await rack.startService('n1', nodeService)
   t.same(await logAfterStart(2), ['opened', 'closed', 'opened'])
-  t.notMatch(await rack.logs('n2', 'jangada-shutdown'), /^.*: [0-9a-f]{12}$/m, 'not by docker stop')
+  t.notMatch(await rack.logs('n2', 'jangada-shutdown'), /^[0-9a-f]{12}$/m, 'not by docker stop')
 })
 
 await t.test('a restart of the node stops nothing, and a shutdown without it does', async (t) => {
@@ -65,5 +65,5 @@ await t.test('a restart of the node stops nothing, and a shutdown without it doe
   t.same(await logAfterStart(2), ['opened', 'closed', 'opened'])
   await powerOffAndOn()
   t.same((await logAfterStart(3)).slice(2), ['opened', 'closed', 'opened'])
-  t.match(await rack.logs('n2', 'jangada-shutdown'), /^.*: [0-9a-f]{12}$/m, 'by docker stop')
+  t.match(await rack.logs('n2', 'jangada-shutdown'), /^[0-9a-f]{12}$/m, 'by docker stop')
 })

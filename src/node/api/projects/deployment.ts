@@ -41,7 +41,6 @@ import {
 } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { StoreContext } from '../context.ts'
-import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
 import { authorizeSubmit, type Permissions } from '../permissions.ts'
 import {
   decideDesired,
@@ -54,7 +53,7 @@ import {
 import { requireNoClash } from './clashes.ts'
 import { checkInterruptions } from './interruptions.ts'
 import type { DeployedUnit, DeploymentResponse } from './response-schemas.ts'
-import type { ServiceFile } from './service-files.ts'
+import { type ServiceFile, versionIdOf } from './service-files.ts'
 
 export interface Deployment {
   readonly project: string
@@ -116,13 +115,6 @@ const unitsOf = (
     }),
   )
 
-/**
- * Identifies a file of a service. The id ignores comments. It includes the service's name, because `%p` expands to that
- * name.
- */
-const versionIdOf = ({ name }: ServiceRecord, options: ParsedFile['options']): string =>
-  `${name}/${unitHash(options)}`
-
 /** Returns the files that are not among those of the services `before`. */
 async function findNewFiles(
   slices: TimeSlices,
@@ -131,10 +123,10 @@ async function findNewFiles(
 ): Promise<readonly ServiceFile[]> {
   const old = new Set<string>()
   for (const service of before.flatMap(versionsOf)) {
-    old.add(versionIdOf(service, parseOptions(service.file).options))
+    old.add(versionIdOf(service))
     if (slices.isSliceOver) await slices.yieldToEventLoop()
   }
-  return files.filter(({ service, options }) => !old.has(versionIdOf(service, options)))
+  return files.filter(({ id }) => !old.has(id))
 }
 
 /**
@@ -167,12 +159,11 @@ function findUnprivilegedFiles(
   newFiles: readonly ServiceFile[],
   project: ProjectRecord | undefined,
 ): readonly string[] {
-  const idOf = ({ service, options }: ServiceFile): string => versionIdOf(service, options)
   const known = new Set([
     ...(project?.revisions.flatMap((each) => each.unprivilegedFiles ?? []) ?? []),
-    ...(isPrivileged ? [] : newFiles.map(idOf)),
+    ...(isPrivileged ? [] : newFiles.map(({ id }) => id)),
   ])
-  return [...new Set(files.map(idOf)).intersection(known)]
+  return [...new Set(files.map(({ id }) => id)).intersection(known)]
 }
 
 /**
@@ -483,8 +474,7 @@ async function decideUnit(
   const desired = mustRun ? 'launched' : (found?.value.desired ?? 'launched')
   const unit = { name, service: service.name }
   if (found === undefined || !hasFileOf(found.value, service)) {
-    const id = versionIdOf(service, parseOptions(service.file).options)
-    const submitter = unprivilegedFiles.includes(id) ? unprivileged : undefined
+    const submitter = unprivilegedFiles.includes(versionIdOf(service)) ? unprivileged : undefined
     // A project has only containers, even if the expansion of `%i` would turn a file into a host unit.
     const permissions = { ...context.permissions, mayUseHostUnits: false }
     const stored = { ...source, record: { submitter } }

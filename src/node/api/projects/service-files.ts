@@ -2,6 +2,7 @@
 import { requireUnitCount, unitsOfService } from '../../../base/units/projects.ts'
 import { type ServiceRecord, versionsOf } from '../../../core/records/schemas/project.ts'
 import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
+import { parseOptions, unitHash } from '../../../core/units/syntax/options.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
@@ -12,9 +13,18 @@ import { RequestBudget } from '../units/request-budget.ts'
 
 /** One version of a service (a service with canaries has two), parsed under the name of its first unit. */
 export interface ServiceFile extends ParsedFile {
+  /** See `versionIdOf`. */
+  readonly id: string
   readonly service: ServiceRecord
   readonly spec: ContainerUnitSpec
 }
+
+/**
+ * Identifies a file of a service. The id ignores comments. It includes the service's name, because `%p` expands to that
+ * name.
+ */
+export const versionIdOf = ({ name, file }: ServiceRecord): string =>
+  `${name}/${unitHash(parseOptions(file).options)}`
 
 export const firstUnitOf = (project: string, { name, replicas }: ServiceRecord): string =>
   unitsOfService(project, { name, replicas: replicas === 'global' ? replicas : 1 })[0] ?? ''
@@ -41,7 +51,7 @@ export async function parseServiceFiles(
     if (spec.runsAs !== 'container')
       throw badRequest(`a project has only containers, but ${describeHostUnit(spec, unit)}`)
     budget.spendParsed(spec.needs, spec.placement, copies)
-    files.push({ service, spec, options })
+    files.push({ id: versionIdOf(service), service, spec, options })
     if (slices.isSliceOver) await slices.yieldToEventLoop()
   }
   return files
