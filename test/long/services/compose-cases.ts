@@ -66,7 +66,8 @@ const inspect = async ({ containers }: Project, format: string): Promise<readonl
 
 await waitForReady(3)
 await rack.stopService(laptop, 'docker')
-const token = await admin('token', 'create', '--scope', 'deploy')
+// Builds need the permission `privileged`.
+const token = await admin('token', 'create', '--scope', 'deploy', '--privileged')
 for (const host of ['n1', 'n2']) {
   const endpoint = `https://${rack.host(host).address}:7381`
   const add = ['context', 'add', host, '--endpoint', endpoint, '--token-file', '-']
@@ -292,7 +293,6 @@ secrets: {pin: {file: ./pin.txt}, key: {external: true}}`,
 })
 
 t.test('a project waits for a device, and starts on the machine that gets it', async (t) => {
-  // A device makes a service privileged, which the laptop's token does not allow. Root on a voter may deploy it.
   const home = projectOn(rack, 'home', 'n1')
   await home.write(
     'compose.yaml',
