@@ -15,8 +15,8 @@ export interface Needs extends Capacity {
   /** Fixed ports of the host. */
   readonly ports: readonly HostPort[]
   /**
-   * The names of the unit's local Docker volumes. The unit is placed on the machine that has them. Absent if there are
-   * none.
+   * The names of the unit's local Docker volumes, and `hostPathsVolumeOf` if it keeps data under a host path. The unit
+   * is placed on the machine that has them. Absent if there are none.
    */
   readonly volumes?: readonly string[]
   /** The paths of the devices that the machine must have. They are not reserved. Absent if there are none. */
@@ -46,3 +46,15 @@ export function needsOfEndedUnit(needs: Needs): Needs {
   cachedNeeds.set(needs, remaining)
   return remaining
 }
+
+/**
+ * The entry of `Needs.volumes` that stands for all writable host paths of a unit. Each unit has its own entry, because
+ * the same path is another directory on each machine. No volume of an engine has a colon in its name.
+ */
+export const hostPathsVolumeOf = (unit: string): string => `${unit}:paths`
+
+export const isHostPathsVolume = (volume: string): boolean => volume.endsWith(':paths')
+
+/** Names an entry of `Needs.volumes` in a message, after "its". */
+export const describeVolume = (volume: string): string =>
+  isHostPathsVolume(volume) ? 'host path data' : `volume ${volume}`

@@ -8,6 +8,7 @@ import type { BlobSource, FileAccess } from '../../base/units/blobs.ts'
 import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { sha1 } from '../../base/encoding/sha1.ts'
 import type { LocalComputer } from '../../base/units/projects.ts'
+import { interfacePath, isWithin, mayHoldData } from '../units/data-paths.ts'
 import { parseBytes } from '../units/docker-values.ts'
 import { declarationOf, declaredName } from './declarations.ts'
 import { isDockerSocket, useClusterSocket, wantsClusterSocket } from './docker-socket.ts'
@@ -30,15 +31,21 @@ interface Mount {
 /** People put these into a directory that is otherwise empty, because Git does not keep empty directories. */
 const placeholderFile =
   /^(?:\.git(?:keep|ignore)|\.keep|\.placeholder|\.empty|\.DS_Store|readme(?:\.md|\.txt)?)$/i
-/** Mounting these host paths causes no warning: they are interfaces and settings of the machine, and hold no data. */
-const interfacePath = /^\/(?:dev|proc|run|sys|var\/run|etc\/(?:localtime|timezone))(?:\/|$)/
-/** Mounting these host paths in a file causes no warning: every machine has them, and they hold no data of a service. */
-const systemPath = /^\/(?:$|tmp\/?$|(?:tmp\/\.X11-unix|lib|var\/(?:log|lib\/docker))(?:\/|$))/
 /**
- * Every machine has these paths too, but they count as system paths only when mounted read-only. A service might store
- * data below them, for example in `/etc/letsencrypt`.
+ * Every machine has these paths, so they cause no warning when mounted read-only. A service might store data below
+ * them, for example in `/etc/letsencrypt`.
  */
 const readableSystemPath = /^\/(?:etc|usr)(?:\/|$)/
+/** The keys that let a service move although it writes to a host path, each with its key in a unit file. */
+const hostPathKeys = { 'x-shared-paths': 'SharedPaths', 'x-disposable-paths': 'DisposablePaths' }
+/** The values of `Mount.options` that the engine applies to each kind of mount. */
+const optionsOfKind = {
+  'a host path': /^(?:z|Z|r?shared|r?slave|r?private)$/,
+  'a volume': /^(?:z|Z|nocopy)$/,
+  'a volume with labels or a driver': /^nocopy$/,
+  'a tmpfs': /^(?:size|mode)=/,
+  'uploaded files': /^$/,
+}
 /** The file name in the location of a mount that comes from `compose run --volume`. */
 export const volumeFlag = '--volume'
 /** A directory tree deeper than this counts as not empty. The limit also breaks symlink cycles. */
@@ -97,6 +104,8 @@ function mountsOf(
       item.warn(
         `only the mounts under "volumes" of ${other} are shared, not the volumes of its image`,
       )
+      if (!/^(?:ro|rw)$/.test(mode ?? 'rw'))
+        item.warn(`"${mode}" has no effect. For read-only, write ro`)
       const mounts = mountsOf(context, other, otherService, visited)
       return mounts.map((mount) => ({ ...mount, isReadOnly: mount.isReadOnly || mode === 'ro' }))
     })
@@ -158,6 +167,7 @@ function longMount(field: Field): Mount | undefined {
   ]
   // Accept and ignore this key. It changes nothing on Linux.
   field.get('consistency')
+  if (type === 'tmpfs') field.get('source').warnIfSet('a tmpfs has no source')
   if (bind.get('create_host_path').boolean() === false)
     bind
       .get('create_host_path')
@@ -176,11 +186,19 @@ function longMount(field: Field): Mount | undefined {
   return type && { field, type, source, target, isReadOnly, options }
 }
 
+/** The options of the mount that apply to its kind. Warns about the others. */
+function usableOptions({ field, options }: Mount, kind: keyof typeof optionsOfKind): string[] {
+  const usable = options.filter((each) => optionsOfKind[kind].test(each))
+  for (const each of options)
+    if (!usable.includes(each)) field.warn(`"${each}" has no effect on ${kind}`)
+  return usable
+}
+
 function addMount(context: ServiceContext, mount: Mount): void {
-  const { field, type, source, target, isReadOnly, options } = mount
+  const { field, type, source, target, isReadOnly } = mount
   if (type === 'bind') addPath(context, mount, field.at.directory)
   else if (type === 'tmpfs') {
-    const all = [...(isReadOnly ? ['ro'] : []), ...options]
+    const all = [...(isReadOnly ? ['ro'] : []), ...usableOptions(mount, 'a tmpfs')]
     addFlag(context, field, 'tmpfs', all.length === 0 ? target : `${target}:${all.join()}`)
   } else if (source.startsWith(anonymousMark)) {
     addVolumeFlag(context, mount, `${context.project.name}_${source.slice(anonymousMark.length)}`)
@@ -189,10 +207,12 @@ function addMount(context: ServiceContext, mount: Mount): void {
 
 function addVolumeFlag(
   context: ServiceContext,
-  { field, target, isReadOnly, options }: Mount,
+  mount: Mount,
   source: string,
+  kind: 'a volume' | 'a host path' = 'a volume',
 ): void {
-  const all = [...(isReadOnly ? ['ro'] : []), ...options]
+  const { field, target, isReadOnly } = mount
+  const all = [...(isReadOnly ? ['ro'] : []), ...usableOptions(mount, kind)]
   addFlag(
     context,
     field,
@@ -202,7 +222,7 @@ function addVolumeFlag(
 }
 
 function addDeclaredVolume(context: ServiceContext, mount: Mount): void {
-  const { field, source, target, isReadOnly, options } = mount
+  const { field, source, target, isReadOnly } = mount
   const declared = declarationOf(context, 'volumes', source, field)
   if (declared === undefined) return
   const { name, isExternal } = declaredName(context.project.name, source, declared)
@@ -216,19 +236,22 @@ function addDeclaredVolume(context: ServiceContext, mount: Mount): void {
     declared.warn(`the cluster does not know the volume ${name}, so it starts empty`)
   }
   const device = driverOptions.get('device').text()
-  if (
-    driver === 'local' &&
-    device !== undefined &&
-    /\bbind\b/.test(driverOptions.get('o').text() ?? '')
-  ) {
-    addPath(context, { ...mount, source: device, options: [] }, declared.at.directory)
+  const flags = (driverOptions.get('o').text() ?? '').split(',').map((each) => each.trim())
+  if (driver === 'local' && device !== undefined && flags.includes('bind')) {
+    declared.get('labels').warnIfSet('the volume is mounted as a path')
+    // The image's files are never copied into a path.
+    const options = [...mount.options, ...flags].filter(
+      (each) => !/^(?:|bind|ro|rw|nocopy)$/.test(each),
+    )
+    const path = { source: device, options, isReadOnly: isReadOnly || flags.includes('ro') }
+    addPath(context, { ...mount, ...path }, declared.at.directory)
   } else if (driver === 'local' && !driverOptions.isSet && labels.length === 0) {
     addVolumeFlag(context, mount, name)
   } else {
     const fields = [
       ...['type=volume', `source=${name}`, `target=${target}`, `volume-driver=${driver}`],
       ...(isReadOnly ? ['readonly'] : []),
-      ...(options.includes('nocopy') ? ['volume-nocopy'] : []),
+      ...usableOptions(mount, 'a volume with labels or a driver').map((each) => `volume-${each}`),
       ...driverOptions.pairs().map((pair) => `volume-opt=${pair}`),
       ...labels.map((pair) => `volume-label=${pair}`),
     ]
@@ -259,15 +282,33 @@ function displayPathOf(
 }
 
 /** On a command line, even a system path gets a warning: the user has probably just seen it on their own computer. */
-function warnAboutHostPath({ field, source, isReadOnly }: Mount): void {
-  if (interfacePath.test(source)) return
-  if (field.at.file === volumeFlag) {
-    field.warn(
+function addHostPath(context: ServiceContext, mount: Mount): void {
+  const { root, service, plan } = context
+  const { field, source, isReadOnly } = mount
+  addVolumeFlag(context, mount, source, 'a host path')
+  if (field.at.file === volumeFlag && !interfacePath.test(source)) {
+    return field.warn(
       `${source} is a path of the machine that runs the container, not of this computer. To send files, use a relative path with :ro. To get files out, write them to standard output`,
     )
-  } else if (!systemPath.test(source) && !(isReadOnly && readableSystemPath.test(source))) {
+  }
+  const lines = Object.entries(hostPathKeys).flatMap(([key, unitKey]) =>
+    [...root.get(key).items(), ...service.get(key).items()].flatMap((item) => {
+      const path = item.text() ?? ''
+      if (!/^\/[^"\p{Cc}]*$/u.test(path)) return item.error('expected an absolute path') ?? []
+      return isWithin(source, path) ? `${unitKey}="${path.replaceAll('%', '%%')}"` : []
+    }),
+  )
+  plan.hostPathLines.push(...lines)
+  const isGlobal = service.get('deploy').get('mode').text()?.startsWith('global') === true
+  if (lines.length > 0 || isGlobal || !mayHoldData(source)) return
+  if (!isReadOnly) {
+    plan.hasHostPathData = true
     field.warn(
-      `${source} is a path of the machine that runs the service, and does not move with it. For data, use a volume`,
+      `${source} is a path of the machine that first runs the service. The service stays there, and waits while that machine is down. To let it move, list the path under x-shared-paths or x-disposable-paths`,
+    )
+  } else if (!readableSystemPath.test(source)) {
+    field.warn(
+      `${source} is a path of the machine that runs the service, and does not move with it. If every machine has it, list it under x-shared-paths`,
     )
   }
 }
@@ -276,10 +317,7 @@ function addPath(context: ServiceContext, mount: Mount, base: string): void {
   const { project, options, plan } = context
   const { field, source, target, isReadOnly } = mount
   const path = localPath(project, base, source)
-  if (path === undefined) {
-    warnAboutHostPath(mount)
-    return addVolumeFlag(context, mount, source)
-  }
+  if (path === undefined) return addHostPath(context, mount)
   const { computer } = project
   const displayName = displayPathOf(project, path, source)
   const volume = `${project.name}_${slugOf(displayName)}`
@@ -295,6 +333,7 @@ function addPath(context: ServiceContext, mount: Mount, base: string): void {
       field.warn(
         `${displayName} is uploaded. What the container writes there is not kept when the files change or the service moves. Add :ro if it only reads`,
       )
+    usableOptions(mount, 'uploaded files')
     const blob: BlobSource = { kind: 'path', origin: `${project.name} ${displayName}`, path }
     plan.blobMounts.push({ source: blob, displayName, at: field.at, target, isReadOnly })
     return undefined
@@ -311,8 +350,7 @@ function addPath(context: ServiceContext, mount: Mount, base: string): void {
     field.warn(`${displayName} ${reason}, so the container gets a volume that starts empty`)
   }
   plan.volumePaths.push(displayName)
-  const volumeOptions = mount.options.filter((each) => !/shared|slave|private/.test(each))
-  return addVolumeFlag(context, { ...mount, options: volumeOptions }, volume)
+  return addVolumeFlag(context, mount, volume)
 }
 
 /** A tree with only empty directories and placeholders, such as `data/db/.gitkeep`, contains no files. */

@@ -93,6 +93,7 @@ function copyOf(
   const words = command.length === 0 ? service.command : [...entrypointWords, ...command]
   return {
     ...service,
+    ...(service.hasHostPathData && { pathsOf: `${project}-${service.name}@1.service` }),
     replicas: 1,
     dependencies: service.dependencies.filter(({ isBound }) => !skipsDependencies || isBound),
     ports: [],

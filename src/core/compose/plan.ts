@@ -37,6 +37,12 @@ export interface ServicePlan {
   readonly blobMounts: BlobMountPlan[]
   /** The paths on the user's computer that become volumes, in the format of `BlobMountPlan.displayName`. */
   readonly volumePaths: string[]
+  /** The lines `SharedPaths=` and `DisposablePaths=` of the unit file. */
+  readonly hostPathLines: string[]
+  /** A writable host path of the file ties the service to its machine. */
+  hasHostPathData?: true
+  /** Only for a copy of such a service: the unit whose machine has the data. */
+  readonly pathsOf?: string
   readonly secrets: SecretPlan[]
   readonly networks: NetworkPlan[]
   /** In a spread project, these replace `networks`. An alias may contain `taskSlotPlaceholder`. */

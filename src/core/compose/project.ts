@@ -143,6 +143,7 @@ function readService(shared: ProjectContext, name: string): ServicePlan {
     command: [],
     blobMounts: [],
     volumePaths: [],
+    hostPathLines: [],
     secrets: [],
     networks: [],
     overlayNetworks: [],

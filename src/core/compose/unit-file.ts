@@ -52,6 +52,7 @@ export function unitFileOf(project: ProjectPlan, service: ServicePlan, resolved:
       `Project=${project.name}`,
       `Service=${service.name}`,
       ...(service.hasJobMode ? ['Mode=job'] : []),
+      ...(service.pathsOf === undefined ? [] : [`PathsOf=${service.pathsOf}`]),
     ],
   }
   return Object.entries(sections)
@@ -178,7 +179,7 @@ function placementSection(
       (label) => `ExcludeMetadata="${label.join('=').replaceAll('%', '%%')}"`,
     ),
     ...(reservedCpus === undefined ? [] : [`Cpus=${reservedCpus}`]),
-    ...new Set(conditions),
+    ...new Set([...conditions, ...service.hostPathLines]),
     ...(service.forwardsPorts ? ['ForwardPorts=true'] : []),
     // Docker Compose passes a container's anonymous volumes on to its replacement.
     ...(service.update?.startsFirst === true || service.job !== undefined || service.waitsForAttach

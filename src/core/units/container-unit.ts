@@ -26,6 +26,7 @@ import {
 } from './sections/group.ts'
 import { readClusterSocket, readForwardedPorts, readOverlay } from './sections/overlay.ts'
 import { readExclusions } from './sections/exclusions.ts'
+import { withHostPaths } from './sections/host-paths.ts'
 import { readFencing } from './sections/fencing.ts'
 import {
   replaceFlagWithKey,
@@ -190,7 +191,8 @@ function readSpec(
     diagnostics.warn(killModeLine, 'KillMode=none has no effect: the container is stopped anyway')
     diagnostics.requireFeature('fleetUnits')
   }
-  const needs = readNeeds(options, run?.needs ?? noNeeds, diagnostics.error)
+  const runNeeds = run && withHostPaths(run, { ...settings, container: plan }, options, diagnostics)
+  const needs = readNeeds(options, runNeeds ?? noNeeds, diagnostics.error)
   checkStartFirst({ ...settings, needs }, options, diagnostics.error)
   if (container === undefined || run === undefined) return undefined
   const blobs = [...run.blobMounts.map(({ digest }) => digest), blobOfImage(run.image ?? '') ?? []]

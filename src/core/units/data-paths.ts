@@ -1,5 +1,6 @@
 /** The host paths and host ports that a container uses. */
 import type { HostConfig } from '../../base/units/container-spec.ts'
+import { normalizeTarget } from './docker/volumes.ts'
 
 /**
  * The host paths that are bind-mounted into the container. Volumes are managed by the engine: see
@@ -12,6 +13,28 @@ export function dataPathsOf({ Binds = [], Mounts = [] }: HostConfig): readonly s
   ]
   return sources.filter((source) => source.startsWith('/'))
 }
+
+/** Sockets, devices, and the interfaces and settings of the machine. */
+export const interfacePath =
+  /^\/(?:dev|proc|sys|(?:var\/)?run(?!\/media\/)|etc\/(?:localtime|timezone))(?:\/|$)|\.sock(?:et)?$/
+/** Every machine has these paths, and they hold no data of a service. */
+const systemPath =
+  /^\/(?:$|tmp$|(?:tmp\/\.X11-unix|lib|var\/(?:log|lib\/docker(?!\/volumes\/)))(?:\/|$))/
+
+/** Whether a service may keep data under this host path. */
+export const mayHoldData = (path: string): boolean =>
+  ![interfacePath, systemPath].some((pattern) => pattern.test(normalizeTarget(path)))
+
+/** Whether `path` is `directory`, or is below it. */
+export const isWithin = (path: string, directory: string): boolean =>
+  `${normalizeTarget(path)}/`.startsWith(normalizeTarget(directory).replace(/\/?$/, '/'))
+
+/** The sources of the writable bind mounts that may hold data. */
+export const writableDataPathsOf = ({ Binds = [], Mounts = [] }: HostConfig): readonly string[] =>
+  dataPathsOf({
+    Binds: Binds.filter((bind) => bind.split(':')[2]?.split(',').includes('ro') !== true),
+    Mounts: Mounts.filter(({ ReadOnly }) => ReadOnly !== true),
+  }).filter(mayHoldData)
 
 /** The host ports that the container publishes, for any protocol and address. */
 export const hostPortsOf = ({ PortBindings = {} }: HostConfig): readonly number[] =>

@@ -456,7 +456,9 @@ const needsSchema = namedSchema('Needs', 'The resources that a unit reserves on 
     'The fixed host ports that the unit publishes.',
   ),
   volumes: Type.Optional(
-    strings('Named volumes. The unit is placed on the machine that has them.'),
+    strings(
+      'Named volumes, and `UNIT:paths` for writable host paths. The unit is placed on the machine that has them.',
+    ),
   ),
   devices: Type.Optional(
     strings('Paths under `/dev`. The unit is placed on a machine that has them.'),
@@ -857,11 +859,11 @@ export const versionResponseSchema = namedSchema('VersionResponse', 'The release
 export type VersionResponse = Shape<typeof versionResponseSchema>
 
 export const volumeRowSchema = namedSchema('VolumeRow', 'A named volume on one machine.', {
-  name: string('The name of the volume.'),
+  name: string('The name of the volume, or `UNIT:paths` for the writable host paths of a unit.'),
   machine: machineIdField,
   machineName: nullable(machineNameField),
   status: machineStatusSchema,
-  driver: string('The volume driver of the engine.'),
+  driver: string('The volume driver of the engine, or `host-path`.'),
   units: strings('The units that use the volume, on any machine.'),
   sinceMs: time('When the first unit with the volume was placed on the machine.'),
 })

@@ -6,7 +6,7 @@ import { jobNameOf } from '../../base/units/jobs.ts'
 import { statusOf } from '../../base/machines/status.ts'
 import { plainReasons } from '../../base/network/overlay.ts'
 import { forEachYielding, runWithoutYielding } from '../../base/concurrency/parts.ts'
-import { type Capacity, noNeeds } from '../../base/units/resources.ts'
+import { describeVolume, type Capacity, noNeeds } from '../../base/units/resources.ts'
 import { publicMessageOf } from '../../core/records/event-kinds.ts'
 import { generationOf } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/schemas/power.ts'
@@ -363,7 +363,7 @@ function volumeText(records: ClusterRecords, unit: UnitRecord): string {
   const machine = records.machines.get(volume.machine)
   const status =
     machine?.status === 'ready' ? '' : `, which is ${machine ? statusOf(machine) : 'gone'}`
-  return ` (its volume ${volume.name} is on ${machine?.name ?? volume.machine}${status})`
+  return ` (its ${describeVolume(volume.name)} is on ${machine?.name ?? volume.machine}${status})`
 }
 
 function placedRow(
@@ -390,7 +390,7 @@ function placedRow(
     const volumeNote =
       volume === undefined
         ? ''
-        : `; the unit waits for its volume ${volume.name}, which is on that machine`
+        : `; the unit waits for its ${describeVolume(volume.name)}, which is on that machine`
     const message = `${lostMessage}${volumeNote}`
     return { ...common, active: 'unknown', sub: 'lost', restarts: 0, message }
   }

@@ -6,7 +6,7 @@ import { describeError } from '../../base/errors.ts'
 import { revision, unitName } from '../../base/ids.ts'
 import type { OverlaySettings } from '../../base/network/overlay.ts'
 import { forEachYielding } from '../../base/concurrency/parts.ts'
-import { type Needs, noNeeds } from '../../base/units/resources.ts'
+import { hostPathsVolumeOf, type Needs, noNeeds } from '../../base/units/resources.ts'
 import { defaultUpdateRule, type PlacementRules } from '../../base/units/placement-rules.ts'
 import type { SchedulerUnit } from '../../core/placement/types.ts'
 import { units } from '../../core/records/keyspace.ts'
@@ -110,6 +110,8 @@ function parseOrShare(name: string, text: string): UnitFile {
   // Do not share the result for a host unit (one that systemd runs): its validity also depends on the length of its
   // name.
   if (!parsed.ok || parsed.spec.runsAs === 'host') return file
+  // Each instance has its own host paths.
+  if (file.needs.volumes?.includes(hostPathsVolumeOf(name))) return file
   if (sharedCharacters + text.length > sharedCharactersMax) forgetSharedFiles()
   sharedFiles.set(text, file)
   sharedCharacters += text.length

@@ -209,7 +209,7 @@ t.test('unit files are checked without a node', async (t) => {
     code: 0,
     out: /^web\.service: ok, hash \w{7}, runs as a container\n$/,
   })
-  files.set('mount.service', unitFile('-v /srv:/data busybox true'))
+  files.set('mount.service', unitFile('-v /srv:/data:ro busybox true'))
   files.set('backup.timer', '[Timer]\nOnCalendar=daily\n')
   t.match(await jangada('verify backup.timer'), {
     out: /runs as a host unit\n$/,
@@ -217,7 +217,7 @@ t.test('unit files are checked without a node', async (t) => {
   })
   t.match(await jangada('verify mount.service'), {
     code: 0,
-    err: /^mount\.service:4: note: --volume=\/srv:\/data .* needs the permission "privileged" for it\n$/,
+    err: /^mount\.service:4: note: --volume=\/srv:\/data:ro .* needs the permission "privileged" for it\n$/,
   })
   const bad = await jangada('verify web.service dir/bad.service')
   t.match(bad, {

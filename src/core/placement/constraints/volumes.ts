@@ -1,8 +1,10 @@
 /**
  * Keeps a unit on the machine that holds its volume, so that an empty volume of the same name is never
- * created on another machine. Global units are exempt, because they run on all machines.
+ * created on another machine. A unit's writable host paths count as one volume (`hostPathsVolumeOf`). Global units are
+ * exempt, because they run on all machines.
  */
 import type { MachineId } from '../../../base/ids.ts'
+import { describeVolume, isHostPathsVolume } from '../../../base/units/resources.ts'
 import type { SchedulerView, MachineState } from '../scheduler-view.ts'
 import type { SchedulerUnit, SchedulerVolume } from '../types.ts'
 import type { Constraint } from './constraint.ts'
@@ -21,7 +23,12 @@ export const volumes: Constraint<VolumeObstacle> = {
   // The unit is already placed on this machine, so the unit itself adds one reference here to each volume in its new
   // file. That reference does not prove that the volume is here, so it is subtracted.
   obstacleAfterChange: (unit, state, cluster) => volumeObstacle(unit, state, cluster, 1),
-  describe: ({ volume, where }, { nameOf }) => `its volume ${volume} is on ${nameOf(where)}`,
+  describe: ({ volume, where }, { nameOf }) =>
+    `its ${describeVolume(volume)} is on ${nameOf(where)}`,
+  remedy: ({ volume }) =>
+    (isHostPathsVolume(volume)
+      ? 'if the paths are shared or disposable, name them in SharedPaths= or DisposablePaths= (Compose: x-shared-paths, x-disposable-paths); '
+      : '') + `to start elsewhere without the data: jangada volumes forget ${volume}`,
   findViolation({ needs, rules }, { isVolumeElsewhere }) {
     const volume = rules.global ? undefined : needs.volumes?.find(isVolumeElsewhere)
     return volume && `${volume} is on another machine`

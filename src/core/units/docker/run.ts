@@ -12,6 +12,7 @@ import type { DockerFlag } from './flag-kinds.ts'
 import { newDraft } from './draft.ts'
 import type { Draft, RunContext } from './draft.ts'
 import { containerInMode, isInlineProfile, isUserDefinedNetwork, toRecord } from './setters.ts'
+import { writableDataPathsOf } from '../data-paths.ts'
 import { type SecretUse, secretConflicts } from '../secret-uses.ts'
 import { isOmittedWord, findEmptyFieldVariable, withoutMarks } from './empty-variables.ts'
 import { neededDevicesOf } from './devices.ts'
@@ -31,6 +32,8 @@ export interface RunLine {
   readonly pullPolicy: PullPolicy
   /** Covers only the values that are known. A value that depends on the machine reserves nothing. */
   readonly needs: Needs
+  /** See `writableDataPathsOf`. A part of a path that depends on the machine is `…`. */
+  readonly dataPaths: readonly string[]
   /**
    * Errors about parts of the line that would not do what their author intended. These errors apply only to a newly
    * submitted unit. A unit that an earlier release accepted still starts.
@@ -84,6 +87,7 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
     name: draft.name,
     pullPolicy: draft.pullPolicy,
     needs: needsOf(draft),
+    dataPaths: [draft.hostConfig, { Binds: reader.unknownBinds }].flatMap(writableDataPathsOf),
     errorsIfNew: reader.errorsIfNew,
     shellSyntaxErrors: shellInFlags(reader.values, rest?.[0]),
     unsafeEmptyVariables: reader.unsafeEmptyVariables,
@@ -149,6 +153,8 @@ class FlagReader {
    * shell in the container.
    */
   readonly values: { readonly value: string; readonly text: string }[] = []
+  /** The values of `--volume` that depend on the machine. A source that is not known counts as a host path. */
+  readonly unknownBinds: string[] = []
   /** A value depends on the machine, so the draft is incomplete. */
   isIncomplete = false
   /** The name of a secret depends on the machine, or on the instance of a template. */
@@ -274,6 +280,8 @@ class FlagReader {
     // Keep the name even if it has a placeholder. It is compared with the names in the unit's kill, rm and stop
     // lines, which contain the same placeholder.
     if (isUnknown && flag.name === 'name') this.draft.name = value
+    if (isUnknown && flag.name === 'volume')
+      this.unknownBinds.push(value.replaceAll(unknownValue, '…').replace(/^([^/:]*…)/, '/$1'))
     if (isUnknown) return true
     const refusal = flag.handling.apply(this.draft, value, this.#context)
     if (refusal !== undefined) this.reasons.push(`${written}: ${refusal}`)
@@ -450,6 +458,8 @@ function warningsOf({ hostConfig, portBindings }: Draft): readonly string[] {
   const warnings: string[] = []
   if (port !== undefined && !canPublishPorts(hostConfig))
     warnings.push(`--publish: no port is published with --network ${hostConfig.NetworkMode}`)
+  if (hostConfig.VolumeDriver && hostConfig.Mounts?.some(({ Type }) => Type === 'volume'))
+    warnings.push('--volume-driver: this has no effect on --mount. Write volume-driver= there')
   if (hostConfig.VolumesFrom !== undefined) {
     warnings.push(
       '--volumes-from: the other container must keep running, and its volumes without a name start empty when it restarts. To keep data, name the volume there: --volume NAME:/path',

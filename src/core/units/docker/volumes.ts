@@ -15,7 +15,8 @@ export function localVolumesOf({ Binds = [], Mounts = [], VolumeDriver }: HostCo
   })
   const fromMounts = Mounts.flatMap(({ Type, Source, VolumeOptions }) => {
     if (Type !== 'volume' || Source === undefined) return []
-    const { Name: driver = VolumeDriver ?? '', Options = {} } = VolumeOptions?.DriverConfig ?? {}
+    // `--volume-driver` does not apply to `--mount`.
+    const { Name: driver = '', Options = {} } = VolumeOptions?.DriverConfig ?? {}
     return isLocal(driver) && !networkFileSystems.has(Options['type'] ?? '') ? [Source] : []
   })
   return [...new Set([...fromBinds, ...fromMounts])].toSorted()

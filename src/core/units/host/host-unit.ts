@@ -24,12 +24,14 @@ import {
 } from '../sections/service.ts'
 import type { Dependencies, HostUnitSpec, LocatedOption, ParsedUnitName } from '../types.ts'
 import { formatUnexpanded, splitWords, parseUnexpanded } from '../syntax/words.ts'
+import { hostPathKeys } from '../sections/host-paths.ts'
 import { isSystemdKey, systemdKeys } from '../sections/systemd-keys.ts'
 import { findCalendarMistake } from './calendar.ts'
 
 const containerOnlyKeys: ReadonlySet<string> = new Set([
   ...groupKeys.filter((key) => key !== 'Group'),
   ...overlayKeys,
+  ...hostPathKeys,
 ])
 
 /** Each dependency costs a request to systemd when the unit is installed. */

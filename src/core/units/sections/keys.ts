@@ -7,6 +7,7 @@ import { extensionKeys } from './preferences.ts'
 import { exclusionKeys } from './exclusions.ts'
 import { fencingKeys } from './fencing.ts'
 import { groupKeys } from './group.ts'
+import { hostPathKeys } from './host-paths.ts'
 import { jobKeys, jobSection } from './job-instance.ts'
 import { overlayKeys } from './overlay.ts'
 import { fleetKeys } from './placement.ts'
@@ -52,10 +53,11 @@ export const acceptedKeys: Readonly<Record<string, readonly string[]>> = {
     ...Object.keys(extensionKeys),
     ...fencingKeys,
     ...groupKeys,
+    ...hostPathKeys,
     ...overlayKeys,
     'RunAs',
   ],
-  'X-Compose': ['Project', 'Service', 'Mode', 'SecretVersion', 'RecreatedInRevision'],
+  'X-Compose': ['Project', 'Service', 'Mode', 'PathsOf', 'SecretVersion', 'RecreatedInRevision'],
 }
 
 /** Keys that control what happens when a unit fails repeatedly, or when its machine is partitioned. */

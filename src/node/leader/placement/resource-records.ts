@@ -3,6 +3,7 @@
  * until its container is gone. A volume record says which machine holds a volume.
  */
 import type { MachineId, Revision, UnitName } from '../../../base/ids.ts'
+import { isHostPathsVolume } from '../../../base/units/resources.ts'
 import { type Feature, features } from '../../../core/records/features.ts'
 import { clusterSettings, leavingUnits, volumes } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
@@ -100,7 +101,8 @@ export class ResourceRecords {
       if (record !== undefined || this.#writtenVolumes.has(key)) continue
       this.#writtenVolumes.add(key)
       const sinceMs = this.#context.clock.wallMs()
-      then.push(volumes.put({ v: 1, name, machine, driver: 'local', unit, sinceMs }, name, machine))
+      const driver = isHostPathsVolume(name) ? 'host-path' : 'local'
+      then.push(volumes.put({ v: 1, name, machine, driver, unit, sinceMs }, name, machine))
     }
     return { compare, then }
   }

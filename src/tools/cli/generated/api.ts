@@ -1885,7 +1885,7 @@ export interface Needs {
     /** Empty: all addresses. */
     ip: string
   }[]
-  /** Named volumes. The unit is placed on the machine that has them. */
+  /** Named volumes, and `UNIT:paths` for writable host paths. The unit is placed on the machine that has them. */
   volumes?: readonly string[]
   /** Paths under `/dev`. The unit is placed on a machine that has them. */
   devices?: readonly string[]
@@ -3549,7 +3549,7 @@ export interface VersionResponse {
 
 /** A named volume on one machine. */
 export interface VolumeRow {
-  /** The name of the volume. */
+  /** The name of the volume, or `UNIT:paths` for the writable host paths of a unit. */
   name: string
   /** The id of the machine: 32 hex digits. */
   machine: string
@@ -3557,7 +3557,7 @@ export interface VolumeRow {
   machineName: string | null
   /** `off`: the machine was switched off on purpose. `lost`: its heartbeats have stopped unexpectedly. `left`: it was removed, or is leaving. */
   status: MachineStatus
-  /** The volume driver of the engine. */
+  /** The volume driver of the engine, or `host-path`. */
   driver: string
   /** The units that use the volume, on any machine. */
   units: readonly string[]

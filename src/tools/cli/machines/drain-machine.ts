@@ -10,6 +10,7 @@ import type { MachineDetails, UnitRow, WhyResponse } from '../../../node/api/res
 import { type GlobalArguments, usageError } from '../command.ts'
 import { countText, durationText } from '../format.ts'
 import type { NodeClient } from '../node-client.ts'
+import { remedyLines } from '../units/remedies.ts'
 
 const pollMs = 500
 /** When no unit has left the machine within this time, the command prints why the remaining units stay. */
@@ -153,5 +154,6 @@ async function reasonUnitStays(
 function otherMachinesText(others: WhyResponse['machines']): string {
   const next = others.find(({ verdict }) => verdict !== 'refused')
   if (next !== undefined) return `it waits until its replacement runs on ${next.name}`
-  return others.length === 0 ? 'there is no other machine' : reasonsByMachine(others)
+  if (others.length === 0) return 'there is no other machine'
+  return [reasonsByMachine(others), ...remedyLines(others).slice(0, 1)].join('; ')
 }

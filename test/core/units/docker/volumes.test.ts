@@ -15,27 +15,30 @@ t.test('named volumes that use the local driver tie a unit to a machine', (t) =>
   t.same(volumesOf('--mount type=volume,source=data,target=/d'), ['data'])
   t.same(volumesOf('--volume-driver local -v data:/d'), ['data'])
   t.same(volumesOf('--mount source=data,target=/d,volume-driver=local'), ['data'])
-  const quadlet = '[Container]\nImage=busybox\nVolume=data:/d\nVolume=/srv:/s\n'
+  const quadlet = '[Container]\nImage=busybox\nVolume=data:/d\nVolume=/srv:/s:ro\n'
   const parsed = parseContainerUnit('db.service', quadlet)
   t.same(parsed.ok && parsed.spec.needs.volumes, ['data'])
   t.end()
 })
 
-t.test('bind mounts, anonymous volumes and network volumes do not tie a unit to a machine', (t) => {
-  t.equal(volumesOf('-v /srv/data:/d -v /anonymous --tmpfs /t'), undefined)
-  t.equal(volumesOf('--volume-driver rexray -v data:/d'), undefined)
-  t.equal(volumesOf('--mount source=data,target=/d,volume-driver=rexray'), undefined)
-  t.equal(
-    volumesOf(
-      '--mount source=data,target=/d,volume-driver=local,volume-opt=type=nfs,volume-opt=device=:/x',
-    ),
-    undefined,
-  )
-  t.throws(
-    () => volumesOf(Array.from({ length: 65 }, (_, at) => `-v vol${at}:/d${at}`).join(' ')),
-    {
-      message: /at most 64 named volumes/,
-    },
-  )
-  t.end()
-})
+t.test(
+  'read-only bind mounts, anonymous volumes and network volumes do not tie a unit to a machine',
+  (t) => {
+    t.equal(volumesOf('-v /srv/data:/d:ro -v /anonymous --tmpfs /t'), undefined)
+    t.equal(volumesOf('--volume-driver rexray -v data:/d'), undefined)
+    t.equal(volumesOf('--mount source=data,target=/d,volume-driver=rexray'), undefined)
+    t.equal(
+      volumesOf(
+        '--mount source=data,target=/d,volume-driver=local,volume-opt=type=nfs,volume-opt=device=:/x',
+      ),
+      undefined,
+    )
+    t.throws(
+      () => volumesOf(Array.from({ length: 65 }, (_, at) => `-v vol${at}:/d${at}`).join(' ')),
+      {
+        message: /at most 64 named volumes/,
+      },
+    )
+    t.end()
+  },
+)

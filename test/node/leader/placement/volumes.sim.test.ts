@@ -36,7 +36,7 @@ t.test(
     })
     await startUnit(cluster, 'db.service', unitWithFlags('-v data:/d'))
     await startUnit(cluster, 'backup.service', unitWithFlags('--mount source=data,target=/d'))
-    await startUnit(cluster, 'web.service', unitWithFlags('-v /srv:/s'))
+    await startUnit(cluster, 'web.service', unitWithFlags('-v /srv:/s:ro'))
     await waitUntilUnitsRunExactlyOnce(cluster, 'db.service', 'backup.service', 'web.service')
     const [machineName] = machinesRunning(cluster, 'db.service')
     t.same(

@@ -30,7 +30,8 @@ await waitForStatus(rack, 'n1', 'three voters', (status) => votersOf(status).len
 const runsFile = '/var/lib/jobs/runs'
 const serverRunsFile = '/var/lib/jobs/servers'
 const flags = '--pull never --volume /var/lib/jobs:/jobs'
-const job = unitFile('', { service: 'Restart=no', flags, command: `sh -c 'date >>/jobs/runs'` })
+const mayMove = 'DisposablePaths=/var/lib/jobs'
+const job = unitFile(mayMove, { service: 'Restart=no', flags, command: `sh -c 'date >>/jobs/runs'` })
 
 /** Resolves with the host of the job once the cluster has recorded that the job has finished. */
 const waitUntilEnded = (client: UnitClient): Promise<string> => {

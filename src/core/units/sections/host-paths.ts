@@ -1,0 +1,51 @@
+/**
+ * A writable host path ties a unit to its machine, as a named volume does. On another machine, the engine would create
+ * an empty directory in its place. `SharedPaths=` and `DisposablePaths=` name the paths for which that is no loss.
+ */
+import { hostPathsVolumeOf, type Needs } from '../../../base/units/resources.ts'
+import { isWithin } from '../data-paths.ts'
+import type { RunLine } from '../docker/run.ts'
+import { parseUnitName } from '../names.ts'
+import type { Diagnostics } from '../syntax/diagnostics.ts'
+import type { ContainerUnitSpec, LocatedOption, ParsedUnitName } from '../types.ts'
+import { valuesOf } from './placement.ts'
+import { valuesOfKey } from './service.ts'
+
+export const hostPathKeys = ['SharedPaths', 'DisposablePaths'] as const
+
+type Unit = ParsedUnitName &
+  Pick<ContainerUnitSpec, 'placement' | 'job' | 'waitsForAttach' | 'container'>
+
+/**
+ * The needs of the `docker run` line, with the unit's host paths if they tie it. A global unit never moves. A job
+ * instance or a one-off container has no later run that could miss its data, so it is tied only if it is a copy of a
+ * Compose service (`PathsOf=`).
+ */
+export function withHostPaths(
+  { needs, dataPaths }: RunLine,
+  unit: Unit,
+  options: readonly LocatedOption[],
+  diagnostics: Diagnostics,
+): Needs {
+  const exempt = hostPathKeys
+    .flatMap((key) => valuesOfKey(options, 'X-Fleet', key))
+    .flatMap((option) => {
+      const paths = valuesOf(option, unit, diagnostics.error) ?? []
+      if (paths.some((path) => !path.startsWith('/')))
+        diagnostics.error(option.line, `${option.name}=: expected absolute paths of the machine`)
+      return paths
+    })
+  const path = dataPaths.find((each) => !exempt.some((directory) => isWithin(each, directory)))
+  const original = valuesOfKey(options, 'X-Compose', 'PathsOf').at(-1)?.value ?? ''
+  const runsOnce = unit.job !== undefined || unit.waitsForAttach
+  const owner = runsOnce ? original : unit.name
+  if (path === undefined || unit.placement.global || !parseUnitName(owner).ok) return needs
+  // `compose up` has its own warning.
+  if (unit.placement.machineId === undefined && !options.some((o) => o.section === 'X-Compose')) {
+    diagnostics.warn(
+      unit.container.line,
+      `${path} is a path of one machine, so the unit stays on the machine where it first runs. To let it move, name the path in SharedPaths= or DisposablePaths= of [X-Fleet]`,
+    )
+  }
+  return { ...needs, volumes: [...(needs.volumes ?? []), hostPathsVolumeOf(owner)] }
+}
