@@ -418,14 +418,13 @@ function reportsVolumes(t: Test, tester: EngineTester): void {
       const name = 'contract-data'
       const before = await tester.run(tester.engine.volume(name))
       t.notOk(before.exists)
-      t.ok(before.disk)
       const spec = {
         ...tester.specOf('volumes', ['true']),
         Volumes: { '/cache': {} },
         HostConfig: { Binds: [`${name}:/data`, '/tmp:/host:ro'] },
       }
       const id = await tester.run(tester.engine.create('contract-volumes', spec))
-      t.same(await tester.run(tester.engine.volume(name)), { exists: true, disk: before.disk })
+      t.same(await tester.run(tester.engine.volume(name)), { exists: true })
       const facts = await tester.facts('volumes', id)
       t.match(facts, { volumes: [name], anonymousVolumePaths: ['/cache'], hostPaths: ['/tmp'] })
       await tester.run(tester.engine.remove(id))

@@ -90,7 +90,7 @@ t.test('a short id does not remove the volume of a similar machine', async (t) =
   node.store.put(
     machine(dell(1), 'd1'),
     machine(dell(2), 'd2'),
-    volumes.put({ ...volume, machine: dell(2) }, 'data', dell(2)),
+    volumes.put({ ...volume, machine: dell(2) }, dell(2), 'data'),
   )
   const { value } = await node.ask('DELETE', '/v1/volumes/data?machine=4c4c4544')
   t.match(value, { error: { message: /more than one machine/ } })

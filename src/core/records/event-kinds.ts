@@ -198,6 +198,7 @@ const eventKinds = {
   'user.removed': () => 'a user was removed',
 
   'volume.forgotten': ({ machine }) => `the record of a volume on ${machine} was removed`,
+  'volume.labels-kept': ({ unit }) => `the labels of a volume of ${unit} cannot be changed`,
   'volume.missing': ({ unit, machine }) => `a volume of ${unit} is missing on ${machine}`,
 
   'voters.changed': 'public',

@@ -31,7 +31,7 @@ export const features = {
   leaving: 4,
   /** The field `moving` of a placement. */
   moving: 4,
-  /** `/jangada/volumes/NAME/MACHINE`. */
+  /** `/jangada/volumes/MACHINE/NAME`. */
   volumes: 4,
   /** Commands in unit files that pass a dollar sign or a semicolon to the container's shell. */
   shellText: 5,
@@ -65,8 +65,6 @@ export const features = {
   execSettings: 5,
   /** The setting `etcd`, and `lease.timeToLive` between machines. */
   etcd: 5,
-  /** The field `disk` of a volume. */
-  volumeDisks: 5,
   /**
    * The field `ended` of units and placements: the unit has ended permanently. An older node would not delete the field
    * when an operator starts the unit again. So the field is written only while all ready machines, including workers,

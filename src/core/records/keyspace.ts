@@ -136,7 +136,7 @@ export const leavingUnits = defineRecords<typeof leavingSchema, [machineId: stri
   'leaving',
   leavingSchema,
 )
-export const volumes = defineRecords<typeof volumeSchema, [name: string, machineId: string]>(
+export const volumes = defineRecords<typeof volumeSchema, [machineId: string, name: string]>(
   'volumes',
   volumeSchema,
 )

@@ -66,6 +66,7 @@ export function mayRead(machine: MachineId, range: KeyRange, records: CurrentRec
     keyspace.states.under(machine),
     keyspace.leavingUnits.under(machine),
     keyspace.permits.under(machine),
+    keyspace.volumes.under(machine),
     { key: keyspace.labels.key(machine) },
   ]
   if (
@@ -77,7 +78,6 @@ export function mayRead(machine: MachineId, range: KeyRange, records: CurrentRec
   }
   if (range.rangeEnd !== undefined) return false
   const { key } = range
-  if (key.startsWith(keyspace.volumes.prefix)) return keyspace.volumes.partsOf(key)[1] === machine
   if (key.startsWith(keyspace.sealedKeys.prefix))
     return keyspace.sealedKeys.partsOf(key)[1] === machine
   if (key.startsWith(keyspace.descriptions.prefix) && range.revision === undefined) {
@@ -176,10 +176,10 @@ function mayPut(
     return change !== undefined && mayRegister(machine, change, records)
   }
   const volume = read(keyspace.volumes)
-  if (volume?.before === undefined || keyspace.volumes.partsOf(key)[1] !== machine) return false
-  // The worker may change only the field `disk` of a volume.
-  const { disk: _before, ...before } = volume.before.value
-  const { disk: _after, ...after } = volume.after
+  if (volume?.before === undefined || keyspace.volumes.partsOf(key)[0] !== machine) return false
+  // The worker may change only the field `state` of a volume.
+  const { state: _before, ...before } = volume.before.value
+  const { state: _after, ...after } = volume.after
   return sameJson(before, after)
 }
 

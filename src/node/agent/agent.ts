@@ -428,6 +428,8 @@ export class Agent {
   #createVolumeGuard(): VolumeGuard {
     return new VolumeGuard({
       ...this.#options,
+      placedUnits: () => this.#placedUnits.desired,
+      lastContainerList: () => this.#engineWatch.containers,
       onEvent: (event) => void this.#writeEvent(event),
     })
   }
@@ -752,7 +754,7 @@ export class Agent {
     if (container === undefined) return
     if (container.state === 'running')
       this.#unlistedContainers.setLatest(state.unit as UnitName, container.id)
-    this.#volumeGuard.recordDisks(container.volumes ?? [])
+    if (container.volumes !== undefined) this.#volumeGuard.check()
     const now = { monotonicMs, wallMs: this.#options.clock.wallMs() }
     const spec = this.#placedUnits.specOf(state.unit as UnitName, state.hash)
     if (spec?.job !== undefined || spec?.waitsForAttach === true) return
@@ -810,6 +812,7 @@ export class Agent {
   #engineConnected(info: EngineInfo): void {
     const previousInfo = this.#engineInfo
     this.#engineInfo = info
+    this.#volumeGuard.check()
     const { log } = this.#options
     log.info('connected to the container engine', { engine: info.name, version: info.version })
     if (previousInfo?.liveRestore !== info.liveRestore) this.#registration.request()

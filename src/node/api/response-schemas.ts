@@ -862,7 +862,11 @@ export const volumeRowSchema = namedSchema('VolumeRow', 'A named volume on one m
   name: string('The name of the volume, or `UNIT:paths` for the writable host paths of a unit.'),
   machine: machineIdField,
   machineName: nullable(machineNameField),
-  status: machineStatusSchema,
+  status: Type.Enum(['ready', 'missing', 'off', 'lost', 'left'], {
+    title: 'VolumeStatus',
+    description:
+      '`missing`: the machine is ready, but the volume is gone. Otherwise the status of the machine.',
+  }),
   driver: string('The volume driver of the engine, or `host-path`.'),
   units: strings('The units that use the volume, on any machine.'),
   sinceMs: time('When the first unit with the volume was placed on the machine.'),

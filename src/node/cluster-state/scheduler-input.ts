@@ -150,7 +150,7 @@ export class SchedulerInput {
     this.#changed.placements.add(placementKeyOf({ machine, unit }))
   }
 
-  volumeChanged(name: string, machine: string): void {
+  volumeChanged(machine: string, name: string): void {
     this.#changed.volumes.add(volumeKey({ name, machine }))
   }
 
@@ -496,7 +496,7 @@ function* inputYielding(
   })
   yield* forEachYielding(records.volumes, (volume) => {
     volumes.set(volumeKey(volume), volume)
-    input.volumeChanged(volume.name, volume.machine)
+    input.volumeChanged(volume.machine, volume.name)
   })
   return input
 }

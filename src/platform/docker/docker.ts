@@ -404,17 +404,22 @@ class DockerEngine implements Containers {
   }
 
   async volume(name: string): Promise<VolumeFacts> {
-    const disk = await this.#images.volumesDisk()
     try {
-      const { Driver, Options } = await this.#connection.read((docker, abortSignal) =>
+      const { Driver, Options, Labels } = await this.#connection.read((docker, abortSignal) =>
         docker.getVolume(name).inspect({ abortSignal }),
       )
-      if (Driver !== 'local') return { exists: true, disk, customSetting: `the driver ${Driver}` }
       const [option] = Object.keys(Options ?? {})
-      return { exists: true, disk, ...(option && { customSetting: `the option ${option}` }) }
+      const customSetting =
+        Driver === 'local' ? option && `the option ${option}` : `the driver ${Driver}`
+      return {
+        exists: true,
+        ...(customSetting && { customSetting }),
+        ...(option && Options && { options: Options }),
+        ...(Object.keys(Labels ?? {}).length > 0 && { labels: Labels }),
+      }
     } catch (error) {
       if (!isNotFoundError(error)) throw error
-      return { exists: false, disk }
+      return { exists: false }
     }
   }
 
@@ -632,9 +637,10 @@ function volumesOf(
   mounts: Docker.ContainerInspectInfo['Mounts'] = [],
 ): Pick<ContainerFacts, 'volumes' | 'anonymousVolumePaths'> {
   const all = mounts.filter(({ Type }) => Type === 'volume')
+  const isUnnamed = (name: string): boolean => /^(?:[0-9a-f]{64})?$/.test(name)
   const isAnonymous = ({ Name = '' }: { Name?: string | undefined }): boolean =>
-    /^[0-9a-f]{64}$/.test(Name) || Name.startsWith(keptVolumePrefix)
-  const volumes = all.flatMap((each) => (isAnonymous(each) ? [] : (each.Name ?? [])))
+    isUnnamed(Name) || Name.startsWith(keptVolumePrefix)
+  const volumes = all.flatMap(({ Name = '' }) => (isUnnamed(Name) ? [] : Name))
   const anonymousVolumes = all.filter(isAnonymous).map(({ Destination }) => Destination)
   return {
     ...(volumes.length > 0 ? { volumes: volumes.toSorted() } : {}),

@@ -1,5 +1,4 @@
 /** The images of a Docker engine, and the disk space that they use. */
-import { stat } from 'node:fs/promises'
 import path from 'node:path'
 import type Docker from 'dockerode'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
@@ -146,20 +145,6 @@ export class DockerImages {
     const usesContainerd = (DriverStatus ?? []).some(([, value]) => /containerd/.test(value))
     this.#dataDirectories = [DockerRootDir, ...(usesContainerd ? [containerdRoot] : [])]
     return this.#dataDirectories
-  }
-
-  /**
-   * Returns an id of the disk that holds the volumes: the inode and birth time of their directory.
-   * Device numbers are not used, because they change when a machine restarts.
-   */
-  async volumesDisk(): Promise<string | undefined> {
-    const [dataRoot = ''] = await this.#readDataDirectories()
-    try {
-      const { ino, birthtimeMs } = await stat(path.join(this.#root, dataRoot, 'volumes'))
-      return `${ino}-${Math.round(birthtimeMs)}`
-    } catch {
-      return undefined
-    }
   }
 
   async #readDataDirectories(): Promise<readonly string[]> {

@@ -3,6 +3,14 @@ import type { Volumes } from '../../ports/engine/volumes.ts'
 import type { DockerConnection } from './connection.ts'
 import { isNotFoundError, statusOf } from './errors.ts'
 
+/** A volume is held by a container that never runs, and so needs no image. */
+const holderName = (volume: string): string => `jangada_keeps_${volume}`
+const [clusterLabel, volumeLabel, unitLabel] = [
+  'jangada.keeps.cluster',
+  'jangada.keeps.volume',
+  'jangada.keeps.unit',
+]
+
 export function dockerVolumes(connection: DockerConnection): Volumes {
   return {
     declaredBy: async (image) => {
@@ -30,6 +38,30 @@ export function dockerVolumes(connection: DockerConnection): Volumes {
         if (statusOf(error) !== 409 && !isNotFoundError(error)) throw error
         return isNotFoundError(error)
       }
+    },
+    hold: async (clusterId, { volume, unit }) => {
+      // The engine ignores the options for a volume that exists. It refuses to create a volume with an unknown option.
+      const VolumeOptions = { NoCopy: true, DriverConfig: { Options: { 'must-exist': '' } } }
+      const Mounts = [{ Type: 'volume', Source: volume, Target: '/volume', VolumeOptions }]
+      const Labels = { [clusterLabel]: clusterId, [volumeLabel]: volume, [unitLabel]: unit }
+      const body = { Cmd: ['never-runs'], Labels, HostConfig: { NetworkMode: 'none', Mounts } }
+      const request = { _query: { name: holderName(volume) }, _body: body }
+      await connection.change((docker, abortSignal) =>
+        docker.createContainer({ ...request, abortSignal }),
+      )
+    },
+    held: async (clusterId) => {
+      const filters = { label: [`${clusterLabel}=${clusterId}`] }
+      const holders = await connection.read((docker, abortSignal) =>
+        docker.listContainers({ all: true, filters, abortSignal }),
+      )
+      return holders.map(({ Labels }) => ({
+        volume: Labels[volumeLabel] ?? '',
+        unit: Labels[unitLabel] ?? '',
+      }))
+    },
+    release: async (volume) => {
+      await connection.change((docker) => docker.getContainer(holderName(volume)).remove())
     },
   }
 }

@@ -117,11 +117,9 @@ export interface Containers extends Images {
 
 export interface VolumeFacts {
   readonly exists: boolean
-  /**
-   * Identifies the disk that the engine's volumes are on now. A different disk has a different set of volumes.
-   * Undefined if the disk cannot be determined.
-   */
-  readonly disk: string | undefined
+  /** The options of the driver. Absent if there are none, as is `labels`. */
+  readonly options?: Readonly<Record<string, string>>
+  readonly labels?: Readonly<Record<string, string>>
   /**
    * The setting by which the volume may be more than a directory of the engine, such as `the option device`. It may then
    * be any path or device of the machine.
@@ -211,7 +209,7 @@ export interface ContainerFacts {
   readonly isOutOfMemory?: true
   /** In bytes. Undefined without a limit. */
   readonly memoryLimitBytes?: number
-  /** Names of the container's volumes. Absent when it has none. */
+  /** Names of the container's volumes, except those that the engine removes with it. Absent when it has none. */
   readonly volumes?: readonly string[]
   /** Paths of the machine that are mounted in the container. Absent when there are none. */
   readonly hostPaths?: readonly string[]

@@ -7,6 +7,20 @@ export interface Volumes {
   list(label: string, value: string): Promise<readonly LabelledVolume[]>
   /** Removes a volume with its data. Resolves with false while any container, running or not, uses the volume. */
   remove(name: string): Promise<boolean>
+  /**
+   * Keeps a volume in use, so that it cannot be pruned or removed. The hold outlasts restarts of the engine, but not a
+   * prune of its containers. Rejects with `JGD_BAD_REQUEST`, and creates nothing, if the volume does not exist.
+   */
+  hold(clusterId: string, hold: VolumeHold): Promise<void>
+  held(clusterId: string): Promise<readonly VolumeHold[]>
+  /** Ends a hold. The volume stays. */
+  release(volume: string): Promise<void>
+}
+
+export interface VolumeHold {
+  readonly volume: string
+  /** The unit for which the volume is held. Empty if it is held for its record. */
+  readonly unit: string
 }
 
 export interface LabelledVolume {

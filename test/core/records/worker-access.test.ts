@@ -45,7 +45,7 @@ const placementOf = (machine: MachineId, unit: string) =>
     unit,
   )
 
-const volumeOf = (machine: MachineId, disk?: string) =>
+const volumeOf = (machine: MachineId, state?: 'present') =>
   keyspace.volumes.put(
     {
       v: 1,
@@ -54,10 +54,10 @@ const volumeOf = (machine: MachineId, disk?: string) =>
       driver: 'local',
       unit: 'web.service',
       sinceMs: 1,
-      ...(disk !== undefined && { disk }),
+      ...(state !== undefined && { state }),
     },
-    'data',
     machine,
+    'data',
   )
 
 function cluster(): LocalStore {
@@ -227,8 +227,8 @@ t.test('a worker reports its events and volumes', (t) => {
     mayWrite(worker, transaction([event(worker)]), localStore.store),
     'it cannot overwrite an event',
   )
-  t.ok(may(volumeOf(worker, 'disk-1')))
-  t.notOk(may(volumeOf(other, 'disk-1')))
+  t.ok(may(volumeOf(worker, 'present')))
+  t.notOk(may(volumeOf(other, 'present')))
   // This key holds the labels that an operator set before the machine registered. The worker may delete it only as part
   // of its registration.
   t.notOk(may({ kind: 'delete', key: keyspace.labels.key(worker) }), 'a delete alone is refused')

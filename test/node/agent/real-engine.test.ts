@@ -395,6 +395,7 @@ t.test('the VOLUME of an image survives a crash and an update, but not a destroy
     const listed = await volumes.list('jangada.cluster', 'c'.repeat(32))
     return Promise.all(listed.map((each) => volumes.remove(each.name)))
   }
+  await volumes.release(old)
   t.same((await removeAll()).filter(Boolean), [true], 'only the old volume can be removed')
   t.notMatch(await listVolumes(), old)
   unplace(unit)

@@ -295,8 +295,8 @@ async function withForeignRecords(): Promise<Node> {
     putUnitState(node, foreignUnit, ids.n1, { message }),
     volumes.put(
       { v: 1, name: foreign, machine: ids.n1, driver: 'local', unit: foreignUnit, sinceMs: 1 },
-      foreign,
       ids.n1,
+      foreign,
     ),
     ...[foreignUnit, '', 'web-1.service'].map((unit, n) =>
       events.put(

@@ -103,7 +103,7 @@ function violationDetails(
   for (const each of [id, otherId]) input.machineChanged(each)
   for (const { name } of units) input.unitChanged(name)
   input.placementChanged(id, other.name)
-  if (volume !== '') input.volumeChanged(volume, id)
+  if (volume !== '') input.volumeChanged(id, volume)
   input.takeChanges(Infinity, 0)
   const decisions: Decision[] = [
     { kind: 'place', unit: unitName('web.service'), machine: machineId(target) },

@@ -11,8 +11,8 @@ t.test('all units and volumes are read only on demand, and only once', async (t)
   store.put(
     volumes.put(
       { v: 1, name: 'data', machine: id, driver: 'local', unit: 'db.service', sinceMs: 1 },
-      'data',
       id,
+      'data',
     ),
   )
   await ask('PUT', '/v1/units/db.service', {

@@ -205,7 +205,7 @@ t.test(
       unit: '',
       sinceMs: 1,
     } as const
-    node.store.put(volumes.put(volume, 'data', ids.n2))
+    node.store.put(volumes.put(volume, ids.n2, 'data'))
     const range = node.store.range.bind(node.store)
     const changesWhileWaiting = [
       // The node fails a request, as it does when its own member has just been removed.

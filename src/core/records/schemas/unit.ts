@@ -198,7 +198,7 @@ export const leavingSchema = Type.Object({
 export type LeavingRecord = Type.Static<typeof leavingSchema>
 
 /**
- * `/jangada/volumes/NAME/MACHINE`: the volume exists on this machine, because a unit that uses it was placed
+ * `/jangada/volumes/MACHINE/NAME`: the volume exists on this machine, because a unit that uses it was placed
  * there. Units that use the volume are placed on no other machine. The record is written in the transaction
  * that places the unit. Only `jangada volumes forget` deletes it.
  */
@@ -211,9 +211,10 @@ export const volumeSchema = Type.Object({
   unit: text,
   sinceMs: timeMs,
   /**
-   * The disk on which the machine's engine keeps the volume; absent until a container has used the volume.
+   * What the machine's agent has last seen. Absent until the engine has created the volume, and for host paths and
+   * machines without a disk. Only a volume without a state may be created.
    */
-  disk: Type.Optional(text),
+  state: Type.Optional(Type.Union([Type.Literal('present'), Type.Literal('missing')])),
 })
 export type VolumeRecord = Type.Static<typeof volumeSchema>
 

@@ -177,8 +177,9 @@ export class Starts {
         resolveContainer(this.#options, spec),
         signal,
       )
-      // Do not stop the old container if its replacement would have to wait for a secret or for its files.
-      const { secrets, blobs } = this.#options
+      // Do not stop the old container if its replacement would have to wait for a volume, a secret or its files.
+      const { secrets, blobs, requireStartAllowed } = this.#options
+      await rejectOnAbort(requireStartAllowed(spec.name, container), signal)
       const problem =
         (await rejectOnAbort(secrets.findProblem(spec.name, ready.secrets), signal)) ??
         (await rejectOnAbort(blobs.unpack({ spec, blobMounts: ready.blobMounts }), signal))

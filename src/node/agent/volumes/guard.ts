@@ -1,33 +1,38 @@
 /**
- * Keeps a unit from starting with an empty volume instead of the volume that holds its data. An engine has no volumes
- * if it starts before its disk is mounted, or on a new disk. When a container mounts a volume, the engine then creates
- * an empty one. To prevent this, a volume's record contains the id of the volume's disk, and a unit waits while the
- * engine uses another disk.
+ * Keeps a unit from starting with an empty volume instead of the volume that holds its data. The engine creates every
+ * missing volume that a container names, and `docker volume prune` deletes every volume that no container names. A unit
+ * has no container while it is stopped, between two runs, and after it was unloaded. So the guard does two things:
+ * - It holds volumes (`Volumes.hold`): a recorded volume until it is forgotten, and any other while its unit is here.
+ * - It notes in a volume's record that the volume exists. If the volume is gone later, its units wait.
  */
 import type { ContainerSpec } from '../../../base/units/container-spec.ts'
-import { describeError } from '../../../base/errors.ts'
+import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
+import { sameJson } from '../../../base/encoding/same-json.ts'
+import { describeError, isJangadaError } from '../../../base/errors.ts'
 import type { MachineId, UnitName } from '../../../base/ids.ts'
-import { features, firstFeatureLevel } from '../../../core/records/features.ts'
-import { clusterSettings, volumes } from '../../../core/records/keyspace.ts'
+import { isHostPathsVolume } from '../../../base/units/resources.ts'
+import { ownerOf } from '../../../core/reconcile/labels.ts'
+import { volumes } from '../../../core/records/keyspace.ts'
 import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import type { VolumeRecord } from '../../../core/records/schemas/unit.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import { localVolumesOf } from '../../../core/units/docker/volumes.ts'
-import { type Clock, sleep } from '../../../ports/clock.ts'
-import type { Containers } from '../../../ports/engine/containers.ts'
+import type { Clock, Timer } from '../../../ports/clock.ts'
+import type { ContainerFacts, Containers } from '../../../ports/engine/containers.ts'
+import type { Volumes } from '../../../ports/engine/volumes.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { NewEvent } from '../../cluster-state/events.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
 import type { StoreAccess } from '../../replica/store-access.ts'
 import { StartNotAllowed } from '../fence.ts'
 
-/** Time between two attempts to write a record. */
-const retryMs = 5_000
-/** Time between two checks for a record that the leader has not created yet. */
-const recordCheckMs = 60_000
+/** Time between two checks on a machine that has volumes. A check lists the records and the held volumes. */
+const checkEveryMs = 10_000
 
 export interface VolumeGuardOptions {
   readonly machineId: MachineId
+  readonly clusterId: string
   readonly facts: {
     /** The machine's name, for messages. */
     readonly name: string
@@ -35,6 +40,10 @@ export interface VolumeGuardOptions {
     readonly durable: boolean
   }
   readonly containers: Pick<Containers, 'volume'>
+  readonly volumes: Pick<Volumes, 'held' | 'hold' | 'release'>
+  /** The units on this machine. Undefined while they are not known. */
+  readonly placedUnits: () => readonly { readonly name: string }[] | undefined
+  readonly lastContainerList: () => readonly ContainerFacts[] | undefined
   readonly store: Pick<StoreAccess, 'range' | 'transact'>
   readonly clock: Clock
   readonly log: Log
@@ -44,105 +53,133 @@ export interface VolumeGuardOptions {
 
 export class VolumeGuard {
   readonly #options: VolumeGuardOptions
-  /** The names of the volumes whose disk id is being written to their record. */
-  readonly #writing = new Set<string>()
-  /** Volumes that were reported as missing and have not been seen since. */
-  readonly #reportedMissing = new Set<string>()
+  readonly #checkTask = new CoalescedTask(() => this.#checkAndRepeat())
+  #timer: Timer | undefined
+  /** The volumes whose labels were reported to differ from those in a unit file. */
+  readonly #reportedLabels = new Set<string>()
 
   constructor(options: VolumeGuardOptions) {
     this.#options = options
+    options.signal.addEventListener('abort', () => this.#timer?.cancel(), { once: true })
   }
 
   /**
-   * Called before a container is created. Rejects with `StartNotAllowed` while one of the container's volumes is on a
-   * disk that the engine does not have. The engine is allowed to create any other missing volume, because that volume
-   * is new, was removed by hand, or was forgotten with `jangada volumes forget`.
+   * Called before a container is created, and before the container that it replaces is stopped. Rejects with
+   * `StartNotAllowed` while one of the volumes is gone, or has other options than `spec` asks for.
    */
-  async requireVolumes(unit: UnitName, spec: ContainerSpec): Promise<void> {
-    if (!this.#options.facts.durable) return
-    for (const name of localVolumesOf(spec.HostConfig ?? {})) {
-      const { exists, disk } = await this.#options.containers.volume(name)
-      if (disk === undefined) continue
-      if (!exists && (await this.#isOnOtherDisk(name, disk))) throw this.#reportMissing(unit, name)
-      this.#reportedMissing.delete(name)
+  async requireVolumes(unit: UnitName, { HostConfig = {} }: ContainerSpec): Promise<void> {
+    const { containers, facts, machineId: machine, onEvent } = this.#options
+    for (const name of facts.durable ? localVolumesOf(HostConfig) : []) {
+      if (!(await containers.volume(name)).exists && (await this.#hasExisted(name)))
+        throw new StartNotAllowed(this.#missingMessage(name))
+    }
+    // The engine applies options and labels only when it creates a volume, and ignores them silently afterwards.
+    for (const { Source: name, VolumeOptions: wanted } of HostConfig.Mounts ?? []) {
+      if (name === undefined || wanted === undefined) continue
+      const { exists, options = {}, labels = {} } = await containers.volume(name)
+      if (!exists) continue
+      if (!sameJson(options, wanted.DriverConfig?.Options ?? options)) {
+        throw new StartNotAllowed(
+          `volume ${name} exists on ${facts.name} with other driver options, which the engine cannot change. Next: ` +
+            'write the earlier options, or give the volume a new name',
+        )
+      }
+      if (sameJson(labels, { ...labels, ...wanted.Labels }) || this.#reportedLabels.has(name))
+        continue
+      this.#reportedLabels.add(name)
+      const message = `volume ${name} keeps its labels on ${facts.name}: the engine cannot change them`
+      onEvent({ kind: 'volume.labels-kept', severity: 'warning', message, unit, machine })
     }
   }
 
-  /** Called when a container has these volumes. Stores the id of each volume's disk in the volume's record. */
-  recordDisks(names: readonly string[]): void {
-    if (!this.#options.facts.durable) return
-    for (const name of names) {
-      if (this.#writing.has(name)) continue
-      this.#writing.add(name)
-      void this.#writeUntilDone(name)
-    }
+  /** Call this when the engine has connected, and when a unit has a new container with volumes. */
+  check(): void {
+    this.#checkTask.request()
   }
 
-  async #isOnOtherDisk(name: string, disk: string): Promise<boolean> {
+  async #hasExisted(name: string): Promise<boolean> {
+    const { store, machineId, log } = this.#options
     try {
-      const record = await this.#read(name)
-      return record?.value.disk !== undefined && record.value.disk !== disk
+      return (await readLocalRecord(store, volumes, machineId, name))?.value.state !== undefined
     } catch (error) {
-      this.#options.log.debug('cannot read the record of a volume', { cause: describeError(error) })
+      log.debug('cannot read the record of a volume', { cause: describeError(error) })
       throw new StartNotAllowed(
         `the unit waits until the agent can read the record of the volume ${name}`,
       )
     }
   }
 
-  #read(name: string): Promise<Stored<VolumeRecord> | undefined> {
-    return readLocalRecord(this.#options.store, volumes, name, this.#options.machineId)
+  #missingMessage(volume: string): string {
+    const { name } = this.#options.facts
+    return (
+      `volume ${volume} is missing on ${name}: it was removed, or the container engine has started without its disk. ` +
+      `Next: restore the volume, or mount the disk and restart the engine. To start with an empty volume: ` +
+      `jangada volumes forget ${volume} --machine ${name}`
+    )
   }
 
-  #reportMissing(unit: UnitName, volume: string): StartNotAllowed {
-    const { facts, machineId: machine, log, onEvent } = this.#options
-    const message =
-      `volume ${volume} is missing on ${facts.name}: the disk with the data of its container engine is not ` +
-      `mounted, or was replaced. Next: mount it and restart the engine. If the data is lost: jangada unload ${unit}, ` +
-      `then jangada volumes forget ${volume}, then jangada start ${unit}`
-    if (!this.#reportedMissing.has(volume)) {
-      this.#reportedMissing.add(volume)
-      log.warn(message, { unit })
-      onEvent({ kind: 'volume.missing', severity: 'alarm', message, unit, machine })
-    }
-    return new StartNotAllowed(message)
-  }
-
-  /** Ends when the record contains the disk id, or when the volume is gone. Never rejects. */
-  async #writeUntilDone(name: string): Promise<void> {
+  async #checkAndRepeat(): Promise<void> {
     const { clock, log, signal } = this.#options
-    while (!signal.aborted) {
-      let retryInMs: number | undefined = retryMs
-      try {
-        retryInMs = await this.#write(name)
-      } catch (error) {
-        log.debug('cannot write the record of a volume', { cause: describeError(error) })
-      }
-      if (retryInMs === undefined) break
-      await sleep(clock, retryInMs, signal)
-    }
-    this.#writing.delete(name)
+    this.#timer?.cancel()
+    const hasVolumes = await this.#checkAll().catch((error: unknown) => {
+      log.debug('cannot check the volumes', { cause: describeError(error) })
+      return true
+    })
+    if (hasVolumes && !signal.aborted) this.#timer = clock.after(checkEveryMs, () => this.check())
   }
 
-  /** Resolves with the time until the next attempt, or with undefined when nothing is left to write. */
-  async #write(name: string): Promise<number | undefined> {
-    const { store, containers, machineId } = this.#options
-    const record = await this.#read(name)
-    // Ask the engine after reading the record. Otherwise a volume that is forgotten and recreated in between could be
-    // recorded with the old volume's disk.
-    const { exists, disk } = await containers.volume(name)
-    if (!exists || disk === undefined || record?.value.disk === disk) return undefined
-    // After an upgrade, the leader creates records for the volumes of older units. A volume whose name
-    // contains the machine's id or host name never gets a record.
-    if (record === undefined) return recordCheckMs
-    const settings = await readLocalRecord(store, clusterSettings, 'cluster')
-    const level = settings?.value.featureLevel ?? firstFeatureLevel
-    if (level < features.volumeDisks) return recordCheckMs
+  /** Resolves with false if the machine has no volumes to look after. */
+  async #checkAll(): Promise<boolean> {
+    const { store, machineId, clusterId, volumes: engine } = this.#options
+    // Take the list first, because the container may be gone when the store has answered.
+    const mounted = (this.#options.lastContainerList() ?? []).flatMap((container) => {
+      const owner = ownerOf(container)
+      if (owner?.clusterId !== clusterId) return []
+      return (container.volumes ?? []).map((name) => [name, owner.unit] as const)
+    })
+    const stored = await listRecords(store, volumes, 'local', { under: [machineId] })
+    const records = new Map(stored.map((record) => [record.value.name, record]))
+    const wanted = new Map<string, string>(mounted)
+    for (const name of records.keys()) wanted.set(name, '')
+    const held = new Map((await engine.held(clusterId)).map(({ volume, unit }) => [volume, unit]))
+    for (const [volume, unit] of wanted) {
+      if (isHostPathsVolume(volume)) continue
+      const record = records.get(volume)
+      const exists = held.has(volume) || (await this.#hold(volume, unit))
+      if (record !== undefined) await this.#writeState(record, exists)
+    }
+    const placed = this.#options.placedUnits()?.map(({ name }) => name)
+    for (const [volume, unit] of held)
+      if (!wanted.has(volume) && placed?.includes(unit) === false) await engine.release(volume)
+    return wanted.size + held.size > 0
+  }
+
+  /** Resolves with whether the volume exists. */
+  async #hold(volume: string, unit: string): Promise<boolean> {
+    const { containers, volumes: engine, clusterId, log } = this.#options
+    const { exists, customSetting } = await containers.volume(volume)
+    // The data of a network volume is not deleted with the volume.
+    if (!exists || (unit !== '' && customSetting !== undefined)) return exists
+    await engine.hold(clusterId, { volume, unit }).catch((error: unknown) => {
+      if (isJangadaError(error, 'JGD_ENGINE_DOWN')) throw error
+      log.warn('cannot protect a volume from being pruned', { volume, cause: describeError(error) })
+    })
+    return true
+  }
+
+  /** `record` must have been read before the engine was asked, because the volume may be forgotten in between. */
+  async #writeState(record: Stored<VolumeRecord>, exists: boolean): Promise<void> {
+    const { store, facts, machineId: machine, onEvent } = this.#options
+    const { name, unit, state: before } = record.value
+    const state = exists ? 'present' : before && 'missing'
+    if (!facts.durable || state === undefined || state === before) return
     const { succeeded } = await store.transact({
       compare: [unchanged(record.key, record)],
-      then: [volumes.put({ ...record.value, disk }, name, machineId)],
+      then: [volumes.put({ ...record.value, state }, machine, name)],
       otherwise: [],
     })
-    return succeeded ? undefined : retryMs
+    if (!succeeded || exists) return
+    const message = this.#missingMessage(name)
+    onEvent({ kind: 'volume.missing', severity: 'alarm', message, unit, machine })
   }
 }

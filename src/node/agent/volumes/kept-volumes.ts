@@ -26,7 +26,7 @@ export const keptUnusedMs = 24 * 3_600_000
 
 export interface KeptVolumesOptions {
   readonly clusterId: string
-  readonly volumes: Volumes
+  readonly volumes: Pick<Volumes, 'declaredBy' | 'list' | 'remove'>
   /** The units on this machine. Undefined while they are not known. */
   readonly placedUnits: () => readonly Pick<DesiredUnit, 'name'>[] | undefined
   /** The revision at which a placed unit was created. Undefined while it is not known. */
@@ -58,17 +58,27 @@ export class KeptVolumes {
       [...declared, ...Object.keys(container.Volumes ?? {})].map(normalizeTarget),
     )
     const unmounted = [...paths.difference(new Set(mountTargetsOf(container.HostConfig ?? {})))]
-    if (unmounted.length === 0) return container
+    const { anonymous = [], other = [] } = Object.groupBy(
+      container.HostConfig?.Mounts ?? [],
+      ({ Type, Source }) => (Type === 'volume' && !Source ? 'anonymous' : 'other'),
+    )
+    const unnamed = [
+      ...anonymous,
+      ...unmounted.map((Target): Mount => ({ Type: 'volume', Target })),
+    ]
+    if (unnamed.length === 0) return container
     const owner = this.#ownerOf(unit)
     if (owner === undefined) throw new StartNotAllowed('it waits until its unit file is read again')
-    const added = unmounted.map((path): Mount => ({
-      Type: 'volume',
-      Source: `${keptVolumePrefix}${toHex(sha1(utf8(`${clusterId} ${owner} ${path}`)))}`,
-      Target: path,
-      VolumeOptions: { Labels: { [clusterLabel]: clusterId, [ownerLabel]: owner } },
+    const added = unnamed.map(({ VolumeOptions: given, ...mount }): Mount => ({
+      ...mount,
+      Source: `${keptVolumePrefix}${toHex(sha1(utf8(`${clusterId} ${owner} ${mount.Target}`)))}`,
+      VolumeOptions: {
+        ...given,
+        Labels: { ...given?.Labels, [clusterLabel]: clusterId, [ownerLabel]: owner },
+      },
     }))
     for (const { Source = '' } of added) this.#unusedSinceMs.delete(Source)
-    const Mounts = [...(container.HostConfig?.Mounts ?? []), ...added]
+    const Mounts = [...other, ...added]
     return { ...container, HostConfig: { ...container.HostConfig, Mounts } }
   }
 

@@ -49,6 +49,7 @@ export const volumeRoutes = (context: ApiContext): Route[] => [
       const { revision } = records
       const unitsByVolume = mapUnitsByVolume(records)
       const rows = records.volumes.map((record) => rowOf(records, record, unitsByVolume))
+      rows.sort((a, b) => (a.name < b.name ? -1 : Number(a.name > b.name)))
       return { revision, stale: stalenessOf(view), volumes: rows }
     },
   }),
@@ -88,15 +89,16 @@ function mapUnitsByVolume({ units }: ClusterRecords): ReadonlyMap<string, readon
 
 function rowOf(
   records: ClusterRecords,
-  { name, machine, driver, sinceMs }: VolumeRecord,
+  { name, machine, driver, sinceMs, state }: VolumeRecord,
   unitsByVolume: ReadonlyMap<string, readonly string[]>,
 ): VolumeRow {
   const machineRecord = records.machines.get(machine)
+  const status = machineRecord ? statusOf(machineRecord) : 'left'
   return {
     name,
     machine,
     machineName: machineRecord?.name ?? null,
-    status: machineRecord ? statusOf(machineRecord) : 'left',
+    status: status === 'ready' && state === 'missing' ? state : status,
     driver,
     units: unitsByVolume.get(name) ?? [],
     sinceMs,
@@ -104,7 +106,7 @@ function rowOf(
 }
 
 /**
- * Throws JGD_NOT_FOUND. Throws JGD_CONFLICT when the volume's machine is ready and a unit there uses the volume, or
+ * Throws JGD_NOT_FOUND. Throws JGD_CONFLICT when the volume is ready and a unit on its machine uses it, or
  * when several machines have a volume of this name and `machine` is not given.
  */
 async function decideForget(
@@ -144,15 +146,15 @@ async function decideForget(
       },
     )
   }
-  const stored = await readRecord(context.store, volumes, name, row.machine)
+  const stored = await readRecord(context.store, volumes, row.machine, name)
   const machineName = row.machineName ?? row.machine
   const event = {
     kind: 'volume.forgotten',
     severity: 'warning',
-    message: `the record of volume ${name} on ${machineName} was removed: the volume can be created on another machine`,
+    message: `the record of volume ${name} on ${machineName} was removed: its units can start without the data`,
     machine: row.machine,
   } as const
-  const key = volumes.key(name, row.machine)
+  const key = volumes.key(row.machine, name)
   return {
     value: [row],
     compare: [unchanged(key, stored)],

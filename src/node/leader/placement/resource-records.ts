@@ -95,14 +95,14 @@ export class ResourceRecords {
     const compare: Compare[] = []
     const then: Operation[] = []
     for (const name of this.#isEnabled('volumes') ? (needs?.volumes ?? []) : []) {
-      const key = volumes.key(name, machine)
-      const record: Stored<VolumeRecord> | undefined = this.volumes.get(name, machine)
+      const key = volumes.key(machine, name)
+      const record: Stored<VolumeRecord> | undefined = this.volumes.get(machine, name)
       compare.push(unchanged(key, record))
       if (record !== undefined || this.#writtenVolumes.has(key)) continue
       this.#writtenVolumes.add(key)
       const sinceMs = this.#context.clock.wallMs()
       const driver = isHostPathsVolume(name) ? 'host-path' : 'local'
-      then.push(volumes.put({ v: 1, name, machine, driver, unit, sinceMs }, name, machine))
+      then.push(volumes.put({ v: 1, name, machine, driver, unit, sinceMs }, machine, name))
     }
     return { compare, then }
   }

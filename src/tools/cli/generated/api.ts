@@ -1,5 +1,8 @@
 /** `npm run generate` writes this file from the OpenAPI document. Do not edit it. */
 
+export type VolumeStatus = 'ready' | 'missing' | 'off' | 'lost' | 'left'
+
+/** The role that an operator prefers; `auto` leaves the choice to the cluster. */
 export type RolePreference = 'auto' | 'voter' | 'worker'
 
 /** `off`: the machine was switched off on purpose. `lost`: its heartbeats have stopped unexpectedly. `left`: it was removed, or is leaving. */
@@ -3555,8 +3558,8 @@ export interface VolumeRow {
   machine: string
   /** The name of the machine. */
   machineName: string | null
-  /** `off`: the machine was switched off on purpose. `lost`: its heartbeats have stopped unexpectedly. `left`: it was removed, or is leaving. */
-  status: MachineStatus
+  /** `missing`: the machine is ready, but the volume is gone. Otherwise the status of the machine. */
+  status: VolumeStatus
   /** The volume driver of the engine, or `host-path`. */
   driver: string
   /** The units that use the volume, on any machine. */

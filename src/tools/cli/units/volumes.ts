@@ -27,8 +27,9 @@ const forget = defineCommand({
       .options({ machine: text('Id or name of its machine, if several machines have it') })
       .example('$0 volumes forget data', '')
       .epilogue(
-        'Use this if the machine of a volume does not come back. Units that use the volume may then run on ' +
-          'any machine, and begin there with an empty volume. The data on the old machine is not deleted.',
+        'Use this if a volume is missing, or if its machine does not come back. Units that use the volume may then ' +
+          'start with an empty one, on any machine. The data is not deleted, but ten seconds later Docker lets you ' +
+          'remove or prune it.',
       ),
   handler: async (args) => {
     const { environment, volume, machine, json } = args
@@ -47,7 +48,7 @@ export const volumes = defineCommand({
       .command(forget)
       .epilogue(
         'A unit that uses a volume runs only on the machine that has the volume. While that machine is ' +
-          'lost, the unit waits. Network volumes (NFS) belong to no machine and are not listed.',
+          'lost, the unit waits. UNIT:paths stands for the writable host paths of a unit. Network volumes (NFS) belong to no machine and are not listed.',
       ),
   handler: async (args) => {
     const response = await openNode(args).listVolumes()

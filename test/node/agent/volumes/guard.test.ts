@@ -1,19 +1,17 @@
 /**
- * The agent guards named volumes: if the engine starts without the disk that holds a volume, the unit waits instead of
+ * The agent guards named volumes: if a volume is gone, or the engine starts without its disk, the unit waits instead of
  * starting with an empty volume.
  */
 import t from 'tap'
-import { binaryFeatureLevel, features } from '../../../../src/core/records/features.ts'
-import { clusterSettings, volumes } from '../../../../src/core/records/keyspace.ts'
-import { AgentFixture, cluster, ownId } from '../fixture.ts'
+import { volumes } from '../../../../src/core/records/keyspace.ts'
+import { AgentFixture, ownId } from '../fixture.ts'
 
 const unit = 'db.service'
-const otherSettings = { admission: 'sticky', status: 'full', voters: 3 } as const
 
 /** Records the volume, as the leader does for the first unit that uses it. */
 function recordVolume(fixture: AgentFixture): void {
   const record = { v: 1, name: 'data', machine: ownId, driver: 'local', unit, sinceMs: 0 } as const
-  fixture.store.put(volumes.put(record, 'data', ownId))
+  fixture.store.put(volumes.put(record, ownId, 'data'))
 }
 
 function place(fixture: AgentFixture): void {
@@ -22,15 +20,9 @@ function place(fixture: AgentFixture): void {
   ])
 }
 
-function setFeatureLevel(fixture: AgentFixture, level: number): void {
-  const settings = { v: 1, clusterId: cluster, createdMs: 0, featureLevel: level } as const
-  fixture.store.put(clusterSettings.put({ ...settings, ...otherSettings }, 'cluster'))
-}
-
 /** Creates a machine that runs the unit with its volume. The cluster has recorded the volume. */
 async function withVolume(): Promise<AgentFixture> {
   const fixture = new AgentFixture()
-  setFeatureLevel(fixture, binaryFeatureLevel)
   recordVolume(fixture)
   place(fixture)
   fixture.agent.start()
@@ -73,12 +65,10 @@ t.test(
   'a volume is guarded even if the leader records it after its unit has started',
   async (t) => {
     const fixture = new AgentFixture()
-    setFeatureLevel(fixture, features.volumes - 1)
     place(fixture)
     fixture.agent.start()
     await fixture.untilState(unit, 'active/running')
     await fixture.time.runFor(600_000)
-    setFeatureLevel(fixture, binaryFeatureLevel)
     recordVolume(fixture)
     await fixture.time.runFor(120_000)
     await restartWithoutDisk(fixture)
@@ -89,7 +79,7 @@ t.test(
 t.test('a forgotten volume is guarded when it is used again', async (t) => {
   const fixture = await withVolume()
   await stop(fixture)
-  fixture.store.put({ kind: 'delete', key: volumes.key('data', ownId) })
+  fixture.store.put({ kind: 'delete', key: volumes.key(ownId, 'data') })
   recordVolume(fixture)
   place(fixture)
   await fixture.untilState(unit, 'active/running')
@@ -98,21 +88,27 @@ t.test('a forgotten volume is guarded when it is used again', async (t) => {
   t.same(fixture.engine.all, [])
 })
 
-t.test('a volume that was removed by hand or forgotten is created anew', async (t) => {
+t.test('a unit waits for a volume that was removed, and starts when it is forgotten', async (t) => {
   const fixture = await withVolume()
   await stop(fixture)
   fixture.engine.removeVolume('data')
   place(fixture)
-  await fixture.untilState(unit, 'active/running')
-
-  await stop(fixture)
-  fixture.engine.restartOnDisk('new')
-  // This replaces the record, as `jangada volumes forget` and the next start do. The new record contains no disk id
-  // yet, so an empty volume is allowed.
+  await fixture.time.runFor(60_000)
+  t.same(fixture.engine.all, [])
+  t.equal(await alarmCount(fixture), 1)
+  // This replaces the record, as `jangada volumes forget` and the leader do.
   recordVolume(fixture)
-  place(fixture)
   await fixture.untilState(unit, 'active/running')
-  t.equal(await alarmCount(fixture), 0)
+})
+
+t.test('labels that the engine cannot add to an existing volume are reported', async (t) => {
+  const fixture = await withVolume()
+  const flags = '--mount source=data,target=/d,volume-label=backup=daily'
+  fixture.place('b.service', [
+    `ExecStart=/usr/bin/docker run ${flags} busybox:jangada sleep 100000`,
+  ])
+  await fixture.untilState('b.service', 'active/running')
+  t.ok((await fixture.events()).some(({ kind }) => kind === 'volume.labels-kept'))
 })
 
 t.test('a volume that was copied to another disk is found', async (t) => {

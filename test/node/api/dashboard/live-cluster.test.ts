@@ -37,8 +37,8 @@ function randomChange(node: Node, random: SeededRandom): Operation {
     keyspace.crashes.put({ v: 1, unit, hash: 'h', ...crash }, unit),
     keyspace.volumes.put(
       { v: 1, name: 'data', machine: ids.n2, driver: '', unit, sinceMs: 1 },
-      'data',
       ids.n2,
+      'data',
     ),
   ])
   return put.kind === 'put' && random.pick([true, false]) ? { kind: 'delete', key: put.key } : put

@@ -135,7 +135,7 @@ export async function sampleCluster(
   runOn(node, 'db.service', 2, { image: 'postgres:17' })
   const volume = { name: 'db', machine: idOf(2), driver: 'local', unit: 'db.service' }
   node.store.put(
-    keyspace.volumes.put({ v: 1, ...volume, sinceMs: clock.wallMs() - 9e8 }, 'db', idOf(2)),
+    keyspace.volumes.put({ v: 1, ...volume, sinceMs: clock.wallMs() - 9e8 }, idOf(2), 'db'),
   )
   await submit('mail.service', {
     file: fileOf('Mail', 'exim:4 --password hunter2'),

@@ -8,7 +8,7 @@ t.test('an error says that a machine is unknown only if it does not exist', asyn
   store.put(
     machine(ids.n1, 'n1'),
     machine(ids.n2, 'n2'),
-    volumes.put({ ...volume, machine: ids.n2 }, 'data', ids.n2),
+    volumes.put({ ...volume, machine: ids.n2 }, ids.n2, 'data'),
   )
   const messageOf = async (method: string, path: string): Promise<unknown> => {
     const { status, value } = await ask(method, path, {})

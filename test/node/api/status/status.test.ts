@@ -198,6 +198,7 @@ t.test('the message of an event is hidden unless its kind is known to be public'
     ...['machine.power-off-failed', 'overlay.failed', 'overlay.not-encrypted', 'placement.stuck'],
     ...['profile.changed', 'schedule.failed', 'settings.changed', 'unit.anonymous-volume'],
     ...['unit.scaled', 'upgrade.failed', 'upgrade.waiting', 'volume.forgotten', 'volume.missing'],
+    'volume.labels-kept',
     ...['machine.stays-on', 'access.refused', 'machine.pending', 'machine.refused'],
     ...['machine.unreachable', 'boot.dhcp-mode'],
   ]

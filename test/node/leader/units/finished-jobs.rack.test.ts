@@ -31,7 +31,11 @@ const runsFile = '/var/lib/jobs/runs'
 const serverRunsFile = '/var/lib/jobs/servers'
 const flags = '--pull never --volume /var/lib/jobs:/jobs'
 const mayMove = 'DisposablePaths=/var/lib/jobs'
-const job = unitFile(mayMove, { service: 'Restart=no', flags, command: `sh -c 'date >>/jobs/runs'` })
+const job = unitFile(mayMove, {
+  service: 'Restart=no',
+  flags,
+  command: `sh -c 'date >>/jobs/runs'`,
+})
 
 /** Resolves with the host of the job once the cluster has recorded that the job has finished. */
 const waitUntilEnded = (client: UnitClient): Promise<string> => {

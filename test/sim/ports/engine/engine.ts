@@ -512,7 +512,7 @@ export class SimulatedEngine implements Containers {
 
   volume(name: string): Promise<VolumeFacts> {
     return this.#execute(1, 3, () => {
-      return { exists: this.#volumesOnDisk.has(name), disk: this.#volumesDisk }
+      return { exists: this.#volumesOnDisk.has(name) }
     })
   }
 

@@ -90,7 +90,12 @@ export function volumesPage(source: PageSource): Page {
       name: volume.name,
       machine: { id: volume.machine, name: volume.machineName ?? volume.machine },
       health: healthOf(volume),
-      state: volume.status === 'ready' ? 'available' : `machine ${volume.status}`,
+      state:
+        volume.status === 'ready'
+          ? 'available'
+          : volume.status === 'missing'
+            ? 'missing'
+            : `machine ${volume.status}`,
       driver: volume.driver,
       units: volume.units.slice(0, unitsPerVolumeMax),
       sinceMs: volume.sinceMs,
