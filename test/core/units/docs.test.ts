@@ -30,15 +30,26 @@ const withPorts = (_section: string, line: string): string =>
 const withAttach = (section: string, line: string): string =>
   plainUnitWith(section, `${line}\nWaitForAttach=true`)
 
+/** The keys about host paths need such a path, and `PathsOf=` needs a one-off container. */
+const withPath =
+  (path: string, rules = '') =>
+  (section: string, line: string): string =>
+    `[${section}]\n${line}\n[X-Fleet]\n${rules}\n[Service]\nExecStart=docker run -v ${path}:/d busybox`
+
+const unitsForKey: Readonly<Record<string, typeof withPorts>> = {
+  ServicePort: withPorts,
+  ForwardPorts: withPorts,
+  ClusterSocket: withPorts,
+  OverlayInternal: withPorts,
+  AutoRemove: withAttach,
+  SharedPaths: withPath('/mnt/nfs'),
+  DisposablePaths: withPath('/var/cache/app'),
+  PathsOf: withPath('/srv', 'WaitForAttach=true'),
+}
+
 for (const [section = '', key = '', example] of keyRows) {
   t.test(`[${section}] ${key}`, async (t) => {
-    const unitWith = ['ServicePort', 'ForwardPorts', 'ClusterSocket', 'OverlayInternal'].includes(
-      key,
-    )
-      ? withPorts
-      : key === 'AutoRemove'
-        ? withAttach
-        : plainUnitWith
+    const unitWith = unitsForKey[key] ?? plainUnitWith
     const line = withoutBackquotes(example)
     t.ok(line.startsWith(`${key}=`), 'the example uses this key')
     t.same(refusals(unitWith(section, line)), [], 'the example is accepted')
