@@ -2,7 +2,6 @@
  * The load generator. It runs as a separate process in the network namespace of a host that runs no store member.
  * Usage: `node generator.ts REQUEST`, where REQUEST is a `LoadRequest` as JSON. It prints a `LoadReport` as JSON.
  */
-import { ConcurrencyLimit } from '../../../src/base/concurrency/limit.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import type { Connection, Operation } from './connection.ts'
 import { openGrpc } from './grpc-connection.ts'
@@ -20,6 +19,8 @@ const grpcConnectionsMax = 99
  * connection authenticates with its first request. So only this many are opened at a time, as a connection pool grows.
  */
 const openingMax = 64
+/** A node closes a connection after 15 idle seconds. On a busy computer, opening all of them takes longer than that. */
+const idleMsMax = 4000
 const readers = 48
 
 const keyOf = (number: number): string => `bench-${String(number).padStart(5, '0')}`
@@ -59,18 +60,31 @@ async function run(request: LoadRequest): Promise<LoadReport> {
  * Each HTTP/1.1 client has its own connection, and gRPC clients share connections. The connections
  * are distributed evenly over the nodes.
  */
-function connect(request: LoadRequest, clients: number): Promise<Connection[]> {
+async function connect(request: LoadRequest, clients: number): Promise<Connection[]> {
   const grpc = request.store === 'etcd'
   const count = grpc ? Math.min(clients, grpcConnectionsMax) : clients
-  const open = async (at: number): Promise<Connection> => {
-    const endpoint = request.endpoints[at % request.endpoints.length]!
-    const connection = await (grpc ? openGrpc(endpoint) : openHttp(endpoint, request.bearer))
-    await connection.request({ keys: [keyOf(0)], value: undefined })
-    return connection
+  const connections: Connection[] = []
+  let refreshedMs = performance.now()
+  while (connections.length < count) {
+    const opened = await Promise.all(
+      Array.from({ length: Math.min(openingMax, count - connections.length) }, async (_, at) => {
+        const endpoint = request.endpoints[(connections.length + at) % request.endpoints.length]!
+        const connection = await (grpc ? openGrpc(endpoint) : openHttp(endpoint, request.bearer))
+        await readOnce(connection)
+        return connection
+      }),
+    )
+    if (performance.now() - refreshedMs > idleMsMax) {
+      refreshedMs = performance.now()
+      await Promise.all(connections.map(readOnce))
+    }
+    connections.push(...opened)
   }
-  const opening = new ConcurrencyLimit(openingMax)
-  return Promise.all(Array.from({ length: count }, (_, at) => opening.run(() => open(at))))
+  return connections
 }
+
+const readOnce = (connection: Connection): Promise<boolean> =>
+  connection.request({ keys: [keyOf(0)], value: undefined })
 
 async function findMissing(request: LoadRequest): Promise<number[]> {
   const remaining = [...(request.keysToRead ?? [])]
