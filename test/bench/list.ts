@@ -173,7 +173,7 @@ const jobs = defineBenchmark({
 
 const dashboard = defineBenchmark({
   sizes: {
-    seconds: { full: 20, smoke: 1 },
+    seconds: { full: 20, smoke: 2 },
     changes: { full: 30, smoke: 2 },
     instances: { full: 9, smoke: 2 },
     machines: { full: 2000, smoke: 80 },

@@ -81,6 +81,9 @@ async function measureThroughput(
   await project.write('compose.yaml', JSON.stringify({ services: { web } }))
   await project.run('jangada compose up')
   await rack.sh('n1', ['nft', '-f', '-'], { input: bareForwarding(rack.host('n2').address) })
+  // Docker has set the policy of this chain to DROP.
+  const accept = 'iptables -I FORWARD -p tcp -m conntrack --ctorigdstport 8009 -j ACCEPT'
+  await rack.sh('n1', accept.split(' '))
   const targets = [
     { name: 'docker run -p', url: urlOf(rack, 'n2', 8001), goal: Infinity },
     { name: 'service port, same machine', url: urlOf(rack, 'n2', 8002), goal: 1 / 0.9 },

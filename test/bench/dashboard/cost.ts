@@ -24,7 +24,8 @@ export interface CostOptions {
 /** Changes a unit once per second, and returns the node's processor usage meanwhile, in percent of one core. */
 async function cpuWhileChanging({ seconds, cpuMs, changeUnit }: CostOptions): Promise<number> {
   const [startMs, beforeMs] = [performance.now(), await cpuMs()]
-  for (let count = 0; count < seconds; count += 1)
+  // An even number of changes leaves the unit running.
+  for (let count = 0; count < seconds || count % 2 === 1; count += 1)
     await Promise.all([changeUnit(count), sleep(1000)])
   return (100 * ((await cpuMs()) - beforeMs)) / (performance.now() - startMs)
 }

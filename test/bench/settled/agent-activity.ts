@@ -1,5 +1,6 @@
 /** Reads each agent's `/metrics` to count its reconciliations and engine requests. */
 import { sleep } from '../../../src/ports/clock.ts'
+import type { Containers } from '../../../src/ports/engine/containers.ts'
 import { hostNames } from '../../../src/tools/rack/demo/expected-state.ts'
 import { requestNode } from '../../../src/tools/rack/demo/view.ts'
 import type { Rack } from '../../../src/tools/rack/rack.ts'
@@ -10,11 +11,13 @@ const idleMs = 2000
 const pollMs = 500
 const settleTimeoutMs = 120_000
 const responseTimeoutMs = 30_000
+/** Every agent makes these calls at intervals, whether or not anything changes. */
+const periodicChecks: readonly (keyof Containers)[] = ['probeEngine', 'diskSpace']
 
 interface Counters {
   /** Reconciliations, without the periodic ones. */
   readonly reconciliations: number
-  /** Requests to the engine, without the periodic list requests. */
+  /** Requests to the engine, without the periodic checks and list requests. */
   readonly requests: number
   /** Requests to the engine other than list requests. */
   readonly otherRequests: number
@@ -55,6 +58,7 @@ export function countersIn(text: string): Counters {
     [...counts].reduce((all, [label, count]) => (label === excludedLabel ? all : all + count), 0)
   const reconciliations = values('jangada_agent_reconciles_total')
   const requests = values('jangada_engine_calls_total')
+  for (const call of periodicChecks) requests.delete(call)
   // Each periodic reconciliation begins with one list request. Both are excluded from the counts.
   const periodic = reconciliations.get('clock') ?? 0
   const otherRequests = sum(requests, 'list')
