@@ -4,7 +4,7 @@
  * passes the same checks as a unit that is submitted alone.
  */
 import { JangadaError } from '../../../base/errors.ts'
-import { filesOfService, templateOfService, unitsOfService } from '../../../base/units/projects.ts'
+import { filesOfService, templateOfService } from '../../../base/units/projects.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import { keepAutoscaledReplicas } from '../../../core/compose/replicas.ts'
 import {

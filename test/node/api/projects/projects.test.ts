@@ -297,7 +297,7 @@ t.test('a project with many services does not block the event loop', async (t) =
   // Every reading of this clock ends a time slice, so each file gets a turn of the event loop, however fast it is parsed.
   let nowMs = clock.monotonicMs()
   t.intercept(clock, 'monotonicMs', { value: () => (nowMs += 5) })
-  const turns = t.capture(clock, 'atEndOfLoopTurn', clock.atEndOfLoopTurn)
+  const turns = t.capture(clock, 'atEndOfLoopTurn', clock.atEndOfLoopTurn.bind(clock))
   const services = Array.from({ length: 200 }, (_, at) => service(`web${at}`))
   t.equal((await deploy(node, 0, services)).status, 200)
   t.ok(turns().length >= 2 * services.length, 'between the files, and between the units')
