@@ -3,7 +3,10 @@ import type { Volumes } from '../../ports/engine/volumes.ts'
 import type { DockerConnection } from './connection.ts'
 import { isNotFoundError, statusOf } from './errors.ts'
 
-/** A volume is held by a container that never runs, and so needs no image. */
+/**
+ * A volume is held by a container that never runs, and so needs no image. The engine's API accepts a container without
+ * an image (moby/moby#14342; tried with Docker 20.10 and 28.5).
+ */
 const holderName = (volume: string): string => `jangada_keeps_${volume}`
 const [clusterLabel, volumeLabel, unitLabel] = [
   'jangada.keeps.cluster',

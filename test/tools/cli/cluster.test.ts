@@ -513,7 +513,7 @@ t.test('a drain that makes no progress shows what each remaining unit waits for'
     'n2: 4 units to move',
     '  free.service: it waits until its replacement runs on n1',
     '  slow.service: it is stopping',
-    '  ssd.service: n1: MachineMetadata requires disk=ssd; disk is not set',
+    '  ssd.service: n1: MachineMetadata requires disk=ssd; disk is not set; next: jangada metadata n1 disk=ssd',
     '  gone.service: it is stopping',
     'waiting for these units; --deadline limits the time. Ctrl-C stops waiting; the drain continues',
     'n2 is drained',
