@@ -9,10 +9,7 @@ import type { MachineRecord } from '../core/records/schemas/machine.ts'
 import { follow } from '../node/cluster-state/follow.ts'
 import { RecordView } from '../node/cluster-state/record-view.ts'
 import type { StoreAccess } from '../node/replica/store-access.ts'
-import type {
-  ContainerFirewall,
-  ContainerFirewallConfig,
-} from '../platform/network/container-firewall.ts'
+import type { ContainerFirewallConfig } from '../platform/network/container-firewall.ts'
 import { type Clock, sleep } from '../ports/clock.ts'
 import type { Log } from '../ports/log.ts'
 
@@ -21,7 +18,8 @@ export interface ContainerFirewallOptions {
   readonly clock: Clock
   readonly log: Log
   readonly signal: AbortSignal
-  readonly firewall: Pick<ContainerFirewall, 'apply'>
+  /** See `applyContainerFirewall`. */
+  readonly apply: (config: ContainerFirewallConfig) => Promise<boolean>
   /** The bridge interfaces of this machine's containers. Rejects while the engine does not answer. */
   readonly bridges: () => Promise<readonly string[]>
   readonly peerPort: number
@@ -29,8 +27,8 @@ export interface ContainerFirewallOptions {
 }
 
 /**
- * Time between two checks. A check adds rules for new networks of the engine and for machines that have
- * joined, and restores rules that another program has removed.
+ * Time between two checks. A check adds rules for new networks of the engine and for new boot
+ * nodes, and restores rules that another program has removed.
  */
 const checkEveryMs = 15_000
 /** Time between two attempts while the machines or the engine's networks are unknown. */
@@ -41,7 +39,7 @@ const retryMs = 1000
  * continue to run.
  */
 export async function maintainContainerFirewall(options: ContainerFirewallOptions): Promise<void> {
-  const { clock, log, signal, firewall, bridges, peerPort, servesBoot } = options
+  const { clock, log, signal, apply, bridges, peerPort, servesBoot } = options
   const view = new RecordView(machines, () => undefined)
   void follow({ ...options, range: machines.range, copy: view })
   const subnetView = new RecordView(subnets, () => undefined)
@@ -54,9 +52,9 @@ export async function maintainContainerFirewall(options: ContainerFirewallOption
     if (bridgeNames !== undefined) {
       try {
         const hasRelays = subnetView.values.some(({ relays }) => relays !== undefined)
-        const addresses = addressesOf(view)
-        const config = { ...addresses, bridges: bridgeNames, peerPort, servesBoot, hasRelays }
-        if (await firewall.apply(config)) log.debug('wrote the firewall rules for containers')
+        const bootNodes = bootNodeAddresses(view.values)
+        const config = { bootNodes, bridges: bridgeNames, peerPort, servesBoot, hasRelays }
+        if (await apply(config)) log.debug('wrote the firewall rules for containers')
         loggedCause = undefined
       } catch (error) {
         const cause = describeError(error)
@@ -71,20 +69,9 @@ export async function maintainContainerFirewall(options: ContainerFirewallOption
   }
 }
 
-function addressesOf(
-  view: Pick<RecordView<MachineRecord, [string]>, 'values'>,
-): Pick<ContainerFirewallConfig, 'machines' | 'bootNodes'> {
-  const clusterMachines = view.values.filter(({ status }) => status !== 'left')
-  const ipv4Addresses = ({ address, bootAddresses = [] }: MachineRecord): readonly string[] =>
-    [address, ...bootAddresses].filter((each) => parseIpv4(each) !== undefined)
-  return {
-    machines: unique(clusterMachines.flatMap(ipv4Addresses)),
-    bootNodes: unique(
-      clusterMachines
-        .filter(({ bootAddresses = [] }) => bootAddresses.length > 0)
-        .flatMap(ipv4Addresses),
-    ),
-  }
+function bootNodeAddresses(records: readonly MachineRecord[]): readonly string[] {
+  const addresses = records.flatMap(({ status, address, bootAddresses = [] }) =>
+    status === 'left' || bootAddresses.length === 0 ? [] : [address, ...bootAddresses],
+  )
+  return [...new Set(addresses)].filter((each) => parseIpv4(each) !== undefined).toSorted()
 }
-
-const unique = (values: readonly string[]): readonly string[] => [...new Set(values)].toSorted()

@@ -35,7 +35,7 @@ import { reportLimits } from '../platform/limits/client-limits.ts'
 import { systemClock } from '../platform/clock.ts'
 import { nodeCrypto } from '../platform/crypto/crypto.ts'
 import { newSha256 } from '../platform/crypto/digest.ts'
-import { ContainerFirewall } from '../platform/network/container-firewall.ts'
+import { applyContainerFirewall } from '../platform/network/container-firewall.ts'
 import { containerBridges } from '../platform/docker/bridges.ts'
 import { udpDatagrams } from '../platform/sockets/datagrams.ts'
 import { DockerConnection } from '../platform/docker/connection.ts'
@@ -681,7 +681,7 @@ export class RunningNode {
       clock: this.#clock,
       log: this.#log,
       signal,
-      firewall: new ContainerFirewall(),
+      apply: applyContainerFirewall,
       bridges: () => containerBridges(engine),
       peerPort: this.#config.ports.peer,
       servesBoot: this.#config.bootLinks.length > 0 || this.#isNetbootedWithDisk,

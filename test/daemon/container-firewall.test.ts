@@ -26,12 +26,13 @@ const machine = (digit: string, more: Partial<MachineRecord> = {}): MachineRecor
   ...more,
 })
 
-t.test('the firewall protects all machines, except those that left the cluster', async (t) => {
+t.test('the firewall protects all boot nodes, except those that left the cluster', async (t) => {
   const { access } = localStore()
   const then = [
     machine('1', { bootAddresses: ['10.99.0.1'] }),
-    machine('2', { status: 'lost' }),
-    machine('3', { status: 'left' }),
+    machine('2', { status: 'lost', bootAddresses: ['10.77.0.2'] }),
+    machine('3', { status: 'left', bootAddresses: ['10.77.0.3'] }),
+    machine('4'),
   ].map((record) => machines.put(record, record.id))
   const subnet = { v: 1, subnet: '10.5.0.0/24', relays: ['10.5.0.1'] } as const
   then.push(subnets.put({ ...subnet, relays: [...subnet.relays] }, subnetKeyPart(subnet.subnet)))
@@ -43,12 +44,10 @@ t.test('the firewall protects all machines, except those that left the cluster',
     clock: systemClock(),
     log: quietLog,
     signal: stop.signal,
-    firewall: {
-      apply: async (config) => {
-        applied.push(config)
-        stop.abort()
-        return true
-      },
+    apply: async (config) => {
+      applied.push(config)
+      stop.abort()
+      return true
     },
     bridges: async () => ['docker0'],
     peerPort: 7382,
@@ -58,8 +57,7 @@ t.test('the firewall protects all machines, except those that left the cluster',
     {
       bridges: ['docker0'],
       peerPort: 7382,
-      machines: ['10.77.0.1', '10.77.0.2', '10.99.0.1'],
-      bootNodes: ['10.77.0.1', '10.99.0.1'],
+      bootNodes: ['10.77.0.1', '10.77.0.2', '10.99.0.1'],
       servesBoot: true,
       hasRelays: true,
     },

@@ -136,8 +136,8 @@ await t.test(
     for (const machine of ['n1', 'n3']) {
       const what = `${machine} keeps its containers away from n1`
       await until(rack.clock, { what, timeoutMs: 60_000, pollMs: 500 }, async () => {
-        const rules = await rack.sh(machine, ['iptables', '-S'])
-        return rules.includes(`-A JANGADA-PEERS -d ${nodeAddress}/32`) || undefined
+        const rules = await rack.sh(machine, ['iptables-save'])
+        return rules.includes('-A FORWARD -j JANGADA-FORWARD') || undefined
       })
       t.ok(await connects(machine, 7380), machine)
       t.notOk(await connects(machine, 7382), machine)
@@ -145,7 +145,7 @@ await t.test(
     // Without the firewall rule, the container can connect. Retry, because the node may restore the rule first.
     const what = 'the container connects without the rules'
     await until(rack.clock, { what, timeoutMs: 60_000, pollMs: 100 }, async () => {
-      await rack.exec('n1', ['iptables', '-D', 'INPUT', '-j', 'JANGADA-INPUT'])
+      await rack.exec('n1', ['iptables', '-t', 'mangle', '-D', 'INPUT', '-j', 'JANGADA-INPUT'])
       return (await connects('n1', 7382)) || undefined
     })
   },

@@ -25,12 +25,7 @@ import {
   parseSubnet,
   type Subnet,
 } from '../../base/network/ipv4.ts'
-import {
-  internalLinkPrefix,
-  overlayLinkPrefix,
-  overlayMtu,
-  vxlanDevice,
-} from '../../base/network/overlay.ts'
+import { internalLinkPrefix, overlayLinkPrefix, overlayMtu } from '../../base/network/overlay.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 
 const prefixLength = 22
@@ -171,8 +166,6 @@ function bridgeAt(address: string, size: number, isInternal: boolean): NetworkSp
       'com.docker.network.driver.mtu': String(overlayMtu),
       // Otherwise Docker would also masquerade packets to other machines of the overlay.
       'com.docker.network.bridge.enable_ip_masquerade': 'false',
-      // Without this option, Docker 28 drops packets from other machines to a container. Earlier engines ignore it.
-      'com.docker.network.bridge.trusted_host_interfaces': vxlanDevice,
     },
     Labels: {},
     IPAM: { Config: [{ Subnet }] },

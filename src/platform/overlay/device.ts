@@ -1,5 +1,5 @@
 /**
- * Implements `ports/OverlayDevice` with iproute2, nftables, `conntrack` and `wg`. Address learning is off on the VXLAN
+ * Implements `ports/OverlayDevice` with iproute2, nftables, iptables, `conntrack` and `wg`. Address learning is off on the VXLAN
  * device: each peer has a route, a neighbour entry and a forwarding entry, as in flannel.
  */
 import { readdir, writeFile } from 'node:fs/promises'
@@ -17,6 +17,8 @@ import {
 import type { OverlayDevice } from '../../ports/network/overlay.ts'
 import { runCommand } from '../commands.ts'
 import { readTextIfExists } from '../files/file-tree.ts'
+import { ensureChains } from '../network/iptables.ts'
+import { engineExemptions } from './engine-exemptions.ts'
 import { serveNames } from './name-server.ts'
 import {
   forwardingTo,
@@ -76,6 +78,8 @@ export class KernelOverlay implements OverlayDevice {
     const wanted = { script: nftScript(tables), machines: JSON.stringify([own, publicKey, peers]) }
     const applied = this.#applied
     this.#applied = undefined
+    // The jump to the operator's rules must exist before a service port opens, even if the engine has not started.
+    if (applied?.machines !== wanted.machines) await ensureChains(engineExemptions(own.subnet))
     // Apply the nftables rules before the device is created, so that its traffic is never unfiltered.
     if (applied?.script !== wanted.script) await run('nft', '-f -', wanted.script)
     if (applied?.machines !== wanted.machines) {
@@ -107,6 +111,10 @@ export class KernelOverlay implements OverlayDevice {
     // answer there.
     const found = lines.matchAll(/^(tcp|udp)(?:\s+\S+){3}\s+(?!127\.(?!0\.0\.1[:%]))\S+:(\d+)\s/gm)
     return new Set(found.map(([, protocol, port]) => `${port}/${protocol}`))
+  }
+
+  async restoreExemptions(): Promise<void> {
+    if (this.#tables !== undefined) await ensureChains(engineExemptions(this.#tables.own.subnet))
   }
 
   async prepareBridge(name: string): Promise<void> {

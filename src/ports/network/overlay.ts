@@ -29,6 +29,11 @@ export interface OverlayDevice {
   listeningPorts(): Promise<ReadonlySet<string>>
   /** The networks to which the machine has routes, apart from the overlay and the default route. */
   otherRoutes(): Promise<readonly Subnet[]>
+  /**
+   * Restores the firewall rules that exempt the overlay from the engine's isolation of its bridges. The engine displaces
+   * them when it starts or creates a network. Does nothing before the first `apply`. Rejects with JGD_COMMAND_FAILED.
+   */
+  restoreExemptions(): Promise<void>
   /** Lets service ports route to this bridge from 127.0.0.1, and from a container back to itself (hairpin mode). */
   prepareBridge(name: string): Promise<void>
   /**

@@ -3,21 +3,22 @@ import t from 'tap'
 import type { Test } from 'tap'
 import { runCommand } from '../../../src/platform/commands.ts'
 import {
-  ContainerFirewall,
+  applyContainerFirewall,
   type ContainerFirewallConfig,
-  type RunProgram,
 } from '../../../src/platform/network/container-firewall.ts'
+import type { RunProgram } from '../../../src/platform/network/iptables.ts'
 import { cannotMakeNamespaces } from '../../node/boot/namespaces.ts'
 
 const timeoutMs = 60_000
 /** Another machine of the cluster. The container's own host has the address 10.77.0.1. */
 const machineAddress = '10.77.0.2'
+/** The other machine has this address too, and the cluster does not know it. */
+const secondAddress = '10.77.0.4'
 /** A host that does not belong to the cluster. */
 const otherHost = '10.77.0.3'
 const config: ContainerFirewallConfig = {
   bridges: ['docker0'],
   peerPort: 7382,
-  machines: ['10.77.0.1', machineAddress],
   bootNodes: [machineAddress],
   servesBoot: false,
   hasRelays: false,
@@ -57,6 +58,7 @@ async function makeMachines(t: Test): Promise<Machines> {
     [container, 'eth0', '172.17.0.2/16'],
     [host, 'eth0', '10.77.0.1/24'],
     [others, 'eth0', `${machineAddress}/24`],
+    [others, 'eth0', `${secondAddress}/24`],
     [others, 'eth0', `${otherHost}/24`],
   ] as const) {
     await ip('-n', name, 'address', 'add', address, 'dev', link)
@@ -101,7 +103,7 @@ t.test(
     ] as const
     const open = [
       ['tcp', machineAddress, 7380],
-      ['tcp', otherHost, 7382],
+      ['tcp', otherHost, 7380],
       ['udp', otherHost, 67],
       ['udp', otherHost, 69],
       ['tcp', '10.77.0.1', 7380],
@@ -110,27 +112,31 @@ t.test(
     for (const target of [...closed, ...open])
       t.ok(await reaches(target), `without the rules: ${target.join(' ')}`)
 
-    await onHost('iptables', ['-N', 'DOCKER-USER'], '')
-    await onHost('iptables', ['-I', 'FORWARD', '-j', 'DOCKER-USER'], '')
-    const firewall = new ContainerFirewall(onHost)
-    t.equal(await firewall.apply(config), true)
-    await Promise.all(
-      closed.map(async (target) => t.ok(await isDropped(target), `closed: ${target.join(' ')}`)),
+    const apply = (changes: Partial<ContainerFirewallConfig> = {}): Promise<boolean> =>
+      applyContainerFirewall({ ...config, ...changes }, onHost)
+    const shell = (script: string): Promise<string> => onHost('sh', ['-ec', script], '')
+    const checkClosed = (t: Test, targets: readonly Target[]) =>
+      Promise.all(targets.map(async (each) => t.ok(await isDropped(each), each.join(' '))))
+    await shell('iptables -N DOCKER-USER; iptables -I FORWARD -j DOCKER-USER')
+    t.equal(await apply(), true)
+    await t.test('the peer port is closed at the second address of a machine too', (t) =>
+      checkClosed(t, [...closed, ['tcp', secondAddress, 7382]]),
     )
     for (const target of open) t.ok(await reaches(target), `open: ${target.join(' ')}`)
-    t.equal(await firewall.apply({ ...config, hasRelays: true }), true)
+    await t.test("the operator's rules do not open the ports of the cluster", async (t) => {
+      await shell(`iptables -F DOCKER-USER
+        for chain in DOCKER-USER INPUT; do iptables -I $chain -i docker0 -j ACCEPT; done`)
+      await checkClosed(t, closed)
+    })
+    t.equal(await apply({ hasRelays: true }), true)
     t.ok(await isDropped(['udp', otherHost, 67]), 'DHCP is blocked: a relay could forward it')
-    t.equal(await firewall.apply(config), true)
+    t.equal(await apply({ hasRelays: true }), false, 'nothing to change')
 
-    const rules = await onHost('iptables', ['-S'], '')
-    t.equal(await firewall.apply(config), false, 'nothing to change')
-    t.equal(await new ContainerFirewall(onHost).apply(config), true)
-    t.equal(await onHost('iptables', ['-S'], ''), rules, 'a restarted node adds no rule twice')
-
-    await onHost('iptables', ['-F'], '')
-    t.equal(await firewall.apply(config), true, 'another program has removed the rules')
-    t.ok(await isDropped(['tcp', '10.77.0.1', 7382]))
-    t.equal(await firewall.apply({ ...config, servesBoot: true }), true)
-    t.ok(await isDropped(['udp', '10.77.0.1', 69]), 'this machine serves network boot now')
+    await shell('iptables -t mangle -F')
+    t.equal(await apply({ servesBoot: true }), true, 'another program has removed the rules')
+    await checkClosed(t, [
+      ['tcp', '10.77.0.1', 7382],
+      ['udp', '10.77.0.1', 69],
+    ])
   },
 )

@@ -181,6 +181,43 @@ await t.test('only the containers of a machine reach its name server', async (t)
   t.match(await machine.receive(), /^container from/)
 })
 
+await t.test('a rule in DOCKER-USER closes a service port', async (t) => {
+  const closedFrom = `${outsideAddress}:4010`
+  const load = (...rules: readonly string[]): string =>
+    `printf '%s\\n' '*filter' ${rules.map((rule) => `'${rule}'`).join(' ')} COMMIT | iptables-restore`
+  const userRules = [
+    ':DOCKER-USER - [0:0]',
+    '-A DOCKER-USER -i eth0 -p udp --sport 4010 -j DROP',
+    '-A DOCKER-USER -j RETURN',
+  ]
+  const dockerRules = ['-N DOCKER-FORWARD', '-A DOCKER-FORWARD -j DROP']
+  const dockerJumps = ['-I FORWARD -j DOCKER-FORWARD', '-I FORWARD -j DOCKER-USER']
+  const checkPorts = async (title: string): Promise<void> => {
+    client.send('closed', closedFrom, `10.77.0.1:${servicePort}`)
+    client.send('open', `${outsideAddress}:4011`, `10.77.0.1:${servicePort}`)
+    t.match(await second.container.receive(), /^open/, title)
+  }
+  shell(first.namespace, `${load(...userRules)} --noflush`)
+  await checkPorts('at once, before the engine has started')
+  shell(first.namespace, `${load(...dockerRules, ...dockerJumps)} --noflush`)
+  await first.check()
+  await checkPorts('after the engine has put its rules first')
+  shell(first.namespace, 'iptables -Z')
+  await checkPorts('again')
+  t.match(
+    shell(first.namespace, 'iptables-save -c'),
+    /^\[1:\d+\] -A DOCKER-USER -j RETURN/m,
+    'once for each packet',
+  )
+  shell(first.namespace, load(...userRules, ...dockerRules, ...dockerJumps))
+  await first.check()
+  await checkPorts('after the whole table was replaced')
+  shell(first.namespace, 'iptables -F DOCKER-USER; iptables -I FORWARD -p udp --sport 4010 -j DROP')
+  await first.check()
+  await checkPorts("and so does a rule in FORWARD, above the engine's")
+  shell(first.namespace, load())
+})
+
 const routeTo = (
   protocol: 'tcp' | 'udp',
   address: string,

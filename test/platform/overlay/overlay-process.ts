@@ -14,5 +14,6 @@ process.stdout.write('applied\n')
 for await (const line of createInterface({ input: process.stdin })) {
   const isIntact = await overlay.isIntact()
   await overlay.apply({ ...tables, ...(JSON.parse(line) as Partial<OverlayTables>) })
+  await overlay.restoreExemptions()
   process.stdout.write(isIntact ? 'intact\n' : 'restored\n')
 }

@@ -63,6 +63,8 @@ export class SimulatedOverlay implements OverlayDevice {
     return this.routes
   }
 
+  async restoreExemptions(): Promise<void> {}
+
   async prepareBridge(): Promise<void> {}
 
   async serveNames(_subnet: string, resolve: ResolveName): Promise<void> {

@@ -85,6 +85,11 @@ export class UnitAddresses {
     return this.#machineOverlay.encryption
   }
 
+  /** Call this when the agent has connected to the engine, which may have restarted. */
+  onEngineConnected(): void {
+    if (this.#machineOverlay.status.kind === 'ready') this.#prepareTask.request()
+  }
+
   /**
    * Call this after each container listing. `isStarting` tells whether the agent is starting a container for the
    * unit.
@@ -190,7 +195,7 @@ export class UnitAddresses {
    * internal flag must change. Other unused networks are kept, because there are at most 128.
    */
   async #createNetwork(network: NetworkSpec, subnet: string): Promise<void> {
-    const { networks } = this.#options
+    const { networks, overlay } = this.#options
     const all = await networks.list()
     if (all.some(({ name }) => name === network.Name)) return
     const newAddress = bridgeOfNetwork(network.Name)?.address
@@ -200,12 +205,14 @@ export class UnitAddresses {
         await networks.remove(id)
     }
     await networks.create(network)
+    await overlay.restoreExemptions()
   }
 
   /** Configures the overlay's bridges, which the engine recreates whenever it restarts. Never rejects. */
   async #prepareBridges(): Promise<void> {
     const { networks, overlay, log } = this.#options
     try {
+      await overlay.restoreExemptions()
       const bridges = (await networks.list()).flatMap(({ name }) => bridgeOfNetwork(name) ?? [])
       for (const { device } of bridges) await overlay.prepareBridge(device)
     } catch (error) {
