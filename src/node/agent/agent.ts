@@ -449,6 +449,7 @@ export class Agent {
       ...this.#options,
       name: this.#options.facts.name,
       enginePath: this.#enginePath,
+      unsupportedEngine: () => this.#engineInfo?.unsupported,
       missingMounts: () => this.#dataMounts.missingMounts(),
       unitsWithOldNameServers: () => this.#unitsWithOldNameServers(),
       unlistedForMs: () => this.#engineWatch.unlistedForMs,
@@ -816,7 +817,8 @@ export class Agent {
     const { log } = this.#options
     log.info('connected to the container engine', { engine: info.name, version: info.version })
     if (previousInfo?.liveRestore !== info.liveRestore) this.#registration.request()
-    if (info.liveRestore || this.#warnedOfLiveRestore) return
+    this.#resources.addresses.onEngineConnected()
+    if (info.liveRestore || info.unsupported === 'Podman' || this.#warnedOfLiveRestore) return
     this.#warnedOfLiveRestore = true
     const event = noLiveRestoreEvent(this.#options.machineId, this.#options.facts.name)
     log.warn(event.message, { code: event.code })

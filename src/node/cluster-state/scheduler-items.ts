@@ -154,5 +154,6 @@ const lastResortConditionTypes = [
   'OpenFilesPressure',
   'ConntrackPressure',
   'NetworkUnavailable',
+  'EngineUnsupported',
   'MountMissing',
 ] as const

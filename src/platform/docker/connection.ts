@@ -157,7 +157,8 @@ export class DockerConnection {
    */
   #dial(dial: Modem['dial'], request: ModemRequest, callback: ModemCallback): void {
     const { path } = request
-    request.path = `/v${this.#apiVersion}${path}`
+    // `/info` has no version, because the engine reports its firewall backend only from API 1.49 on.
+    if (!path.startsWith('/info')) request.path = `/v${this.#apiVersion}${path}`
     dial(request, (error, response) => {
       const supportedVersion = readSupportedVersion(error)
       if (supportedVersion === undefined) {

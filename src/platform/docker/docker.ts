@@ -167,6 +167,7 @@ class DockerEngine implements Containers {
     this.#images.setDataDirectories(info)
     this.#liveRestore = info.LiveRestoreEnabled === true
     this.#settings = await readEngineSettings(this.#root)
+    const firewall = info.FirewallBackend as { Driver?: string } | undefined
     return {
       id: String(info.ID),
       name: String(info.Name),
@@ -176,6 +177,9 @@ class DockerEngine implements Containers {
       memoryBytes: Number(info.MemTotal),
       dataPath: String(info.DockerRootDir),
       hasNameServers: setsNameServers(this.#settings),
+      ...(firewall?.Driver?.startsWith('nftables') === true && { unsupported: 'NftablesBackend' }),
+      // Only Podman has this field. Its `/version` names it too, but can take seconds.
+      ...('BuildahVersion' in info && { unsupported: 'Podman' }),
     }
   }
 

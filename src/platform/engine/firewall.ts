@@ -27,15 +27,11 @@ export async function hasEngineFirewallRules(root: string): Promise<boolean | un
 
 /**
  * True when the engine makes rules that `hasEngineFirewallRules` can find. False when `dockerd` is not running, has
- * no bridge, has `iptables` switched off (an administrator writes the rules), or uses `nftables`,
- * whose rules have other names.
+ * no bridge, or has `iptables` switched off (an administrator writes the rules).
  */
 export function createsIptablesRules({ daemonArguments, daemonJson }: EngineSettings): boolean {
   const settings = `${daemonArguments.join(' ')}\n${daemonJson}`
   const isOff = /--iptables=false|"iptables"\s*:\s*false/.test(settings)
-  const usesNftables = /--firewall-backend[= ]nftables|"firewall-backend"\s*:\s*"nftables"/.test(
-    settings,
-  )
   const isWithoutBridge = /--bridge[= ]none|"bridge"\s*:\s*"none"/.test(settings)
-  return daemonArguments.length > 0 && !isOff && !usesNftables && !isWithoutBridge
+  return daemonArguments.length > 0 && !isOff && !isWithoutBridge
 }

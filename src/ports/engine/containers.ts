@@ -182,6 +182,8 @@ export interface EngineInfo {
    * servers.
    */
   readonly hasNameServers: boolean
+  /** Why Jangada does not support this engine. Absent if it does. */
+  readonly unsupported?: 'Podman' | 'NftablesBackend'
 }
 
 export interface ContainerFacts {

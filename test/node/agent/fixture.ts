@@ -22,7 +22,7 @@ import type { Log } from '../../../src/ports/log.ts'
 import type { Metrics } from '../../../src/ports/metrics.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
 import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
-import { SimulatedEngine } from '../../sim/ports/engine/engine.ts'
+import { SimulatedEngine, type SimulatedEngineOptions } from '../../sim/ports/engine/engine.ts'
 import { seededEntropy } from '../../sim/ports/entropy.ts'
 import { SimulatedFencer } from '../../sim/ports/fencer.ts'
 import { SimulatedSystemd } from '../../sim/ports/host-units.ts'
@@ -57,6 +57,7 @@ export interface SentHeartbeat {
 
 export interface AgentFixtureOptions {
   readonly liveRestore?: boolean
+  readonly unsupported?: SimulatedEngineOptions['unsupported']
   /** The images that can be pulled. */
   readonly registry?: readonly string[]
 }
@@ -90,9 +91,15 @@ export class AgentFixture {
   /** The engine as the agent sees it. A test may replace it to count calls. */
   containers: Containers
 
-  constructor({ liveRestore = true, registry = [] }: AgentFixtureOptions = {}) {
+  constructor({ liveRestore = true, registry = [], unsupported }: AgentFixtureOptions = {}) {
     const { time, random } = this
-    this.engine = new SimulatedEngine({ time, random: random.fork(), liveRestore, registry })
+    this.engine = new SimulatedEngine({
+      time,
+      random: random.fork(),
+      liveRestore,
+      registry,
+      unsupported,
+    })
     this.containers = this.engine
     this.fencer = new SimulatedFencer(time, random.fork(), this.engine, 1)
     this.agent = this.makeAgent()

@@ -277,3 +277,17 @@ t.test('when the disk of the container engine hangs, conditions are still report
   fixture.engine.hang()
   await fixture.until('the engine is silent', () => conditions().includes('EngineReady'))
 })
+
+t.test('a machine with Podman has one condition, and gets no advice about Docker', async (t) => {
+  const fixture = new AgentFixture({ unsupported: 'Podman', liveRestore: false })
+  fixture.agent.start()
+  await fixture.time.runFor(1_000)
+  fixture.engine.hang()
+  await fixture.time.runFor(60_000)
+  const { conditions = [] } = fixture.heartbeats.at(-1)?.heartbeat ?? {}
+  t.same(
+    conditions.map(({ type, reason }) => [type, reason]),
+    [['EngineUnsupported', 'Podman']],
+  )
+  t.notOk((await fixture.events()).some(({ code }) => code === 'JGD_ENGINE_NO_LIVE_RESTORE'))
+})

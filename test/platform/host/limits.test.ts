@@ -112,6 +112,5 @@ t.test('an engine creates iptables rules unless it is configured not to', async 
   t.equal(createsRules([]), false, 'the engine does not run')
   t.equal(createsRules(['dockerd', '--iptables=false']), false)
   t.equal(createsRules(['dockerd'], '{"iptables": false}'), false)
-  t.equal(createsRules(['dockerd'], '{"firewall-backend": "nftables"}'), false)
   t.equal(createsRules(['dockerd', '--bridge', 'none']), false)
 })

@@ -42,6 +42,8 @@ export type ReportedCondition = Type.Static<typeof reportedConditionSchema>
 export const statusWhenHealthy = {
   /** The container engine can run containers. */
   EngineReady: true,
+  /** The container engine is not Docker, or uses a firewall backend that the overlay does not work with. */
+  EngineUnsupported: false,
   /** The file system of the engine or of the state directory will soon be full. */
   DiskFillingUp: false,
   /** The image file system is almost out of space. */

@@ -17,6 +17,7 @@ import {
   failedListingsMs,
   initialEngineState,
 } from '../../../core/conditions/engine-ready.ts'
+import { unsupportedEngineCondition } from '../../../core/conditions/engine-unsupported.ts'
 import type { ActiveCondition } from '../../../core/conditions/active-condition.ts'
 import {
   type ForeignServer,
@@ -49,7 +50,7 @@ import { bytesPercent, inodesPercent } from '../../../core/image-gc/choose-image
 import { textMax } from '../../../core/records/fields.ts'
 import { statusWhenHealthy, type ReportedCondition } from '../../../core/records/schemas/machine.ts'
 import { type Clock, sleep, type Timer } from '../../../ports/clock.ts'
-import type { Containers } from '../../../ports/engine/containers.ts'
+import type { Containers, EngineInfo } from '../../../ports/engine/containers.ts'
 import type { Host } from '../../../ports/host/host.ts'
 import type { DiskSpace } from '../../../ports/engine/images.ts'
 import type { Log } from '../../../ports/log.ts'
@@ -69,6 +70,7 @@ export interface MachineConditionsOptions {
   readonly metrics: Metrics
   /** Where the engine keeps its data; undefined before it has answered. */
   readonly enginePath: () => string | undefined
+  readonly unsupportedEngine?: () => EngineInfo['unsupported']
   /** File systems that are not mounted although units have data on them. */
   readonly missingMounts: () => Promise<readonly string[]>
   /** Units whose containers use name servers that the machine no longer has. */
@@ -306,8 +308,11 @@ export class MachineConditions {
     const { log, metrics, onChange, name } = this.#options
     const foreignServer = this.#options.foreignDhcpServer?.()
     const filling = this.#diskFillingUp.engine.condition ?? this.#diskFillingUp.state.condition
+    const unsupported = this.#options.unsupportedEngine?.()
     const conditions = [
-      this.#engine.condition,
+      unsupported && unsupportedEngineCondition(unsupported, name),
+      // The probes and their advice are for Docker. Podman misses their time limit when it is merely busy.
+      unsupported === 'Podman' ? undefined : this.#engine.condition,
       this.#readOnlyFilesystemCondition,
       this.#mountsCondition,
       // The early warning `DiskFillingUp` is redundant once the disk is under pressure.
@@ -316,7 +321,8 @@ export class MachineConditions {
         : [filling]),
       this.#memory.condition,
       ...this.#kernelResources.conditions,
-      this.#firewallRules.condition,
+      // An unsupported engine has other rules than those that the check looks for.
+      unsupported === undefined ? this.#firewallRules.condition : undefined,
       this.#nameServersCondition,
       foreignServer && foreignServerCondition(foreignServer, name),
     ]
@@ -339,6 +345,7 @@ export class MachineConditions {
 
 const measuredTypes = [
   'EngineReady',
+  'EngineUnsupported',
   'ReadonlyFilesystem',
   'MountMissing',
   'DiskFillingUp',

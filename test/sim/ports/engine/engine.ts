@@ -42,6 +42,7 @@ export interface SimulatedEngineOptions {
   readonly random: SeededRandom
   readonly name?: string
   readonly liveRestore?: boolean
+  readonly unsupported?: EngineInfo['unsupported']
   /** Images that the machine has from the start. */
   readonly images?: readonly string[]
   /** Images that the registry has. */
@@ -139,6 +140,7 @@ export class SimulatedEngine implements Containers {
       memoryBytes: 2 ** 31,
       dataPath: '/var/lib/docker',
       hasNameServers: false,
+      ...(options.unsupported && { unsupported: options.unsupported }),
     }
   }
 

@@ -1,0 +1,23 @@
+/** `EngineUnsupported`: the container engine answers Docker's API, but some units would not work on it. */
+import type { ActiveCondition } from './active-condition.ts'
+
+const problems = {
+  /** Observed with Podman 5.8. */
+  Podman:
+    'is Podman, which Jangada does not support: health checks, builds and the names of the overlay may fail. ' +
+    'Next: install Docker on that machine, and let the node use its socket',
+  /** Each bridge has a chain that ends in a drop, and no rule in another table can override that. */
+  NftablesBackend:
+    'uses its firewall backend for nftables, which Jangada does not support: its containers in the overlay are not reachable. ' +
+    'Next: set "firewall-backend": "iptables" in /etc/docker/daemon.json, and reboot that machine',
+}
+
+/** `name`: the machine's name in the message. */
+export const unsupportedEngineCondition = (
+  reason: keyof typeof problems,
+  name: string,
+): ActiveCondition => ({
+  type: 'EngineUnsupported',
+  reason,
+  message: `the container engine of ${name} ${problems[reason]}`,
+})
