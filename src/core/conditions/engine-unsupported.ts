@@ -6,7 +6,10 @@ const problems = {
   Podman:
     'is Podman, which Jangada does not support: health checks, builds and the names of the overlay may fail. ' +
     'Next: install Docker on that machine, and let the node use its socket',
-  /** Each bridge has a chain that ends in a drop, and no rule in another table can override that. */
+  /**
+   * Each bridge has a chain that ends in a drop, and no rule in another table can override that. Source: moby,
+   * `integration/network/bridge/nftablesdoc`, Docker 29.
+   */
   NftablesBackend:
     'uses its firewall backend for nftables, which Jangada does not support: its containers in the overlay are not reachable. ' +
     'Next: set "firewall-backend": "iptables" in /etc/docker/daemon.json, and reboot that machine',

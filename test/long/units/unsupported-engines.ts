@@ -1,6 +1,7 @@
 /**
  * `npm run test:long -- newer-engine unsupported-engines`: a machine with Podman, or with Docker's firewall backend for
- * nftables, has one condition that says so. Docker 28.5 has that backend as a preview, behind an environment variable.
+ * nftables, has one condition that says so. With an environment variable, Docker 28.5 reports that backend,
+ * although its bridges still use iptables.
  */
 import t from 'tap'
 import { nodeService } from '../../../src/tools/rack/cluster.ts'
