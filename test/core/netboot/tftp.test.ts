@@ -255,3 +255,10 @@ t.test('bytes that are not a TFTP message are rejected', (t) => {
   t.equal(readRequest('a\0octet\0tsize').options.size, 0, 'a truncated option is ignored')
   t.end()
 })
+
+t.test('at most 512 bytes of a message are decoded', async (t) => {
+  const padding = new Uint8Array(600)
+  t.equal(decodeTftp(concat([utf8('\0\x01file\0octet\0'), padding])), undefined)
+  const error = concat([Uint8Array.of(0, 5, 0, 0), utf8(`${'x'.repeat(600)}\0`)])
+  t.has(decodeTftp(error), { kind: 'error', message: 'x'.repeat(508) })
+})

@@ -211,6 +211,12 @@ t.test('a worker reports its events and volumes', (t) => {
     mayWrite(worker, transaction([event(other)]), localStore.store),
     'it cannot report an event about another machine',
   )
+  const own = eventRecord(1, { kind: 'x', severity: 'info', message: '', machine: worker })
+  const padded = Object.assign(own, { note: 'x'.repeat(8192) })
+  t.notOk(
+    mayWrite(worker, transaction([keyspace.events.put(padded, 'k')]), localStore.store),
+    'it cannot fill the store with large events',
+  )
   const forged = eventRecord(1, {
     kind: 'x',
     severity: 'info',

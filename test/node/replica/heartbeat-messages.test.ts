@@ -1,6 +1,8 @@
 import t from 'tap'
 import { machineId } from '../../../src/base/ids.ts'
 import { HeartbeatTable } from '../../../src/core/liveness/heartbeat-table.ts'
+import { textMax } from '../../../src/core/records/fields.ts'
+import { Reports } from '../../../src/node/agent/status/reports.ts'
 import {
   acceptHeartbeat,
   checkRelay,
@@ -10,6 +12,10 @@ import {
 
 const checkHeartbeat = (body: unknown) => acceptHeartbeat(body).heartbeat
 const machine = 'a'.repeat(32)
+const state = {
+  ...({ v: 1, machine, generation: 1, hash: '', load: 'loaded', active: 'failed' } as const),
+  ...{ sub: 'failed', containerId: '', imageDigest: '', restarts: 0, sinceMs: 0 },
+}
 /**
  * The heartbeat of an older agent. Newer agents add a `position`: a random id for their process, and the heartbeat's
  * sequence number.
@@ -55,4 +61,19 @@ t.test('a heartbeat with an incomplete position is refused', (t) => {
     t.throws(() => checkHeartbeat({ ...withoutPosition, position }), { code: 'JGD_BAD_REQUEST' })
   }
   t.end()
+})
+
+t.test('an agent splits long states among heartbeats, so that a voter drops none', async (t) => {
+  const reports = new Reports()
+  const units = Array.from({ length: 200 }, (_, at) => `web@${at}.service`)
+  // The longest texts that an agent writes, with the characters that are longest in JSON.
+  const texts = { message: '\u001b'.repeat(textMax), image: 'x'.repeat(textMax) }
+  for (const unit of units) reports.set({ ...state, ...texts, unit }, 0)
+  let received = 0
+  for (let heartbeats = 0; heartbeats < 10; heartbeats += 1) {
+    const { reports: due, versions } = reports.reportsToSend(0)
+    received += checkHeartbeat({ ...withoutPosition, reports: due }).reports.length
+    reports.markAcknowledged(versions)
+  }
+  t.equal(received, units.length)
 })

@@ -215,6 +215,8 @@ t.test('--timeout is refused if it might be ignored, and nothing stops', async (
 
 t.test('"down --remove-orphans" stops the containers of "run" with --timeout', async (t) => {
   const { node, write, compose } = await setUpShop(t, () => 'waits')
+  for (const name of ['n1', 'n2', 'n3'] as const)
+    node.store.put(machine(ids[name], name, { featureLevel: features.execSettings }))
   write(db)
   await compose('run -d --name debug db')
   let record: unknown
