@@ -43,7 +43,7 @@ export interface RecordLookup {
   crash(unit: string): CrashRecord | undefined
   placement(machine: string, unit: string): PlacementRecord | undefined
   leaving(machine: string, unit: string): LeavingRecord | undefined
-  volume(name: string, machine: string): VolumeRecord | undefined
+  volume(machine: string, name: string): VolumeRecord | undefined
 }
 
 /** Facts that only the leader knows, because they are not in the records. */
@@ -251,7 +251,7 @@ export class SchedulerInput {
 
   #convertVolume(key: string, lists: ChangeLists): void {
     const [name, machine] = splitKey(key)
-    const exists = this.#records.volume(name, machine) !== undefined
+    const exists = this.#records.volume(machine, name) !== undefined
     this.#volumes.set(name, machine, exists)
     lists[exists ? 'volumes' : 'volumesGone'].push({ name, machine: machineId(machine) })
     for (const unit of this.#volumeUsers.secondsOf(name)) this.#placementsChanged(unit)
@@ -471,7 +471,7 @@ function* inputYielding(
     crash: (unit) => crashes.get(unit),
     placement: (machine, unit) => placements.get(placementKeyOf({ machine, unit })),
     leaving: (machine, unit) => leaving.get(placementKeyOf({ machine, unit })),
-    volume: (name, machine) => volumes.get(volumeKey({ name, machine })),
+    volume: (machine, name) => volumes.get(volumeKey({ name, machine })),
   }
   const input = new SchedulerInput(lookup, undefined, options)
   yield* forEachYielding(records.machines, (machine) => {

@@ -98,7 +98,14 @@ function violationDetails(
     crash: () => undefined,
     placement: (_, name) => (isPlaced ? { ...placed(name), hash: other.hash } : undefined),
     leaving: () => undefined,
-    volume: (name) => ({ v: 1, name, machine: id, driver: 'local', unit: other.name, sinceMs: 1 }),
+    volume: (_, name) => ({
+      v: 1,
+      name,
+      machine: id,
+      driver: 'local',
+      unit: other.name,
+      sinceMs: 1,
+    }),
   })
   for (const each of [id, otherId]) input.machineChanged(each)
   for (const { name } of units) input.unitChanged(name)

@@ -354,7 +354,7 @@ const lookupIn = ({
   crash: (unit) => crashes.get(unit)?.value,
   placement: (machine, unit) => placements.get(machine, unit)?.value,
   leaving: (machine, unit) => resources.leaving.get(machine, unit)?.value,
-  volume: (name, machine) => resources.volumes.get(machine, name)?.value,
+  volume: (machine, name) => resources.volumes.get(machine, name)?.value,
 })
 
 /** True if the machine's engine does not answer, or cannot write to its disk. */
