@@ -13,6 +13,7 @@ import type {
 } from '../../../core/compose/plan.ts'
 import { isPrivilegedService } from '../../../core/compose/project.ts'
 import { placeholders, type Resolved, unitFileOf } from '../../../core/compose/unit-file.ts'
+import { isWithin } from '../../../core/units/data-paths.ts'
 import type { BuildLine, ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
 import type { PackedBlob, ProjectFiles } from '../../../ports/files/blobs.ts'
 import { usageError } from '../command.ts'
@@ -110,7 +111,7 @@ export function requireFilesInside(
 ): void {
   const realPathOf = (path: string): string =>
     files.realPath(resolvePath(files.workingDirectory, path))
-  const allowed = allowedPaths.map((path) => realPathOf(path).replace(/\/?$/, '/'))
+  const allowed = allowedPaths.map(realPathOf)
   const sources = services.flatMap(({ blobMounts, image }) => [
     ...blobMounts.map(({ source }) => source),
     ...(typeof image === 'string' ? [] : [image.context]),
@@ -119,7 +120,7 @@ export function requireFilesInside(
   const outside = [...packedPaths, ...readPaths]
     .filter((path) => files.kindOf(path) !== undefined)
     .map(realPathOf)
-    .filter((path) => !allowed.some((each) => `${path}/`.startsWith(each)))
+    .filter((path) => !allowed.some((each) => isWithin(path, each)))
   if (outside.length === 0) return
   const paths = [...new Set(outside)]
   throw new JangadaError(
