@@ -81,6 +81,8 @@ export function volumesPage(source: PageSource): Page {
   if (response === undefined) return loadingNotice
   const healthOf = ({ status }: { status: string }): Health =>
     status === 'ready' ? 'good' : status === 'off' ? 'off' : 'bad'
+  const stateOf = ({ status }: { status: string }): string =>
+    status === 'ready' ? 'available' : status === 'missing' ? status : `machine ${status}`
   const listed = response.volumes.filter((volume) =>
     matches(query, healthOf(volume), () => [volume.name, volume.machineName ?? '']),
   )
@@ -90,12 +92,7 @@ export function volumesPage(source: PageSource): Page {
       name: volume.name,
       machine: { id: volume.machine, name: volume.machineName ?? volume.machine },
       health: healthOf(volume),
-      state:
-        volume.status === 'ready'
-          ? 'available'
-          : volume.status === 'missing'
-            ? 'missing'
-            : `machine ${volume.status}`,
+      state: stateOf(volume),
       driver: volume.driver,
       units: volume.units.slice(0, unitsPerVolumeMax),
       sinceMs: volume.sinceMs,
