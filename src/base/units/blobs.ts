@@ -33,8 +33,8 @@ export const blobImageName = (name: string, digest: string): string =>
   `${blobRegistry}/${name}:${digest}`
 
 /**
- * The digest of the blob that holds the image. Undefined for an image of a registry. A prefix does not make it such an
- * image, because the engine drops the prefix `docker.io/` when it looks up a name.
+ * The digest of the blob that holds the image. Undefined for an image of a registry. The name of a blob's image
+ * counts behind any prefix too, because the engine drops the prefix `docker.io/` when it looks up a name.
  */
 export const blobOfImage = (image: string): string | undefined =>
   `/${image}`.includes(`/${blobRegistry}/`) ? /:([0-9a-f]{64})$/.exec(image)?.[1] : undefined

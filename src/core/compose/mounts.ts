@@ -281,7 +281,10 @@ function displayPathOf(
   return relativePath(directory, path).replace(/^(?!\.\.?(?:\/|$))/, './')
 }
 
-/** On a command line, even a system path gets a warning: the user has probably just seen it on their own computer. */
+/**
+ * Mounts a path of the machine, and notes whether it ties the service to that machine. On a command line, even a system
+ * path gets a warning: the user has probably just seen it on their own computer.
+ */
 function addHostPath(context: ServiceContext, mount: Mount): void {
   const { root, service, plan } = context
   const { field, source, isReadOnly } = mount

@@ -41,7 +41,7 @@ export type PeerCheck =
 export class TlsIdentity {
   readonly clusterId: string
   readonly caKey: KeyObject
-  /** Use `applyTo` for a server that strangers can reach. */
+  /** These options lack the limits on a peer's certificates. So set up a server with `applyTo`. */
   readonly contextOptions: SecureContextOptions
   /**
    * The TLS context of all outgoing connections. Most of its memory is outside of the JavaScript heap, so V8

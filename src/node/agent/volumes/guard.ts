@@ -139,6 +139,7 @@ export class VolumeGuard {
     })
     const stored = await listRecords(store, volumes, 'local', { under: [machineId] })
     const records = new Map(stored.map((record) => [record.value.name, record]))
+    // Each volume to hold, with its `VolumeHold.unit`.
     const wanted = new Map<string, string>(mounted)
     for (const name of records.keys()) wanted.set(name, '')
     const held = new Map((await engine.held(clusterId)).map(({ volume, unit }) => [volume, unit]))
@@ -149,6 +150,7 @@ export class VolumeGuard {
       if (record !== undefined) await this.#writeState(record, exists)
     }
     const placed = this.#options.placedUnits()?.map(({ name }) => name)
+    // No unit has the empty name, so the hold for a record ends with that record.
     for (const [volume, unit] of held)
       if (!wanted.has(volume) && placed?.includes(unit) === false) await engine.release(volume)
     return wanted.size + held.size > 0

@@ -168,7 +168,8 @@ function findUnprivilegedFiles(
 
 /**
  * Marks the builds that an unprivileged caller adds or changes, so that `compose up` never uses their images for a
- * privileged service. The mark stays when a client sends the stored services back.
+ * privileged service. Such a caller cannot build, but can upload any image and record it as a build's result. The mark
+ * stays when a client sends the stored services back.
  */
 const markUnprivilegedBuilds = (
   { isPrivileged }: Permissions,
