@@ -49,6 +49,11 @@ const operationsMax = 8
 const recordBytesMax = 65_536
 /** Lower than for other records, because a worker has one record of its own, but can write thousands of events. */
 const eventBytesMax = 8192
+/**
+ * A record may have fields that only a newer release knows. The leader encodes them again whenever it changes the record,
+ * for example to mark the machine as lost, and the encoder is recursive.
+ */
+const nestingLevelsMax = 16
 
 /**
  * Whether a worker may watch this range. A worker is not allowed to watch unit files or container descriptions, because
@@ -161,7 +166,7 @@ function mayPut(
   const current = records.get(key)
   const read = <T>(kind: RecordKind<T, readonly string[]>): Changed<T> | undefined => {
     const after = kind.read({ ...unwrittenFields, key, value })
-    if (after === undefined) return undefined
+    if (after === undefined || !isNestedWithin(after.value, nestingLevelsMax)) return undefined
     return { after: after.value, before: current && kind.read(current) }
   }
   const event = read<EventRecord>(keyspace.events)
@@ -182,6 +187,11 @@ function mayPut(
   const { state: _after, ...after } = volume.after
   return sameJson(before, after)
 }
+
+const isNestedWithin = (value: unknown, levels: number): boolean =>
+  typeof value !== 'object' ||
+  value === null ||
+  (levels > 0 && Object.values(value).every((each) => isNestedWithin(each, levels - 1)))
 
 /** Placeholders: `RecordKind.read` needs a stored item, and a new value has no revisions yet. */
 const unwrittenFields = { createRevision: 0, modRevision: 0, version: 0, lease: undefined } as Omit<

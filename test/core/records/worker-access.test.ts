@@ -145,6 +145,25 @@ t.test('a worker registers itself, and cannot give itself another role', (t) => 
   t.end()
 })
 
+t.test('a worker cannot store a deeply nested field, which the leader could not rewrite', (t) => {
+  const localStore = cluster()
+  const may = (levels: number): boolean[] => {
+    const note: unknown = JSON.parse('['.repeat(levels) + ']'.repeat(levels))
+    const machine = { ...machineOf(worker), note }
+    const event = {
+      ...eventRecord(1, { kind: 'x', severity: 'info', message: '', machine: worker }),
+      note,
+    }
+    return [
+      guarded(localStore, keyspace.machines.put(machine, worker)),
+      transaction([keyspace.events.put(event, 'k')]),
+    ].map((command) => mayWrite(worker, command, localStore.store))
+  }
+  t.same(may(3), [true, true], 'a newer release may add fields')
+  t.same(may(40), [false, false])
+  t.end()
+})
+
 t.test('only an operator gives a worker a restricted label', (t) => {
   const localStore = cluster()
   const may = (changes: Partial<MachineRecord>): boolean => {
