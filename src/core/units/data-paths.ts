@@ -1,6 +1,5 @@
 /** The host paths and host ports that a container uses. */
 import type { HostConfig } from '../../base/units/container-spec.ts'
-import { normalizeTarget } from './docker/volumes.ts'
 
 /**
  * The host paths that are bind-mounted into the container. Volumes are managed by the engine: see
@@ -21,13 +20,23 @@ export const interfacePath =
 const systemPath =
   /^\/(?:$|tmp$|(?:tmp\/\.X11-unix|lib|var\/(?:log|lib\/docker(?!\/volumes\/)))(?:\/|$))/
 
+/** Removes `.` and `..`, so that `/var/log/../lib` does not count as a path under `/var/log`. */
+function normalizeSource(path: string): string {
+  const parts: string[] = []
+  for (const part of path.split('/')) {
+    if (part === '..') parts.pop()
+    else if (part !== '' && part !== '.') parts.push(part)
+  }
+  return `/${parts.join('/')}`
+}
+
 /** Whether a service may keep data under this host path. */
 export const mayHoldData = (path: string): boolean =>
-  ![interfacePath, systemPath].some((pattern) => pattern.test(normalizeTarget(path)))
+  ![interfacePath, systemPath].some((pattern) => pattern.test(normalizeSource(path)))
 
 /** Whether `path` is `directory`, or is below it. */
 export const isWithin = (path: string, directory: string): boolean =>
-  `${normalizeTarget(path)}/`.startsWith(normalizeTarget(directory).replace(/\/?$/, '/'))
+  `${normalizeSource(path)}/`.startsWith(normalizeSource(directory).replace(/\/?$/, '/'))
 
 /** The sources of the writable bind mounts that may hold data. */
 export const writableDataPathsOf = ({ Binds = [], Mounts = [] }: HostConfig): readonly string[] =>

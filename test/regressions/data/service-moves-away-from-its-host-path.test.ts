@@ -60,6 +60,11 @@ t.test('only a writable path that may hold data ties a unit', async (t) => {
     ['--mount type=bind,source=/srv/a,target=/d', '', true],
     ['-v /srv/%H:/d', '', true],
     ['-v /srv/${COREOS_PRIVATE_IPV4}:/d', '', true],
+    ['--mount type=bind,source=/srv/${COREOS_PRIVATE_IPV4},target=/d', '', true],
+    ['--mount type=bind,source=/srv/${COREOS_PRIVATE_IPV4},target=/d,ro', '', false],
+    ['--mount type=bind,src=/srv/${COREOS_PRIVATE_IPV4},dst=/d', 'SharedPaths=/srv', false],
+    ['-v /var/log/../lib/mysql:/d', '', true],
+    ['-v /mnt/nfs/../local:/d', 'SharedPaths=/mnt/nfs', true],
     ['-v /run/media/usb:/d', '', true],
     ['-v /var/lib/docker/volumes/a/_data:/d', '', true],
     ['-v /srv/ab:/d', 'SharedPaths=/srv/a', true],
@@ -74,6 +79,19 @@ t.test('only a writable path that may hold data ties a unit', async (t) => {
     t.equal(tiesOf(unitFile(rules, { flags })).length > 0, isTied, `${flags} ${rules}`)
   t.equal(tiesOf('[Container]\nImage=busybox\nVolume=/srv/a:/d\n').length, 1)
   t.throws(() => tiesOf(unitFile('SharedPaths=srv')), /absolute/)
+})
+
+t.test('a source that comes from an environment file ties a unit', async (t) => {
+  for (const [flags, isTied] of [
+    ['-v ${DATA}:/d', true],
+    ['--mount type=bind,source=${DATA},target=${TARGET}', true],
+    ['--mount source=data-${NAME},target=/d', true],
+    ['--mount source=${NAME},target=/d,volume-opt=type=nfs', false],
+    ['--mount type=tmpfs,target=${TARGET}', false],
+  ] as const) {
+    const file = `[Service]\nEnvironmentFile=/etc/wiki\nExecStart=/usr/bin/docker run ${flags} busybox\n`
+    t.equal(tiesOf(file).length > 0, isTied, flags)
+  }
 })
 
 t.test('a Compose file ties a service in the same way, and "up" says so', async (t) => {

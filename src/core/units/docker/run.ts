@@ -11,7 +11,13 @@ import { longFlag, shortFlag } from './flags.ts'
 import type { DockerFlag } from './flag-kinds.ts'
 import { newDraft } from './draft.ts'
 import type { Draft, RunContext } from './draft.ts'
-import { containerInMode, isInlineProfile, isUserDefinedNetwork, toRecord } from './setters.ts'
+import {
+  containerInMode,
+  isInlineProfile,
+  isUserDefinedNetwork,
+  setMount,
+  toRecord,
+} from './setters.ts'
 import { writableDataPathsOf } from '../data-paths.ts'
 import { type SecretUse, secretConflicts } from '../secret-uses.ts'
 import { isOmittedWord, findEmptyFieldVariable, withoutMarks } from './empty-variables.ts'
@@ -153,7 +159,7 @@ class FlagReader {
    * shell in the container.
    */
   readonly values: { readonly value: string; readonly text: string }[] = []
-  /** The values of `--volume` that depend on the machine. A source that is not known counts as a host path. */
+  /** See `unknownBindsOf`. */
   readonly unknownBinds: string[] = []
   /** A value depends on the machine, so the draft is incomplete. */
   isIncomplete = false
@@ -280,13 +286,28 @@ class FlagReader {
     // Keep the name even if it has a placeholder. It is compared with the names in the unit's kill, rm and stop
     // lines, which contain the same placeholder.
     if (isUnknown && flag.name === 'name') this.draft.name = value
-    if (isUnknown && flag.name === 'volume')
-      this.unknownBinds.push(value.replaceAll(unknownValue, '…').replace(/^([^/:]*…)/, '/$1'))
+    if (isUnknown) this.unknownBinds.push(...unknownBindsOf(flag.name, value))
     if (isUnknown) return true
     const refusal = flag.handling.apply(this.draft, value, this.#context)
     if (refusal !== undefined) this.reasons.push(`${written}: ${refusal}`)
     return true
   }
+}
+
+/**
+ * Converts a value of `--volume` or `--mount` that depends on the machine to an entry of `Binds`, with `…` for each
+ * unknown part. A source that is not known counts as a host path.
+ */
+function unknownBindsOf(flag: string, value: string): readonly string[] {
+  const text = value.replaceAll(unknownValue, '…')
+  if (flag === 'volume') return [text.replace(/^([^/:]*…)/, '/$1')]
+  if (flag !== 'mount') return []
+  const draft = newDraft()
+  setMount(draft, text.replaceAll('=…', '=/…'))
+  const mount = draft.hostConfig.Mounts?.[0]
+  if (mount?.Source === undefined) return []
+  if (mount.Type !== 'bind' && localVolumesOf(draft.hostConfig).length === 0) return []
+  return unknownBindsOf('volume', `${mount.Source}:/:${mount.ReadOnly === true ? 'ro' : 'rw'}`)
 }
 
 /**
