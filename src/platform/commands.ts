@@ -30,6 +30,8 @@ export interface ProgramOptions {
   readonly killAfterMs?: number
   /** Standard output goes into this new file instead of into the result. */
   readonly stdoutFile?: string
+  /** How many characters to keep from the end of standard output. One MiB by default. */
+  readonly stdoutCharactersMax?: number
   readonly input?: string
   /** Called with each line of standard error, as the program writes it. */
   readonly onStderrLine?: (line: string) => void
@@ -74,7 +76,10 @@ export async function runCommand(
   if (options.stdoutFile === undefined) {
     child.stdout
       .setEncoding('utf8')
-      .on('data', (text: string) => (stdout = appendTail(stdout, text)))
+      .on(
+        'data',
+        (text: string) => (stdout = appendTail(stdout, text, options.stdoutCharactersMax)),
+      )
     return await ended
   }
   const written = pipeline(child.stdout, createWriteStream(options.stdoutFile))
@@ -159,7 +164,8 @@ const searchPath = (): string =>
     .filter((part) => part !== '')
     .join(':')
 
-const appendTail = (text: string, more: string): string => (text + more).slice(-outputCharactersMax)
+const appendTail = (text: string, more: string, max = outputCharactersMax): string =>
+  text.length + more.length > max ? (text + more).slice(-max) : text + more
 
 function failureError(
   program: string,

@@ -33,10 +33,12 @@ const timeoutMs = 10_000
 const waitForLock = ['-w', '5']
 /** A write fails if another program has changed the same chain since it was read, as the engine does when it starts. */
 const attemptsMax = 3
+/** Enough for a million rules. If the start of the output were cut off, its tables would look empty. */
+const stdoutCharactersMax = 128 * 1024 * 1024
 const builtInChains = new Set(['PREROUTING', 'INPUT', 'FORWARD'])
 
 const runLocally: RunProgram = (program, args, input) =>
-  runCommand(program, args, { timeoutMs, input })
+  runCommand(program, args, { timeoutMs, input, stdoutCharactersMax })
 
 /**
  * Writes what differs, in one transaction for each table. The rules of other programs stay as they are. Resolves with

@@ -296,3 +296,18 @@ for (const change of [
     t.match(await second.container.receive(), /^again from/)
   })
 }
+
+await t.test('a firewall with a long blocklist does not collect jumps', async (t) => {
+  const rule = `-A BLOCKED -s 192.0.2.1 -m comment --comment ${'x'.repeat(200)} -j DROP`
+  const blocklist = `echo '*filter\n:BLOCKED -'; yes -- '${rule}' | head -n 250; echo COMMIT`
+  // In a user namespace or a container, one transaction cannot hold that many rules.
+  for (let part = 0; part < 20; part += 1)
+    shell(
+      second.namespace,
+      `(${blocklist}) | sed s/BLOCKED/BLOCKED${part}/ | iptables-restore --noflush`,
+    )
+  const jumps = (): string => shell(second.namespace, "iptables-save | grep -e '-j JANGADA'")
+  const before = jumps()
+  t.equal(await second.check(), 'intact')
+  t.equal(jumps(), before)
+})
