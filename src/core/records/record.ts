@@ -4,7 +4,7 @@
  * unknown version.
  */
 import { type Static, type TSchema } from 'typebox'
-import { schemaGuard } from './schema-guard.ts'
+import { schemaGuard, withKnownFields } from './schema-guard.ts'
 import { assert, AssertionError } from '../../base/assert.ts'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
 import type { Revision } from '../../base/ids.ts'
@@ -22,6 +22,8 @@ export interface RecordKind<T, Parts extends readonly string[]> {
   partsOf(key: string): Parts
   encode(value: T): Uint8Array
   put(value: T, ...parts: Parts): Operation
+  /** Removes the unknown fields from a value that `read` accepts. */
+  clean(value: Uint8Array): Uint8Array
   /** Undefined when the value is not of this kind, or has an unknown version. */
   read(item: KeyValue): Stored<T> | undefined
 }
@@ -73,6 +75,8 @@ export function recordKind<S extends TSchema, Parts extends readonly string[]>(
     put(value, ...parts) {
       return { kind: 'put', key: join(parts), value: this.encode(value) }
     },
+    clean: (value) =>
+      utf8(JSON.stringify(withKnownFields(schema, JSON.parse(fromUtf8(value)) as Static<S>))),
     read: (item) => {
       if (!item.key.startsWith(prefix)) return undefined
       let value: unknown

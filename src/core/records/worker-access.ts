@@ -5,6 +5,7 @@
  * each request against its own copy of the records. A worker forwards the requests of users to a voter, together with
  * the users' own tokens.
  */
+import { assertPresent } from '../../base/assert.ts'
 import type { MachineId, Revision } from '../../base/ids.ts'
 import { isRestrictedLabel } from '../../base/machines/restricted-label.ts'
 import { sameJson } from '../../base/encoding/same-json.ts'
@@ -50,8 +51,8 @@ const recordBytesMax = 65_536
 /** Lower than for other records, because a worker has one record of its own, but can write thousands of events. */
 const eventBytesMax = 8192
 /**
- * A record may have fields that only a newer release knows. The leader encodes them again whenever it changes the record,
- * for example to mark the machine as lost, and the encoder is recursive.
+ * The leader encodes a record again whenever it changes it, for example to mark the machine as lost, and the encoder is
+ * recursive. `withKnownRecordFields` is not enough, because it does not look into labels.
  */
 const nestingLevelsMax = 16
 
@@ -136,6 +137,23 @@ export function mayWrite(machine: MachineId, command: Command, records: CurrentR
     then.every((operation) => isAllowed(operation, compare)) &&
     otherwise.every((operation) => isAllowed(operation, []))
   )
+}
+
+/** Removes the fields that this release does not know from the records of a command that `mayWrite` has allowed. */
+export function withKnownRecordFields(command: Command): Command {
+  if (command.kind !== 'transaction') return command
+  const clean = (operation: Operation): Operation => {
+    if (operation.kind !== 'put') return operation
+    const kinds = [keyspace.events, keyspace.machines, keyspace.volumes]
+    const kind = kinds.find(({ prefix }) => operation.key.startsWith(prefix))
+    return {
+      ...operation,
+      value: assertPresent(kind, 'a record of a worker').clean(operation.value),
+    }
+  }
+  const { transaction } = command
+  const [then, otherwise] = [transaction.then.map(clean), transaction.otherwise.map(clean)]
+  return { ...command, transaction: { ...transaction, then, otherwise } }
 }
 
 /** Whether the operation writes an event. */

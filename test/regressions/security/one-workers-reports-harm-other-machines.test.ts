@@ -110,6 +110,19 @@ await t.test('only the known fields of a report are stored', async (t) => {
   }
 })
 
+await t.test('only the known fields of its own record are stored', async (t) => {
+  const key = machines.key(worker.id)
+  const { value, modRevision: to } = cluster.records.machines.items.get(key)!
+  const writing = worker.process!.core!.store.transact({
+    compare: [{ target: 'modRevision', key, is: '=', to }],
+    then: [machines.put(Object.assign({ note: 'marker' }, value), worker.id)],
+    otherwise: [],
+  })
+  t.ok((await cluster.time.runUntilSettled(writing, timeoutMs)).succeeded)
+  await cluster.runFor(100)
+  t.same(JSON.parse(fromUtf8(cluster.records.get(key)!.value)), value)
+})
+
 await t.test('the state of a unit that is placed elsewhere is not stored', async (t) => {
   await sendTogether('', [[report('other.service', { active: 'failed' })]])
   t.equal(storedText(worker, 'other.service'), '')

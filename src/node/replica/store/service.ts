@@ -3,7 +3,13 @@ import { JangadaError } from '../../../base/errors.ts'
 import { isMachineId } from '../../../base/ids.ts'
 import type { ApplyResult, Command, RangeRequest } from '../../../core/store/types.ts'
 import { TokenBucket } from '../../../base/concurrency/token-bucket.ts'
-import { isEvent, mayRead, mayWatch, mayWrite } from '../../../core/records/worker-access.ts'
+import {
+  isEvent,
+  mayRead,
+  mayWatch,
+  mayWrite,
+  withKnownRecordFields,
+} from '../../../core/records/worker-access.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { PeerIdentity } from '../../../ports/network/streams.ts'
 import type { CallContext, CallMethods } from '../../wire/calls.ts'
@@ -64,12 +70,14 @@ export function storeMethods({
       [
         'store.propose',
         async (body: unknown, { peer }: CallContext): Promise<unknown> => {
-          const { command, isContinuation } = checkPropose(body)
+          const { command: proposed, isContinuation } = checkPropose(body)
           const local = requireStore()
-          if (isRestrictedWorker(peer)) {
-            const conflict = workerWrites.check(local, peer.machineId, command)
-            if (conflict !== undefined) return conflict
-          }
+          const isWorker = isRestrictedWorker(peer)
+          const conflict = isWorker
+            ? workerWrites.check(local, peer.machineId, proposed)
+            : undefined
+          if (conflict !== undefined) return conflict
+          const command = isWorker ? withKnownRecordFields(proposed) : proposed
           // Only the leader accepts the command. Another member refuses it and does not forward it: if
           // members disagreed about the leader, they could forward it in a loop.
           const { result } = await withOutcomeUnknown(local.proposeHere(command, isContinuation))
