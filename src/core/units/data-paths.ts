@@ -18,7 +18,7 @@ export const interfacePath =
   /^\/(?:dev|proc|sys|(?:var\/)?run(?!\/media\/)|etc\/(?:localtime|timezone))(?:\/|$)|\.sock(?:et)?$/
 /** Every machine has these paths, and they hold no data of a service. */
 const systemPath =
-  /^\/(?:$|tmp$|(?:tmp\/\.X11-unix|lib|var\/(?:log|lib\/docker(?!\/volumes\/)))(?:\/|$))/
+  /^\/(?:$|tmp$|etc\/(?:hosts|resolv\.conf|machine-id)$|usr\/bin\/|(?:tmp\/\.X11-unix|lib|var\/(?:log|lib\/docker(?!\/volumes\/)))(?:\/|$))/
 
 /** Removes `.` and `..`, so that `/var/log/../lib` does not count as a path under `/var/log`. */
 function normalizeSource(path: string): string {

@@ -49,9 +49,12 @@ export function dockerVolumes(connection: DockerConnection): Volumes {
       const Labels = { [clusterLabel]: clusterId, [volumeLabel]: volume, [unitLabel]: unit }
       const body = { Cmd: ['never-runs'], Labels, HostConfig: { NetworkMode: 'none', Mounts } }
       const request = { _query: { name: holderName(volume) }, _body: body }
-      await connection.change((docker, abortSignal) =>
-        docker.createContainer({ ...request, abortSignal }),
-      )
+      await connection
+        .change((docker, abortSignal) => docker.createContainer({ ...request, abortSignal }))
+        .catch((error: unknown) => {
+          // 409: an earlier cluster on this machine still holds the volume.
+          if (statusOf(error) !== 409) throw error
+        })
     },
     held: async (clusterId) => {
       const filters = { label: [`${clusterLabel}=${clusterId}`] }

@@ -32,7 +32,7 @@ export class PrivilegedObjects {
     throw new JangadaError(
       'JGD_FORBIDDEN',
       `${problem}, and the unit's submitter may not submit privileged units. Next: change the file, ` +
-        'or destroy the unit and submit it with a token that may',
+        'or remove the unit or its project, and submit it with a token that may',
     )
   }
 
