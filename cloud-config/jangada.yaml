@@ -25,7 +25,7 @@ write_files:
       # Options for one host go into /etc/default/jangada: JANGADA_OPTIONS="--link eth0".
       [Unit]
       Description=Jangada
-      Wants=network.target
+      Wants=network.target jangada-shutdown.service
       After=network.target
       # Not after docker.service: the node sends heartbeats before the engine runs, so that the machine counts as
       # ready early.
@@ -102,6 +102,32 @@ write_files:
 
       [Install]
       WantedBy=multi-user.target
+  - path: /etc/systemd/system/jangada-shutdown.service
+    permissions: '0644'
+    content: |
+      # Stops Jangada's units when the machine shuts down. With live-restore, Docker leaves its containers running,
+      # and systemd would end them without their stop signals and grace periods.
+      #
+      # jangada.service starts this service, which then does nothing until it is stopped. systemd stops it before the
+      # node, the engine and the network. The node cannot have that order itself, because it starts before the engine.
+      [Unit]
+      Description=Jangada's units at shutdown
+      After=jangada.service docker.service containerd.service network.target remote-fs.target
+      RefuseManualStop=yes
+      IgnoreOnIsolate=yes
+
+      [Service]
+      Type=oneshot
+      RemainAfterExit=yes
+      # On SIGUSR2, the node stops its units as "jangada stop" does, and exits. It waits ten minutes at most.
+      ExecStop=-/bin/sh -c 'pid=$$(systemctl show --value --property MainPID jangada.service); \
+        test $$pid = 0 || { kill -USR2 $$pid && tail --pid $$pid --sleep-interval 0.1 --follow /dev/null; }'
+      # Containers are left if no node ran, or if it had not reached the cluster since its start.
+      ExecStop=-/bin/sh -c 'systemctl --quiet is-active docker.service || exit 0; \
+        docker ps --filter label=jangada.kind=unit --format "{{.ID}} {{.Label \\"jangada.stop-grace-ms\\"}}" | { \
+          while read id ms; do test $$ms = infinity && ms=600000; docker stop -t $$(( ($${ms%%.*} + 999) / 1000 )) $$id & done; \
+          wait; }'
+      TimeoutStopSec=11min
 runcmd:
   - [curl, -fsS, -o, /usr/local/bin/jangada.new, 'BINARY_URL']
   # One command, so that a binary with another SHA-256 is never installed.

@@ -130,12 +130,13 @@ t.test(
   },
 )
 
-t.test('the cloud-config has the same unit file as the image', (t) => {
+t.test('the cloud-config has the same unit files as the image', (t) => {
   const text = readAsset('cloud-config/jangada.yaml')
   t.match(text, /^#cloud-config\n/)
   const config = parse(text) as { write_files: { path: string; content: string }[] }
   const contentOf = (path: string) => config.write_files.find((file) => file.path === path)?.content
-  t.equal(contentOf('/etc/systemd/system/jangada.service'), readAsset('systemd/jangada.service'))
+  for (const name of ['jangada.service', 'jangada-shutdown.service'])
+    t.equal(contentOf(`/etc/systemd/system/${name}`), readAsset(`systemd/${name}`))
   t.same(JSON.parse(contentOf('/etc/docker/daemon.json') ?? ''), {
     'live-restore': true,
     ...boundedBuildCache,
