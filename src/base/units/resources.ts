@@ -19,6 +19,8 @@ export interface Needs extends Capacity {
    * is placed on the machine that has them. Absent if there are none.
    */
   readonly volumes?: readonly string[]
+  /** The unit has writable host paths, and its file says that all of them are shared or disposable. */
+  readonly hasUntiedPaths?: true
   /** The paths of the devices that the machine must have. They are not reserved. Absent if there are none. */
   readonly devices?: readonly string[]
 }

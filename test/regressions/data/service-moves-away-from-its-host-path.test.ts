@@ -45,6 +45,30 @@ t.test('a unit waits for the machine with its host path, until that is forgotten
   await waitUntilUnitsRunExactlyOnce(cluster, wiki)
 })
 
+t.test('a unit that has moved with DisposablePaths= does not return to its old data', async (t) => {
+  const cluster = await startCluster(3)
+  const wiki = 'wiki.service'
+  const replace = (rules: string) => {
+    const file = unitFile(rules, { flags: '-v /srv/wiki:/data' })
+    return request(cluster, 'PUT', `/v1/units/${wiki}`, {
+      file,
+      replace: true,
+      desired: 'launched',
+    })
+  }
+  await replace('')
+  await waitUntilUnitsRunExactlyOnce(cluster, wiki)
+  const first = cluster.machines.find(({ name }) => name === machinesRunning(cluster, wiki)[0])!
+  await replace(`DisposablePaths=/srv/wiki\nExcludeMachineID=${first.id}`)
+  const hasMoved = (): boolean => machinesRunning(cluster, wiki).some((name) => name !== first.name)
+  t.ok(await cluster.runUntil(hasMoved, timeoutMs))
+  await waitUntilUnitsRunExactlyOnce(cluster, wiki)
+  const second = machinesRunning(cluster, wiki)
+  await replace('')
+  await cluster.runFor(5000)
+  t.same(machinesRunning(cluster, wiki), second)
+})
+
 t.test('instances with the same host path may each have their own machine', async (t) => {
   const cluster = await startCluster(3)
   const file = unitFile('MaxPerMachine=1', { flags: '-v /srv/db:/data' })

@@ -39,6 +39,7 @@ export function withHostPaths(
   const original = valuesOfKey(options, 'X-Compose', 'PathsOf').at(-1)?.value ?? ''
   const runsOnce = unit.job !== undefined || unit.waitsForAttach
   const owner = runsOnce ? original : unit.name
+  if (path === undefined && dataPaths.length > 0) return { ...needs, hasUntiedPaths: true }
   if (path === undefined || unit.placement.global || !parseUnitName(owner).ok) return needs
   // `compose up` has its own warning.
   if (unit.placement.machineId === undefined && !options.some((o) => o.section === 'X-Compose')) {

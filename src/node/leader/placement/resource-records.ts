@@ -3,7 +3,7 @@
  * until its container is gone. A volume record says which machine holds a volume.
  */
 import type { MachineId, Revision, UnitName } from '../../../base/ids.ts'
-import { isHostPathsVolume } from '../../../base/units/resources.ts'
+import { hostPathsVolumeOf, isHostPathsVolume } from '../../../base/units/resources.ts'
 import { type Feature, features } from '../../../core/records/features.ts'
 import { clusterSettings, leavingUnits, volumes } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
@@ -69,7 +69,8 @@ export class ResourceRecords {
 
   /**
    * The writes that go with a new placement: they delete the unit's leaving record for this machine, and create its
-   * missing volume records.
+   * missing volume records. If the unit's host paths no longer tie it, they also delete the record of those paths.
+   * Otherwise a later file that ties the unit again would send it back to outdated data.
    */
   writesForPlacement(
     unit: UnitName,
@@ -77,8 +78,14 @@ export class ResourceRecords {
     needs: SchedulerUnit['needs'] | undefined,
   ): GuardedWrites {
     const leavingRecord = this.leaving.get(machine, unit)
-    const deletions: Operation[] =
-      leavingRecord === undefined ? [] : [{ kind: 'delete', key: leavingRecord.key }]
+    const pathRecords = needs?.hasUntiedPaths
+      ? [...this.volumes.items.values()].filter(
+          ({ value }) => value.name === hostPathsVolumeOf(unit),
+        )
+      : []
+    const deletions = [leavingRecord ?? [], pathRecords]
+      .flat()
+      .map(({ key }): Operation => ({ kind: 'delete', key }))
     const volumeWrites = this.#newVolumeRecords(unit, machine, needs)
     return { compare: volumeWrites.compare, then: [...deletions, ...volumeWrites.then] }
   }

@@ -151,7 +151,9 @@ export function printContainers(
   )
   printTable(args, columns, rows, emptyMessage)
   if (args.legend) args.environment.stderr(canaryLines(services))
-  const example = rows.find((row) => row.machineAddress !== null && portsOf(row).includes('*'))
+  const example = rows.find(
+    (row) => row.machineAddress !== null && row.sub !== 'lost' && portsOf(row).includes('*'),
+  )
   if (example !== undefined && args.legend)
     args.environment.stderr(
       `* These ports answer on every machine, for example on ${example.machineAddress}.\n`,
