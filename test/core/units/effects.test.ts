@@ -78,6 +78,15 @@ function effectsOf(result: ContainerParseResult): string {
 const effects = (text: string): string =>
   effectsOf(parseContainerUnit('web.service', text.replace(' busybox', ' -e A busybox')))
 
+const mounting = (path: string) => (text: string) =>
+  text.replace(' busybox', ` -v ${path}:/data busybox`)
+/** These keys have an effect only on a unit that mounts a host path. */
+const unitsWithHostPath: Readonly<Record<string, (text: string) => string>> = {
+  SharedPaths: mounting('/mnt/nfs'),
+  DisposablePaths: mounting('/var/cache/app'),
+  PathsOf: (text) => `${mounting('/srv')(text)}\n[X-Fleet]\nWaitForAttach=true\n`,
+}
+
 t.test('every accepted key has an effect, or a warning', async (t) => {
   t.ok(
     readFields.has('restart') && readFields.has('timeoutStartMs'),
@@ -87,8 +96,10 @@ t.test('every accepted key has an effect, or a warning', async (t) => {
     const name = `${section}.${key}`
     if (needsNoEffect[name] !== undefined || name === 'Service.ExecStart') continue
     const line = withoutBackquotes(example)
+    const unit = (text: string): string =>
+      (unitsWithHostPath[key] ?? String)(unitWith(section, text))
     // A comment replaces the line, so that no other line moves.
-    t.not(effects(unitWith(section, line)), effects(unitWith(section, '# nothing')), line)
+    t.not(effects(unit(line)), effects(unit('# nothing')), line)
   }
 })
 
