@@ -41,7 +41,7 @@ t.test('a unit waits for the machine with its host path, until that is forgotten
   t.match(other, { reason: machine.name, remedy: /SharedPaths=/ })
 
   const volume = /volumes forget (\S+)/.exec(other?.remedy ?? '')?.[1] ?? ''
-  await request(cluster, 'DELETE', `/v1/volumes/${encodeURIComponent(volume)}`)
+  await request(cluster, 'DELETE', '/v1/volumes/' + encodeURIComponent(volume))
   await waitUntilUnitsRunExactlyOnce(cluster, wiki)
 })
 
@@ -50,16 +50,13 @@ t.test('a unit that has moved with DisposablePaths= does not return to its old d
   const wiki = 'wiki.service'
   const replace = (rules: string) => {
     const file = unitFile(rules, { flags: '-v /srv/wiki:/data' })
-    return request(cluster, 'PUT', `/v1/units/${wiki}`, {
-      file,
-      replace: true,
-      desired: 'launched',
-    })
+    const body = { file, replace: true, desired: 'launched' }
+    return request(cluster, 'PUT', '/v1/units/wiki.service', body)
   }
   await replace('')
   await waitUntilUnitsRunExactlyOnce(cluster, wiki)
   const first = cluster.machines.find(({ name }) => name === machinesRunning(cluster, wiki)[0])!
-  await replace(`DisposablePaths=/srv/wiki\nExcludeMachineID=${first.id}`)
+  await replace('DisposablePaths=/srv/wiki\nExcludeMachineID=' + first.id)
   const hasMoved = (): boolean => machinesRunning(cluster, wiki).some((name) => name !== first.name)
   t.ok(await cluster.runUntil(hasMoved, timeoutMs))
   await waitUntilUnitsRunExactlyOnce(cluster, wiki)
