@@ -152,7 +152,7 @@ t.test('a snapshot transfer resumes after a broken connection', async (t) => {
 
 /** Clients write so much that the leader makes each new snapshot before the previous one has arrived. */
 t.test('a lagging member catches up while clients write without a pause', async (t) => {
-  const { cluster, lagging, leader, store, laggingMember } = await startSlowCatchUp(t, 4500, 25)
+  const { cluster, lagging, leader, store, laggingMember } = await startSlowCatchUp(t, 5500, 25)
   let written = 0
   const isStopped = { now: false }
   const writing = Array.from({ length: 10 }, async (_, at) => {
