@@ -1,7 +1,12 @@
 import t from 'tap'
 import { machineId } from '../../../src/base/ids.ts'
 import { states } from '../../../src/core/records/keyspace.ts'
-import { startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
+import {
+  putLeavingRecord,
+  startCluster,
+  timeoutMs,
+  write,
+} from '../../sim/helpers/cluster-helpers.ts'
 import {
   nonLeaders,
   startUnit,
@@ -36,6 +41,7 @@ t.test('frequent state changes are batched into few log entries', async (t) => {
   const { machine, store } = cluster.leader!
   // This machine has no agent, so only the test reports its units.
   const reporter = machineId('e'.repeat(32))
+  await write(cluster, putLeavingRecord(reporter, 'web.service'))
   for (let sequence = 1; sequence <= 200; sequence += 1) {
     const state = { ...runningState('web.service', reporter), restarts: sequence }
     void machine.process!.core!.relay.receive(reporter, {

@@ -3,7 +3,12 @@ import { machineId } from '../../../src/base/ids.ts'
 import { states } from '../../../src/core/records/keyspace.ts'
 import type { UnitStateRecord } from '../../../src/core/records/schemas/unit.ts'
 import type { Heartbeat } from '../../../src/node/replica/heartbeat-messages.ts'
-import { startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
+import {
+  putLeavingRecord,
+  startCluster,
+  timeoutMs,
+  write,
+} from '../../sim/helpers/cluster-helpers.ts'
 import { submitUnit, unitFile } from '../../sim/helpers/unit-helpers.ts'
 import { runningState } from '../../support/unit-state.ts'
 
@@ -19,6 +24,7 @@ t.test('a unit state that arrives after a newer one is not written', async (t) =
   const { relay } = machine.process!.core!
   // A fake machine without an agent, so only this test reports its units.
   const reportingMachine = machineId('e'.repeat(32))
+  await write(cluster, putLeavingRecord(reportingMachine, 'web.service'))
   const running = runningState('web.service', reportingMachine)
   const heartbeat = (sequence: number, active: UnitStateRecord['active']): Heartbeat => ({
     position: { run: 'r', sequence },

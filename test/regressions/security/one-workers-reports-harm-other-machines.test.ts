@@ -5,9 +5,9 @@
  */
 import t from 'tap'
 import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
-import { leavingUnits, machines, states } from '../../../src/core/records/keyspace.ts'
+import { machines, states } from '../../../src/core/records/keyspace.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
-import { timeoutMs, write } from '../../sim/helpers/cluster-helpers.ts'
+import { putLeavingRecord, timeoutMs, write } from '../../sim/helpers/cluster-helpers.ts'
 import { requestFrom, startUnit, unitFile } from '../../sim/helpers/unit-helpers.ts'
 import { waitUntilUnitsRunExactlyOnce } from '../../sim/helpers/unit-helpers.ts'
 import { stateMachineSafety } from '../../sim/invariants/state-machine-safety.ts'
@@ -28,13 +28,7 @@ await startUnit(cluster, 'other.service', unitFile(`MachineID=${other.id}`))
 await waitUntilUnitsRunExactlyOnce(cluster, 'other.service')
 /** Units that are leaving the worker, which may therefore report on them. */
 const ownUnits = Array.from({ length: 120 }, (_, at) => `own@${at}.service`)
-const needs = { memoryBytes: 0, nanoCpus: 0, ports: [] }
-await write(
-  cluster,
-  ...ownUnits.map((unit) =>
-    leavingUnits.put({ v: 1, unit, machine: worker.id, needs, sinceMs: 0 }, worker.id, unit),
-  ),
-)
+await write(cluster, ...ownUnits.map((unit) => putLeavingRecord(worker.id, unit)))
 await cluster.runFor(1000)
 
 const storedText = ({ id }: SimulatedMachine, unit: string): string =>

@@ -5,7 +5,11 @@
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import type { MemberId } from '../../../src/base/ids.ts'
-import { clusterSettings, votingPreferences } from '../../../src/core/records/keyspace.ts'
+import {
+  clusterSettings,
+  leavingUnits,
+  votingPreferences,
+} from '../../../src/core/records/keyspace.ts'
 import type { ClusterSettingsRecord } from '../../../src/core/records/schemas/cluster.ts'
 import type { ConfState } from '../../../src/core/raft/types.ts'
 import type { Operation } from '../../../src/core/store/types.ts'
@@ -71,6 +75,12 @@ export async function write(
   if (leader === undefined) throw new Error('there is no leader')
   const writing = leader.store.transact({ compare: [], then, otherwise: [] })
   await cluster.time.runUntilSettled(writing, timeoutMs)
+}
+
+/** The record that a unit is leaving a machine. The leader then accepts that machine's reports about the unit. */
+export function putLeavingRecord(machine: string, unit: string): Operation {
+  const needs = { memoryBytes: 0, nanoCpus: 0, ports: [] }
+  return leavingUnits.put({ v: 1, unit, machine, needs, sinceMs: 0 }, machine, unit)
 }
 
 export const putKey = (key: string, value: string): Operation => ({
