@@ -619,7 +619,6 @@ export class RunningNode {
       metadata: { ...this.#config.metadata },
       durable: this.#durable,
       ...this.#image,
-      supportsImageIds: true,
       ...this.#disks,
       version: version(),
       featureLevel: binaryFeatureLevel,

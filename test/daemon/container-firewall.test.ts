@@ -22,6 +22,7 @@ const machine = (digit: string, more: Partial<MachineRecord> = {}): MachineRecor
   roleCeiling: 'worker',
   durable: false,
   version: '1',
+  featureLevel: 1,
   liveRestore: true,
   ...more,
 })

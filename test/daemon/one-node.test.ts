@@ -182,7 +182,7 @@ jangada subnets set 192.0.2.0/24 dhcp=full &>/dev/null
  */
 const joinWorkers = `${prepareBoot}
 jangada token --uses 2 | grep -om1 'J1[.][0-9a-f.]*' >token
-echo jangada.sha256=$(printf %064d) jangada.binary=http://192.0.2.1/ >cmdline
+echo jangada.sha256=$(printf %064d) jangada.image=$(printf %032d) jangada.binary=http://192.0.2.1/ >cmdline
 for n in 2 3; do
   ip netns add n$n; mkdir n$n
   ip link add port$n up master switch type veth peer eth0 address 52:54:00:00:00:0$n netns n$n

@@ -94,7 +94,6 @@ const docker: Story = {
     'docker inspect IMAGE || docker pull IMAGE',
     'docker system df',
     'docker container prune',
-    'docker image prune --all',
     'docker rm -f web',
     'docker rm OTHER',
     'docker network create',
@@ -102,12 +101,10 @@ const docker: Story = {
   ),
   steps: {
     'docker run --pull': { replace: { '…': 'expr 40 + 2' }, prints: /42/ },
-    // This container keeps the image from being pruned.
     'docker run -p': { replace: { ':80': `:80 -d --name web ${image} sleep 1d` } },
     'docker port': { prints: /:8080$/m },
     'docker inspect': { replace: { 'IMAGE ': `${image} `, IMAGE: image } },
     'docker container prune': confirmed,
-    'docker image prune': confirmed,
     'docker rm OTHER': { before: `docker create --name OTHER ${image} true` },
     'docker network': { replace: { create: 'create backend' } },
     'docker volume': { before: 'docker volume create old', replace: { ' rm': ' rm old' } },

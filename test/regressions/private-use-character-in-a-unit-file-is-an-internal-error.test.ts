@@ -13,7 +13,7 @@ for (const line of lines) {
   t.test(`U+E000 is refused in: docker run ${line.replace('\uE000', '<U+E000>')}`, async (t) => {
     const file = `[Service]\nExecStart=/usr/bin/docker run ${line}`
     t.match(refusals(file), ['2: ExecStart=: the characters U+E000'])
-    // A new submission is refused, but a unit that an earlier release stored must still parse.
+    // A new submission is refused, but a stored unit, such as the row of a job, must still parse.
     const stored = parseContainerUnit('web.service', file)
     if (!stored.ok) throw new Error('the parser refused a stored unit')
     t.match(expandContainer(stored.spec), { kind: 'problem', problems: [{ reason: /U\+E000/ }] })

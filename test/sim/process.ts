@@ -6,7 +6,6 @@ import { assert } from '../../src/base/assert.ts'
 import { describeError } from '../../src/base/errors.ts'
 import type { DhcpSubnetRecord } from '../../src/core/records/schemas/machine.ts'
 import type { ForeignServer } from '../../src/core/conditions/foreign-dhcp-server.ts'
-import { firstFeatureLevel } from '../../src/core/records/features.ts'
 import { NodeForwarder } from '../../src/daemon/forward.ts'
 import { keepCertificateValid } from '../../src/daemon/renewal.ts'
 import { shutDown } from '../../src/daemon/shutdown.ts'
@@ -97,7 +96,7 @@ export interface ProcessOptions {
     | 'hasEngineFirewallRules'
   >
   readonly containersWithProcesses: (ids: readonly string[]) => ReadonlySet<string>
-  /** The feature level of this process's binary. An older binary has a lower level. */
+  /** The feature level of this process's binary. */
   readonly featureLevel: number
   /** The binary that a boot node serves to the machines that it boots. Undefined on other machines. */
   readonly bootBinary: Uint8Array | undefined
@@ -488,12 +487,10 @@ export class SimulatedProcess {
         metadata: machine.metadata,
         durable: system?.hasDisk ?? true,
         hasSystemd: true,
-        ...(system && { rootImage: system.rootImage, supportsImageIds: true }),
-        ...(system?.imageId !== undefined && { imageId: system.imageId }),
+        ...(system && { rootImage: system.rootImage, imageId: system.imageId }),
         ...(system?.hasDisk === true && { hasBootSlot: true }),
         version,
-        // The first release did not report its feature level.
-        ...(featureLevel > firstFeatureLevel ? { featureLevel } : {}),
+        featureLevel,
       },
       address: () => core.address,
       bootAddresses: () => (this.#options.bootBinary === undefined ? [] : [core.address]),

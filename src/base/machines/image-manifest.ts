@@ -113,8 +113,8 @@ export const imageIdOf = (manifest: ImageManifest): string => toImageId(imageCon
 export interface ImageIdentity {
   /** The digest of the root image. */
   readonly rootImage: string
-  /** See `toImageId`. Unknown if the identity comes from an earlier release, which knows only the root image. */
-  readonly imageId?: string
+  /** See `toImageId`. */
+  readonly imageId: string
 }
 
 /** Undefined for another operating system. */
@@ -123,10 +123,8 @@ export function imageIdentityOf(manifest: ImageManifest): ImageIdentity | undefi
   return rootImage === undefined ? undefined : { rootImage, imageId: imageIdOf(manifest) }
 }
 
-/** Compares the root images, and the ids if both are known. */
 export const matchesImage = (a: Partial<ImageIdentity> | undefined, b: ImageIdentity): boolean =>
-  a?.rootImage === b.rootImage &&
-  (a.imageId === undefined || b.imageId === undefined || a.imageId === b.imageId)
+  a?.rootImage === b.rootImage && a.imageId === b.imageId
 
 /** Replaces each `{{NAME}}` in an image's kernel arguments with the URL of that file. */
 export const withFileUrls = (

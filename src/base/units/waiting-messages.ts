@@ -16,7 +16,7 @@ export const stoppedRequirementMessage = (unit: string): string =>
 export const isStoppedRequirementMessage = (message: string): boolean =>
   message.startsWith('needs ') && message.includes(stoppedRequirementMarker)
 
-/** Whether an agent has reported one of these messages. Agents of older releases report the same texts. */
+/** Whether an agent has reported one of these messages. */
 export const waitsForOperator = (message: string): boolean =>
   isStoppedRequirementMessage(message) ||
   /^(?:needs \S+ on this machine|cannot activate the container unit \S+): /.test(message)

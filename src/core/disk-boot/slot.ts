@@ -50,18 +50,11 @@ fi
 
 const imageIdArgument = /(?:^| )jangada\.image=\w+/
 
-/**
- * Whether a slot matches `version`, apart from the binary. `config` is the text of the slot's `slot.cfg`. Ignores the
- * image's id, which is missing in the slots of earlier releases.
- */
+/** Whether a slot matches `version`, apart from the binary. `config` is the text of the slot's `slot.cfg`. */
 export function hasSameImage(config: string, version: SlotVersion): boolean {
   const binary = /jangada\.binary_sha256=(\w+)/.exec(config)?.[1]
-  const withoutId = (text: string): string => text.replace(imageIdArgument, '')
-  return binary !== undefined && withoutId(config) === withoutId(slotConfig({ ...version, binary }))
+  return binary !== undefined && config === slotConfig({ ...version, binary })
 }
-
-/** The kernel arguments of every image built by an earlier release. Those releases do not write `jangada.image=`. */
-const earlierImageArguments = 'apparmor=0 selinux=0 panic=10 quiet systemd.show_status=error'
 
 const plainArguments = (text: string): string[] =>
   text
@@ -74,8 +67,8 @@ const plainArguments = (text: string): string[] =>
  * because they belong to the running image.
  */
 export function reusedKernelArguments(commandLine: string): string[] {
-  const [, afterImage] = commandLine.split(imageIdArgument)
-  return plainArguments(afterImage ?? commandLine.replace(earlierImageArguments, ''))
+  const [, afterImage = ''] = commandLine.split(imageIdArgument)
+  return plainArguments(afterImage)
 }
 
 /** The kernel arguments of a slot with this image, in the same order as in a boot script. */

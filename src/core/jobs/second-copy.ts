@@ -16,16 +16,14 @@ export type SecondCopy =
   /** The cluster has no machine other than the leader's. */
   | { readonly kind: 'none' }
 
-type Machine = Pick<MachineRecord, 'id' | 'name' | 'status' | 'durable' | 'power'> & {
-  readonly supportsJobs: boolean
-}
+type Machine = Pick<MachineRecord, 'id' | 'name' | 'status' | 'durable' | 'power'>
 
 /**
  * `others` are all machines except the leader's. `turn` is any integer >= 0, and rotates the candidates. Spreading the
  * copies matters, because a machine without a disk keeps them in memory.
  */
 export function chooseSecondCopy(others: readonly Machine[], turn: number): SecondCopy {
-  const eligible = others.filter(({ status, supportsJobs }) => status === 'ready' && supportsJobs)
+  const eligible = others.filter(({ status }) => status === 'ready')
   const candidates = [true, false].flatMap((hasDisk) => {
     const ready = eligible.filter(({ durable }) => durable === hasDisk)
     const first = turn % ready.length
@@ -38,10 +36,8 @@ export function chooseSecondCopy(others: readonly Machine[], turn: number): Seco
 }
 
 function whyUnable(machine: Machine): string {
-  const { name, status, power } = machine
+  const { name, power } = machine
   const argument = shellSafeMachineName(machine)
-  if (status === 'ready')
-    return `${name} runs a release without jobs. Next: upgrade it, or run "jangada leave ${argument}"`
   if (power?.state === 'waking') return `${name} is being woken. Next: wait until it is ready`
   if (power !== undefined) return `${name} is off. Next: run "jangada power on ${argument}"`
   return `${name} is lost. Next: start it or, if it is off permanently, run "jangada leave ${argument} --force"`

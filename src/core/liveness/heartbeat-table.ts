@@ -20,8 +20,7 @@ export interface HeartbeatPosition {
 
 /** The data that is kept from a machine's newest heartbeat, besides its time. */
 export interface HeartbeatStatus {
-  /** Undefined for an agent that does not number its heartbeats. */
-  readonly position: HeartbeatPosition | undefined
+  readonly position: HeartbeatPosition
   /** The end of a planned silence, on this voter's monotonic clock; 0 when there is none. */
   readonly silentUntilMs: number
 }
@@ -31,7 +30,7 @@ export interface HeartbeatAge {
   readonly machine: MachineId
   /** The time since the machine's last heartbeat or registration. */
   readonly ageMs: number
-  /** The machine's last numbered heartbeat and its age. Absent when no heartbeat had a number. */
+  /** The machine's last heartbeat and its age. Absent when the voter has heard from it only in other ways. */
   readonly last?: HeartbeatPosition & { readonly ageMs: number }
   /** The remaining time of a planned silence. */
   readonly silentForMs?: number
@@ -44,13 +43,12 @@ interface Entry {
 
 /**
  * Whether the same process sent the heartbeat `position` before the heartbeat `other`. Always false for
- * heartbeats of two processes and for heartbeats without numbers, because their order is not known.
+ * heartbeats of two processes, because their order is not known.
  */
 export const isEarlier = (
-  position: HeartbeatPosition | undefined,
+  position: HeartbeatPosition,
   other: HeartbeatPosition | undefined,
-): boolean =>
-  position !== undefined && position.run === other?.run && position.sequence < other.sequence
+): boolean => position.run === other?.run && position.sequence < other.sequence
 
 /** Invariant: a machine's timestamp never decreases. The map is ordered by last update. */
 export class HeartbeatTable {
@@ -92,7 +90,7 @@ export class HeartbeatTable {
       assert(atMs <= nowMs, 'no heartbeat is from the future')
       if (nowMs - atMs > windowMs) continue
       const age = { machine, ageMs: nowMs - atMs }
-      if (status?.position === undefined) ages.push(age)
+      if (status === undefined) ages.push(age)
       else {
         const last = { ...status.position, ageMs: nowMs - status.receivedAtMs }
         ages.push({ ...age, last, silentForMs: Math.max(0, status.silentUntilMs - nowMs) })
@@ -121,7 +119,6 @@ export class HeartbeatTable {
 function isNewer(status: HeartbeatStatus, atMs: number, other: Entry['status']): boolean {
   if (other === undefined) return true
   const { position } = status
-  if (position === undefined || position.run !== other.position?.run)
-    return atMs > other.receivedAtMs
+  if (position.run !== other.position.run) return atMs > other.receivedAtMs
   return position.sequence > other.position.sequence
 }

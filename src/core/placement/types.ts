@@ -19,11 +19,6 @@ export interface SchedulerMachine {
   /** `switchingOff`: the machine is ready, but gets no units. `off` and `waking`: its status is `lost`. */
   readonly power?: 'switchingOff' | 'off' | 'waking'
   readonly capacity: Capacity
-  /**
-   * The Jangada release on the machine has no fencer (the process that kills containers during a partition), so units
-   * with `Fencing=stop` are not placed there.
-   */
-  readonly cannotFence?: true
   /** The machine can run host units: units that its systemd runs outside a container. */
   readonly hasSystemd?: true
   /** The paths of the machine's devices. Absent if they are unknown; see `constraints/devices.ts`. */

@@ -88,10 +88,6 @@ export const networkLabels = (networks: Ownership['networks']): Record<string, s
   'jangada.networks': [...(networks ?? [])].map((each) => each.join(' ')).join('\n'),
 })
 
-/** False for a container that an earlier release has created. Its networks are unknown. */
-export const hasNetworkLabels = (labels: Readonly<Record<string, string>>): boolean =>
-  'jangada.networks' in labels
-
 const readNetworks = (text: string): ReadonlyMap<string, string> =>
   new Map(
     text.matchAll(/^(\S+) ([^\n]*)/gm).map(([, name = '', settings = '']) => [name, settings]),

@@ -6,7 +6,6 @@
  */
 import type { LocalUnits } from './dependencies.ts'
 import { isRunning, type OwnedContainer, type UnitView } from './history.ts'
-import { hasNetworkLabels } from './labels.ts'
 import { permitWaitReason } from './start-conditions.ts'
 
 /** Whether an old container of the unit must stop now, so that one of its networks can be recreated. */
@@ -27,11 +26,6 @@ function canReplaceContainersOn(network: string, localUnits: LocalUnits): boolea
   const toRecreate = new Set([network])
   for (const name of toRecreate) {
     for (const view of views) {
-      // A container that an earlier release created always waits for its turn, so it would keep the network in use.
-      const isUnlabelled = view.containers.some(
-        (each) => isRunning(each) && !hasNetworkLabels(each.labels),
-      )
-      if (isUnlabelled && rules.get(view.name)?.networks?.has(name) === true) return false
       if (!view.containers.some((each) => isAttached(each, name))) continue
       if (!isReadyToLeave(view, name, existing.get(name), localUnits)) return false
       for (const [other, settings] of rules.get(view.name)?.networks ?? [])

@@ -173,7 +173,6 @@ const eventKinds = {
   'unit.moved': 'public',
   'unit.moving': 'public',
   'unit.out-of-memory': 'public',
-  'unit.outdated-file': ({ unit }) => `${unit} has an outdated file`,
   'unit.placed': 'public',
   'unit.preempted': 'public',
   'unit.ran-twice': 'public',

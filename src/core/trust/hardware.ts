@@ -6,8 +6,8 @@ import type { MachineId } from '../../base/ids.ts'
 import { type HardwareFacts, uuidOfMachineId, usableUuid } from './machine-id.ts'
 
 /**
- * Derives the hardware facts from a machine id: at most the SMBIOS UUID. This is used for state directories of older
- * releases, which do not record the hardware.
+ * Derives the hardware facts from a machine id: at most the SMBIOS UUID. This is used if the state directory's record
+ * of the hardware is missing or damaged.
  */
 export const hardwareOf = (id: MachineId): HardwareFacts => ({
   smbiosUuid: uuidOfMachineId(id),

@@ -25,15 +25,11 @@ import {
 } from './syntax/words.ts'
 import type { Resolver } from './syntax/words.ts'
 
-const plainDocker = ['docker', '/usr/bin/docker', '/bin/docker', '/usr/local/bin/docker']
-
 export interface CommandLine {
   /** The line starts with `-`. */
   readonly ignoreFailure: boolean
   /** Several commands only when the line calls a shell. */
   readonly commands: readonly HostCommand[]
-  /** The line is a plain `docker` command without a wrapper. Every release can read such a line. */
-  readonly isPlain: boolean
 }
 
 export type CommandResult =
@@ -60,9 +56,7 @@ export function readCommandLine(value: string, name: ParsedUnitName): CommandRes
   const ignoreFailure = prefix !== ''
   if (isShell(program)) {
     const commands = readShell(rest, name)
-    if (typeof commands !== 'string') {
-      return { ok: true, line: { ignoreFailure, commands, isPlain: false } }
-    }
+    if (typeof commands !== 'string') return { ok: true, line: { ignoreFailure, commands } }
     return { ok: false, reason: `${program}: ${scriptRefusal(rest.join(' '), commands)}` }
   }
   const words: UnexpandedText[] = []
@@ -74,8 +68,7 @@ export function readCommandLine(value: string, name: ParsedUnitName): CommandRes
     words.push(unexpanded.parts)
   }
   const command = { program: baseName(program), words, joinedBy: undefined }
-  const isPlain = !isEnv && plainDocker.includes(program) && !isManagementCommand(words)
-  const line = { ignoreFailure, commands: [command], isPlain }
+  const line = { ignoreFailure, commands: [command] }
   return { ok: true, line, ...(errorOnSubmit === undefined ? {} : { errorOnSubmit }) }
 }
 

@@ -139,7 +139,7 @@ function parseWith(
   refuseQuadletFiles(options, diagnostics.errorOnSubmit)
   refuseImpossibleNames(options, diagnostics.errorOnSubmit)
   const spec = parsed.ok ? readSpec(parsed.name, options, file, diagnostics) : undefined
-  const { problems, warnings, features, firstProblemNeedingSystemd } = diagnostics
+  const { problems, warnings, firstProblemNeedingSystemd } = diagnostics
   if (spec === undefined || problems.length > 0) {
     return {
       ok: false,
@@ -148,7 +148,7 @@ function parseWith(
       ...(firstProblemNeedingSystemd && { firstProblemNeedingSystemd }),
     }
   }
-  return { ok: true, spec, options: written, warnings, features }
+  return { ok: true, spec, options: written, warnings }
 }
 
 /**
@@ -189,16 +189,12 @@ function readSpec(
   const killModeLine = service.valuesOfKey(options, 'Service', 'KillMode').at(-1)?.line ?? 0
   if (settings.killMode === 'none' && !steps.some(({ phase }) => phase === 'stop')) {
     diagnostics.warn(killModeLine, 'KillMode=none has no effect: the container is stopped anyway')
-    diagnostics.requireFeature('fleetUnits')
   }
   const runNeeds = run && withHostPaths(run, { ...settings, container: plan }, options, diagnostics)
   const needs = readNeeds(options, runNeeds ?? noNeeds, diagnostics.error)
   checkStartFirst({ ...settings, needs }, options, diagnostics.error)
   if (container === undefined || run === undefined) return undefined
   const blobs = [...run.blobMounts.map(({ digest }) => digest), blobOfImage(run.image ?? '') ?? []]
-  if (blobs.flat().length > 0 || steps.some(({ action }) => action.kind === 'create-network')) {
-    diagnostics.requireFeature('projects')
-  }
   return {
     ...settings,
     runsAs: 'container',
@@ -319,8 +315,6 @@ function reportRunLine(
     diagnostics.warn(line, reason)
   }
   const { links } = run
-  if (run.hasOldFlags || links.length > 0) diagnostics.requireFeature('fleetUnits')
-  if (run.hasInlineProfile) diagnostics.requireFeature('projects')
   const isTogether = placement.machineOf.length > 0 || placement.group !== undefined
   if (links.length > 0 && !isTogether && !placement.global) {
     diagnostics.warn(
@@ -328,7 +322,6 @@ function reportRunLine(
       `the unit waits until ${links.join(' and ')} runs on its machine. To place them together, use Group= or MachineOf=`,
     )
   }
-  if (run.secrets.length > 0) diagnostics.requireFeature('secrets')
   if (run.hasUnknownSecret && kind !== 'template') {
     const { line, reason } = replaceFlagWithKey(`--secret: ${unknownSecret}`, plan)
     diagnostics.error(line, reason)
@@ -377,7 +370,6 @@ function readContainer(
     diagnostics.errorOnSubmit(start.line, `ExecStart=: ${read.errorOnSubmit}`)
   }
   for (const warning of command.warnings) diagnostics.warn(start.line, `ExecStart=: ${warning}`)
-  if (read.ok && !read.line.isPlain) diagnostics.requireFeature('fleetUnits')
   const { words, ignoreFailure, sleepsMs } = command
   const knownVariables = variablesOf(options)
   const used = words.flat().flatMap((part) => (part.kind === 'variable' ? part.name : []))
@@ -419,7 +411,6 @@ function readAllSteps(
         report(line, `${key}=: ${refusalReason}`)
         return steps
       }
-      if (!read.line.isPlain || found.warnings.length > 0) diagnostics.requireFeature('fleetUnits')
       if (found.steps.length > 0 && phase === 'start-post') {
         diagnostics.warn(
           line,

@@ -23,15 +23,14 @@ import type { Resolver } from './syntax/words.ts'
 /** The fields of a unit that determine its container. */
 export type PlannedUnit = Pick<
   ContainerUnitSpec,
-  | 'container'
-  | 'environment'
-  | 'environmentFiles'
-  | 'steps'
-  | 'kind'
-  | 'timeoutStopMs'
-  | 'killMode'
-  | 'allowsUnsafeEmptyVariables'
->
+  'container' | 'environment' | 'environmentFiles' | 'steps' | 'kind' | 'timeoutStopMs' | 'killMode'
+> & {
+  /**
+   * An empty variable can make a flag more permissive: with an empty `IP`, `-p ${IP}:80:80` publishes the port on every
+   * address. The unit is then refused, unless the caller only inspects the result and sets this field.
+   */
+  readonly allowsUnsafeEmptyVariables?: true
+}
 
 /**
  * The file in which CoreOS kept the machine's addresses (`machineVariables`). Jangada sets those variables even on a
@@ -101,7 +100,6 @@ export function containerFor(unit: PlannedUnit, facts: MachineFacts): ExpansionR
     secrets,
     blobMounts,
     sensitiveValues: sensitive.filter((value) => !container.Image.includes(value)),
-    unsafeEmptyVariables,
   }
 }
 

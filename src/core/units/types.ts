@@ -12,7 +12,6 @@ import type {
   UpdateRule,
 } from '../../base/units/placement-rules.ts'
 import type { Needs } from '../../base/units/resources.ts'
-import type { Feature } from '../records/features.ts'
 import type { SecretUse } from './secret-uses.ts'
 
 /** One `name=value` line. Continued lines are joined, with a space for each backslash and newline. */
@@ -271,12 +270,6 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   /** Set if the unit is an instance of a job. */
   readonly job?: JobInstance
   /**
-   * An empty variable can make a flag more permissive: with an empty `IP`, `-p ${IP}:80:80` publishes the port on every
-   * address. The unit is then refused, unless this field is set. The field is set if an earlier release accepted
-   * the file.
-   */
-  readonly allowsUnsafeEmptyVariables?: true
-  /**
    * The user who submitted the file had the permission `host-units`. The unit is then allowed to start the host units
    * that it requires. The unit also runs as a host unit if a timer, path or socket activates it.
    */
@@ -293,11 +286,6 @@ export type ParseResult<Spec = UnitSpec> =
       readonly spec: Spec
       readonly options: readonly LocatedOption[]
       readonly warnings: readonly UnitWarning[]
-      /**
-       * The features that every member must have before this file may be submitted, in addition to the features
-       * that `featureOfKey` returns for its keys.
-       */
-      readonly features: readonly Feature[]
     }
   | {
       readonly ok: false
@@ -342,11 +330,6 @@ export type ExpansionResult =
        * The list omits values that are part of the image's name, because everybody who may list units sees that name.
        */
       readonly sensitiveValues: readonly string[]
-      /**
-       * Messages about empty variables that make a flag more permissive than intended. Only a unit with
-       * `allowsUnsafeEmptyVariables` can have these messages. Any other unit with an unsafe empty variable is refused.
-       */
-      readonly unsafeEmptyVariables: readonly string[]
     }
   | { readonly kind: 'needs-files'; readonly paths: readonly string[] }
   | { readonly kind: 'problem'; readonly problems: readonly UnitProblem[] }

@@ -58,5 +58,5 @@ export function parseHostUnit(
   const spec = name.ok ? readHostUnit(name.name, options, whyNotContainer, diagnostics) : undefined
   const { problems, warnings } = diagnostics
   if (spec === undefined || problems.length > 0) return { ok: false, problems, warnings }
-  return { ok: true, spec, options, warnings, features: ['hostUnits'] }
+  return { ok: true, spec, options, warnings }
 }

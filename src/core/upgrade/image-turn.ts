@@ -10,7 +10,7 @@
 import { assertNever } from '../../base/assert.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { ImageTurn } from '../records/schemas/upgrade.ts'
-import { type ImageChange, runsTargetImage } from './image-versions.ts'
+import { type ReleaseIdentity, runsImage } from './image-versions.ts'
 
 /** The upgrade fails if a machine is unresponsive for this long before it is asked to reboot. */
 export const silentMsMax = 120_000
@@ -33,7 +33,7 @@ export interface MachineReport {
 
 export interface TurnFacts {
   readonly turn: ImageTurn
-  readonly change: ImageChange
+  readonly change: { readonly to: ReleaseIdentity }
   readonly machine: Pick<
     MachineRecord,
     'name' | 'status' | 'bootId' | 'rootImage' | 'imageId' | 'drain' | 'durable'
@@ -71,7 +71,7 @@ export const hasBootedTarget = ({
   change,
   machine,
 }: Pick<TurnFacts, 'turn' | 'change' | 'machine'>): boolean =>
-  runsTargetImage(change, machine) && !(turn.stage === 'reboot' && turn.bootId === machine.bootId)
+  runsImage(machine, change.to) && !(turn.stage === 'reboot' && turn.bootId === machine.bootId)
 
 export function nextTurnStep(facts: TurnFacts): TurnStep {
   const { turn, machine } = facts

@@ -10,6 +10,7 @@
  * Boot profiles refer to `NAME`. So if a machine reboots by accident before its turn in the upgrade, it gets the
  * earlier image.
  */
+import { assertPresent } from '../../base/assert.ts'
 import { JangadaError } from '../../base/errors.ts'
 import {
   type ImageIdentity,
@@ -67,49 +68,13 @@ export const isSameRelease = (a: ReleaseIdentity, b: ReleaseIdentity | undefined
 
 export const toImageIdentity = ({ sha256, imageId }: ReleaseIdentity): ImageIdentity => ({
   rootImage: sha256,
-  ...(imageId !== undefined && { imageId }),
+  imageId: assertPresent(imageId, 'the id of a system image'),
 })
 
-/** The two images of an upgrade. */
-export interface ImageChange extends Pick<UpgradeRecord, 'isBack'> {
-  readonly to: ReleaseIdentity
-  readonly from: ReleaseIdentity
-}
-
-/** Whether the two images differ, although they have the same root image. */
-const differsOnlyInId = ({ to, from }: ImageChange): boolean =>
-  to.sha256 === from.sha256 && to.imageId !== undefined && to.imageId !== from.imageId
-
-/**
- * Whether the machine runs the image `to`. A machine booted by an earlier release reports its root image, but no image
- * id. If `to` and `from` share that root image, the missing id means that the machine still runs the old image: after
- * a reboot, it would report an id (`requireImageIds`).
- */
-export function runsTargetImage(
-  change: ImageChange,
+export const runsImage = (
   machine: Pick<MachineRecord, 'rootImage' | 'imageId'>,
-): boolean {
-  if (!matchesImage(machine, toImageIdentity(change.to))) return false
-  return machine.imageId !== undefined || !differsOnlyInId(change) || change.isBack === true
-}
-
-/**
- * Throws JGD_FEATURE_LEVEL if the images have the same root image, and a machine runs a release that cannot tell them
- * apart. A leader with that release would complete the upgrade without any reboot.
- */
-export function requireImageIds(
-  change: ImageChange,
-  machines: readonly Pick<MachineRecord, 'name' | 'status' | 'supportsImageIds'>[],
-): void {
-  if (!differsOnlyInId(change)) return
-  const earlier = machines.find((each) => each.status === 'ready' && each.supportsImageIds !== true)
-  if (earlier === undefined) return
-  throw new JangadaError(
-    'JGD_FEATURE_LEVEL',
-    `the file changes only the kernel, the initramfs or the kernel arguments, and the release of ${earlier.name} does not support such an upgrade`,
-    { hint: 'upgrade the jangada binary first' },
-  )
-}
+  release: ReleaseIdentity,
+): boolean => matchesImage(machine, toImageIdentity(release))
 
 const isRelease = (manifest: ImageManifest | undefined, release: Release): boolean =>
   matchesImage(manifest && imageIdentityOf(manifest), toImageIdentity(release))
@@ -128,7 +93,7 @@ export function bootsNextImage(
 ): boolean {
   if (upgrade.state === 'done' || !isRelease(next, upgrade.to)) return false
   const hasTurn = upgrade.machine === machine.id && upgrade.turn !== undefined
-  return hasTurn || runsTargetImage(upgrade, machine)
+  return hasTurn || runsImage(machine, upgrade.to)
 }
 
 /**

@@ -76,7 +76,7 @@ const kernelArgumentList = async (name: string): Promise<string[]> =>
 export async function readRunningImage(): Promise<ImageIdentity | undefined> {
   const rootImage = await kernelArgument('sha256')
   const imageId = await kernelArgument('image')
-  return rootImage === undefined ? undefined : { rootImage, ...(imageId && { imageId }) }
+  return rootImage === undefined || imageId === undefined ? undefined : { rootImage, imageId }
 }
 
 /**

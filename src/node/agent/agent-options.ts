@@ -37,7 +37,6 @@ export type OwnFacts = Pick<
   | 'durable'
   | 'rootImage'
   | 'imageId'
-  | 'supportsImageIds'
   | 'version'
   | 'featureLevel'
   | 'hasSystemd'

@@ -795,14 +795,6 @@ export class Agent {
     const desired = this.#placedUnits.desired?.find(({ name }) => name === action.unit)
     const details = { action, outcome, desired, nowMs: clock.monotonicMs() }
     this.#updateHistory(action.unit, (history) => historyAfterStart(history, details))
-    if (outcome.kind !== 'started') return
-    const subject = { unit: action.unit, machine: this.#options.machineId }
-    const events = this.#unitEvents.outdatedFileEvents(
-      subject,
-      outcome.unsafeEmptyVariables,
-      details.nowMs,
-    )
-    for (const event of events) void this.#writeEvent(event)
   }
 
   #updateHistory(unit: UnitName, change: (history: UnitHistory) => UnitHistory): void {

@@ -257,10 +257,8 @@ export class PlacedUnits implements RangeCopy {
         return { hash, fileState: { kind: 'ready', rules }, spec: parsed.spec, unitRevision }
       }
       const { restartsInTurn } = record
-      const isFromOlderRelease = record.acceptedLevel === undefined
       const spec: ContainerUnitSpec = {
         ...parsed.spec,
-        ...(isFromOlderRelease && { allowsUnsafeEmptyVariables: true }),
         ...(record.mayRunOnHost && { mayRunOnHost: true }),
         ...(record.isUnprivileged && { isUnprivileged: true }),
       }

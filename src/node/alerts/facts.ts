@@ -5,7 +5,6 @@
 import type { ClusterFacts } from '../../core/alerts/rule.ts'
 import { mayBeFailing } from '../../core/alerts/unit-rules.ts'
 import { describeObstacleCounts } from '../../core/placement/explain.ts'
-import { features, firstFeatureLevel } from '../../core/records/features.ts'
 import {
   generationOf,
   jobs,
@@ -60,16 +59,11 @@ export class FactSource {
     }
   }
 
-  /**
-   * Undefined until all records are read, because incomplete facts would wrongly resolve alerts. Also undefined while
-   * the cluster's feature level is too low for alerts.
-   */
+  /** Undefined until all records are read, because incomplete facts would wrongly resolve alerts. */
   read(): ClusterFacts | undefined {
     const { records } = this.#sources.placement
-    const level = records.resources.settings.get('cluster')?.value.featureLevel ?? firstFeatureLevel
     const viewsReady = Object.values(this.#views).every(({ revision }) => revision !== undefined)
-    if (!viewsReady || !this.#sources.placement.hasRecords || level < features.alerts)
-      return undefined
+    if (!viewsReady || !this.#sources.placement.hasRecords) return undefined
     const quorum = this.#sources.quorum()
     const machineOf = (member: number) => {
       const id = this.#views.members.get(String(member))?.value.machineId

@@ -148,7 +148,6 @@ export interface ApiContext {
     archive: AsyncIterable<Uint8Array>,
     sha256: string,
     name: string | undefined,
-    checkManifest?: (manifest: StoredImage['manifest']) => void,
   ) => Promise<StoredImage>
 }
 

@@ -247,9 +247,7 @@ export const leasesResponseSchema = namedSchema(
   'DHCP leases, ordered by address.',
   {
     leases: list(leaseRowSchema),
-    warnings: Type.Optional(
-      strings('Why reservations among these leases have no effect. Earlier releases omit it.'),
-    ),
+    warnings: strings('Why reservations among these leases have no effect.'),
   },
 )
 export type LeasesResponse = Shape<typeof leasesResponseSchema>

@@ -510,13 +510,7 @@ const placementRulesSchema = namedSchema('PlacementRules', 'The `[X-Fleet]` sect
 
 const unitSummarySchema = namedSchema('UnitSummary', 'The main settings of a unit file.', {
   description: unitFileRowSchema.properties.description,
-  runsAs: Type.Optional(
-    oneOf(
-      ['container', 'host'],
-      'Whether the unit runs as a container or as a host unit. Older ' +
-        'nodes omit this field, which means `container`.',
-    ),
-  ),
+  runsAs: oneOf(['container', 'host'], 'Whether the unit runs as a container or as a host unit.'),
   image: string('Empty for a host unit.'),
   restart: string('`Restart=` of the file.'),
   after: strings('`After=` of the file.'),
@@ -540,13 +534,6 @@ export const unitResponseSchema = namedSchema(
     summary: nullable(unitSummarySchema, {
       description: 'Null if this node cannot read the file.',
     }),
-    problems: Type.Optional(
-      list(
-        Type.Object({ line: integer(), reason: string() }),
-        'Why the file would be refused if it were submitted now. The stored unit stays ' +
-          'valid, because an earlier release accepted it. Older nodes omit this field.',
-      ),
-    ),
     states: list(unitRowSchema),
   },
 )

@@ -77,8 +77,6 @@ export interface ImportOptions {
   /** Must satisfy `isImageName`. */
   readonly name?: string | undefined
   readonly onProgress?: (progress: ImportProgress) => void
-  /** Throws to refuse the image, before anything is stored. */
-  readonly checkManifest?: ((manifest: ImageManifest) => void) | undefined
 }
 
 export class Assets {
@@ -283,7 +281,7 @@ export class Assets {
   async #receive(
     archive: AsyncIterable<Uint8Array>,
     sha256: string,
-    { name, onProgress = () => undefined, checkManifest }: ImportOptions,
+    { name, onProgress = () => undefined }: ImportOptions,
   ): Promise<ImageManifest> {
     const archiveDigest = this.#environment.newSha256()
     let isFullyRead = false
@@ -302,7 +300,6 @@ export class Assets {
       }
       const packed = parseImageManifest(await readText(first.value))
       const manifest = { ...packed, name: name ?? packed.name }
-      checkManifest?.(manifest)
       await this.#requireBelowImageLimit(manifest.name)
       await this.#requireSpace(manifest.files.reduce((sum, { size }) => sum + size, 0))
       for (const file of manifest.files) {
@@ -423,23 +420,12 @@ export const filePath = (sha256: string): string => `${filesDirectory}/${sha256}
 const partialPath = (sha256: string): string => `${partialDirectory}/${sha256}`
 const recordPath = (name: string): string => `${imagesDirectory}/${name}.json`
 
-/**
- * Earlier builds wrote image records without `isPublished`. The cluster does not know those images, so they are treated
- * as new.
- */
-type ImageOnDisk = Omit<StoredImage, 'isNew'> & { readonly isPublished?: boolean }
-
-const encodeRecord = ({ isNew, ...image }: StoredImage): Uint8Array =>
-  utf8(`${JSON.stringify({ ...image, isPublished: isNew !== true }, null, 2)}\n`)
+const encodeRecord = (image: StoredImage): Uint8Array => utf8(`${JSON.stringify(image, null, 2)}\n`)
 
 function decodeRecord(bytes: Uint8Array): StoredImage {
-  const record = JSON.parse(fromUtf8(bytes)) as ImageOnDisk
+  const record = JSON.parse(fromUtf8(bytes)) as StoredImage
   assert(isSha256(record.sha256), 'an image record has the digest of its archive')
-  return {
-    sha256: record.sha256,
-    manifest: parseImageManifest(JSON.stringify(record.manifest)),
-    ...(record.isPublished !== true && { isNew: true, importedMs: record.importedMs ?? 0 }),
-  }
+  return { ...record, manifest: parseImageManifest(JSON.stringify(record.manifest)) }
 }
 
 async function readText(entry: ArchiveEntry): Promise<string> {

@@ -174,9 +174,8 @@ export class ImageCopies {
     archive: AsyncIterable<Uint8Array>,
     sha256: string,
     name?: string,
-    checkManifest?: (manifest: StoredImage['manifest']) => void,
   ): Promise<StoredImage> {
-    const image = await this.#options.assets.importImage(archive, sha256, { name, checkManifest })
+    const image = await this.#options.assets.importImage(archive, sha256, { name })
     this.#follow()
     try {
       await this.#publish(image, { replacesNewer: true })

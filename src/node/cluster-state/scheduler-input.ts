@@ -154,13 +154,6 @@ export class SchedulerInput {
     this.#changed.volumes.add(volumeKey({ name, machine }))
   }
 
-  /** Marks the placements of all units with volumes as changed. */
-  volumeUsersChanged(): void {
-    for (const [name, { needs }] of this.#units) {
-      if ((needs.volumes ?? []).length > 0) this.#placementsChanged(name)
-    }
-  }
-
   #placementsChanged(unit: string): void {
     for (const machine of this.machinesOf(unit)) {
       this.#changed.placements.add(placementKeyOf({ machine, unit }))

@@ -1,6 +1,5 @@
 /** Converts single records into the machines, units and placements that the scheduler knows. */
 import { machineId, unitName } from '../../base/ids.ts'
-import { features, firstFeatureLevel } from '../../core/records/features.ts'
 import type { ConditionType, MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { CrashRecord, PlacementRecord, UnitRecord } from '../../core/records/schemas/unit.ts'
 import { crashesOf } from '../../core/placement/constraints/crash-loop.ts'
@@ -119,10 +118,6 @@ export function toSchedulerMachine(
       power: status === 'ready' ? 'switchingOff' : power.state === 'waking' ? 'waking' : 'off',
     }),
     capacity: capacityOf(record),
-    // `Fencing=` was introduced at the feature level `features.failureKeys`.
-    ...((record.featureLevel ?? firstFeatureLevel) < features.failureKeys
-      ? { cannotFence: true as const }
-      : {}),
     ...(record.hasSystemd && { hasSystemd: true }),
     ...(record.devices && { devices: record.devices }),
     ...conditionsOf(record),

@@ -99,14 +99,13 @@ export class BootSlots {
    *
    * `isRunning` says that the machine runs the root image and the binary of `version`. The slot of `version` then
    * becomes the confirmed (known good) slot, unless the machine has booted a different kernel or initramfs.
-   * `isImageIdKnown` says that the caller has compared the kernel and initramfs too. A slot that GRUB has abandoned
-   * after failed boots is reactivated only with `mayRetrySlot`: a binary may work after an upgrade, and still fail at
-   * boot.
+   * A slot that GRUB has abandoned after failed boots is reactivated only with `mayRetrySlot`: a binary may work after
+   * an upgrade, and still fail at boot.
    */
   async store(
     version: SlotVersion,
     open: (sha256: string) => Promise<FileStream>,
-    { mayRetrySlot = true, isRunning = false, isImageIdKnown = true } = {},
+    { mayRetrySlot = true, isRunning = false } = {},
   ): Promise<StoreOutcome> {
     const state = await this.state()
     if (state === undefined) {
@@ -114,7 +113,7 @@ export class BootSlots {
       return 'written'
     }
     if (!this.#isFlushedForGrub) await this.#flushForGrub()
-    const confirms = isRunning && (await this.#hasBootedImageOf(version, state, isImageIdKnown))
+    const confirms = isRunning && (await this.#hasBootedImageOf(version, state))
     const activate = (slot: SlotName): Promise<void> =>
       this.#replaceState({
         ...state,
@@ -183,15 +182,10 @@ export class BootSlots {
 
   /**
    * Whether the machine has booted the kernel and initramfs of `version`. After a boot from disk, the confirmed slot
-   * has the running kernel, so `version` is compared with that slot. The same applies after a network boot without an
-   * image id, because the earlier release has stored the running image in that slot.
+   * has the running kernel, so `version` is compared with that slot.
    */
-  async #hasBootedImageOf(
-    version: SlotVersion,
-    { confirmed }: BootState,
-    isImageIdKnown: boolean,
-  ): Promise<boolean> {
-    if (this.#options.runningSlot === undefined && isImageIdKnown) return true
+  async #hasBootedImageOf(version: SlotVersion, { confirmed }: BootState): Promise<boolean> {
+    if (this.#options.runningSlot === undefined) return true
     return confirmed !== undefined && hasSameImage(await this.#readConfig(confirmed), version)
   }
 

@@ -86,7 +86,7 @@ export class SlotUpdates {
     // Drop the prepared image if the upgrade was rolled back, or has continued without this machine.
     if (next === undefined || !matchesImage(this.#prepared, next)) this.#prepared = undefined
     const wanted = isFromDisk ? next : (this.#prepared ?? runningImage)
-    if (wanted === undefined || isSameIdentity(wanted, this.#stored)) return
+    if (wanted === undefined || matchesImage(this.#stored, wanted)) return
     await this.#store(wanted, { mayRetrySlot: !isFromDisk })
   }
 
@@ -120,9 +120,7 @@ export class SlotUpdates {
     }
     const { runningImage } = this.#options
     const isRunning = matchesImage(wanted, runningImage)
-    // Without an id, `find` may return another image with the same root image, such as the target of an upgrade.
-    const isImageIdKnown = wanted.imageId !== undefined && runningImage.imageId !== undefined
-    const outcome = await slots.store(version, open, { mayRetrySlot, isRunning, isImageIdKnown })
+    const outcome = await slots.store(version, open, { mayRetrySlot, isRunning })
     await this.#markBootSuccessful()
     this.#stored = wanted
     this.#options.onStored()
@@ -149,10 +147,6 @@ export class SlotUpdates {
     return result
   }
 }
-
-/** Unlike in `matchesImage`, an unknown id differs from every known id. */
-const isSameIdentity = (a: ImageIdentity, b: ImageIdentity | undefined): boolean =>
-  a.rootImage === b?.rootImage && a.imageId === b.imageId
 
 const streamOf = ({ size, open }: NodeBinary): FileStream => ({
   size,

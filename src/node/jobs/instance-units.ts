@@ -4,7 +4,6 @@
  */
 import { describeError } from '../../base/errors.ts'
 import type { JobInstance } from '../../base/units/jobs.ts'
-import { binaryFeatureLevel } from '../../core/records/features.ts'
 import type { JobRecord, JobSpec } from '../../core/records/schemas/job.ts'
 import { units } from '../../core/records/keyspace.ts'
 import { prefixEnd } from '../../core/records/record.ts'
@@ -44,7 +43,7 @@ export function unitOf(
   const hash = unitHash(parseOptions(file).options)
   const { desired, submittedMs, excludedMachines = [], failedOn } = state
   return {
-    ...{ v: 1, name, file, hash, desired, submittedMs, acceptedLevel: binaryFeatureLevel },
+    ...{ v: 1, name, file, hash, desired, submittedMs },
     ...(!permissions.isPrivileged && { isUnprivileged: true }),
     ...(excludedMachines.length > 0 && { excludedMachines: [...excludedMachines] }),
     ...(failedOn !== undefined && { failedOn }),

@@ -5,7 +5,6 @@
  */
 import { toHex } from '../../base/encoding/bytes.ts'
 import { chooseSecondCopy } from '../../core/jobs/second-copy.ts'
-import { supportsJobs } from '../../core/records/features.ts'
 import type { JobPackRecord } from '../../core/records/schemas/job.ts'
 import type { JobsContext } from './context.ts'
 import { copyTimeoutMs, receiveBytes, storeBlob } from './tables.ts'
@@ -46,9 +45,7 @@ export class PackCopies {
 
   #chooseSecondCopy() {
     const { machines, machineId, entropy } = this.#context
-    const others = machines()
-      .filter(({ id }) => id !== machineId)
-      .map((machine) => ({ ...machine, supportsJobs: supportsJobs(machine) }))
+    const others = machines().filter(({ id }) => id !== machineId)
     return chooseSecondCopy(others, entropy.integer(0, 2 ** 20))
   }
 

@@ -219,9 +219,8 @@ export class Housekeeping {
   }
 
   /**
-   * Deletes the revisions that no longer belong to a unit's history. A history starts over when a Compose project or a
-   * node of an earlier release replaces the unit's file. Beyond `unitRevisionsMax`, also deletes the revisions that were
-   * replaced longest ago.
+   * Deletes the revisions that no longer belong to a unit's history. A history starts over when a Compose project
+   * replaces the unit's file. Beyond `unitRevisionsMax`, also deletes the revisions that were replaced longest ago.
    */
   async #deleteUnitRevisions(): Promise<void> {
     const reader = timeSlicedReader(this.#context)

@@ -409,7 +409,7 @@ export class HistoryKeeper implements MetricsHistory {
     return (await this.#options.core().connectToMember()).call(method, body, callTimeoutMs)
   }
 
-  /** Logs and ignores errors. An election, a silent member or an older release only leaves a gap or delays a copy. */
+  /** Logs and ignores errors. An election or a silent member only leaves a gap or delays a copy. */
   async #runLoggingErrors(verb: string, work: () => Promise<unknown>): Promise<void> {
     try {
       await work()

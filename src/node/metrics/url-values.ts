@@ -1,6 +1,6 @@
 /**
  * Keeps the values of autoscalers' URLs in the history of metrics, for the dry run. Each URL has a row in the table of
- * units, because a member of an earlier release would refuse the frames of a new table.
+ * units.
  *
  * The row's first series is the value, and its second series is a weight of 1. When the history averages frames into a
  * longer step, a missing row counts as 0 in both series. So the mean value divided by the mean weight is the mean of

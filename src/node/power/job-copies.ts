@@ -2,7 +2,6 @@
  * Keeps two machines on while a job runs, because each result of a job must be stored on two machines before it counts
  * as done.
  */
-import { supportsJobs } from '../../core/records/features.ts'
 import { jobStatuses, machines } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
@@ -10,7 +9,7 @@ import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
 
 const canHoldResults = (machine: MachineRecord | undefined): boolean =>
-  machine?.status === 'ready' && machine.power === undefined && supportsJobs(machine)
+  machine?.status === 'ready' && machine.power === undefined
 
 async function findRunningJob(store: RecordReader): Promise<string | undefined> {
   const statuses = await listRecords(store, jobStatuses, 'local')
@@ -26,7 +25,7 @@ export async function findJobThatNeeds(
   machine: MachineRecord,
   memberMachines: readonly string[],
 ): Promise<string | undefined> {
-  if (machine.status !== 'ready' || !supportsJobs(machine)) return undefined
+  if (machine.status !== 'ready') return undefined
   const hasTwoOthers = (stored: readonly (Stored<MachineRecord> | undefined)[]): boolean => {
     const others = stored.filter((each) => each?.value.id !== machine.id)
     return others.filter((each) => canHoldResults(each?.value)).length >= 2
@@ -47,13 +46,10 @@ export async function findMachineToWakeForJob(
   all: readonly MachineRecord[],
   isWakeable: (id: string) => boolean,
 ): Promise<{ readonly job: string; readonly machine: string } | undefined> {
-  const jobCapable = all.filter(supportsJobs)
-  const running = jobCapable.filter(
-    ({ status, power }) => status === 'ready' || power?.state === 'waking',
-  )
+  const running = all.filter(({ status, power }) => status === 'ready' || power?.state === 'waking')
   if (running.length >= 2) return undefined
   // Do not wake a drained machine: the operator who drained it is probably working on it.
-  const off = jobCapable.filter(
+  const off = all.filter(
     ({ id, status, power, drain }) =>
       status === 'lost' && power?.state === 'off' && drain === undefined && isWakeable(id),
   )

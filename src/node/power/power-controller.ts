@@ -7,7 +7,6 @@ import { sumOf } from '../../base/collections/sum.ts'
 import { describeError } from '../../base/errors.ts'
 import type { MachineId } from '../../base/ids.ts'
 import type { WakeSenders } from '../../core/power/wake-senders.ts'
-import { features, firstFeatureLevel } from '../../core/records/features.ts'
 import type { ClusterSettingsRecord } from '../../core/records/schemas/cluster.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import { defaults } from '../../core/records/settings.ts'
@@ -86,8 +85,7 @@ export class PowerController {
   }
 
   get #isInUse(): boolean {
-    const { featureLevel = firstFeatureLevel, powerOffIdleSeconds } = this.#settings ?? {}
-    if (featureLevel < features.power) return false
+    const { powerOffIdleSeconds } = this.#settings ?? {}
     return powerOffIdleSeconds !== undefined || this.#machines.some(({ value }) => value.power)
   }
 

@@ -39,14 +39,13 @@ const positionFields = {
 }
 
 const heartbeatSchema = Type.Object({
-  /** Absent from older agents, which do not number their heartbeats. */
-  position: Type.Optional(Type.Object(positionFields)),
+  position: Type.Object(positionFields),
   bootId: Type.String({ maxLength: 128, pattern: printable }),
   /** The id of the member on this machine, or 0 if there is no member. A wiped machine reports 0. */
   memberId: Type.Integer({ minimum: 0 }),
   /** The length of the planned silence that starts now because the agent is restarting; 0 if none is planned. */
   silentForMs: Type.Number({ minimum: 0, maximum: silentForMsMax }),
-  /** The agent is shutting down deliberately. Older agents show this by `silentForMs` alone. */
+  /** The agent is shutting down deliberately. */
   agentStops: Type.Optional(Type.Literal(true)),
   reports: Type.Array(unitReportSchema, { maxItems: maxStatesPerHeartbeat }),
   /** All conditions of the machine. Absent until the agent has measured them. */
@@ -150,10 +149,7 @@ const tableSchema = Type.Object({
       machine: Type.String({ pattern: '^[0-9a-f]{32}$' }),
       /** Time since the voter last heard from the machine, by a heartbeat or in another way. */
       ageMs: Type.Number({ minimum: 0 }),
-      /**
-       * The remaining duration of a planned silence. This field and `last` are absent if the voter or the agent runs
-       * an older release.
-       */
+      /** The remaining duration of a planned silence. This field and `last` are absent if no heartbeat has arrived. */
       silentForMs: Type.Optional(Type.Number({ minimum: 0, maximum: silentForMsMax })),
       /** The machine's last heartbeat, and the time since the voter received it. */
       last: Type.Optional(Type.Object({ ...positionFields, ageMs: Type.Number({ minimum: 0 }) })),

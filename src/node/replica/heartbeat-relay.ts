@@ -191,7 +191,6 @@ export class HeartbeatRelay {
     if (!isMachineId(machine) || last?.peer !== peer) return
     this.#lastHeartbeats.delete(machine)
     const { clock, log } = this.#options
-    if (last.heartbeat.position === undefined) return
     if (clock.monotonicMs() - last.atMs > crashSilenceMs) return
     log.info(
       'an agent ended unexpectedly; its machine does not count as lost until the agent has had time to restart',
@@ -209,7 +208,7 @@ export class HeartbeatRelay {
   #rememberLast(machine: MachineId, last: LastHeartbeat): void {
     const { heartbeat } = last
     this.#lastHeartbeats.delete(machine)
-    if (heartbeat.agentStops === true || heartbeat.silentForMs > 0) return
+    if (heartbeat.agentStops === true) return
     this.#lastHeartbeats.set(machine, { ...last, heartbeat: { ...heartbeat, reports: [] } })
     if (this.#lastHeartbeats.size <= trackedMachinesMax) return
     const oldest = this.#lastHeartbeats.keys().next()

@@ -117,7 +117,6 @@ function askAll({ bootId, isRestart, members, ask, clock }: IdentityCheckOptions
           const isOurs = last?.bootId === bootId && last.ageMs < ownHeartbeatAgeMsMax
           settle(isOurs || (isLeader && last !== undefined))
         },
-        // Members of older releases do not support this call.
         () => settle(false),
       )
     }

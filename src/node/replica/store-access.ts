@@ -114,6 +114,6 @@ export interface MemberView {
   readonly voters: readonly MemberId[]
   /** The leader's machine; undefined when no leader is known. */
   readonly leaderMachine: string | undefined
-  /** Undefined if the member runs an older release, or when no member answers. */
+  /** Undefined when no member answers. */
   readonly quotaUsage?: QuotaUsage
 }

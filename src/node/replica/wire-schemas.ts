@@ -26,10 +26,7 @@ const rangeSchema = Type.Object({
 /** `command` is encoded as in the log (`core/store/command-codec`), and is validated when it is decoded. */
 const proposeSchema = Type.Object({
   command: binary,
-  /**
-   * Revoking a lease can take several commands, and this flag marks all but the first. A leader that runs an earlier
-   * release ignores the flag.
-   */
+  /** Revoking a lease can take several commands, and this flag marks all but the first. */
   isContinuation: Type.Optional(Type.Boolean()),
 })
 

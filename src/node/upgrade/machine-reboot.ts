@@ -78,7 +78,7 @@ export class MachineReboot {
   }
 
   #workFor({ rootImage, imageId, attempt }: ImageRequest): Work {
-    const image = { rootImage, ...(imageId && { imageId }) }
+    const image = { rootImage, imageId }
     if (this.#work?.attempt === attempt && matchesImage(this.#work.image, image)) return this.#work
     this.#work = { image, attempt, state: 'working', reason: '' }
     void this.#prepare(this.#work)

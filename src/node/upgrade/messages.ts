@@ -32,8 +32,8 @@ export const checkUpgradeResponse = checker(upgradeResponseSchema)
 const imageRequestSchema = Type.Object({
   /** The digest of the new root image. */
   rootImage: digest,
-  /** The id of the new image. Older releases neither send nor read this field. */
-  imageId: Type.Optional(Type.String({ pattern: '^[0-9a-f]{32}$' })),
+  /** The id of the new image. */
+  imageId: Type.String({ pattern: '^[0-9a-f]{32}$' }),
   /** As in the upgrade's record. */
   attempt: Type.Integer({ minimum: 0 }),
   /** The machine prepares or reboots only while it has this boot id. Otherwise it only reports its state. */

@@ -324,7 +324,7 @@ export class CallStream {
   }
 
   #request(fields: readonly unknown[]): boolean {
-    // A peer on an older release sends no `window`, and ignores that field in the requests that it receives.
+    // Only a streaming call has a `window`.
     const [id, method, body, isStreaming, window = streamingWindow] = fields
     if (typeof id !== 'number' || typeof method !== 'string') return false
     if (this.#incoming.has(id) || !Number.isSafeInteger(window) || Number(window) < 1) return false

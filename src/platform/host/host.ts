@@ -142,7 +142,7 @@ export async function readHostFacts(root: string): Promise<HostFacts> {
   return {
     smbiosUuid: smbiosUuid === '' ? undefined : smbiosUuid?.toLowerCase(),
     ...(serial === '' || hasControlCharacters(serial) ? {} : { serial: serial.slice(0, 64) }),
-    macs: await readMacs(at('sys/class/net'), (await firstLine(at('proc/cmdline'))) ?? ''),
+    macs: await readMacs(at('sys/class/net')),
     bootId: (await firstLine(at('proc/sys/kernel/random/boot_id'))) ?? '',
     cpus: os.availableParallelism(),
     memoryBytes: os.totalmem(),
@@ -167,11 +167,8 @@ interface Interface {
  * The permanent MAC addresses of the network cards. A machine that is simulated with a network namespace has no card.
  * In that case explicitly assigned addresses are used: they are equally stable, whereas random addresses change at
  * every start.
- *
- * The ports of a bond count only if the machine has booted from one of them, or has no other address. Earlier releases
- * ignored all ports, and another address could change the machine's id.
  */
-async function readMacs(directory: string, kernelCommandLine: string): Promise<string[]> {
+async function readMacs(directory: string): Promise<string[]> {
   const names = await readdir(directory).catch(() => [])
   const interfaces = await Promise.all(
     names
@@ -183,14 +180,9 @@ async function readMacs(directory: string, kernelCommandLine: string): Promise<s
   const assigned = usable.filter(
     ({ assignType, isBridgeOrBond }) => assignType === '3' && !isBridgeOrBond,
   )
-  const chosen = cards.length > 0 ? cards : assigned
   const ports = usable.flatMap(({ hasDevice, portMac }) => (hasDevice ? (portMac ?? []) : []))
-  const hasBooted = (mac: string): boolean =>
-    kernelCommandLine.toLowerCase().includes(`bootif=01-${mac.replaceAll(':', '-')}`)
-  const macs =
-    chosen.length === 0 || ports.some(hasBooted)
-      ? [...cards.map(({ mac }) => mac), ...ports]
-      : chosen.map(({ mac }) => mac)
+  const permanent = [...cards.map(({ mac }) => mac), ...ports]
+  const macs = permanent.length > 0 ? permanent : assigned.map(({ mac }) => mac)
   return [...new Set(macs)].toSorted()
 }
 

@@ -12,7 +12,6 @@ import {
 import { machineArguments } from '../../../src/core/disk-boot/machine-arguments.ts'
 import {
   archiveFraming,
-  hasSameImage,
   reusedKernelArguments,
   slotConfig,
   type SlotVersion,
@@ -137,7 +136,7 @@ t.test('a boot from disk uses the last address and host name', (t) => {
 
 t.test('a boot from disk keeps the console argument, but no secret from the network boot', (t) => {
   const line =
-    'initrd=initrd.img quiet console=ttyS0 jangada.root=http://10.0.0.1/r jangada.sha256=33 ' +
+    'initrd=initrd.img jangada.image=a1 quiet console=ttyS0 jangada.root=http://10.0.0.1/r jangada.sha256=33 ' +
     'jangada.nonce=N1.secret jangada.join=10.0.0.1:7381 jangada.pin=55 jangada.time=1 jangada.slot=a ' +
     'jangada.hostname=old BOOTIF=01-52-54-00-00-00-01 "two words"\n'
   t.same(reusedKernelArguments(line), ['quiet', 'console=ttyS0', 'BOOTIF=01-52-54-00-00-00-01'])
@@ -147,21 +146,5 @@ t.test('a boot from disk keeps the console argument, but no secret from the netw
 t.test('a boot from disk does not reuse the kernel arguments of the running image', (t) => {
   const own = ['panic=5', 'console=ttyS0']
   t.same(reusedKernelArguments(`quiet panic=10 jangada.image=a1 ${own.join(' ')}\n`), own)
-  const earlier = 'apparmor=0 selinux=0 panic=10 quiet systemd.show_status=error'
-  t.same(
-    reusedKernelArguments(`${earlier} ${own.join(' ')}\n`),
-    own,
-    'the same holds if an earlier release booted the machine',
-  )
   t.end()
 })
-
-t.test(
-  'the image in a slot is recognized even if an earlier release wrote the slot without an image id',
-  (t) => {
-    const withId = { ...version, kernelArguments: [...version.kernelArguments, 'jangada.image=a1'] }
-    t.ok(hasSameImage(slotConfig(version), withId))
-    t.notOk(hasSameImage(slotConfig(version), { ...withId, kernel: version.root }))
-    t.end()
-  },
-)

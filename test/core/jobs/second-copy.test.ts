@@ -4,7 +4,7 @@ import { chooseSecondCopy } from '../../../src/core/jobs/second-copy.ts'
 type Machine = Parameters<typeof chooseSecondCopy>[0][number]
 
 const machine = (id: string, changes: Partial<Machine> = {}): Machine => ({
-  ...{ id, name: id, status: 'ready', durable: false, supportsJobs: true, ...changes },
+  ...{ id, name: id, status: 'ready', durable: false, ...changes },
 })
 
 t.test(
@@ -23,6 +23,5 @@ t.test('one copy is enough only if all other machines have left', async (t) => {
   const power = { state: 'off', cause: 'idle', sinceMs: 1 } as const
   t.match(choose({ status: 'lost' }), { reason: /^a is lost.*"jangada leave a --force"/ })
   t.match(choose({ status: 'lost', power }), { reason: /^a is off.*"jangada power on a"/ })
-  t.match(choose({ supportsJobs: false }), { reason: /^a runs a release without jobs/ })
   t.same(choose({ status: 'left' }), { kind: 'none' })
 })

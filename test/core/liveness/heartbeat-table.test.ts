@@ -46,7 +46,7 @@ t.test(
     t.equal(
       mine.silentUntilMs(id(1)),
       74_900,
-      'merging an entry without a numbered heartbeat does not end the silence either',
+      'merging an entry without a heartbeat does not end the silence either',
     )
     t.equal(mine.lastHeartbeatMs(id(1)), 60_490)
     t.end()
@@ -76,7 +76,7 @@ t.test('a heartbeat that arrives out of order shows only that the machine is ali
   t.ok(isEarlier({ run: 'a', sequence: 1 }, { run: 'a', sequence: 2 }))
   t.notOk(isEarlier({ run: 'a', sequence: 2 }, { run: 'a', sequence: 2 }))
   t.notOk(isEarlier({ run: 'b', sequence: 1 }, { run: 'a', sequence: 2 }))
-  t.notOk(isEarlier(undefined, { run: 'a', sequence: 2 }))
+  t.notOk(isEarlier({ run: 'a', sequence: 2 }, undefined))
   t.end()
 })
 
@@ -93,12 +93,6 @@ t.test('an agent restart resets the sequence, and older heartbeats are ignored',
     table.silentUntilMs(id(1)),
     0,
     'an entry from before the restart is ignored when tables are merged',
-  )
-  table.record(id(1), 5500, { position: undefined, silentUntilMs: 20_500 })
-  t.equal(
-    table.silentUntilMs(id(1)),
-    20_500,
-    'without sequence numbers, the last heartbeat to arrive wins',
   )
   t.end()
 })

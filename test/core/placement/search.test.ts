@@ -24,7 +24,7 @@ import { machineArbitrary, unitArbitrary } from './histories.ts'
 const machinesMax = 100
 const machineNumbers = fc.integer({ min: 1, max: machinesMax })
 
-const quirks = [{}, {}, {}, {}, {}, { power: 'switchingOff' }, { cannotFence: true }] as const
+const quirks = [{}, {}, {}, {}, {}, { power: 'switchingOff' }] as const
 const machines = fc
   .tuple(machineArbitrary, fc.boolean(), fc.constantFrom(...quirks))
   .map(([machine, hasSystemd, quirk]) => ({

@@ -83,13 +83,3 @@ t.test('instances stop one by one while a second changed network stays in use', 
   shop.unplace('run.service')
   t.equal(shop.removals.length, 3)
 })
-
-t.test('instances stop one by one while a container of an earlier release runs', async (t) => {
-  const shop = new Shop()
-  shop.containers = shop.containers.map((each) => {
-    const { 'jangada.networks': _networks, ...labels } = each.labels
-    return each.id === shop.idOf('db.service') ? { ...each, labels } : each
-  })
-  shop.deploy('b', 'new')
-  t.same(shop.removals, ['remove web@1.service'])
-})

@@ -35,6 +35,7 @@ const machineOf = (id: MachineId): MachineRecord => ({
   roleCeiling: 'worker',
   durable: false,
   version: '',
+  featureLevel: 1,
   liveRestore: true,
 })
 

@@ -73,6 +73,7 @@ const machine = (status: MachineRecord['status'], keyHash: string): MachineRecor
   roleCeiling: 'worker',
   durable: false,
   version: '',
+  featureLevel: 1,
   liveRestore: true,
 })
 /** A request with a boot nonce and a new key, key 2. (`applicant` has key 1.) */
@@ -139,6 +140,7 @@ t.test('a join token needs the right secret, and must not be expired or used up'
     v: 1,
     id: 'x',
     secretHash: key('1'),
+    pin: key('2'),
     scope: 'machine',
     roleCeiling: 'voter',
     usesLeft: 1,
@@ -168,6 +170,7 @@ t.test('each API scope includes the smaller ones', async (t) => {
       v: 1,
       id: 'x',
       secretHash: key('1'),
+      pin: key('2'),
       scope,
       roleCeiling: 'worker',
       usesLeft: 0,

@@ -93,7 +93,6 @@ t.test('the unit file from CoreOS becomes a container on a machine', async (t) =
     secrets: [],
     blobMounts: [],
     sensitiveValues: [],
-    unsafeEmptyVariables: [],
   })
   const bad = expandContainer(spec, { '/etc/environment': null })
   t.match(bad, { kind: 'problem', problems: [{ line: 14, file: 'app@7.service' }] })
@@ -372,10 +371,7 @@ t.test(
       ['Replaces=old', /^4: Replaces=old: this is not a unit name/],
     ] as const) {
       t.match(refusals(withFleet(line)), [reason], line)
-      t.ok(
-        parseContainerUnit('web.service', withFleet(line)).ok,
-        `${line}, stored by an older release`,
-      )
+      t.ok(parseContainerUnit('web.service', withFleet(line)).ok, `${line}, already stored`)
     }
     for (const line of [
       'Conflicts=db*',
@@ -548,15 +544,4 @@ t.test('specifiers in a description are expanded', async (t) => {
     specOf(`[Unit]\nDescription=${text}\n${withService()}`, name).description
   t.equal(description('%p number %i, 5%%', 'web@3.service'), 'web number 3, 5%')
   t.equal(description('on %H, 100 % of %h', 'web.service'), 'on %H, 100 % of %h')
-})
-
-t.test('an inline seccomp profile needs the feature `projects`', async (t) => {
-  const featuresOf = (profile: string): unknown => {
-    const text = `[Service]\nExecStart=docker run --security-opt seccomp=${profile} busybox`
-    const parsed = parseContainerUnit('web.service', text, { isNew: true })
-    return parsed.ok && parsed.features
-  }
-  t.same(featuresOf('{}'), ['projects'])
-  t.same(featuresOf('unconfined'), [])
-  t.same(featuresOf('/etc/profile.json'), [])
 })

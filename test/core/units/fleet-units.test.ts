@@ -36,18 +36,6 @@ t.test('keys that would affect only the docker client are ignored with a warning
   t.match(parsed, { ok: true, spec: { timeoutStartMs: 7000, timeoutStopMs: 7000 } })
 })
 
-t.test('a unit file that older releases cannot read needs the feature `fleetUnits`', async (t) => {
-  const featuresOf = (text: string): unknown => {
-    const parsed = parseContainerUnit('web.service', text, { isNew: true })
-    return parsed.ok && parsed.features
-  }
-  t.same(featuresOf(withService('ExecStop=docker stop web')), [])
-  t.same(featuresOf(serviceFile('ExecStart=/bin/sh -c "docker run b"')), ['fleetUnits'])
-  t.same(featuresOf(serviceFile('ExecStart=docker run -rm b')), ['fleetUnits'])
-  t.same(featuresOf(withService('ExecStartPre=/bin/mkdir /x')), ['fleetUnits'])
-  t.same(featuresOf('[Unit]\nAfter=srv.mount\n' + withService()), ['hostUnits'])
-})
-
 t.test(
   'a docker run line inside a shell or env gives the same container as the bare line',
   async (t) => {
@@ -222,7 +210,7 @@ t.test('a long flag after one dash is read as Docker reads it, or refused', asyn
   t.match(refusals(run('-volume /a:/b c')).join(), /-volume: write --volume/)
   t.same(refusals(run('-itd -ip 80:80 b')), [], 'each letter is a flag of its own')
   const stored = parseContainerUnit('web.service', run('-link db:db c'))
-  t.ok(stored.ok, 'a stored unit of an earlier release is still accepted')
+  t.ok(stored.ok, 'a stored unit is still accepted')
 })
 
 t.test('--volumes-from warns about the data that a restart would lose', async (t) => {

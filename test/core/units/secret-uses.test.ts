@@ -1,6 +1,5 @@
 import t from 'tap'
 import { parseSecretUse } from '../../../src/core/units/secret-uses.ts'
-import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 import { expandContainer, refusals, specOf } from './helpers.ts'
 
 const file = { kind: 'file', name: 'db', path: '/run/secrets/db', uid: 0, gid: 0, mode: 0o444 }
@@ -48,8 +47,6 @@ t.test('a unit names its secrets in a docker run line or a [Container] section',
   t.match(expandContainer(specOf(quadlet)), {
     secrets: [{ name: 'db', path: '/run/secrets/password' }],
   })
-  const parsed = parseContainerUnit('web.service', quadlet)
-  t.ok(parsed.ok && parsed.features.includes('secrets'), 'the unit needs the feature `secrets`')
   t.same(refusals(unit('--secret a --secret b,target=a')), [
     '2: --secret: two secrets have the target /run/secrets/a',
   ])

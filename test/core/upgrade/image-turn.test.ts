@@ -19,12 +19,13 @@ const machine = {
   status: 'ready',
   bootId: 'first',
   rootImage: 'old',
+  imageId: 'old',
   durable: true,
 } as const
 const drained = { ...machine, drain: { sinceMs: 1 } }
 const beginning: TurnFacts = {
   turn: { stage: 'drain' },
-  change: { to: { sha256: 'new' }, from: { sha256: 'old' } },
+  change: { to: { sha256: 'new', imageId: 'new' } },
   machine,
   report,
   obstacle: undefined,
@@ -39,7 +40,7 @@ const rebooting: TurnFacts = {
 }
 const rebooted = {
   ...rebooting,
-  machine: { ...drained, bootId: 'second', rootImage: 'new' },
+  machine: { ...drained, bootId: 'second', rootImage: 'new', imageId: 'new' },
   report: { ...report, bootId: 'second' },
 }
 
@@ -91,10 +92,16 @@ t.test('a machine that does not come back with the image stops the upgrade', asy
     kind: 'fail',
     reason: 'n2 is not back from its reboot after 15 minutes',
   })
-  t.match(nextTurnStep({ ...rebooted, machine: { ...rebooted.machine, rootImage: 'old' } }), {
-    kind: 'fail',
-    reason: /without the new image/,
-  })
+  t.match(
+    nextTurnStep({
+      ...rebooted,
+      machine: { ...rebooted.machine, rootImage: 'old', imageId: 'old' },
+    }),
+    {
+      kind: 'fail',
+      reason: /without the new image/,
+    },
+  )
 })
 
 t.test(

@@ -5,10 +5,10 @@ import type { UpgradeMachine } from '../../../src/core/upgrade/next-step.ts'
 import { completeUpgrade, revertUpgrade, startUpgrade } from '../../../src/core/upgrade/requests.ts'
 
 const release = (digit: string) => ({
-  ...{ version: digit, featureLevel: 5 },
+  ...{ version: digit, featureLevel: 1 },
   ...{ size: 1, sha256: digit.repeat(64) },
 })
-const conditions = { featureLevel: 5, lost: [] }
+const conditions = { featureLevel: 1, lost: [] }
 
 function start(current: UpgradeRecord | undefined, digit: string, image?: string): UpgradeRecord {
   const request = {

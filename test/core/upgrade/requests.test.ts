@@ -10,14 +10,14 @@ import {
   startUpgrade,
 } from '../../../src/core/upgrade/requests.ts'
 
-const release = (version: string, featureLevel = 5): Release => ({
+const release = (version: string, featureLevel = 1): Release => ({
   version,
   featureLevel,
   size: 1,
   sha256: version.replaceAll('.', '').padEnd(64, '0'),
 })
 const [first, second, third] = [release('0.1.0'), release('0.2.0', 6), release('0.2.1', 6)]
-const conditions = { featureLevel: 5, lost: [] }
+const conditions = { featureLevel: 1, lost: [] }
 const times = { source: 'a'.repeat(32), intervalMs: 0, nowMs: 1 }
 const start = (current: UpgradeRecord | undefined, to: Release, running = first): UpgradeRecord =>
   startUpgrade(current, { to, running, ...times }, conditions)
@@ -38,7 +38,7 @@ t.test('a rollback is refused once the cluster uses newer features', async (t) =
   const reverted = revertUpgrade(upgrade, conditions, 2)
   t.match(reverted, { to: first, from: second, isBack: true, attempt: upgrade.attempt + 1 })
   t.notOk(revertUpgrade(reverted, conditions, 3).isBack, 'reverting a rollback upgrades again')
-  const newer = { ...conditions, featureLevel: 6 }
+  const newer = { ...conditions, featureLevel: 2 }
   t.throws(() => revertUpgrade(upgrade, newer, 2), { code: 'JGD_FEATURE_LEVEL' })
   t.throws(() => startUpgrade(undefined, { to: first, running: second, ...times }, newer), {
     code: 'JGD_FEATURE_LEVEL',

@@ -132,6 +132,7 @@ export class AgentFixture {
         metadata: { disk: 'ssd' },
         durable: true,
         version: '0.1.0',
+        featureLevel: 1,
       },
       address: () => '10.0.0.1',
       onDuplicateIdentity: () => undefined,
@@ -204,10 +205,9 @@ export class AgentFixture {
 
   /** Submits and places a unit with these `[Service]` lines. */
   place(name: string, service: readonly string[], options: PlaceOptions = {}): void {
-    const { desired = 'launched', hash = 'hash-1', unit = [], acceptedLevel } = options
+    const { desired = 'launched', hash = 'hash-1', unit = [] } = options
     const file = ['[Unit]', ...unit, '[Service]', ...service].join('\n')
-    const accepted = acceptedLevel === undefined ? {} : { acceptedLevel }
-    const record = { v: 1, name, file, hash, desired, submittedMs: 0, ...accepted } as const
+    const record = { v: 1, name, file, hash, desired, submittedMs: 0 } as const
     const placement = { v: 1, unit: name, machine: ownId, desired, hash, placedMs: 0 } as const
     this.store.put(
       keyspace.units.put(record, name),
@@ -256,8 +256,6 @@ export interface PlaceOptions {
   readonly hash?: string
   /** Lines of `[Unit]`. */
   readonly unit?: readonly string[]
-  /** The feature level at which the unit was accepted. Absent if a release before level 5 accepted it. */
-  readonly acceptedLevel?: number
 }
 
 export const sleepUnitLines = ['ExecStart=/usr/bin/docker run busybox:jangada sleep 100000']

@@ -228,6 +228,7 @@ export const machine = (
       roleCeiling: 'voter',
       durable: true,
       version: '0.1.0',
+      featureLevel: 1,
       liveRestore: true,
       ...changes,
     },

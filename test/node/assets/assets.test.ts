@@ -1,7 +1,6 @@
 import path from 'node:path'
 import t from 'tap'
 import type { Test } from 'tap'
-import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { Assets } from '../../../src/node/assets/assets.ts'
@@ -9,7 +8,7 @@ import { chunkBytesMax } from '../../../src/node/assets/stream-file.ts'
 import { readTarZstd } from '../../../src/platform/files/archive.ts'
 import { newSha256 } from '../../../src/platform/crypto/digest.ts'
 import { directoryDisk } from '../../../src/platform/files/disk.ts'
-import { type Disk, replaceFile } from '../../../src/ports/files/disk.ts'
+import { type Disk } from '../../../src/ports/files/disk.ts'
 import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 import { sha256Of, smallImage } from './small-image.ts'
 import type { SmallImage } from './small-image.ts'
@@ -202,23 +201,6 @@ t.test('a copy that was interrupted after its last byte needs no other node', as
   await assets.receiveFile(rootFile, read, async () => {})
   t.same(await assets.files(), [rootFile.sha256])
 })
-
-t.test(
-  'an image stored by an earlier release counts as new, so that it is not deleted',
-  async (t) => {
-    const { disk, directory } = makeDirectories(t)
-    const assets = await openAssets(disk)
-    const { manifest, sha256 } = await smallImage(directory, contents)
-    await replaceFile(
-      disk,
-      'assets/images/jangada.json',
-      utf8(JSON.stringify({ sha256, manifest })),
-    )
-    t.match(await assets.images(), [{ sha256, isNew: true, importedMs: 0 }])
-    await assets.putImage({ sha256, manifest })
-    t.same(await assets.images(), [{ sha256, manifest }])
-  },
-)
 
 t.test('a corrupt copy is discarded and downloaded again in full', async (t) => {
   const { disk } = makeDirectories(t)

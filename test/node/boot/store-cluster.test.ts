@@ -29,6 +29,7 @@ const machine = (
   roleCeiling: 'voter',
   durable,
   version: '1',
+  featureLevel: 1,
   liveRestore: true,
 })
 

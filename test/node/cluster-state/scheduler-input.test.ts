@@ -27,6 +27,7 @@ const machine: MachineRecord = {
   roleCeiling: 'voter',
   durable: true,
   version: '0.1.0',
+  featureLevel: 1,
   liveRestore: true,
 }
 const unit = (name: string, file: string, desired: UnitRecord['desired']): UnitRecord => ({

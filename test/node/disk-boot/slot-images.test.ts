@@ -39,26 +39,22 @@ t.test(
   async (t) => {
     const store = new LocalStore()
     store.put(machine(ids.n1, 'n1'), admissions.put(admission, ids.n1))
-    const findAmong = async (...others: readonly ReturnType<typeof imageOf>[]) => {
-      const assets = { images: async () => [canary, ...others], open: () => Promise.reject() }
-      return (await storedImages(ids.n1, store, assets).find({ rootImage }))?.manifest.name
-    }
     const [current, previous] = [imageOf('jangada', 'root'), imageOf('jangada.previous', 'root')]
-    const replaced = imageOf('jangada', 'another root')
-    t.equal(await findAmong(previous, current), 'jangada')
-    t.equal(await findAmong(previous, replaced), 'jangada.previous')
-    t.equal(await findAmong(replaced), undefined)
-
-    const assets = { images: async () => [current, previous], open: () => Promise.reject() }
-    const image = { rootImage, imageId: imageIdOf(previous.manifest) }
-    t.equal((await storedImages(ids.n1, store, assets).find(image))?.manifest, previous.manifest)
+    const assets = { images: async () => [canary, current, previous], open: () => Promise.reject() }
+    const find = async ({ manifest }: typeof canary) => {
+      const image = { rootImage, imageId: imageIdOf(manifest) }
+      return (await storedImages(ids.n1, store, assets).find(image))?.manifest.name
+    }
+    t.equal(await find(current), 'jangada')
+    t.equal(await find(previous), 'jangada.previous')
+    t.equal(await find(canary), undefined)
 
     store.put(profiles.put({ v: 1, name: 'default', image: 'jangada-next' }, 'default'))
-    t.equal(await findAmong(current), 'jangada-next')
+    t.equal(await find(canary), 'jangada-next')
 
     store.isReachable = false
     await t.rejects(
-      findAmong(current),
+      find(current),
       { code: 'JGD_ASSET_MISSING' },
       'an unreachable store causes an error after which an upgrade retries',
     )

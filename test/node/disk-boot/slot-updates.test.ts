@@ -131,7 +131,7 @@ for (const isFromDisk of [false, true]) {
     await updates.markBootSuccessful()
     t.notOk(cluster.hasBootSlot)
     t.equal(
-      await updates.prepare({ rootImage: '0'.repeat(64) }),
+      await updates.prepare({ rootImage: '0'.repeat(64), imageId: '0'.repeat(32) }),
       false,
       'the machine does not have this image yet',
     )
@@ -246,41 +246,6 @@ t.test('a slot has the kernel arguments of its own image', async (t) => {
   })
   await updates.update()
   t.match(readActiveConfig(), `vmlinuz panic=30 jangada.image=${imageId} console=ttyS0 `)
-})
-
-t.test(
-  'a machine that does not know the id of its image keeps that image as the fallback',
-  async (t) => {
-    for (const runningSlot of ['a', undefined] as const) {
-      const { offer, startNode, readSlots } = await startMachine({ isFromDisk: true })
-      const updates = startNode({ rootImage: old.rootImage }, runningSlot)
-      await updates.update()
-      for (const kernel of ['broken kernel', 'another kernel']) {
-        const image = offer(imageWith('old', kernel))
-        await updates.prepare(image)
-        t.same(readSlots(), [image, old])
-      }
-    }
-  },
-)
-
-t.test('a node that starts mid-upgrade does not assume that it runs the new kernel', async (t) => {
-  const { offer, startNode, readSlots } = await startMachine({ isFromDisk: true })
-  // An earlier release has booted the machine over the network, so the node knows only the root image.
-  const updates = startNode({ rootImage: old.rootImage }, undefined, 'v2')
-  for (const kernel of ['broken kernel', 'another kernel']) {
-    const image = offer(imageWith('old', kernel))
-    await updates.prepare(image)
-    t.same(readSlots(), [image, old])
-  }
-})
-
-t.test('a new binary becomes the fallback although the id of the image is unknown', async (t) => {
-  const { offer, startNode, readBinaries } = await startMachine({ isFromDisk: true })
-  const updates = startNode({ rootImage: old.rootImage }, undefined, 'v2')
-  await updates.update()
-  await updates.prepare(offer(imageWith('new')))
-  t.same(readBinaries(), ['v2', 'v2'])
 })
 
 t.test('a binary that was upgraded without a reboot becomes the fallback', async (t) => {

@@ -218,6 +218,7 @@ export async function recordMachine(
     roleCeiling: 'worker',
     durable: false,
     version: '0',
+    featureLevel: 1,
     liveRestore: true,
     ...more,
   }

@@ -1,7 +1,6 @@
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { machineId } from '../../../src/base/ids.ts'
-import { features } from '../../../src/core/records/features.ts'
 import { jobPacks, placements, systemPrefix, units } from '../../../src/core/records/keyspace.ts'
 import type { JobSpec } from '../../../src/core/records/schemas/job.ts'
 import { prefixEnd } from '../../../src/core/records/record.ts'
@@ -50,7 +49,6 @@ const worker = {
     name: 'w1',
     status: 'ready',
     durable: true,
-    featureLevel: features.jobs,
   },
 } as MachineRecord
 
@@ -67,16 +65,6 @@ t.test('a job is blocked until a worker stores a second copy of its results', as
   harness.blobs.copies = 2
   t.has(await harness.finish(60_000), { state: 'succeeded', done: 1 })
   t.equal(await verifyAndCountResults(harness), 1)
-})
-
-t.test('a worker without job support blocks a job until it leaves the cluster', async (t) => {
-  const harness = new JobHarness(3)
-  harness.workers = [{ ...worker, featureLevel: features.jobs - 1 }]
-  harness.blobs.copies = 1
-  await harness.start(1)
-  t.match(await harness.finish(900_000), { done: 0, message: /w1 runs a release without jobs/ })
-  harness.workers = [{ ...worker, status: 'left' }]
-  t.has(await harness.finish(60_000), { state: 'succeeded' })
 })
 
 const endedOnMachine = ({ store }: JobHarness, unit: string): string | undefined =>

@@ -3,7 +3,6 @@
  * the leader have both lost its result.
  */
 import t from 'tap'
-import { features } from '../../../src/core/records/features.ts'
 import { clusterSettings, machines, placements } from '../../../src/core/records/keyspace.ts'
 import type { MachinesResponse } from '../../../src/node/api/response-schemas.ts'
 import { decideStop } from '../../../src/node/jobs/decisions.ts'
@@ -298,12 +297,7 @@ t.test('"leave" and a power-off wait until the result on the machine is stored',
     )
   await write(cluster, putVotingRecord(machine, 'worker'))
   await post('drain', { leaves: true, deadlineMs: 0 })
-  await cluster.runUntil(
-    () =>
-      machine.process!.core!.memberId === undefined &&
-      (settingsOf(cluster)?.featureLevel ?? 0) >= features.power,
-    timeoutMs,
-  )
+  await cluster.runUntil(() => machine.process!.core!.memberId === undefined, timeoutMs)
   await cluster.runFor(500)
   t.match(await post('leave', {}), { status: 409, value: { error: { message: /not moved yet/ } } })
   t.has(await post('power-off', { force: true }), { status: 200 })

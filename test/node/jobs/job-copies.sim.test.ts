@@ -1,13 +1,11 @@
 /** A job's results are stored on two machines. These tests cover clusters that have only two machines. */
 import { text as readText } from 'node:stream/consumers'
 import t from 'tap'
-import { features } from '../../../src/core/records/features.ts'
 import { jobPacks, machines } from '../../../src/core/records/keyspace.ts'
 import { listRecords } from '../../../src/node/cluster-state/follow.ts'
 import {
   putVotingRecord,
   eventMessages,
-  settingsOf,
   timeoutMs,
   write,
 } from '../../sim/helpers/cluster-helpers.ts'
@@ -127,10 +125,6 @@ t.test('a machine leaves only after a new member has copied its results', async 
 
 t.test('a job wakes a machine for its second copy, and keeps it on', async (t) => {
   const { cluster, leader, other } = await startTwoMachines({ workers: 1 })
-  await cluster.runUntil(
-    () => (settingsOf(cluster)?.featureLevel ?? 0) >= features.power,
-    timeoutMs,
-  )
   await request(cluster, 'PATCH', '/v1/settings', { settings: { 'power-off-idle-seconds': '1' } })
   const isOff = () =>
     !other.hasPower && cluster.records.machines.values.some(({ status }) => status === 'lost')

@@ -59,7 +59,7 @@ async function startMachine() {
         v: 1,
         clusterId: cluster,
         createdMs: 0,
-        featureLevel: 5,
+        featureLevel: 1,
         voters: 3,
         admission: 'auto',
         status: 'full',

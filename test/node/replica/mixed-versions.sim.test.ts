@@ -5,12 +5,14 @@
 import t from 'tap'
 import type { MemberId } from '../../../src/base/ids.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
-import { binaryFeatureLevel, firstFeatureLevel } from '../../../src/core/records/features.ts'
+import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import { configOf, settingsOf } from '../../sim/helpers/cluster-helpers.ts'
 import { runSeed } from '../../sim/simulation.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'
 
 const seeds = [4101, 4102]
+/** The level of an invented next release. */
+const nextLevel = binaryFeatureLevel + 1
 const upgradeFromMs = 10_000
 const upgradeEveryMsMax = 1500
 
@@ -21,11 +23,12 @@ const upgradeEveryMsMax = 1500
 function upgradeOneByOne(seed: number, cluster: SimulatedCluster): { levels: number[] } {
   const random = new SeededRandom(seed)
   const outdated = cluster.machines.filter((_, at) => at < 2 || random.chance(0.5))
-  for (const machine of outdated) machine.featureLevel = binaryFeatureLevel - 1
+  for (const machine of cluster.machines)
+    if (!outdated.includes(machine)) machine.featureLevel = nextLevel
   const levels: number[] = []
   const isOutdated = (id: MemberId): boolean => {
     const machine = cluster.machineOfMember(id)
-    return machine !== undefined && machine.featureLevel < binaryFeatureLevel
+    return machine !== undefined && machine.featureLevel < nextLevel
   }
   cluster.records.onRevision(() => {
     const level = settingsOf(cluster)?.featureLevel
@@ -33,7 +36,7 @@ function upgradeOneByOne(seed: number, cluster: SimulatedCluster): { levels: num
     levels.push(level)
     const config = configOf(cluster)
     const members = [...(config?.voters ?? []), ...(config?.learners ?? [])]
-    if (level === binaryFeatureLevel && members.some(isOutdated)) {
+    if (level === nextLevel && members.some(isOutdated)) {
       throw new Error('the feature level increased before all members supported it')
     }
   })
@@ -41,7 +44,7 @@ function upgradeOneByOne(seed: number, cluster: SimulatedCluster): { levels: num
     const machine = outdated[at]
     if (machine === undefined) return
     cluster.timeline.addLine(machine.name, 'is upgraded')
-    machine.featureLevel = binaryFeatureLevel
+    machine.featureLevel = nextLevel
     machine.crash()
     machine.startIfStopped()
     cluster.time.after(random.fraction() * upgradeEveryMsMax, () => upgradeNext(at + 1))
@@ -61,10 +64,7 @@ for (const seed of seeds) {
         },
       })
       t.equal(failure, undefined, timeline.join('\n'))
-      const expectedLevels = [
-        ...new Set([firstFeatureLevel, binaryFeatureLevel - 1, binaryFeatureLevel]),
-      ]
-      t.same(levels, expectedLevels, `${machines} machines`)
+      t.same(levels, [binaryFeatureLevel, nextLevel], `${machines} machines`)
     },
   )
 }

@@ -1,7 +1,12 @@
 /** Netbooted machines get a new system image one after the other: the leader drains and reboots each of them. */
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
-import { imageIdOf, rootImageOf } from '../../../src/base/machines/image-manifest.ts'
+import {
+  imageContentOf,
+  imageIdentityOf,
+  imageIdOf,
+  rootImageOf,
+} from '../../../src/base/machines/image-manifest.ts'
 import { clusterSettings, machines, upgrades } from '../../../src/core/records/keyspace.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import type { ImageRow } from '../../../src/node/api/response-schemas.ts'
@@ -42,6 +47,10 @@ const imageWith = (byte: number): FakeSystemImage =>
 const [old, next] = [imageWith(1), imageWith(2)]
 const [oldRoot, nextRoot] = [rootImageOf(old.manifest)!, rootImageOf(next.manifest)!]
 
+const oldImage = imageIdentityOf(old.manifest)!
+const nextContent = encodeURIComponent(imageContentOf(next.manifest))
+const planPath = `/v1/upgrade/image?name=jangada&root=${nextRoot}&content=${nextContent}`
+
 const systemOf = ({ system }: SimulatedMachine): SimulatedSystem => system!
 const runsRootImage = (digest: string) => (machine: SimulatedMachine) =>
   systemOf(machine).rootImage === digest
@@ -66,7 +75,7 @@ async function startCluster({
   const cluster = new SimulatedCluster({ seed, shape, invariants: clusterInvariants })
   for (const [index, machine] of cluster.machines.entries()) {
     if (netbooted.includes(index))
-      machine.system = new SimulatedSystem(machine, cluster.time, oldRoot)
+      machine.system = new SimulatedSystem(machine, cluster.time, oldImage)
   }
   cluster.machines[0]!.bootBinary = filled(9)
   prepare?.(cluster)
@@ -148,11 +157,7 @@ t.test('every machine, even the leader, drains and reboots once, and can roll ba
   )
   const dataMachines = machinesRunning(cluster, 'data.service')
   await request(cluster, 'POST', `/v1/machines/${second.id}/drain`, {})
-  const plan = await request<ImagePlanResponse>(
-    cluster,
-    'GET',
-    `/v1/upgrade/image?name=jangada&root=${nextRoot}`,
-  )
+  const plan = await request<ImagePlanResponse>(cluster, 'GET', planPath)
   t.same(plan.machines.flatMap(({ unmovableUnits }) => unmovableUnits).toSorted(), [
     'data.service',
     'pinned.service',
@@ -206,7 +211,7 @@ t.test('a machine waits for its running job instance before it reboots', async (
 t.test('a machine that comes back with the old image stops the upgrade', async (t) => {
   const cluster = await startCluster({ seed: 32, size: 4, netbooted: [1, 2, 3] })
   const netbooted = cluster.machines.slice(1)
-  for (const machine of netbooted) systemOf(machine).chooseImage = () => ({ rootImage: oldRoot })
+  for (const machine of netbooted) systemOf(machine).chooseImage = () => oldImage
   await startUpgrade(cluster)
   const { upgrade, machines: rows } = await waitFor(cluster, 'failed')
   // `isCurrent` marks the machine whose turn it is.
@@ -294,7 +299,7 @@ t.test('reboot requests from a worker, or with a stale boot id, have no effect',
   const cluster = await startCluster({ seed: 35, size: 4, netbooted: [1] })
   const [voter, target, , worker] = cluster.machines as SimulatedMachine[]
   const ask = async (from: SimulatedMachine, bootId: string): Promise<unknown> => {
-    const body = { rootImage: nextRoot, attempt: 1, bootId, action: 'reboot' }
+    const body = { ...imageIdentityOf(next.manifest), attempt: 1, bootId, action: 'reboot' }
     const send = async (): Promise<unknown> => {
       const calls = await from.process!.core!.connections.callStreamTo(target!.id)
       // The first request only prepares the machine.
@@ -344,8 +349,7 @@ t.test(
       () => machinesRunning(cluster, 'data.service').length === 4,
       upgradeTimeoutMs,
     )
-    const path = `/v1/upgrade/image?name=jangada&root=${nextRoot}`
-    const plan = await request<ImagePlanResponse>(cluster, 'GET', path)
+    const plan = await request<ImagePlanResponse>(cluster, 'GET', planPath)
     t.match(plan.machines, [{ skipReason: /would delete its volume for data.service/ }])
   },
 )
@@ -371,7 +375,7 @@ t.test('a binary upgrade ends a drain left over from an image upgrade', async (t
   const worker = cluster.machines[3]!
   const drain = { sinceMs: 1, byUpgrade: true } as const
   await write(cluster, machines.put({ ...recordOf(cluster, worker), drain }, worker.id))
-  const to = { sha256: nextRoot, size: 1, version: '0.2.0', featureLevel: 5 }
+  const to = { sha256: nextRoot, size: 1, version: '0.2.0', featureLevel: 1 }
   const progress = { state: 'running' as const, reason: '', attempt: 1, absent: [] }
   const times = { intervalMs: 0, startedMs: 1 }
   const record = { v: 1 as const, to, from: to, source: worker.id, ...progress, ...times }
@@ -514,13 +518,6 @@ t.test(
     t.same(await listImages(cluster), ['jangada version-1', 'jangada.next version-1'])
   },
 )
-
-t.test('an earlier release in the cluster prevents an upgrade of only the initramfs', async (t) => {
-  // In the simulation, only netbooted machines report `supportsImageIds`.
-  const cluster = await startCluster({ seed: 40, size: 4, netbooted: [3] })
-  await t.rejects(upload(cluster, '/v1/upgrade/image?name=jangada&', newInitramfs), /binary first/)
-  t.same(await listImages(cluster), ['jangada version-1'])
-})
 
 t.test(
   'an upgrade that is refused after its upload does not replace the image of the upgrade in progress',

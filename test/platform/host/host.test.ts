@@ -53,18 +53,15 @@ t.test('the cards of a bond keep their own MAC addresses', async (t) => {
   t.same(facts.macs, ['52:54:00:ab:00:01', '52:54:00:ab:00:02'])
 })
 
-t.test('a bond beside another card counts only if the machine booted from the bond', async (t) => {
+t.test('a bond beside another card counts with the addresses of its ports', async (t) => {
   const [portMac, cardMac] = ['52:54:00:ab:00:01', '52:54:00:ab:00:09']
   const port = { master: {}, addr_assign_type: '3\n', bonding_slave: { perm_hwaddr: portMac } }
   const net = {
     eth0: { ...port, device: {}, address: portMac },
     eth1: { device: {}, addr_assign_type: '0\n', address: cardMac },
   }
-  const macsWith = async (cmdline: string) =>
-    (await readHostFacts(t.testdir({ proc: { cmdline }, sys: { class: { net } } }))).macs
-  t.same(await macsWith('quiet'), [cardMac], 'the id of an installed machine stays the same')
-  t.same(await macsWith('BOOTIF=01-52-54-00-ab-00-09'), [cardMac], 'the other card booted')
-  t.same(await macsWith('quiet BOOTIF=01-52-54-00-AB-00-01'), [portMac, cardMac])
+  const { macs } = await readHostFacts(t.testdir({ sys: { class: { net } } }))
+  t.same(macs, [portMac, cardMac])
 })
 
 t.test(

@@ -4,7 +4,13 @@ import { stateMachineSafety } from '../../sim/invariants/state-machine-safety.ts
 import { SimulatedCluster } from '../../sim/cluster.ts'
 
 const limitMs = 15_000
-const heartbeat = { bootId: 'b', memberId: 0, silentForMs: 0, reports: [] }
+const heartbeat = {
+  position: { run: 'r', sequence: 1 },
+  bootId: 'b',
+  memberId: 0,
+  silentForMs: 0,
+  reports: [],
+}
 
 async function startClusterWithSeed(seed: number): Promise<SimulatedCluster> {
   const cluster = new SimulatedCluster({ seed, invariants: [stateMachineSafety] })

@@ -134,11 +134,6 @@ t.test(
       15_000,
       'the agent was stopped',
     )
-    t.equal(
-      silenceAfter('c', { silentForMs: 15_000 }),
-      15_000,
-      'an agent of an older release was stopped',
-    )
     t.ok(
       silenceAfter('d', { silentForMs: 0, agentStops: true }) <= 0,
       'the agent was stopped because its machine is shutting down',

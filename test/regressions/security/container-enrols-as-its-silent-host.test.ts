@@ -27,6 +27,7 @@ const machine = (status: MachineRecord['status'], statusSinceMs: number): Machin
   roleCeiling: 'worker',
   durable: false,
   version: '1',
+  featureLevel: 1,
   liveRestore: true,
 })
 

@@ -42,7 +42,14 @@ const report = (unit: string, fields: object): object => ({
 /** Hands a heartbeat to the follower. Those of one moment share a frame. Resolves with the verdict, or `refused`. */
 const send = ({ id, bootId }: SimulatedMachine, reports: object[], fields = {}): Promise<string> =>
   follower
-    .process!.core!.relay.receive(id, { bootId, memberId: 0, silentForMs: 0, reports, ...fields })
+    .process!.core!.relay.receive(id, {
+      position: { run: 'r', sequence: 1 },
+      bootId,
+      memberId: 0,
+      silentForMs: 0,
+      reports,
+      ...fields,
+    })
     .then(({ verdict }) => verdict)
     .catch(() => 'refused')
 

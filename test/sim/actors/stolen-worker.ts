@@ -241,7 +241,13 @@ export class StolenWorker {
   async #relayHeartbeat({ id, name }: SimulatedMachine): Promise<void> {
     const bootId = this.#random.pick(['invented', this.machine.bootId])
     const silentForMs = this.#random.pick([0, 60_000])
-    const heartbeat = { bootId, memberId: 0, silentForMs, reports: [] }
+    const heartbeat = {
+      position: { run: 'stolen', sequence: 1 },
+      bootId,
+      memberId: 0,
+      silentForMs,
+      reports: [],
+    }
     await this.#call('heartbeat.relay', { heartbeats: [{ machine: id, ageMs: 0, heartbeat }] })
     throw forgeryAcceptedError(`relay a heartbeat of ${name}`)
   }
@@ -282,6 +288,7 @@ export class StolenWorker {
       ...claim,
     }
     await this.#call('heartbeat.send', {
+      position: { run: 'stolen', sequence: 1 },
       bootId: this.machine.bootId,
       memberId: 0,
       silentForMs: 0,

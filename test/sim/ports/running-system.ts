@@ -13,8 +13,8 @@ const bootMs = 3000
 export class SimulatedSystem implements RunningSystem {
   /** The digest of the running root image. */
   rootImage: string
-  /** The id of the running image. Unknown at first, as after a boot by an earlier release. */
-  imageId: string | undefined
+  /** The id of the running image. */
+  imageId: string
   /** The image that is stored on the machine's disk, in its boot slot. */
   bootSlot: ImageIdentity
   /** If false, the machine reports that it has no disk, although the simulation still keeps its state. */
@@ -34,11 +34,12 @@ export class SimulatedSystem implements RunningSystem {
   readonly #machine: SimulatedMachine
   readonly #time: SimulatedTime
 
-  constructor(machine: SimulatedMachine, time: SimulatedTime, rootImage: string) {
+  constructor(machine: SimulatedMachine, time: SimulatedTime, image: ImageIdentity) {
     this.#machine = machine
     this.#time = time
-    this.rootImage = rootImage
-    this.bootSlot = { rootImage }
+    this.rootImage = image.rootImage
+    this.imageId = image.imageId
+    this.bootSlot = image
   }
 
   async storeBootSlot(image: ImageIdentity): Promise<boolean> {

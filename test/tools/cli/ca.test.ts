@@ -2,12 +2,9 @@ import t from 'tap'
 import { readCa } from '../../../src/node/enrol/ca.ts'
 import { encryptSecretsAgain, rotateCa } from '../../../src/node/enrol/rotate-ca.ts'
 import { ClusterKeys } from '../../../src/node/enrol/cluster-keys.ts'
-import { features } from '../../../src/core/records/features.ts'
 import { members } from '../../../src/core/records/keyspace.ts'
 import { clock, crypto, entropy, ids, machine, type Node } from '../../node/api/fixture.ts'
 import { makeTestCluster } from './fixture.ts'
-
-const featureLevel = features.caRotation
 
 async function withRotation(t: Parameters<typeof makeTestCluster>[0]) {
   /** Assigned once the cluster exists, because the API and the node depend on each other. */
@@ -37,11 +34,9 @@ async function withRotation(t: Parameters<typeof makeTestCluster>[0]) {
     const status = isN2Lost ? 'lost' : 'ready'
     node.store.put(
       machine(ids.n1, 'n1', {
-        featureLevel,
         ...(newCertificateOn.includes('n1') && { caKeyHash }),
       }),
       machine(ids.n2, 'n2', {
-        featureLevel,
         status,
         ...(newCertificateOn.includes('n2') && { caKeyHash }),
       }),

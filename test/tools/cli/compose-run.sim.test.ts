@@ -27,8 +27,6 @@ async function run(t: Test, services: object) {
   })
   const directory = t.testdir({ 'compose.yaml': JSON.stringify({ name: 'shop', services }) })
   if (!(await cluster.start())) throw new Error('the cluster did not start')
-  // Give the leader time to raise the feature level.
-  await cluster.runFor(3000)
   const simulated = simulatedEnvironment(cluster)
   const endMs = cluster.time.nowMs + 60_000
   let text = ''

@@ -78,8 +78,6 @@ async function startShop(t: Test, mode = '--no-spread', changes: object = {}) {
     return compose(words, { signal: controller.signal, sleep })
   }
   if (!(await cluster.start())) throw new Error('the cluster did not start')
-  // Give the leader time to raise the feature level.
-  await cluster.runFor(3000)
   t.has(await compose(`up ${mode}`), { code: 0 })
   return { cluster, compose, interrupt, running, stopped }
 }

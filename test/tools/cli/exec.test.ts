@@ -2,17 +2,9 @@ import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { encodeExec, encodeExecJson } from '../../../src/base/protocols/exec-frames.ts'
-import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
 import { createToken } from '../../../src/node/enrol/tokens.ts'
-import {
-  type TestResponse,
-  ids,
-  machine as machineRecord,
-  type Node,
-  placement,
-  unitFile,
-} from '../../node/api/fixture.ts'
+import { type TestResponse, ids, type Node, placement, unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, pipedTerminal } from './fixture.ts'
 
 type UnitExecArguments = Parameters<ApiContext['unitExec']>
@@ -184,12 +176,6 @@ t.test('the first frame cannot redirect an authorized request to another unit', 
 t.test('the event names the requested user, but not the variables', async (t) => {
   const { node } = await makeTestCluster(t, { unitExec: echo })
   const frame = { command: ['sh'], user: 'root', variables: ['PASSWORD=hunter2'] }
-  t.match(
-    (await open(node, frame)).value.error,
-    { code: 'JGD_FEATURE_LEVEL', message: /on n2/ },
-    'refused, because an older agent would run the command as another user',
-  )
-  node.store.put(machineRecord(ids.n2, 'n2', { featureLevel: binaryFeatureLevel }))
   t.equal((await open(node, { ...frame, user: 'root in db.service' })).status, 400)
   t.equal((await open(node, frame)).status, 200)
   const events = JSON.stringify((await node.ask('GET', '/v1/events')).value)

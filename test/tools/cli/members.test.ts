@@ -6,7 +6,6 @@ import type { Test } from 'tap'
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { machineId, memberId } from '../../../src/base/ids.ts'
-import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
 import {
   admissions,
   clusterSettings,
@@ -47,7 +46,7 @@ const putSettings = (cluster: TestCluster, changes: Partial<ClusterSettingsRecor
       v: 1,
       clusterId: cluster.node.init.clusterId,
       createdMs: 1,
-      featureLevel: 2,
+      featureLevel: 1,
       voters: 3,
       admission: 'sticky',
       status: 'full',
@@ -56,7 +55,7 @@ const putSettings = (cluster: TestCluster, changes: Partial<ClusterSettingsRecor
     'cluster',
   )
 
-/** A cluster at feature level 2. The voters n1, n2 and n3 have the member ids 1 to 3. */
+/** The voters n1, n2 and n3 have the member ids 1 to 3. */
 async function threeVoters(
   t: Test,
   report?: QuorumReport,
@@ -70,9 +69,7 @@ async function threeVoters(
   const all = [ids.n1, ids.n2, ids.n3]
   store.put(
     putSettings(cluster, {}),
-    ...all.map((id, at) =>
-      machine(id, `n${at + 1}`, { roleCeiling: 'voter', durable: true, featureLevel: 2 }),
-    ),
+    ...all.map((id, at) => machine(id, `n${at + 1}`, { roleCeiling: 'voter', durable: true })),
     ...all.map((id, at) =>
       members.put(
         {
@@ -174,17 +171,6 @@ t.test(
   async (t) => {
     const cluster = await threeVoters(t)
     const { jangada, node } = cluster
-    t.match(await jangada('leave n2 --force'), { code: 1, err: /JGD_FEATURE_LEVEL/ })
-    node.store.put(
-      putSettings(cluster, { featureLevel: binaryFeatureLevel }),
-      ...[ids.n1, ids.n2, ids.n3].map((id, at) =>
-        machine(id, `n${at + 1}`, {
-          roleCeiling: 'voter',
-          durable: true,
-          featureLevel: binaryFeatureLevel,
-        }),
-      ),
-    )
     node.store.put(placement('a.service', ids.n2))
     t.match(await jangada('leave n2'), { code: 1, out: '', err: /replace n2 as voter/ })
     t.notMatch((await jangada('events')).out, /n2 drains/, 'the refusal starts no drain')
@@ -264,11 +250,7 @@ async function withFourthMachine(
 ) {
   const cluster = await threeVoters(t)
   const id = machineId('4'.repeat(32))
-  cluster.node.store.put(
-    putSettings(cluster, { featureLevel: binaryFeatureLevel }),
-    machine(id, 'n4', changes),
-    placement('db.service', id, placed),
-  )
+  cluster.node.store.put(machine(id, 'n4', changes), placement('db.service', id, placed))
   const isPlaced = (): boolean =>
     cluster.node.store.store.get(placements.key(id, 'db.service')) !== undefined
   return { ...cluster, isPlaced }
@@ -301,10 +283,7 @@ t.test('"leave" shows how many files await copying; after Ctrl-C the machine sta
   const blobs = { findOnlyOn: async () => uncopied } as unknown as NonNullable<ApiContext['blobs']>
   const cluster = await threeVoters(t, undefined, { blobs })
   const { jangada, node } = cluster
-  node.store.put(
-    putSettings(cluster, { featureLevel: binaryFeatureLevel }),
-    machine(machineId('4'.repeat(32)), 'n4', { featureLevel: binaryFeatureLevel }),
-  )
+  node.store.put(machine(machineId('4'.repeat(32)), 'n4'))
   const waiting = (files: string): string =>
     `n4: waiting until another member has copied ${files} of jobs and projects; --force would not wait\n`
 
@@ -367,21 +346,6 @@ t.test(
     t.match(await cluster.jangada('members promote n9'), { code: 1, err: /no machine n9/ })
   },
 )
-
-t.test('a promotion is refused while a member runs the previous release', async (t) => {
-  const cluster = await threeVoters(t)
-  cluster.node.store.put(
-    putSettings(cluster, { featureLevel: 1 }),
-    machine(ids.n3, 'n3', { roleCeiling: 'voter', durable: true }),
-  )
-  const { code, err } = await cluster.jangada('members promote n2')
-  t.equal(code, 1)
-  t.match(
-    err,
-    /needs feature level 2, and the cluster has level 1 \(JGD_FEATURE_LEVEL\)\nnext: upgrade n3;/,
-  )
-  t.equal(await requestedRole(cluster, ids.n2), undefined)
-})
 
 t.test('taking the right to vote from a member names the next step', async (t) => {
   const cluster = await threeVoters(t)

@@ -262,7 +262,7 @@ t.test('status shows one unit, with the end of its output', async (t) => {
   t.match(versions[1], /^web\.service .* active +h +busybox +d{12}$/)
 })
 
-t.test('status reports a stored unit file that this release would refuse', async (t) => {
+t.test('status reports a stored unit file that this release cannot read', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   const status = async (words: string): Promise<string> => {
     const [name, file] = ['old.service', unitFile(words)]
@@ -270,13 +270,7 @@ t.test('status reports a stored unit file that this release would refuse', async
     node.store.put(units.put(record, name))
     return (await jangada('status old')).out
   }
-  const notAccepted =
-    /File: not accepted by this release any more: line 4: -p: \$\{IP\} is empty.*--replace\n/
-  t.match(await status('-p ${IP}:80:80 busybox'), notAccepted)
-  t.match(
-    await status('--nonsense busybox'),
-    /File: not readable by this release: line 4: .*--nonsense/,
-  )
+  t.match(await status('--nonsense busybox'), /File: not readable by this release/)
   t.notMatch(await status('busybox'), /File:/)
 })
 

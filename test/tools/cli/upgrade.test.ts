@@ -1,14 +1,8 @@
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { type MachineId, machineId } from '../../../src/base/ids.ts'
-import { rootImageOf } from '../../../src/base/machines/image-manifest.ts'
-import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
-import {
-  admissions,
-  clusterSettings,
-  systemImages,
-  upgrades,
-} from '../../../src/core/records/keyspace.ts'
+import { imageIdentityOf } from '../../../src/base/machines/image-manifest.ts'
+import { admissions, systemImages, upgrades } from '../../../src/core/records/keyspace.ts'
 import type { ProgramManager } from '../../../src/ports/host/program.ts'
 import { machine, ids } from '../../node/api/fixture.ts'
 import { fakeSystemImage } from '../../sim/system-images.ts'
@@ -108,7 +102,7 @@ const putImage = ({ sha256, manifest }: ReturnType<typeof imageWith>) =>
 
 /** The records of a machine that runs `imageWith(1)`. With `sticky`, it rejoins after a reboot without approval. */
 const netbooted = (id: MachineId, name: string, { sticky }: { readonly sticky: boolean }) => [
-  machine(id, name, { durable: false, rootImage: rootImageOf(imageWith(1).manifest) ?? '' }),
+  machine(id, name, { durable: false, ...imageIdentityOf(imageWith(1).manifest) }),
   admissions.put(
     {
       ...{ v: 1, machineId: id, name, sticky, state: 'joined', roleCeiling: 'worker', by: 'nonce' },
@@ -139,15 +133,6 @@ t.test('the plan for a system image names the machines that an operator must reb
       return imageWith(2, name)
     },
   })
-  const settings = {
-    v: 1,
-    clusterId: ids.n1,
-    createdMs: 1,
-    voters: 3,
-    admission: 'sticky',
-    status: 'full',
-  } as const
-  node.store.put(clusterSettings.put({ ...settings, featureLevel: binaryFeatureLevel }, 'cluster'))
   textFiles.set('image.tar.zst.sha256', `${nextSha256}  image.tar.zst\n`)
   const image = { ...files, readImageManifest: async () => imageWith(2).manifest }
   const command = 'upgrade image.tar.zst'
@@ -181,8 +166,7 @@ t.test('the plan for a system image names the machines that an operator must reb
   })
   const withArguments = { ...current, bootArguments: 'quiet a=b&c+d' }
   for (const manifest of [withNew('vmlinuz'), withNew('initrd.img'), withArguments]) {
-    const err = /changes only the kernel[^]*upgrade the jangada binary first/
-    t.match(await planFor(manifest), { code: 1, out: /^$/, err }, 'the plan shows the refusal')
+    t.match(await planFor(manifest), { code: 0, out: /n2 .* drain, reboot/ })
   }
   t.match(await planFor(current), { code: 0, out: /n2 .* runs this image already/ })
 
@@ -201,14 +185,21 @@ t.test('the plan for a system image names the machines that an operator must reb
 
 t.test('an upgrade warns about machines that the previous upgrade missed', async (t) => {
   const { jangada, node } = await makeTestCluster(t, { program })
-  const to = { sha256: nextSha256, size: 1, version: 'version-2', featureLevel: 0 }
+  const to = {
+    sha256: nextSha256,
+    imageId: '2'.repeat(32),
+    size: 1,
+    version: 'version-2',
+    featureLevel: 0,
+  }
   const progress = { state: 'done' as const, reason: '', attempt: 1, absent: [ids.n2] }
   const times = { intervalMs: 0, startedMs: 1 }
   const record = { v: 1 as const, to, from: to, source: ids.n1, ...progress, ...times }
   const command = `upgrade jangada --sha256 ${nextSha256}`
   node.store.put(upgrades.put(record, 'current'), ...netbooted(ids.n2, 'n2', { sticky: true }))
-  const rootImage = rootImageOf(imageWith(1).manifest) ?? ''
-  node.store.put(machine(ids.n2, 'n2', { status: 'lost', rootImage }))
+  node.store.put(
+    machine(ids.n2, 'n2', { status: 'lost', ...imageIdentityOf(imageWith(1).manifest) }),
+  )
   t.equal((await jangada(command, files)).err, '', 'no warning if both are binary upgrades')
 
   node.store.put(upgrades.put({ ...record, image: 'jangada' }, 'current'))

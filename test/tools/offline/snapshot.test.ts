@@ -44,6 +44,7 @@ const machineRecord = (name: string): MachineRecord => ({
   roleCeiling: 'worker',
   durable: true,
   version: '0',
+  featureLevel: 1,
   liveRestore: true,
 })
 

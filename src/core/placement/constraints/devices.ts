@@ -1,6 +1,6 @@
 /**
  * A unit with `--device` needs a machine that has the device. The rule accepts any machine that does not report its
- * devices, for example one that runs an earlier release.
+ * devices.
  */
 import type { Constraint } from './constraint.ts'
 

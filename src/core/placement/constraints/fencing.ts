@@ -1,49 +1,33 @@
 /**
- * `Fencing=stop`: the unit never runs twice. It is not placed while an old copy may still be running, nor on a
- * machine that could not stop it in time. A copy is certainly dead in two cases:
+ * `Fencing=stop`: the unit never runs twice. It is not placed while an old copy may still be running. A copy is
+ * certainly dead in two cases:
  * - The agent on the copy's machine was told to stop the copy, and has reported that the copy has stopped.
  * - The copy's machine is lost or removed, and the fencer there (a watchdog process that kills `Fencing=stop`
  *   containers) has had enough time to stop the copy (`core/liveness/deadlines.ts`).
  */
 import type { MachineId, UnitName } from '../../../base/ids.ts'
 import { confirmOffCommand } from '../../../base/machines/argument.ts'
-import type { MachineState } from '../scheduler-view.ts'
 import type { SchedulerPlacement, SchedulerUnit, Snapshot } from '../types.ts'
 import type { Constraint } from './constraint.ts'
 
-type FencingObstacle =
-  | { readonly kind: 'noFencer' }
-  /** The scheduler checks this once for all machines: see `OldCopies`. */
-  | { readonly kind: 'oldCopy'; readonly where: MachineId }
+interface FencingObstacle {
+  readonly kind: 'oldCopy'
+  readonly where: MachineId
+}
 
+/** Only describes the obstacle. The scheduler and the verifier check it once for all machines: see `OldCopies`. */
 export const fencing: Constraint<FencingObstacle> = {
   enforced: 'atPlacement',
-  titles: { noFencer: 'Fencing', oldCopy: 'earlier container not stopped' },
-  findObstacle: noFencer,
-  obstacleAfterChange: noFencer,
-  describe: (obstacle, { nameOf, refused }) => {
-    if (obstacle.kind === 'noFencer')
-      return 'Fencing=stop: the Jangada release on that machine does not support it'
-    const { where } = obstacle
+  titles: { oldCopy: 'earlier container not stopped' },
+  findObstacle: () => undefined,
+  describe: ({ where }, { nameOf, refused }) => {
     const text = `it waits until its earlier container on ${nameOf(where)} has certainly stopped`
     return refused?.cluster.machines.has(where) === false
       ? `${text}. That machine has left. If the wait does not end, switch it off, and run "${confirmOffCommand(where)}"`
       : text
   },
-  remedy: ({ kind }) => (kind === 'noFencer' ? 'jangada upgrade' : undefined),
-  isTemporary: ({ kind }) => kind === 'oldCopy',
-  findViolation: ({ rules }, { machine }) =>
-    rules.fencing === 'stop' && machine.cannotFence === true
-      ? 'that machine has no fencer'
-      : undefined,
-}
-
-function noFencer(
-  { rules }: SchedulerUnit,
-  { machine }: MachineState,
-): { readonly kind: 'noFencer' } | undefined {
-  const isRefused = rules.fencing === 'stop' && machine.cannotFence === true
-  return isRefused ? { kind: 'noFencer' } : undefined
+  isTemporary: () => true,
+  findViolation: () => undefined,
 }
 
 /** How to take a unit off a machine where it may not stay. */

@@ -44,7 +44,6 @@ const memberRules = [
   systemd,
   devices,
   volumes,
-  fencing,
 ]
 
 const constraints = {

@@ -8,10 +8,7 @@ export const memberSchema = Type.Object({
   v: version,
   memberId: Type.Integer({ minimum: 1 }),
   machineId: hexId,
-  /**
-   * The host and peer port of the member when it was added. Earlier releases read both from here. The current host is
-   * in the machine's own record.
-   */
+  /** The host and peer port of the member when it was added. The current host is in the machine's own record. */
   address: text,
   /** A random value that was created together with the log directory. */
   incarnation: text,

@@ -19,7 +19,7 @@ export const eventSchema = Type.Object({
   fromMachine: Type.Optional(text),
   /** The units that a deployment of a project has changed. */
   units: Type.Optional(Type.Array(text, { maxItems: 512 })),
-  /** Absent if the caller was not authenticated, and in the events of earlier releases. */
+  /** Absent if the caller was not authenticated. */
   author: Type.Optional(author),
 })
 export type EventRecord = Type.Static<typeof eventSchema>

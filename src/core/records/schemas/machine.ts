@@ -141,9 +141,9 @@ export const machineSchema = Type.Object({
   dhcpSubnets: Type.Optional(Type.Array(dhcpSubnetSchema, { maxItems: bootLinksMax })),
   /** SHA-256 of the SPKI of the machine's key. It identifies the machine on connections. */
   keyHash,
-  /** The key hash of the CA that signed the machine's certificate. Earlier releases do not report it. */
+  /** The key hash of the CA that signed the machine's certificate. */
   caKeyHash: Type.Optional(keyHash),
-  /** When the machine's certificate expires. Earlier releases do not report it. */
+  /** When the machine's certificate expires. */
   certificateExpiresMs: Type.Optional(timeMs),
   /** The labels that placement rules match: the machine's own labels, changed by `overrides`. */
   metadata: labels,
@@ -189,21 +189,18 @@ export const machineSchema = Type.Object({
   disks: Type.Optional(disksSchema),
   /** The digest of the root image that the machine runs. Absent on a machine with an installed system. */
   rootImage: Type.Optional(digest),
-  /** The id of the system image that the machine runs (`toImageId`). Absent if an earlier release booted the machine. */
+  /** The id of the system image that the machine runs (`toImageId`). Set together with `rootImage`. */
   imageId: Type.Optional(hexId),
-  /** The machine's release tells system images apart by their ids. Earlier releases compare only the root images. */
-  supportsImageIds: Type.Optional(Type.Literal(true)),
   /** The machine has stored GRUB and a bootable copy of its operating system (a boot slot) on its disk. */
   hasBootSlot: Type.Optional(Type.Literal(true)),
   version: text,
-  /** The highest feature level that the machine's binary supports. Absent means the first level. */
-  featureLevel: Type.Optional(count),
+  /** The highest feature level that the machine's binary supports. */
+  featureLevel: count,
   liveRestore: Type.Boolean(),
   /** The agent can hand host units to the machine's systemd. */
   hasSystemd: Type.Optional(Type.Literal(true)),
   /**
-   * The paths under `/dev` that `isReportedDevice` accepts. Absent if they are unknown or too many. Earlier releases do
-   * not report them.
+   * The paths under `/dev` that `isReportedDevice` accepts. Absent if they are unknown or too many.
    */
   devices: Type.Optional(Type.Array(Type.String({ maxLength: 4096 }), { maxItems: devicesMax })),
   /**

@@ -106,8 +106,8 @@ export const tokenSchema = Type.Object({
   id: text,
   /** SHA-256 of the secret, hex. */
   secretHash: keyHash,
-  /** The hash of the CA key that is pinned in the token's text. Earlier releases do not record it. */
-  pin: Type.Optional(keyHash),
+  /** The hash of the CA key that is pinned in the token's text. */
+  pin: keyHash,
   /** `machine`: a join token. */
   scope: Type.Union([Type.Literal('machine'), ...apiScopes]),
   ...permissionsFields,

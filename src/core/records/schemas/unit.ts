@@ -35,12 +35,6 @@ export const unitSchema = Type.Object({
   stopGraceMs: Type.Optional(count),
   submittedMs: timeMs,
   /**
-   * The feature level of the release that accepted the file; absent before level 5. The file is validated by the rules
-   * of that release, so the unit still starts if a later release would refuse the file. The field is safe to write at
-   * any feature level of the cluster: earlier releases ignore it, and preserve it when they change `desired`.
-   */
-  acceptedLevel: Type.Optional(count),
-  /**
    * The caller who submitted the file was allowed to submit host units, which systemd runs on the host. A container
    * unit then runs as a host unit on a machine where a timer, path or socket activates it.
    */

@@ -5,7 +5,7 @@ import { count, digest, hexId, text, timeMs, version } from '../fields.ts'
 const releaseSchema = Type.Object({
   /** The digest of the `jangada` binary, or of the root image in a system image. */
   sha256: digest,
-  /** The id of a system image, which covers all its parts. Earlier releases do not record it. */
+  /** The id of a system image, which covers all its parts. Absent for a binary. */
   imageId: Type.Optional(hexId),
   size: count,
   version: text,

@@ -11,13 +11,7 @@ import { longFlag, shortFlag } from './flags.ts'
 import type { DockerFlag } from './flag-kinds.ts'
 import { newDraft } from './draft.ts'
 import type { Draft, RunContext } from './draft.ts'
-import {
-  containerInMode,
-  isInlineProfile,
-  isUserDefinedNetwork,
-  setMount,
-  toRecord,
-} from './setters.ts'
+import { containerInMode, isUserDefinedNetwork, setMount, toRecord } from './setters.ts'
 import { writableDataPathsOf } from '../data-paths.ts'
 import { type SecretUse, secretConflicts } from '../secret-uses.ts'
 import { isOmittedWord, findEmptyFieldVariable, withoutMarks } from './empty-variables.ts'
@@ -42,14 +36,14 @@ export interface RunLine {
   readonly dataPaths: readonly string[]
   /**
    * Errors about parts of the line that would not do what their author intended. These errors apply only to a newly
-   * submitted unit. A unit that an earlier release accepted still starts.
+   * submitted unit.
    */
   readonly errorsIfNew: readonly string[]
   /** Like `errorsIfNew`, for `$(…)` and backquotes in flags. Some submitters mean these as plain text. */
   readonly shellSyntaxErrors: readonly string[]
   /**
    * Messages about empty variables that make a flag give more access than its author intended. If there are any, the
-   * container must not start, unless an earlier release accepted its unit.
+   * container must not start.
    */
   readonly unsafeEmptyVariables: readonly string[]
   readonly warnings: readonly string[]
@@ -60,10 +54,6 @@ export interface RunLine {
   readonly blobMounts: readonly BlobMount[]
   /** The name of a secret depends on the machine, or on the instance of a template. */
   readonly hasUnknownSecret: boolean
-  /** The line has a long flag with a single dash, such as `-rm`. Earlier releases refuse that form. */
-  readonly hasOldFlags: boolean
-  /** The line contains an inline seccomp profile instead of a path. Earlier releases refuse that form. */
-  readonly hasInlineProfile: boolean
 }
 
 export type RunResult =
@@ -101,8 +91,6 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
     secrets: draft.secrets,
     blobMounts: draft.blobMounts,
     hasUnknownSecret: reader.hasUnknownSecret,
-    hasOldFlags: reader.warnings.length > 0,
-    hasInlineProfile: draft.hostConfig.SecurityOpt?.some(isInlineProfile) === true,
     warnings: [...reader.warnings, ...warningsOf(draft), ...shellInCommand(rest?.slice(1) ?? [])],
   }
   if (rest === undefined) return { ok: true, run: partial }

@@ -14,8 +14,6 @@ import { fleetKeys } from './placement.ts'
 import { containerKeyAdvice, containerKeys } from './quadlet.ts'
 import { isSystemdKey } from './systemd-keys.ts'
 import { isOldKeyName, reasonIgnored } from './ignored-keys.ts'
-import type { Feature } from '../../records/features.ts'
-import type { UnitOption } from '../types.ts'
 
 export const acceptedKeys: Readonly<Record<string, readonly string[]>> = {
   Unit: [
@@ -50,7 +48,7 @@ export const acceptedKeys: Readonly<Record<string, readonly string[]>> = {
   'X-Fleet': [
     ...Object.keys(fleetKeys),
     ...exclusionKeys,
-    ...Object.keys(extensionKeys),
+    ...extensionKeys,
     ...fencingKeys,
     ...groupKeys,
     ...hostPathKeys,
@@ -58,47 +56,6 @@ export const acceptedKeys: Readonly<Record<string, readonly string[]>> = {
     'RunAs',
   ],
   'X-Compose': ['Project', 'Service', 'Mode', 'PathsOf', 'SecretVersion', 'RecreatedInRevision'],
-}
-
-/** Keys that control what happens when a unit fails repeatedly, or when its machine is partitioned. */
-const failureKeys: ReadonlySet<string> = new Set([
-  'Unit.StartLimitBurst',
-  'Unit.StartLimitIntervalSec',
-  ...fencingKeys.map((key) => `X-Fleet.${key}`),
-])
-
-/**
- * Matches a variable such as `$HOME` in a quoted text, or a quoted `;`. A unit with a match is refused until every
- * member supports the feature `shellText`. A false match therefore matters only while a member runs an earlier release.
- */
-const shellText = /["'][^"']*[^"'$]\$[A-Za-z_]|(["']);\1/
-/** Plain systemd keys that appear in units written for fleet, but that earlier Jangada releases refuse. */
-const systemdKeysOfFleetUnits: ReadonlySet<string> = new Set([
-  ...['Unit.Before', 'Service.Type', 'Service.RemainAfterExit'],
-])
-
-/**
- * The feature that every member must have before a unit with this key may be submitted. Undefined when all
- * releases accept the key.
- */
-export function featureOfKey({ section, name, value }: UnitOption): Feature | undefined {
-  if (section === 'Service' && name.startsWith('Exec') && shellText.test(value)) {
-    return 'shellText'
-  }
-  if (section === 'X-Fleet' && name === 'RunAs') return 'hostUnits'
-  if (failureKeys.has(`${section}.${name}`)) return 'failureKeys'
-  const isUsedInFleetUnits =
-    systemdKeysOfFleetUnits.has(`${section}.${name}`) || isOldKeyName(section, name)
-  if (isUsedInFleetUnits || reasonIgnored(section, name) !== undefined) return 'fleetUnits'
-  if (
-    section === 'X-Compose' ||
-    (section === 'X-Fleet' && [...groupKeys, ...overlayKeys].includes(name))
-  )
-    return 'projects'
-  if (section === 'X-Fleet' && exclusionKeys.includes(name)) return 'exclusions'
-  if (section === 'Container') return 'jangadaUnitKeys'
-  const isUnknownToFleet = section === 'X-Fleet' && Object.hasOwn(extensionKeys, name)
-  return isUnknownToFleet ? extensionKeys[name] : undefined
 }
 
 const secretAdvice =

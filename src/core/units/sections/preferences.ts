@@ -3,7 +3,6 @@
  * `fencing.ts` reads two more of them, and `placement.ts` reads fleet's own keys.
  */
 import type { Needs } from '../../../base/units/resources.ts'
-import type { Feature } from '../../records/features.ts'
 import { splitOnce, parseBytes, parseInteger, parseNanoCpus } from '../docker-values.ts'
 import type { Report } from '../syntax/diagnostics.ts'
 import type { ExclusionRules } from './exclusions.ts'
@@ -13,18 +12,16 @@ import { valuesOfKey } from './service.ts'
 import type { LocatedOption, ParsedUnitName } from '../types.ts'
 import { defaultPlacementRules, type PlacementRules } from '../../../base/units/placement-rules.ts'
 
-/** Each key, and the feature that every member must have before a unit with this key may be submitted. */
-export const extensionKeys: Readonly<Record<string, Feature>> = {
-  Spread: 'jangadaUnitKeys',
-  Prefer: 'jangadaUnitKeys',
-  Strategy: 'jangadaUnitKeys',
-  Priority: 'jangadaUnitKeys',
-  Memory: 'jangadaUnitKeys',
-  Cpus: 'jangadaUnitKeys',
-  MinAvailable: 'failureKeys',
-  // fleet does not have this key. It maps to `fleetUnits` only because that feature has the required feature level.
-  MaxPerMachine: 'fleetUnits',
-}
+export const extensionKeys: readonly string[] = [
+  'Spread',
+  'Prefer',
+  'Strategy',
+  'Priority',
+  'Memory',
+  'Cpus',
+  'MinAvailable',
+  'MaxPerMachine',
+]
 
 const weightMax = 100
 const defaultWeight = 50

@@ -186,10 +186,7 @@ export function readContainerSection(
     : undefined
 }
 
-/**
- * Refuses values that name other Quadlet files, in newly submitted units only. Earlier releases took the file
- * name literally, and units that they accepted stay valid.
- */
+/** Refuses values that name other Quadlet files. */
 export function refuseQuadletFiles(options: readonly LocatedOption[], report: Report): void {
   for (const [key, { what, name }] of Object.entries(quadletFiles)) {
     for (const { value, line } of valuesOfKey(options, 'Container', key)) {
@@ -333,17 +330,13 @@ class SectionReader {
         `${option.name}=${option.value}: ${result.errorOnSubmit}`,
       )
     }
-    if (result.ok) return result.parts.map((part) => this.#keepUnset(option, part))
+    if (result.ok) return result.parts.map((part) => this.#refuseUnset(option, part))
     this.#refuse(option, result.reason)
     return []
   }
 
-  /**
-   * Keeps an unset variable as it is written. Earlier releases passed every dollar sign through to the container. In a
-   * unit stored by one of those releases, `rm -rf ${CACHE}/*` must not become `rm -rf /*`. A newly submitted unit with
-   * an unset variable is refused.
-   */
-  #keepUnset(option: LocatedOption, part: ValuePart): ValuePart {
+  /** Refuses an unset variable. It is kept as text, so that it causes no further errors. */
+  #refuseUnset(option: LocatedOption, part: ValuePart): ValuePart {
     if (part.kind !== 'variable' || this.#variables?.has(part.name) !== false) return part
     const text = formatUnexpanded([part])
     const missingColumnHint = explainMissingColumn(this.#options, part.name)

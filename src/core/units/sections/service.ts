@@ -272,7 +272,7 @@ const optionalKeys: ReadonlySet<string> = new Set(['After', 'Before', 'Wants'])
 export function readDependencies(
   options: readonly LocatedOption[],
   name: ParsedUnitName,
-  { error: report, errorOnSubmit, needsSystemd, warn, requireFeature }: Diagnostics,
+  { error: report, errorOnSubmit, needsSystemd, warn }: Diagnostics,
 ): Dependencies {
   const read = (key: string): readonly string[] =>
     valuesOfKey(options, 'Unit', key).flatMap(({ value, line }) => {
@@ -285,14 +285,12 @@ export function readDependencies(
         if (typeof dependency !== 'string') {
           for (const other of dependency.filter((each) => unitTypeOf(each) !== 'service')) {
             if (!optionalKeys.has(key)) warn(line, `${key}=${other}: ${machineUnitWarning}`)
-            requireFeature('hostUnits')
           }
           return dependency
         }
         const isOptional = optionalKeys.has(key) || /\.(?:auto)?mount$/.test(word)
         if (isOptional && !/%[mH]/.test(word)) {
           warn(line, `${key}=${word} has no effect: ${dependency}`)
-          requireFeature('fleetUnits')
         } else {
           const refuse = /\.(?:device|scope|slice|swap)$/.test(word) ? needsSystemd : report
           refuse(line, `${key}=${value}: ${dependency}`)

@@ -1,5 +1,4 @@
 /** Collects all problems of one unit file, so that its author sees them together. */
-import type { Feature } from '../../records/features.ts'
 import { problemsMax } from './options.ts'
 import type { UnitProblem, UnitWarning } from '../types.ts'
 import { unknownValue } from './words.ts'
@@ -17,7 +16,6 @@ export class Diagnostics {
   readonly #isNew: boolean
   readonly #problems: UnitProblem[] = []
   readonly #warnings: UnitWarning[] = []
-  readonly #features = new Set<Feature>()
   readonly #needingSystemd = new Set<UnitProblem | undefined>()
 
   constructor(options: {
@@ -40,7 +38,8 @@ export class Diagnostics {
   }
 
   /**
-   * Refuses the unit only when it is being submitted. A unit that an earlier release accepted stays valid.
+   * Refuses the unit only when it is being submitted. A stored unit must stay readable for the scheduler, even if it is
+   * an instance of a job whose row was never checked.
    */
   readonly errorOnSubmit: Report = (line, reason) => {
     if (this.#isNew) this.error(line, reason)
@@ -50,14 +49,6 @@ export class Diagnostics {
   readonly warn: Report = (line, reason) => {
     if (this.#warnings.length >= problemsMax) return
     this.#warnings.push({ file: this.#file, line, reason: shortened(reason) })
-  }
-
-  /**
-   * Records that the unit uses something that earlier releases refuse. The unit can then be submitted only if every
-   * member supports `feature`.
-   */
-  readonly requireFeature = (feature: Feature): void => {
-    this.#features.add(feature)
   }
 
   add(line: number, reason: string, code: UnitProblem['code']): void {
@@ -77,10 +68,6 @@ export class Diagnostics {
 
   get firstProblemNeedingSystemd(): UnitProblem | undefined {
     return this.problems.find((problem) => this.#needingSystemd.has(problem))
-  }
-
-  get features(): readonly Feature[] {
-    return [...this.#features]
   }
 
   get warnings(): readonly UnitWarning[] {

@@ -108,10 +108,7 @@ export type PullImagesAction = Extract<Action, { kind: 'pull-images' }>
 export type StartPhase = Extract<Work, { kind: 'start' }>['phase']
 
 export type StartOutcome =
-  | {
-      readonly kind: 'started'
-      readonly unsafeEmptyVariables: ReadyContainer['unsafeEmptyVariables']
-    }
+  | { readonly kind: 'started' }
   /** The unit or its image caused the failure. It counts as a failed run. */
   | ({ readonly kind: 'failed' } & StartFailure)
   /** The start did not complete, but the unit is not the cause. The start is tried again. */
@@ -235,7 +232,7 @@ export class Starts {
         onReady,
       }
       await this.#attempt({ ...attempt, signal: abort.signal })
-      return { kind: 'started', unsafeEmptyVariables: ready?.unsafeEmptyVariables ?? [] }
+      return { kind: 'started' }
     } catch (error) {
       if (signal.aborted) return { kind: 'cancelled' }
       if (error instanceof AlreadyRunning) return { kind: 'already-running', ids: error.ids }

@@ -3,7 +3,6 @@
  * runs out of memory, or when an image cannot be pulled.
  */
 import type { UnitName } from '../../../base/ids.ts'
-import { listNames } from '../../../base/text/text.ts'
 import {
   describeRunResult,
   outOfMemoryText,
@@ -110,29 +109,6 @@ export class UnitEvents {
       machine,
     } as const
     return this.#unlessRecent(event, now.monotonicMs)
-  }
-
-  /**
-   * Warns about a unit whose file is invalid in this release. The unit started only because an earlier release had
-   * accepted the file.
-   */
-  outdatedFileEvents(
-    { unit, machine }: Pick<UnitStateRecord, 'unit' | 'machine'>,
-    reasons: readonly string[],
-    nowMs: number,
-  ): readonly UnitEvent[] {
-    if (reasons.length === 0) return []
-    const message =
-      `the file of ${unit} is no longer valid, and the unit started on ${this.#machineName} only because an earlier release accepted it: ` +
-      `${listNames(reasons, '; ')}. Next: correct the file and submit it with --replace`
-    const event = {
-      kind: 'unit.outdated-file',
-      severity: 'warning',
-      message,
-      unit,
-      machine,
-    } as const
-    return this.#unlessRecent(event, nowMs)
   }
 
   /** Forgets all units except `units`. */

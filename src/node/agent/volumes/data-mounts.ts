@@ -109,9 +109,9 @@ export class DataMounts {
   }
 
   /**
-   * Records the mount points of running units that have no entry in the file. That happens if the file was removed, or
-   * if the units started under an older release. For all other units, only the file systems that were mounted when the
-   * unit started are recorded, because a later mount below the unit's paths may be temporary.
+   * Records the mount points of running units that have no entry in the file. That happens if the file was removed.
+   * For all other units, only the file systems that were mounted when the unit started are recorded, because a later
+   * mount below the unit's paths may be temporary.
    */
   async #rememberRunning(mounted: readonly string[]): Promise<void> {
     const recorded = await this.#read()

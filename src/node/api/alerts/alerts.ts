@@ -11,7 +11,6 @@ import {
 import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listAll, listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
-import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { readUnitVisibility, type Permissions, permissionsOf } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
@@ -68,7 +67,6 @@ const receiverWriteRoutes = (context: ApiContext): Route[] => [
       responses: { 200: receiverNameSchema },
     },
     handler: async ({ params: { name }, body }) => {
-      await readAndRequireFeature(context.store, 'alerts')
       await saveReceiver(context, name, body)
       return { name }
     },

@@ -16,7 +16,6 @@ import {
 } from '../../cluster-state/record-access.ts'
 import { readCa } from '../../enrol/ca.ts'
 import { urlRowName, urlValueAt } from '../../metrics/url-values.ts'
-import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Permissions, permissionsOf, storablePermissions } from '../permissions.ts'
@@ -91,7 +90,6 @@ const writeRoutes = (context: ApiContext): Route[] => [
       responses: { 200: autoscalerNameSchema },
     },
     handler: async ({ params: { name }, body, caller }) => {
-      await readAndRequireFeature(context.store, 'autoscalers')
       await commitAndAwaitApplied(context.store, () =>
         decideSet(context, permissionsOf(caller), name, body),
       )

@@ -11,7 +11,6 @@ import {
 } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
-import { readAndRequireFeature } from './feature-level.ts'
 
 const rotationSchema = Type.Object({
   force: Type.Optional(
@@ -44,7 +43,6 @@ export const caRoutes = (context: ApiContext): Route[] => [
       responses: { 200: caRotatedSchema },
     },
     handler: async ({ body: { force = false } }): Promise<CaRotated> => {
-      await readAndRequireFeature(context.store, 'caRotation')
       const author = context.author?.()
       const { isNewRotation } = await context.rotateCa({ force, ...(author && { author }) })
       return { isNewRotation, ...(await readResponse(context)) }

@@ -10,7 +10,6 @@ import { listRecords } from '../../cluster-state/follow.ts'
 import { deleteRegistry, registryLoginSchema, saveRegistry } from '../../enrol/registries.ts'
 import { type RegistryRow, registryRowSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
-import { readAndRequireFeature } from './feature-level.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
 import { registriesResponseSchema, registryRemovedSchema } from '../operation-response-schemas.ts'
@@ -50,7 +49,6 @@ export function registryRoutes(context: ApiContext): Route[] {
             `add the domain or the port, such as ${registry}:5000; for Docker Hub: docker.io`,
           )
         }
-        await readAndRequireFeature(store, 'registries')
         return rowOf(await saveRegistry(context, registry, body))
       },
     }),

@@ -17,7 +17,6 @@ import { type SecretRow, type StoredSecret, storedSecretSchema } from '../respon
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
-import { readAndRequireFeature } from './feature-level.ts'
 import { removedSchema, secretsResponseSchema } from '../operation-response-schemas.ts'
 
 /**
@@ -81,7 +80,6 @@ export const secretRoutes = (context: ApiContext): Route[] => [
     },
     handler: async ({ params: { name }, body }): Promise<StoredSecret> => {
       requireSecretName(name)
-      await readAndRequireFeature(context.store, 'secrets')
       return storeSecret(context, name, body)
     },
   }),

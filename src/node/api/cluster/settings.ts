@@ -16,7 +16,6 @@ import { type SettingsResponse, settingsResponseSchema } from '../operation-resp
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
-import { readAndRequireFeature } from './feature-level.ts'
 
 const changesSchema = Type.Object({
   settings: Type.Record(Type.String({ maxLength: 64 }), Type.String({ maxLength: 256 }), {
@@ -96,8 +95,6 @@ async function buildSettingsTransaction(
   }
   const conflict = findSettingsConflict(value)
   if (conflict !== undefined) throw badRequest(conflict)
-  if (value.etcd !== undefined) await readAndRequireFeature(context.store, 'etcd')
-  if (value.powerOffIdleSeconds !== undefined) await readAndRequireFeature(context.store, 'power')
   const compare = [unchanged(stored.key, stored)]
   if (changeTexts.length === 0) return { value: stored.value, compare, then: [] }
   const events = changeTexts.map((message) =>

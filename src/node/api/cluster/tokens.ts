@@ -110,7 +110,7 @@ async function listTokensWithLastUse(context: ApiContext): Promise<TokensRespons
   const caKeyHash = context.crypto.keyHashOf(ca.value.certificatePem)
   const tokens = (await listTokens(context.store)).map((record) => ({
     ...tokenRow(record),
-    ...(record.pin !== undefined && record.pin !== caKeyHash && { hasOldCaPin: true as const }),
+    ...(record.pin !== caKeyHash && { hasOldCaPin: true as const }),
     lastUsedMs: lastUsedMs(record.id),
   }))
   return { tokens, silentMachines }

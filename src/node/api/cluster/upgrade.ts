@@ -6,9 +6,8 @@ import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import {
   type ImageManifest,
-  imageIdentityOf,
+  imageIdOf,
   isSha256,
-  matchesImage,
   toImageId,
 } from '../../../base/machines/image-manifest.ts'
 import { binaryFeatureLevel, firstFeatureLevel } from '../../../core/records/features.ts'
@@ -24,12 +23,10 @@ import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { UpgradeRecord } from '../../../core/records/schemas/upgrade.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import {
-  type ImageChange,
+  type ReleaseIdentity,
   isSameRelease,
   isUpgradableName,
   renamesForRollback,
-  requireImageIds,
-  toImageIdentity,
   toRelease,
   versionName,
 } from '../../../core/upgrade/image-versions.ts'
@@ -73,7 +70,6 @@ import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route, asByteStream } from '../route.ts'
 import { readMemberView } from '../status/status.ts'
-import { readAndRequireFeature } from './feature-level.ts'
 
 /** More than ten times the size of a binary. */
 const binaryBytesMax = 2 * 1024 ** 3
@@ -118,14 +114,11 @@ const planQuery = Type.Object({
     pattern: '^[0-9a-f]{64}$',
     description: 'The digest of the new root image.',
   }),
-  content: Type.Optional(
-    Type.String({
-      maxLength: 4096,
-      description:
-        'The kernel arguments of the new image, then a line `NAME SHA256` for each of its files, sorted. With this ' +
-        'parameter, the plan also detects a change of the kernel, the initramfs or the kernel arguments.',
-    }),
-  ),
+  content: Type.String({
+    maxLength: 4096,
+    description:
+      'The kernel arguments of the new image, then a line `NAME SHA256` for each of its files, sorted.',
+  }),
 })
 
 const imageRoutes = (context: ApiContext): Route[] => [
@@ -255,7 +248,6 @@ async function requireUpgradableImage(
       'use at most 55 lower-case letters, digits, dots and hyphens',
     )
   }
-  await readAndRequireFeature(store, 'imageUpgrades')
   requireMayStart((await readRecord(store, upgrades, 'current'))?.value, image)
   const { current } = (await readImageVersions(store, image)).manifests
   if (current !== undefined) return current
@@ -277,16 +269,13 @@ async function importAndStart(
   if (importImage === undefined)
     throw new JangadaError('JGD_NOT_FOUND', 'this node stores no images')
   let running = toRelease(await requireUpgradableImage(context, image))
-  const records = await readMachineRecords(context)
   // Another upgrade may begin during the upload, so check again at the end of the stream. If that check throws, the
   // import aborts before it can replace the other upgrade's image.
   async function* checked(): AsyncGenerator<Uint8Array> {
     yield* archive
     running = toRelease(await requireUpgradableImage(context, image))
   }
-  const { manifest } = await importImage(checked(), sha256, versionName(image, 'next'), (each) =>
-    requireImageIds({ to: toRelease(each), from: running }, records),
-  )
+  const { manifest } = await importImage(checked(), sha256, versionName(image, 'next'))
   const start = { image, to: toRelease(manifest), running, source, intervalMs }
   await changeUpgrade(context, (current, conditions) =>
     startUpgrade(current, { ...start, nowMs: clock.wallMs() }, conditions),
@@ -297,19 +286,15 @@ async function planImageUpgrade(
   context: ApiContext,
   image: string,
   root: string,
-  content: string | undefined,
+  content: string,
 ): Promise<ImagePlanResponse> {
-  const from = toRelease(await requireUpgradableImage(context, image))
-  const to = { sha256: root, ...(content !== undefined && { imageId: toImageId(content) }) }
-  requireImageIds({ to, from }, await readMachineRecords(context))
-  const rows = await readMachineRows(context, { image, to, from, state: 'running', absent: [] })
+  await requireUpgradableImage(context, image)
+  const to = { sha256: root, imageId: toImageId(content) }
+  const rows = await readMachineRows(context, { image, to, state: 'running', absent: [] })
   const ids = new Set(rows.map(({ id }) => id))
   const units = await findUnmovableUnits(await readClusterWithFiles(context), ids, context.clock)
   return { machines: rows.map((row) => ({ ...row, unmovableUnits: units.get(row.id) ?? [] })) }
 }
-
-const readMachineRecords = async (context: ApiContext): Promise<readonly MachineRecord[]> =>
-  (await listRecords(timeSlicedReader(context), machines, 'local')).map(({ value }) => value)
 
 function requireProgram({ program }: ApiContext): ProgramManager {
   if (program !== undefined) return program
@@ -420,7 +405,10 @@ async function readUpgrade(context: ApiContext, { isPlan = false } = {}): Promis
   }
 }
 
-type Progress = UpgradeTarget & ImageChange & Pick<UpgradeRecord, 'image' | 'machine' | 'turn'>
+type Progress = UpgradeTarget & { readonly to: ReleaseIdentity } & Pick<
+    UpgradeRecord,
+    'image' | 'machine' | 'turn'
+  >
 
 /** The machines that the upgrade applies to. */
 async function readMachineRows(
@@ -457,7 +445,7 @@ async function readMachineRows(
     ? await readImageMachines(store, all, records.machines, upgrade)
     : all
   const versions = isImage
-    ? await readImageVersionsByMachine(store, records.machines, upgrade)
+    ? await readImageVersionsByMachine(store, records.machines)
     : new Map(records.machines.map(({ id, version }) => [id, version]))
   // After an upgrade, the machines are listed in the order for the next upgrade.
   const direction = upgrade === undefined || upgrade.state === 'done' ? {} : upgrade
@@ -479,21 +467,13 @@ async function readMachineRows(
 async function readImageVersionsByMachine(
   store: RecordReader,
   records: readonly MachineRecord[],
-  { to, from, isBack }: ImageChange,
 ): Promise<ReadonlyMap<string, string>> {
   const manifests = (await listRecords(store, systemImages, 'local')).flatMap(
     ({ value }) => manifestOf(value) ?? [],
   )
-  const images = manifests.map((each) => ({ ...imageIdentityOf(each), version: each.version }))
-  const earlier = toImageIdentity(isBack === true ? to : from)
-  const versionOf = ({ rootImage = '', imageId }: MachineRecord): string => {
-    // If a machine reports no image id, its root image may match several images: see `runsTargetImage`.
-    const running =
-      imageId === undefined && rootImage === earlier.rootImage
-        ? earlier
-        : { rootImage, ...(imageId && { imageId }) }
-    return images.find((each) => matchesImage(each, running))?.version ?? rootImage.slice(0, 12)
-  }
+  const versions = new Map(manifests.map((each) => [imageIdOf(each), each.version]))
+  const versionOf = ({ rootImage = '', imageId = '' }: MachineRecord): string =>
+    versions.get(imageId) ?? rootImage.slice(0, 12)
   return new Map(records.map((record) => [record.id, versionOf(record)]))
 }
 

@@ -14,7 +14,6 @@ import {
 } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
-import { readAndRequireFeature } from './feature-level.ts'
 import { readCa } from '../../enrol/ca.ts'
 import { readLastCredentialUses } from './last-uses.ts'
 import { removedSchema } from '../operation-response-schemas.ts'
@@ -57,7 +56,6 @@ export const userRoutes = (context: ApiContext): Route[] => [
     handler: async ({ body }, reply): Promise<UserCreated> => {
       const { name, scope, csrPem, privileged, hostUnits, ...rest } = body
       const { replace = false, ttlMs: lifetimeMs = userLifetimeMs } = rest
-      await readAndRequireFeature(context.store, 'users')
       const { record, certificatePem } = await addUser(
         context,
         {

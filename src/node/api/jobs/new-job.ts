@@ -16,7 +16,6 @@ import type { UnitWarning } from '../../../core/units/types.ts'
 import { requireValidTable, sampleInstance } from '../../jobs/decisions.ts'
 import { requireCapacityForTable } from '../../jobs/table-quota.ts'
 import { TableReader } from '../../jobs/tables.ts'
-import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { requireBlobStore } from '../projects/blobs.ts'
@@ -26,13 +25,7 @@ import {
   restorePermissions,
   type Permissions,
 } from '../permissions.ts'
-import {
-  findUnit,
-  unitFileError,
-  requireFeaturesOf,
-  requireName,
-  requireSecretAccess,
-} from '../units/decisions.ts'
+import { findUnit, unitFileError, requireName, requireSecretAccess } from '../units/decisions.ts'
 import { requireJobAccess, tableOwnerOf } from './access.ts'
 import { type JobSettings, jobSettingsSchema, type NewJob } from './response-schemas.ts'
 
@@ -48,7 +41,7 @@ export interface CheckedJob {
 /**
  * Checks a job as if the caller had submitted the unit for the job's first row. If the job's file refers to blobs
  * (uploaded archives), also stores each blob on two members. Writes no record, and does not check whether the name is
- * free. Rejects with JGD_BAD_REQUEST, JGD_FORBIDDEN, JGD_FEATURE_LEVEL, JGD_TOO_LARGE, JGD_TOO_MANY, JGD_NOT_FOUND for
+ * free. Rejects with JGD_BAD_REQUEST, JGD_FORBIDDEN, JGD_TOO_LARGE, JGD_TOO_MANY, JGD_NOT_FOUND for
  * a missing blob, and the errors of unit files.
  */
 export async function checkNewJob(
@@ -60,7 +53,6 @@ export async function checkNewJob(
 ): Promise<CheckedJob> {
   requireJobName(name)
   requireJobAccess(callerPermissions, name)
-  await readAndRequireFeature(context.store, 'jobs')
   const { file, fileName = `${name}.service`, table } = job
   const tableOwner = table?.kind === 'blocks' && tableOwnerOf(context, callerPermissions)
   const given: JobSpec = {
@@ -78,7 +70,6 @@ export async function checkNewJob(
   authorizeSubmit(callerPermissions, parsed, fileName)
   const submitter = await readSubmitter(context, callerPermissions, job)
   requireFileSubmitterMaySubmit(submitter, parsed, fileName)
-  await requireFeaturesOf(context, parsed)
   await requireSecretAccess(context, callerPermissions, parsed.spec)
   if (submitter !== undefined)
     await requireSecretAccess(context, restorePermissions(submitter), parsed.spec)

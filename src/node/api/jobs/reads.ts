@@ -112,10 +112,9 @@ export async function readJob(
   }
 }
 
-/** A leader of an earlier release leaves the exclusions in the status of a job that has ended. */
-export const excludedMachinesOf = ({ state, exclusions = [] }: JobStatusRecord) =>
+export const excludedMachinesOf = ({ exclusions = [] }: JobStatusRecord) =>
   exclusions.flatMap(({ machine, machineName, failure, untilMs }) =>
-    state !== 'running' || untilMs === undefined ? [] : { machine, machineName, failure, untilMs },
+    untilMs === undefined ? [] : { machine, machineName, failure, untilMs },
   )
 
 /** The job may exist even if this returns undefined: this node's copy of the store may not have a new job yet. */

@@ -19,7 +19,6 @@ import {
   type FoundSchedule,
   readSchedule,
 } from '../../schedules/decisions.ts'
-import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { hasJobAccess, type Permissions, permissionsOf } from '../permissions.ts'
@@ -106,7 +105,6 @@ const putRoute = (context: ApiContext): Route =>
       const { store, clock } = context
       const callerPermissions = permissionsOf(caller)
       requireNameAndAccess(callerPermissions, name)
-      await readAndRequireFeature(store, 'schedules')
       const settings = settingsOf(body)
       const nextMs = (await parseCalendar(settings)).next(clock.wallMs())
       if (nextMs === undefined) throw expressionError(settings.cron, 'no date matches it')

@@ -4,7 +4,6 @@ import { lineBatches } from '../../../base/text/lines.ts'
 import { blockBytesMax } from '../../../core/jobs/table.ts'
 import type { TableQuota } from '../../jobs/table-quota.ts'
 import { storeTable } from '../../jobs/tables.ts'
-import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { permissionsOf } from '../permissions.ts'
@@ -39,7 +38,6 @@ export const jobTableRoute = (context: ApiContext, quota: TableQuota): Route =>
     handler: async ({ body, caller }) => {
       const chunks = asByteStream(body)
       if (chunks === undefined) throw badRequest('the table is missing', formatHint)
-      await readAndRequireFeature(context.store, 'jobs')
       const checkQuota = await quota.beginUpload()
       const owner = tableOwnerOf(context, permissionsOf(caller))
       return readUpload(chunks, jobLimits.blocks * blockBytesMax, async (upload) => {

@@ -56,10 +56,6 @@ export const kvQuotaRoutes = (context: ApiContext): Route[] => [
 async function readQuota({ store }: ApiContext): Promise<KvQuotaResponse> {
   const alarm = await readRecord(store, quotaAlarm, 'alarm')
   const { quotaUsage } = await store.view()
-  if (quotaUsage === undefined) {
-    throw new JangadaError('JGD_NOT_FOUND', 'the member that answers does not support quotas', {
-      hint: 'it runs an earlier release: upgrade it',
-    })
-  }
+  if (quotaUsage === undefined) throw new JangadaError('JGD_UNREACHABLE', 'no member answers')
   return { ...quotaUsage, fullSinceMs: alarm?.value.sinceMs ?? null }
 }

@@ -138,7 +138,6 @@ function operationOf(requested: RequestedOperation): Operation {
         kind: 'range',
         range: {
           ...selection,
-          // Always send a limit: without one, a leader on an earlier release would read the whole range.
           ...(selection.rangeEnd === undefined ? {} : { limit }),
           ...(at === undefined ? {} : { revision: revision(at) }),
           ...(keysOnly === undefined ? {} : { keysOnly }),

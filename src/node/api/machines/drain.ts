@@ -13,7 +13,6 @@ import {
   unchanged,
 } from '../../cluster-state/record-access.ts'
 import type { ApiContext } from '../context.ts'
-import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import { checkLeave } from './leave.ts'
 import { findMachine } from './find-machine.ts'
 import { type Route, route } from '../route.ts'
@@ -91,7 +90,6 @@ async function decideDrain(
   const found = await readRecord(context.store, machines, id)
   // The record was read a moment ago, and machine records are never deleted.
   if (found === undefined) throw new Error(`the record of machine ${id} no longer exists`)
-  if (drain !== undefined) await readAndRequireFeature(context.store, 'drain')
   const { drain: previousDrain, ...rest } = found.value
   const value: MachineRecord = drain === undefined ? rest : { ...rest, drain }
   const compare = [unchanged(found.key, found)]

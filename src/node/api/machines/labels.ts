@@ -21,7 +21,6 @@ import {
   unchanged,
 } from '../../cluster-state/record-access.ts'
 import type { ApiContext } from '../context.ts'
-import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import { badRequest } from '../errors.ts'
 
 export const labelNameMax = 256
@@ -110,7 +109,6 @@ async function decideLabelsOfUnknownMachine(
   changes: LabelChanges,
 ): Promise<Decision<LabelledMachine>> {
   const { store } = context
-  await readAndRequireFeature(store, 'labelsBeforeRegistration')
   const found: Stored<LabelsRecord> | undefined = await readLocalRecord(store, labels, id)
   if (found === undefined) {
     const all = { ...labels.range, limit: unknownMachinesMax, keysOnly: true }

@@ -8,7 +8,6 @@
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { shellSafeMachineName } from '../../../base/machines/argument.ts'
-import { binaryFeatureLevel, features, firstFeatureLevel } from '../../../core/records/features.ts'
 import {
   admissions,
   generationOf,
@@ -33,7 +32,6 @@ import {
 import type { MemberRow } from '../response-schemas.ts'
 import { type LeaveResponse, leaveResponseSchema } from '../operation-response-schemas.ts'
 import type { ApiContext } from '../context.ts'
-import { requireFeature } from '../cluster/feature-level.ts'
 import { findMachine } from './find-machine.ts'
 import { readPreferences, requireReplacement } from '../members/members.ts'
 import { memberRows, unitsToMove } from '../rows.ts'
@@ -143,7 +141,7 @@ export async function checkLeave(context: ApiContext, machineText: string): Prom
   await requireMayLeave(context, records, findMachine(records, machineText), rows, { force: false })
 }
 
-/** Throws JGD_CONFLICT or JGD_FEATURE_LEVEL. */
+/** Throws JGD_CONFLICT. */
 async function requireMayLeave(
   context: ApiContext,
   records: ClusterRecords,
@@ -151,7 +149,6 @@ async function requireMayLeave(
   rows: readonly MemberRow[],
   { force }: { readonly force: boolean },
 ): Promise<void> {
-  requireFeature(records, 'leave')
   const { id, name, status } = machine
   const voters = rows.filter(({ role }) => role === 'voter')
   const isVoter = voters.some(({ machineId }) => machineId === id)
@@ -162,15 +159,6 @@ async function requireMayLeave(
     throw new JangadaError('JGD_CONFLICT', `${name} is the only voter and cannot leave`, {
       hint: 'make another machine a voter first: jangada members promote MACHINE',
     })
-  }
-  if (status === 'ready' && (machine.featureLevel ?? firstFeatureLevel) < features.leave) {
-    throw new JangadaError(
-      'JGD_FEATURE_LEVEL',
-      `${name} runs a release that does not support leaving`,
-      {
-        hint: `upgrade it first: it supports feature level ${machine.featureLevel ?? firstFeatureLevel} of ${binaryFeatureLevel}`,
-      },
-    )
   }
   if (force) return
   if (status === 'lost' && !wasSwitchedOff(machine)) throw mayStillRunError(name)

@@ -24,7 +24,6 @@ import {
 } from '../../cluster-state/record-access.ts'
 import { PowerFactsReader } from '../../power/facts.ts'
 import { type PowerOffResponse, powerOffResponseSchema } from '../response-schemas.ts'
-import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { type Caller, type Route, route } from '../route.ts'
 import { powerRow } from '../rows.ts'
@@ -61,7 +60,6 @@ async function decidePowerOff(
   text: string,
   force: boolean,
 ): Promise<Decision<PowerOffResponse>> {
-  await readAndRequireFeature(context.store, 'power')
   const store = timeSlicedReader(context)
   const all = (await listRecords(store, machines, 'linearizable')).map(({ value }) => value)
   const { id } = findMachine({ machines: new Map(all.map((each) => [each.id, each])) }, text)

@@ -41,7 +41,6 @@ import {
   unchanged,
 } from '../../cluster-state/record-access.ts'
 import { putCloudConfig } from '../../enrol/cloud-configs.ts'
-import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import {
@@ -146,7 +145,6 @@ async function decide(
   changes: readonly (readonly [string, string])[],
   cloudConfig: string | undefined,
 ): Promise<Decision<void>> {
-  await readAndRequireFeature(context.store, 'profiles')
   if (!isImageName(name)) {
     throw badRequest(
       `"${name}" cannot be the name of a profile`,

@@ -20,7 +20,6 @@ import {
   type RolePreference,
 } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
-import { requireFeature } from '../cluster/feature-level.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import { memberRows, stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
@@ -105,7 +104,6 @@ function setPreference(
 ): Promise<PreferenceResponse> {
   return commitAndAwaitApplied(context.store, async () => {
     const records = await readCluster(context.store, 'linearizable')
-    requireFeature(records, 'votingPreferences')
     const machine = findMachine(records, text)
     const { id, name } = machine
     const rows = memberRows(records, await context.store.view())

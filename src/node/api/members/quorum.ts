@@ -17,7 +17,6 @@ import {
   type QuorumRow,
 } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
-import { requireFeature } from '../cluster/feature-level.ts'
 import { memberRows, stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import { type Route, route } from '../route.ts'
@@ -154,7 +153,6 @@ async function setVoting(
       ...(disklessVoters === disklessBefore ? [] : [describeDisklessVoting(disklessVoters)]),
     ]
     if (messages.length === 0) return { compare: [], then: [], value: undefined }
-    if (disklessVoters) requireFeature(await readCluster(context.store), 'disklessVoters')
     const record = { ...stored.value, voters, disklessVoters }
     const toEvent = (message: string): Operation =>
       putEvent(context, { kind: 'voters.target-changed', severity: 'info', message })

@@ -27,7 +27,6 @@ import {
   readLocalRecord,
   unchanged,
 } from '../../cluster-state/record-access.ts'
-import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import {
@@ -96,7 +95,6 @@ async function decide(
   subnet: Subnet,
   changes: readonly (readonly [string, string])[],
 ): Promise<Decision<string>> {
-  await readAndRequireFeature(context.store, 'subnets')
   const name = formatSubnet(subnet)
   const key = subnets.key(subnetKeyPart(name))
   const all = await listRecords(context.store, subnets, 'linearizable')

@@ -18,7 +18,6 @@ import {
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { saveSecret } from '../../secrets/secrets.ts'
 import type { UnitRow } from '../response-schemas.ts'
-import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Permissions, permissionsOf } from '../permissions.ts'
@@ -127,7 +126,6 @@ export const projectRoutes = (context: ApiContext): Route[] => [
     },
     handler: async ({ params, body, caller }) => {
       const project = requireProjectName(params.name)
-      await readAndRequireFeature(context.store, 'projects')
       const { services, start, basedOn, rollsBack } = body
       const files = await parseServiceFiles(context.clock, project, services)
       const copyWarnings = await replicateBlobs(context, project, files)
@@ -338,7 +336,6 @@ async function storeSecret(
   if (value === undefined || value.length > secretBytesMax) {
     throw badRequest(`a secret must be base64 of at most ${secretBytesMax} bytes`)
   }
-  await readAndRequireFeature(context.store, 'projects')
   const prefix = `${project}_${name}.`
   for (const { value: stored } of await listRecords(context.store, secrets, 'linearizable')) {
     const isVersion = stored.project === project && stored.name.startsWith(prefix)

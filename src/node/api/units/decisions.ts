@@ -1,7 +1,6 @@
 /** Decides how a unit's record changes and which events are written, for both Jangada's API and fleet's API. */
 import { JangadaError } from '../../../base/errors.ts'
 import type { CallerPermissions } from '../../../core/records/schemas/autoscale.ts'
-import { binaryFeatureLevel } from '../../../core/records/features.ts'
 import { clusterSettings, crashes, secrets, units } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { DesiredState, UnitRecord } from '../../../core/records/schemas/unit.ts'
@@ -12,7 +11,6 @@ import {
 } from '../../../core/trust/secret-access.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
 import { jobSection, jobSectionRefusal } from '../../../core/units/sections/job-instance.ts'
-import { featureOfKey } from '../../../core/units/sections/keys.ts'
 import { parseOptions, unitHash } from '../../../core/units/syntax/options.ts'
 import type {
   ContainerUnitSpec,
@@ -43,7 +41,6 @@ import {
   type Permissions,
   storablePermissions,
 } from '../permissions.ts'
-import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import { templateCannotRunError, unknownUnitError } from './units.ts'
 
 type UnitDecision = Decision<UnitChangeResponse>
@@ -170,8 +167,7 @@ export function parseNewFile(
 
 /**
  * Whether the unit's content hashes to `otherHash`. The stored hash may differ even then: it may include changed
- * secrets, or an older binary may have computed it differently. The record keeps its stored hash, so that this
- * difference does not cause containers to be replaced.
+ * secrets. The record keeps its stored hash, so that this difference does not cause containers to be replaced.
  */
 export function hasContent({ hash, file }: UnitRecord, otherHash: string): boolean {
   if (hash === otherHash) return true
@@ -195,9 +191,6 @@ export function unitFileError(name: string, problems: readonly UnitProblem[]): J
  * Creates a unit or replaces its file: every new or changed unit file passes through this function. Rejects
  * with JGD_FORBIDDEN when the caller may not submit the file. An instance counts as a new file, because `%i` expands to
  * a part of its name, which can change the template's settings.
- *
- * Also rejects with JGD_FEATURE_LEVEL if the file uses a feature that not all members support: a leader of an older
- * release could not read the unit, and would stop it.
  */
 export async function decideNew(
   context: StoreContext,
@@ -215,7 +208,6 @@ export async function decideNew(
     ? source.record.submitter
     : await readSubmitterOfCopy(context, templateName, hash)
   requireFileSubmitterMaySubmit(submitter, parsed, source.fileName)
-  await requireFeaturesOf(context, parsed)
   const areHostUnitsAllowed = await areHostUnitsOn(context)
   if (!areHostUnitsAllowed) refuseHostUnit(spec, source.fileName)
   if (kind !== 'template' && spec.runsAs === 'container') {
@@ -229,7 +221,6 @@ export async function decideNew(
   if (kind === 'template' && desired !== 'inactive') throw templateCannotRunError(name)
   const usedSecrets = kind !== 'template' && spec.runsAs === 'container' ? spec.secrets : []
   const submittedMs = context.clock.wallMs()
-  const acceptedLevel = binaryFeatureLevel
   const isRestricted = !permissions.mayUseHostUnits || permissions.limits !== undefined
   // A stored file keeps its submitter, for example when an administrator rolls a global service back.
   const recorded = submitter ?? (isRestricted ? storablePermissions(permissions) : undefined)
@@ -240,7 +231,6 @@ export async function decideNew(
     hash: await hashWithSecrets(context.store, hash, usedSecrets),
     desired,
     submittedMs,
-    acceptedLevel,
     ...(mayRunOnHost && { mayRunOnHost }),
     ...(isUnprivileged && { isUnprivileged }),
     ...(kind !== 'instance' && recorded && { submitter: recorded }),
@@ -256,16 +246,6 @@ export async function decideNew(
       forgetCrashes(name),
       putEvent(context, { kind: `unit.${verb}`, severity: 'info', message, unit: name }),
     ],
-  }
-}
-
-/** Rejects with JGD_FEATURE_LEVEL unless every member can read the file. */
-export async function requireFeaturesOf(
-  { store }: StoreContext,
-  { options, features }: Extract<ParseResult, { ok: true }>,
-): Promise<void> {
-  for (const feature of new Set([...options.map(featureOfKey), ...features])) {
-    if (feature !== undefined) await readAndRequireFeature(store, feature)
   }
 }
 

@@ -7,9 +7,7 @@ import {
   readExecJson,
 } from '../../../base/protocols/exec-frames.ts'
 import { JangadaError } from '../../../base/errors.ts'
-import { features, firstFeatureLevel } from '../../../core/records/features.ts'
-import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
-import { checkExecCommand, checkExecSize, type ExecCommand } from '../../agent/exec/exec.ts'
+import { checkExecCommand, checkExecSize } from '../../agent/exec/exec.ts'
 import type { ExecInput } from '../../agent/exec/relay.ts'
 import { machineId } from '../../../base/ids.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
@@ -89,7 +87,6 @@ async function runInContainer(
     throw badRequest('the first frame must contain the command')
   }
   const command = checkExecCommand(readExecJson(first.value))
-  requireSettingsSupport(command, records.machines.get(machine))
   // The permissions were checked against the current file. For an unprivileged caller, pass the hash of that file, so
   // that the command is refused if the container still runs with an earlier file.
   const output = context.unitExec(
@@ -106,19 +103,6 @@ async function runInContainer(
     hasTerminal: command.terminal !== undefined,
   })
   return reply.type('application/octet-stream').stream(chunks)
-}
-
-function requireSettingsSupport(
-  { variables, user, directory, isDetached }: ExecCommand,
-  machine: MachineRecord | undefined,
-): void {
-  if (machine === undefined || (variables ?? user ?? directory ?? isDetached) === undefined) return
-  if ((machine.featureLevel ?? firstFeatureLevel) >= features.execSettings) return
-  throw new JangadaError(
-    'JGD_FEATURE_LEVEL',
-    `the release on ${machine.name} cannot set the variables, user or directory of a command, or detach it`,
-    { hint: `upgrade ${machine.name}: jangada upgrade status` },
-  )
 }
 
 async function* inputOf(frames: AsyncIterable<ExecFrame>): AsyncGenerator<ExecInput> {

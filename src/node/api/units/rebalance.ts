@@ -22,7 +22,6 @@ import {
   rebalanceResponseSchema,
 } from '../operation-response-schemas.ts'
 import type { ApiContext } from '../context.ts'
-import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import { requireAccess, type Permissions, permissionsOf, visibleTo } from '../permissions.ts'
@@ -142,7 +141,6 @@ async function decideMove(
       hint: 'wait until the move has finished',
     })
   }
-  await readAndRequireFeature(context.store, 'moving')
   const { machine } = placed.value
   const moving = { untilMs: nowMs + moveTimeoutMs }
   const from = records.machines.get(machine)?.name ?? machine

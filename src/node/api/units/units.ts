@@ -136,10 +136,6 @@ export const templateCannotRunError = (name: string): JangadaError =>
 function unitResponse(records: ClusterRecords, listing: Listing, name: string): UnitResponse {
   const { file, hash, desired, submittedMs } = requireUnit(records, name)
   const parsed = parseUnit(name, file)
-  const isJobInstance =
-    parsed.ok && parsed.spec.runsAs === 'container' && parsed.spec.job !== undefined
-  // Parse the file again as if it were new, to find problems that this release refuses but an earlier release accepted.
-  const parsedAsNew = parseUnit(name, file, { isNew: true, allowsShellSyntax: isJobInstance })
   return {
     ...listing,
     name,
@@ -150,9 +146,6 @@ function unitResponse(records: ClusterRecords, listing: Listing, name: string): 
     isTemplate: isTemplate(name),
     isGlobal: parsed.ok && parsed.spec.placement.global,
     summary: parsed.ok ? summaryOf(parsed.spec) : null,
-    problems: parsedAsNew.ok
-      ? []
-      : parsedAsNew.problems.map(({ line, reason }) => ({ line, reason })),
     states: isTemplate(name) ? [] : unitRows(records, name),
   }
 }

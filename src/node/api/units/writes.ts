@@ -8,7 +8,6 @@ import { unitTextBytesMax } from '../../../core/units/syntax/options.ts'
 import type { ParsedUnitName } from '../../../core/units/types.ts'
 import { commitAndAwaitApplied, type Decision } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import { readAndRequireFeature } from '../cluster/feature-level.ts'
 import { type UnitChangeResponse, unitChangeResponseSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
@@ -105,7 +104,7 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
       return commitAndAwaitApplied(context.store, async () => {
         const found = await findUnit(context, permissionsOf(caller), name)
         if (found === undefined) throw unknownUnitError(name.name)
-        if (stopGraceMs !== undefined) await requireStopGraceSupport(context, found.value, desired)
+        if (stopGraceMs !== undefined) requireStopGraceSupport(found.value, desired)
         return decideDesired(context, name, found, desired, stopGraceMs)
       })
     },
@@ -129,15 +128,10 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
   }),
 ]
 
-/** Rejects with JGD_FEATURE_LEVEL or as a bad request if `stopGraceMs` might have no effect. */
-async function requireStopGraceSupport(
-  { store }: ApiContext,
-  unit: UnitRecord,
-  desired: DesiredState,
-): Promise<void> {
+/** Throws a bad request if `stopGraceMs` would have no effect. */
+function requireStopGraceSupport(unit: UnitRecord, desired: DesiredState): void {
   if (desired !== 'loaded' || unitFileOf(unit).rules?.needsSystemd === true)
     throw badRequest('stopGraceMs needs the desired state "loaded", and a container unit')
-  await readAndRequireFeature(store, 'stopGrace')
 }
 
 /**

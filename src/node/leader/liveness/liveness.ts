@@ -143,7 +143,7 @@ export class LivenessController {
       table.record(machine, atMs, heartbeatStatus(heartbeat, atMs))
       // A later heartbeat has arrived first. It had the same reports or newer ones: see `Reports`.
       if (isEarlier(heartbeat.position, this.#lastPositions.get(machine))) continue
-      if (heartbeat.position !== undefined) this.#lastPositions.set(machine, heartbeat.position)
+      this.#lastPositions.set(machine, heartbeat.position)
       if (this.#reportedMembers.get(machine)?.memberId !== heartbeat.memberId) {
         this.#reportedMembers.set(machine, { memberId: heartbeat.memberId, sinceMs: nowMs })
       }

@@ -6,14 +6,12 @@
 import type { MachineId } from '../../../base/ids.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import {
-  clusterSettings,
   crashes,
   generationOf,
   machines,
   placements,
   units,
 } from '../../../core/records/keyspace.ts'
-import { firstFeatureLevel } from '../../../core/records/features.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type {
   CrashRecord,
@@ -99,7 +97,7 @@ export class CrashLoops {
     const failure = { machine: machine as MachineId, hash, kind, message: state.message }
     const newCrash = afterCrash(unit, previousCrash?.value, failure, nowMs)
     const leaving = [placement, ...followers]
-    const removals = await Promise.all(leaving.map((each) => this.#removePlacement(each, nowMs)))
+    const removals = leaving.flatMap((each) => this.#removePlacement(each, nowMs))
     await store.transact({
       compare: [
         ...leaving.map((each) => unchanged(each.key, each)),
@@ -107,7 +105,7 @@ export class CrashLoops {
       ],
       then: [
         crashes.put(newCrash, unit),
-        ...removals.flat(),
+        ...removals,
         await this.#crashEvent(placement.value, newCrash, nowMs),
       ],
       otherwise: [],
@@ -119,12 +117,10 @@ export class CrashLoops {
    * The writes that remove the placement. A unit that must never run twice keeps its placement until it has
    * stopped.
    */
-  async #removePlacement(placement: Stored<PlacementRecord>, nowMs: number): Promise<Operation[]> {
+  #removePlacement(placement: Stored<PlacementRecord>, nowMs: number): Operation[] {
     const { machine, unit, fence } = placement.value
     if (fence !== undefined) return [stopPermanently(placement)]
-    const settings = await readLocalRecord(this.#context.store, clusterSettings, 'cluster')
-    const level = settings?.value.featureLevel ?? firstFeatureLevel
-    return [...deletePlacement(machine, unit), ...reserveUntilGone(placement.value, level, nowMs)]
+    return [...deletePlacement(machine, unit), ...reserveUntilGone(placement.value, nowMs)]
   }
 
   async #crashEvent(

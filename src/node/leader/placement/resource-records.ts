@@ -4,7 +4,6 @@
  */
 import type { MachineId, Revision, UnitName } from '../../../base/ids.ts'
 import { hostPathsVolumeOf, isHostPathsVolume } from '../../../base/units/resources.ts'
-import { type Feature, features } from '../../../core/records/features.ts'
 import { clusterSettings, leavingUnits, volumes } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { ClusterSettingsRecord } from '../../../core/records/schemas/cluster.ts'
@@ -29,7 +28,7 @@ export class ResourceRecords {
   readonly #context: ControllerContext
   readonly leaving: ChangeTrackingView<LeavingRecord, [string, string]>
   readonly volumes: ChangeTrackingView<VolumeRecord, [string, string]>
-  /** The cluster's feature level decides which records may be written. */
+  /** The power controller reads its settings here. */
   readonly settings: ChangeTrackingView<ClusterSettingsRecord, ['cluster']>
   /** Keys of the volume records that the current plan has written. */
   readonly #writtenVolumes = new Set<string>()
@@ -64,7 +63,7 @@ export class ResourceRecords {
   }
 
   reserveUntilGone(placement: PlacementRecord): Operation[] {
-    return reserveUntilGone(placement, this.#level, this.#context.clock.wallMs())
+    return reserveUntilGone(placement, this.#context.clock.wallMs())
   }
 
   /**
@@ -91,8 +90,8 @@ export class ResourceRecords {
   }
 
   /**
-   * Creates a record for each of the unit's volumes that lacks one. A record is missing if the unit is new, if its
-   * volumes have changed, or if it was placed before the cluster recorded volumes.
+   * Creates a record for each of the unit's volumes that lacks one. A record is missing if the unit is new, or if its
+   * volumes have changed.
    */
   #newVolumeRecords(
     unit: UnitName,
@@ -101,7 +100,7 @@ export class ResourceRecords {
   ): GuardedWrites {
     const compare: Compare[] = []
     const then: Operation[] = []
-    for (const name of this.#isEnabled('volumes') ? (needs?.volumes ?? []) : []) {
+    for (const name of needs?.volumes ?? []) {
       const key = volumes.key(machine, name)
       const record: Stored<VolumeRecord> | undefined = this.volumes.get(machine, name)
       compare.push(unchanged(key, record))
@@ -123,14 +122,6 @@ export class ResourceRecords {
     const writes = this.#newVolumeRecords(unit, machine, needs)
     return writes.then.length === 0 ? undefined : writes
   }
-
-  #isEnabled(feature: Feature): boolean {
-    return this.#level >= features[feature]
-  }
-
-  get #level(): number {
-    return this.settings.get('cluster')?.value.featureLevel ?? 0
-  }
 }
 
 /**
@@ -141,10 +132,9 @@ const noReservation = { memoryBytes: 0, nanoCpus: 0, ports: [] }
 /** Keeps a unit's resources reserved on its old machine until its container there is gone. */
 export function reserveUntilGone(
   { machine, unit, needs = noReservation, fence }: PlacementRecord,
-  featureLevel: number,
   sinceMs: number,
 ): Operation[] {
   // A placement with `fence.leaving` is deleted only after its unit has stopped: nothing is left to reserve.
-  if (fence?.leaving === true || featureLevel < features.leaving) return []
+  if (fence?.leaving === true) return []
   return [leavingUnits.put({ v: 1, unit, machine, needs, sinceMs }, machine, unit)]
 }

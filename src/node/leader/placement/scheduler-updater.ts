@@ -316,8 +316,6 @@ export class SchedulerUpdater {
     }
     for (const key of takeKeys(resources.volumes))
       input.volumeChanged(...resources.volumes.kind.partsOf(key))
-    // The settings contain the feature level, which decides whether volumes are recorded.
-    if (takeKeys(resources.settings).length > 0) input.volumeUsersChanged()
     return isComplete
   }
 

@@ -5,14 +5,7 @@
  */
 import type { MachineId } from '../../../base/ids.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
-import { features, firstFeatureLevel } from '../../../core/records/features.ts'
-import {
-  clusterSettings,
-  generationOf,
-  machines,
-  placements,
-  units,
-} from '../../../core/records/keyspace.ts'
+import { generationOf, machines, placements, units } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import type { Operation } from '../../../core/store/types.ts'
@@ -59,20 +52,7 @@ export class EndedUnits {
 
   async #run(): Promise<void> {
     if (this.#machines.revision === undefined) return
-    if (!this.#isSupportedEverywhere) this.#queue.clear()
     await this.#queue.handleAll(this.#leaderTerm.signal, (state) => this.#write(state))
-  }
-
-  /**
-   * Whether all ready machines support the `ended` field. Only machines that can write unit records count.
-   * `jangada start` must clear that field. An older release would leave it in place, and the unit would not start.
-   * The cluster's feature level is not enough: it covers only members, but unrestricted workers write unit records too.
-   */
-  get #isSupportedEverywhere(): boolean {
-    return this.#machines.values.every(
-      ({ status, roleCeiling, featureLevel = firstFeatureLevel }) =>
-        status !== 'ready' || roleCeiling === 'worker' || featureLevel >= features.ended,
-    )
   }
 
   /**
@@ -82,8 +62,6 @@ export class EndedUnits {
   async #write(state: UnitStateRecord): Promise<void> {
     const { machine, unit, generation, hash, active, message } = state
     const { store, clock } = this.#context
-    const settings = await readLocalRecord(store, clusterSettings, 'cluster')
-    if ((settings?.value.featureLevel ?? firstFeatureLevel) < features.ended) return
     const storedPlacement = await readLocalRecord(store, placements, machine, unit)
     const storedUnit = await readLocalRecord(store, units, unit)
     if (storedPlacement === undefined || storedUnit === undefined) return

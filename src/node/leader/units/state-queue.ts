@@ -36,10 +36,6 @@ export class UnitStateQueue {
     }
   }
 
-  clear(): void {
-    this.#waiting.clear()
-  }
-
   /** Handles all waiting states. A state is dropped if `handle` rejects: its agent reports it again. */
   async handleAll(
     signal: AbortSignal,

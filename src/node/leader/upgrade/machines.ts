@@ -13,7 +13,7 @@ import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { UpgradedRecord, UpgradeRecord } from '../../../core/records/schemas/upgrade.ts'
 import { needsApprovalAfterReboot } from '../../../core/trust/admission.ts'
 import { whyNotRebooted } from '../../../core/upgrade/image-machines.ts'
-import { type ImageChange, runsTargetImage } from '../../../core/upgrade/image-versions.ts'
+import { type ReleaseIdentity, runsImage } from '../../../core/upgrade/image-versions.ts'
 import {
   hasTargetBinary,
   type UpgradeMachine,
@@ -82,7 +82,7 @@ export async function readImageMachines(
   store: RecordReader,
   all: readonly UpgradeMachine[],
   records: readonly MachineRecord[],
-  upgrade: Pick<UpgradeRecord, 'image' | 'machine' | 'turn'> & ImageChange,
+  upgrade: Pick<UpgradeRecord, 'image' | 'machine' | 'turn'> & { readonly to: ReleaseIdentity },
 ): Promise<readonly ImageMachine[]> {
   const recordOf = new Map(records.map((record) => [record.id, record]))
   const admitted = await listRecords(store, admissions, 'local')
@@ -101,7 +101,7 @@ export async function readImageMachines(
     const skipped = { ...machine, isUpgraded: false, isSkipped: true }
     if (record?.rootImage === undefined || admission === undefined) return skipped
     if (profileOfAdmitted(profileRecords, admission, record).image !== upgrade.image) return skipped
-    if (runsTargetImage(upgrade, record)) return { ...machine, isUpgraded: turn === undefined }
+    if (runsImage(record, upgrade.to)) return { ...machine, isUpgraded: turn === undefined }
     const needsApproval = needsApprovalAfterReboot(admission, record, policy)
     const volume = record.durable
       ? undefined

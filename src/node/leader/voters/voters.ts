@@ -6,7 +6,7 @@ import { assertNever } from '../../../base/assert.ts'
 import { describeError } from '../../../base/errors.ts'
 import { machineId, type MachineId, type MemberId, memberId } from '../../../base/ids.ts'
 import type { RaftStatus } from '../../../core/raft/types.ts'
-import { features, firstFeatureLevel, levelOfMembers } from '../../../core/records/features.ts'
+import { firstFeatureLevel, levelOfMembers } from '../../../core/records/features.ts'
 import {
   admissions,
   clusterSettings,
@@ -63,7 +63,7 @@ const reportObstacleAfterMs = 30_000
 
 /** Whether the machine's admission, disk and release allow it to run a member. */
 export function isEligibleVoter(
-  { durable, featureLevel = firstFeatureLevel }: MachineRecord,
+  { durable, featureLevel }: MachineRecord,
   admission: AdmissionRecord | undefined,
   settings: ClusterSettingsRecord | undefined,
 ): boolean {
@@ -201,7 +201,6 @@ export class VotersController {
     const { context } = this.#options
     const id = machineId(record.id)
     const { status, name, durable } = record
-    const hasPreferences = this.#level >= features.votingPreferences
     return {
       id,
       name,
@@ -211,9 +210,7 @@ export class VotersController {
       eligible: record.power === undefined && this.#isEligible(record),
       inBackoff: context.clock.monotonicMs() < (this.#backoffUntilMs.get(id) ?? 0),
       domain: failureDomain(record),
-      preference: hasPreferences
-        ? (this.#votingPreferences.get(id)?.value.preference ?? 'auto')
-        : 'auto',
+      preference: this.#votingPreferences.get(id)?.value.preference ?? 'auto',
       reportedMemberId: this.#options.reportedMember(id),
     }
   }
@@ -233,10 +230,6 @@ export class VotersController {
 
   get #storedSettings(): Stored<ClusterSettingsRecord> | undefined {
     return this.#settings.get('cluster')
-  }
-
-  get #level(): number {
-    return this.#storedSettings?.value.featureLevel ?? firstFeatureLevel
   }
 
   async #runStep(step: VotersStep): Promise<void> {

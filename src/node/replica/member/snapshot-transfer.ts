@@ -45,21 +45,19 @@ const messageFields = {
     }),
   }),
 }
-/**
- * Older releases, which cannot resume a transfer, omit the fields `resume`, `at` (a piece's offset) and `whole` (the
- * size and checksum of the snapshot).
- */
-const checkBegin = checker(Type.Object({ ...messageFields, resume: Type.Optional(Type.Boolean()) }))
+const checkBegin = checker(Type.Object({ ...messageFields, resume: Type.Boolean() }))
 const checkPiece = checker(
   Type.Object({
     index: naturalNumber,
-    at: Type.Optional(naturalNumber),
+    /** The piece's offset. */
+    at: naturalNumber,
     piece: Type.Unsafe<Uint8Array>(Type.Object({})),
   }),
 )
-const checkEnd = checker(Type.Object({ ...messageFields, whole: Type.Optional(receivedPart) }))
-/** The response to `snapshot.begin`. `taken` is the part that the receiver already has (not in older releases). */
-const checkBeginResponse = checker(Type.Object({ taken: Type.Optional(receivedPart) }))
+/** `whole` is the size and checksum of the snapshot. */
+const checkEnd = checker(Type.Object({ ...messageFields, whole: receivedPart }))
+/** The response to `snapshot.begin`. `taken` is the part that the receiver already has. */
+const checkBeginResponse = checker(Type.Object({ taken: receivedPart }))
 
 export interface SnapshotSending {
   readonly message: SnapshotMessage
@@ -107,7 +105,7 @@ async function sendOnce(
   const calls = await dial()
   const begin = { ...body, resume: mayResume }
   const response = checkBeginResponse(await calls.call('snapshot.begin', begin, callTimeoutMs))
-  const received = response.taken ?? nothingReceived
+  const received = response.taken
   let sent: ReceivedPart = nothingReceived
   for await (const piece of read()) {
     const skippedBytes = Math.min(piece.length, Math.max(0, received.bytes - sent.bytes))
@@ -118,7 +116,7 @@ async function sendOnce(
     const call = { index: message.snapshot.index, at: sent.bytes, piece: rest }
     await calls.call('snapshot.piece', call, callTimeoutMs)
     sent = addPiece(sent, rest)
-    // A member that cannot resume starts over after each disconnection, so resent bytes do not count as progress.
+    // A member may lose its part and start over, so resent bytes do not count as progress.
     progress.reached = Math.max(progress.reached, sent.bytes)
   }
   if (sent.bytes < received.bytes) return false
@@ -152,8 +150,7 @@ export function snapshotMethods(
           const message = toMessage(begin)
           const sender = senderOf(message, context)
           const { snapshots } = requireReceiver(message, sender)
-          const mayResume = begin.resume === true
-          return { taken: await snapshots.receiveBegin(message.snapshot, mayResume, sender) }
+          return { taken: await snapshots.receiveBegin(message.snapshot, begin.resume, sender) }
         },
       ],
       [
@@ -223,7 +220,7 @@ const malformedRequestError = (message: string): JangadaError =>
   new JangadaError('JGD_BAD_REQUEST', message)
 
 /** Throws JGD_BAD_REQUEST for values that would break the invariants of Raft and its log. */
-function toMessage(body: ReturnType<typeof checkEnd>): SnapshotMessage {
+function toMessage(body: Omit<ReturnType<typeof checkEnd>, 'whole'>): SnapshotMessage {
   const { voters, outgoing, learners, learnersNext, autoLeave } = body.snapshot.config
   const toIds = (list: readonly number[]): MemberId[] => list.map(memberId)
   const config: ConfState = {

@@ -182,7 +182,7 @@ export class Snapshots {
   }
 
   /**
-   * `at` is the piece's byte offset, which older senders leave out. Rejects with JGD_CONFLICT if another snapshot
+   * `at` is the piece's byte offset. Rejects with JGD_CONFLICT if another snapshot
    * is being received, if the current transfer is not from `machineId`, or if `at` is not the next position. The last
    * case occurs when a piece from an abandoned connection arrives late.
    */
@@ -190,13 +190,12 @@ export class Snapshots {
     snapshotIndex: Index,
     piece: Uint8Array,
     machineId: string,
-    at?: number,
+    at: number,
   ): Promise<void> {
     return this.#runTransferStep(async () => {
       const receiving = this.#requireReceiving(snapshotIndex, machineId)
       const { bytes, crc } = receiving.received
-      if (at !== undefined && at !== bytes)
-        throw conflictError(`this member has ${bytes} bytes, not ${at}`)
+      if (at !== bytes) throw conflictError(`this member has ${bytes} bytes, not ${at}`)
       await receiving.receiver.write(piece)
       receiving.received = { bytes: bytes + piece.length, crc: crc32(piece, crc) }
     })
@@ -210,7 +209,7 @@ export class Snapshots {
   async receiveEnd(
     snapshot: SnapshotRef,
     sender: Sender,
-    whole?: ReceivedPart,
+    whole: ReceivedPart,
   ): Promise<() => Promise<void>> {
     const receiver = await this.#runTransferStep(() => this.#end(snapshot, sender, whole))
     return () => this.#runTransferStep(() => receiver.abort())
@@ -284,7 +283,7 @@ export class Snapshots {
   async #end(
     snapshot: SnapshotRef,
     sender: Sender,
-    whole?: ReceivedPart,
+    whole: ReceivedPart,
   ): Promise<SnapshotReceiver> {
     const receiving = this.#requireReceiving(snapshot.index, sender.machineId)
     const { receiver, received } = receiving
@@ -294,7 +293,7 @@ export class Snapshots {
       throw conflictError('the end of the snapshot does not match its beginning')
     }
     this.#receiving = undefined
-    if (whole !== undefined && (whole.bytes !== received.bytes || whole.crc !== received.crc)) {
+    if (whole.bytes !== received.bytes || whole.crc !== received.crc) {
       await receiver.abort()
       throw conflictError('the received snapshot differs from the one that was sent')
     }

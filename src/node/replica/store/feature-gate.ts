@@ -1,6 +1,9 @@
 /** Keeps a command out of the log if members that run the previous release could not apply it. */
-import { JangadaError } from '../../../base/errors.ts'
-import { commandLevels, firstFeatureLevel } from '../../../core/records/features.ts'
+import {
+  commandLevels,
+  firstFeatureLevel,
+  requireFeatureLevel,
+} from '../../../core/records/features.ts'
 import { clusterSettings } from '../../../core/records/keyspace.ts'
 import type { Store } from '../../../core/store/store.ts'
 import type { Command } from '../../../core/store/types.ts'
@@ -15,14 +18,7 @@ export function requireLevelOf(
   levels: Readonly<Record<Command['kind'], number>> = commandLevels,
 ): void {
   const needed = levels[command.kind]
-  if (needed <= firstFeatureLevel) return
-  const level = clusterLevel(store)
-  if (needed <= level) return
-  throw new JangadaError(
-    'JGD_FEATURE_LEVEL',
-    `the command needs feature level ${needed}, and the cluster has level ${level}`,
-    { hint: 'upgrade every member; the level then rises automatically' },
-  )
+  if (needed > firstFeatureLevel) requireFeatureLevel('the command', needed, clusterLevel(store))
 }
 
 function clusterLevel(store: Pick<Store, 'get'>): number {

@@ -110,9 +110,8 @@ const changeColumns = (nowMs: number): readonly Column<Change>[] => [
   { name: 'cause', cell: ({ reason }) => reason },
 ]
 
-/** A node of an earlier release does not send `startMs`. */
-const urlHistoryText = (startMs: number | null | undefined, nowMs: number): string =>
-  typeof startMs === 'number'
+const urlHistoryText = (startMs: number | null, nowMs: number): string =>
+  startMs !== null
     ? `The history of the URL begins ${agoText(startMs, nowMs)}.`
     : 'The URL has no history: no autoscaler has read a number from it in the last hour.'
 

@@ -57,10 +57,8 @@ const set = defineCommand({
     }
     const body = { value: toBase64(value), encoding: 'base64', allowed, restart } as const
     const row = await openNode(args).setSecret(name, body)
-    // A node of an earlier release does not send this field.
-    const isValueChanged = (row as Partial<typeof row>).isValueChanged ?? true
     if (json) printJson(environment, row)
-    else if (!isValueChanged) environment.printLines([`Secret ${name} already has this value`])
+    else if (!row.isValueChanged) environment.printLines([`Secret ${name} already has this value`])
     else {
       environment.printLines([`Secret ${name} stored`])
       environment.printLines(nextSteps(row))
@@ -69,11 +67,8 @@ const set = defineCommand({
 })
 
 /** Names the units that restart, and the units that keep the earlier value. */
-function nextSteps(row: StoredSecret): string[] {
-  const { name, units } = row
+function nextSteps({ name, units, restarting, notRestarting }: StoredSecret): string[] {
   if (units.length === 0) return [`next: add "--secret ${name}" to the "docker run" line of a unit`]
-  // A node of an earlier release does not send these fields.
-  const { restarting = [], notRestarting = [] } = row as Partial<StoredSecret>
   const lines = []
   if (restarting.length > 0) {
     lines.push(

@@ -1485,8 +1485,8 @@ export interface LeasesFreed {
 /** DHCP leases, ordered by address. */
 export interface LeasesResponse {
   leases: readonly LeaseRow[]
-  /** Why reservations among these leases have no effect. Earlier releases omit it. */
-  warnings?: readonly string[]
+  /** Why reservations among these leases have no effect. */
+  warnings: readonly string[]
 }
 
 /** The progress of a leaving machine. */
@@ -3282,11 +3282,6 @@ export interface UnitResponse {
   isGlobal: boolean
   /** Null if this node cannot read the file. */
   summary: UnitSummary | null
-  /** Why the file would be refused if it were submitted now. The stored unit stays valid, because an earlier release accepted it. Older nodes omit this field. */
-  problems?: readonly {
-    line: number
-    reason: string
-  }[]
   states: readonly UnitRow[]
 }
 
@@ -3366,8 +3361,8 @@ export interface UnitRow {
 export interface UnitSummary {
   /** `Description=` of the file. */
   description: string
-  /** Whether the unit runs as a container or as a host unit. Older nodes omit this field, which means `container`. */
-  runsAs?: 'container' | 'host'
+  /** Whether the unit runs as a container or as a host unit. */
+  runsAs: 'container' | 'host'
   /** Empty for a host unit. */
   image: string
   /** `Restart=` of the file. */
@@ -4724,10 +4719,10 @@ export abstract class Operations {
        */
       root: string
       /**
-       * The kernel arguments of the new image, then a line `NAME SHA256` for each of its files, sorted. With this parameter, the plan also detects a change of the kernel, the initramfs or the kernel arguments.
+       * The kernel arguments of the new image, then a line `NAME SHA256` for each of its files, sorted.
        * @maxLength 4096
        */
-      content?: string
+      content: string
     }>,
   ): Promise<ImagePlanResponse> {
     return this.requestJson({

@@ -74,8 +74,7 @@ export const status = defineCommand({
   },
 })
 
-/** A node of an earlier release does not send `excludedMachines`. */
-const exclusionLines = ({ excludedMachines = [] }: Partial<JobResponse>, nowMs: number): string[] =>
+const exclusionLines = ({ excludedMachines }: JobResponse, nowMs: number): string[] =>
   excludedMachines.map(({ machineName, failure, untilMs }) => {
     const left = durationText(Math.max(1000, untilMs - nowMs))
     return `${machineName} is excluded for ${left}, because rows fail there: ${failure}`

@@ -25,7 +25,7 @@ const columns = (nowMs: number): readonly Column<LeaseRow>[] => [
   { name: 'seen', cell: ({ seenMs }) => (seenMs === null ? '' : agoText(seenMs, nowMs)) },
 ]
 
-const warningLines = ({ warnings = [] }: LeasesResponse): readonly string[] =>
+const warningLines = ({ warnings }: LeasesResponse): readonly string[] =>
   warnings.map((warning) => `warning: ${warning}`)
 
 const ls = defineCommand({

@@ -54,22 +54,7 @@ function unitLines(unit: UnitResponse): string[] {
       ? []
       : [line('Runs as', isHostUnit ? 'host unit, under systemd' : 'container')]),
     ...(needs === '' ? [] : [line('Reserves', needs)]),
-    ...problemLines(unit),
-  ]
-}
-
-function problemLines({ summary, problems = [] }: UnitResponse): string[] {
-  const [first] = problems
-  if (first === undefined) return []
-  const effect =
-    summary === null ? 'not readable by this release' : 'not accepted by this release any more'
-  const more = problems.length === 1 ? '' : ` (and ${problems.length - 1} more)`
-  const linePrefix = first.line === 0 ? '' : `line ${first.line}: `
-  return [
-    line(
-      'File',
-      `${effect}: ${linePrefix}${first.reason}${more}; submit a new file with --replace`,
-    ),
+    ...(summary === null ? [line('File', 'not readable by this release')] : []),
   ]
 }
 

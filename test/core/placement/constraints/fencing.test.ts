@@ -4,14 +4,11 @@
  */
 import t from 'tap'
 import { unitName } from '../../../../src/base/ids.ts'
-import { noNeeds } from '../../../../src/base/units/resources.ts'
 import { describeObstacleCounts } from '../../../../src/core/placement/explain.ts'
 import { plan } from '../../../../src/core/placement/plan.ts'
 import type { SchedulerMachine, SchedulerPlacement } from '../../../../src/core/placement/types.ts'
 import { checkPlan } from '../../../../src/core/placement/verify.ts'
-import { gib, id, machine, applyPlan, threeMachines, unit, placementReasons } from '../fixture.ts'
-
-const big = { memoryBytes: 3 * gib }
+import { id, machine, applyPlan, threeMachines, unit, placementReasons } from '../fixture.ts'
 
 const draining = machine(1, {}, 'ready', 'replacing')
 
@@ -43,20 +40,6 @@ const planFor = (
   }
 }
 
-t.test('a fenced unit waits if the only machine with free memory has no fencer', (t) => {
-  const withoutFencer = { ...machine(1), cannotFence: true as const }
-  const units = [
-    // This unit is not preempted, because its priority is too close to the default of 50.
-    unit('low.service', { priority: 45 }, true, big),
-    unit('single.service', { fencing: 'stop' }, true, big),
-  ]
-  const placements = [{ unit: units[0]!.name, machine: id(2) }]
-  t.same(applyPlan({ machines: [withoutFencer, machine(2)], units, placements }).where, {
-    'low.service': [2],
-  })
-  t.end()
-})
-
 t.test('a unit that follows a fenced unit (MachineOf=) moves with it', (t) => {
   const db = unit('db.service', { fencing: 'stop' })
   const app = unit('app.service', { machineOf: ['db.service'] })
@@ -73,19 +56,6 @@ t.test('a unit that follows a fenced unit (MachineOf=) moves with it', (t) => {
     'app.service': [2],
     'db.service': [2],
   })
-  t.end()
-})
-
-t.test('after its file changes, a fenced unit leaves a machine without a fencer', (t) => {
-  const withoutFencer = { ...machine(1), cannotFence: true as const }
-  const db = unit('db.service', { fencing: 'stop' })
-  const placement = { unit: db.name, machine: id(1), previousNeeds: noNeeds, fence: running }
-  const { decisions } = plan({
-    machines: [withoutFencer, machine(2)],
-    units: [db],
-    placements: [placement],
-  })
-  t.match(decisions, [{ kind: 'stopFirst', reason: { obstacle: { kind: 'noFencer' } } }])
   t.end()
 })
 
@@ -164,15 +134,6 @@ t.test('a unit waits if it is launched again before it has stopped on its machin
   const leaving = { isLeaving: true, hasStopped: false }
   t.same(planFor([machine(1)], [placementOn(1, leaving)]).decisions, [])
   t.same(planFor([lost, machine(2)], [placementOn(1, leaving)]).decisions, [])
-  t.end()
-})
-
-t.test('no fenced unit is placed on a machine whose Jangada release has no fencer', (t) => {
-  const withoutFencer = { ...machine(1), cannotFence: true } as const
-  t.same(planFor([withoutFencer, machine(2)], []).decisions, ['place 2'])
-  const { decisions, obstacles = {} } = planFor([withoutFencer], [])
-  t.same(decisions, [])
-  t.equal(describeObstacleCounts(obstacles), 'no machine fits: 1 Fencing')
   t.end()
 })
 

@@ -150,9 +150,6 @@ t.test(
       t.match(outcome(timer(value), 'a.timer'), /^refused.*systemd-analyze calendar/, value)
     for (const value of ['', '%i', 'Weekly Europe/Lisbon', 'Mon..Fri *-*~1 9..17:0/15:1.5 UTC'])
       t.match(outcome(timer(value), 'a@.timer'), /^host/, value)
-    t.ok(
-      parseUnit('a.timer', timer('dayly')).ok,
-      'a timer stored by an earlier release is accepted',
-    )
+    t.ok(parseUnit('a.timer', timer('dayly')).ok, 'a stored timer is accepted')
   },
 )

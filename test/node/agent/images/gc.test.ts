@@ -24,7 +24,7 @@ class FillingDiskFixture extends AgentFixture {
   }
 
   changeSettings(changes: Partial<ClusterSettingsRecord>): void {
-    const defaults = { v: 1, clusterId: cluster, createdMs: 0, featureLevel: 4, voters: 3 } as const
+    const defaults = { v: 1, clusterId: cluster, createdMs: 0, featureLevel: 1, voters: 3 } as const
     const settings = { ...defaults, admission: 'sticky', status: 'full', ...changes } as const
     this.store.put(clusterSettings.put(settings, 'cluster'))
   }

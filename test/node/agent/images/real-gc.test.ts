@@ -57,7 +57,7 @@ const clock: Clock = {
 
 t.test('unneeded images are removed above the ceiling, and all others stay', async (t) => {
   const store = new LocalStore()
-  const settings = { v: 1, clusterId: cluster, createdMs: 0, featureLevel: 4, voters: 3 } as const
+  const settings = { v: 1, clusterId: cluster, createdMs: 0, featureLevel: 1, voters: 3 } as const
   // The fill level of this computer's disk is unknown. These limits force the removal of every eligible image.
   const bounds = { imageGcCeilingPercent: 1, imageGcFloorPercent: 0 }
   const allSettings = { ...settings, admission: 'sticky', status: 'full', ...bounds } as const

@@ -22,8 +22,6 @@ async function startInRange(range: string) {
   const runsOn = (count: number) =>
     cluster.runUntil(() => machinesRunning(cluster, 'web.service').length === count, timeoutMs)
   if (!(await cluster.start())) throw new Error('the cluster did not start')
-  // The leader raises the feature level meanwhile.
-  await cluster.runFor(3000)
   await setRange(range)
   await startUnit(cluster, 'web.service', unitFile('Global=true\nOverlayNetwork=shop:web'))
   return { cluster, setRange, runsOn, allMessages: () => [...messages].join('\n') }

@@ -471,24 +471,17 @@ t.test('an engine error shows no value from an environment file', async (t) => {
   t.notMatch(message, /hunter2/)
 })
 
-t.test(
-  'a unit that an earlier release accepted still starts, and an event says what is wrong',
-  async (t) => {
-    const fixture = new AgentFixture({ registry: ['cache/redis:7'] })
-    fixture.files.set('/etc/redis.env', 'IP=\n')
-    const lines = [
-      'EnvironmentFile=/etc/redis.env',
-      ...dockerRun('-p ${IP}:6379:6379 -p ${IP}:6380:6380 cache/redis:7 sleep 9999'),
-    ]
-    fixture.place('old.service', lines)
-    fixture.place('new.service', lines, { acceptedLevel: 5 })
-    fixture.agent.start()
-    await fixture.untilState('old.service', 'active/running')
-    await fixture.untilState('new.service', 'failed/failed')
-    t.match(fixture.state('new.service')?.message, /-p: \$\{IP\} is empty/)
-    const reported = (await fixture.events()).filter(({ kind }) => kind === 'unit.outdated-file')
-    t.match(reported, [{ unit: 'old.service', severity: 'warning', message: /\$\{IP\} is empty/ }])
-    t.equal(reported.length, 1)
-    t.equal(reported[0]?.message.split('${IP}').length, 2, 'each variable is named once')
-  },
-)
+t.test('a unit fails if an empty variable would open a port on every address', async (t) => {
+  const fixture = new AgentFixture({ registry: ['cache/redis:7'] })
+  fixture.files.set('/etc/redis.env', 'IP=\n')
+  const lines = [
+    'EnvironmentFile=/etc/redis.env',
+    ...dockerRun('-p ${IP}:6379:6379 -p ${IP}:6380:6380 cache/redis:7 sleep 9999'),
+  ]
+  fixture.place('redis.service', lines)
+  fixture.agent.start()
+  await fixture.untilState('redis.service', 'failed/failed')
+  const message = fixture.state('redis.service')?.message
+  t.match(message, /-p: \$\{IP\} is empty/)
+  t.equal(message?.split('${IP}').length, 2, 'each variable is named once')
+})

@@ -16,6 +16,7 @@ const facts: MachineFacts = {
   memoryBytes: 1,
   durable: false,
   version: '0',
+  featureLevel: 1,
   liveRestore: true,
 }
 

@@ -418,6 +418,7 @@ t.test('labels set for an unknown machine are applied when it joins', async (t) 
     memoryBytes: 1,
     durable: false,
     version: '0.1.0',
+    featureLevel: 1,
     liveRestore: true,
   }
   t.equal(await register(context, () => facts), 'written')

@@ -3,13 +3,11 @@
  * their keys are no longer accepted.
  */
 import t from 'tap'
-import { features } from '../../../../src/core/records/features.ts'
 import { admissions, events, states } from '../../../../src/core/records/keyspace.ts'
 import type { MachinesResponse } from '../../../../src/node/api/response-schemas.ts'
 import type { LeaveResponse } from '../../../../src/node/api/operation-response-schemas.ts'
 import {
   putKey,
-  settingsOf,
   startCluster,
   timeoutMs,
   votersOf,
@@ -136,10 +134,6 @@ async function startWithWorker() {
   const shape = { machines: 2, voters: 3, workers: 1 } as const
   const cluster = new SimulatedCluster({ seed: 1, shape, invariants: clusterInvariants })
   if (!(await cluster.start())) throw new Error('the cluster did not start')
-  await cluster.runUntil(
-    () => (settingsOf(cluster)?.featureLevel ?? 0) >= features.leave,
-    timeoutMs,
-  )
   const [voter, worker] = cluster.machines as [SimulatedMachine, SimulatedMachine]
   const leave = (body = {}): Promise<LeaveResponse> =>
     request(cluster, 'POST', `/v1/machines/${worker.id}/leave`, body)

@@ -50,6 +50,7 @@ t.test('an operator sees which boot profile applies to a machine, and why', asyn
     roleCeiling: 'worker',
     durable: false,
     version: '0',
+    featureLevel: 1,
     liveRestore: true,
   } as const
   const metadata = { gpu: 'yes' }

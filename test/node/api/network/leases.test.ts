@@ -116,6 +116,7 @@ t.test('a machine that is ready keeps its address', async (t) => {
     roleCeiling: 'worker',
     durable: false,
     version: '0',
+    featureLevel: 1,
     liveRestore: true,
   } as const
   node.store.put(keyspace.machines.put(machine, id))

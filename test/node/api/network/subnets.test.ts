@@ -25,6 +25,7 @@ async function makeBootNode(): Promise<Node> {
     roleCeiling: 'voter',
     durable: true,
     version: '0',
+    featureLevel: 1,
     liveRestore: true,
   } as const
   node.store.put(keyspace.machines.put({ ...machine, dhcpSubnets }, id))
@@ -101,22 +102,4 @@ t.test('a subnet with a relay is served by every boot node', async (t) => {
   const refused = await set({ relay: '10.77.0.1' }, subnet)
   t.match(refused.value.error.message, /n1 is on 10\.77\.0\.0\/24 itself/)
   t.equal((await set({ relay: '10.77.0.1', dhcp: 'full' }, subnet)).status, 200)
-})
-
-t.test('settings are refused until every member supports them', async (t) => {
-  const node = await makeBootNode()
-  const settings = {
-    v: 1,
-    clusterId: 'c1'.repeat(16),
-    createdMs: 0,
-    voters: 3,
-    admission: 'sticky',
-    status: 'full',
-    featureLevel: 4,
-  } as const
-  node.store.put(keyspace.clusterSettings.put(settings, 'cluster'))
-  const response = await node.ask('PATCH', '/v1/subnets', { subnet, settings: { dhcp: 'proxy' } })
-  t.match(response.value, { error: { code: 'JGD_FEATURE_LEVEL' } })
-  const { subnets } = (await node.ask('GET', '/v1/subnets')).value
-  t.ok(subnets[0].settings.every(({ isDefault }: { isDefault: boolean }) => isDefault))
 })

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { toBase64, utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
-import { clusterSettings, secrets, units } from '../../../../src/core/records/keyspace.ts'
+import { secrets, units } from '../../../../src/core/records/keyspace.ts'
 import type { ServiceRecord } from '../../../../src/core/records/schemas/project.ts'
 import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
 import { readRecord } from '../../../../src/node/cluster-state/record-access.ts'
@@ -110,16 +110,6 @@ t.test('a refused deployment changes nothing', async (t) => {
     t.equal(codeOf(await deploy(node, 0, [service('web'), bad])), code, bad.name)
   }
   t.equal(node.store.store.revision, revision)
-})
-
-t.test('projects are refused until all members support them', async (t) => {
-  const node = await makeNode()
-  const settings = await readRecord(node.store, clusterSettings, 'cluster')
-  if (settings === undefined) throw new Error('the cluster has no settings')
-  node.store.put(clusterSettings.put({ ...settings.value, featureLevel: 4 }, 'cluster'))
-  t.equal(codeOf(await deploy(node, 0, [service('web')])), 'JGD_FEATURE_LEVEL')
-  const stored = await node.ask('POST', '/v1/projects/shop/secrets', { name: 'a', value: 'YQ==' })
-  t.equal(codeOf(stored), 'JGD_FEATURE_LEVEL')
 })
 
 t.test('a project leaves a unit alone once another project has taken the unit name', async (t) => {

@@ -1,6 +1,5 @@
 import t from 'tap'
 import {
-  clusterSettings,
   crashes,
   events,
   placements,
@@ -8,7 +7,6 @@ import {
 } from '../../../../src/core/records/keyspace.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
 import { machineId, revision, type Revision } from '../../../../src/base/ids.ts'
-import { binaryFeatureLevel } from '../../../../src/core/records/features.ts'
 import type { CrashRecord, UnitRecord } from '../../../../src/core/records/schemas/unit.ts'
 import type {
   PlanRow,
@@ -318,7 +316,7 @@ t.test('the last states of a lost machine are not shown as current', async (t) =
   )
 })
 
-t.test('an unchanged unit is kept even if an earlier release hashed it differently', async (t) => {
+t.test('an unchanged unit is kept even if its hash covers more than its file', async (t) => {
   const node = await makeNode()
   const file = '[Service]\nExecStart=/usr/bin/docker run \\\n  busybox\n'
   await node.ask('PUT', '/v1/units/web.service', { file, desired: 'launched' })
@@ -345,30 +343,6 @@ t.test('an unchanged unit is kept even if an earlier release hashed it different
     status: 204,
   })
   t.match((await node.ask('GET', '/v1/units/web.service')).value, { hash: old })
-})
-
-t.test('a unit that an older member cannot read is refused until the upgrade', async (t) => {
-  const node = await makeNode()
-  node.store.put(machine(ids.n1, 'n1', { featureLevel: 2 }))
-  const { items } = await node.store.range({ key: clusterSettings.key('cluster') }, 'local')
-  const settings = items[0] && clusterSettings.read(items[0])?.value
-  if (settings !== undefined) {
-    node.store.put(clusterSettings.put({ ...settings, featureLevel: 2 }, 'cluster'))
-  }
-  const section = { file: '[Container]\nImage=busybox\n' }
-  const refused = await node.ask('PUT', '/v1/units/web.service', section)
-  t.match(refused, { status: 409, value: { error: { code: 'JGD_FEATURE_LEVEL' } } })
-  const spread = { file: unitFile('busybox', '[X-Fleet]\nSpread=zone\n') }
-  t.match(await node.ask('PUT', '/v1/units/web.service', spread), { status: 409 })
-  const withOldKey = { file: unitFile('busybox', '[X-Fleet]\nGlobal=true\n') }
-  t.match(await node.ask('PUT', '/v1/units/web.service', withOldKey), { status: 201 })
-  t.match(unitRecords.read((await node.store.range(unitRecords.range, 'local')).items[0]!)?.value, {
-    acceptedLevel: binaryFeatureLevel,
-  })
-  const labelOfUnknownMachine = [
-    { op: 'add', path: `/${'9'.repeat(32)}/metadata/zone`, value: 'a' },
-  ]
-  t.match(await node.ask('PATCH', '/fleet/v1/machines', labelOfUnknownMachine), { status: 409 })
 })
 
 t.test(

@@ -43,6 +43,7 @@ t.test('conditions are still recorded after a write conflict', async (t) => {
     bootId: 'boot',
     memberId: 1,
     silentForMs: 0,
+    position: { run: 'r', sequence: 1 },
     reports: [],
     conditions: [engineNotReady],
   }
@@ -80,7 +81,13 @@ t.test('the message of a condition may change while the condition lasts', async 
   const report = async (message: string): Promise<ConditionRecord | undefined> => {
     const type = 'NameServersOutdated'
     const condition = { type, status: true, reason: 'NameServersChanged', message } as const
-    const heartbeat = { bootId: 'boot', memberId: 1, silentForMs: 0, reports: [] }
+    const heartbeat = {
+      position: { run: 'r', sequence: 1 },
+      bootId: 'boot',
+      memberId: 1,
+      silentForMs: 0,
+      reports: [],
+    }
     for (let beats = 0; beats < 1000 && recorded()?.message !== message; beats += 1) {
       conditions.receive({
         machine: ids.n1,
@@ -102,7 +109,13 @@ t.test('the message of a condition may change while the condition lasts', async 
 t.test('a machine that reports new conditions all the time does not fill the store', async (t) => {
   const { store, conditions } = await startWithOneMachine(t)
   const first = store.store.revision
-  const heartbeat = { bootId: 'boot', memberId: 1, silentForMs: 0, reports: [] }
+  const heartbeat = {
+    position: { run: 'r', sequence: 1 },
+    bootId: 'boot',
+    memberId: 1,
+    silentForMs: 0,
+    reports: [],
+  }
   const heartbeats = 300
   for (let beat = 0; beat < heartbeats; beat += 1) {
     const condition = {

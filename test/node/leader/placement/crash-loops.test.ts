@@ -1,15 +1,7 @@
 /** What the leader does with the placement and the reserved capacity of a unit that is in a crash loop. */
 import t from 'tap'
-import { binaryFeatureLevel } from '../../../../src/core/records/features.ts'
-import {
-  clusterSettings,
-  crashes,
-  leavingUnits,
-  placements,
-  states,
-} from '../../../../src/core/records/keyspace.ts'
+import { crashes, leavingUnits, placements, states } from '../../../../src/core/records/keyspace.ts'
 import type { RecordKind } from '../../../../src/core/records/record.ts'
-import type { ClusterSettingsRecord } from '../../../../src/core/records/schemas/cluster.ts'
 import type { PlacementRecord } from '../../../../src/core/records/schemas/unit.ts'
 import type { ControllerContext } from '../../../../src/node/leader/context.ts'
 import { CrashLoops } from '../../../../src/node/leader/placement/crash-loops.ts'
@@ -19,7 +11,7 @@ import { ids, makeNode, placement, putUnitState } from '../../api/fixture.ts'
 const loop = { active: 'activating', sub: 'auto-restart', crashLoop: 'run' } as const
 
 /** A leader that receives crash-loop reports for units on n1. */
-async function startLeader(level: number = binaryFeatureLevel) {
+async function startLeader() {
   const node = await makeNode()
   const read = async <T, Parts extends readonly string[]>(
     kind: RecordKind<T, Parts>,
@@ -28,8 +20,6 @@ async function startLeader(level: number = binaryFeatureLevel) {
     const { items } = await node.store.range({ key: kind.key(...parts) }, 'local')
     return items[0] && kind.read(items[0])?.value
   }
-  const settings = (await read(clusterSettings, 'cluster')) as ClusterSettingsRecord
-  node.store.put(clusterSettings.put({ ...settings, featureLevel: level }, 'cluster'))
   const { term } = node.store.leadership
   const leaderTerm = { term, electedMs: 0, signal: new AbortController().signal }
   const context = node.context as unknown as ControllerContext
@@ -68,14 +58,6 @@ t.test('the capacity of a unit stays reserved until its container is gone', asyn
   t.equal(await read(placements, ids.n1, 'bare.service'), undefined)
   const nothing = { memoryBytes: 0, nanoCpus: 0, ports: [] }
   t.match(await read(leavingUnits, ids.n1, 'bare.service'), { needs: nothing })
-})
-
-t.test('feature level 3 predates `leavingUnits` records, so none is written', async (t) => {
-  const { read, place, report } = await startLeader(3)
-  place('port.service', { needs })
-  await report('port.service')
-  t.equal(await read(placements, ids.n1, 'port.service'), undefined)
-  t.equal(await read(leavingUnits, ids.n1, 'port.service'), undefined)
 })
 
 t.test('a failure of a unit with Fencing=stop counts once, even if reported again', async (t) => {

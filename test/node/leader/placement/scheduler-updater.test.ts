@@ -8,7 +8,6 @@ import { index, type MachineId, term } from '../../../../src/base/ids.ts'
 import { runWithoutYielding } from '../../../../src/base/concurrency/parts.ts'
 import { SeededRandom } from '../../../../src/base/random.ts'
 import type { Plan } from '../../../../src/core/placement/decisions.ts'
-import { binaryFeatureLevel } from '../../../../src/core/records/features.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
 import type { Stored } from '../../../../src/core/records/record.ts'
 import type { PlacementRecord, UnitRecord } from '../../../../src/core/records/schemas/unit.ts'
@@ -73,15 +72,7 @@ class Leader {
 
   get views() {
     const { machines, units, placements, crashes, resources } = this.records
-    return [
-      machines,
-      units,
-      placements,
-      crashes,
-      resources.leaving,
-      resources.volumes,
-      resources.settings,
-    ]
+    return [machines, units, placements, crashes, resources.leaving, resources.volumes]
   }
 
   /**
@@ -121,7 +112,7 @@ class TestCluster {
     } as unknown as ControllerContext
     this.drains = new DrainDeadlines(clock)
     this.#leader = new Leader(this)
-    this.#write(settings(binaryFeatureLevel), ...machineIds.map((id) => this.#machine(id)))
+    this.#write(...machineIds.map((id) => this.#machine(id)))
   }
 
   list(range: { readonly key: string; readonly rangeEnd: string }): readonly KeyValue[] {
@@ -162,7 +153,6 @@ class TestCluster {
       () => this.#report(),
       () => this.#crash(),
       () => this.#forget(),
-      () => this.#write(settings(this.#random.pick([1, binaryFeatureLevel]))),
       () => this.#exclude(),
       () => this.#passTime(),
       () => this.#passTime(),
@@ -189,7 +179,7 @@ class TestCluster {
     return machine(id, `n${machineIds.indexOf(id) + 1}`, {
       status,
       memoryBytes: 2 ** 30,
-      featureLevel: random.chance(0.1) ? 1 : binaryFeatureLevel,
+      featureLevel: 1,
       metadata: { disk: random.pick(['ssd', 'hdd']) },
       ...(random.chance(0.2) && { drain: { sinceMs, ...deadline } }),
       ...(random.chance(0.2) && { conditions: [condition] }),
@@ -344,20 +334,6 @@ class TestCluster {
     for (const { then } of runWithoutYielding(outdated)) this.#write(...then)
   }
 }
-
-const settings = (level: number): Operation =>
-  keyspace.clusterSettings.put(
-    {
-      v: 1,
-      clusterId: 'c'.repeat(32),
-      createdMs: 0,
-      featureLevel: level,
-      voters: 3,
-      admission: 'sticky',
-      status: 'full',
-    },
-    'cluster',
-  )
 
 /**
  * The parts of a plan that must be equal. `unplaced` lists the units that no machine may run. An incomplete

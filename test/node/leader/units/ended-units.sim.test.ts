@@ -29,8 +29,6 @@ const unitNames = ({ records }: SimulatedCluster): string[] =>
 
 async function start(): Promise<SimulatedCluster> {
   const cluster = await startCluster(3)
-  // Give the leader time to raise the feature level.
-  await cluster.runFor(3000)
   return cluster
 }
 

@@ -3,10 +3,9 @@
  * machine is lost.
  */
 import t from 'tap'
-import { features } from '../../../../src/core/records/features.ts'
 import { machines, states, units } from '../../../../src/core/records/keyspace.ts'
 import type { DesiredState, UnitRecord } from '../../../../src/core/records/schemas/unit.ts'
-import { startCluster, settingsOf, timeoutMs, write } from '../../../sim/helpers/cluster-helpers.ts'
+import { startCluster, timeoutMs, write } from '../../../sim/helpers/cluster-helpers.ts'
 import type { SimulatedMachine } from '../../../sim/machine.ts'
 import type { SimulatedCluster } from '../../../sim/cluster.ts'
 
@@ -242,46 +241,6 @@ t.test('a finished unit reserves no resources', async (t) => {
   )
   t.equal(machine.engine.running.length, 1, 'the other unit keeps running')
 })
-
-t.test('a cluster with an older feature level does not record that a unit has ended', async (t) => {
-  const cluster = await startCluster(5, 3, features.ended - 1)
-  await launch(cluster, { name: 'job.service' })
-  await cluster.runFor(timeoutMs)
-  t.notOk(hasEnded(cluster, 'job.service'))
-  t.equal(startCount(cluster), 1)
-})
-
-t.test(
-  'a cluster records that a unit has ended only when all ready machines support this',
-  async (t) => {
-    const cluster = await startCluster(5)
-    const outdated = cluster.machines.at(-1)!
-    const restartWith = async (level: number): Promise<void> => {
-      outdated.featureLevel = level
-      outdated.crash()
-      outdated.startIfStopped()
-      const isRecorded = (): boolean =>
-        cluster.records.machines.values.find(({ id }) => id === outdated.id)?.featureLevel === level
-      t.ok(await cluster.runUntil(isRecorded, timeoutMs))
-    }
-    await restartWith(features.ended - 1)
-    t.equal(
-      settingsOf(cluster)?.featureLevel,
-      features.ended,
-      'the level of the cluster never falls',
-    )
-    await launch(cluster, { name: 'job.service' })
-    await cluster.runFor(timeoutMs)
-    t.equal(startCount(cluster), 1)
-    t.notOk(
-      hasEnded(cluster, 'job.service'),
-      'the end is not recorded, because a user may start the unit through the older machine, which does not know "ended"',
-    )
-    await restartWith(features.ended)
-    t.ok(await cluster.runUntil(() => hasEnded(cluster, 'job.service'), timeoutMs))
-    t.equal(startCount(cluster), 1)
-  },
-)
 
 t.test('a unit with RemainAfterExit=yes stays active until its machine reboots', async (t) => {
   const cluster = await startCluster(5)

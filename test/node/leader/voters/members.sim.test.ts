@@ -261,19 +261,33 @@ t.test('a cluster uses a new feature level only after all machines are upgraded'
     t.equal(await writeThrough(cluster, machine, putKey('mixed', machine.name)), undefined)
   }
   t.equal(featureLevel(), 1, 'the third machine does not support level 2')
-  await write(cluster, putVotingRecord(first, 'worker'))
-  await cluster.runFor(3000)
-  t.ok(votersOf(cluster).includes(first), 'the demotion is ignored at feature level 1')
   await cluster.time.runUntilSettled(upgrade(third), timeoutMs)
   t.ok(await cluster.runUntil(() => featureLevel() === 2, timeoutMs), 'the level rises')
   t.match(
     (await eventMessages(cluster, 'cluster.feature-level')).at(-1),
     /the feature level of the cluster is now 2/,
   )
-  t.ok(
-    await cluster.runUntil(() => !votersOf(cluster).includes(first), timeoutMs),
-    'the demotion now takes effect',
-  )
+})
+
+t.test('a machine below the feature level of the cluster does not become a member', async (t) => {
+  const cluster = await startCluster(4, 3, 2)
+  t.ok(await cluster.runUntil(() => hasAllVoters(cluster, 3), timeoutMs))
+  t.ok(await cluster.runUntil(() => settingsOf(cluster)?.featureLevel === 2, timeoutMs))
+  const worker = cluster.machines.find((each) => !votersOf(cluster).includes(each))!
+  const restartWith = async (level: number): Promise<void> => {
+    await cluster.time.runUntilSettled(worker.stop(), timeoutMs)
+    worker.featureLevel = level
+    worker.start()
+    const recorded = () => cluster.records.machines.values.find(({ id }) => id === worker.id)
+    t.ok(await cluster.runUntil(() => recorded()?.featureLevel === level, timeoutMs))
+  }
+  const isVoter = (): boolean => votersOf(cluster).includes(worker)
+  await restartWith(1)
+  await write(cluster, putVotingRecord(worker, 'voter'))
+  t.notOk(await cluster.runUntil(isVoter, timeoutMs))
+  t.equal(settingsOf(cluster)?.featureLevel, 2, 'the level never falls')
+  await restartWith(2)
+  t.ok(await cluster.runUntil(isVoter, timeoutMs), 'it votes after its upgrade')
 })
 
 /** Makes the machine ignore leadership transfers (`timeoutNow`) until the returned function is called. */

@@ -12,7 +12,7 @@ import {
   sendSnapshot,
   snapshotMethods,
 } from '../../../../src/node/replica/member/snapshot-transfer.ts'
-import { Snapshots } from '../../../../src/node/replica/member/snapshots.ts'
+import { nothingReceived, Snapshots } from '../../../../src/node/replica/member/snapshots.ts'
 import { walLog } from '../../../../src/node/replica/log/wal-log.ts'
 import { Wal } from '../../../../src/node/wal/wal.ts'
 import type { CallStream } from '../../../../src/node/wire/calls.ts'
@@ -221,30 +221,6 @@ t.test('a snapshot with a wrong checksum is refused', async (t) => {
   t.same(receiver.inbox, [])
 })
 
-t.test('between different releases a snapshot is sent whole, from the start', async (t) => {
-  const receiver = await createReceiver()
-  /** An older member does not know `resume`, and does not report how much it has already received. */
-  const answerAsOlder = async (method: string, body: unknown): Promise<unknown> => {
-    await receiver.handleCall(method, { ...(body as object), resume: false })
-    return {}
-  }
-  t.equal(
-    await send(receiver.dial([{ call: 4, arrives: true }], answerAsOlder)),
-    'ok',
-    'the transfer to a member of an older release succeeds',
-  )
-  t.equal(receiver.arrivedPieces(), 3 + pieces.length)
-  t.same(await receiver.readAll(), concat(pieces))
-
-  const otherReceiver = await createReceiver()
-  await otherReceiver.handleCall('snapshot.begin', messageFields)
-  await otherReceiver.handleCall('snapshot.piece', { index: 40, piece: pieces[0] })
-  await otherReceiver.handleCall('snapshot.begin', messageFields)
-  for (const piece of pieces) await otherReceiver.handleCall('snapshot.piece', { index: 40, piece })
-  await otherReceiver.handleCall('snapshot.end', messageFields)
-  t.same(await otherReceiver.readAll(), concat(pieces), 'a transfer from an older leader succeeds')
-})
-
 t.test('a transfer fails after repeated breaks without progress', async (t) => {
   const receiver = await createReceiver()
   const repeatedLosses = Array.from({ length: 20 }, () => ({ call: 1, arrives: false }))
@@ -253,18 +229,16 @@ t.test('a transfer fails after repeated breaks without progress', async (t) => {
   t.equal(await send(receiver.dial(slowProgress)), 'ok', 'one piece per attempt counts as progress')
   t.same(await receiver.readAll(), concat(pieces))
 
-  const older = await createReceiver()
-  const answerAsOlder = async (method: string, body: unknown): Promise<unknown> => {
-    await older.handleCall(method, { ...(body as object), resume: false })
-    return {}
-  }
+  const forgetful = await createReceiver()
+  const startOver = (method: string, body: unknown): Promise<unknown> =>
+    forgetful.handleCall(method, { ...(body as object), resume: false })
   const repeatedBreaks = Array.from({ length: 20 }, () => ({ call: 4, arrives: true }))
   t.equal(
-    await send(older.dial(repeatedBreaks, answerAsOlder)),
+    await send(forgetful.dial(repeatedBreaks, startOver)),
     'JGD_OUTCOME_UNKNOWN',
     'resending the same pieces does not count as progress',
   )
-  t.equal(older.arrivedPieces(), 3 * 6, 'six attempts, with three pieces each')
+  t.equal(forgetful.arrivedPieces(), 3 * 6, 'six attempts, with three pieces each')
 })
 
 /**
@@ -296,11 +270,15 @@ t.test('an invalid snapshot is refused, and the log stays usable', async (t) => 
     messageWith({ config: { ...config, autoLeave: true } }),
   ]) {
     for (const method of ['snapshot.begin', 'snapshot.end']) {
-      const response = receiver.handleCall(method, { ...invalid, resume: false })
+      const response = receiver.handleCall(method, {
+        ...invalid,
+        resume: false,
+        whole: nothingReceived,
+      })
       await t.rejects(response, { code: 'JGD_BAD_REQUEST' }, JSON.stringify(invalid))
     }
   }
-  await receiver.handleCall('snapshot.begin', messageFields)
+  await receiver.handleCall('snapshot.begin', { ...messageFields, resume: false })
   for (const piece of ['text', { length: 5 }, [1, 2]]) {
     const response = receiver.handleCall('snapshot.piece', { index: 40, at: 0, piece })
     await t.rejects(response, { code: 'JGD_BAD_REQUEST' })
@@ -316,14 +294,20 @@ t.test(
   async (t) => {
     const receiver = await createReceiver()
     const piece = { index: 40, at: 0, piece: pieces[0] }
-    await t.rejects(receiver.handleCall('snapshot.begin', messageFields, 'another'), {
-      code: 'JGD_FORBIDDEN',
-    })
+    await t.rejects(
+      receiver.handleCall('snapshot.begin', { ...messageFields, resume: false }, 'another'),
+      {
+        code: 'JGD_FORBIDDEN',
+      },
+    )
     t.same(await receiver.files(), [], 'no transfer has begun')
-    await receiver.handleCall('snapshot.begin', messageFields)
-    await t.rejects(receiver.handleCall('snapshot.begin', messageFields, 'another'), {
-      code: 'JGD_FORBIDDEN',
-    })
+    await receiver.handleCall('snapshot.begin', { ...messageFields, resume: false })
+    await t.rejects(
+      receiver.handleCall('snapshot.begin', { ...messageFields, resume: false }, 'another'),
+      {
+        code: 'JGD_FORBIDDEN',
+      },
+    )
     await t.rejects(receiver.handleCall('snapshot.piece', piece, 'another'), {
       code: 'JGD_CONFLICT',
     })
@@ -345,7 +329,7 @@ t.test(
 
     const otherReceiver = await createReceiver()
     const fromUnknown = { ...messageFields, from: 9 }
-    await otherReceiver.handleCall('snapshot.begin', fromUnknown, 'new')
+    await otherReceiver.handleCall('snapshot.begin', { ...fromUnknown, resume: false }, 'new')
     await otherReceiver.handleCall('snapshot.piece', piece, 'new')
     await otherReceiver.handleCall('snapshot.end', { ...fromUnknown, whole }, 'new')
     t.match(
@@ -358,7 +342,7 @@ t.test(
 
 t.test('the term and the snapshot metadata must not change during a transfer', async (t) => {
   const receiver = await createReceiver()
-  await receiver.handleCall('snapshot.begin', messageFields)
+  await receiver.handleCall('snapshot.begin', { ...messageFields, resume: false })
   await receiver.handleCall('snapshot.piece', { index: 40, at: 0, piece: pieces[0] })
   const { snapshot } = message
   const config = { ...snapshot.config, voters: [memberId(6), memberId(7)] }
@@ -369,7 +353,9 @@ t.test('the term and the snapshot metadata must not change during a transfer', a
     { ...messageFields, snapshot: { ...snapshot, term: 1 } },
     { ...messageFields, snapshot: { ...snapshot, config } },
   ]) {
-    await t.rejects(receiver.handleCall('snapshot.end', other), { code: 'JGD_CONFLICT' })
+    await t.rejects(receiver.handleCall('snapshot.end', { ...other, whole: nothingReceived }), {
+      code: 'JGD_CONFLICT',
+    })
   }
   t.same(receiver.inbox, [])
   t.equal(receiver.wal.failure, undefined)
@@ -398,8 +384,13 @@ t.test('in one term, snapshots of a second leader are refused', async (t) => {
   receiver.status.term = message.term
   for (const leader of [identity.memberId, memberId(2)]) {
     receiver.status.leader = leader
-    await t.rejects(receiver.handleCall('snapshot.begin', messageFields), { code: 'JGD_CONFLICT' })
-    await t.rejects(receiver.handleCall('snapshot.end', messageFields), { code: 'JGD_CONFLICT' })
+    await t.rejects(receiver.handleCall('snapshot.begin', { ...messageFields, resume: false }), {
+      code: 'JGD_CONFLICT',
+    })
+    await t.rejects(
+      receiver.handleCall('snapshot.end', { ...messageFields, whole: nothingReceived }),
+      { code: 'JGD_CONFLICT' },
+    )
   }
   receiver.status.leader = message.from
   t.equal(await send(receiver.dial([])), 'ok')

@@ -4,18 +4,16 @@ import path from 'node:path'
 import t from 'tap'
 import { utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
-import { binaryFeatureLevel } from '../../../../src/core/records/features.ts'
 import { jobs } from '../../../../src/core/records/keyspace.ts'
 import { createToken } from '../../../../src/node/enrol/tokens.ts'
 import { openHttpClient } from '../../../../src/platform/http/client.ts'
-import { ids, machine, putUnitState } from '../../../node/api/fixture.ts'
+import { ids, putUnitState } from '../../../node/api/fixture.ts'
 import { memoryBlobs } from '../../../node/jobs/memory-blobs.ts'
 import { pipedTerminal } from '../fixture.ts'
 import { db, setUpShop, web } from './shop.ts'
 
 t.test('"exec" passes on the variables, the user and the directory', async (t) => {
-  const { node, write, compose, commands } = await setUpShop(t)
-  node.store.put(machine(ids.n1, 'n1', { featureLevel: binaryFeatureLevel }))
+  const { write, compose, commands } = await setUpShop(t)
   write(db)
   await compose('up')
   await compose('exec -e A=1=2 --env FROM_SHELL -e UNSET -u 0:0 -w /tmp db env -u A')
@@ -37,11 +35,9 @@ t.test('"exec" passes on the variables, the user and the directory', async (t) =
 })
 
 t.test('"exec -d" starts the command, and reads no input', async (t) => {
-  const { node, write, compose, commands } = await setUpShop(t)
+  const { write, compose, commands } = await setUpShop(t)
   write(db)
   await compose('up')
-  t.match(await compose('exec -d db sleep 9'), { code: 1, err: /release on n1 cannot/ })
-  node.store.put(machine(ids.n1, 'n1', { featureLevel: binaryFeatureLevel }))
   const read = () => t.fail('the input is read') as never
   const terminal = { ...pipedTerminal(''), isInputTty: true, read }
   t.has(await compose('exec -d db sleep 9', { terminal, isOutputTty: true }), { code: 0, out: '' })
@@ -62,10 +58,9 @@ t.test('"run -e NAME" copies the variable from the shell', async (t) => {
 })
 
 t.test('"run -d" leaves its container running, unless the start fails', async (t) => {
-  const { node, write, compose, jangada, commands } = await setUpShop(t, (name) =>
+  const { write, compose, jangada, commands } = await setUpShop(t, (name) =>
     name.includes('-db-') ? 'fails' : 'waits',
   )
-  node.store.put(machine(ids.n1, 'n1', { featureLevel: binaryFeatureLevel }))
   write(web, db)
   const { code, out } = await compose('run -d web sleep 9')
   t.match({ code, out }, { code: 0, out: /^shop-web-run-\w+@1\.service\n$/ })
@@ -109,14 +104,12 @@ t.test('"run -d --json" names its unit, even if the response to the start is los
       yield await Promise.reject(new JangadaError('JGD_UNREACHABLE', 'the node restarts'))
     },
   })
-  node.store.put(machine(ids.n1, 'n1', { featureLevel: binaryFeatureLevel }))
   write(db)
   t.match(await compose('run --json -d --name debug db'), { code: 0, out: 'shop-debug@1.service' })
 })
 
 t.test('"run --name" never takes over or removes a unit that it did not create', async (t) => {
-  const { node, write, compose, jangada } = await setUpShop(t, () => 'waits')
-  node.store.put(machine(ids.n1, 'n1', { featureLevel: binaryFeatureLevel }))
+  const { write, compose, jangada } = await setUpShop(t, () => 'waits')
   write(web, 'db: {image: "db:1", profiles: [other]}')
   t.match(await compose('run --name db web'), { code: 2, err: /db is the name of a service/ })
   t.match(await compose('run --name a@b web'), { code: 2, err: /only letters/ })

@@ -4,7 +4,6 @@ import path from 'node:path'
 import t from 'tap'
 import { JangadaError } from '../../../../src/base/errors.ts'
 import { oneOffDescription } from '../../../../src/core/compose/unit-file.ts'
-import { features } from '../../../../src/core/records/features.ts'
 import { units } from '../../../../src/core/records/keyspace.ts'
 import { readLocalRecord } from '../../../../src/node/cluster-state/record-access.ts'
 import { openHttpClient } from '../../../../src/platform/http/client.ts'
@@ -215,8 +214,7 @@ t.test('--timeout is refused if it might be ignored, and nothing stops', async (
 
 t.test('"down --remove-orphans" stops the containers of "run" with --timeout', async (t) => {
   const { node, write, compose } = await setUpShop(t, () => 'waits')
-  for (const name of ['n1', 'n2', 'n3'] as const)
-    node.store.put(machine(ids[name], name, { featureLevel: features.execSettings }))
+  for (const name of ['n1', 'n2', 'n3'] as const) node.store.put(machine(ids[name], name))
   write(db)
   await compose('run -d --name debug db')
   let record: unknown
@@ -229,8 +227,7 @@ t.test('"down --remove-orphans" stops the containers of "run" with --timeout', a
 
 t.test('"down --remove-orphans" goes on if a container of "run" has removed itself', async (t) => {
   const { node, write, compose } = await setUpShop(t, () => 'waits')
-  for (const name of ['n1', 'n2', 'n3'] as const)
-    node.store.put(machine(ids[name], name, { featureLevel: features.execSettings }))
+  for (const name of ['n1', 'n2', 'n3'] as const) node.store.put(machine(ids[name], name))
   write(db)
   t.has(await compose('run -d --rm --name once db'), { code: 0 })
   const openNode: CliEnvironment['openNode'] = (target) => ({

@@ -114,7 +114,7 @@ async function decideAutomaticRollback(
   const { service, revision, fileHash } = failed.value
   const permissions = restorePermissions(failed.value.permissions)
   requireAccess(permissions, service, found.value)
-  // A single unit has no `baseRevision`, and neither has a template that an earlier release has written.
+  // A single unit has no `baseRevision`.
   const number =
     found.value.baseRevision ??
     mostCommonRevision(records.map(({ value }) => value.earlierRevision))

@@ -16,7 +16,6 @@ import { TimeSlices } from '../../../../ports/time-slices.ts'
 import { timeSlicedReader } from '../../../cluster-state/cluster-records.ts'
 import { listAll, listRecords } from '../../../cluster-state/follow.ts'
 import type { Decision } from '../../../cluster-state/record-access.ts'
-import { hasFeature } from '../../cluster/feature-level.ts'
 import type { StoreContext } from '../../context.ts'
 import { hasAccess, type Permissions } from '../../permissions.ts'
 import type { UnitChangeResponse } from '../../response-schemas.ts'
@@ -58,7 +57,7 @@ export async function decideNextRevision(
   desired: DesiredState,
 ): Promise<Decision<UnitChangeResponse>> {
   const { name, kind } = parsedName
-  if (kind === 'instance' || !(await hasFeature(context.store, 'unitRevisions')))
+  if (kind === 'instance')
     return decideNew(context, permissions, parsedName, found, source, desired)
   const replaced = toRevisionRecord(found.value)
   const revision = replaced.number + 1
@@ -113,8 +112,7 @@ export async function readRevisions(
   unit: UnitRecord,
 ): Promise<readonly Revision[]> {
   const stored = await listRecords(store, unitRevisions, 'local', { under: [unit.name] })
-  // A node of an earlier release resets the unit's revision number, but does not delete the revision records. Ignore
-  // these stale records, which may belong to a destroyed unit. Each is overwritten before it would be listed again.
+  // A Compose project that replaces the file resets the revision number. Housekeeping deletes the stale records later.
   const earlier = stored.flatMap(({ value }) => (value.number < revisionOf(unit) ? value : []))
   return [...earlier.toSorted((a, b) => a.number - b.number), toRevisionRecord(unit)]
     .map((each) => ({ ...each, fileHash: fileHashOf(each.file) }))

@@ -2,12 +2,7 @@
 import t from 'tap'
 import { JangadaError } from '../../../../../src/base/errors.ts'
 import { term } from '../../../../../src/base/ids.ts'
-import {
-  clusterSettings,
-  unitRevisions,
-  units,
-  unitUpdates,
-} from '../../../../../src/core/records/keyspace.ts'
+import { unitRevisions, units, unitUpdates } from '../../../../../src/core/records/keyspace.ts'
 import { decideNextStep } from '../../../../../src/node/api/units/revisions/automatic-rollback.ts'
 import { rollBackInstances } from '../../../../../src/node/api/units/revisions/instance-rollbacks.ts'
 import { readEvents } from '../../../../../src/node/cluster-state/events.ts'
@@ -94,16 +89,12 @@ t.test("a replacement through fleet's API is a revision", async (t) => {
   t.same(await numbersOf('web'), [1, 2])
 })
 
-t.test('revision lists stay correct with nodes of an earlier release', async (t) => {
-  const { node, submit, numbersOf, storedCount } = await start()
+t.test('revisions that housekeeping has not yet deleted stay hidden', async (t) => {
+  const { node, submit, numbersOf } = await start()
   for (const number of [1, 2, 3]) await submit('web', version(number))
   node.store.put({ kind: 'delete', key: units.key('web.service') })
   await submit('web', version(4))
   t.same(await numbersOf('web'), [1], 'the files of the destroyed unit stay hidden')
-  const { value } = (await readRecord(node.store, clusterSettings, 'cluster'))!
-  node.store.put(clusterSettings.put({ ...value, featureLevel: 4 }, 'cluster'))
-  for (const number of [1, 2]) t.equal(messageOf(await submit('db', version(number))), 'accepted')
-  t.same([await numbersOf('db'), await storedCount()], [[1], 2])
 })
 
 t.test(
