@@ -1,4 +1,4 @@
-/** `npm run build`: builds dist/jangada. */
+/** `npm run build`: builds dist/jangada and dist/jangada-rack. */
 import { buildBinary } from './lib/binary.mjs'
 import { runMain, say } from './lib/project.mjs'
 import { setUp } from './lib/setup.mjs'

@@ -27,6 +27,6 @@ await runMain(async () => {
     return 2
   }
   await setUp({ machine: true, tests: false })
-  const demo = inRoot('src/tools/rack/demo/demo.ts')
+  const demo = inRoot('rack/demo/demo.ts')
   return run(pinnedNode, [demo, ...process.argv.slice(2)], { signals: true })
 })

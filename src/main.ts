@@ -192,13 +192,6 @@ async function environment(interrupt: AbortController): Promise<CliEnvironment> 
     imagePack: async (options) =>
       (await import('./tools/image/pack.ts')).packImage(options, signal),
     offline,
-    rack: async () => {
-      const commands = await import('./tools/rack/commands.ts')
-      const { openLog } = await import('./platform/log.ts')
-      const { log } = await openLog({ level: 'warn', descriptor: 2 })
-      const print = (line: string): void => void process.stdout.write(`${line}\n`)
-      return { commands, context: { deps: { clock, log }, print } }
-    },
   }
 }
 

@@ -10,7 +10,7 @@ import type { Import, SourceFile } from './tidy/source.ts'
 
 const functionLinesMax = 60
 
-const sources = readSources('src', '.ts')
+const sources = [...readSources('src', '.ts'), ...readSources('rack', '.ts')]
 const tests = readSources('test', '.ts')
 const scripts = readSources('scripts', '.mjs')
 

@@ -12,6 +12,7 @@ import { buildDashboard } from './dashboard.mjs'
 import { buildDocsSite } from './docs-site.mjs'
 import { trimIcuData } from './icu-data.mjs'
 import { loaders } from './loaders.mjs'
+import { writeRackLauncher } from './rack-launcher.mjs'
 import { staticAssets } from './static-files.mjs'
 
 /** Directories whose files are embedded in the binary, under their paths in the repository. */
@@ -64,8 +65,12 @@ const buildDirectory = inRoot('.cache/build')
  */
 export const bundleContentsFile = path.join(buildDirectory, 'bundle.json')
 
-/** Builds dist/jangada, unless it was already built from exactly these inputs. Resolves to its path. */
+/**
+ * Builds dist/jangada, unless it was already built from exactly these inputs. Resolves to its path. Also writes
+ * dist/jangada-rack.
+ */
 export async function buildBinary() {
+  writeRackLauncher()
   await Promise.all([buildDocsSite(), buildDashboard()])
   const assets = { ...assetFiles(), ...staticAssets('docs'), ...staticAssets('dashboard') }
   const inputs = hashOf([...sourceFiles(), ...Object.values(assets)], Object.keys(assets).join())

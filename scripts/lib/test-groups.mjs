@@ -169,7 +169,7 @@ export const groups = [
       'test/dashboard/',
       'test/node/agent/real-',
       'test/node/boot/real-',
-      'test/tools/rack/',
+      'test/rack/',
       'test/systemd/',
       'test/docs/real-',
       'test/contract/containers',
@@ -182,6 +182,7 @@ export const groups = [
       'test/scripts/set-up',
       'test/grub/',
     ],
+    except: ['test/rack/cli'],
   },
   // These tests run alone, because they measure time: a machine with a new address must reconnect within one second,
   // and the startup time of the binary is compared with that of an empty program.

@@ -4,6 +4,7 @@
  */
 import { existsSync, readdirSync } from 'node:fs'
 import { inRoot, pinnedNode, run } from './project.mjs'
+import { rackLauncher } from './rack-launcher.mjs'
 import { TapReader } from './tap-reader.mjs'
 
 /**
@@ -128,7 +129,7 @@ async function runWorker(next, onFile, { ownMounts, isQuick, isLowPriority }) {
   return code
 }
 
-/** A copy of `stateRoot` in `src/tools/rack/names.ts`, because this script cannot import TypeScript. */
+/** A copy of `stateRoot` in `rack/names.ts`, because this script cannot import TypeScript. */
 const racksDirectory = '/var/tmp/jangada-rack'
 
 /**
@@ -138,6 +139,6 @@ const racksDirectory = '/var/tmp/jangada-rack'
 async function removeRacksOf(pid) {
   const names = existsSync(racksDirectory) ? readdirSync(racksDirectory) : []
   for (const name of names.filter((each) => each.slice(1) === String(pid))) {
-    await run(inRoot('dist/jangada'), ['rack', 'down', '--name', name])
+    await run(rackLauncher, ['down', '--name', name])
   }
 }

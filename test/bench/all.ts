@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { systemClock } from '../../src/platform/clock.ts'
-import { onInterrupt } from '../../src/tools/rack/processes/interrupt.ts'
+import { onInterrupt } from '../../rack/processes/interrupt.ts'
 import type { Progress } from './benchmark.ts'
 
 export interface Outcome {

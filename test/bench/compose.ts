@@ -3,13 +3,13 @@
  * same containers are started with `docker run` on three engines, and with `docker stack deploy`. No image has to be
  * pulled.
  */
-import { jangadaPath } from '../../src/tools/rack/cluster.ts'
-import { hostNames } from '../../src/tools/rack/demo/expected-state.ts'
-import { engineSocket } from '../../src/tools/rack/host/engine.ts'
-import { busyboxImage } from '../../src/tools/rack/lifecycle/images.ts'
-import type { Rack } from '../../src/tools/rack/rack.ts'
-import { requestSocket } from '../../src/tools/rack/host/socket.ts'
-import { until } from '../../src/tools/rack/until.ts'
+import { jangadaPath } from '../../rack/cluster.ts'
+import { hostNames } from '../../rack/demo/expected-state.ts'
+import { engineSocket } from '../../rack/host/engine.ts'
+import { busyboxImage } from '../../rack/lifecycle/images.ts'
+import type { Rack } from '../../rack/rack.ts'
+import { requestSocket } from '../../rack/host/socket.ts'
+import { until } from '../../rack/until.ts'
 import { startSwarm, swarmImage } from './failover-swarm.ts'
 import { type Figure, median } from './figures.ts'
 import { withRack } from './rack.ts'

@@ -5,7 +5,7 @@ import path from 'node:path'
 import { downloadPackages } from '../../src/tools/image/apt-download.ts'
 import { machineSources } from '../../src/tools/image/build.ts'
 import { sourceLines } from '../../src/tools/image/packages.ts'
-import { runOrThrow } from '../../src/tools/rack/processes/processes.ts'
+import { runOrThrow } from '../../rack/processes/processes.ts'
 
 const cacheDirectory = path.join(import.meta.dirname, '../../.cache/debian-programs')
 const fetchTimeoutMs = 300_000

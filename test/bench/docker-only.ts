@@ -2,9 +2,9 @@
  * Measures how long Docker takes to start containers without a cluster. Every failover includes
  * this time, and Jangada cannot reduce it. It depends mostly on the machine.
  */
-import type { Rack } from '../../src/tools/rack/rack.ts'
-import { engineSocket } from '../../src/tools/rack/host/engine.ts'
-import { requestSocket } from '../../src/tools/rack/host/socket.ts'
+import type { Rack } from '../../rack/rack.ts'
+import { engineSocket } from '../../rack/host/engine.ts'
+import { requestSocket } from '../../rack/host/socket.ts'
 
 const timeoutMs = 60_000
 

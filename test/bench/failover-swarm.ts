@@ -4,12 +4,12 @@
  * registry on each host.
  */
 import { sleep } from '../../src/ports/clock.ts'
-import { serveRegistry } from '../../src/tools/rack/demo/blank-steps.ts'
-import { cutPowerAndWait } from '../../src/tools/rack/demo/failover.ts'
-import { hostNames } from '../../src/tools/rack/demo/expected-state.ts'
-import { containersOn, isRunning } from '../../src/tools/rack/demo/view.ts'
-import type { Rack } from '../../src/tools/rack/rack.ts'
-import { until } from '../../src/tools/rack/until.ts'
+import { serveRegistry } from '../../rack/demo/blank-steps.ts'
+import { cutPowerAndWait } from '../../rack/demo/failover.ts'
+import { hostNames } from '../../rack/demo/expected-state.ts'
+import { containersOn, isRunning } from '../../rack/demo/view.ts'
+import type { Rack } from '../../rack/rack.ts'
+import { until } from '../../rack/until.ts'
 
 export interface SwarmCut {
   readonly victim: string

@@ -10,7 +10,7 @@ import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { deadlines } from '../../src/core/liveness/deadlines.ts'
 import { sleep } from '../../src/ports/clock.ts'
-import { cutPowerAndWait, canMove } from '../../src/tools/rack/demo/failover.ts'
+import { cutPowerAndWait, canMove } from '../../rack/demo/failover.ts'
 import {
   addExpectedUnits,
   hostNames,
@@ -21,11 +21,11 @@ import {
   type ExpectedUnits,
   waitForStatus,
   votersOf,
-} from '../../src/tools/rack/demo/expected-state.ts'
-import { requestNode, containersOn, isRunning } from '../../src/tools/rack/demo/view.ts'
-import { inspectContainerStart } from '../../src/tools/rack/host/engine.ts'
-import type { Rack } from '../../src/tools/rack/rack.ts'
-import { until } from '../../src/tools/rack/until.ts'
+} from '../../rack/demo/expected-state.ts'
+import { requestNode, containersOn, isRunning } from '../../rack/demo/view.ts'
+import { inspectContainerStart } from '../../rack/host/engine.ts'
+import type { Rack } from '../../rack/rack.ts'
+import { until } from '../../rack/until.ts'
 import { timeDockerOnlyStart } from './docker-only.ts'
 import { type Figure, median, medianAndWorst } from './figures.ts'
 import { swarmCuts } from './failover-swarm.ts'

@@ -7,8 +7,8 @@ import { tmpdir } from 'node:os'
 import path from 'node:path'
 import type { StatusReport } from '../../src/node/api/response-schemas.ts'
 import { sleep } from '../../src/ports/clock.ts'
-import { nodeService } from '../../src/tools/rack/cluster.ts'
-import { binaryFile } from '../../src/tools/rack/demo/scripts.ts'
+import { nodeService } from '../../rack/cluster.ts'
+import { binaryFile } from '../../rack/demo/scripts.ts'
 import {
   addExpectedUnits,
   jangada,
@@ -16,9 +16,9 @@ import {
   type ExpectedUnits,
   waitForStatus,
   votersOf,
-} from '../../src/tools/rack/demo/expected-state.ts'
-import { runOrThrow } from '../../src/tools/rack/processes/processes.ts'
-import type { Rack } from '../../src/tools/rack/rack.ts'
+} from '../../rack/demo/expected-state.ts'
+import { runOrThrow } from '../../rack/processes/processes.ts'
+import type { Rack } from '../../rack/rack.ts'
 import { type Figure, median } from './figures.ts'
 import { withRack } from './rack.ts'
 

@@ -5,9 +5,9 @@
  */
 import { performance } from 'node:perf_hooks'
 import { setTimeout as pause } from 'node:timers/promises'
-import { leaderOf, waitForStatus, votersOf } from '../../src/tools/rack/demo/expected-state.ts'
-import { statusOf } from '../../src/tools/rack/demo/view.ts'
-import type { Rack } from '../../src/tools/rack/rack.ts'
+import { leaderOf, waitForStatus, votersOf } from '../../rack/demo/expected-state.ts'
+import { statusOf } from '../../rack/demo/view.ts'
+import type { Rack } from '../../rack/rack.ts'
 import { openHttp } from './consensus/http-connection.ts'
 import { type Figure, median, quantile } from './figures.ts'
 import { withRack } from './rack.ts'

@@ -1,6 +1,6 @@
 /** Describes where a benchmark ran. */
 import { cpus, loadavg } from 'node:os'
-import { runOrThrow } from '../../src/tools/rack/processes/processes.ts'
+import { runOrThrow } from '../../rack/processes/processes.ts'
 
 export const commitNow = async (): Promise<string> =>
   (await runOrThrow(['git', '-C', import.meta.dirname, 'rev-parse', '--short', 'HEAD'])).trim()

@@ -4,10 +4,10 @@
  */
 import path from 'node:path'
 import type { MachinesResponse } from '../../src/node/api/response-schemas.ts'
-import { jangadaPath, waitForNode } from '../../src/tools/rack/cluster.ts'
-import { busyboxImage } from '../../src/tools/rack/lifecycle/images.ts'
-import type { Rack } from '../../src/tools/rack/rack.ts'
-import { until } from '../../src/tools/rack/until.ts'
+import { jangadaPath, waitForNode } from '../../rack/cluster.ts'
+import { busyboxImage } from '../../rack/lifecycle/images.ts'
+import type { Rack } from '../../rack/rack.ts'
+import { until } from '../../rack/until.ts'
 import { sleep } from '../../src/ports/clock.ts'
 import {
   serviceDefaults,

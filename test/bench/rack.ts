@@ -1,13 +1,13 @@
 /** Starts a cluster on a rack (machines simulated on one computer) for one benchmark, and removes it afterwards. */
 import path from 'node:path'
-import { bringUpCluster, type ClusterOptions } from '../../src/tools/rack/cluster.ts'
-import { binaryFile } from '../../src/tools/rack/demo/scripts.ts'
-import { onInterrupt } from '../../src/tools/rack/processes/interrupt.ts'
-import { rackDown, rackUp } from '../../src/tools/rack/lifecycle/lifecycle.ts'
-import { runOrThrow } from '../../src/tools/rack/processes/processes.ts'
-import type { Rack } from '../../src/tools/rack/rack.ts'
-import type { RackDependencies } from '../../src/tools/rack/until.ts'
-import { rackDependencies } from '../tools/rack/dependencies.ts'
+import { bringUpCluster, type ClusterOptions } from '../../rack/cluster.ts'
+import { binaryFile } from '../../rack/demo/scripts.ts'
+import { onInterrupt } from '../../rack/processes/interrupt.ts'
+import { rackDown, rackUp } from '../../rack/lifecycle/lifecycle.ts'
+import { runOrThrow } from '../../rack/processes/processes.ts'
+import type { Rack } from '../../rack/rack.ts'
+import type { RackDependencies } from '../../rack/until.ts'
+import { rackDependencies } from '../rack/dependencies.ts'
 
 /** The number of racks that this process has started. Two may be up at the same time. */
 let rackCount = 0

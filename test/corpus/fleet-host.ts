@@ -6,10 +6,10 @@
  * capabilities for the computer's disks and kernel, harmful programs are stubs, and containers run only the stub image.
  */
 import path from 'node:path'
-import { engineSocket } from '../../src/tools/rack/host/engine.ts'
-import type { Rack } from '../../src/tools/rack/rack.ts'
-import { requestSocket, requestTimeoutMs } from '../../src/tools/rack/host/socket.ts'
-import { orUndefined } from '../../src/tools/rack/until.ts'
+import { engineSocket } from '../../rack/host/engine.ts'
+import type { Rack } from '../../rack/rack.ts'
+import { requestSocket, requestTimeoutMs } from '../../rack/host/socket.ts'
+import { orUndefined } from '../../rack/until.ts'
 import { readHostFile, waitFor } from '../scenarios/rack-fixture.ts'
 import type { Case } from './fleet-cases.ts'
 

@@ -7,7 +7,7 @@ import { execFileSync } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { createServer } from 'node:http'
 import { gzipSync } from 'node:zlib'
-import { buildBusyboxImage } from '../../src/tools/rack/lifecycle/images.ts'
+import { buildBusyboxImage } from '../../rack/lifecycle/images.ts'
 
 const [port = '', directory = ''] = process.argv.slice(2)
 const program = `case "$1" in *true | *echo) exit ;; esac; [ -d /opt/bin -o -d /target ] && exit

@@ -112,7 +112,7 @@ t.test('the parser accepts every jangada command of every page', async (t) => {
   const refused: string[] = []
   for (const page of [...pages, ...others.map(readPage)]) {
     for (const command of [...page.commands, ...page.inlineCommands]) {
-      if (!/^(dist\/)?jangada /.test(command.text)) continue
+      if (!/^(dist\/)?jangada(-rack)? /.test(command.text)) continue
       const { refusal, isComplete } = await parseJangada(command.text)
       const problem = isComplete || page.inlineCommands.includes(command) ? refusal : 'incomplete'
       if (problem !== undefined) refused.push(`${command.location}: ${command.text}: ${problem}`)
@@ -122,11 +122,16 @@ t.test('the parser accepts every jangada command of every page', async (t) => {
 })
 
 t.test('the parser accepts every example of the help texts', async (t) => {
-  const examples = globSync(`${repository}/src/tools/cli/**/*.ts`)
-    .flatMap((file) => [
-      ...readFileSync(file, 'utf8').matchAll(/(?<!usage\(\s*)(['"])\$0 (.*?)\1,/g),
-    ])
-    .map(([, , words]) => `jangada ${words}`)
+  const examplesIn = (program: string, files: string): string[] =>
+    globSync(`${repository}/${files}`)
+      .flatMap((file) => [
+        ...readFileSync(file, 'utf8').matchAll(/(?<!usage\(\s*)(['"])\$0 (.*?)\1,/g),
+      ])
+      .map(([, , words]) => `${program} ${words}`)
+  const examples = [
+    ...examplesIn('jangada', 'src/tools/cli/**/*.ts'),
+    ...examplesIn('jangada-rack', 'rack/cli.ts'),
+  ]
   t.ok(examples.length > 50)
   const refused: string[] = []
   for (const example of examples) {

@@ -1,7 +1,7 @@
 /** Builds `fleetctl` from fleet's last commit, with Debian's Go. Neither Debian nor npm has the program. */
 import { existsSync } from 'node:fs'
 import path from 'node:path'
-import { runOrThrow } from '../../src/tools/rack/processes/processes.ts'
+import { runOrThrow } from '../../rack/processes/processes.ts'
 import { debianPrograms } from '../bench/debian-programs.ts'
 import { repository } from './pages.ts'
 

@@ -11,7 +11,7 @@ import type { Story } from './story.ts'
  * `situation-stories.ts` tests them.
  */
 const needsSpecialMachineState = new RegExp(
-  '^dist/|wal\\.aside|^jangada (rack|init|up|join|leave|recover|accept-hardware|admit|power|upgrade|' +
+  '^dist/|^jangada-rack |wal\\.aside|^jangada (init|up|join|leave|recover|accept-hardware|admit|power|upgrade|' +
     'image (build|import)|snapshot restore|volumes forget)\\b',
 )
 

@@ -18,7 +18,7 @@ const demo: readonly Story[] = [
   {
     page: 'docs/getting-started.md',
     steps: {
-      'dist/jangada rack exec': { answers: { 'root@n1': 'hostname; exit' } },
+      'dist/jangada-rack exec': { answers: { 'root@n1': 'hostname; exit' } },
       'jangada logs': { prints: /greeter 1 runs on n\d/, retriesUntilSuccess: true },
       'jangada units': { prints: /(greeter@\d.* running +n\d\n){6}/, retriesUntilSuccess: true },
       'jangada events': { prints: /n2.* lost/, retriesUntilSuccess: true },
@@ -28,10 +28,10 @@ const demo: readonly Story[] = [
     page: 'README.md',
     selects: inSections('Compose files'),
     steps: {
-      'dist/jangada rack exec n1 -- jangada compose -f': { before: 'dist/jangada rack up' },
+      'dist/jangada-rack exec n1 -- jangada compose -f': { before: 'dist/jangada-rack up' },
     },
   },
-  { page: 'README.md', selects: beginsWith(/^dist\/jangada rack (power|down)/) },
+  { page: 'README.md', selects: beginsWith(/^dist\/jangada-rack (power|down)/) },
 ]
 
 const start: readonly Story[] = [{ page: 'README.md', selects: inSections('Two commands') }]

@@ -28,7 +28,7 @@ export interface OtherCommand extends Command {
 export interface Page {
   /** The commands of the `sh` and `console` blocks. */
   readonly commands: Command[]
-  /** The `jangada …` commands within sentences and tables. */
+  /** The `jangada …` and `jangada-rack …` commands within sentences and tables. */
   readonly inlineCommands: Command[]
   /** The commands of other programs within sentences and tables. */
   readonly otherCommands: OtherCommand[]
@@ -53,7 +53,7 @@ export function isTestOrBenchmark({ text }: Command): boolean {
 }
 
 const markdown = new MarkdownIt({ html: true })
-const jangadaCommand = /^(\$ )?(dist\/)?jangada [\w-]/m
+const jangadaCommand = /^(\$ )?(dist\/)?jangada(-rack)? [\w-]/m
 
 /** Most inline code is a key, a value or a message. Code that begins with one of these programs is a command. */
 const otherPrograms = new Set(

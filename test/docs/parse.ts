@@ -1,4 +1,5 @@
-/** Checks a command with the real parser of `jangada`, without running the command's handler. */
+/** Checks a command with the real parser of `jangada` or `jangada-rack`, without running the command's handler. */
+import { createRackParser } from '../../rack/cli.ts'
 import { isJangadaError } from '../../src/base/errors.ts'
 import { createParser, normalizeArguments } from '../../src/tools/cli/main.ts'
 
@@ -21,9 +22,10 @@ function argumentsOf(text: string): string[] {
     .map((word) => examples[word] ?? word.replace(/['"]/g, ''))
 }
 
-async function refusalOf(args: readonly string[]): Promise<string | undefined> {
+async function refusalOf(args: readonly string[], isRack: boolean): Promise<string | undefined> {
   const accepted = new Error('the parser has accepted the command')
-  const parser = createParser({ version: '0.1.0' }, args[0]).middleware(() => {
+  const parser = isRack ? createRackParser() : createParser({ version: '0.1.0' }, args[0])
+  parser.middleware(() => {
     throw accepted
   })
   try {
@@ -59,7 +61,7 @@ export async function parseJangada(text: string): Promise<Parsed> {
 async function completeAndParse(text: string): Promise<Parsed> {
   const args = argumentsOf(text)
   for (let added = 0; ; added += 1) {
-    const refusal = await refusalOf(args)
+    const refusal = await refusalOf(args, /^\S*jangada-rack /.test(text))
     if (refusal?.endsWith('needs a subcommand') && args.at(-1) === /"(.*)"/.exec(refusal)?.[1]) {
       return { refusal: undefined, isComplete: false }
     }

@@ -224,8 +224,8 @@ const npmScripts: readonly Story[] = [
       'npm run build:image': { after: 'test -s dist/jangada-image.tar.zst' },
       'npm start -- --help': { prints: /--keep[^]*--no-blank/ },
       'npm start -- --keep': {
-        prints: /To remove them: dist\/jangada rack down/,
-        after: 'dist/jangada rack exec n1 -- jangada units',
+        prints: /To remove them: dist\/jangada-rack down/,
+        after: 'dist/jangada-rack exec n1 -- jangada units',
       },
       'npm start -- --no-blank': { prints: /^(?![^]*Booted b1)[^]*Nothing keeps running/ },
     },

@@ -1,7 +1,7 @@
 /** Runs the documented commands on a real cluster. `test/long/docs.ts` runs the slow ones. */
 import path from 'node:path'
 import t from 'tap'
-import { votersOf, waitForStatus } from '../../src/tools/rack/demo/expected-state.ts'
+import { votersOf, waitForStatus } from '../../rack/demo/expected-state.ts'
 import { etcdPrograms } from '../bench/debian-programs.ts'
 import { startRack } from '../scenarios/rack-fixture.ts'
 import { quickStories } from './quick-stories.ts'

@@ -180,16 +180,16 @@ const ownRack: readonly Story[] = [
   {
     page,
     commands: findDocumentedCommands(
-      'dist/jangada rack up',
-      'dist/jangada rack exec n1 --',
-      'dist/jangada rack dashboard n1',
-      'jangada rack dashboard n1',
+      'dist/jangada-rack up',
+      'dist/jangada-rack exec n1 --',
+      'dist/jangada-rack dashboard n1',
+      'jangada-rack dashboard n1',
     ),
     steps: {
       // The page says to put these words before a command.
-      'dist/jangada rack exec': { replace: { ' --': ' -- jangada machines' }, prints: /n3/ },
-      'dist/jangada rack dashboard': { interruptsAfterOutput: true, prints: /127\.0\.0\.1/ },
-      'jangada rack dashboard': {
+      'dist/jangada-rack exec': { replace: { ' --': ' -- jangada machines' }, prints: /n3/ },
+      'dist/jangada-rack dashboard': { interruptsAfterOutput: true, prints: /127\.0\.0\.1/ },
+      'jangada-rack dashboard': {
         on: 'computer',
         before: 'PATH=$PWD/dist:$PATH',
         interruptsAfterOutput: true,
@@ -204,14 +204,14 @@ const power: readonly Story[] = [
   {
     page,
     commands: findDocumentedCommands(
-      'jangada rack wake-on-lan',
+      'jangada-rack wake-on-lan',
       'jangada power off n4',
       'jangada power on n4',
       'jangada power off n4 --force',
     ),
     steps: {
       // The command runs in the background, and ends with the rack.
-      'jangada rack': {
+      'jangada-rack': {
         on: 'computer',
         before: 'PATH=$PWD/dist:$PATH',
         replace: { 'wake-on-lan': 'wake-on-lan >woken &' },
@@ -225,8 +225,8 @@ const power: readonly Story[] = [
       // A machine that cannot enable Wake-on-LAN needs `--force`.
       'jangada power off n4 --force': {
         on: 'computer',
-        before: `jangada rack exec n4 -- ln -sf /bin/false /usr/local/sbin/ethtool
-          jangada() { dist/jangada rack exec n1 -- jangada "$@"; }
+        before: `jangada-rack exec n4 -- ln -sf /bin/false /usr/local/sbin/ethtool
+          jangada() { dist/jangada-rack exec n1 -- jangada "$@"; }
           (jangada power off n4 2>&1 || true) | grep 'switch it off anyway'`,
         prints: /n4 is off/,
       },

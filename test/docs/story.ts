@@ -16,16 +16,16 @@ import {
 import path from 'node:path'
 import type { Test } from 'tap'
 import { systemClock } from '../../src/platform/clock.ts'
-import type { RunResult } from '../../src/tools/rack/processes/processes.ts'
-import type { Rack } from '../../src/tools/rack/rack.ts'
+import type { RunResult } from '../../rack/processes/processes.ts'
+import type { Rack } from '../../rack/rack.ts'
 import { timeLimit } from '../../src/platform/time-limits.ts'
-import { orUndefined, until } from '../../src/tools/rack/until.ts'
+import { orUndefined, until } from '../../rack/until.ts'
 import { type Command, isTestOrBenchmark, readPage, repository } from './pages.ts'
 
 export interface Step {
   /**
    * Where the command runs: on a host of the rack (the test cluster), or on the `computer` that runs the rack. The
-   * default is `computer` for `npm` and `dist/jangada` commands, and the story's host for all others.
+   * default is `computer` for `npm` and the programs in `dist`, and the story's host for all others.
    */
   readonly on?: string
   /** Runs first, in the command's shell. */
@@ -199,7 +199,7 @@ export async function runStory(t: Test, stage: StoryEnvironment, story: Story): 
   for (const command of commandsOf(story)) {
     const own = steps[keyOf(story, command) ?? '']
     const step = { ...own, replace: { ...story.replace, ...own?.replace } }
-    const place = step.on ?? (/^(npm|dist\/jangada) /.test(command.text) ? 'computer' : on)
+    const place = step.on ?? (/^(npm|dist\/jangada(-rack)?) /.test(command.text) ? 'computer' : on)
     await mustRun(place, step.before)
     let failure: string | undefined
     const attempt = async (): Promise<true | undefined> => {

@@ -1,8 +1,8 @@
 /** Injects one fault at a time into a cluster of five machines, usually on the leader's machine. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { SeededRandom } from '../../src/base/random.ts'
-import { nodeService } from '../../src/tools/rack/cluster.ts'
-import type { Rack } from '../../src/tools/rack/rack.ts'
+import { nodeService } from '../../rack/cluster.ts'
+import type { Rack } from '../../rack/rack.ts'
 
 export const faultNames = ['kill', 'partition', 'pause'] as const
 export type FaultName = (typeof faultNames)[number]

@@ -3,7 +3,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import t from 'tap'
-import { run } from '../../src/tools/rack/processes/processes.ts'
+import { run } from '../../rack/processes/processes.ts'
 
 const runHistory = (...args: string[]) =>
   run([process.execPath, path.join(import.meta.dirname, 'main.ts'), ...args])

@@ -8,11 +8,11 @@ import { cpSync, existsSync, mkdirSync, rmSync, symlinkSync } from 'node:fs'
 import path from 'node:path'
 import t, { type Test } from 'tap'
 import { systemBlockDevices } from '../../src/platform/host/block-devices.ts'
-import { diskFile, emulationArguments, serialLog } from '../../src/tools/rack/blank.ts'
-import { bringUpCluster, jangadaPath } from '../../src/tools/rack/cluster.ts'
-import { openRack, rackDown, rackUp } from '../../src/tools/rack/lifecycle/lifecycle.ts'
-import { defaultRackName, defaultStateDir } from '../../src/tools/rack/names.ts'
-import type { Rack } from '../../src/tools/rack/rack.ts'
+import { diskFile, emulationArguments, serialLog } from '../../rack/blank.ts'
+import { bringUpCluster, jangadaPath } from '../../rack/cluster.ts'
+import { openRack, rackDown, rackUp } from '../../rack/lifecycle/lifecycle.ts'
+import { defaultRackName, defaultStateDir } from '../../rack/names.ts'
+import type { Rack } from '../../rack/rack.ts'
 import { debianPrograms } from '../bench/debian-programs.ts'
 import { buildFleetctl } from '../docs/fleetctl.ts'
 import { runnableInlineCommands, inlineStory } from '../docs/inline-story.ts'
@@ -46,7 +46,7 @@ async function runStories(
  */
 function reserveDefaultRack(t: Test): void {
   if (existsSync(defaultStateDir(defaultRackName))) {
-    throw new Error('this computer has a rack. Remove it first: dist/jangada rack down')
+    throw new Error('this computer has a rack. Remove it first: dist/jangada-rack down')
   }
   t.teardown(async () => void (await rackDown(deps, {})))
 }

@@ -13,26 +13,16 @@ import { parseArgs } from 'node:util'
 import { describeError } from '../../src/base/errors.ts'
 import type { RowResult } from '../../src/core/jobs/results.ts'
 import type { JobInterruption, JobSummary } from '../../src/node/api/jobs/response-schemas.ts'
-import {
-  buildBinary,
-  formCluster,
-  removeRack,
-  startHosts,
-} from '../../src/tools/rack/demo/cluster-steps.ts'
-import {
-  examplesDirectory,
-  hostNames,
-  jangada,
-  stallMs,
-} from '../../src/tools/rack/demo/expected-state.ts'
-import { StepFailed, Steps } from '../../src/tools/rack/demo/steps.ts'
-import { containersOn, isRunning } from '../../src/tools/rack/demo/view.ts'
-import { onInterrupt } from '../../src/tools/rack/processes/interrupt.ts'
-import { snapshotSystem } from '../../src/tools/rack/lifecycle/leftovers.ts'
-import { rackDown } from '../../src/tools/rack/lifecycle/lifecycle.ts'
-import type { Rack } from '../../src/tools/rack/rack.ts'
-import { rackError, until } from '../../src/tools/rack/until.ts'
-import { rackDependencies } from '../tools/rack/dependencies.ts'
+import { buildBinary, formCluster, removeRack, startHosts } from '../../rack/demo/cluster-steps.ts'
+import { examplesDirectory, hostNames, jangada, stallMs } from '../../rack/demo/expected-state.ts'
+import { StepFailed, Steps } from '../../rack/demo/steps.ts'
+import { containersOn, isRunning } from '../../rack/demo/view.ts'
+import { onInterrupt } from '../../rack/processes/interrupt.ts'
+import { snapshotSystem } from '../../rack/lifecycle/leftovers.ts'
+import { rackDown } from '../../rack/lifecycle/lifecycle.ts'
+import type { Rack } from '../../rack/rack.ts'
+import { rackError, until } from '../../rack/until.ts'
+import { rackDependencies } from '../rack/dependencies.ts'
 import { buildLoadTestImage, loadTestBase } from './machines/load-test-image.ts'
 
 const example = path.join(examplesDirectory, 'load-test')

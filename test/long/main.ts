@@ -3,7 +3,7 @@
  * It builds the binary first, and uses the same V8 flags as the binary (scripts/lib/binary.mjs).
  */
 import { spawnSync } from 'node:child_process'
-import { runScript } from '../../src/tools/rack/demo/scripts.ts'
+import { runScript } from '../../rack/demo/scripts.ts'
 import { longTests } from './list.ts'
 
 const [name = '', ...rest] = process.argv.slice(2)

@@ -4,8 +4,8 @@
  *     npm run test:long -- power      (as root; the results are in docs/bench/power.md)
  */
 import t from 'tap'
-import { jangada, waitForStatus } from '../../src/tools/rack/demo/expected-state.ts'
-import { listenForWakeOnLan } from '../../src/tools/rack/wake-on-lan.ts'
+import { jangada, waitForStatus } from '../../rack/demo/expected-state.ts'
+import { listenForWakeOnLan } from '../../rack/wake-on-lan.ts'
 import { startRack, unitsOn, waitFor } from '../scenarios/rack-fixture.ts'
 import { UnitClient, unitFile } from '../scenarios/unit-client.ts'
 

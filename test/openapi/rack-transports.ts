@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { type IncomingMessage, request } from 'node:http'
 import { utf8 } from '../../src/base/encoding/bytes.ts'
-import type { Rack } from '../../src/tools/rack/rack.ts'
+import type { Rack } from '../../rack/rack.ts'
 import type { Transport } from './checked-api.ts'
 
 /** The Unix socket of the node on `host`. */

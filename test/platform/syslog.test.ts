@@ -11,8 +11,8 @@ import { parseSyslogServer } from '../../src/base/logs/syslog.ts'
 import { formatSyslogMessage } from '../../src/core/logs/syslog-message.ts'
 import { systemClock } from '../../src/platform/clock.ts'
 import { systemSyslog } from '../../src/platform/syslog.ts'
-import { runOrThrow } from '../../src/tools/rack/processes/processes.ts'
-import { until } from '../../src/tools/rack/until.ts'
+import { runOrThrow } from '../../rack/processes/processes.ts'
+import { until } from '../../rack/until.ts'
 import { debianPrograms } from '../bench/debian-programs.ts'
 
 async function freePort(): Promise<number> {

@@ -4,9 +4,9 @@
  */
 import path from 'node:path'
 import type { ProjectRow, ProjectsResponse } from '../../src/node/api/projects/response-schemas.ts'
-import { requestNode } from '../../src/tools/rack/demo/view.ts'
-import type { Rack } from '../../src/tools/rack/rack.ts'
-import { until } from '../../src/tools/rack/until.ts'
+import { requestNode } from '../../rack/demo/view.ts'
+import type { Rack } from '../../rack/rack.ts'
+import { until } from '../../rack/until.ts'
 import { readHostFile } from './rack-fixture.ts'
 import type { RequestsReport } from './steady-requests.ts'
 

@@ -4,9 +4,9 @@
  */
 import t from 'tap'
 import type { ProjectRow } from '../../src/node/api/projects/response-schemas.ts'
-import { jangadaPath, waitForNode } from '../../src/tools/rack/cluster.ts'
-import { readyMachines, waitForStatus } from '../../src/tools/rack/demo/expected-state.ts'
-import { until } from '../../src/tools/rack/until.ts'
+import { jangadaPath, waitForNode } from '../../rack/cluster.ts'
+import { readyMachines, waitForStatus } from '../../rack/demo/expected-state.ts'
+import { until } from '../../rack/until.ts'
 import { serviceDefaults, pageAt, type Project, projectOn, waitOptions } from './compose-fixture.ts'
 import { startRack } from './rack-fixture.ts'
 

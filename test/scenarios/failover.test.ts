@@ -2,9 +2,9 @@
 import t, { type Test } from 'tap'
 import type { StatusReport } from '../../src/node/api/response-schemas.ts'
 import { sleep } from '../../src/ports/clock.ts'
-import { waitForNode, clusterStateDir } from '../../src/tools/rack/cluster.ts'
-import { waitForSameStatus, containerStarts } from '../../src/tools/rack/demo/cluster-steps.ts'
-import { cutPowerAndWait, canMove } from '../../src/tools/rack/demo/failover.ts'
+import { waitForNode, clusterStateDir } from '../../rack/cluster.ts'
+import { waitForSameStatus, containerStarts } from '../../rack/demo/cluster-steps.ts'
+import { cutPowerAndWait, canMove } from '../../rack/demo/failover.ts'
 import {
   jangada,
   makeLeader,
@@ -13,9 +13,9 @@ import {
   waitForUnits,
   waitForStatus,
   votersOf,
-} from '../../src/tools/rack/demo/expected-state.ts'
-import { containersOn, isRunning } from '../../src/tools/rack/demo/view.ts'
-import { until } from '../../src/tools/rack/until.ts'
+} from '../../rack/demo/expected-state.ts'
+import { containersOn, isRunning } from '../../rack/demo/view.ts'
+import { until } from '../../rack/until.ts'
 import {
   killEngine,
   restartNode,

@@ -6,18 +6,18 @@ import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import t from 'tap'
 import { sleep } from '../../src/ports/clock.ts'
-import { waitForNode, clusterStateDir, jangadaPath } from '../../src/tools/rack/cluster.ts'
-import { serveRegistry } from '../../src/tools/rack/demo/blank-steps.ts'
-import { containerStarts } from '../../src/tools/rack/demo/cluster-steps.ts'
+import { waitForNode, clusterStateDir, jangadaPath } from '../../rack/cluster.ts'
+import { serveRegistry } from '../../rack/demo/blank-steps.ts'
+import { containerStarts } from '../../rack/demo/cluster-steps.ts'
 import {
   jangada,
   makeLeader,
   readyMachines,
   waitForStatus,
   votersOf,
-} from '../../src/tools/rack/demo/expected-state.ts'
-import { requestNode, statusOf } from '../../src/tools/rack/demo/view.ts'
-import { until } from '../../src/tools/rack/until.ts'
+} from '../../rack/demo/expected-state.ts'
+import { requestNode, statusOf } from '../../rack/demo/view.ts'
+import { until } from '../../rack/until.ts'
 import { UnitClient, unitFile } from './unit-client.ts'
 import {
   killEngine,

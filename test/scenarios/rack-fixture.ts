@@ -11,7 +11,7 @@ import {
   type ClusterOptions,
   clusterStateDir,
   nodeService,
-} from '../../src/tools/rack/cluster.ts'
+} from '../../rack/cluster.ts'
 import {
   exampleFiles,
   addExpectedUnits,
@@ -22,18 +22,13 @@ import {
   waitForStatus,
   waitForUnits,
   type ExpectedUnits,
-} from '../../src/tools/rack/demo/expected-state.ts'
-import { containersOn, isRunning, statusOf } from '../../src/tools/rack/demo/view.ts'
-import {
-  openRack,
-  rackDown,
-  type RackOptions,
-  rackUp,
-} from '../../src/tools/rack/lifecycle/lifecycle.ts'
-import { findLeftovers, snapshotSystem } from '../../src/tools/rack/lifecycle/leftovers.ts'
-import type { Rack } from '../../src/tools/rack/rack.ts'
-import { orUndefined, until } from '../../src/tools/rack/until.ts'
-import { rackDependencies } from '../tools/rack/dependencies.ts'
+} from '../../rack/demo/expected-state.ts'
+import { containersOn, isRunning, statusOf } from '../../rack/demo/view.ts'
+import { openRack, rackDown, type RackOptions, rackUp } from '../../rack/lifecycle/lifecycle.ts'
+import { findLeftovers, snapshotSystem } from '../../rack/lifecycle/leftovers.ts'
+import type { Rack } from '../../rack/rack.ts'
+import { orUndefined, until } from '../../rack/until.ts'
+import { rackDependencies } from '../rack/dependencies.ts'
 
 export const deps = rackDependencies()
 const binary = path.join(import.meta.dirname, '../../dist/jangada')

@@ -1,7 +1,7 @@
 /** Compose projects that are spread over three hosts with real engines. n4 is a client outside the cluster. */
 import t from 'tap'
-import { jangadaPath, nodeService, startNode } from '../../src/tools/rack/cluster.ts'
-import { until } from '../../src/tools/rack/until.ts'
+import { jangadaPath, nodeService, startNode } from '../../rack/cluster.ts'
+import { until } from '../../rack/until.ts'
 import {
   serviceDefaults,
   machinesOf,

@@ -10,10 +10,10 @@ import type {
   WhyResponse,
 } from '../../src/node/api/response-schemas.ts'
 import { sleep } from '../../src/ports/clock.ts'
-import { hostNames } from '../../src/tools/rack/demo/expected-state.ts'
-import { requestNode, containersOn, isRunning } from '../../src/tools/rack/demo/view.ts'
-import type { Rack } from '../../src/tools/rack/rack.ts'
-import { until } from '../../src/tools/rack/until.ts'
+import { hostNames } from '../../rack/demo/expected-state.ts'
+import { requestNode, containersOn, isRunning } from '../../rack/demo/view.ts'
+import type { Rack } from '../../rack/rack.ts'
+import { until } from '../../rack/until.ts'
 
 const settleTimeoutMs = 60_000
 const pollMs = 150

@@ -6,15 +6,10 @@ import { writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import t from 'tap'
 import { sleep } from '../../src/ports/clock.ts'
-import { containerStarts } from '../../src/tools/rack/demo/cluster-steps.ts'
-import {
-  jangada,
-  readyMachines,
-  waitForStatus,
-  votersOf,
-} from '../../src/tools/rack/demo/expected-state.ts'
-import { containersOn, requestNode, statusOf } from '../../src/tools/rack/demo/view.ts'
-import { until } from '../../src/tools/rack/until.ts'
+import { containerStarts } from '../../rack/demo/cluster-steps.ts'
+import { jangada, readyMachines, waitForStatus, votersOf } from '../../rack/demo/expected-state.ts'
+import { containersOn, requestNode, statusOf } from '../../rack/demo/view.ts'
+import { until } from '../../rack/until.ts'
 import { UnitClient, unitFile } from './unit-client.ts'
 import { restartNode, startRack, unitsOn, waitFor, waitForLeader } from './rack-fixture.ts'
 

@@ -2,7 +2,7 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { type Browser, defaultArgs, launch } from 'puppeteer-core'
-import { runOrThrow } from '../../src/tools/rack/processes/processes.ts'
+import { runOrThrow } from '../../rack/processes/processes.ts'
 import { screens } from './browser.ts'
 import { unpackPackages } from './debian-packages.ts'
 

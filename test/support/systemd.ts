@@ -13,9 +13,9 @@ import {
   killAll,
   readCgroupLayout,
   removeCgroups,
-} from '../../src/tools/rack/processes/cgroups.ts'
-import { runOrThrow, run } from '../../src/tools/rack/processes/processes.ts'
-import { rackDependencies } from '../tools/rack/dependencies.ts'
+} from '../../rack/processes/cgroups.ts'
+import { runOrThrow, run } from '../../rack/processes/processes.ts'
+import { rackDependencies } from '../rack/dependencies.ts'
 
 export const cannotRunSystemd: string | false =
   process.getuid?.() === 0 ? false : 'namespaces and mounts need root'

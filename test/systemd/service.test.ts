@@ -108,8 +108,8 @@ docker ps --all --format '{{.Status}}' $once >/out/fenced
 docker ps --quiet $web >/out/container-after-stop
 `
 
-const loadImage = `import { loadImage } from '/jangada/src/tools/rack/host/engine.ts'
-import { buildBusyboxImage } from '/jangada/src/tools/rack/lifecycle/images.ts'
+const loadImage = `import { loadImage } from '/jangada/rack/host/engine.ts'
+import { buildBusyboxImage } from '/jangada/rack/lifecycle/images.ts'
 await loadImage(1, await buildBusyboxImage('/tmp'))
 `
 

@@ -38,7 +38,7 @@ export const importRules: Readonly<Record<string, Rule>> = {
   'tools/cli': {
     folders: ['base', 'core/units', 'core/trust', 'core/compose', 'core/jobs'],
     packages: ['yargs', 'csv-parse', 'csv-stringify'],
-    types: ['ports', 'node/api', 'daemon', 'tools/rack', 'tools/offline'],
+    types: ['ports', 'node/api', 'daemon', 'tools/offline'],
   },
   platform: {
     folders: ['base', 'ports'],
@@ -70,6 +70,11 @@ export const importRules: Readonly<Record<string, Rule>> = {
     packages: [...nodeBuiltins, 'tar-stream', 'yaml'],
   },
   daemon: { folders: ['base', 'ports', 'core', 'node', 'platform'], packages: nodeBuiltins },
+  // The folder `rack`, beside `src`. No other rule lists it, so `src` cannot import it.
+  rack: {
+    folders: ['base', 'ports', 'core', 'node', 'platform', 'tools/cli'],
+    packages: [...nodeBuiltins, 'yargs'],
+  },
   main: {
     folders: ['base', 'ports', 'core', 'node', 'platform', 'tools', 'daemon'],
     packages: nodeBuiltins,
@@ -77,8 +82,8 @@ export const importRules: Readonly<Record<string, Rule>> = {
 }
 
 /**
- * `src/core/raft/log.ts` → `core/raft`; all of `src/platform` counts as one folder, and `main.ts` counts as a
- * folder of its own.
+ * `src/core/raft/log.ts` → `core/raft`; all of `src/platform` counts as one folder, and so does all of `rack`.
+ * `src/main.ts` counts as a folder of its own.
  */
 export function folderOf(file: string): string {
   const [first = '', second = '', third] = file.replace(/^src\//, '').split('/')

@@ -40,8 +40,8 @@ export interface CommandContext {
 
 export type GlobalArguments = CommandContext & InferredOptionTypes<typeof globalOptions>
 
-interface CommandDefinition<T> extends Omit<CommandModule, 'builder' | 'handler'> {
-  readonly builder: (yargs: Argv<GlobalArguments>) => Argv<T>
+export interface CommandDefinition<T, Global> extends Omit<CommandModule, 'builder' | 'handler'> {
+  readonly builder: (yargs: Argv<Global>) => Argv<T>
   readonly handler: (args: Arguments<T>) => Promise<void>
   /**
    * Set this if the handler reads `wordsAfterDashes`. Other commands refuse arguments after `--`, which yargs would
@@ -51,7 +51,9 @@ interface CommandDefinition<T> extends Omit<CommandModule, 'builder' | 'handler'
 }
 
 /** Defines a command module. The handler's argument type is inferred from the options that the builder declares. */
-export const defineCommand = <T>(definition: CommandDefinition<T>): CommandModule =>
+export const defineCommand = <T, Global = GlobalArguments>(
+  definition: CommandDefinition<T, Global>,
+): CommandModule =>
   ({
     ...definition,
     handler: async (args: Arguments<T>) => {
@@ -61,7 +63,7 @@ export const defineCommand = <T>(definition: CommandDefinition<T>): CommandModul
       await definition.handler(args)
     },
     // Without `nargs` for the positional arguments, yargs would treat a lone "-" as an option and drop it.
-    builder: (yargs: Argv<GlobalArguments>) =>
+    builder: (yargs: Argv<Global>) =>
       definition
         .builder(yargs)
         .nargs(

@@ -39,7 +39,6 @@ import { members } from './members/members.ts'
 import { quorum } from './members/quorum.ts'
 import { leases } from './network/leases.ts'
 import { subnets } from './network/subnets.ts'
-import { rack } from './rack.ts'
 import { recover } from './snapshots/recover.ts'
 import { snapshot } from './snapshots/snapshot.ts'
 import { destroy } from './unit-changes/destroy.ts'
@@ -72,5 +71,5 @@ export const commands: readonly CommandModule[] = [
   ...[init, up, token, join, admit, user, ca],
   ...[image, profiles, subnets, leases, secret, registry],
   ...[events, alerts, audit, settings, upgrade, quorum, members, leader, snapshot, recover, kv],
-  ...[context, completion, docs, version, rack],
+  ...[context, completion, docs, version],
 ]

@@ -14,7 +14,6 @@ import type { Terminal } from '../../ports/terminal.ts'
 import type { RecoveryPlan } from '../offline/recover.ts'
 import type { RestorePlan } from '../offline/restore.ts'
 import type { SnapshotReport } from '../offline/snapshot-file.ts'
-import type * as rackCommands from '../rack/commands.ts'
 
 /** The exit code when a unit is waiting because no machine can run it now. */
 export const noMachineCode = 3
@@ -131,7 +130,6 @@ export interface CliEnvironment {
   /** Rejects like `packImage` of `tools/image`. Also rejects when `signal` aborts. */
   readonly imagePack: (options: ImagePackOptions) => Promise<BuiltImage>
   readonly offline: () => Promise<OfflineAccess>
-  readonly rack: () => Promise<RackAccess>
 }
 
 /** Operations on files that need no running node. */
@@ -200,9 +198,4 @@ export interface BuiltImage {
   readonly path: string
   readonly sha256: string
   readonly size: number
-}
-
-export interface RackAccess {
-  readonly commands: typeof rackCommands
-  readonly context: rackCommands.RackCommandContext
 }

@@ -1,5 +1,5 @@
 /** Runs a command line of `jangada`. */
-import yargs, { type Argv, type CommandModule } from 'yargs'
+import type { Argv, CommandModule } from 'yargs'
 import { isJangadaError, type JangadaError } from '../../base/errors.ts'
 import { type CommandContext, globalOptions, usageError } from './command.ts'
 import { commands } from './commands.ts'
@@ -9,29 +9,8 @@ import { type CliEnvironment, interruptedCode } from './environment.ts'
 import { normalizeRunArguments } from './jobs/run-arguments.ts'
 import { filterOutput } from './output-filter.ts'
 import { overview } from './overview.ts'
+import { strictParser } from './parser.ts'
 import { reportError } from './report-error.ts'
-
-/** `@types/yargs` lacks this method of yargs. */
-type WithUsageConfiguration = Argv & {
-  usageConfiguration: (configuration: { 'hide-types': boolean }) => Argv
-}
-
-/** A text with a singular and a plural form, which the types of yargs do not allow. */
-const plural = (one: string, other = one) => ({ one, other }) as unknown as string
-
-/** Plainer texts for yargs, by their keys in its `locales/en.json`. */
-const yargsTexts = {
-  'Not enough non-option arguments: got %s, need at least %s': plural(
-    'not enough arguments: got %s, need at least %s',
-  ),
-  'Unknown argument: %s': plural('unknown argument: %s', 'unknown arguments: %s'),
-  'Not enough arguments following: %s': 'the option %s needs a value',
-  'Missing required argument: %s': plural('the option %s is missing', 'missing options: %s'),
-  'Invalid values:': 'invalid value:',
-  'Argument: %s, Given: %s, Choices: %s': '%s cannot be %s; choose from %s',
-  'Show help': 'Show this help',
-  'Did you mean %s?': 'unknown command; the most similar one is "%s"',
-}
 
 /** The first line of yargs's own help for the program, which `overview` replaces. */
 const programUsage = 'jangada COMMAND'
@@ -50,35 +29,11 @@ export const createParser = (
   { version }: Pick<CliEnvironment, 'version'>,
   firstWord?: string,
 ): Argv =>
-  (yargs() as WithUsageConfiguration)
-    .usageConfiguration({ 'hide-types': true })
-    .scriptName('jangada')
+  strictParser('jangada', version)
     .usage(programUsage)
-    .updateStrings(yargsTexts)
-    .parserConfiguration({
-      'camel-case-expansion': false,
-      'dot-notation': false,
-      'greedy-arrays': false,
-      'parse-positional-numbers': false,
-      'populate--': true,
-    })
     .options(globalOptions)
-    .help()
-    .alias('help', 'h')
-    .version(version)
-    .hide('version')
-    .group('help', 'Options:')
     .group(Object.keys(globalOptions), 'Global options:')
     .command(commandsFor(firstWord))
-    .demandCommand(1, 'the command is missing')
-    .recommendCommands()
-    .strict()
-    .fail((message, error, parser) => {
-      // The help begins with the usage: `jangada kv put <key> [value]`.
-      const command = /^[a-z -]*[a-z]/.exec(String(parser.help()))?.[0] ?? 'jangada'
-      const reason = (message || error.message).replace(/\s+/g, ' ')
-      throw usageError(reason, `${command} --help`)
-    })
 
 /** Rewrites the forms of Docker's command lines that yargs cannot parse. */
 export const normalizeArguments = (argv: readonly string[]): string[] => [
@@ -117,6 +72,7 @@ export async function runCli(
     command = ['jangada', ...words].join(' ')
   })
   try {
+    if (first === 'rack') throw usageError('the rack is a separate program', 'jangada-rack --help')
     refuseComposeFlags(argv)
     await parser.parseAsync(
       isHelp ? [...rest, '--help'] : normalizeArguments(argv),

@@ -1,5 +1,4 @@
 /** Helpers that define yargs options, and the options for table output. */
-import { parseBytes } from '../../core/units/docker-values.ts'
 
 const unitsMs: Readonly<Record<string, number>> = {
   s: 1000,
@@ -13,7 +12,8 @@ const unitsMs: Readonly<Record<string, number>> = {
  * yargs collects repeated options in an array. The last value wins, so that an option on the command line overrides
  * the same option in a shell alias.
  */
-const lastOf = <T>(value: T | readonly T[]): T => (Array.isArray(value) ? value.at(-1) : value) as T
+export const lastOf = <T>(value: T | readonly T[]): T =>
+  (Array.isArray(value) ? value.at(-1) : value) as T
 
 /** The last value of a string option. Throws for `--no-NAME`, for which yargs passes false. */
 function lastText(value: unknown): string {
@@ -65,19 +65,6 @@ export const wholeNumber = (describe: string, min = 1, max = Number.MAX_SAFE_INT
       if (Number.isSafeInteger(number) && number >= min && number <= max) return number
       const range = max === Number.MAX_SAFE_INTEGER ? `of at least ${min}` : `from ${min} to ${max}`
       throw new Error(`"${value}" is not a whole number ${range}`)
-    },
-  }) as const
-
-/** An option with a size such as `512M` or `8G`. Its value is in bytes. */
-export const size = (describe: string) =>
-  ({
-    type: 'string',
-    requiresArg: true,
-    describe,
-    coerce: (value: string): number => {
-      const bytes = parseBytes(lastOf(value))
-      if (bytes === undefined || bytes === 0) throw new Error(`"${value}" is not a size such as 8G`)
-      return bytes
     },
   }) as const
 

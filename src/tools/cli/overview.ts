@@ -42,7 +42,6 @@ Operate the cluster
 Other
   context, completion       Switch between clusters, and set up the Tab key
   docs, version             Print the documentation, or the versions
-  rack                      Run a test cluster on this computer
 
 "jangada COMMAND --help" explains a command. Commands ask the node on this
 machine, or that of a context or --endpoint. Every command has --json.

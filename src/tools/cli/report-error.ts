@@ -4,12 +4,6 @@ import { documentedRemedy } from './docs.ts'
 import type { CliEnvironment } from './environment.ts'
 import { type CommandOutput, filterOutput } from './output-filter.ts'
 
-/** The messages of these errors end with the last lines of a program's output. Other line breaks are escaped. */
-const codesWithOutput: ReadonlySet<JangadaError['code']> = new Set([
-  'JGD_COMMAND_FAILED',
-  'JGD_RACK',
-])
-
 /** Prints the error, and resolves with the command's exit code. */
 export async function reportError(
   error: JangadaError,
@@ -33,7 +27,8 @@ async function printError(
   }
   const problems = problemsOf(error)
   const message = problems.length === 0 ? error.message : `${problems.length} errors`
-  const [summary, ...quoted] = codesWithOutput.has(error.code) ? message.split('\n') : [message]
+  // This error's message ends with the last lines of a program's output. Other line breaks are escaped.
+  const [summary, ...quoted] = error.code === 'JGD_COMMAND_FAILED' ? message.split('\n') : [message]
   const lines = [`jangada: ${summary} (${error.code})`, ...quoted.map((line) => `  | ${line}`)]
   for (const { file, line, reason } of problems) {
     lines.push(`  ${file}${line === 0 ? '' : `:${line}`}: ${reason}`)

@@ -11,16 +11,12 @@ import {
   raiseCpuWeight,
   readCgroupLayout,
   withCgroups,
-} from '../../../src/tools/rack/processes/cgroups.ts'
-import { cgroupName, switchName } from '../../../src/tools/rack/names.ts'
-import { inNetwork, ip } from '../../../src/tools/rack/network/network.ts'
-import {
-  namespaceOf,
-  runOrThrow,
-  startDetached,
-} from '../../../src/tools/rack/processes/processes.ts'
-import type { Rack } from '../../../src/tools/rack/rack.ts'
-import { until } from '../../../src/tools/rack/until.ts'
+} from '../../../rack/processes/cgroups.ts'
+import { cgroupName, switchName } from '../../../rack/names.ts'
+import { inNetwork, ip } from '../../../rack/network/network.ts'
+import { namespaceOf, runOrThrow, startDetached } from '../../../rack/processes/processes.ts'
+import type { Rack } from '../../../rack/rack.ts'
+import { until } from '../../../rack/until.ts'
 
 /** The interface of each server on its network. */
 export const bootLink = 'boot0'

@@ -1,7 +1,7 @@
 /** Starts Debian's servers for network boot on one host. They serve the same files as Jangada. */
 import { copyFile, mkdir, readdir, writeFile } from 'node:fs/promises'
 import path from 'node:path'
-import type { Rack } from '../../../src/tools/rack/rack.ts'
+import type { Rack } from '../../../rack/rack.ts'
 import { debianPrograms } from '../debian-programs.ts'
 import { bootLink, netmask, range } from './boot-lan.ts'
 

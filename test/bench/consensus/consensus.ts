@@ -3,7 +3,7 @@
  * hosts, disks, network, load generator, clients, keys and values. The two systems take turns for
  * several runs.
  */
-import type { Rack } from '../../../src/tools/rack/rack.ts'
+import type { Rack } from '../../../rack/rack.ts'
 import { median } from '../figures.ts'
 import { withRack } from '../rack.ts'
 import type { LoadResult } from './load.ts'

@@ -3,7 +3,7 @@
  * disk, and the bytes that it has written. Keys, values, hosts and load generator are those of the bench
  * `consensus`.
  */
-import type { Rack } from '../../../src/tools/rack/rack.ts'
+import type { Rack } from '../../../rack/rack.ts'
 import { median } from '../figures.ts'
 import { withRack } from '../rack.ts'
 import type { StoreName } from './load-request.ts'

@@ -2,15 +2,10 @@
 import path from 'node:path'
 import { parseToken, formatBearer } from '../../../src/core/trust/token-text.ts'
 import { sleep } from '../../../src/ports/clock.ts'
-import {
-  waitForNode,
-  nodeService,
-  clusterStateDir,
-  jangadaPath,
-} from '../../../src/tools/rack/cluster.ts'
-import { runOrThrow } from '../../../src/tools/rack/processes/processes.ts'
-import type { Rack } from '../../../src/tools/rack/rack.ts'
-import { until } from '../../../src/tools/rack/until.ts'
+import { waitForNode, nodeService, clusterStateDir, jangadaPath } from '../../../rack/cluster.ts'
+import { runOrThrow } from '../../../rack/processes/processes.ts'
+import type { Rack } from '../../../rack/rack.ts'
+import { until } from '../../../rack/until.ts'
 import { etcdPrograms } from '../debian-programs.ts'
 import type { Endpoint } from './connection.ts'
 import type { LoadRequest, LoadReport, StoreName } from './load-request.ts'

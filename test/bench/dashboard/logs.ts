@@ -3,9 +3,9 @@
  * lines without a pause. The time is measured from the signal that starts the output until the last line is
  * in a file.
  */
-import { jangada, waitForStatus } from '../../../src/tools/rack/demo/expected-state.ts'
-import { busyboxImage } from '../../../src/tools/rack/lifecycle/images.ts'
-import type { Rack } from '../../../src/tools/rack/rack.ts'
+import { jangada, waitForStatus } from '../../../rack/demo/expected-state.ts'
+import { busyboxImage } from '../../../rack/lifecycle/images.ts'
+import type { Rack } from '../../../rack/rack.ts'
 import { type Figure, median } from '../figures.ts'
 import { withRack } from '../rack.ts'
 

@@ -3,15 +3,11 @@ import { readFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Page } from 'puppeteer-core'
 import { assert } from '../../../src/base/assert.ts'
-import { nodeService } from '../../../src/tools/rack/cluster.ts'
-import {
-  examplesDirectory,
-  jangada,
-  waitForStatus,
-} from '../../../src/tools/rack/demo/expected-state.ts'
-import { requestNode } from '../../../src/tools/rack/demo/view.ts'
-import { inNetwork } from '../../../src/tools/rack/network/network.ts'
-import type { Rack } from '../../../src/tools/rack/rack.ts'
+import { nodeService } from '../../../rack/cluster.ts'
+import { examplesDirectory, jangada, waitForStatus } from '../../../rack/demo/expected-state.ts'
+import { requestNode } from '../../../rack/demo/view.ts'
+import { inNetwork } from '../../../rack/network/network.ts'
+import type { Rack } from '../../../rack/rack.ts'
 import { seeText } from '../../dashboard/person.ts'
 import { launchBrowser } from '../../support/browser.ts'
 import { type Figure, medianAndWorst } from '../figures.ts'

@@ -7,17 +7,17 @@ import path from 'node:path'
 import { nameServerPort } from '../../../src/base/network/overlay.ts'
 import { formatBearer, parseToken } from '../../../src/core/trust/token-text.ts'
 import { sleep } from '../../../src/ports/clock.ts'
-import { nodeService } from '../../../src/tools/rack/cluster.ts'
+import { nodeService } from '../../../rack/cluster.ts'
 import {
   makeLeader,
   readyMachines,
   votersOf,
   waitForStatus,
-} from '../../../src/tools/rack/demo/expected-state.ts'
-import { requestNode, statusOf } from '../../../src/tools/rack/demo/view.ts'
-import { runOrThrow } from '../../../src/tools/rack/processes/processes.ts'
-import type { Rack } from '../../../src/tools/rack/rack.ts'
-import { until } from '../../../src/tools/rack/until.ts'
+} from '../../../rack/demo/expected-state.ts'
+import { requestNode, statusOf } from '../../../rack/demo/view.ts'
+import { runOrThrow } from '../../../rack/processes/processes.ts'
+import type { Rack } from '../../../rack/rack.ts'
+import { until } from '../../../rack/until.ts'
 import { type Figure, quantile } from '../figures.ts'
 import { withRack } from '../rack.ts'
 import { type LoadKind, type LoadRequest, pagePrefix, watchedKey } from './load-request.ts'

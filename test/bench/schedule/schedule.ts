@@ -1,7 +1,7 @@
 /** Measures what the scheduler's plans cost for clusters of several sizes, and draws how the cost grows. */
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
-import { runOrThrow } from '../../../src/tools/rack/processes/processes.ts'
+import { runOrThrow } from '../../../rack/processes/processes.ts'
 import { type Figure, median, worst } from '../figures.ts'
 import { growthPicture } from './picture.ts'
 import type { SizeFigures } from './one-size.ts'

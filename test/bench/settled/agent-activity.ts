@@ -1,10 +1,10 @@
 /** Reads each agent's `/metrics` to count its reconciliations and engine requests. */
 import { sleep } from '../../../src/ports/clock.ts'
 import type { Containers } from '../../../src/ports/engine/containers.ts'
-import { hostNames } from '../../../src/tools/rack/demo/expected-state.ts'
-import { requestNode } from '../../../src/tools/rack/demo/view.ts'
-import type { Rack } from '../../../src/tools/rack/rack.ts'
-import { rackError, until } from '../../../src/tools/rack/until.ts'
+import { hostNames } from '../../../rack/demo/expected-state.ts'
+import { requestNode } from '../../../rack/demo/view.ts'
+import type { Rack } from '../../../rack/rack.ts'
+import { rackError, until } from '../../../rack/until.ts'
 
 /** The cluster counts as idle when all agents have done only periodic work for this long. */
 const idleMs = 2000

@@ -1,6 +1,6 @@
 /** Checks whether this machine has enough resources for the containers of the bench. */
 import { readFile } from 'node:fs/promises'
-import { readCgroupLayout } from '../../../src/tools/rack/processes/cgroups.ts'
+import { readCgroupLayout } from '../../../rack/processes/cgroups.ts'
 
 /**
  * The largest number of units on five hosts. The Docker bridge of a host has 253 addresses, and the units must still

@@ -9,9 +9,9 @@ import {
   readyMachines,
   waitForStatus,
   votersOf,
-} from '../../../src/tools/rack/demo/expected-state.ts'
-import { statusOf } from '../../../src/tools/rack/demo/view.ts'
-import type { Rack } from '../../../src/tools/rack/rack.ts'
+} from '../../../rack/demo/expected-state.ts'
+import { statusOf } from '../../../rack/demo/view.ts'
+import type { Rack } from '../../../rack/rack.ts'
 import { type Figure, median, worst } from '../figures.ts'
 import { withRack } from '../rack.ts'
 import { requireCapacity } from './capacity.ts'

@@ -4,11 +4,11 @@ import path from 'node:path'
 import type { UnitRow, UnitsResponse } from '../../../src/node/api/response-schemas.ts'
 import { sleep } from '../../../src/ports/clock.ts'
 import { retryRequest } from './agent-activity.ts'
-import { hostNames, jangada } from '../../../src/tools/rack/demo/expected-state.ts'
-import { requestNode, containersOn, isRunning } from '../../../src/tools/rack/demo/view.ts'
-import type { Rack } from '../../../src/tools/rack/rack.ts'
-import { jangadaPath } from '../../../src/tools/rack/cluster.ts'
-import { rackError, until } from '../../../src/tools/rack/until.ts'
+import { hostNames, jangada } from '../../../rack/demo/expected-state.ts'
+import { requestNode, containersOn, isRunning } from '../../../rack/demo/view.ts'
+import type { Rack } from '../../../rack/rack.ts'
+import { jangadaPath } from '../../../rack/cluster.ts'
+import { rackError, until } from '../../../rack/until.ts'
 
 /**
  * The number of units that one command starts. The next batch starts only when they run. If five engines started

@@ -5,11 +5,11 @@
  */
 import { readdir, readFile } from 'node:fs/promises'
 import path from 'node:path'
-import { cgroupName } from '../../../src/tools/rack/names.ts'
-import { runOrThrow } from '../../../src/tools/rack/processes/processes.ts'
-import type { Rack } from '../../../src/tools/rack/rack.ts'
-import { orUndefined } from '../../../src/tools/rack/until.ts'
-import { hostNames } from '../../../src/tools/rack/demo/expected-state.ts'
+import { cgroupName } from '../../../rack/names.ts'
+import { runOrThrow } from '../../../rack/processes/processes.ts'
+import type { Rack } from '../../../rack/rack.ts'
+import { orUndefined } from '../../../rack/until.ts'
+import { hostNames } from '../../../rack/demo/expected-state.ts'
 
 export const kinds = ['jangada', 'dockerd', 'containerd', 'shims', 'containers', 'rest'] as const
 export type Kind = (typeof kinds)[number]

@@ -11,7 +11,7 @@ import { FencerClient } from '../../../src/daemon/fencer/client.ts'
 import { pidFile } from '../../../src/daemon/fencer/messages.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
-import { until } from '../../../src/tools/rack/until.ts'
+import { until } from '../../../rack/until.ts'
 
 t.setTimeout(300_000)
 const clock = systemClock()

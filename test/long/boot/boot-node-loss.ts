@@ -9,17 +9,13 @@
 import { readFile } from 'node:fs/promises'
 import t from 'tap'
 import type { ImageRow } from '../../../src/node/api/response-schemas.ts'
-import { serialLog } from '../../../src/tools/rack/blank.ts'
-import { bringUpCluster } from '../../../src/tools/rack/cluster.ts'
-import { importImage } from '../../../src/tools/rack/demo/blank-steps.ts'
-import {
-  hostNames,
-  readyMachines,
-  retryJangada,
-} from '../../../src/tools/rack/demo/expected-state.ts'
-import { runScript } from '../../../src/tools/rack/demo/scripts.ts'
-import { statusOf } from '../../../src/tools/rack/demo/view.ts'
-import { until } from '../../../src/tools/rack/until.ts'
+import { serialLog } from '../../../rack/blank.ts'
+import { bringUpCluster } from '../../../rack/cluster.ts'
+import { importImage } from '../../../rack/demo/blank-steps.ts'
+import { hostNames, readyMachines, retryJangada } from '../../../rack/demo/expected-state.ts'
+import { runScript } from '../../../rack/demo/scripts.ts'
+import { statusOf } from '../../../rack/demo/view.ts'
+import { until } from '../../../rack/until.ts'
 import { startRack } from '../../scenarios/rack-fixture.ts'
 
 t.setTimeout(1_800_000)

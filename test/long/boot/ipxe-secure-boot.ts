@@ -7,7 +7,7 @@
 import path from 'node:path'
 import t from 'tap'
 import type { Test } from 'tap'
-import type { Firmware } from '../../../src/tools/rack/firmware.ts'
+import type { Firmware } from '../../../rack/firmware.ts'
 import { debianPrograms } from '../../bench/debian-programs.ts'
 import { announceRouter, startNode } from '../../node/boot/namespaces.ts'
 import { imageFiles, makeOfficeNetwork } from '../../node/boot/office-network.ts'

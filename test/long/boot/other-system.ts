@@ -19,9 +19,9 @@ import {
 import { defaultCacheDirectory } from '../../../src/tools/image/build.ts'
 import { StepCache } from '../../../src/tools/image/cache.ts'
 import { packImage } from '../../../src/tools/image/pack.ts'
-import { serialLog } from '../../../src/tools/rack/blank.ts'
-import { retryJangada } from '../../../src/tools/rack/demo/expected-state.ts'
-import { until } from '../../../src/tools/rack/until.ts'
+import { serialLog } from '../../../rack/blank.ts'
+import { retryJangada } from '../../../rack/demo/expected-state.ts'
+import { until } from '../../../rack/until.ts'
 import { deps, startRack } from '../../scenarios/rack-fixture.ts'
 
 t.setTimeout(2_400_000)

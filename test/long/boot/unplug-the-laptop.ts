@@ -6,22 +6,22 @@
  *     npm run test:long -- unplug-the-laptop [SLOWDOWN]      (as root)
  *
  * The clocks of the test cluster run SLOWDOWN times slower than real time (default: 5), because four emulated machines
- * share the processors of one computer. See `src/tools/rack/slow-clock.ts`.
+ * share the processors of one computer. See `rack/slow-clock.ts`.
  */
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import t from 'tap'
 import type { PendingMachine, StatusReport } from '../../../src/node/api/response-schemas.ts'
-import { serialLog } from '../../../src/tools/rack/blank.ts'
-import { bringUpCluster } from '../../../src/tools/rack/cluster.ts'
-import { importImage, serveRegistry } from '../../../src/tools/rack/demo/blank-steps.ts'
-import { kernelArguments } from '../../../src/tools/rack/demo/cluster-steps.ts'
-import { jangada, retryJangada } from '../../../src/tools/rack/demo/expected-state.ts'
-import { runScript } from '../../../src/tools/rack/demo/scripts.ts'
-import { onNetwork, statusOf } from '../../../src/tools/rack/demo/view.ts'
-import { ip } from '../../../src/tools/rack/network/network.ts'
-import { until } from '../../../src/tools/rack/until.ts'
+import { serialLog } from '../../../rack/blank.ts'
+import { bringUpCluster } from '../../../rack/cluster.ts'
+import { importImage, serveRegistry } from '../../../rack/demo/blank-steps.ts'
+import { kernelArguments } from '../../../rack/demo/cluster-steps.ts'
+import { jangada, retryJangada } from '../../../rack/demo/expected-state.ts'
+import { runScript } from '../../../rack/demo/scripts.ts'
+import { onNetwork, statusOf } from '../../../rack/demo/view.ts'
+import { ip } from '../../../rack/network/network.ts'
+import { until } from '../../../rack/until.ts'
 import { startRack } from '../../scenarios/rack-fixture.ts'
 
 t.setTimeout(3_600_000)

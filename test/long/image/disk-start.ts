@@ -18,11 +18,7 @@ import { BootSlots } from '../../../src/node/disk-boot/boot-slots.ts'
 import { readTarZstd } from '../../../src/platform/files/archive.ts'
 import { digestOfFile, newSha256, sha256OfText } from '../../../src/platform/crypto/digest.ts'
 import { directoryDisk } from '../../../src/platform/files/disk.ts'
-import {
-  firmwareArguments,
-  prepareFirmware,
-  type Firmware,
-} from '../../../src/tools/rack/firmware.ts'
+import { firmwareArguments, prepareFirmware, type Firmware } from '../../../rack/firmware.ts'
 import { createBootDisk, prepareLoaders } from '../../support/boot-disk.ts'
 
 const { values: options } = parseArgs({

@@ -21,11 +21,7 @@ import { createIpxeWriter } from '../../../src/core/netboot/scripts/ipxe.ts'
 import { readBootLoaders, readScriptTemplates } from '../../../src/daemon/boot/files.ts'
 import { systemBlockDevices } from '../../../src/platform/host/block-devices.ts'
 import { GrubResponse } from '../../../src/platform/http/grub-response.ts'
-import {
-  firmwareArguments,
-  prepareFirmware,
-  type Firmware,
-} from '../../../src/tools/rack/firmware.ts'
+import { firmwareArguments, prepareFirmware, type Firmware } from '../../../rack/firmware.ts'
 import { createBootDisk, prepareLoaders } from '../../support/boot-disk.ts'
 import { makeEmptyDisk } from '../../support/empty-disk.ts'
 

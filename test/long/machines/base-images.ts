@@ -10,7 +10,7 @@ import { machineSources } from '../../../src/tools/image/build.ts'
 import { StepCache } from '../../../src/tools/image/cache.ts'
 import { installDebian } from '../../../src/tools/image/mmdebstrap.ts'
 import { sourceLines } from '../../../src/tools/image/packages.ts'
-import { examplesDirectory } from '../../../src/tools/rack/demo/expected-state.ts'
+import { examplesDirectory } from '../../../rack/demo/expected-state.ts'
 
 const cacheDirectory = path.join(import.meta.dirname, '../../../.cache/debian')
 const npmVersion = '11.19.1'

@@ -1,6 +1,6 @@
-/** A virtual machine without an operating system, like those of `jangada rack`, but on a separate LAN. */
+/** A virtual machine without an operating system, like those of `jangada-rack`, but on a separate LAN. */
 import { once } from 'node:events'
-import { qemuArguments } from '../../../src/tools/rack/blank.ts'
+import { qemuArguments } from '../../../rack/blank.ts'
 import { start, type Lan } from './lan.ts'
 
 export interface BlankMachineOptions {

@@ -1,7 +1,7 @@
 /** Builds the Dockerfile of `examples/load-test` on the hosts of a test cluster. */
 import path from 'node:path'
-import { examplesDirectory, hostNames } from '../../../src/tools/rack/demo/expected-state.ts'
-import type { Rack } from '../../../src/tools/rack/rack.ts'
+import { examplesDirectory, hostNames } from '../../../rack/demo/expected-state.ts'
+import type { Rack } from '../../../rack/rack.ts'
 import { debianWithPackages, nodeWithPackages } from './base-images.ts'
 
 const buildMsMax = 600_000

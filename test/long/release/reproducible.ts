@@ -74,6 +74,7 @@ const copiedEntries = [
   'node_modules',
   'package-lock.json',
   'package.json',
+  'rack',
   'scripts',
   'src',
   'systemd',

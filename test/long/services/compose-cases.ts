@@ -4,9 +4,9 @@
  */
 import path from 'node:path'
 import t from 'tap'
-import { jangadaPath, waitForNode } from '../../../src/tools/rack/cluster.ts'
-import { readyMachines, waitForStatus } from '../../../src/tools/rack/demo/expected-state.ts'
-import { until } from '../../../src/tools/rack/until.ts'
+import { jangadaPath, waitForNode } from '../../../rack/cluster.ts'
+import { readyMachines, waitForStatus } from '../../../rack/demo/expected-state.ts'
+import { until } from '../../../rack/until.ts'
 import { debianPrograms } from '../../bench/debian-programs.ts'
 import {
   machinesOf,

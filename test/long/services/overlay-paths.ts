@@ -3,7 +3,7 @@
  * Each release of Docker separates its bridges with other rules, so run this test under `newer-engine` too.
  */
 import t from 'tap'
-import { nodeService, startNode } from '../../../src/tools/rack/cluster.ts'
+import { nodeService, startNode } from '../../../rack/cluster.ts'
 import { projectOn, serviceDefaults } from '../../scenarios/compose-fixture.ts'
 import { startRack, waitFor } from '../../scenarios/rack-fixture.ts'
 

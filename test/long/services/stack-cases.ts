@@ -10,8 +10,8 @@ import {
   joinToken,
   startNode,
   waitForNode,
-} from '../../../src/tools/rack/cluster.ts'
-import { until } from '../../../src/tools/rack/until.ts'
+} from '../../../rack/cluster.ts'
+import { until } from '../../../rack/until.ts'
 import {
   serviceDefaults,
   machinesOf,

@@ -7,7 +7,7 @@
 import { execFileSync } from 'node:child_process'
 import path from 'node:path'
 import t from 'tap'
-import { until } from '../../../src/tools/rack/until.ts'
+import { until } from '../../../rack/until.ts'
 import {
   serviceDefaults,
   machinesOf,

@@ -3,8 +3,8 @@
  * canary, a rollback, a failed update and a changed secret. docs/bench/compose.md has the record.
  */
 import t from 'tap'
-import { readyMachines, waitForStatus } from '../../../src/tools/rack/demo/expected-state.ts'
-import { until } from '../../../src/tools/rack/until.ts'
+import { readyMachines, waitForStatus } from '../../../rack/demo/expected-state.ts'
+import { until } from '../../../rack/until.ts'
 import { pageAt, projectOn, underLoad, waitOptions } from '../../scenarios/compose-fixture.ts'
 import { startRack } from '../../scenarios/rack-fixture.ts'
 

@@ -6,11 +6,11 @@
  * responds only to `docker version` and `docker ps`, until dockerd has been restarted.
  */
 import t from 'tap'
-import { containerStarts } from '../../../src/tools/rack/demo/cluster-steps.ts'
-import { jangada, waitForStatus } from '../../../src/tools/rack/demo/expected-state.ts'
-import { statusOf } from '../../../src/tools/rack/demo/view.ts'
-import { busyboxImage } from '../../../src/tools/rack/lifecycle/images.ts'
-import { until } from '../../../src/tools/rack/until.ts'
+import { containerStarts } from '../../../rack/demo/cluster-steps.ts'
+import { jangada, waitForStatus } from '../../../rack/demo/expected-state.ts'
+import { statusOf } from '../../../rack/demo/view.ts'
+import { busyboxImage } from '../../../rack/lifecycle/images.ts'
+import { until } from '../../../rack/until.ts'
 import { startRack, waitFor } from '../../scenarios/rack-fixture.ts'
 import { UnitClient, unitFile } from '../../scenarios/unit-client.ts'
 

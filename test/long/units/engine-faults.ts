@@ -5,9 +5,9 @@
 import t from 'tap'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { sleep } from '../../../src/ports/clock.ts'
-import { jangadaPath } from '../../../src/tools/rack/cluster.ts'
-import { containerStarts } from '../../../src/tools/rack/demo/cluster-steps.ts'
-import { busyboxImage } from '../../../src/tools/rack/lifecycle/images.ts'
+import { jangadaPath } from '../../../rack/cluster.ts'
+import { containerStarts } from '../../../rack/demo/cluster-steps.ts'
+import { busyboxImage } from '../../../rack/lifecycle/images.ts'
 import { pageAt, projectOn, serviceDefaults, underLoad } from '../../scenarios/compose-fixture.ts'
 import { startRack } from '../../scenarios/rack-fixture.ts'
 

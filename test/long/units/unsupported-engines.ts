@@ -4,8 +4,8 @@
  * although its bridges still use iptables.
  */
 import t from 'tap'
-import { nodeService } from '../../../src/tools/rack/cluster.ts'
-import { jangada, waitForStatus } from '../../../src/tools/rack/demo/expected-state.ts'
+import { nodeService } from '../../../rack/cluster.ts'
+import { jangada, waitForStatus } from '../../../rack/demo/expected-state.ts'
 import { debianPrograms } from '../../bench/debian-programs.ts'
 import { startRack } from '../../scenarios/rack-fixture.ts'
 

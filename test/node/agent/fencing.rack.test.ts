@@ -6,7 +6,7 @@
 import t from 'tap'
 import { readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
-import { jangada, waitForStatus, votersOf } from '../../../src/tools/rack/demo/expected-state.ts'
+import { jangada, waitForStatus, votersOf } from '../../../rack/demo/expected-state.ts'
 import {
   pauseService,
   readHostFile,

@@ -11,8 +11,8 @@ import {
   retryJangada,
   votersOf,
   waitForStatus,
-} from '../../../src/tools/rack/demo/expected-state.ts'
-import { statusOf } from '../../../src/tools/rack/demo/view.ts'
+} from '../../../rack/demo/expected-state.ts'
+import { statusOf } from '../../../rack/demo/view.ts'
 import { etcdPrograms } from '../../bench/debian-programs.ts'
 import {
   pauseService,

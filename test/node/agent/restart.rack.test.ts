@@ -1,14 +1,9 @@
 /** Agents are restarted in the middle of their work, on three hosts with real engines. No unit moves. */
 import path from 'node:path'
 import t from 'tap'
-import { jangadaPath } from '../../../src/tools/rack/cluster.ts'
-import {
-  jangada,
-  makeLeader,
-  waitForStatus,
-  votersOf,
-} from '../../../src/tools/rack/demo/expected-state.ts'
-import { containersOn, statusOf } from '../../../src/tools/rack/demo/view.ts'
+import { jangadaPath } from '../../../rack/cluster.ts'
+import { jangada, makeLeader, waitForStatus, votersOf } from '../../../rack/demo/expected-state.ts'
+import { containersOn, statusOf } from '../../../rack/demo/view.ts'
 import { UnitClient, unitFile } from '../../scenarios/unit-client.ts'
 import { restartNode, startRack, waitFor, waitForLeader } from '../../scenarios/rack-fixture.ts'
 

@@ -3,8 +3,8 @@
  * killed it.
  */
 import t from 'tap'
-import { nodeService } from '../../../src/tools/rack/cluster.ts'
-import { jangada } from '../../../src/tools/rack/demo/expected-state.ts'
+import { nodeService } from '../../../rack/cluster.ts'
+import { jangada } from '../../../rack/demo/expected-state.ts'
 import { startRack, waitFor } from '../../scenarios/rack-fixture.ts'
 
 t.setTimeout(600_000)

@@ -6,7 +6,7 @@ import { createInterface } from 'node:readline'
 import { setTimeout as pause } from 'node:timers/promises'
 import path from 'node:path'
 import type { Test } from 'tap'
-import { radvdConfig } from '../../../src/tools/rack/network/network.ts'
+import { radvdConfig } from '../../../rack/network/network.ts'
 import type { DhcpSetting } from '../../../src/core/netboot/subnet-settings.ts'
 
 export const serverAddress = '10.77.0.10'

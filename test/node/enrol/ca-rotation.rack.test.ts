@@ -1,10 +1,10 @@
 /** On a real test cluster of four hosts, the CA is rotated while units run and a worker is off. */
 import t from 'tap'
 import type { CaResponse } from '../../../src/node/api/response-schemas.ts'
-import { clusterStateDir, jangadaPath } from '../../../src/tools/rack/cluster.ts'
-import { jangada, waitForStatus } from '../../../src/tools/rack/demo/expected-state.ts'
-import { containersOn, isRunning, requestNode } from '../../../src/tools/rack/demo/view.ts'
-import { until } from '../../../src/tools/rack/until.ts'
+import { clusterStateDir, jangadaPath } from '../../../rack/cluster.ts'
+import { jangada, waitForStatus } from '../../../rack/demo/expected-state.ts'
+import { containersOn, isRunning, requestNode } from '../../../rack/demo/view.ts'
+import { until } from '../../../rack/until.ts'
 import { startRack } from '../../scenarios/rack-fixture.ts'
 import { UnitClient, unitFile } from '../../scenarios/unit-client.ts'
 

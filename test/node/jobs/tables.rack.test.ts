@@ -13,7 +13,7 @@ import {
   retryJangada,
   votersOf,
   waitForStatus,
-} from '../../../src/tools/rack/demo/expected-state.ts'
+} from '../../../rack/demo/expected-state.ts'
 import { startRack, unitsOn, waitFor, waitForLeader } from '../../scenarios/rack-fixture.ts'
 
 t.setTimeout(400_000)

@@ -1,9 +1,9 @@
 /** A secret reaches the container of its unit, and appears nowhere else: two hosts with real engines. */
 import t from 'tap'
 import { toBase64, utf8 } from '../../../src/base/encoding/bytes.ts'
-import { clusterStateDir, jangadaPath } from '../../../src/tools/rack/cluster.ts'
-import { containersOn, isRunning, requestNode } from '../../../src/tools/rack/demo/view.ts'
-import { until } from '../../../src/tools/rack/until.ts'
+import { clusterStateDir, jangadaPath } from '../../../rack/cluster.ts'
+import { containersOn, isRunning, requestNode } from '../../../rack/demo/view.ts'
+import { until } from '../../../rack/until.ts'
 import { makeNode } from '../api/fixture.ts'
 import { startRack } from '../../scenarios/rack-fixture.ts'
 import { UnitClient, unitFile } from '../../scenarios/unit-client.ts'

@@ -11,8 +11,8 @@ import {
   jangadaPath,
   nodeService,
   startNode,
-} from '../../../src/tools/rack/cluster.ts'
-import { containerStarts } from '../../../src/tools/rack/demo/cluster-steps.ts'
+} from '../../../rack/cluster.ts'
+import { containerStarts } from '../../../rack/demo/cluster-steps.ts'
 import {
   examplesDirectory,
   jangada,
@@ -20,8 +20,8 @@ import {
   makeLeader,
   waitForStatus,
   votersOf,
-} from '../../../src/tools/rack/demo/expected-state.ts'
-import { statusOf } from '../../../src/tools/rack/demo/view.ts'
+} from '../../../rack/demo/expected-state.ts'
+import { statusOf } from '../../../rack/demo/view.ts'
 import { waitForEvent, startRack, unitsOn } from '../../scenarios/rack-fixture.ts'
 
 t.setTimeout(600_000)

@@ -4,10 +4,10 @@
  */
 import t from 'tap'
 import { dockerContainers } from '../../../src/platform/docker/docker.ts'
-import { engineSocket } from '../../../src/tools/rack/host/engine.ts'
-import { rackDown, rackUp } from '../../../src/tools/rack/lifecycle/lifecycle.ts'
-import { until } from '../../../src/tools/rack/until.ts'
-import { rackDependencies } from '../../tools/rack/dependencies.ts'
+import { engineSocket } from '../../../rack/host/engine.ts'
+import { rackDown, rackUp } from '../../../rack/lifecycle/lifecycle.ts'
+import { until } from '../../../rack/until.ts'
+import { rackDependencies } from '../../rack/dependencies.ts'
 
 t.setTimeout(120_000)
 const deps = rackDependencies()

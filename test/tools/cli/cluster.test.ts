@@ -378,29 +378,6 @@ t.test('"image import" streams a system image and shows its progress', async (t)
   t.match((await jangada('image ls')).err, 'no system image')
 })
 
-t.test('rack commands get parsed options, and exec gets everything after --', async (t) => {
-  const { jangada } = await makeTestCluster(t)
-  const calls: unknown[] = []
-  const commands = {
-    exec: async (_: unknown, args: unknown) => {
-      calls.push(args)
-      return 7
-    },
-    up: async (_: unknown, args: unknown) => {
-      calls.push(args)
-      return 0
-    },
-  }
-  const rack = async () => ({ commands, context: {} }) as never
-  t.equal((await jangada('rack exec n1 -- docker ps -a --format x', { rack })).code, 7)
-  t.equal((await jangada('rack up --hosts 2 --blank 1 --replace', { rack })).code, 0)
-  t.match(calls, [
-    { machine: 'n1', command: ['docker', 'ps', '-a', '--format', 'x'] },
-    { hosts: 2, blanks: 1, replace: true },
-  ])
-  t.match(await jangada('rack dance', { rack }), { code: 2, err: /unknown argument: dance/ })
-})
-
 t.test('an unreachable local node results in a hint; a remote node needs a token', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   const unreachable = await jangada('units --endpoint unix:///nowhere.sock')

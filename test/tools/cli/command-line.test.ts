@@ -44,7 +44,7 @@ t.test('the overview names every command, and fits on one screen', async (t) => 
 t.test('every command and subcommand has help that begins with its usage', async (t) => {
   const { jangada } = await makeTestCluster(t)
   const names = await allCommands(jangada, topLevel)
-  t.ok(names.includes('kv lease grant') && names.includes('rack power-off'), names.join(', '))
+  t.ok(names.includes('kv lease grant'), names.join(', '))
   for (const name of names) {
     const help = await jangada(`${name} --help`)
     t.match(help, { code: 0, err: '' }, name)
@@ -62,6 +62,7 @@ t.test('a usage error says what is wrong, and points to the --help of the comman
   for (const [line, message, command] of [
     ['unist', /unknown command; the most similar one is "units"/, 'jangada'],
     ['nothing-like-it', /unknown argument: nothing-like-it/, 'jangada'],
+    ['rack up', /the rack is a separate program/, 'jangada-rack'],
     ['unist --help', /the command is missing or unknown/, 'jangada'],
     ['units --filds=unit', /unknown argument: filds/, 'jangada units'],
     ['units --colour -q', /unknown arguments: colour, q/, 'jangada units'],

@@ -157,7 +157,6 @@ export const testEnvironment = (
   imageBuild: notAvailable,
   imagePack: notAvailable,
   offline: notAvailable,
-  rack: notAvailable,
 })
 
 /**

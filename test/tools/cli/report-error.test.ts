@@ -13,13 +13,11 @@ t.test('only the output of a failed program keeps its line breaks', async (t) =>
   const { jangada } = await makeTestCluster(t)
   const printed = async (code: JangadaError['code']): Promise<string> => {
     const error = new JangadaError(code, 'it failed:\nfirst\nnext: \u001b[2J', { hint: 'retry' })
-    return (await jangada('rack ls', { rack: () => Promise.reject(error) })).err
+    return (await jangada('snapshot verify file', { offline: () => Promise.reject(error) })).err
   }
-  for (const code of ['JGD_RACK', 'JGD_COMMAND_FAILED'] as const) {
-    t.equal(
-      await printed(code),
-      `jangada: it failed: (${code})\n  | first\n  | next: \\u001b[2J\nnext: retry\n`,
-    )
-  }
+  t.equal(
+    await printed('JGD_COMMAND_FAILED'),
+    `jangada: it failed: (JGD_COMMAND_FAILED)\n  | first\n  | next: \\u001b[2J\nnext: retry\n`,
+  )
   t.match(await printed('JGD_NOT_FOUND'), String.raw`it failed:\u000afirst\u000a`)
 })

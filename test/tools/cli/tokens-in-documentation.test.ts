@@ -47,7 +47,9 @@ t.test('the pattern finds tokens on command lines', async (t) => {
 t.test('no file of the project shows a token on a command line', async (t) => {
   const files = [
     ...['README.md', 'ARCHITECTURE.md', 'CONTRIBUTING.md'].map((name) => path.join(root, name)),
-    ...['docs', 'cloud-config', 'examples', 'systemd', 'ipxe', 'src', 'scripts'].flatMap(filesIn),
+    ...['docs', 'cloud-config', 'examples', 'systemd', 'ipxe', 'src', 'rack', 'scripts'].flatMap(
+      filesIn,
+    ),
   ]
   t.ok(files.length > 100)
   for (const file of files) {

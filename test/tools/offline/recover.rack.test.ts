@@ -1,13 +1,8 @@
 /** Most voters are lost permanently. The cluster is recovered from one remaining voter, and grows again. */
 import t from 'tap'
-import {
-  waitForNode,
-  nodeService,
-  clusterStateDir,
-  jangadaPath,
-} from '../../../src/tools/rack/cluster.ts'
-import { jangada, waitForStatus, votersOf } from '../../../src/tools/rack/demo/expected-state.ts'
-import { statusOf } from '../../../src/tools/rack/demo/view.ts'
+import { waitForNode, nodeService, clusterStateDir, jangadaPath } from '../../../rack/cluster.ts'
+import { jangada, waitForStatus, votersOf } from '../../../rack/demo/expected-state.ts'
+import { statusOf } from '../../../rack/demo/view.ts'
 import { startRack, waitForLeader, waitForNoLeader } from '../../scenarios/rack-fixture.ts'
 
 t.setTimeout(400_000)

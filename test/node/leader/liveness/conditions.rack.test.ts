@@ -5,12 +5,9 @@
  */
 import t from 'tap'
 import type { StatusReport } from '../../../../src/node/api/response-schemas.ts'
-import { containerStarts } from '../../../../src/tools/rack/demo/cluster-steps.ts'
-import {
-  inspectContainerStart,
-  listUnitContainers,
-} from '../../../../src/tools/rack/host/engine.ts'
-import { jangada, waitForStatus, votersOf } from '../../../../src/tools/rack/demo/expected-state.ts'
+import { containerStarts } from '../../../../rack/demo/cluster-steps.ts'
+import { inspectContainerStart, listUnitContainers } from '../../../../rack/host/engine.ts'
+import { jangada, waitForStatus, votersOf } from '../../../../rack/demo/expected-state.ts'
 import { UnitClient, unitFile } from '../../../scenarios/unit-client.ts'
 import { pauseService, startRack, waitFor, waitForLeader } from '../../../scenarios/rack-fixture.ts'
 

@@ -3,19 +3,14 @@
  * The tests call this unit "the job".
  */
 import t from 'tap'
-import {
-  waitForNode,
-  nodeService,
-  clusterStateDir,
-  jangadaPath,
-} from '../../../../src/tools/rack/cluster.ts'
+import { waitForNode, nodeService, clusterStateDir, jangadaPath } from '../../../../rack/cluster.ts'
 import {
   jangada,
   readyMachines,
   waitForStatus,
   votersOf,
-} from '../../../../src/tools/rack/demo/expected-state.ts'
-import { until } from '../../../../src/tools/rack/until.ts'
+} from '../../../../rack/demo/expected-state.ts'
+import { until } from '../../../../rack/until.ts'
 import { UnitClient, unitFile } from '../../../scenarios/unit-client.ts'
 import { readHostFile, restartNode, startRack, waitFor } from '../../../scenarios/rack-fixture.ts'
 

@@ -11,22 +11,17 @@ import {
   clusterStateDir,
   jangadaPath,
   startNode,
-} from '../../../../src/tools/rack/cluster.ts'
-import { containerStarts } from '../../../../src/tools/rack/demo/cluster-steps.ts'
+} from '../../../../rack/cluster.ts'
+import { containerStarts } from '../../../../rack/demo/cluster-steps.ts'
 import {
   examplesDirectory,
   jangada,
   readyMachines,
   waitForStatus,
   votersOf,
-} from '../../../../src/tools/rack/demo/expected-state.ts'
-import {
-  containersOn,
-  isRunning,
-  requestNode,
-  statusOf,
-} from '../../../../src/tools/rack/demo/view.ts'
-import { until } from '../../../../src/tools/rack/until.ts'
+} from '../../../../rack/demo/expected-state.ts'
+import { containersOn, isRunning, requestNode, statusOf } from '../../../../rack/demo/view.ts'
+import { until } from '../../../../rack/until.ts'
 import {
   restartNode,
   startRack,

@@ -69,7 +69,6 @@ t.test('the candidates depend on the position in the command line', async (t) =>
     ['init --state-dir ', '<directories>'],
     ['compose -f ', '<files>'],
     ['cat web > ', '<files>'],
-    ['rack logs n1 ', ''],
     ['nothing like it ', ''],
   ] as const) {
     t.equal(await complete(line), expected, line)

@@ -8,7 +8,7 @@ import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
 import path from 'node:path'
 import t, { type Test } from 'tap'
-import { binaryFile } from '../../../../src/tools/rack/demo/scripts.ts'
+import { binaryFile } from '../../../../rack/demo/scripts.ts'
 import { unitFile } from '../../../node/api/fixture.ts'
 import { makeTestCluster } from '../fixture.ts'
 
