@@ -8,9 +8,11 @@ import { inRoot, pinnedNode, root } from './project.mjs'
 
 export const rackLauncher = inRoot('dist/jangada-rack')
 
+// The cache saves stripping the types at each start.
 // `--` keeps Node from reading options such as --env-file in the arguments of `jangada-rack exec`.
 const script = `#!/bin/sh
 root=$(dirname "$(readlink -f "$0")")/..
+export NODE_COMPILE_CACHE="$root/.cache/compiled"
 exec "$root/${path.relative(root, pinnedNode)}" -- "$root/rack/main.ts" "$@"
 `
 
