@@ -5,13 +5,11 @@
 import * as Type from 'typebox'
 import { utf8 } from '../../../base/encoding/bytes.ts'
 import { isImageName } from '../../../base/machines/image-manifest.ts'
-import { nearestWord } from '../../../base/text/nearest.ts'
 import { parseMac, parseUuid } from '../../../core/netboot/hardware.ts'
 import { defaultProfileName, type ProfileChoice } from '../../../core/netboot/profiles/profile.ts'
 import {
   findInheritanceFault,
   findProfileFault,
-  type ProfileSetting,
   profileSettings,
 } from '../../../core/netboot/profiles/profile-settings.ts'
 import {
@@ -51,6 +49,7 @@ import {
   profilesResponseSchema,
 } from '../operation-response-schemas.ts'
 import { type Route, route } from '../route.ts'
+import { applyChanges } from '../setting-changes.ts'
 import { findByIdOrName, namesOf } from './find-machine.ts'
 
 /** The number of profiles is limited, because all profiles are read every time a machine boots. */
@@ -156,14 +155,8 @@ async function decide(
   const lastChange = await readRecord(context.store, profileChanges, 'last')
   const all = await listRecords(context.store, profiles, 'linearizable')
   const stored = all.find(({ value }) => value.name === name)
-  let record: ProfileRecord = stored?.value ?? { v: 1, name }
-  for (const [settingName, text] of changes) {
-    const setting = settingOf(settingName)
-    const changed = setting.withValue(record, text)
-    if (changed === undefined)
-      throw badRequest(`${settingName}=${text}: expected ${setting.values}`)
-    record = changed
-  }
+  const before: ProfileRecord = stored?.value ?? { v: 1, name }
+  let record = applyChanges('profiles', profileSettings, before, changes)
   if (cloudConfig !== undefined) record = { ...record, cloudConfigMs: context.clock.wallMs() }
   const isEmpty = profileSettings.every((setting) => setting.read(record) === undefined)
   const others = all.flatMap(({ value }) => (value.name === name ? [] : [value]))
@@ -232,19 +225,6 @@ async function requireImage(
   }
   if ((await readLocalRecord(store, systemImages, image)) !== undefined) return
   throw badRequest(`there is no image ${image}`, '"jangada image ls" lists the images')
-}
-
-function settingOf(name: string): ProfileSetting {
-  const found = profileSettings.find((setting) => setting.name === name)
-  if (found !== undefined) return found
-  const names = profileSettings.map((setting) => setting.name)
-  const suggestion = nearestWord(name, names)
-  throw badRequest(
-    `profiles have no setting ${name}`,
-    suggestion === undefined
-      ? `the settings are ${names.join(', ')}`
-      : `did you mean ${suggestion}?`,
-  )
 }
 
 async function readRows({ store }: ApiContext): Promise<readonly ProfileRow[]> {

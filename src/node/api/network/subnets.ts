@@ -1,14 +1,12 @@
 /** The routes for the DHCP settings of subnets. See `core/netboot/subnet-settings.ts`. */
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
-import { nearestWord } from '../../../base/text/nearest.ts'
 import { formatSubnet, overlap, parseIpv4, parseSubnet } from '../../../base/network/ipv4.ts'
 import type { Ipv4, Subnet } from '../../../base/network/ipv4.ts'
 import { isLeased } from '../../../core/netboot/binding-state.ts'
 import {
   effectiveSettings,
   findSubnetFault,
-  type SubnetSetting,
   type SubnetSettings,
   subnetSettings,
 } from '../../../core/netboot/subnet-settings.ts'
@@ -35,6 +33,7 @@ import {
   subnetsResponseSchema,
 } from '../operation-response-schemas.ts'
 import { type Route, route } from '../route.ts'
+import { applyChanges } from '../setting-changes.ts'
 
 /** The limit on subnets: enough for a large site. Each change reads all of them. */
 const subnetsMax = 1000
@@ -99,14 +98,8 @@ async function decide(
   const key = subnets.key(subnetKeyPart(name))
   const all = await listRecords(context.store, subnets, 'linearizable')
   const stored = all.find((record) => record.key === key)
-  let record: SubnetRecord = stored?.value ?? { v: 1, subnet: name }
-  for (const [settingName, text] of changes) {
-    const setting = settingOf(settingName)
-    const changed = setting.withValue(record, text)
-    if (changed === undefined)
-      throw badRequest(`${settingName}=${text}: expected ${setting.values}`)
-    record = changed
-  }
+  const before: SubnetRecord = stored?.value ?? { v: 1, subnet: name }
+  const record = applyChanges('subnets', subnetSettings, before, changes)
   const others = all.flatMap((other) => (other.key === key ? [] : [other.value]))
   const hasSettings = subnetSettings.some((setting) => setting.isSet(record))
   const fault = hasSettings ? findSubnetFault(record, others) : undefined
@@ -185,19 +178,6 @@ async function requireUnusedRouter(
       hint: `free it first: jangada leases free ${address}`,
     })
   }
-}
-
-function settingOf(name: string): SubnetSetting {
-  const found = subnetSettings.find((setting) => setting.name === name)
-  if (found !== undefined) return found
-  const names = subnetSettings.map((setting) => setting.name)
-  const suggestion = nearestWord(name, names)
-  throw badRequest(
-    `subnets have no setting ${name}`,
-    suggestion === undefined
-      ? `the settings are ${names.join(', ')}`
-      : `did you mean ${suggestion}?`,
-  )
 }
 
 export interface KnownSubnet {
