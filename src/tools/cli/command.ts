@@ -108,3 +108,15 @@ export function absolutePathOf<Option extends string>(
   if (value === '') throw usageError(`the value of --${option} is empty`)
   return value === undefined ? undefined : args.environment.absolutePath(value)
 }
+
+/** Reads `NAME=VALUE` arguments. Throws JGD_USAGE, with `example` in its hint, if a name or a value is missing. */
+export function parseSettings(words: readonly string[], example: string): Record<string, string> {
+  const pairs = words.map((word): [string, string] => {
+    const equals = word.indexOf('=')
+    if (equals < 1 || equals === word.length - 1) {
+      throw usageError(`"${word}" is not a setting`, `use NAME=VALUE, such as ${example}`)
+    }
+    return [word.slice(0, equals), word.slice(equals + 1)]
+  })
+  return Object.fromEntries(pairs)
+}

@@ -45,6 +45,17 @@ export type ValueKind =
 
 export const completes = (...kinds: readonly ValueKind[]) => ({ completes: kinds })
 
+/** A required positional argument: `<name>`. */
+export const word = (describe: string) =>
+  ({ type: 'string', demandOption: true, describe }) as const
+
+/** One or more positional arguments: `<names..>`. */
+export const words = (describe: string) => ({ ...word(describe), array: true }) as const
+
+/** Any number of positional arguments: `[names..]`. */
+export const optionalWords = (describe: string) =>
+  ({ type: 'string', array: true, default: [], describe }) as const
+
 /** An option that may be repeated. */
 export const repeatableText = (describe: string) =>
   ({ type: 'array', string: true, requiresArg: true, describe }) as const

@@ -6,14 +6,10 @@ import { defineCommand, defineGroup, type GlobalArguments, usageError } from '..
 import { interruptedCode } from '../environment.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
-import { choice, text, repeatableText } from '../options.ts'
+import { choice, text, repeatableText, word } from '../options.ts'
 import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
 
-const namePositional = {
-  type: 'string',
-  demandOption: true,
-  describe: 'Name of the receiver',
-} as const
+const namePositional = word('Name of the receiver')
 
 /**
  * Refuses a URL that was passed as the name by mistake. A webhook's URL is a secret, and the node's audit log would

@@ -1,7 +1,7 @@
 import { parseToken } from '../../../core/trust/token-text.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { interruptedCode } from '../environment.ts'
-import { text } from '../options.ts'
+import { text, word } from '../options.ts'
 import { printJson } from '../output.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 import { isTokenGiven, readToken, type TokenArguments } from '../token-file.ts'
@@ -21,11 +21,7 @@ export const join = defineCommand({
   describe: 'Join this machine to a cluster',
   builder: (yargs) =>
     yargs
-      .positional('host', {
-        type: 'string',
-        demandOption: true,
-        describe: 'Address of any machine of the cluster, HOST or HOST:PORT',
-      })
+      .positional('host', word('Address of any machine of the cluster, HOST or HOST:PORT'))
       .options({
         ...machineOptions,
         'token-file': joinTokenFileOption,

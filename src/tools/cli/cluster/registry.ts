@@ -5,15 +5,11 @@ import { defineCommand, defineGroup, type GlobalArguments, usageError } from '..
 import { interruptedCode } from '../environment.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
-import { tableOptions, text } from '../options.ts'
+import { tableOptions, text, word } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import { dialogue, readPiped } from './prompt.ts'
 
-const registryPositional = {
-  type: 'string',
-  demandOption: true,
-  describe: 'HOST or HOST:PORT; docker.io is Docker Hub',
-} as const
+const registryPositional = word('HOST or HOST:PORT; docker.io is Docker Hub')
 
 const loginOptions = {
   username: { alias: 'u', ...text('User name') },

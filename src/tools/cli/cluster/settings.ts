@@ -1,7 +1,7 @@
 import type { SettingsResponse } from '../../../node/api/operation-response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
-import { tableOptions } from '../options.ts'
+import { tableOptions, optionalWords } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 
 type Row = SettingsResponse['settings'][number]
@@ -19,12 +19,10 @@ export const settings = defineCommand({
   describe: 'Show or change the settings of the cluster',
   builder: (yargs) =>
     yargs
-      .positional('changes', {
-        type: 'string',
-        array: true,
-        default: [],
-        describe: 'NAME=VALUE changes a setting, NAME= restores its default',
-      })
+      .positional(
+        'changes',
+        optionalWords('NAME=VALUE changes a setting, NAME= restores its default'),
+      )
       .options(tableOptions)
       .example([
         ['$0 settings', ''],

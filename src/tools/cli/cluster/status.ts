@@ -6,7 +6,7 @@ import { defineCommand } from '../command.ts'
 import { agoText, sizeText } from '../format.ts'
 import { encryptionText } from '../network/encryption.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
-import { wholeNumber } from '../options.ts'
+import { wholeNumber, optionalWords } from '../options.ts'
 import { formatColumns, printJson } from '../output.ts'
 import { printUnitStatus } from '../units/unit-status.ts'
 
@@ -18,12 +18,10 @@ export const status = defineCommand({
   describe: 'Show the status of the cluster, or of units',
   builder: (yargs) =>
     yargs
-      .positional('units', {
-        type: 'string',
-        array: true,
-        default: [],
-        describe: 'Names or patterns of units; by default the whole cluster',
-      })
+      .positional(
+        'units',
+        optionalWords('Names or patterns of units; by default the whole cluster'),
+      )
       .options({
         lines: {
           alias: 'n',

@@ -5,7 +5,7 @@ import type { TokenRow, UserRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand, defineGroup, usageError } from '../command.ts'
 import { agoText, durationText } from '../format.ts'
 import { openNode } from '../node-client.ts'
-import { choice, duration, tableOptions, repeatableText, wholeNumber } from '../options.ts'
+import { choice, duration, tableOptions, repeatableText, wholeNumber, words } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 
@@ -175,12 +175,7 @@ const rm = defineCommand({
   describe: 'Revoke tokens',
   builder: (yargs) =>
     yargs
-      .positional('ids', {
-        type: 'string',
-        array: true,
-        demandOption: true,
-        describe: 'Ids of tokens, as listed by "jangada token ls"',
-      })
+      .positional('ids', words('Ids of tokens, as listed by "jangada token ls"'))
       .epilogue('Machines that joined with a revoked token stay in the cluster.'),
   handler: async (args) => {
     const { environment, ids, json } = args

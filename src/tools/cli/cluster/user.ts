@@ -1,7 +1,7 @@
 import type { UserCreated, UserRow } from '../../../node/api/response-schemas.ts'
 import { defineCommand, defineGroup, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
-import { choice, completes, duration, tableOptions, text } from '../options.ts'
+import { choice, completes, duration, tableOptions, text, word, words } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import {
   requestedPermissions,
@@ -17,11 +17,7 @@ const add = defineCommand({
   describe: 'Add a user, and write the key and certificate to a file',
   builder: (yargs) =>
     yargs
-      .positional('name', {
-        type: 'string',
-        demandOption: true,
-        describe: 'Name of a person or program, such as alice',
-      })
+      .positional('name', word('Name of a person or program, such as alice'))
       .options({
         scope: choice('Permissions of the user: monitor, read (default), deploy or admin', scopes),
         ...permissionsOptions,
@@ -130,12 +126,7 @@ const rm = defineCommand({
   command: 'rm <names..>',
   describe: 'Remove users and revoke their certificates',
   builder: (yargs) =>
-    yargs.positional('names', {
-      type: 'string',
-      array: true,
-      demandOption: true,
-      describe: 'Names of users, as listed by "jangada user ls"',
-    }),
+    yargs.positional('names', words('Names of users, as listed by "jangada user ls"')),
   handler: async (args) => {
     const { environment, names, json } = args
     const node = openNode(args)

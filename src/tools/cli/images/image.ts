@@ -2,7 +2,7 @@ import type { ImageNodeRow, ImageRow } from '../../../node/api/response-schemas.
 import { defineCommand, defineGroup } from '../command.ts'
 import { sizeText } from '../format.ts'
 import { openNode } from '../node-client.ts'
-import { tableOptions } from '../options.ts'
+import { tableOptions, word } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import { build } from './build.ts'
 import { importImage } from './import.ts'
@@ -49,11 +49,7 @@ const rm = defineCommand({
   describe: 'Delete a system image on all nodes',
   builder: (yargs) =>
     yargs
-      .positional('image', {
-        type: 'string',
-        demandOption: true,
-        describe: 'Name of the image, as listed by "jangada image ls"',
-      })
+      .positional('image', word('Name of the image, as listed by "jangada image ls"'))
       .epilogue('Machines that were booted from the image keep running.'),
   handler: async (args) => {
     const { environment, image: name, json } = args

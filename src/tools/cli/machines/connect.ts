@@ -1,5 +1,6 @@
 import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
+import { word } from '../options.ts'
 import { printJson } from '../output.ts'
 
 export const connect = defineCommand({
@@ -7,11 +8,7 @@ export const connect = defineCommand({
   describe: 'Reconnect this machine to a machine whose address has changed',
   builder: (yargs) =>
     yargs
-      .positional('address', {
-        type: 'string',
-        demandOption: true,
-        describe: 'The new address of any other machine of the cluster',
-      })
+      .positional('address', word('The new address of any other machine of the cluster'))
       .example('$0 connect 10.9.0.12', '')
       .epilogue(
         'Machines on the same LAN find each other without this command. Use it after machines have moved ' +

@@ -1,6 +1,7 @@
 import { defineCommand, usageError } from '../command.ts'
 import { metadataText } from '../format.ts'
 import { openNode } from '../node-client.ts'
+import { words } from '../options.ts'
 import { printJson } from '../output.ts'
 import { machinePositional } from './machine-positional.ts'
 
@@ -10,12 +11,7 @@ export const metadata = defineCommand({
   builder: (yargs) =>
     yargs
       .positional('machine', machinePositional)
-      .positional('labels', {
-        type: 'string',
-        array: true,
-        demandOption: true,
-        describe: 'KEY=VALUE sets a label, KEY= removes it',
-      })
+      .positional('labels', words('KEY=VALUE sets a label, KEY= removes it'))
       .example('$0 metadata n2 disk=ssd zone=', '')
       .epilogue(
         'Units select machines by their labels with MachineMetadata=. Units that may no longer ' +

@@ -3,9 +3,15 @@ import type {
   ProfileRow,
   ProfilesResponse,
 } from '../../../node/api/operation-response-schemas.ts'
-import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
+import {
+  defineCommand,
+  defineGroup,
+  type GlobalArguments,
+  parseSettings,
+  usageError,
+} from '../command.ts'
 import { openNode } from '../node-client.ts'
-import { completes, tableOptions, text } from '../options.ts'
+import { completes, tableOptions, text, optionalWords, word } from '../options.ts'
 import {
   type Column,
   formatColumns,
@@ -46,11 +52,9 @@ const ls = defineCommand({
   handler: async (args) => print(args, await openNode(args).listProfiles()),
 })
 
-const profilePositional = {
-  type: 'string',
-  demandOption: true,
-  describe: 'Name of the profile. "default" is for all machines that no other profile selects',
-} as const
+const profilePositional = word(
+  'Name of the profile. "default" is for all machines that no other profile selects',
+)
 
 const change = (
   args: GlobalArguments,
@@ -70,12 +74,7 @@ const set = defineCommand({
   builder: (yargs) =>
     yargs
       .positional('profile', profilePositional)
-      .positional('settings', {
-        type: 'string',
-        array: true,
-        default: [],
-        describe: 'NAME=VALUE; "jangada docs boot" lists the names',
-      })
+      .positional('settings', optionalWords('NAME=VALUE; "jangada docs boot" lists the names'))
       .options({
         ...tableOptions,
         'cloud-config': {
@@ -91,21 +90,15 @@ const set = defineCommand({
       ])
       .epilogue('Machines use a changed profile when they boot over the network again.'),
   handler: async (args) => {
-    const settings = args.settings.map((setting: string): [string, string] => {
-      const equals = setting.indexOf('=')
-      if (equals < 1 || equals === setting.length - 1) {
-        throw usageError(`"${setting}" is not a setting`, 'use NAME=VALUE, such as console=ttyS1')
-      }
-      return [setting.slice(0, equals), setting.slice(equals + 1)]
-    })
+    const settings = parseSettings(args.settings, 'console=ttyS1')
     const file = args['cloud-config']
     const cloudConfig = file === undefined ? undefined : await readTextFile(args.environment, file)
     if (file !== undefined && cloudConfig === undefined)
       throw usageError(`there is no file ${file}`)
-    if (settings.length === 0 && cloudConfig === undefined) {
+    if (args.settings.length === 0 && cloudConfig === undefined) {
       throw usageError('nothing to change', 'use NAME=VALUE, or use --cloud-config')
     }
-    print(args, await change(args, args.profile, Object.fromEntries(settings), cloudConfig))
+    print(args, await change(args, args.profile, settings, cloudConfig))
   },
 })
 
@@ -115,12 +108,7 @@ const unset = defineCommand({
   builder: (yargs) =>
     yargs
       .positional('profile', profilePositional)
-      .positional('settings', {
-        type: 'string',
-        array: true,
-        default: [],
-        describe: 'The names of the settings; by default all',
-      })
+      .positional('settings', optionalWords('The names of the settings; by default all'))
       .options(tableOptions)
       .example([
         ['$0 profiles unset gpu kernel-arguments', ''],
@@ -155,11 +143,10 @@ const show = defineCommand({
   command: 'show <machine>',
   describe: 'Show which profile applies to a machine, and why',
   builder: (yargs) =>
-    yargs.positional('machine', {
-      type: 'string',
-      demandOption: true,
-      describe: 'Name, id or MAC address of the machine. It need not have joined the cluster',
-    }),
+    yargs.positional(
+      'machine',
+      word('Name, id or MAC address of the machine. It need not have joined the cluster'),
+    ),
   handler: async (args) => {
     const { environment, machine, json } = args
     const response = await openNode(args).getMachineProfile(machine)

@@ -2,7 +2,7 @@ import type { LeaseRow, LeasesResponse } from '../../../node/api/operation-respo
 import { defineCommand, defineGroup } from '../command.ts'
 import { agoText, idText } from '../format.ts'
 import { openNode } from '../node-client.ts'
-import { tableOptions } from '../options.ts'
+import { tableOptions, word } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 
 const yesNo = (value: boolean): string => (value ? 'yes' : 'no')
@@ -51,11 +51,7 @@ const ls = defineCommand({
   },
 })
 
-const leasePositional = {
-  type: 'string',
-  demandOption: true,
-  describe: 'The MAC address or the IP address of a machine',
-} as const
+const leasePositional = word('The MAC address or the IP address of a machine')
 
 const reserve = defineCommand({
   command: 'reserve <lease> [address]',

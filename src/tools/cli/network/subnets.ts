@@ -1,7 +1,7 @@
 import type { SubnetRow, SubnetsResponse } from '../../../node/api/operation-response-schemas.ts'
-import { defineCommand, defineGroup, type GlobalArguments, usageError } from '../command.ts'
+import { defineCommand, defineGroup, type GlobalArguments, parseSettings } from '../command.ts'
 import { openNode } from '../node-client.ts'
-import { tableOptions } from '../options.ts'
+import { tableOptions, optionalWords, word, words } from '../options.ts'
 import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
 
 const settingNames = [
@@ -53,11 +53,7 @@ const ls = defineCommand({
   handler: async (args) => print(args, await openNode(args).listSubnets()),
 })
 
-const subnetPositional = {
-  type: 'string',
-  demandOption: true,
-  describe: 'An address and a prefix length, such as 10.77.0.0/24',
-} as const
+const subnetPositional = word('An address and a prefix length, such as 10.77.0.0/24')
 
 const change = (
   args: GlobalArguments,
@@ -71,12 +67,7 @@ const set = defineCommand({
   builder: (yargs) =>
     yargs
       .positional('subnet', subnetPositional)
-      .positional('settings', {
-        type: 'string',
-        array: true,
-        demandOption: true,
-        describe: `NAME=VALUE; the names are ${settingNames.join(', ')}`,
-      })
+      .positional('settings', words(`NAME=VALUE; the names are ${settingNames.join(', ')}`))
       .options(tableOptions)
       .example([
         ['$0 subnets set 10.77.0.0/24 range=10.77.0.20-10.77.0.99', ''],
@@ -86,14 +77,8 @@ const set = defineCommand({
       ])
       .epilogue('Machines get the new settings when they renew their lease or restart.'),
   handler: async (args) => {
-    const settings = args.settings.map((text: string): [string, string] => {
-      const equals = text.indexOf('=')
-      if (equals < 1 || equals === text.length - 1) {
-        throw usageError(`"${text}" is not a setting`, 'use NAME=VALUE, such as lease-time=12h')
-      }
-      return [text.slice(0, equals), text.slice(equals + 1)]
-    })
-    const response = await change(args, args.subnet, Object.fromEntries(settings))
+    const settings = parseSettings(args.settings, 'lease-time=12h')
+    const response = await change(args, args.subnet, settings)
     print(args, response)
     if (!args.json && response.subnets.some(({ nodes }) => nodes.length === 0)) {
       args.environment.stderr([
@@ -102,7 +87,7 @@ const set = defineCommand({
       ])
     }
     const targets = response.subnets.flatMap(({ relayTargets }) => relayTargets)
-    if (!args.json && targets.length > 0 && settings.some(([name]) => name === 'relay')) {
+    if (!args.json && targets.length > 0 && 'relay' in settings) {
       const next = `configure the router to forward DHCP requests to ${targets.join(' or ')}`
       args.environment.stderr([`next: ${next} ("ip helper-address")`])
     }
@@ -115,12 +100,7 @@ const unset = defineCommand({
   builder: (yargs) =>
     yargs
       .positional('subnet', subnetPositional)
-      .positional('settings', {
-        type: 'string',
-        array: true,
-        default: [],
-        describe: 'The names of the settings; by default all',
-      })
+      .positional('settings', optionalWords('The names of the settings; by default all'))
       .options(tableOptions)
       .example([
         ['$0 subnets unset 10.77.0.0/24 router', ''],

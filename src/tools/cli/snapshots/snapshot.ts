@@ -1,14 +1,11 @@
 import { machineConfig, machineOptions, newClusterLines } from '../cluster/machine-options.ts'
 import { defineCommand, defineGroup } from '../command.ts'
 import { openNode } from '../node-client.ts'
+import { word } from '../options.ts'
 import { printJson } from '../output.ts'
 import { snapshotLines, stateLines } from './state-text.ts'
 
-const filePositional = {
-  type: 'string',
-  demandOption: true,
-  describe: 'Path of the snapshot',
-} as const
+const filePositional = word('Path of the snapshot')
 
 const save = defineCommand({
   command: 'save <file>',
