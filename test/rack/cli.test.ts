@@ -4,7 +4,7 @@ import { rackError } from '../../rack/until.ts'
 import { rackDependencies } from './dependencies.ts'
 
 /** Runs a command line, with `commands` in place of the real actions. */
-async function jangadaRack(line: string, commands: Partial<RackEnvironment['commands']> = {}) {
+async function jangadaRack(line: string, commands: object = {}) {
   const printed = { out: '', err: '' }
   const code = await runRackCli(line.split(' ').filter(Boolean), {
     commands: commands as RackEnvironment['commands'],
