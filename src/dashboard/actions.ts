@@ -53,17 +53,18 @@ export function startable(targets: Targets): Targets {
 
 export function start(targets: Targets): Action {
   const names = targets.map(({ name }) => name)
-  // A unit that has ended runs again only after its desired state has changed, so it is set to `loaded` first.
+  // A launched unit has ended, and needs a restart.
   const ended = new Set(
     targets.flatMap(({ name, desired }) => (desired === 'launched' ? name : [])),
   )
   return {
     label: 'Start',
     run: async (api) => {
-      await forEachUnit(names, async (name) => {
-        if (ended.has(name)) await setDesired(api, name, 'loaded')
-        await setDesired(api, name, 'launched')
-      })
+      await forEachUnit(names, (name) =>
+        ended.has(name)
+          ? api('POST', '/v1/restarts', { units: [name] })
+          : setDesired(api, name, 'launched'),
+      )
       return `The cluster starts ${unitsText(names)}.`
     },
   }
@@ -152,14 +153,8 @@ export const rollBack = ({ project, revisions }: ProjectService, number: number)
     text: 'All services of the project are deployed as they were then. The data in volumes does not change.',
   },
   run: async (api) => {
-    const { services } = await api<Revision>(
-      'GET',
-      `${projectPath(project)}/revision?number=${number}`,
-    )
-    const names = services.map(({ name }) => name)
-    await api('PUT', projectPath(project), {
-      services,
-      start: names,
+    await api('POST', `${projectPath(project)}/rollback`, {
+      to: number,
       basedOn: revisions[0]?.number,
     })
     return `The cluster deploys revision ${number} of ${project} again.`

@@ -51,9 +51,7 @@ import { LeaderControllers } from './leader/leader-controllers.ts'
 import type { EnrolContext } from './enrol/context.ts'
 import { Autoscaling, type AutoscalingOptions } from './api/autoscalers/autoscaling.ts'
 import { forwardMethod } from './api/forward.ts'
-import { startProjectRollbacks } from './api/projects/automatic-rollback.ts'
-import { startUnitRollbacks } from './api/units/revisions/automatic-rollback.ts'
-import { startInstanceRollbacks } from './api/units/revisions/instance-rollbacks.ts'
+import { decideAutomaticRollback } from './api/services/automatic-rollback.ts'
 import { requireInstanceAllowed } from './api/jobs/access.ts'
 import { writePeers } from './enrol/identity-files.ts'
 import { ListedKeys } from './enrol/listed-keys.ts'
@@ -713,7 +711,7 @@ export class ClusterCore {
       peerPort: listen.port,
       featureLevel: this.#options.featureLevel ?? binaryFeatureLevel,
       sealKeysForNewVoter: (machine) => this.#sealKeysForNewVoter(machine),
-      rollbackControllers: [startProjectRollbacks, startUnitRollbacks, startInstanceRollbacks],
+      rollBack: decideAutomaticRollback,
       startAutoscalers: (...args) => this.autoscaling.lead(...args),
       startAlerts: (...args) => void this.alerting.lead(...args),
       startJobs: (...args) => this.#startJobs(...args),

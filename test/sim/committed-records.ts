@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto'
 import { assert } from '../../src/base/assert.ts'
 import { bytesEqual } from '../../src/base/encoding/bytes.ts'
 import { revision } from '../../src/base/ids.ts'
-import { crashes, machines, placements, units } from '../../src/core/records/keyspace.ts'
+import { crashes, machines, placements, revisions, units } from '../../src/core/records/keyspace.ts'
 import type { RecordKind, Stored } from '../../src/core/records/record.ts'
 import type { MachineRecord } from '../../src/core/records/schemas/machine.ts'
 import type {
@@ -16,6 +16,7 @@ import type {
 } from '../../src/core/records/schemas/unit.ts'
 import type { Store } from '../../src/core/store/store.ts'
 import type { EventBatch, KeyValue, StoreEvent } from '../../src/core/store/types.ts'
+import { withFile } from '../../src/node/cluster-state/units.ts'
 
 /** This string sorts after every key. */
 const afterAllKeys = '\uffff'
@@ -63,7 +64,14 @@ export const keyOf = (event: StoreEvent): string =>
 
 export class CommittedRecords {
   readonly machines = new RecordsOfKind<MachineRecord, [string]>(machines)
-  readonly units = new RecordsOfKind<UnitRecord, [string]>(units)
+  readonly units = new RecordsOfKind<UnitRecord, [string]>({
+    ...units,
+    read: (item) =>
+      withFile(units.read(item), (key) => {
+        const found = this.#items.get(key)
+        return found && revisions.read(found)?.value.file
+      }),
+  })
   readonly placements = new RecordsOfKind<PlacementRecord, [string, string]>(placements)
   readonly crashes = new RecordsOfKind<CrashRecord, [string]>(crashes)
   readonly #revisions = new Map<number, CommittedRevision>()

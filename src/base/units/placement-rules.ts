@@ -73,16 +73,23 @@ export interface UpdateRule {
   readonly parallelism: number
   /** A new container counts as available when it has run for this long, and is healthy. */
   readonly delayMs: number
+  /** The update of an instance has succeeded when its new container has been ready for this long. At most `delayMs`. */
+  readonly monitorMs: number
   /** The old container stops only when the new one is available. */
   readonly startsFirst: boolean
-  /** The leader restores the earlier file if a new container fails within `delayMs`. */
+  /** The leader restores the earlier file if a new container fails in its turn. */
   readonly rollsBack?: true
 }
 
 /** The defaults of `UpdateParallelism=`, `UpdateDelay=` and `UpdateOrder=`, if a file has one of these keys. */
-export const defaultUpdateRule: UpdateRule = { parallelism: 1, delayMs: 5000, startsFirst: false }
+export const defaultUpdateRule: UpdateRule = {
+  parallelism: 1,
+  delayMs: 5000,
+  monitorMs: 5000,
+  startsFirst: false,
+}
 
-/** `OrderScope=`: whether `DependsOn=` and `UpdateParallelism=` apply per machine or across the cluster. */
+/** `OrderScope=`: whether `DependsOn=` applies per machine or across the cluster. */
 export type OrderScope = 'machine' | 'cluster'
 
 /** `DependsOn=`: the state that a dependency must reach before a unit starts for the first time. */

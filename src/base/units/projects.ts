@@ -3,8 +3,10 @@
  */
 import { JangadaError } from '../errors.ts'
 
-/** Limited because a deployment must fit into a single transaction, which has two operations for each unit. */
-export const projectUnitsMax = 200
+/** Limited because a deployment must fit into a single transaction, which has two operations for each service. */
+export const projectServicesMax = 200
+/** Limited because a deployment checks the file of each unit. */
+export const projectUnitsMax = 5000
 
 /** Compose's rule for project names, with a limit that leaves space for the names of units, volumes and secrets. */
 export const isProjectName = (text: string): boolean => /^[a-z0-9][a-z0-9_-]{0,62}$/.test(text)
@@ -16,24 +18,6 @@ export function unitsOfService(
 ): readonly string[] {
   if (replicas === 'global') return [`${project}-${name}.service`]
   return Array.from({ length: replicas }, (_, at) => `${project}-${name}@${at + 1}.service`)
-}
-
-interface ServiceFiles {
-  readonly name: string
-  readonly replicas: number | 'global'
-  readonly file: string
-  readonly canary?: { readonly replicas: number; readonly otherFile: string }
-}
-
-/** The file of each unit of the service, by unit name. With canaries, only the first `canary.replicas` get `file`. */
-export function filesOfService(
-  project: string,
-  service: ServiceFiles,
-): ReadonlyMap<string, string> {
-  const { file, canary } = service
-  const fileAt = (at: number): string =>
-    canary === undefined || at < canary.replicas ? file : canary.otherFile
-  return new Map(unitsOfService(project, service).map((unit, at) => [unit, fileAt(at)]))
 }
 
 /** Throws JGD_TOO_MANY if the services have more than `projectUnitsMax` units. */
@@ -51,6 +35,13 @@ export function requireUnitCount(
 /** The template name that stands for all instances of a service, such as `shop-web@.service`. No unit has this name. */
 export const templateOfService = (project: string, service: string): string =>
   `${project}-${service}@.service`
+
+/** The name that a service of a project has in the cluster. */
+export const serviceNameOf = (
+  project: string,
+  { name, replicas }: { readonly name: string; readonly replicas: number | 'global' },
+): string =>
+  replicas === 'global' ? `${project}-${name}.service` : templateOfService(project, name)
 
 /** The computer on which a user deploys a project. Paths are absolute. */
 export interface LocalComputer {

@@ -20,7 +20,10 @@ interface ScaledService {
  */
 export const keepAutoscaledReplicas = <Service extends ScaledService>(
   services: readonly Service[],
-  current: { readonly services: readonly ScaledService[]; readonly autoscaled: readonly string[] },
+  current: {
+    readonly services: readonly Pick<ScaledService, 'name' | 'replicas'>[]
+    readonly autoscaled: readonly string[]
+  },
 ): readonly Service[] =>
   services.map((service) => {
     const { replicas } = current.services.find(({ name }) => name === service.name) ?? {}

@@ -71,23 +71,6 @@ export function changesNetwork(before: string, after: string): boolean {
   return networksOf(after).some(([line, name]) => (earlier.get(name) ?? line) !== line)
 }
 
-/** The services listed in the `DependsOn=` lines of `file`. */
-export const dependenciesOfFile = (project: string, file: string): readonly string[] =>
-  [...file.matchAll(/^DependsOn=([\w.-]+)@?\.service:/gm)].map(([, prefix = '']) =>
-    prefix.slice(`${project}-`.length),
-  )
-
-/**
- * `up --force-recreate` changes the file of a service, as `kubectl rollout restart` does, so that the containers are
- * replaced as in any update. The added line becomes part of the file's last section.
- */
-export const withRecreation = (file: string, revision: number): string =>
-  revision === 0 ? file : `${file}RecreatedInRevision=${revision}\n`
-
-/** The revision that `withRecreation` wrote into the file, or 0 if there is none. */
-export const recreationOf = (file: string): number =>
-  Number(/\nRecreatedInRevision=(\d{1,15})\n$/.exec(file)?.[1] ?? 0)
-
 /** `down` finds the containers of `compose run` by this `Description=`. */
 export const oneOffDescription = (project: string): string =>
   `One-off container of the project ${project}`
@@ -193,11 +176,15 @@ function placementSection(
 }
 
 function updateLines({ update }: ServicePlan): string[] {
-  if (update === undefined || (update.parallelism === 0 && !update.startsFirst)) return []
+  if (update === undefined) return []
   return [
     `UpdateParallelism=${update.parallelism || allAtOnce}`,
     `UpdateDelay=${Math.round(update.delayMs)}ms`,
+    ...(update.monitorMs < update.delayMs
+      ? [`UpdateMonitor=${Math.round(update.monitorMs)}ms`]
+      : []),
     ...(update.startsFirst ? ['UpdateOrder=start-first'] : []),
+    ...(update.rollsBack ? ['UpdateFailureAction=rollback'] : []),
   ]
 }
 

@@ -6,7 +6,7 @@
 import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { parseIpv4 } from '../../base/network/ipv4.ts'
 import { sha1 } from '../../base/encoding/sha1.ts'
-import type { DescriptionRecord, EndpointRecord } from '../records/schemas/service.ts'
+import type { DescriptionRecord, EndpointRecord } from '../records/schemas/overlay.ts'
 import type { ClusterContainer, ClusterMachine } from './types.ts'
 
 /** 64 hexadecimal digits, like the engine's ids. All machines compute the same id. */

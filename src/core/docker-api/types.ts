@@ -1,5 +1,5 @@
 /** The cluster as the read-only Docker API shows it (`docs/networks.md`, "Proxies that read labels"). */
-import type { DescriptionRecord, EndpointRecord } from '../records/schemas/service.ts'
+import type { DescriptionRecord, EndpointRecord } from '../records/schemas/overlay.ts'
 
 /** A running container in the overlay, on a machine that is not lost. */
 export interface ClusterContainer extends EndpointRecord {

@@ -7,7 +7,7 @@
 import type { Transport } from '../../base/network/overlay.ts'
 import type { Stored } from '../records/record.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
-import type { EncryptionRecord } from '../records/schemas/service.ts'
+import type { EncryptionRecord } from '../records/schemas/overlay.ts'
 
 type Report = Pick<Stored<Pick<MachineRecord, 'id' | 'encryption'>>, 'value' | 'modRevision'>
 

@@ -6,8 +6,8 @@
 import { type OverlaySettings, portKey, type ServicePort } from '../../base/network/overlay.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { UnitStateRecord } from '../records/schemas/unit.ts'
-import type { EndpointRecord } from '../records/schemas/service.ts'
-import { healthAllowsTraffic } from './serving.ts'
+import type { EndpointRecord } from '../records/schemas/overlay.ts'
+import { healthAllowsTraffic } from '../../base/units/serving.ts'
 import { isContainerAddress, overlayAddressOf } from './subnets.ts'
 
 export interface PlacedOverlayUnit {

@@ -1,5 +1,5 @@
 /** Resolves the DNS names of containers in the overlay, the network that connects containers across machines. */
-import type { EndpointRecord } from '../records/schemas/service.ts'
+import type { EndpointRecord } from '../records/schemas/overlay.ts'
 
 type Endpoint = Pick<EndpointRecord, 'address' | 'isReady' | 'isLost' | 'networks'>
 

@@ -9,7 +9,7 @@ import {
   portKey,
   type PortRoute,
 } from '../../base/network/overlay.ts'
-import type { EndpointRecord, OverlaySubnetRecord } from '../records/schemas/service.ts'
+import type { EndpointRecord, OverlaySubnetRecord } from '../records/schemas/overlay.ts'
 import { transportTo } from './encryption.ts'
 import { overlayAddressOf, subnetsContaining } from './subnets.ts'
 

@@ -1,8 +1,8 @@
 /**
  * A placement is *displaced* when a rolling update gives the unit a new file, and the machine does not meet the new
  * rules. The old container keeps running there, and keeps the reservation of the old file. All rules other than
- * capacity treat the unit as gone from the machine. When the update reaches the unit, the unit is placed like a new
- * one. The displaced placement is removed last. See docs/decisions/updates-move-replicas-in-turn.md.
+ * capacity treat the unit as gone from the machine. The unit is placed like a new one.
+ * The displaced placement is removed last. See docs/decisions/updates-move-replicas-in-turn.md.
  */
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import type { Displacement, SchedulerPlacement, SchedulerUnit } from './types.ts'
@@ -28,15 +28,15 @@ export class DisplacedPlacements {
   }
 
   /** Whether the unit must not get a new machine yet. */
-  waitsForTurn({ name }: SchedulerUnit): boolean {
+  isJustDisplaced({ name }: SchedulerUnit): boolean {
     const stages = this.isEmpty ? undefined : this.#byUnit.get(name)
-    return stages?.values().every((stage) => stage === 'waitsForTurn') === true
+    return stages?.values().every((stage) => stage === 'begun') === true
   }
 
   /** Whether the placement is displaced and not about to be removed. In a paused update, that can last for days. */
   keepsRunning({ unit, machine }: PlacementRef): boolean {
     const stage = this.#byUnit.get(unit)?.get(machine)
-    return stage === 'waitsForTurn' || stage === 'hasTurn'
+    return stage === 'begun' || stage === 'replacing'
   }
 
   *[Symbol.iterator](): Generator<PlacementRef & { readonly displaced: Displacement }> {

@@ -364,7 +364,7 @@ class PlanBuilder {
     const queue = yield* this.#cluster.waitingUnits()
     for (let unit = queue.next(); unit !== undefined && !this.#isFull; unit = queue.next()) {
       const { group } = unit.rules
-      if (this.#cluster.displacedPlacements.waitsForTurn(unit)) this.#unplaced.delete(unit.name)
+      if (this.#cluster.displacedPlacements.isJustDisplaced(unit)) this.#unplaced.delete(unit.name)
       else if (group !== undefined)
         hasPlaced = (yield* this.#placeWithGroup(unit, group)) || hasPlaced
       else hasPlaced = (yield* this.#placeRateLimited(unit)) || hasPlaced
@@ -567,7 +567,7 @@ class PlanBuilder {
     }
     this.#decisions.push({ kind: 'displace', unit: unit.name, machine, reason })
     this.#cluster.remove(unit, machine)
-    this.#cluster.displacedPlacements.set({ unit: unit.name, machine }, 'waitsForTurn')
+    this.#cluster.displacedPlacements.set({ unit: unit.name, machine }, 'begun')
   }
 
   /**

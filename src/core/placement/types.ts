@@ -80,12 +80,12 @@ export interface ChangedPlacement {
 
 /**
  * A placement is *displaced* when a rolling update must move its unit to another machine (`displaced.ts`). Its stages:
- * - `waitsForTurn`: other instances are updated first.
- * - `hasTurn`: the unit may be placed on another machine.
+ * - `begun`: the unit gets no other machine yet, because the old container's reservation is not recorded.
+ * - `replacing`: the unit may be placed on another machine.
  * - `replaced`: the new container has taken over.
  * - `stopped`: the old container has ended before the new one took over.
  */
-export type Displacement = 'waitsForTurn' | 'hasTurn' | 'replaced' | 'stopped'
+export type Displacement = 'begun' | 'replacing' | 'replaced' | 'stopped'
 
 export interface SchedulerPlacement {
   readonly unit: UnitName

@@ -215,7 +215,7 @@ export function* afterPlanYielding(
         break
       }
       case 'displace':
-        placements.set(keyOf(unit, machine), { unit, machine, displaced: 'waitsForTurn' })
+        placements.set(keyOf(unit, machine), { unit, machine, displaced: 'begun' })
         break
       case 'move':
         if (decision.keepsOldPlacement) {

@@ -4,7 +4,7 @@
  * dependency is not running, the dependent unit waits instead of failing.
  */
 import type { UnitName } from '../../base/ids.ts'
-import { awaitsTurn, type UnitView } from './history.ts'
+import { keepsOldContainer, type UnitView } from './history.ts'
 import type { UnitRules } from './types.ts'
 
 /** The state of a unit on this machine before this reconciliation decides anything. */
@@ -66,7 +66,7 @@ export function findInactiveBoundUnit(
     const hasNotStarted = state === 'absent' || state === 'starting'
     if (hasNotStarted && rules.mayBeAbsent?.includes(other) === true) return false
     if (state === 'starting')
-      return !keepsOldContainer(other, localUnits) && !dependsOn(other, unit, localUnits)
+      return !awaitsUpdate(other, localUnits) && !dependsOn(other, unit, localUnits)
     return state !== 'active' && state !== 'unknown'
   })
 }
@@ -75,9 +75,9 @@ export function findInactiveBoundUnit(
  * Whether the unit waits for its update, and still runs. A start-first update does not count, because some container
  * runs throughout. A bound unit could then miss the replacement and keep using the old container's namespaces.
  */
-const keepsOldContainer = (unit: string, { rules, views }: LocalUnits): boolean =>
+const awaitsUpdate = (unit: string, { rules, views }: LocalUnits): boolean =>
   rules.get(unit)?.update?.startsFirst !== true &&
-  views.some((each) => each.name === unit && awaitsTurn(each))
+  views.some((each) => each.name === unit && keepsOldContainer(each))
 
 /**
  * The launched units on this machine that match a name in `DependsOn=`. A template name matches all of its instances.

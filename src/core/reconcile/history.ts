@@ -5,7 +5,7 @@
 import { isStoppedRequirementMessage } from '../../base/units/waiting-messages.ts'
 import type { UnitName } from '../../base/ids.ts'
 import type { Ownership } from './labels.ts'
-import { isFailedRun, restartDelayMs, shouldRestart, steadyRunMs } from './restart.ts'
+import { isFailedRun, restartDelayMs, steadyRunMs } from './restart.ts'
 import type {
   DesiredUnit,
   ObservedContainer,
@@ -44,7 +44,7 @@ export const isRunning = ({ state }: ObservedContainer): boolean =>
  * Whether the unit still runs an old version of its file, and its update has not begun. An unhealthy container serves
  * no traffic, so its replacement need not wait.
  */
-export const awaitsTurn = ({ current, containers, history, work }: UnitView): boolean =>
+export const keepsOldContainer = ({ current, containers, history, work }: UnitView): boolean =>
   current === undefined &&
   history?.lastRun === undefined &&
   (history?.restarts ?? 0) === 0 &&
@@ -97,10 +97,7 @@ export function updateHistory(
   }
   const restored = view.history ?? restoreHistory(view, desired, bootId, nowMs)
   const carriedOver = withLostExits(
-    resetIfStartedAfterEnd(
-      withOldContainer(carryOver(restored, desired), restored, desired),
-      desired,
-    ),
+    resetIfStartedAfterEnd(carryOver(restored, desired), desired),
     view,
   )
   const known: UnitHistory = {
@@ -171,36 +168,6 @@ function carryOver(history: UnitHistory | undefined, desired: DesiredUnit): Unit
   const { running, restarts, isOutOfMemory } = history
   return { ...emptyHistory, running, restarts, isOutOfMemory }
 }
-
-/**
- * Keeps `oldContainerId` up to date. A restarted agent does not restore this field, because the previous agent process
- * may have sent the stop signal. A service that exits with 0 on that signal must still be replaced.
- */
-function withOldContainer(
-  { oldContainerId: _oldContainerId, ...history }: UnitHistory,
-  previous: UnitHistory | undefined,
-  { hash, fileState }: DesiredUnit,
-): UnitHistory {
-  if (previous === undefined) return history
-  if (fileState.kind === 'ready' && fileState.rules.restartsInTurn !== true) return history
-  const hasNewHash = previous.hash !== hash
-  // If an ended unit gets a new hash, the leader wants it to start again.
-  if (hasNewHash && previous.lastRun !== undefined) return history
-  const oldContainerId =
-    (hasNewHash ? previous.running?.containerId : undefined) ?? previous.oldContainerId
-  return oldContainerId === undefined ? history : { ...history, oldContainerId }
-}
-
-/** Whether this exited container finished its task while it waited to be replaced. The task must not run again. */
-const isFinishedOldContainer = (
-  { id, exitCode }: OwnedContainer,
-  { oldContainerId }: UnitHistory,
-  { fileState }: DesiredUnit,
-): boolean =>
-  id === oldContainerId &&
-  exitCode === 0 &&
-  fileState.kind === 'ready' &&
-  !shouldRestart({ kind: 'exited', containerId: id, exitCode }, fileState.rules)
 
 /**
  * A unit that has ended permanently (`DesiredUnit.ended`) runs again only when a user starts it. Its history
@@ -373,7 +340,7 @@ function withFinishedRun(
       const isOfThisPlacement = owner.generation === desired.generation || id === lastContainerId
       const isOfThisBoot = owner.bootId === bootId && exitedByItself(each, history, reported)
       const isCurrent = owner.hash === desired.hash && isOfThisPlacement
-      return isOfThisBoot && (isCurrent || isFinishedOldContainer(each, history, desired))
+      return isOfThisBoot && isCurrent
     })
     .toSorted((a, b) => (b.finishedAtMs ?? 0) - (a.finishedAtMs ?? 0))[0]
   const lastResult = history.lastRun?.result

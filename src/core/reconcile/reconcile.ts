@@ -26,7 +26,7 @@ import {
 } from './dependencies.ts'
 import { hostUnitOf, ownerOf } from './labels.ts'
 import {
-  awaitsTurn,
+  keepsOldContainer,
   chooseCurrentContainer,
   newHistory,
   type OwnedContainer,
@@ -36,11 +36,9 @@ import {
   type UnitView,
   markEngineDown,
 } from './history.ts'
-import { mustLeaveNetwork } from './network-change.ts'
-import { permitWaitReason, unmetCondition } from './start-conditions.ts'
-import { addressesOf, servingOldContainer } from './start-first.ts'
+import { unmetCondition } from './start-conditions.ts'
+import { addressesOf, healthyContainerStartMs, servingOldContainer } from './start-first.ts'
 import { finalStateDelayMs, remainsActive, restartDelayMs, shouldRestart } from './restart.ts'
-import { pausesUpdate, healthyContainerStartMs, waitForTurn } from './rolling-update.ts'
 import type {
   Action,
   ContainerToRemove,
@@ -305,10 +303,7 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
   const postponed =
     waitForMove(view, surplus) ??
     pullNewImageFirst(view, desired, surplus, nowMs) ??
-    (mustLeaveNetwork(view, localUnits)
-      ? undefined
-      : (updateInTurn(view, localUnits, nowMs) ??
-        startBesideOldContainer(view, desired, localUnits, nowMs)))
+    startBesideOldContainer(view, desired, localUnits, nowMs)
   if (postponed !== undefined) return postponed
   if (surplus.length > 0) {
     return removeContainers(
@@ -318,11 +313,7 @@ function decide(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision
     )
   }
   if (view.current !== undefined) return decideWhileRunning(view, desired, localUnits)
-  const decision = decideWhileNotRunning(view, desired, localUnits, nowMs)
-  const { unitState } = decision
-  return unitState?.crashLoop !== undefined && pausesUpdate(view, localUnits)
-    ? { ...decision, unitState: withoutCrashLoop(unitState) }
-    : decision
+  return decideWhileNotRunning(view, desired, localUnits, nowMs)
 }
 
 /**
@@ -339,24 +330,10 @@ const withoutCrashLoop = ({ crashLoop: _crashLoop, ...unitState }: UnitState): U
 function waitForMove(view: UnitView, running: readonly OwnedContainer[]): Decision | undefined {
   if (view.desired?.isDisplaced !== true || view.current !== undefined) return undefined
   const reason = 'waits until another machine runs the new file'
-  if (awaitsTurn(view)) return { unitState: unitStates.waitingForTurn(view, reason) }
+  if (keepsOldContainer(view))
+    return { unitState: unitStates.waitingWithOldContainer(view, reason) }
   if (running.length === 0) return { unitState: unitStates.waiting(view, reason) }
   return removeContainers(view, running, unitStates.stopping(view, 'replaced'))
-}
-
-/** Keeps the container of a changed unit running until it is the unit's turn in a rolling update. */
-function updateInTurn(view: UnitView, localUnits: LocalUnits, nowMs: number): Decision | undefined {
-  const { update, orderScope, restartsInTurn } = localUnits.rules.get(view.name) ?? {}
-  if (!awaitsTurn(view)) return undefined
-  if (orderScope === 'cluster' || restartsInTurn === true) {
-    const reason = permitWaitReason(view)
-    return reason === undefined ? undefined : { unitState: unitStates.waitingForTurn(view, reason) }
-  }
-  const wait = update && waitForTurn(view, update, localUnits, nowMs)
-  if (wait === undefined) return undefined
-  const { unit, reconcileAtMs } = wait
-  const unitState = unitStates.waitingForTurn(view, `waits until ${unit} is ready`)
-  return reconcileAtMs === undefined ? { unitState } : { unitState, reconcileAtMs }
 }
 
 /** In a start-first update, keeps the old container running and handles the new one as if the old did not exist. */
@@ -432,13 +409,13 @@ function decideDuringWork(view: UnitView, rules: UnitRules | undefined): Decisio
 
 /**
  * If an old container is still running, the reported state must show that. Otherwise the leader would consider the unit
- * to be down already, and permit its update immediately.
+ * to be down already.
  */
 function stateDuringWork(view: UnitView, rules: UnitRules | undefined): UnitState {
   const { work, desired, current } = view
   if (work?.kind === 'start' && work.hash === desired?.hash) return unitStates.duringWork(view)
-  if (desired?.desiredState === 'launched' && awaitsTurn({ ...view, work: undefined }))
-    return unitStates.waitingForTurn(view, 'waits until the previous change is complete')
+  if (desired?.desiredState === 'launched' && keepsOldContainer({ ...view, work: undefined }))
+    return unitStates.waitingWithOldContainer(view, 'waits until the previous change is complete')
   const isBesideOld = current !== undefined && servingOldContainer(view, rules) !== undefined
   return isBesideOld ? unitStates.startingBesideOldContainer(view) : unitStates.duringWork(view)
 }

@@ -23,8 +23,8 @@ export function unmetCondition(
   const hasRunHere = containers.some(
     ({ owner, state }) => owner.hash === desired?.hash && state !== 'created',
   )
-  if (orderScope === 'cluster')
-    return hasRunHere || startConditions.length === 0 ? undefined : permitWaitReason(view)
+  if (desired?.hold !== undefined && !hasRunHere) return desired.hold
+  if (orderScope === 'cluster') return undefined
   for (const { unit, kind } of startConditions) {
     const dependencies = launchedUnitsMatching(unit, localUnits)
     if (dependencies.length === 0 && !hasRunHere)
@@ -39,12 +39,6 @@ export function unmetCondition(
   }
   return undefined
 }
-
-/** Describes why the leader does not let the unit start yet; undefined when it does. */
-export const permitWaitReason = ({ desired }: UnitView): string | undefined =>
-  desired?.permit === undefined
-    ? 'waits for the leader to allow its start'
-    : desired.permit.wait?.message
 
 function reasonToWaitFor(
   { name, current, history, desired }: UnitView,

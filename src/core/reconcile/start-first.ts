@@ -30,8 +30,13 @@ export function servingOldContainer(
   // start-first.
   const startsFirst = rules === undefined ? hasHashInName(view.current) : rules.update?.startsFirst
   if (startsFirst !== true) return undefined
+  // The engine can recreate a network with other settings only when no container uses it.
+  const hasSameNetworks = ({ owner: { networks = new Map<string, string>() } }: OwnedContainer) =>
+    networks
+      .entries()
+      .every(([name, settings]) => (rules?.networks?.get(name) ?? settings) === settings)
   const [oldest] = keptContainers(view)
-    .filter(isServing)
+    .filter((each) => isServing(each) && hasSameNetworks(each))
     .toSorted((a, b) => (a.startedAtMs ?? 0) - (b.startedAtMs ?? 0))
   return oldest?.owner.hash === view.desired?.hash ? undefined : oldest
 }
@@ -48,4 +53,10 @@ export function addressesOf(
     const ports = container.exposedPorts?.slice(0, exposedPortsMax)
     return address === undefined ? [] : { address, isReady, ...(ports && { ports }) }
   })
+}
+
+/** The start time of the unit's healthy container. Infinity if there is none, even if the unit has completed. */
+export function healthyContainerStartMs({ current, history }: UnitView): number {
+  const isHealthy = current !== undefined && (current.health?.status ?? 'healthy') === 'healthy'
+  return isHealthy ? (history?.running?.sinceMs ?? Infinity) : Infinity
 }

@@ -4,7 +4,6 @@
 import type { Generation, UnitName } from '../../base/ids.ts'
 import type { OrderScope, StartCondition, UpdateRule } from '../../base/units/placement-rules.ts'
 import type { UnitStateRecord } from '../records/schemas/unit.ts'
-import type { PermitRecord } from '../records/schemas/service.ts'
 
 export type RestartPolicy =
   'no' | 'always' | 'on-success' | 'on-failure' | 'on-abnormal' | 'on-abort'
@@ -41,14 +40,9 @@ export interface UnitRules {
   readonly startConditions?: readonly StartCondition[]
   /** If undefined, all instances are replaced at once. */
   readonly update?: UpdateRule | undefined
-  /**
-   * With `cluster`, the leader enforces `startConditions` and `update.parallelism`: the unit starts only with the
-   * leader's permission (`DesiredUnit.permit`).
-   */
+  /** With `cluster`, only the leader enforces `startConditions` (`DesiredUnit.hold`). */
   readonly orderScope?: OrderScope
-  /** An old container is replaced only with the leader's permission, in either scope. See `UnitRecord.restartsInTurn`. */
-  readonly restartsInTurn?: boolean
-  /** The required settings of each network that the unit creates, by network name; see `network-change.ts`. */
+  /** The required settings of each network that the unit creates, by network name. */
   readonly networks?: ReadonlyMap<string, string>
   /** The container name in the unit file. The `links` of other units refer to this name. */
   readonly containerName?: string | undefined
@@ -100,10 +94,8 @@ export interface DesiredUnit {
    * starts it.
    */
   readonly ended?: FinalState | undefined
-  /**
-   * The leader's decision on starting this `hash`: the unit may start unless `wait` is set. See `UnitRules.orderScope`.
-   */
-  readonly permit?: Pick<PermitRecord, 'wait'>
+  /** Why the leader does not let the unit start yet. */
+  readonly hold?: string | undefined
   readonly fileState:
     | { readonly kind: 'ready'; readonly rules: UnitRules }
     /** The unit file has not been read yet: the agent starts nothing and reports nothing. */
@@ -222,11 +214,6 @@ export interface UnitHistory {
     | undefined
   /** The store records the unit as ended. When that record disappears, a user has started the unit again. */
   readonly isRecordedAsEnded?: true
-  /**
-   * With `restartsInTurn`: the container that was running when `hash` changed. Its unit file is the same, but it uses
-   * the earlier value of a secret.
-   */
-  readonly oldContainerId?: string
   /** Whether the image of the new unit file is on the machine. Used while the old container still runs. */
   readonly newImagePull:
     'unknown' | 'done' | { readonly message: string; readonly tries: number; readonly atMs: number }

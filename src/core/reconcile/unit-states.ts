@@ -158,7 +158,7 @@ export function pullingNewImage(view: UnitView): UnitState {
 }
 
 /** The old container of a changed unit keeps running. `reason` is a sentence such as `waits until X is ready`. */
-export const waitingForTurn = (view: UnitView, reason: string): UnitState => ({
+export const waitingWithOldContainer = (view: UnitView, reason: string): UnitState => ({
   ...waiting(
     view,
     `its old container keeps running${reason.startsWith('waits until') ? reason.slice('waits'.length) : `: it ${reason}`}`,

@@ -115,10 +115,10 @@ const eventKinds = {
   'profile.changed': () => 'a boot profile was changed or deleted',
   'profile.unreadable': 'public',
 
+  'project.changed': 'public',
   'project.deployed': 'public',
   'project.removed': 'public',
   'project.rolled-back': () => 'the update of a project has failed',
-  'project.update-stalled': 'public',
   'project.update-warning': () => 'the update of a project interrupts a service',
 
   'quorum.regained': 'public',
@@ -144,9 +144,8 @@ const eventKinds = {
   'schedule.skipped': 'public',
 
   'secret.removed': () => 'a secret was removed',
-  'secret.restart': () => 'units restart, because a secret has changed',
-  'secret.restart-paused': () => 'the restart for a changed secret has paused',
   'secret.set': () => 'a secret was stored',
+  'service.paused': ({ unit }) => `the update of ${unit} has paused`,
 
   'settings.changed': () => 'a setting of the cluster was changed',
 
@@ -177,6 +176,7 @@ const eventKinds = {
   'unit.preempted': 'public',
   'unit.ran-twice': 'public',
   'unit.replaced': 'public',
+  'unit.restarted': 'public',
   'unit.rollback-failed': ({ unit }) => `${unit} cannot be rolled back`,
   'unit.rolled-back': ({ unit }) => `${unit} was rolled back`,
   'unit.scaled': ({ unit }) => `${unit} was scaled`,
@@ -184,7 +184,6 @@ const eventKinds = {
   'unit.submitted': 'public',
   'unit.unhealthy': 'public',
   'unit.unplaced': 'public',
-  'unit.update-stalled': 'public',
 
   'upgrade.changed': 'public',
   'upgrade.done': 'public',

@@ -15,3 +15,5 @@ export const keyHash = digest
 export const mac = Type.String({ pattern: macPattern })
 export const labels = Type.Record(Type.String({ maxLength: 256 }), Type.String({ maxLength: 1024 }))
 export const author = Type.Object({ kind: Type.Enum(authorKinds), name: text })
+/** The text of a unit file. */
+export const unitText = Type.String({ maxLength: 262_144 })

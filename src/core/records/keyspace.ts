@@ -11,7 +11,7 @@ import {
 import { autoscalerSchema } from './schemas/autoscale.ts'
 import { etcdV2NodeSchema } from './schemas/etcd-v2.ts'
 import * as jobSchemas from './schemas/job.ts'
-import { projectRevisionSchema, projectSchema } from './schemas/project.ts'
+import { projectSchema } from './schemas/project.ts'
 import { scheduleSchema, scheduleStatusSchema } from './schemas/schedule.ts'
 import {
   bindingSchema,
@@ -46,19 +46,13 @@ import {
   crashSchema,
   leavingSchema,
   placementSchema,
-  unitRevisionSchema,
   unitSchema,
   unitStateSchema,
-  unitUpdateSchema,
   volumeSchema,
 } from './schemas/unit.ts'
-import {
-  descriptionSchema,
-  endpointSchema,
-  overlaySubnetSchema,
-  permitSchema,
-} from './schemas/service.ts'
+import { descriptionSchema, endpointSchema, overlaySubnetSchema } from './schemas/overlay.ts'
 import { upgradedSchema, upgradeSchema } from './schemas/upgrade.ts'
+import { revisionSchema, serviceSchema, serviceStatusSchema } from './schemas/service.ts'
 
 export const systemPrefix = '/jangada/'
 
@@ -75,23 +69,33 @@ export const labels = defineRecords<typeof labelsSchema, [machineId: string]>(
   'labels',
   labelsSchema,
 )
-export const units = defineRecords<typeof unitSchema, [name: string]>('units', unitSchema)
-export const unitRevisions = defineRecords<
-  typeof unitRevisionSchema,
-  [unit: string, number: string]
->('unit-revisions', unitRevisionSchema)
-export const unitUpdates = defineRecords<typeof unitUpdateSchema, [service: string, unit: string]>(
-  'unit-updates',
-  unitUpdateSchema,
+const storedUnits = defineRecords<typeof unitSchema, [name: string]>('units', unitSchema)
+/** A unit that was read together with the file of its revision is written without that file. */
+export const units: typeof storedUnits = {
+  ...storedUnits,
+  encode: ({ file, ...unit }) =>
+    storedUnits.encode(
+      unit.revision === undefined && file !== undefined ? { ...unit, file } : unit,
+    ),
+}
+export const revisions = defineRecords<typeof revisionSchema, [service: string, id: string]>(
+  'unit-revisions',
+  revisionSchema,
+)
+/** No other key sorts between the revisions and the units, so one watch delivers both in the order of their writes. */
+export const revisionsAndUnits = { key: revisions.range.key, rangeEnd: units.range.rangeEnd }
+export const services = defineRecords<typeof serviceSchema, [name: string]>(
+  'services',
+  serviceSchema,
+)
+export const serviceStatuses = defineRecords<typeof serviceStatusSchema, [service: string]>(
+  'service-status',
+  serviceStatusSchema,
 )
 export const projects = defineRecords<typeof projectSchema, [name: string]>(
   'projects',
   projectSchema,
 )
-export const projectRevisions = defineRecords<
-  typeof projectRevisionSchema,
-  [project: string, number: string]
->('project-revisions', projectRevisionSchema)
 export const jobs = defineRecords<typeof jobSchemas.jobSchema, [name: string]>(
   'jobs',
   jobSchemas.jobSchema,
@@ -156,10 +160,6 @@ export const descriptions = defineRecords<
   typeof descriptionSchema,
   [address: string, unit: string]
 >('descriptions', descriptionSchema)
-export const permits = defineRecords<typeof permitSchema, [machineId: string, unit: string]>(
-  'permits',
-  permitSchema,
-)
 export const crashes = defineRecords<typeof crashSchema, [unit: string]>('crashes', crashSchema)
 export const bindingsByMachine = defineRecords<typeof bindingSchema, [mac: string, subnet: string]>(
   'bindings/by-machine',

@@ -15,6 +15,7 @@ import type { RecordKind, Stored } from './record.ts'
 import type { EventRecord } from './schemas/event.ts'
 import { type MachineRecord, withOverrides } from './schemas/machine.ts'
 import type { Command, Compare, KeyValue, Operation, RangeOutcome } from '../store/types.ts'
+import { pointerOn, serviceOf } from '../../base/units/services.ts'
 
 /** The current records of the store. */
 export interface CurrentRecords {
@@ -61,8 +62,9 @@ const nestingLevelsMax = 16
  * the watch would keep delivering them after the unit has moved to another machine.
  */
 export const mayWatch = (machine: MachineId, range: KeyRange, records: CurrentRecords): boolean =>
-  [keyspace.units, keyspace.descriptions].every(({ prefix }) => !range.key.startsWith(prefix)) &&
-  mayRead(machine, range, records)
+  [keyspace.units, keyspace.revisions, keyspace.descriptions].every(
+    ({ prefix }) => !range.key.startsWith(prefix),
+  ) && mayRead(machine, range, records)
 
 /** Whether a worker may read this range. */
 export function mayRead(machine: MachineId, range: KeyRange, records: CurrentRecords): boolean {
@@ -71,7 +73,6 @@ export function mayRead(machine: MachineId, range: KeyRange, records: CurrentRec
     keyspace.placements.under(machine),
     keyspace.states.under(machine),
     keyspace.leavingUnits.under(machine),
-    keyspace.permits.under(machine),
     keyspace.volumes.under(machine),
     { key: keyspace.labels.key(machine) },
   ]
@@ -92,10 +93,26 @@ export function mayRead(machine: MachineId, range: KeyRange, records: CurrentRec
       subnet !== undefined && keyspace.overlaySubnets.read(subnet)?.value.readsDescriptions === true
     )
   }
-  // A worker may read only the current version of a unit file, and only while the unit is placed on it.
-  if (!key.startsWith(keyspace.units.prefix) || range.revision !== undefined) return false
+  // A worker may read only the current version of a unit and its file, and only while the unit is placed on it.
+  if (range.revision !== undefined) return false
+  if (key.startsWith(keyspace.revisions.prefix)) return runsRevision(machine, key, records)
+  if (!key.startsWith(keyspace.units.prefix)) return false
   const [unit] = keyspace.units.partsOf(key)
   return records.get(`${keyspace.placements.prefix}${machine}/${unit}`) !== undefined
+}
+
+/** Whether a unit that is placed on the machine points to the revision with this key. */
+function runsRevision(machine: MachineId, key: string, records: CurrentRecords): boolean {
+  const [service, id] = keyspace.revisions.partsOf(key)
+  const start = `${keyspace.placements.prefix}${machine}/${service.replace(/@.*/s, '@')}`
+  const placed = records.range({ key: start, rangeEnd: `${start}\x7f` })
+  if (placed.kind !== 'range') return false
+  return placed.result.items.some((placement) => {
+    const [, name] = keyspace.placements.partsOf(placement.key)
+    const item = serviceOf(name) === service ? records.get(keyspace.units.key(name)) : undefined
+    const unit = item && keyspace.units.read(item)?.value
+    return unit !== undefined && id !== undefined && pointerOn(unit, machine).revision === id
+  })
 }
 
 /** Whether all keys of `inner` are in `outer`. */

@@ -1,6 +1,6 @@
-/** Predicts which rolling updates cannot finish while some units have no machine. `permits.ts` has the rules. */
+/** Predicts which rolling updates cannot finish while some units have no machine. `turns.ts` has the rules. */
 import type { StartCondition } from '../../base/units/placement-rules.ts'
-import { serviceOf } from './permits.ts'
+import { serviceOf } from '../../base/units/services.ts'
 
 /**
  * Returns a test of whether an `unplaced` unit may block a unit's update. That can happen if both belong to the same

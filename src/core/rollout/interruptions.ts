@@ -1,7 +1,7 @@
 /**
  * Decides whether to refuse an update, or warn about it, because it would stop healthy containers before their turn.
  * Containers stop early when a unit must leave its machine and cannot be displaced (`core/placement/displaced.ts`),
- * and when a network must be recreated (`core/reconcile/network-change.ts`).
+ * and when a network must be recreated (`turns.ts`).
  */
 import type { UpdateRule } from '../../base/units/placement-rules.ts'
 

@@ -42,7 +42,6 @@ import { UnitRuns } from './logs/unit-runs.ts'
 import { unitsWithOldNameServers } from './name-servers.ts'
 import { ClusterSocket } from './overlay/cluster-socket.ts'
 import { UnitAddresses } from './overlay/unit-addresses.ts'
-import { Permits } from './permits.ts'
 import { PlacedUnits } from './placed-units.ts'
 import { MachineConditions } from './status/machine-conditions.ts'
 import { MachineDevices } from './status/devices.ts'
@@ -88,7 +87,6 @@ interface UnitResources {
   readonly privilegedObjects: PrivilegedObjects
   readonly addresses: UnitAddresses
   readonly clusterSocket: ClusterSocket
-  readonly permits: Permits
   readonly jobInstances: JobInstances
   readonly unused: UnusedResources
 }
@@ -362,7 +360,6 @@ export class Agent {
         onEvent: (event) => void this.#writeEvent(event),
       }),
       clusterSocket: new ClusterSocket(options),
-      permits: new Permits({ ...options, onChange: () => this.#reconcile('placements') }),
       jobInstances: new JobInstances({
         ...options,
         redact: (...args) => this.#unitSecrets.redact(...args),
@@ -625,9 +622,7 @@ export class Agent {
     const nowMs = clock.monotonicMs()
     const work = actionRunner.inFlight
     const byKind = this.#hostUnits.split(
-      this.#isKeepingUnitsStopped
-        ? desired.map(toStopped)
-        : this.#resources.permits.addToDesiredUnits(propagateStops(desired)),
+      this.#isKeepingUnitsStopped ? desired.map(toStopped) : propagateStops(desired),
       ({ name, ended }) =>
         containers === undefined ||
         work.has(name) ||

@@ -11,7 +11,7 @@ import {
   unitName,
 } from '../../base/ids.ts'
 import type { DesiredUnit, UnitRules } from '../../core/reconcile/types.ts'
-import { generationOf, placements, units } from '../../core/records/keyspace.ts'
+import { generationOf, placements } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { PlacementRecord } from '../../core/records/schemas/unit.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
@@ -23,6 +23,7 @@ import { type RangeCopy, follow } from '../cluster-state/follow.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import { requiredNetworks } from './resources/networks.ts'
+import { readUnit } from '../cluster-state/units.ts'
 
 /** Time between two reads of a unit that is missing in the store or differs from its placement. */
 const readAgainAfterMs = 200
@@ -191,10 +192,9 @@ export class PlacedUnits implements RangeCopy {
       desiredState,
       ...(desiredState === 'launched'
         ? { launchRevision: desiredRevision ?? stored.createRevision }
-        : {
-            stopRevision: isLeaving ? undefined : desiredRevision,
-            stopGraceMs: stored.value.stopGraceMs,
-          }),
+        : { stopRevision: isLeaving ? undefined : desiredRevision }),
+      stopGraceMs: stored.value.stopGraceMs,
+      hold: stored.value.hold,
       isLeaving,
       ...(displaced && { isDisplaced: true }),
       ended,
@@ -240,11 +240,8 @@ export class PlacedUnits implements RangeCopy {
   }
 
   async #readOnce(name: UnitName, hash: string, minRevision: Revision): Promise<PlacedFile> {
-    const { store } = this.#options
-    const request = { key: units.key(name) }
-    let result = await store.range(request, 'local')
-    if (result.revision < minRevision) result = await store.range(request, 'linearizable')
-    const stored = result.items[0] === undefined ? undefined : units.read(result.items[0])
+    const { store, machineId: machine } = this.#options
+    const stored = await readUnit(store, name, { machine, minRevision })
     if (stored?.value.hash !== hash) {
       const message = 'the store no longer has the content of the unit that was placed'
       return { hash, fileState: { kind: 'refused', load: 'not-found', message }, spec: undefined }
@@ -256,7 +253,6 @@ export class PlacedUnits implements RangeCopy {
         const rules = hostDependencyRules(parsed.spec)
         return { hash, fileState: { kind: 'ready', rules }, spec: parsed.spec, unitRevision }
       }
-      const { restartsInTurn } = record
       const spec: ContainerUnitSpec = {
         ...parsed.spec,
         ...(record.mayRunOnHost && { mayRunOnHost: true }),
@@ -269,7 +265,7 @@ export class PlacedUnits implements RangeCopy {
         hash,
         fileState: {
           kind: 'ready',
-          rules: { ...rulesOf(spec), ...(restartsInTurn && { restartsInTurn }) },
+          rules: rulesOf(spec),
         },
         spec,
         unitRevision,

@@ -43,7 +43,7 @@ import { userRoutes } from './cluster/users.ts'
 import { usageRoutes } from './units/usage.ts'
 import { unitRoutes } from './units/units.ts'
 import { volumeRoutes } from './units/volumes.ts'
-import { unitRevisionRoutes } from './units/revisions/revisions.ts'
+import { serviceRoutes } from './services/services.ts'
 import { unitWriteRoutes } from './units/writes.ts'
 import { auditedGroup, currentAuthor, recordingRevisions } from './audited.ts'
 import { authorize } from './auth.ts'
@@ -93,7 +93,7 @@ const mainRoutes = [
   metricsRoutes,
   unitRoutes,
   unitWriteRoutes,
-  unitRevisionRoutes,
+  serviceRoutes,
   planRoutes,
   projectRoutes,
   blobRoutes,

@@ -5,7 +5,6 @@
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { CallerPermissions } from '../../core/records/schemas/autoscale.ts'
 import type { JobRecord } from '../../core/records/schemas/job.ts'
-import * as keyspace from '../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { UnitRecord } from '../../core/records/schemas/unit.ts'
 import {
@@ -31,10 +30,11 @@ import { parseContainerUnit } from '../../core/units/container-unit.ts'
 import type { HostUnitSpec, UnitSpec } from '../../core/units/types.ts'
 import { parseUnit } from '../../core/units/unit.ts'
 import type { ClusterRecords } from '../cluster-state/cluster-records.ts'
-import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
+import { type RecordReader } from '../cluster-state/record-access.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 import type { PublicEvent } from './response-schemas.ts'
 import type { Caller } from './route.ts'
+import { readUnit } from '../cluster-state/units.ts'
 
 export interface Permissions {
   /** The caller may submit units with privileged settings: see `core/units/privileged-settings.ts`. */
@@ -327,7 +327,7 @@ export async function readUnitVisibility(
   const units = new Map<string, UnitRecord>()
   for (const name of new Set(names)) {
     if (!parseUnitName(name).ok || !allowsUnit(limits, name)) continue
-    const found = await readLocalRecord(store, keyspace.units, name)
+    const found = await readUnit(store, name)
     if (found !== undefined) units.set(name, found.value)
   }
   return visibilityOf(limits, units)

@@ -155,6 +155,9 @@ export const unitRowSchema = namedSchema(
       ),
     ),
     isHostUnit: flag("The unit runs under the machine's systemd, not in a container."),
+    isOutdated: flag(
+      'A client has asked for another file or for a restart, and the machine does not have it yet.',
+    ),
     isDisplaced: flag(
       'An update moves the unit to another machine. This row shows its old container.',
     ),
@@ -546,15 +549,11 @@ export const unitChangeResponseSchema = namedSchema(
     name: unitNameField,
     desired: desiredStateSchema,
     hash: hashField,
+    revision: string('The id of the revision that the unit has, or gets in its turn.'),
     created: boolean('The unit did not exist before.'),
     replaced: boolean('The unit existed, and its content has changed.'),
     isTemplate: isTemplateField,
     isGlobal: isGlobalField,
-    watchedRevision: Type.Optional(
-      integer(
-        'The leader rolls this revision of the unit, or of its template, back if the new container fails.',
-      ),
-    ),
   },
 )
 export type UnitChangeResponse = Shape<typeof unitChangeResponseSchema>

@@ -24,7 +24,7 @@ import type {
   UnitStateRecord,
   VolumeRecord,
 } from '../../core/records/schemas/unit.ts'
-import type { EncryptionRecord } from '../../core/records/schemas/service.ts'
+import type { EncryptionRecord } from '../../core/records/schemas/overlay.ts'
 import { capacityOf } from '../../core/units/capacity.ts'
 import { parseUnitName } from '../../core/units/names.ts'
 import type { ClusterRecords } from '../cluster-state/cluster-records.ts'
@@ -41,6 +41,8 @@ import type {
   Staleness,
   UnitRow,
 } from './response-schemas.ts'
+import { pointerOn, serviceOf } from '../../base/units/services.ts'
+import { wantedRestart, wantedVersion } from '../../core/rollout/pointer.ts'
 
 export const stalenessOf = (view: MemberView): Staleness =>
   view.hasQuorum ? false : { forMs: Math.round(view.staleForMs) }
@@ -224,7 +226,10 @@ export function* unitRowsYielding(
     if ((onlyUnit !== undefined && unit.name !== onlyUnit) || isTemplate(unit.name)) return
     const unitPlacements = placementsByUnit.get(unit.name) ?? []
     const rowsBefore = rows.length
-    for (const placement of unitPlacements) rows.push(placedRow(records, unit, placement))
+    for (const placement of unitPlacements) {
+      const row = placedRow(records, unit, placement)
+      rows.push(isOutdated(records, unit, row) ? { ...row, isOutdated: true } : row)
+    }
     for (const state of statesByUnit.get(unit.name) ?? []) rows.push(stateRow(records, unit, state))
     if (unit.desired === 'inactive') {
       for (const machine of stopping.get(unit.name) ?? []) {
@@ -243,6 +248,18 @@ export function* unitRowsYielding(
     if (job !== undefined) rows.push(...rows.splice(rowsBefore).map((row) => ({ ...row, job })))
   })
   return rows
+}
+
+/** Whether a client has asked for a new container that the row does not show yet. */
+function isOutdated({ services }: ClusterRecords, unit: UnitRecord, row: UnitRow): boolean {
+  if (unit.revision === undefined || unit.desired !== 'launched') return false
+  const service = services.get(serviceOf(unit.name))
+  const { revision, restart = 0, hash } = pointerOn(unit, row.machine ?? '')
+  return (
+    row.hash !== hash ||
+    revision !== wantedVersion(service, unit).revision ||
+    restart !== wantedRestart(service, unit)
+  )
 }
 
 /** A job instance is still listed for a moment after its record is deleted. Its job is then derived from its name. */

@@ -16,7 +16,7 @@ import { describeError, isJangadaError, JangadaError } from '../../base/errors.t
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { digest as digestSchema } from '../../core/records/fields.ts'
 import type { JobPackRecord, JobSpec } from '../../core/records/schemas/job.ts'
-import { jobPacks, jobs, projects, schedules, units } from '../../core/records/keyspace.ts'
+import { jobPacks, jobs, projects, schedules } from '../../core/records/keyspace.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { NewSha256 } from '../../ports/digest.ts'
 import type { Disk } from '../../ports/files/disk.ts'
@@ -32,6 +32,7 @@ import { checker } from '../replica/wire-schemas.ts'
 import type { CallContext, CallMethods } from '../wire/calls.ts'
 import { ReusedStreams, type TransferStream } from '../wire/reused-streams.ts'
 import { BlobFiles } from './blob-files.ts'
+import { listUnits } from '../cluster-state/units.ts'
 
 /** With two copies, a blob survives the loss of one machine. */
 const copiesMin = 2
@@ -322,9 +323,7 @@ export class Blobs {
     const needed = new Set([
       ...(await readUsedBlobs(store(), 'linearizable')),
       ...(await readJobOfEachPack(store())).keys(),
-      ...(await listRecords(store(), units, 'local')).flatMap(
-        ({ value }) => unitFileOf(value).blobs,
-      ),
+      ...(await listUnits(store())).flatMap(({ value }) => unitFileOf(value).blobs),
     ])
     await this.#remove(expired, needed)
   }
@@ -571,7 +570,7 @@ async function readUsedBlobs(
   const allSchedules = await listRecords(store, schedules, consistency)
   const allJobs = await listRecords(store, jobs, consistency)
   return new Set([
-    ...found.flatMap(({ value }) => value.revisions.flatMap(({ blobs }) => blobs)),
+    ...found.flatMap(({ value }) => value.history.flatMap(({ blobs }) => blobs)),
     ...[...allSchedules, ...allJobs].flatMap(({ value }) => blobsOfJob(value.spec)),
   ])
 }

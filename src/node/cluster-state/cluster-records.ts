@@ -18,14 +18,16 @@ import type {
   UnitStateRecord,
   VolumeRecord,
 } from '../../core/records/schemas/unit.ts'
-import type { OverlaySubnetRecord } from '../../core/records/schemas/service.ts'
+import type { OverlaySubnetRecord } from '../../core/records/schemas/overlay.ts'
 import type { Clock } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import type { Consistency } from '../replica/store-access.ts'
 import { listAll, listRecords } from './follow.ts'
-import type { RecordReader } from './record-access.ts'
-import { type PreviewOptions, snapshotYielding } from './scheduler-input.ts'
+import { type RecordReader, timeSlicedReader } from './record-access.ts'
+import { snapshotYielding } from './scheduler-input.ts'
 import { parseUnitFiles } from './unit-files.ts'
+import { listUnits } from './units.ts'
+import { type Service } from '../../core/records/schemas/service.ts'
 
 export interface ClusterRecords {
   readonly revision: Revision
@@ -35,6 +37,8 @@ export interface ClusterRecords {
   readonly members: readonly MemberRecord[]
   /** Keyed by name, sorted by name. */
   readonly units: ReadonlyMap<string, UnitRecord>
+  /** Keyed by name. */
+  readonly services: Pick<ReadonlyMap<string, Service>, 'get'>
   readonly placements: readonly Stored<PlacementRecord>[]
   /** The names of all jobs. */
   readonly jobs: Pick<ReadonlySet<string>, 'has'>
@@ -71,23 +75,6 @@ export async function readCluster(
   }
 }
 
-/** Returns a reader that yields to the event loop between reads once its time slice is over. Use it for long lists. */
-export function timeSlicedReader({
-  store,
-  clock,
-}: {
-  readonly store: RecordReader
-  readonly clock: Clock
-}): RecordReader {
-  const slices = new TimeSlices(clock)
-  return {
-    range: async (request, consistency) => {
-      if (slices.isSliceOver) await slices.yieldToEventLoop()
-      return store.range(request, consistency)
-    },
-  }
-}
-
 /**
  * As `readCluster`, and also parses the files of all units. It works in time slices, because parsing ten thousand
  * files at once would block the event loop for longer than an election takes.
@@ -110,7 +97,8 @@ async function readOnce(store: RecordReader, consistency: Consistency): Promise<
     listRecords(store, kind, 'local', { at })
   const machines = await read<MachineRecord>(keyspace.machines)
   const members = await read<MemberRecord>(keyspace.members)
-  const units = await read<UnitRecord>(keyspace.units)
+  const units = await listUnits(store, { at })
+  const services = await read<Service>(keyspace.services)
   const placements = await read<PlacementRecord>(keyspace.placements)
   const states = await read<UnitStateRecord>(keyspace.states)
   const crashes = await read<CrashRecord>(keyspace.crashes)
@@ -126,6 +114,7 @@ async function readOnce(store: RecordReader, consistency: Consistency): Promise<
     machines: new Map(machines.map(({ value }) => [value.id, value])),
     members: members.map(({ value }) => value),
     units: new Map(units.map(({ value }) => [value.name, value])),
+    services: new Map(services.map(({ value }) => [value.name, value])),
     placements,
     jobs: new Set(jobs.items.map(({ key }) => keyspace.jobs.partsOf(key)[0])),
     storeFull: alarm?.value,
@@ -143,7 +132,6 @@ async function readOnce(store: RecordReader, consistency: Consistency): Promise<
 export const snapshotOf = (
   { machines, units, placements, crashes, leaving, volumes }: ClusterRecords,
   clock: Clock,
-  options: PreviewOptions = {},
 ): Promise<Snapshot> =>
   new TimeSlices(clock).runToEnd(
     snapshotYielding(
@@ -156,6 +144,5 @@ export const snapshotOf = (
         volumes,
       },
       clock.wallMs(),
-      options,
     ),
   )

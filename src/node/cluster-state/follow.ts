@@ -33,6 +33,8 @@ export interface FollowOptions {
   readonly clock: Clock
   readonly log: Log
   readonly range: KeyRange
+  /** The parts of `range` that `copy` keeps, if it does not keep all. Only these are listed. */
+  readonly listed?: readonly KeyRange[]
   readonly copy: RangeCopy
   readonly signal: AbortSignal
   /** The consistency of the list. The default is `local`. */
@@ -68,7 +70,11 @@ export async function follow(options: FollowOptions): Promise<void> {
   const slices = new TimeSlices(clock, signal)
   while (!signal.aborted) {
     try {
-      const listed = await listAll(store, range, options.consistency ?? 'local')
+      const listed = await listRanges(
+        store,
+        options.listed ?? [range],
+        options.consistency ?? 'local',
+      )
       if (signal.aborted) return
       if (copy.resetYielding === undefined) copy.reset(listed.items, listed.revision)
       else await slices.runToEnd(copy.resetYielding(listed.items, listed.revision))
@@ -87,6 +93,20 @@ export async function follow(options: FollowOptions): Promise<void> {
     }
     if (!signal.aborted) await sleep(clock, retryAfterMs, signal)
   }
+}
+
+async function listRanges(
+  store: Pick<StoreAccess, 'range'>,
+  ranges: readonly KeyRange[],
+  consistency: Consistency,
+): ReturnType<typeof listAll> {
+  const items: KeyValue[] = []
+  let at: Revision | undefined
+  for (const range of ranges) {
+    const options = { at, keysOnly: false }
+    at = await readPages(store, range, consistency, options, (page) => void items.push(...page))
+  }
+  return { items, revision: at ?? revision(0) }
 }
 
 /**

@@ -5,6 +5,8 @@ import { clusterSettings } from '../../core/records/keyspace.ts'
 import type { RecordKind, Stored } from '../../core/records/record.ts'
 import type { Compare, Operation } from '../../core/store/types.ts'
 import type { Consistency, StoreAccess } from '../replica/store-access.ts'
+import { type Clock } from '../../ports/clock.ts'
+import { TimeSlices } from '../../ports/time-slices.ts'
 
 export type RecordReader = Pick<StoreAccess, 'range'>
 export type RecordStore = Pick<StoreAccess, 'range' | 'transact'>
@@ -38,6 +40,23 @@ async function readOne<T, Parts extends readonly string[]>(
 ): Promise<Stored<T> | undefined> {
   const { items } = await store.range({ key: kind.key(...parts) }, consistency)
   return items[0] === undefined ? undefined : kind.read(items[0])
+}
+
+/** Returns a reader that yields to the event loop between reads once its time slice is over. Use it for long lists. */
+export function timeSlicedReader({
+  store,
+  clock,
+}: {
+  readonly store: RecordReader
+  readonly clock: Clock
+}): RecordReader {
+  const slices = new TimeSlices(clock)
+  return {
+    range: async (request, consistency) => {
+      if (slices.isSliceOver) await slices.yieldToEventLoop()
+      return store.range(request, consistency)
+    },
+  }
 }
 
 /** The condition that `key` was not written since it was read. An absent key counts as revision 0. */

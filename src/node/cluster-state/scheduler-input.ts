@@ -61,18 +61,12 @@ export interface LeaderKnowledge {
    */
   isStuck(placement: PlacementRecord): boolean
   /**
-   * The stage that a displaced placement's move has reached, according to the start permit and the unit state. A
+   * The stage that a displaced placement's move has reached, according to the unit's turn and state. A
    * placement is displaced when the unit's new file rules out its current machine.
    */
   displacementOf(placement: PlacementRecord): Displacement
   /** Whether the unit is left out of planning, because an earlier plan for it would have broken a rule. */
   isExcluded(unit: string): boolean
-}
-
-/** Without a leader, a plan is a preview. By default it shows where the units end up. */
-export interface PreviewOptions {
-  /** If true, the plan displaces placements as the leader does, and so shows the first step of a rolling update. */
-  readonly displaces?: boolean
 }
 
 type ChangeLists = {
@@ -84,7 +78,6 @@ type ChangeLists = {
 export class SchedulerInput {
   readonly #records: RecordLookup
   readonly #leader: LeaderKnowledge | undefined
-  readonly #displaces: boolean
   readonly #units = new Map<string, SchedulerUnit>()
   readonly #machines = new Map<string, SchedulerMachine>()
   /** Pairs of machine and unit: placements, and units that are leaving. */
@@ -107,10 +100,9 @@ export class SchedulerInput {
   }
 
   /** Without `leader`, the data comes only from the records. */
-  constructor(records: RecordLookup, leader?: LeaderKnowledge, preview: PreviewOptions = {}) {
+  constructor(records: RecordLookup, leader?: LeaderKnowledge) {
     this.#records = records
     this.#leader = leader
-    this.#displaces = leader !== undefined || preview.displaces === true
   }
 
   unit(name: string): SchedulerUnit | undefined {
@@ -271,7 +263,11 @@ export class SchedulerInput {
       return undefined
     if (this.isDisplaced(placement)) {
       const [name, machine] = [unitName(placement.unit), machineId(placement.machine)]
-      return { unit: name, machine, displaced: this.#displacementOf(placement) }
+      return {
+        unit: name,
+        machine,
+        displaced: this.#leader?.displacementOf(placement) ?? 'replacing',
+      }
     }
     const usesFencing = unit?.rules.fencing === 'stop'
     const isFenced = usesFencing || placement.fence !== undefined
@@ -280,7 +276,8 @@ export class SchedulerInput {
       usesFencing,
       hasStopped: isFenced && this.#leader?.hasStopped(placement) === true,
       isStuck: this.#leader?.isStuck(placement) === true,
-      isRollingUpdate: this.#displaces && this.#canWaitForTurn(placement),
+      // Without a leader, a plan is a preview, which shows where the units end up.
+      isRollingUpdate: this.#leader !== undefined && this.#canWaitForTurn(placement),
       wallMs,
     })
   }
@@ -296,18 +293,11 @@ export class SchedulerInput {
     )
   }
 
-  /** Whether the placement's container could keep running while its unit waits for its turn in the rolling update. */
+  /** Whether the placement's container could keep running until its replacement on another machine takes over. */
   #canWaitForTurn({ unit, machine: id, fence }: PlacementRecord): boolean {
     const [record, machine] = [this.#records.unit(unit), this.#machines.get(id)]
     if (record === undefined || fence !== undefined || !movesInTurn(record)) return false
     return this.#units.has(unit) && machine?.status === 'ready' && machine.drain !== 'now'
-  }
-
-  /** A drain does not wait for an update: it moves all units at once, and each keeps running until it is replaced. */
-  #displacementOf(placement: PlacementRecord): Displacement {
-    const stage = this.#leader?.displacementOf(placement) ?? 'hasTurn'
-    const isDraining = this.#machines.get(placement.machine)?.drain === 'replacing'
-    return stage === 'waitsForTurn' && isDraining ? 'hasTurn' : stage
   }
 
   /**
@@ -425,9 +415,8 @@ const changesPerYieldMax = 64
 export function* snapshotYielding(
   records: PlacementRecords,
   wallMs: number,
-  options: PreviewOptions = {},
 ): Generator<undefined, Snapshot> {
-  const input = yield* inputYielding(records, options)
+  const input = yield* inputYielding(records)
   const all = {
     machines: [] as SchedulerMachine[],
     units: [] as SchedulerUnit[],
@@ -448,10 +437,7 @@ export function* snapshotYielding(
 }
 
 /** A new `SchedulerInput` to which every record was reported as changed. */
-function* inputYielding(
-  records: PlacementRecords,
-  options: PreviewOptions,
-): Generator<undefined, SchedulerInput> {
+function* inputYielding(records: PlacementRecords): Generator<undefined, SchedulerInput> {
   const machines = new Map<string, MachineRecord>()
   const units = new Map<string, UnitRecord>()
   const crashes = new Map<string, CrashRecord>()
@@ -466,7 +452,7 @@ function* inputYielding(
     leaving: (machine, unit) => leaving.get(placementKeyOf({ machine, unit })),
     volume: (machine, name) => volumes.get(volumeKey({ name, machine })),
   }
-  const input = new SchedulerInput(lookup, undefined, options)
+  const input = new SchedulerInput(lookup)
   yield* forEachYielding(records.machines, (machine) => {
     machines.set(machine.id, machine)
     input.machineChanged(machine.id)

@@ -12,10 +12,11 @@ import type {
   SchedulerUnit,
 } from '../../core/placement/types.ts'
 import { capacityOf } from '../../core/units/capacity.ts'
+import { pointerOn } from '../../base/units/services.ts'
 
 export interface PlacementContext {
   /** The unit's record; undefined for an unknown unit. */
-  readonly unitRecord: Pick<UnitRecord, 'hash' | 'ended'> | undefined
+  readonly unitRecord: Pick<UnitRecord, 'hash' | 'ended' | 'behind'> | undefined
   /** The unit must never run twice. */
   readonly usesFencing: boolean
   /** The unit's container on the placement's machine has certainly stopped. */
@@ -47,7 +48,8 @@ export function toSchedulerPlacement(
   // unit reserves nothing, so the unit needs capacity again.
   const isStartedAgain = endedInPlacement !== undefined && unitRecord?.ended === undefined
   const hasChanged =
-    unitRecord !== undefined && (unitRecord.hash !== hash || isStartedAgain || displaced === true)
+    unitRecord !== undefined &&
+    (pointerOn(unitRecord, machine).hash !== hash || isStartedAgain || displaced === true)
   const shouldMove = isStuck || (moving !== undefined && moving.untilMs > wallMs)
   const isMoving = shouldMove && unitRecord?.ended === undefined
   const placement = {

@@ -1,8 +1,9 @@
 /** The unit files that decide which secrets, credentials, files and images a machine may read. */
-import { placements, units } from '../../core/records/keyspace.ts'
+import { placements } from '../../core/records/keyspace.ts'
 import type { PlacementRecord, UnitRecord } from '../../core/records/schemas/unit.ts'
 import { listRecords } from './follow.ts'
-import { readLocalRecord, type RecordReader } from './record-access.ts'
+import { type RecordReader } from './record-access.ts'
+import { readUnit } from './units.ts'
 
 /** A displaced placement grants no access, because the machine is not allowed to run the unit's new file. */
 export const grantsAccess = (placement: PlacementRecord | undefined): boolean =>
@@ -15,7 +16,7 @@ export async function* startableUnits(
 ): AsyncGenerator<UnitRecord> {
   const placed = await listRecords(store, placements, 'linearizable', { under: [machine] })
   for (const { value } of placed.filter((each) => grantsAccess(each.value))) {
-    const unit = await readLocalRecord(store, units, value.unit)
+    const unit = await readUnit(store, value.unit)
     if (unit !== undefined) yield unit.value
   }
 }

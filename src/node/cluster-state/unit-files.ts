@@ -5,23 +5,24 @@
 import { describeError } from '../../base/errors.ts'
 import { revision, unitName } from '../../base/ids.ts'
 import type { OverlaySettings } from '../../base/network/overlay.ts'
-import { forEachYielding } from '../../base/concurrency/parts.ts'
 import { hostPathsVolumeOf, type Needs, noNeeds } from '../../base/units/resources.ts'
-import { defaultUpdateRule, type PlacementRules } from '../../base/units/placement-rules.ts'
+import { type PlacementRules } from '../../base/units/placement-rules.ts'
 import type { SchedulerUnit } from '../../core/placement/types.ts'
 import { units } from '../../core/records/keyspace.ts'
 import type { UnitRecord } from '../../core/records/schemas/unit.ts'
-import type { KeyValue } from '../../core/store/types.ts'
 import { parseUnitName, unitTypeOf } from '../../core/units/names.ts'
 import { createdNetworks } from '../../core/units/docker/network-create.ts'
-import { unitHash } from '../../core/units/syntax/options.ts'
 import type { ContainerUnitSpec, ParseResult } from '../../core/units/types.ts'
 import { parseUnit } from '../../core/units/unit.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
-import { listAll } from './follow.ts'
+import { timeSlicedReader } from './record-access.ts'
+import { listUnits, readFile } from './units.ts'
+import { type RolloutRules } from '../../core/rollout/types.ts'
+import { toHex, utf8 } from '../../base/encoding/bytes.ts'
+import { sha1 } from '../../base/encoding/sha1.ts'
 
 /** The facts in a unit's file that placement and the API need. */
 export interface UnitFile {
@@ -43,21 +44,15 @@ export interface UnitFile {
   readonly isOneOff?: true
   /** See `ContainerUnitSpec.autoRemoves`. */
   readonly autoRemoves?: true
-  /** See `ContainerUnitSpec.hasJobMode`. */
-  readonly hasJobMode?: true
   readonly overlay?: OverlaySettings
   readonly hasClusterSocket?: true
   /** The names of the engine's networks that the unit creates. Absent instead of empty. */
   readonly networks?: readonly string[]
   /** Absent instead of empty. */
   readonly forwardedPorts?: ContainerUnitSpec['forwardedPorts']
-  /** Only for a unit with rolling updates, in either `OrderScope=`. */
+  /** Only for a unit with rolling updates. */
   readonly update?: ContainerUnitSpec['update']
-  /** Only for `OrderScope=cluster`. */
-  readonly order?: Pick<ContainerUnitSpec, 'startConditions' | 'update'> & {
-    /** Unlike the hash in the unit's record, this hash stays the same when a secret changes. */
-    readonly fileHash: string
-  }
+  readonly rollout: RolloutRules
   /** Undefined for a file that this binary does not understand. */
   readonly rules: PlacementRules | undefined
 }
@@ -77,7 +72,10 @@ interface HashedFile {
  */
 const parsedFiles = new Map<string, HashedFile & { readonly other: HashedFile | undefined }>()
 
-export function unitFileOf({ name, hash, file }: UnitRecord): UnitFile {
+export function unitFileOf(
+  unit: Pick<UnitRecord, 'name' | 'revision' | 'hash' | 'file'>,
+): UnitFile {
+  const { name, revision: hash = unit.hash, file } = unit
   const cached = parsedFiles.get(name)
   if (cached?.hash === hash) return cached.file
   const parsed = cached?.other?.hash === hash ? cached.other.file : parseOrShare(name, file)
@@ -137,14 +135,22 @@ function isIndependentOfName(name: string, text: string): boolean {
 }
 
 function toUnitFile(parsed: ParseResult): UnitFile {
-  const noUses = { image: '', registries: [], needs: noNeeds, secrets: [], blobs: [] }
+  const noUses = {
+    image: '',
+    registries: [],
+    needs: noNeeds,
+    secrets: [],
+    blobs: [],
+    rollout: noRollout,
+  }
   if (!parsed.ok) return { description: '', isGlobal: false, ...noUses, rules: undefined }
   if (parsed.spec.runsAs === 'host') {
     const { description, needs, placement: rules } = parsed.spec
-    return { description, isGlobal: rules.global, ...noUses, needs, rules }
+    const rollout = { ...noRollout, isGlobal: rules.global }
+    return { description, isGlobal: rules.global, ...noUses, needs, rules, rollout }
   }
   const { description, image, needs, secrets, blobs, placement, hasPerMachineVolume } = parsed.spec
-  const { overlay, forwardedPorts, orderScope, startConditions, update, registries } = parsed.spec
+  const { overlay, forwardedPorts, update, registries } = parsed.spec
   const networks = createdNetworks(parsed.spec).map(({ network }) => network.Name)
   return {
     ...{ description, isGlobal: placement.global, rules: placement },
@@ -153,27 +159,30 @@ function toUnitFile(parsed: ParseResult): UnitFile {
     ...(parsed.spec.job && { job: parsed.spec.job.job }),
     ...(parsed.spec.waitsForAttach && { isOneOff: true }),
     ...(parsed.spec.autoRemoves && { autoRemoves: true }),
-    ...(parsed.spec.hasJobMode && { hasJobMode: true }),
     ...(overlay && { overlay }),
     ...(parsed.spec.clusterSocket !== undefined && { hasClusterSocket: true }),
     ...(networks.length > 0 && { networks }),
     ...(forwardedPorts.length > 0 && { forwardedPorts }),
     ...(update && { update }),
-    ...(orderScope === 'cluster' && {
-      order: { startConditions, update, fileHash: unitHash(parsed.options) },
-    }),
+    rollout: rolloutRulesOf(parsed.spec),
   }
 }
 
-/** The rules by which the leader gives permits to the unit. Undefined if the unit needs none. */
-export function permitRulesOf(unit: UnitRecord): UnitFile['order'] {
-  const { order, update = defaultUpdateRule } = unitFileOf(unit)
-  if (unit.restartsInTurn !== true) return order
+const noRollout: RolloutRules = {
+  ...{ update: undefined, startConditions: [], isOrderedAcrossMachines: false, isGlobal: false },
+  ...{ task: undefined, secrets: [], networks: {}, groupPlacement: undefined },
+}
+
+function rolloutRulesOf(spec: ContainerUnitSpec): RolloutRules {
+  const { update, startConditions, secrets, placement, needs } = spec
+  const own = createdNetworks(spec).filter(({ acceptsExisting }) => !acceptsExisting)
+  const isGrouped = placement.group !== undefined || placement.machineOf.length > 0
   return {
-    startConditions: order?.startConditions ?? [],
-    update: { ...update, parallelism: 1 },
-    // All copies of the service wait for each other, even if their files differ.
-    fileHash: '',
+    ...{ update, startConditions, secrets, isGlobal: placement.global },
+    isOrderedAcrossMachines: spec.orderScope === 'cluster',
+    task: spec.waitsForAttach ? 'one-off' : spec.hasJobMode ? 'job-mode' : undefined,
+    networks: Object.fromEntries(own.map(({ network }) => [network.Name, JSON.stringify(network)])),
+    groupPlacement: isGrouped ? toHex(sha1(utf8(JSON.stringify([placement, needs])))) : undefined,
   }
 }
 
@@ -185,13 +194,13 @@ export const noLongerNeedsMachine = (unit: UnitRecord): boolean =>
   unit.ended !== undefined && unitFileOf(unit).job === undefined
 
 /**
- * Whether the unit waits for its turn in the rolling update when a new file forces it off its machine
- * (`core/placement/displaced.ts`). This requires that updates are ordered across the cluster, that two copies of the
- * unit may run at once, and that the unit can move without other units.
+ * Whether the old container keeps running when a new file forces the unit off its machine
+ * (`core/placement/displaced.ts`). This requires a rolling update, that two copies of the unit may run at once, and that
+ * the unit can move without other units.
  */
 export function movesInTurn(unit: UnitRecord): boolean {
-  const { order, rules } = unitFileOf(unit)
-  if (order?.update === undefined || rules === undefined) return false
+  const { update, rules } = unitFileOf(unit)
+  if (update === undefined || rules === undefined) return false
   const movesAlone = !rules.global && rules.group === undefined && rules.machineOf.length === 0
   return (
     movesAlone &&
@@ -270,22 +279,20 @@ async function followUnitFiles(
   store: LocalStore,
   { clock, signal }: ParseAheadOptions,
 ): Promise<void> {
-  const listed = await listAll(store, units.range, 'local')
   const slices = new TimeSlices(clock, signal)
-  const records = new Map<string, UnitRecord>()
-  const read = (item: KeyValue): void => {
-    const unit = units.read(item)?.value
-    if (unit !== undefined) records.set(unit.name, unit)
-  }
-  await slices.runToEnd(forEachYielding(listed.items, read))
-  await parseUnitFiles(records, clock, signal)
-  const fromRevision = revision(listed.revision + 1)
+  const { revision: at } = await store.range({ key: units.prefix }, 'local')
+  const listed = await listUnits(timeSlicedReader({ store, clock }), { at })
+  await parseUnitFiles(new Map(listed.map(({ value }) => [value.name, value])), clock, signal)
+  const fromRevision = revision(at + 1)
   for await (const { events } of store.watch({ ...units.range, fromRevision }, signal)) {
     for (const event of events) {
       if (slices.isSliceOver) await slices.yieldToEventLoop()
+      if (event.kind === 'delete') forgetUnitFile(units.partsOf(event.key).join('/'))
       const unit = event.kind === 'put' ? units.read(event.item)?.value : undefined
-      if (unit !== undefined) unitFileOf(unit)
-      else if (event.kind === 'delete') forgetUnitFile(units.partsOf(event.key).join('/'))
+      if (unit === undefined || parsedFiles.get(unit.name)?.hash === (unit.revision ?? unit.hash))
+        continue
+      const file = unit.file ?? (await readFile(store, unit.name, unit.revision))
+      if (file !== undefined) unitFileOf({ ...unit, file })
     }
   }
 }

@@ -13,9 +13,9 @@ import { defaults } from '../../core/records/settings.ts'
 import type { Clock } from '../../ports/clock.ts'
 import type { Crypto } from '../../ports/crypto.ts'
 import { blocksOf, unusedMsMax } from '../blobs/blobs.ts'
-import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
+import { timeSlicedReader } from '../cluster-state/record-access.ts'
 
 export interface TableQuotaContext {
   readonly store: RecordReader

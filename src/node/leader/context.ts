@@ -10,6 +10,8 @@ import type { Metrics } from '../../ports/metrics.ts'
 import { follow, type RangeCopy, type KeyRange } from '../cluster-state/follow.ts'
 import { ChangeTrackingView, RecordView } from '../cluster-state/record-view.ts'
 import type { MemberStore } from '../replica/store/member-store.ts'
+import { followedUnits } from '../cluster-state/units.ts'
+import { type UnitRecord } from '../../core/records/schemas/unit.ts'
 
 export interface ControllerContext {
   readonly store: MemberStore
@@ -56,6 +58,17 @@ export function watchRecordChanges<T, Parts extends readonly string[]>(
   onChange: () => void,
 ): ChangeTrackingView<T, Parts> {
   return followView(context, new ChangeTrackingView(kind, onChange), leaderTerm)
+}
+
+/** Like `watchRecordChanges`, for the units with their files. */
+export function watchUnitChanges(
+  { store, clock, log }: ControllerContext,
+  { signal }: LeaderTerm,
+  onChange: () => void,
+): ChangeTrackingView<UnitRecord, [string]> {
+  const { units, range, copy } = followedUnits((kind) => new ChangeTrackingView(kind, onChange))
+  void follow({ store, clock, log, range, copy, signal })
+  return units
 }
 
 function followView<V extends RangeCopy & { readonly kind: { readonly range: KeyRange } }>(

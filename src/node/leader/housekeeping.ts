@@ -11,21 +11,20 @@ import {
   events,
   machines,
   nonces,
-  unitRevisions,
   units,
 } from '../../core/records/keyspace.ts'
 import { rangesToDelete } from '../../core/records/latest.ts'
 import { isObsolete } from '../../core/placement/constraints/crash-loop.ts'
-import { maxOperationsPerTransaction, type Operation } from '../../core/store/types.ts'
+import { type Operation } from '../../core/store/types.ts'
 import { hasObsoleteKeyRequest } from '../../core/trust/admission.ts'
 import { sleep } from '../../ports/clock.ts'
-import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import { sweepDirectories } from '../cluster-state/etcd-v2-sweep.ts'
-import { listAll, listRecords } from '../cluster-state/follow.ts'
+import { listRecords } from '../cluster-state/follow.ts'
 import { findUnrevoked, revocationOf } from '../cluster-state/left-machines.ts'
 import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
 import { limitJoinRequests } from './join-requests.ts'
+import { timeSlicedReader } from '../cluster-state/record-access.ts'
 
 const roundEveryMs = 60_000
 /**
@@ -58,8 +57,6 @@ const deletionsPerRound = 300
 const crashesPerRound = 100
 /** The maximum number of events deleted per round. */
 const eventsPerRound = 4000
-/** The maximum number of old unit files, across all units. Without this limit, 100,000 units could have 400,000. */
-export const unitRevisionsMax = 10_000
 
 export class Housekeeping {
   readonly #context: ControllerContext
@@ -102,7 +99,6 @@ export class Housekeeping {
         await this.#compactHistory()
         await this.#finishRemovals()
         await this.#deleteObsoleteKeyRequests()
-        await this.#deleteUnitRevisions()
         this.#nextSweepKey = await sweepDirectories(this.#context.store, this.#nextSweepKey)
       } catch (error) {
         this.#context.log.debug('housekeeping failed; trying again later', {
@@ -216,32 +212,6 @@ export class Housekeeping {
       if (hasExpired || unit.items.length === 0) deletions.push({ kind: 'delete', key: item.key })
     }
     return deletions
-  }
-
-  /**
-   * Deletes the revisions that no longer belong to a unit's history. A history starts over when a Compose project
-   * replaces the unit's file. Beyond `unitRevisionsMax`, also deletes the revisions that were replaced longest ago.
-   */
-  async #deleteUnitRevisions(): Promise<void> {
-    const reader = timeSlicedReader(this.#context)
-    const { items } = await listAll(reader, unitRevisions.range, 'local', { keysOnly: true })
-    const old: (typeof items)[number][] = []
-    let keptCount = 0
-    for (const item of items.toSorted((a, b) => b.modRevision - a.modRevision)) {
-      const [name, number] = unitRevisions.partsOf(item.key)
-      const current = (await readLocalRecord(reader, units, name))?.value.revision ?? 1
-      if (Number(number) < current && keptCount < unitRevisionsMax) keptCount += 1
-      else old.push(item)
-    }
-    while (old.length > 0) {
-      const batch = old.splice(-maxOperationsPerTransaction / 2)
-      await this.#context.store.transact({
-        compare: batch.map((item) => unchanged(item.key, item)),
-        then: batch.map(({ key }) => ({ kind: 'delete', key })),
-        otherwise: [],
-        term: this.#leaderTerm.term,
-      })
-    }
   }
 
   async #compactHistory(): Promise<void> {

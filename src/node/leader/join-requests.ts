@@ -9,11 +9,11 @@ import { admissions, nonces } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { AdmissionRecord, NonceRecord } from '../../core/records/schemas/trust.ts'
 import type { KeyValue } from '../../core/store/types.ts'
-import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import { reportAction } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { unchanged } from '../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
+import { timeSlicedReader } from '../cluster-state/record-access.ts'
 
 /** Enough for a row of racks that is switched on at once. */
 const pendingAdmissionsMax = 1024

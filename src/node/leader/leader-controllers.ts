@@ -24,9 +24,10 @@ import type { QuorumReport } from './voters/quorum-report.ts'
 import { Reachability } from './liveness/reachability.ts'
 import { QuotaAlarm } from './quota.ts'
 import { reencryptAfterCaRotations } from './secrets-encryption.ts'
-import { OverlayAndPermitController } from './services/services.ts'
+import { OverlayController } from './overlay/overlay.ts'
+import { type RollBack, RolloutController } from './rollout/rollout.ts'
+import { ClusterModel } from '../cluster-state/cluster-model.ts'
 import { EndedUnits } from './units/ended-units.ts'
-import { startSecretRestarts } from './units/secret-restarts.ts'
 import { UnitStates } from './units/states.ts'
 import { UpgradeController, type UpgradeControllerOptions } from './upgrade/upgrade.ts'
 import { VotersController } from './voters/voters.ts'
@@ -52,12 +53,9 @@ export interface LeaderControllersOptions {
   /** Re-encrypts unit secrets and registry credentials for the new key after a CA rotation. */
   readonly encryptSecretsAgain: () => Promise<void>
   readonly upgradeMachine: UpgradeControllerOptions['upgradeMachine']
-  /** Each starts a controller. They are injected because they use API code, which this folder cannot import. */
-  readonly rollbackControllers: readonly ((
-    context: ControllerContext,
-    leaderTerm: LeaderTerm,
-  ) => void)[]
-  /** Starts the autoscalers. Injected for the same reason as `rollbackControllers`. */
+  /** Injected because it uses API code, which this folder cannot import. */
+  readonly rollBack: RollBack
+  /** Starts the autoscalers. Injected for the same reason as `rollBack`. */
   readonly startAutoscalers: (context: ControllerContext, leaderTerm: LeaderTerm) => void
   /** Starts the controllers of `node/alerts`. Injected to avoid an import cycle. */
   readonly startAlerts: (
@@ -209,9 +207,10 @@ export class LeaderControllers {
     voters.start()
     const quorum = (): QuorumReport => voters.quorum()
     new UpgradeController({ context, leaderTerm, quorum, upgradeMachine, sendImageRequest }).start()
-    new OverlayAndPermitController(context, leaderTerm).start()
-    for (const start of this.#options.rollbackControllers) start(context, leaderTerm)
-    startSecretRestarts(context, leaderTerm)
+    const model = new ClusterModel()
+    new OverlayController(context, leaderTerm, model).start()
+    new RolloutController(context, leaderTerm, model, this.#options.rollBack).start()
+    void model.follow({ ...context, signal })
     this.#options.startAutoscalers(context, leaderTerm)
     this.#options.startAlerts(context, leaderTerm, { placement, quorum })
     this.#options.startJobs(context, leaderTerm, clocks)

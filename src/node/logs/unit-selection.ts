@@ -10,12 +10,13 @@ import type { PlacementRecord, UnitRecord } from '../../core/records/schemas/uni
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
 import type { Log } from '../../ports/log.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
-import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import { follow, listAll, listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
 import type { LogsContext } from './log-source.ts'
 import { sourcesMax } from './messages.ts'
+import { timeSlicedReader } from '../cluster-state/record-access.ts'
+import { readUnit } from '../cluster-state/units.ts'
 
 /** Patterns are limited, because each one is matched against every unit name. */
 const patternsMax = 16
@@ -120,7 +121,7 @@ export class UnitSelection {
     )
     for (const job of jobNames) {
       for (const unit of lastItems(await this.#listInterrupted(job), sourcesMax - found.length)) {
-        const hasEnded = (await readLocalRecord(store, units, unit.name)) === undefined
+        const hasEnded = (await readUnit(store, unit.name)) === undefined
         if (hasEnded) found.push(unit)
       }
     }
@@ -157,7 +158,7 @@ export class UnitSelection {
 
   /** Undefined for a unit that does not exist, or that the client is not allowed to read. */
   async readUnit(name: string): Promise<SelectedUnit | undefined> {
-    const unit = await readLocalRecord(this.#context.store, units, name)
+    const unit = await readUnit(this.#context.store, name)
     if (unit === undefined || !this.#options.mayRead(name, unit.value)) return undefined
     return { name, generationMin: unit.createRevision, record: unit.value, interruptedOn: [] }
   }

@@ -12,7 +12,6 @@ import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Host } from '../../ports/host/host.ts'
 import type { Sample } from '../../ports/metrics.ts'
 import type { Agent } from '../agent/agent.ts'
-import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import { follow, listRecords } from '../cluster-state/follow.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
 import { checker } from '../replica/wire-schemas.ts'
@@ -28,6 +27,7 @@ import {
   storeSamples,
   unitSamples,
 } from './samples.ts'
+import { timeSlicedReader } from '../cluster-state/record-access.ts'
 
 /**
  * How long a measurement or a rendered scrape response is cached, so that any number of scrapes costs as much as one.

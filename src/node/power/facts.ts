@@ -10,6 +10,8 @@ import { readLocalRecord, type RecordReader } from '../cluster-state/record-acce
 import { noLongerNeedsMachine, unitFileOf } from '../cluster-state/unit-files.ts'
 import { findUnitVolume } from '../leader/upgrade/machines.ts'
 import { findJobThatNeeds } from './job-copies.ts'
+import { readUnit } from '../cluster-state/units.ts'
+import { listUnits } from '../cluster-state/units.ts'
 
 /**
  * Returns a unit that keeps the machine on, if there is one (`PowerFacts.unit`). It reads few records, so it is cheap
@@ -20,7 +22,7 @@ export async function findUnitKeepingMachineOn(
   id: string,
 ): Promise<string | undefined> {
   for (const { value } of await listRecords(store, keyspace.placements, 'local', { under: [id] })) {
-    const unit = (await readLocalRecord(store, keyspace.units, value.unit))?.value
+    const unit = (await readUnit(store, value.unit))?.value
     if (unit === undefined || keepsMachineOn(unit)) return value.unit
   }
   const [leaving] = await listRecords(store, keyspace.leavingUnits, 'local', { under: [id] })
@@ -77,7 +79,7 @@ const readVolumes = async (store: RecordReader): Promise<readonly VolumeRecord[]
   (await listRecords(store, keyspace.volumes, 'local')).map(({ value }) => value)
 
 async function readUsedVolumes(store: RecordReader): Promise<ReadonlySet<string>> {
-  const units = (await listRecords(store, keyspace.units, 'local')).map(({ value }) => value)
+  const units = (await listUnits(store)).map(({ value }) => value)
   const wanted = units.filter((unit) => unit.desired !== 'inactive' && keepsMachineOn(unit))
   return new Set(wanted.flatMap((unit) => unitFileOf(unit).needs.volumes ?? []))
 }

@@ -11,7 +11,6 @@ import type { ClusterSettingsRecord } from '../../core/records/schemas/cluster.t
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import { defaults } from '../../core/records/settings.ts'
 import { sleep } from '../../ports/clock.ts'
-import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import type { Jobs } from '../jobs/jobs.ts'
 import type { PlacementController } from '../leader/placement/placement.ts'
 import { PowerFactsReader } from './facts.ts'
@@ -20,6 +19,7 @@ import { readySenders } from './send-wake.ts'
 import { Shutdowns, type ShutdownsOptions } from './shutdowns.ts'
 import { wakeDemand } from './wake-demand.ts'
 import { Wakes, type WakesOptions } from './wakes.ts'
+import { timeSlicedReader } from '../cluster-state/record-access.ts'
 
 const passEveryMs = 1000
 /** Units must wait this long before a machine is woken, because capacity is often free again within a moment. */

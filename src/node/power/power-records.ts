@@ -4,11 +4,11 @@ import { machines } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/schemas/power.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
-import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import { type NewEvent, putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { unchanged } from '../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from '../leader/context.ts'
+import { timeSlicedReader } from '../cluster-state/record-access.ts'
 
 export type StoredMachine = Stored<MachineRecord>
 

@@ -5,10 +5,9 @@ import { type MachineId, machineId } from '../../base/ids.ts'
 import { failureBackoffMs, IdleTimes } from '../../core/power/idle-times.ts'
 import { dependsOnVolumes, nextShutdownStep } from '../../core/power/next-step.ts'
 import { whyNotWakeable, whyStaysOn } from '../../core/power/stays-on.ts'
-import { machines, placements, units } from '../../core/records/keyspace.ts'
+import { machines, placements } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/schemas/power.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
-import { timeSlicedReader } from '../cluster-state/cluster-records.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
@@ -19,6 +18,8 @@ import { deletePlacement } from '../leader/placement/fence.ts'
 import { findUnitKeepingMachineOn, PowerFactsReader } from './facts.ts'
 import type { MachinePower } from './machine-power.ts'
 import type { PowerRecords, StoredMachine } from './power-records.ts'
+import { timeSlicedReader } from '../cluster-state/record-access.ts'
+import { readUnit } from '../cluster-state/units.ts'
 
 /** The maximum number of empty machines that one pass examines. Each check makes a call and lists all machines. */
 const idleChecksMax = 4
@@ -170,7 +171,7 @@ export class Shutdowns {
     const found = []
     for (const placement of await listRecords(store, placements, 'local', { under: [id] })) {
       const { unit: name, ended, fence } = placement.value
-      const unit = (ended ?? fence) ? undefined : await readLocalRecord(store, units, name)
+      const unit = (ended ?? fence) ? undefined : await readUnit(store, name)
       if (unit !== undefined && unitFileOf(unit.value).isGlobal) found.push(placement)
     }
     if (found.length === 0) return 'done'

@@ -14,11 +14,7 @@ import type { PowerRecord } from '../../core/records/schemas/power.ts'
 import type { ClusterSettingsRecord } from '../../core/records/schemas/cluster.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
-import {
-  readClusterWithFiles,
-  timeSlicedReader,
-  snapshotOf,
-} from '../cluster-state/cluster-records.ts'
+import { readClusterWithFiles, snapshotOf } from '../cluster-state/cluster-records.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from '../leader/context.ts'
@@ -26,6 +22,7 @@ import { findMachineToWakeForJob } from './job-copies.ts'
 import { findVotersToWake } from './missing-voters.ts'
 import type { PowerRecords, StoredMachine } from './power-records.ts'
 import { readWakeTarget, sendWake, type SendWakeOnLanFrom } from './send-wake.ts'
+import { timeSlicedReader } from '../cluster-state/record-access.ts'
 
 /** If no node is on a machine's link, the leader waits this long before it tries to wake the machine again. */
 const unreachableBackoffMs = 10 * 60_000

@@ -11,7 +11,7 @@ import {
   utf8,
 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
-import { placements, secrets, units } from '../../core/records/keyspace.ts'
+import { placements, secrets } from '../../core/records/keyspace.ts'
 import type { CaCertificateRecord, SecretRecord } from '../../core/records/schemas/trust.ts'
 import { checkMachineMayReadSecret, unknownSecretError } from '../../core/trust/secret-access.ts'
 import { parseContainerUnit } from '../../core/units/container-unit.ts'
@@ -26,6 +26,7 @@ import {
 import { grantsAccess } from '../cluster-state/startable-units.ts'
 import { readCa } from '../enrol/ca.ts'
 import type { EnrolContext } from '../enrol/context.ts'
+import { readUnit } from '../cluster-state/units.ts'
 
 /** A generous limit. This many secrets use at most 90 MB of the store. */
 const secretsMax = 1000
@@ -73,19 +74,16 @@ export async function saveSecret(
     const isValueChanged =
       value !== undefined && (found === undefined || (await isStoredValue?.(value)) !== true)
     const isRestarting = isValueChanged && restartsUnits?.(found === undefined) === true
-    const { restartVersion, isRestartPending, isRestartWatched } = found?.value ?? {}
+    const { restartVersion } = found?.value ?? {}
     const record: SecretRecord = {
       v: 1,
       name,
       sealed,
       changedMs: isValueChanged ? clock.wallMs() : (found?.value.changedMs ?? 0),
       ...(restartVersion !== undefined && { restartVersion }),
-      ...(isRestartPending && { isRestartPending }),
-      ...(isRestartWatched && { isRestartWatched }),
       // Use the time: a counter would repeat its numbers after the secret was removed and stored again.
       ...(isRestarting && {
         restartVersion: Math.max(clock.wallMs(), (restartVersion ?? 0) + 1),
-        isRestartPending: true,
       }),
       ...(patterns && { units: [...patterns] }),
       ...(project !== undefined && { project }),
@@ -140,7 +138,7 @@ export async function openSecret(
   await keys.requireCa()
   const placement = await readRecord(store, placements, machineId, unit)
   // Local reads are enough here, because the linearizable read above has brought this machine's copy up to date.
-  const unitRecord = await readLocalRecord(store, units, unit)
+  const unitRecord = await readUnit(store, unit, { machine: machineId })
   const record = (await readLocalRecord(store, secrets, name))?.value
   const parsed = unitRecord && parseContainerUnit(unit, unitRecord.value.file)
   const refusal = checkMachineMayReadSecret({

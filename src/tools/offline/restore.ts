@@ -74,7 +74,7 @@ function countBlobs(store: Store): number {
   const digests = [...keysUnder(store, keyspace.projects.prefix)].flatMap((key) => {
     const item = store.get(key)
     const project = item && keyspace.projects.read(item)?.value
-    return project?.revisions.flatMap(({ blobs }) => blobs) ?? []
+    return project?.history.flatMap(({ blobs }) => blobs) ?? []
   })
   return new Set(digests).size
 }

@@ -5,7 +5,7 @@ import { acceptEncryption, transportTo } from '../../../src/core/network/encrypt
 import {
   type EncryptionRecord,
   encryptionSchema,
-} from '../../../src/core/records/schemas/service.ts'
+} from '../../../src/core/records/schemas/overlay.ts'
 
 const keyOf = (byte: number) => ({ publicKey: Buffer.alloc(32, byte).toString('base64') })
 const [first, second, third] = [keyOf(1), keyOf(2), keyOf(255)]

@@ -1,7 +1,7 @@
 import t from 'tap'
 import { parseSubnet } from '../../../src/base/network/ipv4.ts'
 import { findOverlaps, tablesFor, type TablesInput } from '../../../src/core/network/tables.ts'
-import type { EndpointRecord } from '../../../src/core/records/schemas/service.ts'
+import type { EndpointRecord } from '../../../src/core/records/schemas/overlay.ts'
 
 const own = { v: 1, machine: 'a', subnet: '10.192.0.0/22' } as const
 const input: TablesInput = {

@@ -40,9 +40,9 @@ t.test(
   async (t) => {
     const at = (displaced: Displacement, ...others: Snapshot['placements']) =>
       decisionsOf({ placements: [{ ...on(1, web), displaced }, ...others] })
-    t.same(at('waitsForTurn'), [])
-    t.same(at('hasTurn'), ['place web@1.service 2'])
-    t.same(at('hasTurn', on(2, web)), [])
+    t.same(at('begun'), [])
+    t.same(at('replacing'), ['place web@1.service 2'])
+    t.same(at('replacing', on(2, web)), [])
     t.same(at('replaced', on(2, web)), ['unplace web@1.service 1'])
     t.same(at('replaced'), ['place web@1.service 2'], 'the replacement has since failed')
     t.same(at('stopped'), ['unplace web@1.service 1', 'place web@1.service 2'])
@@ -57,7 +57,7 @@ const holdingMemory = (displaced: Displacement) => ({
 
 t.test('a displaced placement keeps the reservation of its old file', async (t) => {
   const large = unit('large.service', { machineId: id(1) }, true, { memoryBytes: 2 * gib })
-  t.same(decisionsOf({ units: [web, large], ...holdingMemory('waitsForTurn') }), [])
+  t.same(decisionsOf({ units: [web, large], ...holdingMemory('begun') }), [])
 })
 
 t.test('"why" does not report a displaced container as a temporary obstacle', async (t) => {
@@ -67,7 +67,7 @@ t.test('"why" does not report a displaced container as a temporary obstacle', as
     const reasons = runWithoutYielding(Explainer.fromSnapshotYielding(snapshot)).why(large)
     return reasons.find((each) => each.machine === id(1))
   }
-  t.match(reasonAt('hasTurn'), { text: /MiB are free$/, isTemporary: undefined, remedy: /add a/ })
+  t.match(reasonAt('replacing'), { text: /MiB are free$/, isTemporary: undefined, remedy: /add a/ })
   t.match(reasonAt('replaced'), { text: /being stopped/, isTemporary: true })
 })
 
@@ -80,7 +80,7 @@ t.test('a unit preempts others instead of waiting for a displaced container', as
     const units = [web, batch, urgent]
     return decisionsOf({ units, placements: [...placements, on(2, batch)], leaving })
   }
-  t.same(at('waitsForTurn'), ['unplace batch.service 2', 'place urgent.service 2'])
-  t.ok(at('hasTurn').includes('place urgent.service 2'))
+  t.same(at('begun'), ['unplace batch.service 2', 'place urgent.service 2'])
+  t.ok(at('replacing').includes('place urgent.service 2'))
   t.notOk(at('stopped').includes('place urgent.service 2'), 'the capacity will soon be free')
 })

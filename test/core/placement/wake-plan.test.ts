@@ -120,7 +120,7 @@ t.test('a machine is woken for capacity that a displaced container still holds',
     units: [tooLarge, ...unitsNeedingGib(2, 1)],
     leaving: [{ ...place, needs: { ...tooLarge.needs, memoryBytes: 3 * gib } }],
   }
-  t.same(woken({ ...snapshot, placements: [{ ...place, displaced: 'hasTurn' }] }), [2])
+  t.same(woken({ ...snapshot, placements: [{ ...place, displaced: 'replacing' }] }), [2])
   t.same(woken(snapshot), [], 'a container that is being stopped frees its capacity soon')
 })
 

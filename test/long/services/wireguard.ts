@@ -21,7 +21,7 @@ import {
 import type {
   EndpointRecord,
   OverlaySubnetRecord,
-} from '../../../src/core/records/schemas/service.ts'
+} from '../../../src/core/records/schemas/overlay.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import { runCommand } from '../../../src/platform/commands.ts'
 import { macOf } from '../../../src/platform/overlay/rules.ts'

@@ -147,5 +147,6 @@ function finish(client: Client, hasAddress: boolean): void {
 
 const startMs = performance.now()
 for (let at = 0; at < Math.min(count, window ?? count); at += 1) {
-  setTimeout(start, window === undefined ? (at * 1000) / count : 0)
+  if (window === undefined) setTimeout(start, (at * 1000) / count)
+  else start()
 }

@@ -29,12 +29,16 @@ const commands: Readonly<Record<string, string>> = { crashing: 'false', exiting:
  * The version `unhealthy` fails its health check, `crashing` exits with 1, and `exiting` with 0. All others become
  * healthy after a second. A version such as `v2-on-hdd` needs a machine with the label `disk=hdd`.
  */
-function fileOf(version: string, { order, restart, isInOverlay }: StackOptions): string {
+function fileOf(
+  version: string,
+  { order, restart, isInOverlay }: StackOptions,
+  rollsBack: boolean,
+): string {
   const [kind = '', disk] = version.split('-on-')
   const constraint = disk === undefined ? '' : `\nMachineMetadata=disk=${disk}`
   const overlay = isInOverlay ? 'OverlayNetwork=shop:web\nServicePort=80:8000\n' : ''
   return unitFile(
-    `OrderScope=cluster\n${overlay}UpdateOrder=${order}\nUpdateDelay=1s${constraint}`,
+    `OrderScope=cluster\n${overlay}UpdateOrder=${order}\nUpdateDelay=1s${constraint}${rollsBack ? '\nUpdateFailureAction=rollback' : ''}`,
     {
       service: `Restart=${restart}`,
       flags: `--label version=${version} --health-cmd "sleep 1; ${kind !== 'unhealthy'}"`,
@@ -83,14 +87,18 @@ export class Stack {
     const { replicas = this.#replicas, rollsBack = true, canaryOf } = options
     this.#healthyMin = Math.max(0, this.#healthyMin - Math.max(0, this.#replicas - replicas))
     this.#replicas = replicas
-    const canary = canaryOf && { replicas: 1, otherFile: fileOf(canaryOf, this.#options) }
-    const service = { name: 'web', file: fileOf(version, this.#options), replicas, ports: [] }
+    const canary = canaryOf && { replicas: 1, otherFile: fileOf(canaryOf, this.#options, true) }
+    const service = {
+      name: 'web',
+      file: fileOf(version, this.#options, rollsBack),
+      replicas,
+      ports: [],
+    }
     const basedOn = (await this.project())?.number ?? 0
     await request(this.cluster, 'PUT', '/v1/projects/shop', {
       services: [{ ...service, ...(canary && { canary }) }],
       start: ['web'],
       basedOn,
-      ...(rollsBack && { rollsBack: { services: ['web'], monitorMs: 1000 } }),
     })
   }
 

@@ -3,7 +3,7 @@ import * as Type from 'typebox'
 import { bootLinksMax } from '../../../base/network/boot-links.ts'
 import { count, digest, hexId, keyHash, labels, text, timeMs, version } from '../fields.ts'
 import { powerSchema } from './power.ts'
-import { encryptionSchema } from './service.ts'
+import { encryptionSchema } from './overlay.ts'
 
 const labelOverrides = Type.Record(
   Type.String({ maxLength: 256 }),

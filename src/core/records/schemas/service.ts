@@ -1,133 +1,134 @@
-/** The records with which the leader coordinates units on different machines: their addresses, and their start order. */
+/** The records of services: what clients want, the files, and how far the cluster is. See `docs/services.md`. */
 import * as Type from 'typebox'
-import { exposedPortsMax } from '../../../base/protocols/docker-api.ts'
-import { publicKeyPattern } from '../../../base/network/overlay.ts'
-import { hexId, text, version } from '../fields.ts'
-
-const ipv4Address = Type.String({ pattern: '^(?:\\d{1,3}\\.){3}\\d{1,3}$' })
-const port = Type.Integer({ minimum: 1, maximum: 65_535 })
+import { author, count, hexId, text, timeMs, unitText, version } from '../fields.ts'
+import { callerPermissionsSchema } from './autoscale.ts'
+import { versionSchema } from './unit.ts'
 
 /**
- * The maximum number of running overlay containers that a unit state lists. A unit has two during a start-first
- * update.
+ * `/jangada/unit-revisions/SERVICE/ID`: a unit file of a service. It never changes. The rollout controller deletes it
+ * when no unit and no history points to it.
  */
-export const containerAddressesMax = 4
-const exposedPorts = Type.Array(port, { maxItems: exposedPortsMax })
-export const containerAddressesSchema = Type.Array(
-  Type.Object({
-    address: ipv4Address,
-    isReady: Type.Boolean(),
-    ports: Type.Optional(exposedPorts),
-  }),
-  { maxItems: containerAddressesMax },
-)
-
-/**
- * The public WireGuard key of a machine, or why it has none. The key's pattern is strict, because other machines put
- * the key into a command.
- */
-export const encryptionSchema = Type.Object({
-  publicKey: Type.Optional(Type.String({ pattern: publicKeyPattern })),
-  /**
-   * Why the machine has no key: a `PlainReason`. Set only if `publicKey` is absent. A later release may add reasons.
-   */
-  reason: Type.Optional(Type.String({ pattern: '^[a-z-]{1,32}$' })),
-})
-export type EncryptionRecord = Type.Static<typeof encryptionSchema>
-
-/** `/jangada/overlay-subnets/MACHINE`: the addresses that the machine may give to its containers. */
-export const overlaySubnetSchema = Type.Object({
+export const revisionSchema = Type.Object({
   v: version,
-  machine: hexId,
-  /** For example `10.192.4.0/22`. */
-  subnet: text,
-  /**
-   * The WireGuard key that the machine reported, once the leader has accepted it. No two of these records have the same
-   * public key.
-   */
-  encryption: Type.Optional(encryptionSchema),
-  /**
-   * A unit with `ClusterSocket=` is placed on the machine, so the machine may read container descriptions
-   * (`descriptionSchema`) even if it is a restricted worker.
-   */
-  readsDescriptions: Type.Optional(Type.Literal(true)),
-})
-export type OverlaySubnetRecord = Type.Static<typeof overlaySubnetSchema>
-
-/**
- * `/jangada/endpoints/ADDRESS/UNIT`: a running container in the overlay. Its names and ports never change. For a unit
- * with `ForwardPorts=true`, the address is the machine's overlay address, and `networks` is empty.
- */
-export const endpointSchema = Type.Object({
-  v: version,
-  address: ipv4Address,
-  unit: text,
-  /** The unit's template, or the unit itself if it has none. */
   service: text,
-  machine: hexId,
-  /** The container has passed its health check or has none, and is not about to stop. */
-  isReady: Type.Boolean(),
-  /** The machine is lost. The record stays, because the container may still run with these names and ports. */
-  isLost: Type.Optional(Type.Literal(true)),
-  /** The entries of `ports` that are not routed to this service, because another service claims them too. */
-  contestedPorts: Type.Optional(Type.Array(text)),
-  networks: Type.Array(Type.Object({ name: text, aliases: Type.Array(text) })),
-  ports: Type.Array(
-    Type.Object({
-      protocol: Type.Union([Type.Literal('tcp'), Type.Literal('udp')]),
-      port,
-      target: port,
-      isLoopback: Type.Optional(Type.Literal(true)),
-    }),
-  ),
+  /** SHA-1 of the file's options in fleet's serialization, in hex. */
+  id: text,
+  /** The unit file as it was first submitted. */
+  file: unitText,
 })
-export type EndpointRecord = Type.Static<typeof endpointSchema>
+export type RevisionRecord = Type.Static<typeof revisionSchema>
 
-/**
- * `/jangada/descriptions/ADDRESS/UNIT`: what `ClusterSocket=` shows of the container with this endpoint. These records
- * exist only for containers that share a network with a unit that has `ClusterSocket=`. They are stored separately from
- * the endpoints, because labels may contain password hashes.
- */
-export const descriptionSchema = Type.Object({
+/** A history has the current entry and four earlier ones. */
+export const historyLength = 5
+
+export const outcomeSchema = Type.Object({
+  /** `unfinished`: the rollout has neither succeeded nor failed. */
+  kind: Type.Enum(['succeeded', 'failed', 'unfinished']),
+  /** Only for `failed`. */
+  reason: Type.Optional(text),
+})
+export type Outcome = Type.Static<typeof outcomeSchema>
+
+/** The fields that the histories of projects and of other services share. */
+export const historyEntrySchema = Type.Object({
+  number: count,
+  createdMs: timeMs,
+  author: Type.Optional(author),
+  cause: Type.Enum(['submit', 'scale', 'rollback', 'automatic-rollback']),
+  /** Only for a rollback: the number of the entry that it restores. */
+  restores: Type.Optional(count),
+  /** Only for an automatic rollback: the failure that caused it. */
+  failure: Type.Optional(Type.Object({ unit: text, reason: text })),
+  /** The caller's permissions. An automatic rollback of this entry has the same. */
+  permissions: callerPermissionsSchema,
+  /** Written together with the next entry. The outcome of the current entry follows from the service's status. */
+  outcome: Type.Optional(outcomeSchema),
+})
+export type HistoryEntry = Type.Static<typeof historyEntrySchema>
+
+/** A template or a single unit. Clients create, start and stop each of its units by name. */
+const namedServiceSchema = Type.Object({
   v: version,
-  address: ipv4Address,
-  unit: text,
-  /** The name that the unit file gives the container. */
+  kind: Type.Literal('named'),
   name: text,
-  image: text,
-  labels: Type.Record(Type.String(), Type.String()),
-  ports: exposedPorts,
-  /**
-   * The leader does not know the container's labels. `ClusterSocket=` then does not list the container, because one of
-   * its labels might forbid publishing it.
-   */
-  isUnknown: Type.Optional(Type.Literal(true)),
-})
-export type DescriptionRecord = Type.Static<typeof descriptionSchema>
-
-/**
- * `/jangada/permits/MACHINE/UNIT`: whether a unit with `OrderScope=cluster` may start with a given unit file on this
- * machine. A unit with `restartsInTurn` has permits too.
- */
-export const permitSchema = Type.Object({
-  v: version,
-  unit: text,
-  machine: hexId,
-  /** The hash of the unit file that the permit is for. */
-  hash: text,
-  /** If absent, the unit may start. A granted permit is never withdrawn for the same `hash`. */
-  wait: Type.Optional(
+  /** The current entry comes last. */
+  history: Type.Array(
     Type.Object({
-      /** `dependency`: waits because of `DependsOn=`. `turn`: waits for other instances in a rolling update. */
-      kind: Type.Union([Type.Literal('dependency'), Type.Literal('turn')]),
-      /** For example `waits until db@1.service is healthy`. */
-      message: text,
+      ...historyEntrySchema.properties,
+      version: versionSchema,
+      /** The entry that most launched units had when this one was added. An automatic rollback restores it. */
+      base: Type.Optional(count),
     }),
+    { minItems: 1 },
   ),
   /**
-   * A container on another machine has taken over, so the old container may stop. Set only for a displaced placement,
-   * whose machine is not allowed to run the new file.
+   * A template was rolled back. The rollout controller sets `next` to `to` in the instances that want one of the
+   * revisions `from`, and then deletes this field.
    */
-  isReplaced: Type.Optional(Type.Literal(true)),
+  rollback: Type.Optional(
+    Type.Object({ from: Type.Array(text), to: versionSchema, except: Type.Array(text) }),
+  ),
 })
-export type PermitRecord = Type.Static<typeof permitSchema>
+export type NamedService = Type.Static<typeof namedServiceSchema>
+
+/** A service of a project. The rollout controller creates, starts, stops and deletes its units. */
+const countedServiceSchema = Type.Object({
+  v: version,
+  kind: Type.Literal('counted'),
+  name: text,
+  project: text,
+  replicas: Type.Union([count, Type.Literal('global')]),
+  target: versionSchema,
+  /** Only the first `replicas` units get `target`. The others get `other`. */
+  canary: Type.Optional(Type.Object({ replicas: count, other: versionSchema })),
+  desired: Type.Enum(['launched', 'loaded', 'removed']),
+  /**
+   * Counts the requests for `desired`. The controller applies each request once, so a unit that a user stops later stays
+   * stopped.
+   */
+  request: count,
+  /** Counts the restarts that clients have requested. */
+  restartRequests: count,
+  /** Replaces the grace period of the containers for the last stop or restart. */
+  stopGraceMs: Type.Optional(count),
+})
+export type CountedService = Type.Static<typeof countedServiceSchema>
+
+/**
+ * `/jangada/services/NAME`. The name is that of the template, or of the unit if it has none. Instances that were
+ * submitted without their template have no such record.
+ */
+export const serviceSchema = Type.Union([namedServiceSchema, countedServiceSchema])
+export type Service = NamedService | CountedService
+
+export const phases = ['progressing', 'ready', 'paused', 'blocked', 'stopped'] as const
+
+/** `/jangada/service-status/NAME`. Only the rollout controller writes it. */
+export const serviceStatusSchema = Type.Object({
+  v: version,
+  service: text,
+  /** The store revision of the service's record on which this status is based; 0 without such a record. */
+  observed: count,
+  /** The last `request` that has reached all units. */
+  applied: count,
+  phase: Type.Enum(phases),
+  /** A global unit counts once for each machine. */
+  counts: Type.Object({ wanted: count, updated: count, ready: count }),
+  /** The unit that keeps the service from being ready or stopped. */
+  waitsFor: Type.Optional(
+    Type.Object({
+      unit: text,
+      /** Only for a global unit. */
+      machine: Type.Optional(hexId),
+      hash: text,
+      kind: Type.Enum(['start', 'stop', 'dependency', 'machine', 'failure']),
+      /** It may quote a command line or the output of a container. */
+      reason: text,
+    }),
+  ),
+  /** The last revision with which all units were ready. */
+  stable: Type.Optional(text),
+  /** Several replicas serve, but all on this machine. */
+  onlyMachine: Type.Optional(hexId),
+})
+export type ServiceStatus = Type.Static<typeof serviceStatusSchema>

@@ -200,10 +200,6 @@ export const secretSchema = Type.Object({
   changedMs: timeMs,
   /** Grows with each change that restarts units, and is part of their hashes. It is not derived from the value. */
   restartVersion: Type.Optional(timeMs),
-  /** The leader has not yet updated the units' hashes to include `restartVersion`. */
-  isRestartPending: Type.Optional(Type.Literal(true)),
-  /** The units' hashes are updated. The leader now watches the restart, and warns if the restart pauses. */
-  isRestartWatched: Type.Optional(Type.Literal(true)),
   /** Patterns of the units that may use the secret, as in `tokenSchema`. If absent, every unit may use it. */
   units: Type.Optional(Type.Array(text, { minItems: 1, maxItems: 64 })),
   /** The project that has stored the secret. The secret is deleted when no revision of the project uses it. */

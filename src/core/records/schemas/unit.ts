@@ -1,8 +1,8 @@
 /** The records of units, and of their placements, volumes, states and crashes. */
 import * as Type from 'typebox'
 import { callerPermissionsSchema } from './autoscale.ts'
-import { count, hexId, text, timeMs, version } from '../fields.ts'
-import { containerAddressesSchema } from './service.ts'
+import { count, hexId, text, timeMs, unitText, version } from '../fields.ts'
+import { containerAddressesSchema } from './overlay.ts'
 
 /** The final state of a unit: `Restart=` does not start it again, only an operator can. */
 const finalStateSchema = Type.Object({
@@ -13,27 +13,10 @@ const finalStateSchema = Type.Object({
 })
 export type FinalStateRecord = Type.Static<typeof finalStateSchema>
 
-/**
- * `/jangada/units/NAME`. Only these fields ever change: `desired`, `stopGraceMs`, `ended` and `pendingRollback`, and also
- * `hash` and `restartsInTurn` when a secret changes. The leader also rewrites the instances of jobs.
- */
-export const unitSchema = Type.Object({
-  v: version,
-  name: text,
-  /** The unit file as it was submitted. */
-  file: Type.String({ maxLength: 262_144 }),
-  /** SHA-1 of the options in fleet's serialization, in hex. `hashWithSecrets` adds changed secrets to it. */
-  hash: text,
-  /**
-   * `hash` has changed because a secret changed, and the file's update settings would let all copies of the service
-   * stop at once. A running container is therefore replaced only with a permit. This field changes only together with
-   * `hash`, unless the unit has completed.
-   */
-  restartsInTurn: Type.Optional(Type.Literal(true)),
-  desired: Type.Union([Type.Literal('inactive'), Type.Literal('loaded'), Type.Literal('launched')]),
-  /** Replaces the grace period of the unit's containers for this stop. Only with `loaded`; deleted when `desired` changes. */
-  stopGraceMs: Type.Optional(count),
-  submittedMs: timeMs,
+/** A revision, and the rights with which a unit runs it. */
+export const versionSchema = Type.Object({
+  /** The `id` of a revision of the unit's service. */
+  revision: text,
   /**
    * The caller who submitted the file was allowed to submit host units, which systemd runs on the host. A container
    * unit then runs as a host unit on a machine where a timer, path or socket activates it.
@@ -49,25 +32,62 @@ export const unitSchema = Type.Object({
    * that are made from the file are limited to these permissions. An instance does not have this field.
    */
   submitter: Type.Optional(callerPermissionsSchema),
-  /** Counts the files that the unit has had. Absent for the first file, and for an instance. */
-  revision: Type.Optional(count),
-  /**
-   * Only for a template with `UpdateFailureAction=rollback`: the revision that most launched instances had when this file
-   * was submitted. An automatic rollback restores it.
-   */
-  baseRevision: Type.Optional(count),
-  /** Set if the leader created this revision by an automatic rollback: the failure that caused the rollback. */
-  rollbackCause: Type.Optional(Type.Object({ unit: text, reason: text })),
-  /**
-   * Only for a template that was rolled back. The leader updates the instances whose file hash is in `fileHashes` to
-   * `file`, and then deletes this field. The update uses the `permissions` of the caller who caused the rollback.
-   */
-  pendingRollback: Type.Optional(
-    Type.Object({ fileHashes: Type.Array(text), permissions: callerPermissionsSchema }),
+})
+export type Version = Type.Static<typeof versionSchema>
+
+/** Everything that decides which container a unit runs. */
+const pointerSchema = Type.Object({
+  ...versionSchema.properties,
+  /** Identifies the container: `revision`, combined with `restart` and `secrets` if they are present. */
+  hash: text,
+  /** The number of restart requests that the container includes. */
+  restart: Type.Optional(count),
+  /** By name: the `restartVersion` of each secret that the container includes. */
+  secrets: Type.Optional(Type.Record(Type.String(), timeMs)),
+})
+export type Pointer = Type.Static<typeof pointerSchema>
+
+/** The pointer has moved, and the new container has not proved itself yet. */
+const turnSchema = Type.Object({
+  /** The revision that the unit had before. Absent for a unit that is new or was stopped. */
+  from: Type.Optional(text),
+  /** The old container was serving, so even an exit with 0 is a failure. */
+  mustRun: Type.Optional(Type.Literal(true)),
+  /** The next unit gets its turn when the new container has been ready for this long. */
+  delayMs: timeMs,
+  /** The update of the unit has succeeded when the new container has been ready for this long. */
+  monitorMs: timeMs,
+  /** Only for a global unit: the machines whose turn it is. Absent means all. */
+  machines: Type.Optional(Type.Array(hexId)),
+})
+export type Turn = Type.Static<typeof turnSchema>
+
+/** `/jangada/units/NAME`. `docs/services.md` says who writes which field. */
+export const unitSchema = Type.Object({
+  v: version,
+  name: text,
+  ...pointerSchema.properties,
+  /** Absent only for an instance of a job, which has `file` instead: no two rows of a job have the same file. */
+  revision: Type.Optional(text),
+  file: Type.Optional(unitText),
+  desired: Type.Union([Type.Literal('inactive'), Type.Literal('loaded'), Type.Literal('launched')]),
+  /** Replaces the grace period of the unit's containers for one stop or restart. */
+  stopGraceMs: Type.Optional(count),
+  submittedMs: timeMs,
+  /** The version that a client has asked for. The unit gets it in its turn. Never set for a unit of a project. */
+  next: Type.Optional(versionSchema),
+  /** Counts the restarts that clients have requested for this unit alone. */
+  restartRequests: Type.Optional(count),
+  turn: Type.Optional(turnSchema),
+  /** Only for a global unit: the machines that wait for their turn, with the pointers that they keep until then. */
+  behind: Type.Optional(
+    Type.Array(Type.Object({ ...pointerSchema.properties, machines: Type.Array(hexId) })),
   ),
+  /** Why the unit must not start yet, such as `waits until db@1.service is healthy`. */
+  hold: Type.Optional(text),
   /**
-   * The final state, and the machine where the unit ended. Deleted when `desired` changes. Never present for
-   * a global unit, because it ends on each machine separately.
+   * The final state, and the machine where the unit ended. Deleted when `desired` or the pointer changes. Never present
+   * for a global unit, because it ends on each machine separately.
    */
   ended: Type.Optional(Type.Object({ ...finalStateSchema.properties, machine: hexId })),
   /** Only for an instance of a job: the machines that the job excludes. They affect only new placements. */
@@ -75,45 +95,10 @@ export const unitSchema = Type.Object({
   /** Only for an instance of a job: the machine of the previous attempt. The scheduler prefers all other machines. */
   failedOn: Type.Optional(hexId),
 })
-export type UnitRecord = Type.Static<typeof unitSchema>
+export type StoredUnit = Type.Static<typeof unitSchema>
+/** A unit with the file of its revision. `node/cluster-state/units.ts` reads it. */
+export type UnitRecord = StoredUnit & { readonly file: string }
 export type DesiredState = UnitRecord['desired']
-
-/**
- * `/jangada/unit-revisions/NAME/NUMBER`: an earlier file of a template or a single unit. Written in the transaction that
- * replaces the file. The current file is only in the unit's record, and instances have no revisions.
- */
-export const unitRevisionSchema = Type.Object({
-  v: version,
-  number: count,
-  file: unitSchema.properties.file,
-  submittedMs: timeMs,
-  submitter: unitSchema.properties.submitter,
-  rollbackCause: unitSchema.properties.rollbackCause,
-})
-export type UnitRevisionRecord = Type.Static<typeof unitRevisionSchema>
-
-/**
- * `/jangada/unit-updates/SERVICE/UNIT`: the leader rolls the service back if the update of this unit fails. Written in
- * the transaction that replaces the unit's file. The leader deletes it when the update has ended.
- */
-export const unitUpdateSchema = Type.Object({
-  v: version,
-  /** The unit's template, or the unit itself if it has none. */
-  service: text,
-  unit: text,
-  /** The service revision that contains the new file. */
-  revision: count,
-  fileHash: text,
-  /** The service revision that contains the unit's previous file. */
-  earlierRevision: count,
-  /** If true, even an exit with 0 fails the update. */
-  wasRunning: Type.Boolean(),
-  /** The update has succeeded when the new container has been ready for this long. */
-  monitorMs: timeMs,
-  /** The permissions of the caller who replaced the file. */
-  permissions: callerPermissionsSchema,
-})
-export type UnitUpdateRecord = Type.Static<typeof unitUpdateSchema>
 
 /** The resources that a unit reserves; see `base/units/resources.ts`. */
 const needs = Type.Object({
@@ -141,6 +126,8 @@ export const placementSchema = Type.Object({
   desiredRevision: Type.Optional(count),
   /** A copy of the unit's `stopGraceMs`. */
   stopGraceMs: Type.Optional(count),
+  /** A copy of the unit's `hold`. */
+  hold: Type.Optional(text),
   /** The unit should move away once a replacement runs. If none is found by `untilMs`, the unit stays. */
   moving: Type.Optional(Type.Object({ untilMs: timeMs })),
   /**

@@ -18,6 +18,7 @@ export const groupKeys: readonly string[] = [
   'DependsOn',
   'UpdateParallelism',
   'UpdateDelay',
+  'UpdateMonitor',
   'UpdateOrder',
   'UpdateFailureAction',
   'OrderScope',
@@ -81,26 +82,31 @@ export function readUpdateRule(
   options: readonly LocatedOption[],
   report: Report,
 ): ContainerUnitSpec['update'] {
-  const [count, delay] = ['UpdateParallelism', 'UpdateDelay'].map((key) =>
+  const [count, delay, monitor] = ['UpdateParallelism', 'UpdateDelay', 'UpdateMonitor'].map((key) =>
     valuesOfKey(options, 'X-Fleet', key).at(-1),
   )
   const order = readChoice(options, 'UpdateOrder', ['stop-first', 'start-first'], report)
   const action = readChoice(options, 'UpdateFailureAction', ['pause', 'rollback'], report)
-  if ((count ?? delay ?? order ?? action) === undefined) return undefined
+  if ((count ?? delay ?? monitor ?? order ?? action) === undefined) return undefined
   if (count !== undefined && !/^[1-9]\d{0,5}$/.test(count.value)) {
     report(
       count.line,
       `UpdateParallelism=${count.value}: expected a number of instances, at least 1`,
     )
   }
-  const delayMs =
-    delay === undefined ? defaultUpdateRule.delayMs : (parseTimeSpan(delay.value) ?? Infinity)
-  if (delay !== undefined && delayMs > updateDelayMsMax) {
-    report(delay.line, `UpdateDelay=${delay.value}: expected a time of at most 1 h`)
-  }
+  const [givenDelayMs, givenMonitorMs] = [delay, monitor].map((option) => {
+    if (option === undefined) return undefined
+    const ms = parseTimeSpan(option.value) ?? Infinity
+    if (ms > updateDelayMsMax)
+      report(option.line, `${option.name}=${option.value}: expected a time of at most 1 h`)
+    return ms
+  })
+  const monitorMs = givenMonitorMs ?? givenDelayMs ?? defaultUpdateRule.monitorMs
+  const delayMs = Math.max(givenDelayMs ?? 0, monitorMs)
   const parallelism = Number(count?.value ?? defaultUpdateRule.parallelism)
   const startsFirst = order === 'start-first'
-  return { parallelism, delayMs, startsFirst, ...(action === 'rollback' && { rollsBack: true }) }
+  const rollsBack = action === 'rollback' && ({ rollsBack: true } as const)
+  return { parallelism, delayMs, monitorMs, startsFirst, ...rollsBack }
 }
 
 export const readOrderScope = (options: readonly LocatedOption[], report: Report): OrderScope =>

@@ -17,7 +17,7 @@ import {
   machines,
   overlaySubnets,
 } from '../../../core/records/keyspace.ts'
-import type { EncryptionRecord, EndpointRecord } from '../../../core/records/schemas/service.ts'
+import type { EncryptionRecord, EndpointRecord } from '../../../core/records/schemas/overlay.ts'
 import { defaults } from '../../../core/records/settings.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { Entropy } from '../../../ports/entropy.ts'

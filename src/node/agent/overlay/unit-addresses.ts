@@ -11,7 +11,7 @@ import {
   overlayAddressOf,
 } from '../../../core/network/subnets.ts'
 import { overlayLabels, ownerOf } from '../../../core/reconcile/labels.ts'
-import type { EncryptionRecord } from '../../../core/records/schemas/service.ts'
+import type { EncryptionRecord } from '../../../core/records/schemas/overlay.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import { sleep } from '../../../ports/clock.ts'
 import type { ContainerFacts } from '../../../ports/engine/containers.ts'

@@ -10,7 +10,7 @@ import { answerRequest, eventsBetween, isEventsRequest } from '../../../core/doc
 import type { ClusterContainer, ClusterView } from '../../../core/docker-api/types.ts'
 import { descriptions, endpoints, machines } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import type { EndpointRecord } from '../../../core/records/schemas/service.ts'
+import type { EndpointRecord } from '../../../core/records/schemas/overlay.ts'
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { SocketHandler, SocketServer } from '../../../ports/engine/cluster-socket.ts'
 import type { Log } from '../../../ports/log.ts'

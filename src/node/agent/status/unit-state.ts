@@ -1,10 +1,10 @@
 /** Builds the state that a machine reports for one unit. */
 import type { MachineId, UnitName } from '../../../base/ids.ts'
-import { healthAllowsTraffic } from '../../../core/network/serving.ts'
+import { healthAllowsTraffic } from '../../../base/units/serving.ts'
 import type { DesiredUnit, UnitState, UnitHistory } from '../../../core/reconcile/types.ts'
 import { textMax } from '../../../core/records/fields.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
-import { containerAddressesMax } from '../../../core/records/schemas/service.ts'
+import { containerAddressesMax } from '../../../core/records/schemas/overlay.ts'
 
 export interface StateContext {
   readonly machine: MachineId

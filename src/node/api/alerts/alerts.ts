@@ -8,7 +8,6 @@ import {
   requireReceiver,
   saveReceiver,
 } from '../../alerts/receivers.ts'
-import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listAll, listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { ApiContext } from '../context.ts'
@@ -26,6 +25,7 @@ import {
   receiverTestSchema,
 } from './response-schemas.ts'
 import { alertRow, publicAlertRow, sortAlerts } from './rows.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 
 export const alertRoutes = (context: ApiContext): Route[] => [
   route({

@@ -1,36 +1,31 @@
-/**
- * The target of an autoscaler: a service of a Compose project, or a unit template. If both exist with the autoscaler's
- * name, the service is used.
- */
+/** The target of an autoscaler: a service of a Compose project, or a unit template. */
 import { JangadaError } from '../../../base/errors.ts'
-import { projectUnitsMax, templateOfService, unitsOfService } from '../../../base/units/projects.ts'
+import { projectUnitsMax, serviceNameOf } from '../../../base/units/projects.ts'
 import type { Needs } from '../../../base/units/resources.ts'
 import type { UsageGoal } from '../../../core/autoscale/formula.ts'
 import type { Bound } from '../../../core/autoscale/scaler.ts'
 import { isLimitedToOneReplica } from '../../../core/compose/replicas.ts'
 import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.ts'
-import { projectRevisions, projects, units } from '../../../core/records/keyspace.ts'
-import type { ProjectRevisionRecord, ServiceRecord } from '../../../core/records/schemas/project.ts'
-import { prefixEnd, type Stored } from '../../../core/records/record.ts'
+import { services } from '../../../core/records/keyspace.ts'
+import type { CountedService } from '../../../core/records/schemas/service.ts'
+import { byInstance, replicaNames } from '../../../base/units/services.ts'
+import { type Stored } from '../../../core/records/record.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { isEvent } from '../../../core/records/worker-access.ts'
 import { parseUnit } from '../../../core/units/unit.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
-import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
-import { listAll } from '../../cluster-state/follow.ts'
 import { type Decision, readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { StoreContext } from '../context.ts'
-import { decideReplicas } from '../projects/deployment.ts'
+import { checkUnits } from '../projects/deployment.ts'
+import { readProject, readSpecs } from '../projects/project-state.ts'
 import type { Permissions } from '../permissions.ts'
 import { decideDestroy, decideNew, requireName, sourceOfTemplate } from '../units/decisions.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
+import { listUnits, readUnit } from '../../cluster-state/units.ts'
 
-/**
- * These limits keep a round within one transaction. The transaction contains two operations for each changed instance,
- * plus the unit file of each new instance.
- */
+/** Keeps a round of a template within one transaction, which has two operations for each changed instance. */
 const changesMax = 200
-const newFilesCharactersMax = 500_000
 
 export interface ScaleTarget {
   /** The unit file of the template or the service. */
@@ -71,7 +66,7 @@ export async function readScaleTarget(context: StoreContext, name: string): Prom
   }
   const found = await findService(context, name)
   if (found !== undefined) return serviceTarget(context, found, existing)
-  const template = await readLocalRecord(context.store, units, name)
+  const template = await readUnit(context.store, name)
   if (template !== undefined) return templateTarget(context, template, existing)
   throw new JangadaError('JGD_NOT_FOUND', `there is no template or service ${name}`, {
     hint: `submit the template first, with "jangada submit ${name}", or deploy the project`,
@@ -80,32 +75,20 @@ export async function readScaleTarget(context: StoreContext, name: string): Prom
 
 /** Leaves out instances such as `web@blue.service` and `web@01.service`. */
 async function readNumberedInstances(context: StoreContext, template: string) {
-  const key = units.prefix + template.slice(0, template.indexOf('@') + 1)
-  const { items } = await listAll(
-    timeSlicedReader(context),
-    { key, rangeEnd: prefixEnd(key) },
-    'local',
-  )
-  return items
-    .filter((item) => /^[1-9]\d*\.service$/.test(item.key.slice(key.length)))
-    .toSorted((a, b) => a.key.length - b.key.length || (a.key < b.key ? -1 : 1))
-    .flatMap((item) => units.read(item)?.value ?? [])
+  return (await listUnits(timeSlicedReader(context), { service: template }))
+    .map(({ value }) => value)
+    .filter(({ name }) => /@[1-9]\d*\.service$/.test(name))
+    .toSorted((a, b) => byInstance(a.name, b.name))
 }
 
-/**
- * Returns the needs of one instance, and the largest change that fits one transaction. Throws JGD_CONFLICT for a global
- * or unreadable unit.
- */
-function needsAndStepBound(template: string, file: string, instanceCount: number) {
+/** Returns the needs of one instance. Throws JGD_CONFLICT for a global or unreadable unit. */
+function needsOf(template: string, file: string): Needs {
   const parsed = parseUnit(instanceName(template, 1), file)
   if (!parsed.ok) {
     throw cannotScale(`this node cannot read ${template}`, `check it: jangada verify ${template}`)
   }
   if (parsed.spec.placement.global) throw globalError(template)
-  const added = Math.min(changesMax, Math.ceil(newFilesCharactersMax / file.length))
-  const reason = 'one transaction cannot change more instances'
-  const stepBound: Bound = { min: instanceCount - changesMax, max: instanceCount + added, reason }
-  return { needs: parsed.spec.needs, stepBound }
+  return parsed.spec.needs
 }
 
 const globalError = (template: string): JangadaError =>
@@ -132,7 +115,9 @@ function templateTarget(
   // last loaded instance while unloaded instances exist.
   const loaded = existing.filter(({ desired }) => desired !== 'inactive')
   const counted = loaded.length > 0 ? loaded : existing
-  const { needs, stepBound } = needsAndStepBound(name, file, counted.length)
+  const needs = needsOf(name, file)
+  const reason = 'one transaction cannot change more instances'
+  const stepBound = { min: counted.length - changesMax, max: counted.length + changesMax, reason }
   const source = sourceOfTemplate(template.value)
   const decideCreation = (permissions: Permissions, instance: string) => {
     const mayUseHostUnits = permissions.mayUseHostUnits && template.value.mayRunOnHost === true
@@ -181,75 +166,67 @@ function freeNames(template: string, taken: ReadonlySet<string>, count: number):
   return free
 }
 
-interface FoundService {
-  readonly revision: Stored<ProjectRevisionRecord>
-  readonly service: ServiceRecord
-}
-
-/** Project and service names may contain `-`, so any `-` in the template name may separate project from service. */
+/** The service of a project with this template name. The name of a global service lacks the `@`. */
 async function findService(
   { store }: StoreContext,
   template: string,
-): Promise<FoundService | undefined> {
-  for (const { index } of template.matchAll(/(?<!^)-/g)) {
-    const project = template.slice(0, index)
-    const current = (await readLocalRecord(store, projects, project))?.value.revisions.at(-1)
-    const revision =
-      current && (await readLocalRecord(store, projectRevisions, project, String(current.number)))
-    const service = revision?.value.services.find(
-      ({ name }) => templateOfService(project, name) === template,
-    )
-    if (revision !== undefined && service !== undefined) return { revision, service }
+): Promise<Stored<CountedService> | undefined> {
+  for (const name of [template, template.replace('@', '')]) {
+    const found = await readLocalRecord(store, services, name)
+    if (found?.value.kind === 'counted' && found.value.desired !== 'removed')
+      return { ...found, value: found.value }
   }
   return undefined
 }
 
-function serviceTarget(
+async function serviceTarget(
   context: StoreContext,
-  { revision, service }: FoundService,
+  found: Stored<CountedService>,
   existing: readonly UnitRecord[],
-): ScaleTarget {
-  const { project, services, paused } = revision.value
-  const { file, replicas, canary } = service
-  const template = templateOfService(project, service.name)
-  if (replicas === 'global') throw globalError(template)
-  if (isLimitedToOneReplica(service)) {
+): Promise<ScaleTarget> {
+  const { name, project, replicas, canary, desired } = found.value
+  if (replicas === 'global') throw globalError(name.replace('.service', '@.service'))
+  const { deployed } = await readProject(context.store, project)
+  const own = deployed.filter((each) => serviceNameOf(project, each) === name)
+  const [spec] = await readSpecs(context.store, project, own)
+  if (spec === undefined) throw cannotScale(`${name} is being removed`, 'deploy it again')
+  if (isLimitedToOneReplica(spec)) {
     throw cannotScale(
-      `the containers of ${service.name} run on one machine, and cannot publish the same port`,
+      `the containers of ${spec.name} run on one machine, and cannot publish the same port`,
       'spread the project first: jangada compose up --spread',
     )
   }
-  const { needs, stepBound } = needsAndStepBound(template, canary?.otherFile ?? file, replicas)
-  const instances = unitsOfService(project, service)
-  const allUnits = services.flatMap((each) => unitsOfService(project, each)).length
-  const bounds: Bound[] = [
-    stepBound,
-    {
-      max: replicas + projectUnitsMax - allUnits,
-      reason: `a project has at most ${projectUnitsMax} containers`,
-    },
-    {
-      min: Math.min(replicas, canary === undefined ? 0 : canary.replicas + 1),
-      reason: 'one container of the old version stays beside the canaries',
-    },
-  ]
+  const allUnits = deployed.reduce(
+    (sum, each) => sum + (each.replicas === 'global' ? 1 : each.replicas),
+    0,
+  )
+  const instances = replicaNames(name, replicas)
+  const check = (permissions: Permissions, record: CountedService, old?: CountedService) => {
+    requireUnlimited(permissions, project)
+    return checkUnits({ ...context, permissions }, record, old, spec)
+  }
   return {
-    file,
-    needs,
-    instances,
-    whyPaused: paused?.includes(service.name)
-      ? `the service is stopped. Next: jangada compose start ${service.name}`
-      : findStopped(existing.filter(({ name }) => instances.includes(name))),
-    bounds,
-    async requireMayScale(permissions) {
-      requireUnlimited(permissions, project)
-      const first = requireName(instanceName(template, 1))
-      const source = { text: file, fileName: template }
-      await decideNew(context, permissions, first, undefined, source, 'launched')
-    },
+    ...{ file: spec.file, needs: needsOf(name, spec.canary?.otherFile ?? spec.file), instances },
+    whyPaused:
+      desired === 'launched'
+        ? findStopped(existing.slice(0, replicas))
+        : `the service is stopped. Next: jangada compose start ${spec.name}`,
+    bounds: [
+      {
+        max: replicas + projectUnitsMax - allUnits,
+        reason: `a project has at most ${projectUnitsMax} containers`,
+      },
+      {
+        min: Math.min(replicas, canary === undefined ? 0 : canary.replicas + 1),
+        reason: 'one container of the old version stays beside the canaries',
+      },
+    ],
+    requireMayScale: async (permissions) => check(permissions, { ...found.value, replicas: 1 }),
     async decideCount(permissions, count) {
-      requireUnlimited(permissions, project)
-      return decideReplicas({ ...context, permissions }, revision, service, count)
+      const record = { ...found.value, replicas: count }
+      await check(permissions, record, found.value)
+      const value = replicaNames(name, Math.max(count, replicas)).slice(Math.min(count, replicas))
+      return { value, compare: [unchanged(found.key, found)], then: [services.put(record, name)] }
     },
   }
 }
@@ -261,7 +238,7 @@ export async function requireProjectAccess(
   name: string,
 ): Promise<void> {
   const found = await findService(context, name)
-  if (found !== undefined) requireUnlimited(permissions, found.revision.value.project)
+  if (found !== undefined) requireUnlimited(permissions, found.value.project)
 }
 
 /** Refuses tokens that are limited to some units or machines, as the project routes do. */

@@ -6,7 +6,6 @@ import { admissions, machines } from '../../../core/records/keyspace.ts'
 import type { EventRecord } from '../../../core/records/schemas/event.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { coversMachine, allowsUnit } from '../../../core/trust/token-limits.ts'
-import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { followEvents, type NewEvents, readEvents } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord, type RecordReader } from '../../cluster-state/record-access.ts'
@@ -27,6 +26,7 @@ import { readVisibleEvents, type Permissions, permissionsOf } from '../permissio
 import { type ApiRequest, type Route, route } from '../route.ts'
 import { eventRow, publicEventRow, stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 
 const eventsDefault = 100
 const eventsMax = 1000

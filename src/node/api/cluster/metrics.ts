@@ -4,7 +4,7 @@
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { clusterSeries, historyMs, usageSeries } from '../../../core/metrics/series.ts'
-import { machines, units } from '../../../core/records/keyspace.ts'
+import { machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import {
   coversInstances,
@@ -14,7 +14,6 @@ import {
 } from '../../../core/trust/token-limits.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
 import { metricsContentType } from '../../../ports/metrics.ts'
-import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { HistoryScope } from '../../metrics/messages.ts'
@@ -24,6 +23,8 @@ import { findMachine } from '../machines/find-machine.ts'
 import { nullable, plainText } from '../responses.ts'
 import { requireAccess, type Permissions, permissionsOf } from '../permissions.ts'
 import { type Caller, type Route, route } from '../route.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
+import { readUnit } from '../../cluster-state/units.ts'
 
 const historyQuery = Type.Object({
   rangeSeconds: Type.Integer({
@@ -206,7 +207,7 @@ export async function requireMayReadHistory(
     if (coversInstances(limits, scope.name)) return
     throw forbiddenError(limits, `all instances of ${scope.name}`)
   }
-  const unit = await readLocalRecord(store, units, scope.name)
+  const unit = await readUnit(store, scope.name)
   // Without the unit's record, there is no way to tell which machines the unit may have run on.
   if (unit === undefined && limits.machines !== undefined) throw forbiddenError(limits, scope.name)
   requireAccess(permissions, scope.name, unit?.value)

@@ -4,7 +4,6 @@ import { fromBase64, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { jobs, projects, schedules, secrets } from '../../../core/records/keyspace.ts'
 import { secretBytesMax, type SecretRecord } from '../../../core/records/schemas/trust.ts'
-import { chooseUnitsToRestart } from '../../../core/rollout/secret-restarts.ts'
 import { parseUnitPattern } from '../../../core/trust/token-limits.ts'
 import { isSecretName } from '../../../core/units/secret-uses.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
@@ -117,9 +116,7 @@ async function storeSecret(
   const consumers = secretConsumersOf(records, name)
   const serving = new Set(consumers.flatMap((each) => (each.isServing ? each.name : [])))
   // The old container of an updating unit does not count as a use: the update may be waiting for this secret.
-  const wasUsed = consumers.some(
-    ({ isServing, isUpdating, ended }) => (isServing && !isUpdating) || ended === 'failed',
-  )
+  const wasUsed = consumers.some(({ hasRun }) => hasRun)
   const { record, isValueChanged, isRestarting } = await saveSecret(context, name, {
     value,
     units,
@@ -129,9 +126,7 @@ async function storeSecret(
     restartsUnits: (isNewSecret) => body.restart !== false && (!isNewSecret || wasUsed),
   })
   const restarting = isRestarting
-    ? chooseUnitsToRestart(consumers)
-        .map((each) => each.name)
-        .toSorted()
+    ? consumers.flatMap((each) => (each.restarts ? each.name : [])).toSorted()
     : []
   const unitsHaveOldValue = isRestarting || (isValueChanged && body.restart === false)
   return {
@@ -195,7 +190,7 @@ async function readSecretConsumers(
   const keptFor = consumersBySecret([
     ...(await listRecords(store, projects, 'local')).map(({ value }): Use => [
       `project/${value.name}`,
-      value.revisions.flatMap((each) => each.secrets),
+      value.history.flatMap((each) => each.secrets),
     ]),
     ...(await listRecords(store, jobs, 'local')).map(({ value }): Use => [
       `job/${value.name}`,

@@ -42,7 +42,7 @@ import {
   type UpgradeConditions,
 } from '../../../core/upgrade/requests.ts'
 import type { ProgramManager, ProgramFile } from '../../../ports/host/program.ts'
-import { readClusterWithFiles, timeSlicedReader } from '../../cluster-state/cluster-records.ts'
+import { readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { findUnmovableUnits } from '../../cluster-state/drain-progress.ts'
 import { manifestOf, readImageVersions } from '../../cluster-state/image-versions.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
@@ -70,6 +70,7 @@ import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route, asByteStream } from '../route.ts'
 import { readMemberView } from '../status/status.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 
 /** More than ten times the size of a binary. */
 const binaryBytesMax = 2 * 1024 ** 3

@@ -9,7 +9,6 @@ import * as keyspace from '../../../core/records/keyspace.ts'
 import type { RecordKind } from '../../../core/records/record.ts'
 import type { KeyValue } from '../../../core/store/types.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
-import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { type KeyRange, type RangeCopy, startFollowing } from '../../cluster-state/follow.ts'
 import { ChangeTrackingView, RecordView } from '../../cluster-state/record-view.ts'
 import type { PublicEvent } from '../response-schemas.ts'
@@ -17,6 +16,8 @@ import type { ApiContext } from '../context.ts'
 import { eventRow } from '../rows.ts'
 import { LiveUnits, type SharedRecords, type UnitRecordKind, unitKinds } from './live-units.ts'
 import { byName } from './names.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
+import { followedUnits } from '../../cluster-state/units.ts'
 
 export class LiveCluster {
   readonly #views: RecordView<unknown, readonly string[]>[] = []
@@ -67,7 +68,11 @@ export class LiveCluster {
       this.#progress = 'all-but-units'
       onChange()
       for (const kind of Object.keys(unitKinds) as UnitRecordKind[]) {
-        void start(unitKinds[kind].range, this.#copyForUnits(kind))
+        const { range, copy } =
+          kind === 'units'
+            ? followedUnits(({ read }) => this.#copyForUnits(kind, read))
+            : { ...unitKinds[kind], copy: this.#copyForUnits(kind, unitKinds[kind].read) }
+        void start(range, copy)
       }
     })
   }
@@ -95,7 +100,12 @@ export class LiveCluster {
       settings: this.settings.get('cluster')?.value,
       jobs: { has: (name) => this.jobs.items.has(`${keyspace.jobs.prefix}${name}`) },
       // The dashboard does not use the following fields.
-      ...{ revision: revision(0), storeFull: undefined, overlaySubnets: new Map() },
+      ...{
+        revision: revision(0),
+        storeFull: undefined,
+        overlaySubnets: new Map(),
+        services: new Map(),
+      },
     })
   }
 
@@ -126,9 +136,12 @@ export class LiveCluster {
     return view
   }
 
-  #copyForUnits(kind: UnitRecordKind): RangeCopy {
+  #copyForUnits(
+    kind: UnitRecordKind,
+    read: (item: KeyValue) => Parameters<LiveUnits['set']>[2],
+  ): RangeCopy {
     const [units, listed, update] = [this.units, this.#listedKinds, this.#update]
-    const put = (item: KeyValue): void => units.set(kind, item.key, unitKinds[kind].read(item))
+    const put = (item: KeyValue): void => units.set(kind, item.key, read(item))
     function* resetYielding(items: readonly KeyValue[]): Generator<undefined> {
       if (listed.delete(kind)) yield* units.clear(kind)
       yield* forEachYielding(items, put)

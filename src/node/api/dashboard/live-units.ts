@@ -10,7 +10,7 @@ import {
   sortYielding,
 } from '../../../base/concurrency/parts.ts'
 import * as keyspace from '../../../core/records/keyspace.ts'
-import type { RecordKind, Stored } from '../../../core/records/record.ts'
+import type { Stored } from '../../../core/records/record.ts'
 import type {
   CrashRecord,
   LeavingRecord,
@@ -40,9 +40,7 @@ interface Records {
 }
 export type UnitRecordKind = keyof Records
 
-export const unitKinds: {
-  readonly [Kind in UnitRecordKind]: Pick<RecordKind<Records[Kind], []>, 'range' | 'read'>
-} = {
+export const unitKinds = {
   units: keyspace.units,
   crashes: keyspace.crashes,
   placements: keyspace.placements,

@@ -28,7 +28,6 @@ import {
   findUnit,
   hasContent,
 } from '../units/decisions.ts'
-import { decideReplacement } from '../units/revisions/replacement.ts'
 import { findNameError } from './names.ts'
 import { type ApiRequest, type Route, route } from '../route.ts'
 import { bodyValidatorFor } from '../validator.ts'
@@ -193,9 +192,7 @@ async function decideSet(
   }
   const source = { text: fileOf(options), fileName: name.name }
   checkFleetRules(name, source.text)
-  const decision = await (found === undefined
-    ? decideNew(context, permissions, name, found, source, desired ?? 'inactive')
-    : decideReplacement(context, permissions, name, found, source, desired ?? 'inactive'))
+  const decision = await decideNew(context, permissions, name, found, source, desired ?? 'inactive')
   return { ...decision, value: 201 }
 }
 

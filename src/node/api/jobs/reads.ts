@@ -3,7 +3,6 @@ import { speedOf } from '../../../core/jobs/progress.ts'
 import { columnsOf } from '../../../core/jobs/table.ts'
 import type { JobHistoryRecord, JobStatusRecord } from '../../../core/records/schemas/job.ts'
 import { jobHistories, jobs, jobStatuses } from '../../../core/records/keyspace.ts'
-import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord, type RecordReader } from '../../cluster-state/record-access.ts'
 import { findJob, type FoundJob, type JobAndStatus } from '../../jobs/decisions.ts'
@@ -15,6 +14,7 @@ import { readMemberView } from '../status/status.ts'
 import { requireJobAccess } from './access.ts'
 import type { JobResponse, JobsResponse, JobSummary } from './response-schemas.ts'
 import { requireJobName, settingsOf } from './new-job.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 
 /** `nowMs` is on the wall clock. Without `history`, the speed is unknown. */
 export function jobSummary(

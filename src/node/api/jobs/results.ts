@@ -10,7 +10,6 @@ import type { RowResult } from '../../../core/jobs/results.ts'
 import { rowsIn } from '../../../core/jobs/rows.ts'
 import type { JobStatusRecord } from '../../../core/records/schemas/job.ts'
 import { jobAttempts, jobInterruptions } from '../../../core/records/keyspace.ts'
-import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import type { FoundJob } from '../../jobs/decisions.ts'
 import { cacheBytesMax, readResults } from '../../jobs/packs.ts'
@@ -28,6 +27,7 @@ import {
   jobResultLineSchema,
 } from './response-schemas.ts'
 import { findAccessibleJob } from './reads.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 
 /** Lines are sent in chunks of about this many characters. */
 const chunkLength = 64 * 1024

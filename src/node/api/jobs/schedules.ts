@@ -3,7 +3,6 @@ import { JangadaError } from '../../../base/errors.ts'
 import { scheduledJobName, scheduleNamePattern } from '../../../base/units/schedules.ts'
 import { jobStatuses, schedules, scheduleStatuses } from '../../../core/records/keyspace.ts'
 import type { ScheduleRecord, ScheduleSettings } from '../../../core/records/schemas/schedule.ts'
-import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
   commitAndAwaitApplied,
@@ -34,6 +33,7 @@ import {
   schedulesResponseSchema,
   storedScheduleSchema,
 } from './schedule-response-schemas.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 
 /** Matches the name of every job that the schedule can start. A token needs access to all of these jobs. */
 const allJobsOf = (schedule: string): string => `${schedule}-*`

@@ -19,13 +19,13 @@ import { admissionsByMac, isApproved, awaitsOperator } from '../../../core/trust
 import { sleep } from '../../../ports/clock.ts'
 import type { BootsOfNode } from '../../boot/boots-call.ts'
 import { askMachines } from '../../cluster-state/ask-machines.ts'
-import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { type BootRow, type BootsResponse, bootsResponseSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { permissionsOf } from '../permissions.ts'
 import { type Route, route } from '../route.ts'
 import { findByIdOrName, isNamedBy, namesOf } from './find-machine.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 
 /** How long a result is cached, so that many status readers cause only one request to each boot node. */
 const cacheTtlMs = 1000

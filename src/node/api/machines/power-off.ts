@@ -13,7 +13,6 @@ import { machines } from '../../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../../core/records/schemas/power.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
-import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
@@ -28,6 +27,7 @@ import type { ApiContext } from '../context.ts'
 import { type Caller, type Route, route } from '../route.ts'
 import { powerRow } from '../rows.ts'
 import { findMachine } from './find-machine.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 
 const powerOffSchema = Type.Object({
   force: Type.Optional(

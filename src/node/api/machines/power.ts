@@ -5,7 +5,6 @@ import { parseMac } from '../../../core/netboot/hardware.ts'
 import { admissions, machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { admissionsByMac } from '../../../core/trust/admission.ts'
-import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { reportAction } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readWakeTarget, readySenders, sendWake, type WakeTarget } from '../../power/send-wake.ts'
@@ -14,6 +13,7 @@ import type { ApiContext } from '../context.ts'
 import { type Caller, type Route, route } from '../route.ts'
 import { findByIdOrName, namesOf } from './find-machine.ts'
 import { cancelPowerOff } from './power-off.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 
 export const powerRoutes = (context: ApiContext): Route[] => [
   route({

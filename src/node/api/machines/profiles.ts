@@ -28,7 +28,6 @@ import {
   readProfileOf,
 } from '../../cluster-state/machine-profile.ts'
 import { findCapacityLabelProblem } from '../../../core/units/capacity.ts'
-import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
@@ -51,6 +50,7 @@ import {
 import { type Route, route } from '../route.ts'
 import { applyChanges } from '../setting-changes.ts'
 import { findByIdOrName, namesOf } from './find-machine.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 
 /** The number of profiles is limited, because all profiles are read every time a machine boots. */
 const profilesMax = 200

@@ -1,16 +1,15 @@
 /** Refuses a deployment whose ports or networks would silently conflict with another project. */
 import { JangadaError } from '../../../base/errors.ts'
 import { portKey } from '../../../base/network/overlay.ts'
-import { projectRevisions, projects } from '../../../core/records/keyspace.ts'
-import { versionsOf } from '../../../core/records/schemas/project.ts'
+import { projects } from '../../../core/records/keyspace.ts'
 import { createdNetworks } from '../../../core/units/docker/network-create.ts'
 import { parseContainerUnit } from '../../../core/units/container-unit.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { StoreContext } from '../context.ts'
-import { firstUnitOf, type ServiceFile } from './service-files.ts'
+import { firstUnitOf, type ServiceFile, versionsOf } from './service-files.ts'
+import { readSpecs } from './project-state.ts'
 
 interface UsedPortsAndNetworks {
   /** The service ports, which every machine forwards to a service's containers. In the format of `portKey`. */
@@ -61,9 +60,8 @@ export async function requireNoClash(
   const slices = new TimeSlices(clock)
   for (const { value: other } of await listRecords(store, projects, 'local')) {
     if (other.name === project) continue
-    const number = String(other.revisions.at(-1)?.number)
-    const revision = await readLocalRecord(store, projectRevisions, other.name, number)
-    for (const service of revision?.value.services.flatMap(versionsOf) ?? []) {
+    const specs = await readSpecs(store, other.name, other.history.at(-1)?.services ?? [])
+    for (const service of specs.flatMap(versionsOf)) {
       const parsed = parseContainerUnit(firstUnitOf(other.name, service), service.file)
       const theirs = portsAndNetworksOf(parsed.ok ? parsed.spec : undefined)
       const port =

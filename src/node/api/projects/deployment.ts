@@ -1,607 +1,543 @@
 /**
- * Builds the single transaction of a deployment. The transaction creates, replaces and destroys the units of a Compose
- * project, and records the project's new revision (a numbered version, unrelated to the store's revision). Each unit
- * passes the same checks as a unit that is submitted alone.
+ * Decides what a request changes in a project. Each request is one transaction, which writes the project's history, its
+ * services and their revisions, and no unit: the rollout controller does the rest. The file of each unit passes the same
+ * checks as a unit that is submitted alone.
  */
-import { JangadaError } from '../../../base/errors.ts'
-import { filesOfService, templateOfService } from '../../../base/units/projects.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
+import { JangadaError } from '../../../base/errors.ts'
+import { requireUnitCount, serviceNameOf } from '../../../base/units/projects.ts'
+import { replicaNames, serviceOf } from '../../../base/units/services.ts'
 import { keepAutoscaledReplicas } from '../../../core/compose/replicas.ts'
-import {
-  autoscalers,
-  jobs,
-  projectRevisions,
-  projects,
-  schedules,
-  secrets,
-  units,
-} from '../../../core/records/keyspace.ts'
-import {
-  type ProjectRecord,
-  type ProjectRevisionRecord,
-  revisionsKept,
-  type ServiceRecord,
-  versionsOf,
-} from '../../../core/records/schemas/project.ts'
+import { changesNetwork, isSpreadFile } from '../../../core/compose/unit-file.ts'
+import { projects, services, serviceStatuses, units } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import type { SecretRecord } from '../../../core/records/schemas/trust.ts'
-import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
-import { isEvent } from '../../../core/records/worker-access.ts'
+import type { DeployedService, ProjectEntry } from '../../../core/records/schemas/project.ts'
+import {
+  type CountedService,
+  type HistoryEntry,
+  historyLength,
+} from '../../../core/records/schemas/service.ts'
+import type { Version } from '../../../core/records/schemas/unit.ts'
+import {
+  chooseEntry,
+  mostCommon,
+  type RollbackRequest,
+  withEntry,
+} from '../../../core/rollout/history.ts'
+import { versionOfReplica } from '../../../core/rollout/pointer.ts'
 import { faultOfTransaction } from '../../../core/store/check.ts'
-import { maxOperationsPerTransaction, type Operation } from '../../../core/store/types.ts'
+import type { Operation } from '../../../core/store/types.ts'
 import { parseOptions, unitHash } from '../../../core/units/syntax/options.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
-import { putEvent } from '../../cluster-state/events.ts'
-import { listRecords } from '../../cluster-state/follow.ts'
+import { type NewEvent, putEvent } from '../../cluster-state/events.ts'
+import { listAll } from '../../cluster-state/follow.ts'
 import {
   type Decision,
   readLocalRecord,
-  readRecord,
+  timeSlicedReader,
   unchanged,
 } from '../../cluster-state/record-access.ts'
-import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { listUnits, rangeOfService } from '../../cluster-state/units.ts'
 import type { StoreContext } from '../context.ts'
-import { authorizeSubmit, type Permissions } from '../permissions.ts'
-import {
-  decideDesired,
-  decideDestroy,
-  decideNew,
-  findUnit,
-  hasContent,
-  requireName,
-} from '../units/decisions.ts'
+import { badRequest } from '../errors.ts'
+import type { Permissions } from '../permissions.ts'
+import { nextEntry, readOutcome, type Restoration } from '../services/history.ts'
+import { serviceRow } from '../services/rows.ts'
+import { checkFile, putRevision, requireName } from '../units/decisions.ts'
 import { requireNoClash } from './clashes.ts'
 import { checkInterruptions } from './interruptions.ts'
-import type { DeployedUnit, DeploymentResponse } from './response-schemas.ts'
-import { type ServiceFile, versionIdOf } from './service-files.ts'
+import {
+  changedMeanwhileError,
+  findAutoscaled,
+  type ProjectState,
+  readProject,
+  readSpecs,
+  unknownProjectError,
+} from './project-state.ts'
+import type { DeploymentResponse, ServiceChange, ServiceSpec } from './response-schemas.ts'
+import { findUnusedSecrets, withDeletions } from './secrets.ts'
+import { parseServiceFiles, type ServiceFile } from './service-files.ts'
 
 export interface Deployment {
   readonly project: string
   /** All services that the project has after the deployment. */
-  readonly services: readonly ServiceRecord[]
-  /** The result of `parseServiceFiles` for `services`. */
-  readonly files: readonly ServiceFile[]
-  /** The services that must run afterwards. The units of the other services keep their desired state. */
+  readonly services: readonly ServiceSpec[]
+  /** The services that must run afterwards. The other services keep their desired state. */
   readonly start: readonly string[]
+  /** The services that get new containers even if they have not changed. */
+  readonly restart?: readonly string[]
+  /** Only this many units of each changed service get its new file. */
+  readonly canary?: number
   /** The number of the revision that the client has seen; 0 for a new project. */
-  readonly basedOn: number
-  /** The leader rolls the deployment back if the update of one of these services fails. */
-  readonly rollsBack?: {
-    readonly services: readonly string[]
-    readonly monitorMs: number
-    readonly runningUnits?: readonly string[]
-  }
-  /** Set for an automatic rollback: the failure that caused it. */
-  readonly rollbackCause?: string
+  readonly basedOn?: number
+  readonly restores?: Restoration
 }
 
-interface Context extends StoreContext {
+export interface ProjectContext extends StoreContext {
   readonly permissions: Permissions
 }
 
-/** A deployment with the result of `findUnprivilegedFiles`. */
-type CheckedDeployment = Deployment & { readonly unprivilegedFiles: readonly string[] }
-
-interface WantedUnit extends Pick<CheckedDeployment, 'unprivilegedFiles'> {
-  readonly name: string
-  readonly service: ServiceRecord
-  readonly found: Stored<UnitRecord> | undefined
+/** A service after a request. `record` is undefined if the service's record does not change. */
+interface ServiceDecision extends ServiceChange {
+  readonly key: string
+  readonly found: Stored<CountedService> | undefined
+  readonly record: CountedService | undefined
 }
-
-const unprivileged = { isPrivileged: false, mayUseHostUnits: false } as const
-
-type UnitDecision = Decision<DeployedUnit>
 
 /** The blobs and secrets that the services use. */
 export const referencedBlobsAndSecrets = (
   files: readonly ServiceFile[],
-): Pick<ProjectRecord['revisions'][number], 'blobs' | 'secrets'> => ({
+): Pick<ProjectEntry, 'blobs' | 'secrets'> => ({
   blobs: [...new Set(files.flatMap(({ spec }) => spec.blobs))],
   secrets: [...new Set(files.flatMap(({ spec }) => spec.secrets))],
 })
 
-/** Maps the name of each unit to the service version that the unit runs. */
-const unitsOf = (
-  project: string,
-  services: readonly ServiceRecord[],
-): ReadonlyMap<string, ServiceRecord> =>
-  new Map(
-    services.flatMap((service) => {
-      const versions = new Map(versionsOf(service).map((version) => [version.file, version]))
-      return [...filesOfService(project, service)].map(([name, file]) => [
-        name,
-        versions.get(file) ?? service,
-      ])
-    }),
-  )
-
-/** Returns the files that are not among those of the services `before`. */
-async function findNewFiles(
-  slices: TimeSlices,
-  files: readonly ServiceFile[],
-  before: readonly ServiceRecord[],
-): Promise<readonly ServiceFile[]> {
-  const old = new Set<string>()
-  for (const service of before.flatMap(versionsOf)) {
-    old.add(versionIdOf(service))
-    if (slices.isSliceOver) await slices.yieldToEventLoop()
-  }
-  return files.filter(({ id }) => !old.has(id))
-}
-
-/**
- * Checks the caller's permissions for new files that no unit uses yet, such as the file of a service with 0 replicas.
- * Without this check, the user who later scales the service up would get the error.
- */
-async function requireMaySubmitUnusedFiles(
-  slices: TimeSlices,
-  permissions: Permissions,
-  { project, services }: Deployment,
-  newFiles: readonly ServiceFile[],
-): Promise<void> {
-  const used = [...new Set(unitsOf(project, services).values())]
-  for (const parsed of newFiles) {
-    const { name, file } = parsed.service
-    if (used.some((each) => each.name === name && each.file === file)) continue
-    authorizeSubmit(permissions, parsed, parsed.spec.name)
-    if (slices.isSliceOver) await slices.yieldToEventLoop()
-  }
-}
-
-/**
- * Returns the version ids of the service files that an unprivileged caller submitted, now or in a kept revision.
- * Clients send stored files back when they scale or roll back, so the current caller is not always a file's original
- * submitter.
- */
-function findUnprivilegedFiles(
-  { isPrivileged }: Permissions,
-  files: readonly ServiceFile[],
-  newFiles: readonly ServiceFile[],
-  project: ProjectRecord | undefined,
-): readonly string[] {
-  const known = new Set([
-    ...(project?.revisions.flatMap((each) => each.unprivilegedFiles ?? []) ?? []),
-    ...(isPrivileged ? [] : newFiles.map(({ id }) => id)),
-  ])
-  return [...new Set(files.map(({ id }) => id)).intersection(known)]
-}
-
-/**
- * Marks the builds that an unprivileged caller adds or changes, so that `compose up` never uses their images for a
- * privileged service. Such a caller cannot build, but can upload any image and record it as a build's result. The mark
- * stays when a client sends the stored services back.
- */
-const markUnprivilegedBuilds = (
-  { isPrivileged }: Permissions,
-  services: readonly ServiceRecord[],
-  before: readonly ServiceRecord[],
-): readonly ServiceRecord[] =>
-  services.map((service) => {
-    const { build } = service
-    if (isPrivileged || build === undefined) return service
-    const isStored = before.some((each) => sameJson(each.build, build))
-    return isStored ? service : { ...service, build: { ...build, isUnprivileged: true } }
-  })
-
-/**
- * Reads the project's record and its current revision. `guards` makes a transaction fail if either has changed.
- */
-async function readProject({ store }: StoreContext, name: string) {
-  const stored = await readRecord(store, projects, name)
-  const number = stored?.value.revisions.at(-1)?.number ?? 0
-  const revision = stored && (await readLocalRecord(store, projectRevisions, name, String(number)))
-  const guards = [
-    unchanged(projects.key(name), stored),
-    ...(revision ? [unchanged(revision.key, revision)] : []),
-  ]
-  return { stored, revision, number, services: revision?.value.services ?? [], guards }
-}
-
-/** Returns the names of the services that have an autoscaler. */
-export async function findAutoscaled(
-  { store }: Pick<StoreContext, 'store'>,
-  project: string,
-  services: readonly ServiceRecord[],
-): Promise<readonly string[]> {
-  const found: string[] = []
-  for (const { name } of services) {
-    const autoscaler = await readLocalRecord(store, autoscalers, templateOfService(project, name))
-    if (autoscaler !== undefined) found.push(name)
-  }
-  return found
-}
-
 /**
  * A service with an autoscaler keeps its number of replicas. Rejects with JGD_CONFLICT when the project has changed
- * since `basedOn`. Also passes on errors from `decideNew` and `checkInterruptions`.
+ * since `basedOn`. Also passes on errors from `checkFile` and `checkInterruptions`. `parsed` is the result of
+ * `parseServiceFiles` for the requested services.
  */
 export async function decideDeployment(
-  context: Context,
-  requested: Deployment,
+  context: ProjectContext,
+  deployment: Deployment,
+  parsed: readonly ServiceFile[],
 ): Promise<Decision<DeploymentResponse>> {
-  const { project, files, basedOn } = requested
-  const current = await readProject(context, project)
-  if (current.number !== basedOn) {
-    const message = `somebody else has changed the project ${project} meanwhile`
-    throw new JangadaError('JGD_CONFLICT', message, { hint: 'run the command again' })
-  }
-  const autoscaled = await findAutoscaled(context, project, current.services)
-  const marked = markUnprivilegedBuilds(context.permissions, requested.services, current.services)
-  const services = keepAutoscaledReplicas(marked, { ...current, autoscaled })
-  const [slices, record] = [new TimeSlices(context.clock), current.stored?.value]
-  const newFiles = await findNewFiles(slices, files, current.services)
-  const unprivilegedFiles = findUnprivilegedFiles(context.permissions, files, newFiles, record)
-  const deployment = { ...requested, services, unprivilegedFiles }
-  await requireMaySubmitUnusedFiles(slices, context.permissions, deployment, newFiles)
+  const { project, basedOn, restores } = deployment
+  const current = await readProject(context.store, project)
+  if ((basedOn ?? current.number) !== current.number) throw changedMeanwhileError(project)
+  const specs = await completeSpecs(context, deployment, current)
+  const files =
+    deployment.canary === undefined
+      ? parsed
+      : await parseServiceFiles(context.clock, project, specs)
   await requireNoClash(context, project, files)
-  const unitDecisions = await decideUnits(context, deployment, current.services)
-  const deployed = unitDecisions.map(({ value }) => value)
-  const warnings = await checkInterruptions(context, deployment, deployed)
-  const response = { number: current.number, units: deployed, ...(warnings[0] && { warnings }) }
-  const pausedBefore = current.revision?.value.paused ?? []
-  const paused = namesOf(services).filter(
-    (name) => pausedBefore.includes(name) && !requested.start.includes(name),
-  )
-  if (current.stored !== undefined && sameJson(services, current.services)) {
-    const hasChanges = unitDecisions.some(({ then }) => then.length > 0)
-    const event = hasChanges ? [deploymentEvent(context, project, response)] : []
-    const then = [...event, ...putPaused(current.revision, paused)]
-    return combine(response, unitDecisions, { compare: current.guards, then })
-  }
-  const number = current.number + 1
-  const all = [...(record?.revisions ?? []), summaryOf(context, deployment, number)]
-  const revisions = all.slice(-revisionsKept)
-  const dropped = all.slice(0, -revisionsKept)
-  const restored = await findIdenticalRevision(context, requested, record)
-  const decision = combine({ ...response, number }, unitDecisions, {
-    compare: current.guards,
-    then: [
-      projects.put(
-        { v: 1, name: project, revisions, ...updateToWatch(context, deployment, response.units) },
-        project,
-      ),
-      projectRevisions.put(
-        { v: 1, project, number, services: [...services], ...(paused.length > 0 && { paused }) },
-        project,
-        String(number),
-      ),
-      ...dropped.map((each) => deleteKey(projectRevisions.key(project, String(each.number)))),
-      deploymentEvent(context, project, { ...response, number }, restored),
-      ...warningEvents(context, project, response),
-    ],
-  })
-  const kept = revisions.flatMap((each) => each.secrets)
-  return withDeletions(decision, await findUnusedSecrets(context, project, kept, response.units))
-}
-
-const summaryOf = (
-  { clock }: Context,
-  { files, rollbackCause, unprivilegedFiles }: CheckedDeployment,
-  number: number,
-): ProjectRecord['revisions'][number] => ({
-  number,
-  createdMs: clock.wallMs(),
-  ...referencedBlobsAndSecrets(files),
-  ...(unprivilegedFiles.length > 0 && { unprivilegedFiles: [...unprivilegedFiles] }),
-  ...(rollbackCause !== undefined && { rollbackCause }),
-})
-
-const namesOf = (services: readonly ServiceRecord[]): string[] => services.map(({ name }) => name)
-
-/** Returns the write that sets `paused` in the revision, or no write if it is unchanged. */
-function putPaused(
-  revision: Stored<ProjectRevisionRecord> | undefined,
-  paused: string[],
-): Operation[] {
-  if (revision === undefined) return []
-  const { paused: before = [], ...rest } = revision.value
-  if (sameJson(before, paused)) return []
-  const record = { ...rest, ...(paused.length > 0 && { paused }) }
-  return [projectRevisions.put(record, rest.project, String(rest.number))]
-}
-
-/**
- * Pauses the autoscalers of `services`, and ignores services without one. The decision's value lists all paused
- * services. Rejects with JGD_NOT_FOUND if the project does not exist.
- */
-export async function decidePause(
-  context: StoreContext,
-  project: string,
-  services: readonly string[],
-): Promise<Decision<string[]>> {
-  const current = await readProject(context, project)
-  if (current.revision === undefined) throw unknownProjectError(project)
-  const wanted = new Set([...(current.revision.value.paused ?? []), ...services])
-  const paused = (await findAutoscaled(context, project, current.services)).filter((name) =>
-    wanted.has(name),
-  )
-  return { value: paused, compare: current.guards, then: putPaused(current.revision, paused) }
-}
-
-/**
- * Changes the number of replicas within the current revision, so that scaling does not push earlier revisions out of
- * the history. The decision's value lists the changed units. The transaction writes no event, and fails if `revision`
- * is outdated.
- */
-export async function decideReplicas(
-  context: Context,
-  revision: Stored<ProjectRevisionRecord>,
-  service: ServiceRecord,
-  replicas: number,
-): Promise<Decision<readonly string[]>> {
-  const { project, number } = revision.value
-  const scaled = { ...service, replicas }
-  const summaries = (await readLocalRecord(context.store, projects, project))?.value.revisions
-  const { unprivilegedFiles = [] } = summaries?.find((each) => each.number === number) ?? {}
-  const change = { project, services: [scaled], start: [], unprivilegedFiles }
-  const unitDecisions = await decideUnits(context, change, [service])
-  const services = revision.value.services.map((each) =>
-    each.name === scaled.name ? scaled : each,
-  )
-  const { compare, then } = combine({ number, units: [] }, unitDecisions, {
-    compare: [
-      unchanged(revision.key, revision),
-      unchanged(projectRevisions.key(project, String(number + 1)), undefined),
-    ],
-    then: [projectRevisions.put({ ...revision.value, services }, project, String(number))],
-  })
-  const changed = unitDecisions.flatMap(({ value }) => (value.change === 'none' ? [] : value.name))
-  return { value: changed, compare, then }
-}
-
-function updateToWatch(
-  { permissions: { isPrivileged } }: Context,
-  { rollsBack }: Deployment,
-  deployed: readonly DeployedUnit[],
-): Pick<ProjectRecord, 'update'> {
-  const names = deployed.flatMap(({ name, service, change }) =>
-    change === 'replaced' && rollsBack?.services.includes(service) === true ? name : [],
-  )
-  if (rollsBack === undefined || names.length === 0) return {}
-  const runningUnits = names.filter((name) => rollsBack.runningUnits?.includes(name))
-  return { update: { units: names, runningUnits, monitorMs: rollsBack.monitorMs, isPrivileged } }
-}
-
-/** Destroys the units of a project, and deletes its revisions. Volumes stay. Call `decideSecretRemoval` afterwards. */
-export async function decideRemoval(
-  context: Context,
-  project: string,
-): Promise<Decision<DeploymentResponse>> {
-  const current = await readProject(context, project)
-  if (current.stored === undefined) {
-    // If the first deployment failed, the project has no record, but its secrets may remain.
-    const unused = await findUnusedSecrets(context, project, [], [])
-    if (unused.length === 0) throw unknownProjectError(project)
-    return { value: { number: 0, units: [] }, compare: [], then: [] }
-  }
-  const nothing = { project, services: [], start: [], unprivilegedFiles: [] }
-  const unitDecisions = await decideUnits(context, nothing, current.services)
-  const message = `the project ${project} was removed`
-  return combine({ number: 0, units: unitDecisions.map(({ value }) => value) }, unitDecisions, {
-    compare: current.guards,
-    then: [
-      deleteKey(current.stored.key),
-      { kind: 'delete', ...projectRevisions.under(project) },
-      putEvent(context, { kind: 'project.removed', severity: 'info', message }),
-    ],
-  })
-}
-
-/**
- * Deletes a removed project's secrets, as many as fit in one transaction. The decision's value is true if some remain.
- */
-export async function decideSecretRemoval(
-  context: StoreContext,
-  project: string,
-): Promise<Decision<boolean>> {
-  const exists = (await readRecord(context.store, projects, project)) !== undefined
-  const unused = exists ? [] : await findUnusedSecrets(context, project, [], [])
-  const value = unused.length > maxOperationsPerTransaction
-  return withDeletions(
-    { value, compare: [unchanged(projects.key(project), undefined)], then: [] },
-    unused,
-  )
-}
-
-export const unknownProjectError = (name: string): JangadaError =>
-  new JangadaError('JGD_NOT_FOUND', `the project ${name} does not exist`, {
-    hint: '"jangada compose ls" lists the projects; "jangada compose up" creates one',
-  })
-
-async function decideUnits(
-  context: Context,
-  { project, services, start, unprivilegedFiles }: Omit<CheckedDeployment, 'basedOn' | 'files'>,
-  before: readonly ServiceRecord[],
-): Promise<readonly UnitDecision[]> {
-  const [oldUnits, newUnits] = [unitsOf(project, before), unitsOf(project, services)]
-  const decisions: UnitDecision[] = []
-  const slices = new TimeSlices(context.clock)
-  for (const [name, service] of newUnits) {
-    if (slices.isSliceOver) await slices.yieldToEventLoop()
-    const found = await findUnit(context, context.permissions, requireName(name))
-    const old = oldUnits.get(name)
-    const isOwn = (unit: UnitRecord): boolean =>
-      old !== undefined && (hasFileOf(unit, old) || hasFileOf(unit, service))
-    if (found !== undefined && !isOwn(found.value)) {
-      throw new JangadaError(
-        'JGD_UNIT_EXISTS',
-        `${name} exists, and the project ${project} has not deployed its file`,
-        {
-          hint: 'choose another name with --project-name, or destroy that unit',
-        },
-      )
-    }
+  const deployed = specs.map((spec) => toDeployed(context, current, spec))
+  const decisions: ServiceDecision[] = []
+  for (const [at, each] of deployed.entries())
     decisions.push(
-      await decideUnit(
-        context,
-        { name, service, found, unprivilegedFiles },
-        start.includes(service.name),
-      ),
+      await decideService(context, deployment, current, each, specs[at] as ServiceSpec),
     )
-  }
-  for (const [name, service] of oldUnits) {
-    if (slices.isSliceOver) await slices.yieldToEventLoop()
-    const found = newUnits.has(name) ? undefined : await readLocalRecord(context.store, units, name)
-    if (found === undefined || !hasFileOf(found.value, service)) continue
-    const { then } = await decideDestroy(context, context.permissions, requireName(name))
-    const value = {
-      name,
-      service: service.name,
-      hash: found.value.hash,
-      change: 'removed',
-    } as const
-    decisions.push({ value, compare: [unchanged(found.key, found)], then })
-  }
-  return decisions
-}
-
-/**
- * Whether the unit has the service's file. The name alone does not prove that a unit belongs to the project: after
- * `jangada destroy`, anybody may take the name.
- */
-function hasFileOf(unit: UnitRecord, { file }: ServiceRecord): boolean {
-  if (unit.file === file) return true
-  const parsed = parseOptions(file)
-  return parsed.ok && hasContent(unit, unitHash(parsed.options))
-}
-
-async function decideUnit(
-  context: Context,
-  { name, service, found, unprivilegedFiles }: WantedUnit,
-  mustRun: boolean,
-): Promise<UnitDecision> {
-  const parsedName = requireName(name)
-  const source = { text: service.file, fileName: name }
-  const desired = mustRun ? 'launched' : (found?.value.desired ?? 'launched')
-  const unit = { name, service: service.name }
-  if (found === undefined || !hasFileOf(found.value, service)) {
-    const submitter = unprivilegedFiles.includes(versionIdOf(service)) ? unprivileged : undefined
-    // A project has only containers, even if the expansion of `%i` would turn a file into a host unit.
-    const permissions = { ...context.permissions, mayUseHostUnits: false }
-    const stored = { ...source, record: { submitter } }
-    const decision = await decideNew(context, permissions, parsedName, found, stored, desired)
-    const change = found === undefined ? 'created' : 'replaced'
-    return { ...decision, value: { ...unit, hash: decision.value.hash, change } }
-  }
-  const { ended, ...record } = found.value
-  const same = { ...unit, hash: record.hash, change: 'none' } as const
-  if (!mustRun) return { value: same, compare: [unchanged(found.key, found)], then: [] }
-  const decision = await decideDesired(context, parsedName, found, desired)
-  // A unit that has completed, such as a migration, does not run again. A unit that has failed does.
-  const isRetried = ended?.active === 'failed' && record.desired === desired
-  const then = [...decision.then, ...(isRetried ? [units.put(record, name)] : [])]
-  return { ...decision, then, value: then.length === 0 ? same : { ...same, change: 'started' } }
-}
-
-/** The project's secrets that are not in `kept` and that no job, schedule or unit uses. `ownUnits` do not count. */
-async function findUnusedSecrets(
-  { store }: StoreContext,
-  project: string,
-  kept: readonly string[],
-  ownUnits: readonly DeployedUnit[],
-): Promise<readonly Stored<SecretRecord>[]> {
-  const all = await listRecords(store, secrets, 'local')
-  const found = all.filter(({ value }) => value.project === project && !kept.includes(value.name))
-  if (found.length === 0) return []
-  const ownNames = new Set(ownUnits.map(({ name }) => name))
-  const used = new Set(
-    (await listRecords(store, units, 'local'))
-      .filter(({ value }) => !ownNames.has(value.name))
-      .flatMap(({ value }) => unitFileOf(value).secrets),
+  const dropped = current.deployed.filter(
+    (old) => !decisions.some(({ key }) => key === serviceNameOf(project, old)),
   )
-  // Jobs and schedules need their secrets even while they have no units, such as between two instances of a job, or
-  // before a rerun.
-  for (const { value } of [
-    ...(await listRecords(store, jobs, 'local')),
-    ...(await listRecords(store, schedules, 'local')),
-  ]) {
-    for (const name of value.permissions.secrets ?? []) used.add(name)
+  const removals = dropped.map((each) => decideRequest(project, current, each, 'removed'))
+  const all = [...decisions, ...removals]
+  const warnings = await checkInterruptions(context, deployment, specs, all)
+  const response = {
+    number: current.number,
+    services: all.map(changeOf),
+    ...(warnings[0] && { warnings }),
+    ...(restores && { restored: restores.number }),
   }
-  return found.filter(({ value }) => !used.has(value.name))
-}
-
-/** Adds as many deletions of secrets as fit into the transaction. A later transaction deletes the rest. */
-function withDeletions<T>(
-  { value, compare, then }: Decision<T>,
-  unused: readonly Stored<SecretRecord>[],
-): Decision<T> {
-  const deleted = unused.slice(0, maxOperationsPerTransaction - then.length)
-  return {
-    value,
-    compare: [...compare, ...deleted.map((each) => unchanged(each.key, each))],
-    then: [...then, ...deleted.map(({ key }) => deleteKey(key))],
-  }
-}
-
-const deleteKey = (key: string): Operation => ({ kind: 'delete', key })
-
-/**
- * The number of the latest revision with the same services as the deployment. If one exists, the deployment is a
- * rollback to it.
- */
-async function findIdenticalRevision(
-  { store }: StoreContext,
-  { project, services }: Deployment,
-  record: ProjectRecord | undefined,
-): Promise<number | undefined> {
-  for (const { number } of record?.revisions.toReversed() ?? []) {
-    const earlier = await readLocalRecord(store, projectRevisions, project, String(number))
-    if (sameJson(services, earlier?.value.services)) return number
-  }
-  return undefined
-}
-
-function deploymentEvent(
-  context: StoreContext,
-  project: string,
-  response: DeploymentResponse,
-  restoredRevision?: number,
-): Operation {
-  const changed = response.units.filter(({ change }) => change !== 'none')
-  const counts = [...Map.groupBy(changed, ({ change }) => change)].map(
-    ([change, all]) => `${all.length} ${change}`,
-  )
-  const rollback =
-    restoredRevision === undefined ? '' : `, which goes back to revision ${restoredRevision}`
-  const message = `revision ${response.number} of the project ${project} was deployed${rollback}; units: ${counts.join(', ') || 'unchanged'}`
-  const names = changed.map(({ name }) => name)
-  return putEvent(context, { kind: 'project.deployed', severity: 'info', message, units: names })
-}
-
-/** Returns one event for all warnings. An automatic rollback has no client that could print them. */
-function warningEvents(
-  context: StoreContext,
-  project: string,
-  { warnings }: DeploymentResponse,
-): Operation[] {
-  if (warnings === undefined) return []
-  const message = `in the project ${project}, ${warnings.map(({ reason }) => reason).join('; ')}`
-  return [putEvent(context, { kind: 'project.update-warning', severity: 'warning', message })]
-}
-
-/** Merges the decisions into one transaction. The project's event replaces the events of its units. */
-function combine(
-  value: DeploymentResponse,
-  unitDecisions: readonly UnitDecision[],
-  own: Omit<Decision<unknown>, 'value'>,
-): Decision<DeploymentResponse> {
-  const then = [
-    ...unitDecisions.flatMap((each) => each.then.filter((write) => !isEvent(write))),
-    ...own.then,
+  if (current.stored !== undefined && sameJson(deployed, current.deployed))
+    return combine(context, project, current, response, all, [])
+  const entry = entryOf(context, deployment, current, deployed, files)
+  const outcome = await readOutcome(context, targetsOf(project, current.deployed))
+  const history = withEntry(current.history, entry, outcome, historyLength)
+  const writes = [
+    ...(await putRevisions(context, project, current, files)),
+    projects.put({ v: 1, name: project, history }, project),
   ]
-  if (then.length > maxOperationsPerTransaction) {
-    throw new JangadaError('JGD_TOO_MANY', 'the deployment changes too many units at once', {
-      hint: 'first remove the services that are no longer needed, then add the new ones',
-    })
+  const value = { ...response, number: entry.number }
+  const kept = history.flatMap((each) => each.secrets)
+  const unused = await findUnusedSecrets(
+    context,
+    project,
+    kept,
+    new Set(removals.map(({ key }) => key)),
+  )
+  return withDeletions(combine(context, project, current, value, all, writes), unused)
+}
+
+export const targetsOf = (project: string, deployed: readonly DeployedService[]) =>
+  deployed.map((each) => [serviceNameOf(project, each), each.target.revision] as const)
+
+const changeOf = ({ name, change }: ServiceChange): ServiceChange => ({ name, change })
+const revisionOf = (file: string): string => unitHash(parseOptions(file).options)
+
+/** Applies the autoscalers and `canary`, and marks the builds of an unprivileged caller. */
+async function completeSpecs(
+  context: ProjectContext,
+  { project, services: requested, canary }: Deployment,
+  { deployed }: ProjectState,
+): Promise<readonly ServiceSpec[]> {
+  const autoscaled = await findAutoscaled(context.store, project, deployed)
+  const specs: ServiceSpec[] = []
+  for (const spec of keepAutoscaledReplicas(requested, { services: deployed, autoscaled })) {
+    const { build } = spec
+    // Such a caller cannot build, but can upload any image and record it as a build's result. So `compose up` must never
+    // use that image for a privileged service.
+    const isSuspect =
+      build !== undefined &&
+      !context.permissions.isPrivileged &&
+      !deployed.some((each) => sameJson(each.build, build))
+    const marked = isSuspect ? { ...spec, build: { ...build, isUnprivileged: true } } : spec
+    specs.push(canary === undefined ? marked : await withCanaries(context, project, marked, canary))
   }
-  const compare = [...unitDecisions.flatMap((each) => each.compare), ...own.compare]
-  const fault = faultOfTransaction({ compare, then, otherwise: [] })
-  if (fault === undefined) return { value, compare, then }
+  requireUnitCount(specs)
+  return specs
+}
+
+/** The other units keep the file that most of them have. A service that is new or global gets no canaries. */
+async function withCanaries(
+  context: StoreContext,
+  project: string,
+  { canary: _canary, ...spec }: ServiceSpec,
+  count: number,
+): Promise<ServiceSpec> {
+  const { name, file, replicas } = spec
+  if (replicas === 'global' || replicas <= count) return spec
+  const service = serviceNameOf(project, spec)
+  const existing = (await listUnits(timeSlicedReader(context), { service })).map(
+    ({ value }) => value,
+  )
+  const canaries = new Set(replicaNames(service, count))
+  const others = existing.filter((unit) => !canaries.has(unit.name))
+  const otherFile = mostCommon((others.length > 0 ? others : existing).map((unit) => unit.file))
+  if (otherFile === undefined || revisionOf(otherFile) === revisionOf(file)) return spec
+  if (changesNetwork(otherFile, file) || isSpreadFile(otherFile) !== isSpreadFile(file))
+    throw badRequest(
+      `the networks of ${name} change, so its containers cannot be updated separately`,
+      'leave out --canary',
+    )
+  return { ...spec, canary: { replicas: count, otherFile } }
+}
+
+/**
+ * A file that an unprivileged caller has submitted stays unprivileged for as long as the history has it. Clients send stored
+ * files back, so the current caller is not always a file's original submitter.
+ */
+function toDeployed(
+  { permissions }: ProjectContext,
+  { history, deployed }: ProjectState,
+  { file, canary, ...spec }: ServiceSpec,
+): DeployedService {
+  const versionsIn = (all: readonly DeployedService[], revision: string): readonly Version[] =>
+    all
+      .filter(({ name }) => name === spec.name)
+      .flatMap((each) => [each.target, ...(each.canary ? [each.canary.other] : [])])
+      .filter((version) => version.revision === revision)
+  const versionOf = (text: string): Version => {
+    const revision = revisionOf(text)
+    const isUnprivileged =
+      history.some((entry) =>
+        versionsIn(entry.services, revision).some((each) => each.isUnprivileged),
+      ) ||
+      (!permissions.isPrivileged && versionsIn(deployed, revision).length === 0)
+    return isUnprivileged ? { revision, isUnprivileged, submitter: unprivileged } : { revision }
+  }
+  const others = canary && {
+    canary: { replicas: canary.replicas, other: versionOf(canary.otherFile) },
+  }
+  return { ...spec, ports: [...spec.ports], target: versionOf(file), ...others }
+}
+
+const unprivileged = { isPrivileged: false, mayUseHostUnits: false } as const
+
+async function decideService(
+  context: ProjectContext,
+  { project, start, restart = [] }: Deployment,
+  current: ProjectState,
+  { name, replicas, target, canary }: DeployedService,
+  spec: ServiceSpec,
+): Promise<ServiceDecision> {
+  const key = serviceNameOf(project, spec)
+  const found = current.records.get(key)
+  if (found === undefined) await requireFreeName(context, project, key)
+  const old = found?.value.desired === 'removed' ? undefined : found?.value
+  const {
+    request = 0,
+    restartRequests = 0,
+    desired = 'launched',
+    stopGraceMs,
+  } = { ...found?.value, desired: old?.desired }
+  const isStarted = old === undefined || (start.includes(name) && !(await isReady(context, found)))
+  const isRestarted = old !== undefined && restart.includes(name)
+  const record: CountedService = {
+    ...{ v: 1, kind: 'counted', name: key, project, replicas, target, ...(canary && { canary }) },
+    ...(isStarted ? { desired: 'launched', request: request + 1 } : { desired, request }),
+    restartRequests: restartRequests + Number(isRestarted),
+    ...(!isStarted && stopGraceMs !== undefined && { stopGraceMs }),
+  }
+  await checkUnits(context, record, old, spec)
+  const changes = {
+    created: old === undefined,
+    updated: !sameJson([target.revision, canary], [old?.target.revision, old?.canary]),
+    restarted: isRestarted,
+    scaled: replicas !== old?.replicas,
+    started: isStarted,
+  }
+  const change =
+    (Object.keys(changes) as (keyof typeof changes)[]).find((each) => changes[each]) ?? 'none'
+  return { name, key, found, change, record: sameJson(record, old) ? undefined : record }
+}
+
+/** Whether starting the service would change nothing. */
+async function isReady(
+  { store }: StoreContext,
+  found: Stored<CountedService> | undefined,
+): Promise<boolean> {
+  if (found?.value.desired !== 'launched') return false
+  const { name, replicas } = found.value
+  const { phase, counts } = serviceRow(
+    name,
+    found,
+    (await readLocalRecord(store, serviceStatuses, name))?.value,
+  )
+  return (
+    replicas === 0 || (phase === 'ready' && (replicas === 'global' || counts.wanted === replicas))
+  )
+}
+
+/** Rejects with JGD_UNIT_EXISTS if another project, a template or a unit has the name of the service. */
+async function requireFreeName(
+  { store }: StoreContext,
+  project: string,
+  service: string,
+): Promise<void> {
+  const { items } = await listAll(store, rangeOfService(service), 'local', { keysOnly: true })
+  const unit = items
+    .map(({ key }) => units.partsOf(key)[0])
+    .find((each) => serviceOf(each) === service)
+  const taken = unit ?? (await readLocalRecord(store, services, service))?.value.name
+  if (taken === undefined) return
   throw new JangadaError(
-    'JGD_TOO_LARGE',
-    `the files of the changed units are too large: ${fault}`,
+    'JGD_UNIT_EXISTS',
+    `${taken} exists, and does not belong to the project ${project}`,
     {
-      hint: 'deploy fewer services or replicas at once',
+      hint: 'choose another name with --project-name, or destroy that unit',
     },
   )
+}
+
+/**
+ * Checks the file of each unit that `record` creates or changes. A new file that no unit gets is checked too, or the
+ * user who later scales the service up would get the error. Rejects like `checkFile`.
+ */
+export async function checkUnits(
+  context: ProjectContext,
+  record: CountedService,
+  old: CountedService | undefined,
+  { file, canary }: Pick<ServiceSpec, 'file' | 'canary'>,
+): Promise<void> {
+  // A project has only containers, even if the expansion of `%i` would turn a file into a host unit.
+  const permissions = { ...context.permissions, mayUseHostUnits: false }
+  const slices = new TimeSlices(context.clock)
+  const existing = new Set(old && replicaNames(old.name, old.replicas))
+  const check = async (unit: string, { submitter }: Version, text: string): Promise<void> => {
+    await checkFile(context, permissions, requireName(unit), {
+      text,
+      fileName: unit,
+      record: { submitter },
+    })
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
+  }
+  const [first = record.name] = replicaNames(
+    record.name,
+    record.replicas === 'global' ? 'global' : 1,
+  )
+  const known = [old?.target.revision, old?.canary?.other.revision]
+  if (!known.includes(record.target.revision)) await check(first, record.target, file)
+  if (record.canary && canary && !known.includes(record.canary.other.revision))
+    await check(first, record.canary.other, canary.otherFile)
+  for (const unit of replicaNames(record.name, record.replicas)) {
+    const version = versionOfReplica(record, unit)
+    if (old && existing.has(unit) && versionOfReplica(old, unit).revision === version.revision)
+      continue
+    await check(unit, version, version === record.target ? file : (canary?.otherFile ?? file))
+  }
+}
+
+function entryOf(
+  context: ProjectContext,
+  { restores }: Deployment,
+  { history, deployed: before }: ProjectState,
+  deployed: DeployedService[],
+  files: readonly ServiceFile[],
+): ProjectEntry {
+  const withoutCounts = (all: readonly DeployedService[]) =>
+    all.map((each) => ({ ...each, replicas: 0 }))
+  const isScaling =
+    restores === undefined &&
+    history.length > 0 &&
+    sameJson(withoutCounts(deployed), withoutCounts(before))
+  return {
+    ...nextEntry(context, context.permissions, history, restores),
+    ...(isScaling && { cause: 'scale' }),
+    services: deployed,
+    ...referencedBlobsAndSecrets(files),
+  }
+}
+
+/** The writes of the revisions that the project's history does not have yet. */
+async function putRevisions(
+  context: StoreContext,
+  project: string,
+  { history }: ProjectState,
+  files: readonly ServiceFile[],
+): Promise<readonly Operation[]> {
+  const stored = new Set(
+    history
+      .flatMap((entry) => entry.services)
+      .flatMap((each) =>
+        [each.target, each.canary?.other].map(
+          (version) => `${serviceNameOf(project, each)}/${version?.revision}`,
+        ),
+      ),
+  )
+  const writes: Operation[] = []
+  for (const { service, revision } of files) {
+    const name = serviceNameOf(project, service)
+    if (!stored.has(`${name}/${revision}`))
+      writes.push(await putRevision(context, name, revision, service.file))
+    stored.add(`${name}/${revision}`)
+  }
+  return writes
+}
+
+/** Deploys an earlier revision again. Only a client's rollback starts stopped services. Rejects like `chooseEntry`. */
+export async function decideProjectRollback(
+  context: ProjectContext,
+  project: string,
+  request: RollbackRequest & { readonly failure?: HistoryEntry['failure'] },
+): Promise<Decision<DeploymentResponse>> {
+  const { stored, history, number: basedOn } = await readProject(context.store, project)
+  if (stored === undefined) throw unknownProjectError(project)
+  const command = (verb: string): string => `jangada compose -p ${project} ${verb}`
+  const entry = chooseEntry(history, request, { what: `the project ${project}`, command })
+  const specs = await readSpecs(context.store, project, entry.services)
+  const start = request.failure ? [] : specs.map(({ name }) => name)
+  const deployment = {
+    project,
+    services: specs,
+    start,
+    basedOn,
+    restores: { number: entry.number, failure: request.failure },
+  }
+  return decideDeployment(
+    context,
+    deployment,
+    await parseServiceFiles(context.clock, project, specs),
+  )
+}
+
+export type Request = 'started' | 'restarted' | 'stopped' | 'removed'
+
+const desiredAfter = {
+  started: 'launched',
+  restarted: 'launched',
+  stopped: 'loaded',
+  removed: 'removed',
+} as const
+
+function decideRequest(
+  project: string,
+  { records }: ProjectState,
+  service: DeployedService,
+  change: Request,
+  stopGraceMs?: number,
+): ServiceDecision {
+  const key = serviceNameOf(project, service)
+  const found = records.get(key)
+  const decision = { name: service.name, key, found, change }
+  if (found === undefined) return { ...decision, record: undefined }
+  const { stopGraceMs: _earlier, request, restartRequests, ...kept } = found.value
+  const record = {
+    ...{ ...kept, desired: desiredAfter[change], request: request + 1 },
+    restartRequests: restartRequests + Number(change === 'restarted'),
+    ...(stopGraceMs !== undefined && { stopGraceMs }),
+  }
+  return { ...decision, record }
+}
+
+/**
+ * Starts, restarts or stops `services`, or all if that list is empty. `removed` also deletes the project with its history.
+ * Volumes stay. Rejects with JGD_NOT_FOUND.
+ */
+export async function decideProjectRequest(
+  context: StoreContext,
+  project: string,
+  change: Request,
+  {
+    services: names = [],
+    stopGraceMs,
+  }: { readonly services?: readonly string[]; readonly stopGraceMs?: number },
+): Promise<Decision<DeploymentResponse>> {
+  const current = await readProject(context.store, project)
+  if (current.stored === undefined) throw unknownProjectError(project)
+  const all = current.deployed.map(({ name }) => name)
+  const unknown = names.find((name) => !all.includes(name))
+  if (unknown !== undefined) {
+    throw new JangadaError('JGD_NOT_FOUND', `the project has no service ${unknown}`, {
+      hint: `its services are ${all.join(', ')}`,
+    })
+  }
+  const decisions: ServiceDecision[] = []
+  for (const each of current.deployed.filter(
+    ({ name }) => names.length === 0 || names.includes(name),
+  )) {
+    const decision = decideRequest(project, current, each, change, stopGraceMs)
+    const isDone = change === 'started' && (await isReady(context, decision.found))
+    decisions.push(isDone ? { ...decision, change: 'none', record: undefined } : decision)
+  }
+  const isRemoved = change === 'removed'
+  const value = { number: isRemoved ? 0 : current.number, services: decisions.map(changeOf) }
+  const writes = isRemoved ? [{ kind: 'delete', key: current.stored.key } as const] : []
+  return combine(context, project, current, value, decisions, writes)
+}
+
+/** Merges the writes into one transaction, with its events. */
+function combine(
+  context: StoreContext,
+  project: string,
+  current: ProjectState,
+  value: DeploymentResponse,
+  decisions: readonly ServiceDecision[],
+  writes: readonly Operation[],
+): Decision<DeploymentResponse> {
+  const changes = [
+    ...writes,
+    ...decisions.flatMap(({ key, record }) => (record ? services.put(record, key) : [])),
+  ]
+  if (changes.length === 0) return { value, compare: [], then: [] }
+  const then = [
+    ...changes,
+    ...eventsOf(project, current, value, decisions).map((each) => putEvent(context, each)),
+  ]
+  const compare = [
+    unchanged(projects.key(project), current.stored),
+    ...decisions.map(({ key, found }) => unchanged(services.key(key), found)),
+  ]
+  const fault = faultOfTransaction({ compare, then, otherwise: [] })
+  if (fault === undefined) return { value, compare, then }
+  throw new JangadaError('JGD_TOO_LARGE', `the deployment changes too much at once: ${fault}`, {
+    hint: 'deploy fewer services at once',
+  })
+}
+
+function eventsOf(
+  project: string,
+  current: ProjectState,
+  { number, restored, warnings }: DeploymentResponse,
+  decisions: readonly ServiceDecision[],
+): readonly NewEvent[] {
+  const changed = decisions.filter(({ change }) => change !== 'none')
+  const summary = [...Map.groupBy(changed, ({ change }) => change)]
+    .map(([change, all]) => `${all.map(({ name }) => name).join(', ')} ${change}`)
+    .join('; ')
+  const rollback = restored === undefined ? '' : `, which goes back to revision ${restored}`
+  const [kind, message] =
+    number === 0
+      ? (['project.removed', `the project ${project} was removed`] as const)
+      : number === current.number
+        ? (['project.changed', `in the project ${project}: ${summary}`] as const)
+        : ([
+            'project.deployed',
+            `revision ${number} of the project ${project} was deployed${rollback}: ${summary || 'no service has changed'}`,
+          ] as const)
+  const event = { kind, severity: 'info', message, units: changed.map(({ key }) => key) } as const
+  if (warnings === undefined) return [event]
+  // An automatic rollback has no client that could print the warnings.
+  const warning = `in the project ${project}, ${warnings.map(({ reason }) => reason).join('; ')}`
+  return [event, { kind: 'project.update-warning', severity: 'warning', message: warning }]
 }

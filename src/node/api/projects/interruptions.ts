@@ -1,22 +1,22 @@
 /** Refuses or warns about a deployment that would stop healthy containers before their turn in a rolling update. */
-import { filesOfService } from '../../../base/units/projects.ts'
-import { projectRevisions, units } from '../../../core/records/keyspace.ts'
-import type { ServiceRecord } from '../../../core/records/schemas/project.ts'
+import { replicaNames } from '../../../base/units/services.ts'
+import type { CountedService } from '../../../core/records/schemas/service.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
+import { pointerTo, versionOfReplica, withPointer } from '../../../core/rollout/pointer.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
-import { readLocalRecord } from '../../cluster-state/record-access.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
+import { listUnits } from '../../cluster-state/units.ts'
 import type { StoreContext } from '../context.ts'
 import type { Permissions } from '../permissions.ts'
+import type { Restoration } from '../services/history.ts'
 import { findUpdateProblems, mayInterrupt, updateRefusal } from '../units/update-check.ts'
-import type { DeployedUnit, DeploymentWarning } from './response-schemas.ts'
+import type { DeploymentWarning, ServiceChange, ServiceSpec } from './response-schemas.ts'
 
-/** The fields of a `Deployment` that the check needs. */
-interface Request {
-  readonly project: string
-  readonly services: readonly ServiceRecord[]
-  readonly start: readonly string[]
-  readonly basedOn: number
-  readonly rollbackCause?: string
+/** `record` is undefined if the service stays as it was `found`. */
+interface ServiceAfter extends ServiceChange {
+  readonly key: string
+  readonly found: { readonly value: CountedService } | undefined
+  readonly record: CountedService | undefined
 }
 
 /**
@@ -25,41 +25,51 @@ interface Request {
  */
 export async function checkInterruptions(
   context: StoreContext & { readonly permissions: Permissions },
-  { project, services, start, basedOn, rollbackCause }: Request,
-  deployed: readonly DeployedUnit[],
+  { restores }: { readonly restores?: Restoration },
+  specs: readonly ServiceSpec[],
+  all: readonly ServiceAfter[],
 ): Promise<DeploymentWarning[]> {
-  if (!deployed.some(({ change }) => change === 'replaced')) return []
-  const { store, permissions } = context
-  const filesOf = (all: readonly ServiceRecord[]): ReadonlyMap<string, string> =>
-    new Map(all.flatMap((service) => [...filesOfService(project, service)]))
-  const earlier = await readLocalRecord(store, projectRevisions, project, String(basedOn - 1))
-  const [files, earlierFiles] = [filesOf(services), filesOf(earlier?.value.services ?? [])]
-  const unitsByService = new Map(services.map(({ name }) => [name, [] as UnitRecord[]]))
+  if (!all.some(({ change }) => change === 'updated')) return []
+  const [services, removed] = [new Map<string, UnitRecord[]>(), new Set<string>()]
   const slices = new TimeSlices(context.clock)
   let needsCheck = false
-  for (const { name, service, hash, change } of deployed) {
-    const file = files.get(name)
-    if (file === undefined) continue
-    const found = (await readLocalRecord(store, units, name))?.value
-    const desired = start.includes(service) ? 'launched' : (found?.desired ?? 'launched')
-    const record = { v: 1, name, file, hash, desired, submittedMs: 0 } as const
-    const isKept = found !== undefined && change !== 'replaced'
-    const next = isKept ? { ...found, desired } : record
-    unitsByService.get(service)?.push(next)
-    // A unit that joins a group can move the group, for example to the machine that has the unit's volume.
-    needsCheck ||= found?.desired !== desired || mayInterrupt(found, next, earlierFiles.get(name))
-    if (slices.isSliceOver) await slices.yieldToEventLoop()
+  for (const { name, key, found, record = found?.value } of all) {
+    const listed = await listUnits(timeSlicedReader(context), { service: key })
+    const existing = new Map(listed.map(({ value }) => [value.name, value]))
+    const spec = specs.find((each) => each.name === name)
+    const next =
+      record && spec && record.desired !== 'removed' ? unitsAfter(record, spec, existing) : []
+    if (next.length > 0) services.set(name, next)
+    for (const unit of next) {
+      const current = existing.get(unit.name)
+      existing.delete(unit.name)
+      // A unit that joins a group can move the group, for example to the machine that has the unit's volume.
+      needsCheck ||= current?.desired !== unit.desired || mayInterrupt(current, unit)
+      if (slices.isSliceOver) await slices.yieldToEventLoop()
+    }
+    for (const unit of existing.keys()) removed.add(unit)
   }
   if (!needsCheck) return []
-  const problems = await findUpdateProblems(context, permissions, {
-    services: unitsByService,
-    removed: new Set(deployed.flatMap(({ name, change }) => (change === 'removed' ? name : []))),
-    earlierFiles,
-  })
+  const problems = await findUpdateProblems(context, context.permissions, { services, removed })
   const refused = problems.filter(({ isRefused }) => isRefused)
-  if (refused[0] !== undefined && rollbackCause === undefined) {
+  if (refused[0] !== undefined && restores?.failure === undefined) {
     const names = refused.map(({ service }) => service).join(' ')
     throw updateRefusal(refused[0], `jangada compose stop ${names}`)
   }
   return problems.map(({ isRefused: _isRefused, ...warning }) => warning)
+}
+
+/** The units of the service when its rollout is complete. */
+function unitsAfter(
+  service: CountedService,
+  { file, canary }: ServiceSpec,
+  existing: ReadonlyMap<string, UnitRecord>,
+): UnitRecord[] {
+  const desired = service.desired === 'launched' ? 'launched' : 'loaded'
+  return replicaNames(service.name, service.replicas).map((name) => {
+    const [version, current] = [versionOfReplica(service, name), existing.get(name)]
+    if (current?.revision === version.revision) return { ...current, desired }
+    const unit = withPointer({ name, desired, submittedMs: 0 }, pointerTo(version, 0, []))
+    return { ...unit, file: version === service.target ? file : (canary?.otherFile ?? file) }
+  })
 }

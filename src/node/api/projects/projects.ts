@@ -3,18 +3,19 @@ import * as Type from 'typebox'
 import { fromBase64, toHex } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { listNames } from '../../../base/text/text.ts'
-import { isProjectName, projectUnitsMax, unitsOfService } from '../../../base/units/projects.ts'
-import { members, projectRevisions, projects, secrets } from '../../../core/records/keyspace.ts'
+import {
+  isProjectName,
+  projectServicesMax,
+  stopGraceMsMax,
+  unitsOfService,
+} from '../../../base/units/projects.ts'
+import { members, projects, secrets } from '../../../core/records/keyspace.ts'
 import type { ProjectRecord } from '../../../core/records/schemas/project.ts'
 import { secretBytesMax } from '../../../core/records/schemas/trust.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import {
-  commitAndAwaitApplied,
-  readLocalRecord,
-  readRecord,
-} from '../../cluster-state/record-access.ts'
+import { commitAndAwaitApplied, timeSlicedReader } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { saveSecret } from '../../secrets/secrets.ts'
 import type { UnitRow } from '../response-schemas.ts'
@@ -39,44 +40,53 @@ import {
 import { requireBlobStore } from './blobs.ts'
 import {
   decideDeployment,
-  decidePause,
-  decideRemoval,
-  decideSecretRemoval,
-  findAutoscaled,
-  unknownProjectError,
+  decideProjectRequest,
+  decideProjectRollback,
+  type Deployment,
   referencedBlobsAndSecrets,
+  type Request,
+  targetsOf,
 } from './deployment.ts'
+import { findAutoscaled, readProject, readSpecs, unknownProjectError } from './project-state.ts'
+import { decideSecretRemoval } from './secrets.ts'
+import { readOutcome } from '../services/history.ts'
+import { rollbackRequestSchema, type ServiceRow } from '../services/response-schemas.ts'
+import { historyRow, readServiceRows } from '../services/rows.ts'
+import { byInstance, serviceOf } from '../../../base/units/services.ts'
 import { parseServiceFiles, type ServiceFile } from './service-files.ts'
 
+const serviceNames = (description: string) =>
+  Type.Array(Type.String({ maxLength: 128 }), { maxItems: projectServicesMax, description })
+
 const deploymentSchema = Type.Object({
-  services: Type.Array(serviceSchema, { maxItems: projectUnitsMax }),
-  start: Type.Array(Type.String({ maxLength: 128 }), {
-    maxItems: projectUnitsMax,
-    description: 'The services that must run afterwards.',
-  }),
+  services: Type.Array(serviceSchema, { maxItems: projectServicesMax }),
+  start: serviceNames('The services that must run afterwards.'),
+  restart: Type.Optional(
+    serviceNames('The services that get new containers even if they have not changed.'),
+  ),
+  canary: Type.Optional(
+    Type.Integer({
+      minimum: 1,
+      description: 'Only this many instances of each changed service get its new file.',
+    }),
+  ),
   basedOn: Type.Integer({
     minimum: 0,
     description:
       'The revision that the client last read; 0 for a new project. ' +
       'The request fails if the project has changed since.',
   }),
-  rollsBack: Type.Optional(
-    Type.Object(
-      {
-        services: Type.Array(Type.String({ maxLength: 128 }), { maxItems: projectUnitsMax }),
-        monitorMs: Type.Integer({ minimum: 0, maximum: 3_600_000 }),
-        runningUnits: Type.Optional(
-          Type.Array(Type.String({ maxLength: 256 }), {
-            maxItems: projectUnitsMax,
-            description:
-              'The units that were running before the deployment. If one of ' +
-              'them exits, the update fails, even with exit code 0.',
-          }),
-        ),
-      },
-      { description: 'Roll back if a unit of these services fails within `monitorMs`.' },
-    ),
-  ),
+})
+const stopGraceField = Type.Optional(
+  Type.Integer({
+    minimum: 0,
+    maximum: stopGraceMsMax,
+    description: 'The time between the stop signal and SIGKILL, for this request only.',
+  }),
+)
+const requestSchema = Type.Object({
+  services: Type.Optional(serviceNames('If absent or empty, all services.')),
+  stopGraceMs: stopGraceField,
 })
 const secretSchema = Type.Object({
   name: Type.String({ pattern: '^[\\w.-]{1,48}$' }),
@@ -120,42 +130,17 @@ export const projectRoutes = (context: ApiContext): Route[] => [
     access: 'deploy',
     schema: {
       operationId: 'deployProject',
-      summary: 'Creates a project, or changes all its units at once',
+      summary: 'Creates a project, or changes its services',
       body: deploymentSchema,
       responses: { 200: deploymentResponseSchema },
     },
-    handler: async ({ params, body, caller }) => {
-      const project = requireProjectName(params.name)
-      const { services, start, basedOn, rollsBack } = body
-      const files = await parseServiceFiles(context.clock, project, services)
-      const copyWarnings = await replicateBlobs(context, project, files)
-      const deployment = {
-        project,
-        services,
-        files,
-        start,
-        basedOn,
-        ...(rollsBack && { rollsBack }),
-      }
-      const response = await commitAndAwaitApplied(context.store, () =>
-        decideDeployment({ ...context, permissions: permissionsOf(caller) }, deployment),
-      )
-      const warnings = [...(response.warnings ?? []), ...copyWarnings]
-      return { ...response, ...(warnings.length > 0 && { warnings }) }
-    },
+    handler: ({ params, body, caller }) =>
+      deployProject(context, permissionsOf(caller), {
+        ...body,
+        project: requireProjectName(params.name),
+      }),
   }),
-  route({
-    method: 'DELETE',
-    url: '/v1/projects/:name',
-    access: 'deploy',
-    schema: {
-      operationId: 'deleteProject',
-      summary: 'Destroys the units of a project, and deletes its revisions and secrets',
-      responses: { 200: deploymentResponseSchema },
-    },
-    handler: ({ params: { name }, caller }) =>
-      removeProject(context, permissionsOf(caller), requireProjectName(name)),
-  }),
+  ...changeRoutes(context),
   route({
     method: 'POST',
     url: '/v1/projects/:name/secrets',
@@ -170,32 +155,82 @@ export const projectRoutes = (context: ApiContext): Route[] => [
       name: await storeSecret(context, requireProjectName(name), body),
     }),
   }),
-  pauseRoute(context),
 ]
 
-const serviceNamesSchema = Type.Object({
-  services: Type.Array(Type.String({ maxLength: 128 }), { maxItems: projectUnitsMax }),
-})
+const requests = [
+  ['start', 'started', 'Starts the services that are stopped or have failed'],
+  ['restart', 'restarted', 'Gives services new containers, with the settings of a rolling update'],
+  ['stop', 'stopped', 'Stops services, in the reverse order of their dependencies'],
+] as const satisfies readonly (readonly [verb: string, Request, summary: string])[]
 
-const pauseRoute = (context: ApiContext): Route =>
+const changeRoutes = (context: ApiContext): Route[] => [
+  ...requests.map(([verb, change, summary]) =>
+    route({
+      method: 'POST',
+      url: `/v1/projects/:name/${verb}`,
+      access: 'deploy',
+      schema: {
+        operationId: `${verb}Project`,
+        summary,
+        body: requestSchema,
+        responses: { 200: deploymentResponseSchema },
+      },
+      handler: ({ params: { name }, body }) =>
+        commitAndAwaitApplied(context.store, () =>
+          decideProjectRequest(context, requireProjectName(name), change, body),
+        ),
+    }),
+  ),
   route({
     method: 'POST',
-    url: '/v1/projects/:name/pause-autoscalers',
+    url: '/v1/projects/:name/rollback',
     access: 'deploy',
     schema: {
-      operationId: 'pauseProjectAutoscalers',
-      summary: 'Pauses the autoscalers of services until a deployment starts the services again',
-      description:
-        'Services without an autoscaler are ignored. The response lists all paused services.',
-      body: serviceNamesSchema,
-      responses: { 200: serviceNamesSchema },
+      operationId: 'rollBackProject',
+      summary: 'Deploys an earlier revision of a project again',
+      body: rollbackRequestSchema,
+      responses: { 200: deploymentResponseSchema },
     },
-    handler: async ({ params: { name }, body }) => ({
-      services: await commitAndAwaitApplied(context.store, () =>
-        decidePause(context, requireProjectName(name), body.services),
+    handler: ({ params: { name }, body, caller }) =>
+      commitAndAwaitApplied(context.store, () =>
+        decideProjectRollback(
+          { ...context, permissions: permissionsOf(caller) },
+          requireProjectName(name),
+          body,
+        ),
       ),
-    }),
-  })
+  }),
+  route({
+    method: 'DELETE',
+    url: '/v1/projects/:name',
+    access: 'deploy',
+    schema: {
+      operationId: 'deleteProject',
+      summary: 'Removes the services of a project, and deletes its revisions and secrets',
+      description:
+        'The services stop in the reverse order of their dependencies. `/v1/services` lists them until then.',
+      querystring: Type.Object({ stopGraceMs: stopGraceField }),
+      responses: { 200: deploymentResponseSchema },
+    },
+    handler: ({ params: { name }, query }) =>
+      removeProject(context, requireProjectName(name), query),
+  }),
+]
+
+export async function deployProject(
+  context: ApiContext,
+  permissions: Permissions,
+  deployment: Deployment,
+): Promise<DeploymentResponse> {
+  const { project, services } = deployment
+  const files = await parseServiceFiles(context.clock, project, services)
+  const copyWarnings = await replicateBlobs(context, project, files)
+  const response = await commitAndAwaitApplied(context.store, () =>
+    decideDeployment({ ...context, permissions }, deployment, files),
+  )
+  const warnings = [...(response.warnings ?? []), ...copyWarnings]
+  return { ...response, ...(warnings.length > 0 && { warnings }) }
+}
 
 /** Replicates the services' blobs to two members. Returns a warning if only one of several members has a blob. */
 async function replicateBlobs(
@@ -234,17 +269,25 @@ function requireProjectName(name: string): string {
 
 async function removeProject(
   context: ApiContext,
-  permissions: Permissions,
   project: string,
+  request: { readonly stopGraceMs?: number },
 ): Promise<DeploymentResponse> {
   const { store } = context
-  const response = await commitAndAwaitApplied(store, () =>
-    decideRemoval({ ...context, permissions }, project),
-  )
-  for (let hasMore = true; hasMore;) {
-    hasMore = await commitAndAwaitApplied(store, () => decideSecretRemoval(context, project))
-  }
-  return response
+  const { stored, records } = await readProject(store, project)
+  const response =
+    stored &&
+    (await commitAndAwaitApplied(store, () =>
+      decideProjectRequest(context, project, 'removed', request),
+    ))
+  const removeSecrets = () =>
+    commitAndAwaitApplied(store, () =>
+      decideSecretRemoval(context, project, new Set(records.keys())),
+    )
+  // If the first deployment failed, the project has no record, but its secrets may remain.
+  let count = await removeSecrets()
+  if (response === undefined && count + records.size === 0) throw unknownProjectError(project)
+  while (count > 0) count = await removeSecrets()
+  return response ?? { number: 0, services: [] }
 }
 
 async function listProjects(
@@ -252,44 +295,57 @@ async function listProjects(
   onlyName: string | undefined,
 ): Promise<ProjectsResponse> {
   const view = await readMemberView(context)
+  // The statuses are read first, so that the units and the history are at least as new as the verdict.
+  const services = Map.groupBy(
+    await readServiceRows(timeSlicedReader(context)),
+    ({ project }) => project,
+  )
   const all = await listRecords(context.store, projects, 'local')
   const records = await readClusterWithFiles(context)
-  const rowsByUnit = Map.groupBy(unitRows(records), ({ name }) => name)
+  const rowsByService = Map.groupBy(unitRows(records), ({ name }) => serviceOf(name))
   const rows: ProjectRow[] = []
   for (const { value } of all) {
     if ((onlyName ?? value.name) === value.name)
-      rows.push(await projectRow(context, value, records, rowsByUnit))
+      rows.push(
+        await projectRow(context, value, services.get(value.name) ?? [], records, rowsByService),
+      )
   }
   return { revision: records.revision, stale: stalenessOf(view), projects: rows }
 }
 
 async function projectRow(
-  { store }: ApiContext,
-  { name, revisions, update }: ProjectRecord,
+  context: ApiContext,
+  { name, history }: ProjectRecord,
+  statuses: readonly ServiceRow[],
   { units }: ClusterRecords,
-  rowsByUnit: ReadonlyMap<string, readonly UnitRow[]>,
+  rowsByService: ReadonlyMap<string, readonly UnitRow[]>,
 ): Promise<ProjectRow> {
-  const serviceByUnit = new Map<string, string>()
-  // The units of the previous revision may still be stopping.
-  for (const { number } of revisions.slice(-2)) {
-    const revision = await readLocalRecord(store, projectRevisions, name, String(number))
-    for (const service of revision?.value.services ?? []) {
-      for (const unit of unitsOfService(name, service)) serviceByUnit.set(unit, service.name)
+  const outcome = await readOutcome(context, targetsOf(name, history.at(-1)?.services ?? []))
+  const services = statuses.map((row) => {
+    const service = row.name.slice(name.length + 1).replace(/@?\.service$/, '')
+    const {
+      ports = [],
+      builtImageName,
+      canary,
+    } = { ...history.at(-1)?.services.find((each) => each.name === service) }
+    return {
+      ...{ ...row, service, ports },
+      ...(builtImageName !== undefined && { builtImageName }),
+      ...(canary && { canaries: canary.replicas }),
     }
-  }
+  })
+  const rows = services.flatMap(({ name: key, service }) =>
+    (rowsByService.get(key) ?? [])
+      .toSorted((a, b) => byInstance(a.name, b.name))
+      .map((row) => ({ ...row, service })),
+  )
   return {
     name,
-    number: revisions.at(-1)?.number ?? 0,
-    history: revisions.map(({ number, createdMs, rollbackCause }) => ({
-      number,
-      createdMs,
-      ...(rollbackCause !== undefined && { rollbackCause }),
-    })),
-    networks: networksOf([...serviceByUnit.keys()].flatMap((unit) => units.get(unit) ?? [])),
-    watchedUnits: update?.units ?? [],
-    units: [...serviceByUnit].flatMap(([unit, service]) =>
-      (rowsByUnit.get(unit) ?? []).map((row) => ({ ...row, service })),
-    ),
+    number: history.at(-1)?.number ?? 0,
+    history: history.map((entry) => historyRow(entry, outcome)),
+    services,
+    networks: networksOf(rows.flatMap((row) => units.get(row.name) ?? [])),
+    units: rows,
   }
 }
 
@@ -308,17 +364,19 @@ async function readRevision(
   name: string,
   wantedNumber: number | undefined,
 ): Promise<RevisionResponse> {
-  const project = await readRecord(store, projects, requireProjectName(name))
-  if (project === undefined) throw unknownProjectError(name)
-  const kept = project.value.revisions.map(({ number }) => number)
-  const number = wantedNumber ?? kept.at(-1) ?? 0
-  const revision = await readLocalRecord(store, projectRevisions, name, String(number))
-  if (revision !== undefined) {
-    const { services } = revision.value
-    return { number, services, autoscaled: await findAutoscaled({ store }, name, services) }
+  const current = await readProject(store, requireProjectName(name))
+  if (current.stored === undefined) throw unknownProjectError(name)
+  const number = wantedNumber ?? current.number
+  const deployed =
+    number === current.number
+      ? current.deployed
+      : current.history.find((entry) => entry.number === number)?.services
+  if (deployed !== undefined) {
+    const services = await readSpecs(store, name, deployed)
+    return { number, services, autoscaled: await findAutoscaled(store, name, services) }
   }
   throw new JangadaError('JGD_NOT_FOUND', `the project ${name} has no revision ${number}`, {
-    hint: `the kept revisions are ${kept.join(', ')}`,
+    hint: `the kept revisions are ${current.history.map((entry) => entry.number).join(', ')}`,
   })
 }
 

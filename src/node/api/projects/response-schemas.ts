@@ -1,23 +1,23 @@
 /** The response schemas of the routes for projects, blobs and builds. */
 import * as Type from 'typebox'
 import * as records from '../../../core/records/schemas/project.ts'
-import { listingSchema, unitNameField, unitRowSchema } from '../response-schemas.ts'
+import { listingSchema, unitRowSchema } from '../response-schemas.ts'
 import { errorBodySchema } from '../error-responses.ts'
 import { boolean, namedSchema, fieldsOf, integer, list } from '../fields.ts'
-import { oneOf, string, strings, time } from '../fields.ts'
+import { oneOf, string, strings } from '../fields.ts'
 import type { Shape } from '../responses.ts'
+import { unitText } from '../../../core/records/fields.ts'
+import { historyRowSchema, serviceRowSchema } from '../services/response-schemas.ts'
 
 const serviceNameField = string('The name of the service.')
 const revisionNumberField = integer('The number of the revision. The first one is 1.')
 
-export const serviceSchema = namedSchema(
-  'Service',
-  'A service of a project.',
-  fieldsOf(records.serviceSchema, {
+const { canary } = records.deployedServiceSchema.properties
+
+export const serviceSchema = namedSchema('ServiceSpec', 'A service of a project.', {
+  ...fieldsOf(records.deployedServiceSchema, {
     name: 'The name of the service.',
-    file: 'The unit file of each instance.',
     replicas: 'The number of instances, or `global` for one unit that runs on every machine.',
-    canary: 'Only the first `replicas` instances have `file`. The others keep `otherFile`.',
     ports: 'The published ports as the client shows them, such as `8080->80/tcp`.',
     build:
       'Only if the cluster builds the image. The image is not rebuilt while `inputs` is ' +
@@ -25,23 +25,33 @@ export const serviceSchema = namedSchema(
       'build. Do not reuse such an image for a privileged service.',
     builtImageName: 'The `image` in the Compose file, if the cluster has built that image.',
   }),
-)
-export type ServiceRecord = Shape<typeof serviceSchema>
+  file: Type.With(unitText, { description: 'The unit file of each instance.' }),
+  canary: Type.Optional(
+    Type.Object(
+      { replicas: canary.properties.replicas, otherFile: unitText },
+      {
+        description:
+          'Only the first `replicas` instances have `file`. The others have `otherFile`.',
+      },
+    ),
+  ),
+})
+export type ServiceSpec = Shape<typeof serviceSchema>
 
 const projectRowSchema = namedSchema('ProjectRow', 'A set of units that are deployed as one.', {
   name: string('The name of the project.'),
   number: integer('The number of the current revision.'),
-  history: list(
+  history: list(historyRowSchema, 'The stored revisions. The current one comes last.'),
+  services: list(
     Type.Object({
-      number: revisionNumberField,
-      createdMs: time('When the revision was deployed.'),
-      rollbackCause: Type.Optional(
-        string('For an automatic rollback: the failure that caused it.'),
-      ),
+      ...serviceRowSchema.properties,
+      service: serviceNameField,
+      ports: serviceSchema.properties.ports,
+      builtImageName: serviceSchema.properties.builtImageName,
+      canaries: Type.Optional(integer('Only this many instances have the newest file.')),
     }),
-    'The stored revisions. The current one comes last.',
+    'The status of each service, including those that are being removed.',
   ),
-  watchedUnits: strings('The leader rolls back if one of these units fails during the update.'),
   networks: list(
     Type.Object({
       name: string(),
@@ -75,16 +85,14 @@ export const revisionResponseSchema = namedSchema('RevisionResponse', 'A revisio
 })
 export type RevisionResponse = Shape<typeof revisionResponseSchema>
 
-const deployedUnitSchema = namedSchema('DeployedUnit', 'The change of a unit in a deployment.', {
-  name: unitNameField,
-  service: serviceNameField,
-  hash: unitRowSchema.properties.hash,
+const serviceChangeSchema = namedSchema('ServiceChange', 'What a request has asked of a service.', {
+  name: serviceNameField,
   change: oneOf(
-    ['created', 'replaced', 'started', 'none', 'removed'],
-    '`started`: the unit was stopped or had failed, and its file is the same.',
+    ['created', 'updated', 'scaled', 'restarted', 'started', 'stopped', 'removed', 'none'],
+    '`started`: the service was not ready, and its file is the same.',
   ),
 })
-export type DeployedUnit = Shape<typeof deployedUnitSchema>
+export type ServiceChange = Shape<typeof serviceChangeSchema>
 
 const deploymentWarningSchema = namedSchema(
   'DeploymentWarning',
@@ -101,7 +109,11 @@ export type DeploymentWarning = Shape<typeof deploymentWarningSchema>
 
 export const deploymentResponseSchema = namedSchema('DeploymentResponse', 'A changed project.', {
   number: integer('The number of the current revision; 0 after the project was removed.'),
-  units: list(deployedUnitSchema),
+  services: list(
+    serviceChangeSchema,
+    'The cluster carries the changes out without a further request.',
+  ),
+  restored: Type.Optional(integer('For a rollback: the number of the revision that was restored.')),
   warnings: Type.Optional(list(deploymentWarningSchema, 'Absent if there are none.')),
 })
 export type DeploymentResponse = Shape<typeof deploymentResponseSchema>

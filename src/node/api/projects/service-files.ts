@@ -1,8 +1,7 @@
 /** Parses the unit files of a deployment: each once, in time slices, and within the limits for one request. */
 import { requireUnitCount, unitsOfService } from '../../../base/units/projects.ts'
-import { type ServiceRecord, versionsOf } from '../../../core/records/schemas/project.ts'
 import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
-import { parseOptions, unitHash } from '../../../core/units/syntax/options.ts'
+import { unitHash } from '../../../core/units/syntax/options.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
@@ -10,30 +9,30 @@ import { badRequest } from '../errors.ts'
 import { describeHostUnit } from '../permissions.ts'
 import { parseNewFile } from '../units/decisions.ts'
 import { RequestBudget } from '../units/request-budget.ts'
+import { type ServiceSpec } from './response-schemas.ts'
 
 /** One version of a service (a service with canaries has two), parsed under the name of its first unit. */
 export interface ServiceFile extends ParsedFile {
-  /** See `versionIdOf`. */
-  readonly id: string
-  readonly service: ServiceRecord
+  readonly revision: string
+  readonly service: ServiceSpec
   readonly spec: ContainerUnitSpec
 }
 
-/**
- * Identifies a file of a service. The id ignores comments. It includes the service's name, because `%p` expands to that
- * name.
- */
-export const versionIdOf = ({ name, file }: ServiceRecord): string =>
-  `${name}/${unitHash(parseOptions(file).options)}`
+/** Returns a service for each of its unit files. A service with canaries has two. */
+export const versionsOf = ({ canary, ...service }: ServiceSpec): readonly ServiceSpec[] =>
+  canary === undefined ? [service] : [service, { ...service, file: canary.otherFile }]
 
-export const firstUnitOf = (project: string, { name, replicas }: ServiceRecord): string =>
+export const firstUnitOf = (
+  project: string,
+  { name, replicas }: Pick<ServiceSpec, 'name' | 'replicas'>,
+): string =>
   unitsOfService(project, { name, replicas: replicas === 'global' ? replicas : 1 })[0] ?? ''
 
 /** Rejects if a file is invalid, and with JGD_TOO_MANY or JGD_TOO_LARGE if the project exceeds a limit. */
 export async function parseServiceFiles(
   clock: Clock,
   project: string,
-  services: readonly ServiceRecord[],
+  services: readonly ServiceSpec[],
 ): Promise<readonly ServiceFile[]> {
   requireUnitCount(services)
   if (new Set(services.map(({ name }) => name)).size < services.length) {
@@ -51,7 +50,7 @@ export async function parseServiceFiles(
     if (spec.runsAs !== 'container')
       throw badRequest(`a project has only containers, but ${describeHostUnit(spec, unit)}`)
     budget.spendParsed(spec.needs, spec.placement, copies)
-    files.push({ id: versionIdOf(service), service, spec, options })
+    files.push({ revision: unitHash(options), service, spec, options })
     if (slices.isSliceOver) await slices.yieldToEventLoop()
   }
   return files

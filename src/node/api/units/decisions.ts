@@ -1,9 +1,22 @@
 /** Decides how a unit's record changes and which events are written, for both Jangada's API and fleet's API. */
 import { JangadaError } from '../../../base/errors.ts'
 import type { CallerPermissions } from '../../../core/records/schemas/autoscale.ts'
-import { clusterSettings, crashes, secrets, units } from '../../../core/records/keyspace.ts'
+import {
+  clusterSettings,
+  crashes,
+  revisions,
+  secrets,
+  services,
+  units,
+} from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import type { DesiredState, UnitRecord } from '../../../core/records/schemas/unit.ts'
+import type {
+  DesiredState,
+  Pointer,
+  StoredUnit,
+  UnitRecord,
+  Version,
+} from '../../../core/records/schemas/unit.ts'
 import type { Operation } from '../../../core/store/types.ts'
 import {
   checkUnitMayUseSecret,
@@ -11,7 +24,7 @@ import {
 } from '../../../core/trust/secret-access.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
 import { jobSection, jobSectionRefusal } from '../../../core/units/sections/job-instance.ts'
-import { parseOptions, unitHash } from '../../../core/units/syntax/options.ts'
+import { unitHash } from '../../../core/units/syntax/options.ts'
 import type {
   ContainerUnitSpec,
   ParsedUnitName,
@@ -22,13 +35,7 @@ import type {
 import { parseUnit } from '../../../core/units/unit.ts'
 import { destroyOperations } from '../../cluster-state/destroy-unit.ts'
 import { putEvent } from '../../cluster-state/events.ts'
-import {
-  type Decision,
-  readLocalRecord,
-  readRecord,
-  unchanged,
-} from '../../cluster-state/record-access.ts'
-import { hashWithSecrets } from '../../cluster-state/secret-consumers.ts'
+import { type Decision, readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { UnitChangeResponse } from '../response-schemas.ts'
 import type { StoreContext } from '../context.ts'
@@ -42,6 +49,14 @@ import {
   storablePermissions,
 } from '../permissions.ts'
 import { templateCannotRunError, unknownUnitError } from './units.ts'
+import { readUnit } from '../../cluster-state/units.ts'
+import { serviceOf } from '../../../base/units/services.ts'
+import { type NamedService } from '../../../core/records/schemas/service.ts'
+import { pointerTo, withPointer } from '../../../core/rollout/pointer.ts'
+import { firstTurn } from '../../../core/rollout/turns.ts'
+import { type RolloutRules } from '../../../core/rollout/types.ts'
+import { putEntry, type Restoration } from '../services/history.ts'
+import { requireStartFirstHolds } from './update-check.ts'
 
 type UnitDecision = Decision<UnitChangeResponse>
 
@@ -62,7 +77,7 @@ export async function findUnit(
   { name }: ParsedUnitName,
 ): Promise<Stored<UnitRecord> | undefined> {
   requireAccess(permissions, name)
-  const found = await readRecord(context.store, units, name)
+  const found = await readUnit(context.store, name, { consistency: 'linearizable' })
   if (found === undefined) return undefined
   requireAccess(permissions, name, found.value)
   const { job } = unitFileOf(found.value)
@@ -83,7 +98,7 @@ export async function readTemplate(
 ): Promise<UnitRecord> {
   if (name.templateName === undefined) throw unknownUnitError(name.name)
   requireAccess(permissions, name.templateName)
-  const template = await readLocalRecord(context.store, units, name.templateName)
+  const template = await readUnit(context.store, name.templateName)
   if (template !== undefined) return template.value
   throw missingTemplateError(name)
 }
@@ -125,11 +140,8 @@ export interface UnitFileSource {
    * caller that originally submitted it, and is undefined if that caller had all permissions.
    */
   readonly record?: { readonly submitter: CallerPermissions | undefined }
-  /** The fields of the new record that `revisions/` manages. */
-  readonly history?: Pick<
-    UnitRecord,
-    'revision' | 'baseRevision' | 'rollbackCause' | 'pendingRollback'
-  >
+  /** Set if the file comes from the service's history. */
+  readonly restores?: Restoration
 }
 
 export const sourceOfTemplate = ({ name, file, submitter }: UnitRecord): UnitFileSource => ({
@@ -165,15 +177,9 @@ export function parseNewFile(
   throw unitFileError(name, [{ ...problem, code: 'JGD_UNIT_UNSUPPORTED' }])
 }
 
-/**
- * Whether the unit's content hashes to `otherHash`. The stored hash may differ even then: it may include changed
- * secrets. The record keeps its stored hash, so that this difference does not cause containers to be replaced.
- */
-export function hasContent({ hash, file }: UnitRecord, otherHash: string): boolean {
-  if (hash === otherHash) return true
-  const parsed = parseOptions(file)
-  return parsed.ok && unitHash(parsed.options) === otherHash
-}
+/** Whether the unit has this revision, or waits for its turn to get it. */
+export const hasContent = (unit: StoredUnit, revision: string): boolean =>
+  (unit.next ?? unit).revision === revision
 
 export function unitFileError(name: string, problems: readonly UnitProblem[]): JangadaError {
   const [first] = problems
@@ -187,26 +193,29 @@ export function unitFileError(name: string, problems: readonly UnitProblem[]): J
   })
 }
 
+export interface CheckedFile {
+  readonly version: Version
+  readonly spec: UnitSpec
+}
+
 /**
- * Creates a unit or replaces its file: every new or changed unit file passes through this function. Rejects
- * with JGD_FORBIDDEN when the caller may not submit the file. An instance counts as a new file, because `%i` expands to
- * a part of its name, which can change the template's settings.
+ * Every new or changed unit file passes through this function, once for each unit that gets it: `%i` expands to a part
+ * of the unit's name, which can change the file's settings. Rejects with JGD_FORBIDDEN when the caller may not submit the
+ * file.
  */
-export async function decideNew(
+export async function checkFile(
   context: StoreContext,
   permissions: Permissions,
   { name, kind, templateName }: ParsedUnitName,
-  found: Stored<UnitRecord> | undefined,
   source: UnitFileSource,
-  desired: DesiredState,
-): Promise<UnitDecision> {
+): Promise<CheckedFile> {
   const parsed = parseNewFile(name, source)
   authorizeSubmit(permissions, parsed, source.fileName)
   const { spec, options } = parsed
-  const hash = unitHash(options)
+  const revision = unitHash(options)
   const submitter = source.record
     ? source.record.submitter
-    : await readSubmitterOfCopy(context, templateName, hash)
+    : await readSubmitterOfCopy(context, templateName, revision)
   requireFileSubmitterMaySubmit(submitter, parsed, source.fileName)
   const areHostUnitsAllowed = await areHostUnitsOn(context)
   if (!areHostUnitsAllowed) refuseHostUnit(spec, source.fileName)
@@ -218,36 +227,118 @@ export async function decideNew(
   const mayRunOnHost =
     permissions.mayUseHostUnits && submitter?.mayUseHostUnits !== false && areHostUnitsAllowed
   const isUnprivileged = !permissions.isPrivileged || submitter?.isPrivileged === false
-  if (kind === 'template' && desired !== 'inactive') throw templateCannotRunError(name)
-  const usedSecrets = kind !== 'template' && spec.runsAs === 'container' ? spec.secrets : []
-  const submittedMs = context.clock.wallMs()
   const isRestricted = !permissions.mayUseHostUnits || permissions.limits !== undefined
-  // A stored file keeps its submitter, for example when an administrator rolls a global service back.
+  // A stored file keeps its submitter, for example when an administrator rolls it back.
   const recorded = submitter ?? (isRestricted ? storablePermissions(permissions) : undefined)
-  const record: UnitRecord = {
-    v: 1,
-    name,
-    file: source.text,
-    hash: await hashWithSecrets(context.store, hash, usedSecrets),
-    desired,
-    submittedMs,
+  const version = {
+    revision,
     ...(mayRunOnHost && { mayRunOnHost }),
     ...(isUnprivileged && { isUnprivileged }),
     ...(kind !== 'instance' && recorded && { submitter: recorded }),
-    ...source.history,
   }
+  return { version, spec }
+}
+
+/**
+ * The write that stores a revision. An existing one is written again unchanged, so that the rollout controller does not
+ * delete it at the same time.
+ */
+export async function putRevision(
+  { store }: StoreContext,
+  service: string,
+  id: string,
+  file: string,
+): Promise<Operation> {
+  const found = await readLocalRecord(store, revisions, service, id)
+  return revisions.put(found?.value ?? { v: 1, service, id, file }, service, id)
+}
+
+/** Reads the record of the unit's service. Rejects with JGD_CONFLICT if the service belongs to a project. */
+export async function readNamedService(
+  { store }: StoreContext,
+  unit: string,
+): Promise<Stored<NamedService> | undefined> {
+  const found = await readLocalRecord(store, services, serviceOf(unit))
+  if (found === undefined) return undefined
+  const { value } = found
+  if (value.kind === 'named') return { ...found, value }
+  throw new JangadaError('JGD_CONFLICT', `${unit} belongs to the project ${value.project}`, {
+    hint: `change the project instead: jangada compose -p ${value.project} up, scale, rollback or down`,
+  })
+}
+
+/** The pointer that the rollout controller gives `unit` for `version`, unless a secret changes before its turn. */
+export async function readPointer(
+  { store }: StoreContext,
+  { version, spec }: CheckedFile,
+  unit: StoredUnit | undefined,
+): Promise<Pointer> {
+  const versions: [string, number | undefined][] = []
+  for (const name of spec.runsAs === 'container' && !spec.name.includes('@.') ? spec.secrets : []) {
+    const { restartVersion } = (await readLocalRecord(store, secrets, name))?.value ?? {}
+    versions.push([name, restartVersion ?? unit?.secrets?.[name]])
+  }
+  return pointerTo(version, unit?.restartRequests ?? 0, versions)
+}
+
+/**
+ * Creates a unit or gives it a new file. If a running unit must wait for its turn, the file goes into `next`, and the
+ * rollout controller moves the pointer. Rejects like `checkFile`, `readNamedService` and `requireStartFirstHolds`.
+ */
+export async function decideNew(
+  context: StoreContext,
+  permissions: Permissions,
+  parsedName: ParsedUnitName,
+  found: Stored<UnitRecord> | undefined,
+  source: UnitFileSource,
+  desired: DesiredState,
+): Promise<UnitDecision> {
+  const { name, kind } = parsedName
+  const checked = await checkFile(context, permissions, parsedName, source)
+  if (kind === 'template' && desired !== 'inactive') throw templateCannotRunError(name)
+  const service = await readNamedService(context, name)
+  const pointer = await readPointer(context, checked, found?.value)
+  const unit = { ...found?.value, name, desired, submittedMs: context.clock.wallMs() }
+  const moved = { ...withPointer(unit, pointer), file: source.text }
+  const { rollout: rules } = unitFileOf(moved)
+  const isUpdate = found?.value.desired === 'launched' && desired === 'launched'
+  // A refusal of an automatic rollback would leave the failed revision in place.
+  if (isUpdate && source.restores?.failure === undefined)
+    await requireStartFirstHolds(context, permissions, name, [
+      { current: found.value, next: moved },
+    ])
+  const waits = isUpdate && (rules.update !== undefined || isOrdered(rules))
+  const turn = desired === 'launched' ? firstTurn(rules) : undefined
+  const record = waits
+    ? { ...found.value, submittedMs: unit.submittedMs, next: checked.version }
+    : { ...withHold(moved), ...(turn && { turn }) }
+  const isKept = service?.value.history.some(({ version }) => version.revision === pointer.revision)
   const verb = found === undefined ? 'submitted' : 'replaced'
   const message = `${name} was ${verb}${stateAfterSubmit[desired]}`
+  const entry = { version: checked.version, rules, restores: source.restores }
   return {
-    value: toResponse(record, kind, found === undefined ? 'created' : 'replaced'),
-    compare: [unchanged(units.key(name), found)],
+    value: toResponse(moved, kind, found === undefined ? 'created' : 'replaced'),
+    compare: [unchanged(units.key(name), found), unchanged(services.key(serviceOf(name)), service)],
     then: [
+      ...(isKept
+        ? []
+        : [await putRevision(context, serviceOf(name), pointer.revision, source.text)]),
       units.put(record, name),
-      forgetCrashes(name),
+      ...(kind === 'instance' ? [] : [await putEntry(context, permissions, name, service, entry)]),
+      ...(waits ? [] : [forgetCrashes(name)]),
       putEvent(context, { kind: `unit.${verb}`, severity: 'info', message, unit: name }),
     ],
   }
 }
+
+const isOrdered = ({ isOrderedAcrossMachines, startConditions }: RolloutRules): boolean =>
+  isOrderedAcrossMachines && startConditions.length > 0
+
+/** For a unit that is about to start. The rollout controller ends the hold when the unit's dependencies are met. */
+const withHold = (unit: UnitRecord): UnitRecord =>
+  unit.desired === 'launched' && isOrdered(unitFileOf(unit).rollout)
+    ? { ...unit, hold: 'waits for the leader to allow its start' }
+    : unit
 
 const stateAfterSubmit = { inactive: '', loaded: ' and loaded', launched: ' and started' } as const
 
@@ -304,13 +395,13 @@ async function readSubmitterOfCopy(
   hash: string,
 ): Promise<CallerPermissions | undefined> {
   if (templateName === undefined) return undefined
-  return submitterOfCopy((await readLocalRecord(store, units, templateName))?.value, hash)
+  return submitterOfCopy((await readUnit(store, templateName))?.value, hash)
 }
 
 /**
  * Setting the desired state, even to its current value, deletes the unit's crash record, so that the cluster retries
  * the unit. A unit whose container has exited for good (`ended`) runs again only if its desired state changes. That is
- * why `jangada start` first stops such a unit, and then starts it. `stopGraceMs` may also change a stop that has begun.
+ * why `jangada start` restarts such a unit. `stopGraceMs` may also change a stop that has begun.
  */
 export async function decideDesired(
   context: StoreContext,
@@ -321,7 +412,7 @@ export async function decideDesired(
 ): Promise<UnitDecision> {
   if (kind === 'template' && desired !== 'inactive') throw templateCannotRunError(name)
   // A unit that has ended runs again after a user stops and starts it.
-  const { ended: _ended, stopGraceMs: earlierGraceMs, ...lasting } = found.value
+  const { ended: _ended, hold: _hold, stopGraceMs: earlierGraceMs, ...lasting } = found.value
   const record: UnitRecord = {
     ...(desired === found.value.desired ? found.value : lasting),
     desired,
@@ -340,7 +431,7 @@ export async function decideDesired(
     value: toResponse(record, kind),
     compare,
     then: [
-      units.put(record, name),
+      units.put(withHold(record), name),
       ...crashDeletion,
       putEvent(context, { kind: `unit.${desired}`, severity: 'info', message, unit: name }),
     ],
@@ -363,17 +454,45 @@ export async function decideDestroy(
   const { name, kind } = parsedName
   const found = await findUnit(context, permissions, parsedName)
   if (found === undefined) throw unknownUnitError(name)
+  await readNamedService(context, name)
   return {
     value: toResponse({ ...found.value, desired: 'inactive' }, kind),
     compare: [unchanged(found.key, found)],
-    then: destroyOperations(context, found.value, `${name} was destroyed`),
+    then: destroyOperations(context, name, `${name} was destroyed`),
+  }
+}
+
+/** Asks the rollout controller for a new container. Rejects with JGD_CONFLICT unless the unit is launched. */
+export async function decideRestart(
+  context: StoreContext,
+  permissions: Permissions,
+  parsedName: ParsedUnitName,
+): Promise<UnitDecision> {
+  const { name, kind } = parsedName
+  const found = await findUnit(context, permissions, parsedName)
+  if (found === undefined) throw unknownUnitError(name)
+  if (kind === 'template') {
+    throw new JangadaError('JGD_UNIT_IS_TEMPLATE', `${name} is a template, which does not run`, {
+      hint: `restart its instances: jangada restart '${name.replace('@.service', '@*')}'`,
+    })
+  }
+  const { desired, restartRequests = 0 } = found.value
+  if (desired !== 'launched') {
+    throw new JangadaError('JGD_CONFLICT', `${name} is ${desired} and cannot be restarted`, {
+      hint: `jangada start ${name}`,
+    })
+  }
+  return {
+    value: toResponse(found.value, kind),
+    compare: [unchanged(found.key, found)],
+    then: [units.put({ ...found.value, restartRequests: restartRequests + 1 }, name)],
   }
 }
 
 const forgetCrashes = (name: string): Operation => ({ kind: 'delete', key: crashes.key(name) })
 
 /** `fileChange` is absent when the request neither creates nor replaces the unit's file. */
-const toResponse = (
+export const toResponse = (
   record: UnitRecord,
   kind: ParsedUnitName['kind'],
   fileChange?: 'created' | 'replaced',
@@ -381,6 +500,7 @@ const toResponse = (
   name: record.name,
   desired: record.desired,
   hash: record.hash,
+  revision: (record.next ?? record).revision ?? record.hash,
   created: fileChange === 'created',
   replaced: fileChange === 'replaced',
   isTemplate: kind === 'template',

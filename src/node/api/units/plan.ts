@@ -130,7 +130,7 @@ async function rowsOf(
   const conditions = new Map(
     [...requestedNames].map((name) => {
       const record = units.get(name)
-      return [name, (record && unitFileOf(record).order?.startConditions) ?? []]
+      return [name, (record && unitFileOf(record).rollout.startConditions) ?? []]
     }),
   )
   const plan = await slices.runToEnd(
@@ -281,6 +281,7 @@ function recordOf(
     v: 1,
     name: name.name,
     file: source,
+    revision: hash,
     hash,
     desired,
     submittedMs: found?.submittedMs ?? 0,

@@ -6,11 +6,10 @@ import { sameJson } from '../../../base/encoding/same-json.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { unitName } from '../../../base/ids.ts'
 import { reasonsByMachine } from '../../../base/text/reasons.ts'
-import { hasHealthyContainer } from '../../../core/network/serving.ts'
+import { hasHealthyContainer } from '../../../base/units/serving.ts'
 import { isRemoval } from '../../../core/placement/decisions.ts'
 import { describeUnplace, Explainer } from '../../../core/placement/explain.ts'
-import { planYielding } from '../../../core/placement/plan.ts'
-import { afterPlan } from '../../../core/placement/verify.ts'
+import { planInStages } from '../../../core/placement/plan-in-stages.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import {
   type Effect,
@@ -35,8 +34,6 @@ interface Update {
   readonly services: ReadonlyMap<string, readonly UnitRecord[]>
   /** The names of the units that the update destroys. */
   readonly removed?: ReadonlySet<string>
-  /** Each unit's previous file, keyed by unit name. An old container may still run with that file. */
-  readonly earlierFiles?: ReadonlyMap<string, string>
 }
 
 /** An interruption, and the line of the new unit file that asks for the rolling update. */
@@ -48,16 +45,13 @@ export interface UpdateProblem extends Interruption {
 }
 
 /** Whether replacing `current` with `next` needs `findUpdateProblems`. Most updates, such as a new image, do not. */
-export function mayInterrupt(current: UnitRecord, next: UnitRecord, earlierFile?: string): boolean {
+export function mayInterrupt(current: UnitRecord, next: UnitRecord): boolean {
   const placementInputsOf = (unit: UnitRecord) => {
     const { rules, needs } = unitFileOf(unit)
     return [rules, needs, movesInTurn(unit)]
   }
   if (!sameJson(placementInputsOf(current), placementInputsOf(next))) return true
-  const oldFiles = new Set([current.file, earlierFile ?? current.file])
-  return oldFiles
-    .values()
-    .some((file) => file !== next.file && changedNetwork(next, file) !== undefined)
+  return changedNetwork(next, current.file) !== undefined
 }
 
 /** Returns at most one problem for each service. Reads and plans the whole cluster. */
@@ -82,11 +76,7 @@ export async function findUpdateProblems(
     if (current?.desired !== 'launched' || states === undefined) return []
     const evictions = states.map(({ machine }) => evictionOf(unit, machine))
     if (evictions[0] !== undefined && !evictions.includes(undefined)) return evictions[0]
-    const runsEarlierFile = states.every(
-      ({ active, oldContainerServes }) => oldContainerServes ?? active === 'activating',
-    )
-    const earlierFile = runsEarlierFile ? update.earlierFiles?.get(unit.name) : undefined
-    const network = changedNetwork(unit, earlierFile ?? current.file)
+    const network = changedNetwork(unit, current.file)
     return network === undefined ? { kind: 'none' } : { kind: 'network', network }
   }
   const slices = new TimeSlices(context.clock)
@@ -108,7 +98,7 @@ export async function findUpdateProblems(
 
 /**
  * Returns a function that says whether the update takes a unit off a machine before the unit's turn in the rolling
- * update. The reasons that the function returns name only `visibleMachines`.
+ * update, or leaves it without a machine. The reasons that the function returns name only `visibleMachines`.
  */
 async function planUpdate(
   { clock }: StoreContext,
@@ -120,24 +110,34 @@ async function planUpdate(
   for (const unit of [...services.values()].flat()) units.set(unit.name, unit)
   // Plan as if the destroyed units had already freed their ports and memory.
   const placements = records.placements.filter(({ value }) => !removed.has(value.unit))
-  const snapshot = await snapshotOf({ ...records, units, placements }, clock, { displaces: true })
+  const snapshot = await snapshotOf({ ...records, units, placements }, clock)
   const slices = new TimeSlices(clock)
-  const { decisions, unplaced } = await slices.runToEnd(planYielding(snapshot))
+  const { decisions, unplaced, after } = await slices.runToEnd(
+    planInStages(snapshot, () => () => false),
+  )
   const evictions = new Map(
     decisions
       .filter(isRemoval)
-      .filter(({ kind, reason }) => kind !== 'displace' && reason.kind === 'obstacle')
+      .filter(({ reason }) => reason.kind === 'obstacle')
       .map(({ machine, unit, reason }) => [`${machine}/${unit}`, reason]),
   )
   if (evictions.size === 0) return () => undefined
-  const after = afterPlan(snapshot, decisions)
   const explainer = await slices.runToEnd(Explainer.fromSnapshotYielding(after))
+  const followed = new Set(after.units.flatMap(({ rules }) => rules.machineOf))
   const nameOf = (id: string): string => visibleMachines.get(id)?.name ?? id
   return (record, machine) => {
     const eviction = evictions.get(`${machine}/${record.name}`)
     // A global unit does not move. It is meant to leave the machines that its file excludes.
     if (eviction === undefined || unitFileOf(record).isGlobal) return undefined
-    const move = { kind: 'move', reason: describeUnplace(eviction, nameOf) } as const
+    const { rules, update } = unitFileOf(record)
+    // A unit that moves alone does so in its turn. With start-first, its old container must also be able to stay.
+    const isInTurn =
+      update?.startsFirst === true
+        ? movesInTurn(record) && !followed.has(record.name)
+        : rules?.group === undefined && rules?.machineOf.length === 0
+    const move = isInTurn
+      ? undefined
+      : ({ kind: 'move', reason: describeUnplace(eviction, nameOf) } as const)
     const unit = after.units.find(({ name }) => name === record.name)
     if (unit === undefined || !unplaced.has(unitName(record.name))) return move
     const reasons = explainer.why(unit, nameOf)

@@ -17,6 +17,7 @@ import {
   decideDesired,
   decideDestroy,
   decideNew,
+  decideRestart,
   findUnit,
   otherContentError,
   hasContent,
@@ -27,8 +28,9 @@ import {
   type UnitFileSource,
   readTemplate,
 } from './decisions.ts'
-import { decideReplacement } from './revisions/replacement.ts'
 import { unknownUnitError } from './units.ts'
+import { listNames } from '../../../base/text/text.ts'
+import { putEvent } from '../../cluster-state/events.ts'
 
 const desiredSchema = Type.Enum(['inactive', 'loaded', 'launched'])
 const submitSchema = Type.Object({
@@ -126,7 +128,46 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
       )
     },
   }),
+  restartRoute(context),
 ]
+
+/** Keeps the request within one transaction. */
+const restartsMax = 500
+
+const restartRoute = (context: ApiContext): Route =>
+  route({
+    method: 'POST',
+    url: '/v1/restarts',
+    access: 'deploy',
+    allowsLimitedTokens: true,
+    schema: {
+      operationId: 'restartUnits',
+      summary: 'Gives launched units new containers',
+      description:
+        'The serving units of one service take turns, as in a rolling update. The restart needs no further request.',
+      body: Type.Object({
+        units: Type.Array(Type.String({ maxLength: 256 }), { minItems: 1, maxItems: restartsMax }),
+      }),
+      responses: { 200: Type.Object({ units: Type.Array(unitChangeResponseSchema) }) },
+    },
+    handler: ({ body, caller }) =>
+      commitAndAwaitApplied(context.store, async () => {
+        const all: Decision<UnitChangeResponse>[] = []
+        for (const name of new Set(body.units))
+          all.push(await decideRestart(context, permissionsOf(caller), requireName(name)))
+        const units = all.map(({ value }) => value.name)
+        const message = `a restart was requested for ${listNames(units)}`
+        const event = { kind: 'unit.restarted', severity: 'info', message, units } as const
+        return {
+          value: { units: all.map(({ value }) => value) },
+          compare: all.flatMap(({ compare }) => compare),
+          then: [
+            ...all.flatMap(({ then }) => then),
+            putEvent(context, { ...event, unit: units[0] ?? '' }),
+          ],
+        }
+      }),
+  })
 
 /** Throws a bad request if `stopGraceMs` would have no effect. */
 function requireStopGraceSupport(unit: UnitRecord, desired: DesiredState): void {
@@ -169,7 +210,7 @@ async function decideSubmit(
   const desired = submit.desired ?? found.value.desired
   if (hasContent(found.value, hash)) return decideDesired(context, name, found, desired)
   if (submit.replace !== true) throw otherContentError(name.name, found.value.hash, hash)
-  return decideReplacement(context, permissions, name, found, source, desired)
+  return decideNew(context, permissions, name, found, source, desired)
 }
 
 /** The given file, or the template's file. Throws when there is neither. */

@@ -2,7 +2,7 @@
 import { instanceName, type JobInstance, type JobRow } from '../../../base/units/jobs.ts'
 import type { JobRecord } from '../../../core/records/schemas/job.ts'
 import * as keyspace from '../../../core/records/keyspace.ts'
-import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
+import type { StoredUnit, UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { readJobInstance } from '../../../core/units/sections/job-instance.ts'
 import { parseOptions } from '../../../core/units/syntax/options.ts'
 import { listAll } from '../../cluster-state/follow.ts'
@@ -53,8 +53,8 @@ export class RoundUnits {
   }
 
   /** Takes over a unit that is in the store already. */
-  adopt(unit: string, record: UnitRecord | undefined): void {
-    const instance = record && readJobInstance(parseOptions(record.file).options, () => undefined)
+  adopt(unit: string, record: StoredUnit | undefined): void {
+    const instance = readJobInstance(parseOptions(record?.file ?? '').options, () => undefined)
     if (record === undefined || instance?.id !== this.#id) this.#foreignUnits.add(unit)
     else this.#add(instance, record)
   }
@@ -104,7 +104,7 @@ export class RoundUnits {
     return this.#add(next, record)
   }
 
-  #add(instance: JobInstance, record: UnitRecord): Instance {
+  #add(instance: JobInstance, record: StoredUnit): Instance {
     const { name: unit, hash, desired, excludedMachines = [], failedOn } = record
     const bytes = keyspace.units.encode(record).length
     const phase = desired === 'launched' ? 'unplaced' : 'paused'

@@ -5,13 +5,7 @@
  */
 import type { MachineId } from '../../../base/ids.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
-import {
-  crashes,
-  generationOf,
-  machines,
-  placements,
-  units,
-} from '../../../core/records/keyspace.ts'
+import { crashes, generationOf, machines, placements } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type {
   CrashRecord,
@@ -29,6 +23,7 @@ import type { ControllerContext, LeaderTerm } from '../context.ts'
 import { deletePlacement, stopPermanently } from './fence.ts'
 import { reserveUntilGone } from './resource-records.ts'
 import { UnitStateQueue } from '../units/state-queue.ts'
+import { readUnit } from '../../cluster-state/units.ts'
 
 const eventTextMax = 1024
 
@@ -152,7 +147,7 @@ export class CrashLoops {
     const peersByUnit = new Map<string, readonly string[]>()
     const placed = await listRecords(store, placements, 'local', { under: [machine] })
     for (const { value } of placed) {
-      const record = await readLocalRecord(store, units, value.unit)
+      const record = await readUnit(store, value.unit)
       peersByUnit.set(value.unit, (record && unitFileOf(record.value).rules?.machineOf) ?? [])
     }
     const names = new Set([unit])

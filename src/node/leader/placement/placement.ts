@@ -6,7 +6,7 @@
 import { describeError, type ErrorCode, isJangadaError } from '../../../base/errors.ts'
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
-import { crashes, machines, placements, units } from '../../../core/records/keyspace.ts'
+import { crashes, machines, placements } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type {
@@ -22,7 +22,12 @@ import { TimeSlices } from '../../../ports/time-slices.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import type { ChangeTrackingView } from '../../cluster-state/record-view.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import { watchRecordChanges, type ControllerContext, type LeaderTerm } from '../context.ts'
+import {
+  watchRecordChanges,
+  watchUnitChanges,
+  type ControllerContext,
+  type LeaderTerm,
+} from '../context.ts'
 import { DrainDeadlines } from './drain-deadlines.ts'
 import { type MsUntilFenced, Fences } from './fence.ts'
 import { InstanceMoves, type MayMoveInstance } from './instance-moves.ts'
@@ -153,7 +158,7 @@ export class PlacementController {
     this.#planTask = new CoalescedTask(() => this.#run())
     const requestPlan = (): void => this.#planTask.request()
     this.#machines = watchRecordChanges(context, machines, leaderTerm, requestPlan)
-    this.#units = watchRecordChanges(context, units, leaderTerm, requestPlan)
+    this.#units = watchUnitChanges(context, leaderTerm, requestPlan)
     this.#placements = watchRecordChanges(context, placements, leaderTerm, requestPlan)
     this.#crashes = watchRecordChanges(context, crashes, leaderTerm, requestPlan)
     this.#resources = new ResourceRecords(context, leaderTerm, requestPlan)

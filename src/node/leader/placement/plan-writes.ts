@@ -24,6 +24,7 @@ import { fenceOf, type Fences, deletePlacement, stopPermanently } from './fence.
 import type { GuardedWrites } from './resource-records.ts'
 import { placementKeyOf, placementKeysOf } from '../../cluster-state/placement-keys.ts'
 import type { SchedulerRecords, SchedulerUpdater } from './scheduler-updater.ts'
+import { pointerOn } from '../../../base/units/services.ts'
 
 type PlacementLookup = Pick<
   SchedulerUpdater,
@@ -280,7 +281,8 @@ export class PlanWrites {
     const isSame =
       displaced === undefined &&
       item.value.desired === desired &&
-      item.value.hash === hash &&
+      pointerOn(item.value, machine).hash === hash &&
+      item.value.hold === placement.value.hold &&
       item.value.stopGraceMs === placement.value.stopGraceMs &&
       isSameFinalState(this.#finalStateOf(item.value, placement.value), placement.value.ended)
     if (isSame && volumeWrites === undefined) return undefined
@@ -296,7 +298,8 @@ export class PlanWrites {
 
   #record(unit: UnitName, machine: MachineId, oldPlacement?: PlacementRecord): PlacementRecord {
     const item = assertPresent(this.#records.units.get(unit), 'the record of a unit')
-    const { desired, hash, stopGraceMs } = item.value
+    const { desired, stopGraceMs, hold } = item.value
+    const { hash } = pointerOn(item.value, machine)
     assert(desired !== 'inactive', 'a placed unit is not inactive')
     const placedMs = this.#context.clock.wallMs()
     const needs = needsOfRecord(item.value)
@@ -311,6 +314,7 @@ export class PlanWrites {
       placedMs,
       ...desiredRevisionOf(item, oldPlacement),
       ...(stopGraceMs !== undefined && { stopGraceMs }),
+      ...(hold !== undefined && { hold }),
       ...fenceOf(unitFileOf(item.value).rules, oldPlacement),
       ...(oldPlacement?.moving && { moving: oldPlacement.moving }),
       ...(!reservesNothing(needs) && { needs: { memoryBytes, nanoCpus, ports: [...needs.ports] } }),
@@ -326,12 +330,14 @@ export class PlanWrites {
     unit: UnitRecord,
     oldPlacement: PlacementRecord | undefined,
   ): FinalStateRecord | undefined {
-    const { ended, hash, desired } = unit
+    const { ended, desired } = unit
     if (ended !== undefined) {
       const { active, message, atMs } = ended
       return { active, message, atMs }
     }
-    const isSameFile = oldPlacement?.hash === hash && oldPlacement.desired === desired
+    const isSameFile =
+      oldPlacement?.desired === desired &&
+      oldPlacement.hash === pointerOn(unit, oldPlacement.machine).hash
     return isSameFile && unitFileOf(unit).isGlobal ? oldPlacement.ended : undefined
   }
 

@@ -1,12 +1,13 @@
 /** Reads the unit states (as reported by agents) that the scheduler's next plan depends on. */
-import { hasActiveContainer, healthAllowsTraffic } from '../../../core/network/serving.ts'
-import { generationOf, permits, states, units } from '../../../core/records/keyspace.ts'
+import { hasActiveContainer, healthAllowsTraffic } from '../../../base/units/serving.ts'
+import { generationOf, states } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { PlacementRecord, UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import type { Displacement } from '../../../core/placement/types.ts'
 import type { TimeSlices } from '../../../ports/time-slices.ts'
 import { readLocalRecord, type RecordReader } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { readUnit } from '../../cluster-state/units.ts'
 
 export interface PlacementState {
   /**
@@ -70,14 +71,14 @@ export async function readUnitStates(
 
 async function displacementOf(
   store: RecordReader,
-  { machine, unit, hash }: PlacementRecord,
+  { unit, hash }: PlacementRecord,
   state: UnitStateRecord | undefined,
 ): Promise<Displacement> {
   if (state?.hash === hash && state.sub === 'waiting' && state.containerId === '') return 'stopped'
-  const permit = (await readLocalRecord(store, permits, machine, unit))?.value
-  if (permit?.hash !== hash) return 'waitsForTurn'
-  if (permit.isReplaced === true) return 'replaced'
-  return permit.wait === undefined ? 'hasTurn' : 'waitsForTurn'
+  // With start-first, the old container runs until the rollout controller has ended the unit's turn.
+  const record = (await readUnit(store, unit))?.value
+  const isWaiting = record?.turn !== undefined && unitFileOf(record).update?.startsFirst === true
+  return isWaiting || record?.hash !== hash ? 'replacing' : 'replaced'
 }
 
 /** The state that the agent reported for this placement. A report for an earlier placement is ignored. */
@@ -117,7 +118,7 @@ const isUnhealthy = (state: UnitStateRecord | undefined): boolean =>
 
 /** With start-first, only a healthy container may replace a healthy one, even outside the overlay. */
 async function startsFirst(store: RecordReader, unit: string): Promise<boolean> {
-  const record = (await readLocalRecord(store, units, unit))?.value
+  const record = (await readUnit(store, unit))?.value
   return record !== undefined && unitFileOf(record).update?.startsFirst === true
 }
 

@@ -89,7 +89,7 @@ export class SchedulerUpdater {
       drainLeftMs: (machine, deadline) => drains.leftMs(machine, deadline),
       hasStopped: (placement) => this.#hasStopped(placement),
       isStuck: (placement) => this.#isStuck(placement),
-      displacementOf: (placement) => this.#stateOf(placement)?.displacement ?? 'waitsForTurn',
+      displacementOf: (placement) => this.#stateOf(placement)?.displacement ?? 'begun',
       isExcluded: (unit) =>
         excludedUnits.has(unit) && excludedUnits.get(unit) === units.get(unit)?.modRevision,
     })

@@ -18,6 +18,8 @@ import { type ControllerContext, type LeaderTerm, watchRecords } from '../contex
 import type { OtherPlacements } from '../placement/crash-loops.ts'
 import { isPlacementServing } from '../placement/read-unit-states.ts'
 import { UnitStateQueue } from './state-queue.ts'
+import { readUnit } from '../../cluster-state/units.ts'
+import { pointerOn } from '../../../base/units/services.ts'
 
 /** Callbacks for units that are moving, and so have two placements. */
 export interface MovingUnits {
@@ -63,11 +65,12 @@ export class EndedUnits {
     const { machine, unit, generation, hash, active, message } = state
     const { store, clock } = this.#context
     const storedPlacement = await readLocalRecord(store, placements, machine, unit)
-    const storedUnit = await readLocalRecord(store, units, unit)
+    const storedUnit = await readUnit(store, unit)
     if (storedPlacement === undefined || storedUnit === undefined) return
     const { value: placement } = storedPlacement
     const isCurrent = generationOf(storedPlacement) === generation && placement.hash === hash
-    const isWanted = storedUnit.value.desired === 'launched' && storedUnit.value.hash === hash
+    const isWanted =
+      storedUnit.value.desired === 'launched' && pointerOn(storedUnit.value, machine).hash === hash
     const isLeavingMachine = placement.fence?.leaving === true
     if (!isCurrent || !isWanted || placement.ended !== undefined || isLeavingMachine) return
     const { isGlobal, autoRemoves } = unitFileOf(storedUnit.value)
@@ -92,7 +95,7 @@ export class EndedUnits {
     const isOwnExit = storedPlacement.modRevision > storedUnit.createRevision
     const then =
       autoRemoves && isOwnExit
-        ? destroyOperations(this.#context, storedUnit.value, autoRemovalText(state))
+        ? destroyOperations(this.#context, unit, autoRemovalText(state))
         : marks
     const compare = [
       unchanged(storedPlacement.key, storedPlacement),

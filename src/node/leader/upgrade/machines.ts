@@ -5,7 +5,6 @@ import {
   clusterSettings,
   placements,
   profiles,
-  units,
   volumes,
 } from '../../../core/records/keyspace.ts'
 import type { MemberRecord } from '../../../core/records/schemas/cluster.ts'
@@ -24,6 +23,7 @@ import { profileOfAdmitted } from '../../cluster-state/machine-profile.ts'
 import { readLocalRecord, type RecordReader } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { MemberReport, QuorumReport } from '../voters/quorum-report.ts'
+import { readUnit } from '../../cluster-state/units.ts'
 
 /** A lag of up to this many entries is normal replication delay. */
 const lagEntriesMax = 64
@@ -123,7 +123,7 @@ export async function findUnitVolume(
   machine: string,
 ): Promise<string | undefined> {
   for (const { value } of await listRecords(store, placements, 'local', { under: [machine] })) {
-    const unit = await readLocalRecord(store, units, value.unit)
+    const unit = await readUnit(store, value.unit)
     if (unit === undefined) continue
     const { needs, hasPerMachineVolume } = unitFileOf(unit.value)
     const volume = hasPerMachineVolume ? `for ${value.unit}` : needs.volumes?.[0]

@@ -28,7 +28,6 @@ import {
 } from '../../../core/upgrade/requests.ts'
 import { sleep } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'
-import { timeSlicedReader } from '../../cluster-state/cluster-records.ts'
 import { readImageVersions } from '../../cluster-state/image-versions.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
@@ -37,6 +36,7 @@ import { watchRecords } from '../context.ts'
 import type { QuorumReport } from '../voters/quorum-report.ts'
 import { ImageSteps, type ImageStepsOptions, type Writes } from './image.ts'
 import { type ImageMachine, readImageMachines, toUpgradeMachines } from './machines.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 
 const checkEveryMs = 250
 /** The pause between two checks when no upgrade is in progress, or when the upgrade is blocked. */

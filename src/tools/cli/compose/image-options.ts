@@ -1,7 +1,7 @@
 /** `--pull` and `--no-build`, which override the keys `pull_policy` and `build` of every service. */
 import type { LoadedProject } from '../../../core/compose/load.ts'
 import { mappingOf, type Value } from '../../../core/compose/values.ts'
-import type { ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
+import type { ServiceSpec } from '../../../node/api/projects/response-schemas.ts'
 import { choice } from '../options.ts'
 import { flagWithoutEffect } from './flags.ts'
 
@@ -21,7 +21,7 @@ export function withImageOptions(
     pull = 'policy',
     build,
   }: { readonly pull?: string | undefined; readonly build: boolean | undefined },
-  deployed: readonly ServiceRecord[],
+  deployed: readonly ServiceSpec[],
 ): LoadedProject {
   const services = loaded.root.entries.get('services')
   if (services?.kind !== 'mapping' || (pull === 'policy' && build !== false)) return loaded

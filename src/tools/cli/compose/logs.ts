@@ -80,7 +80,7 @@ export const logs = defineCommand({
 export async function printServiceLogs(
   args: LogArguments,
   project: string,
-  rows: ProjectRow['units'],
+  rows: readonly Pick<ProjectRow['units'][number], 'name' | 'service'>[],
   query: Omit<QueryOf<'readLogs'>, 'unit'>,
   { omitsProgress }: Pick<LogFormat, 'omitsProgress'> = {},
 ): Promise<void> {

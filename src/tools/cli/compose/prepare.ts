@@ -14,7 +14,7 @@ import type {
 import { isPrivilegedService } from '../../../core/compose/project.ts'
 import { placeholders, type Resolved, unitFileOf } from '../../../core/compose/unit-file.ts'
 import { isWithin } from '../../../core/units/data-paths.ts'
-import type { BuildLine, ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
+import type { BuildLine, ServiceSpec } from '../../../node/api/projects/response-schemas.ts'
 import type { PackedBlob, ProjectFiles } from '../../../ports/files/blobs.ts'
 import { usageError } from '../command.ts'
 import { sizeText } from '../format.ts'
@@ -34,7 +34,7 @@ export interface PrepareOptions {
   readonly node: NodeClient
   readonly files: ProjectFiles
   /** The services of the current revision. Their images are reused if the build inputs are unchanged. */
-  readonly current: readonly ServiceRecord[]
+  readonly current: readonly ServiceSpec[]
   /** Paths that are uploaded whatever their size, relative to the working directory. */
   readonly uploadPaths: readonly string[]
   readonly rebuilds: boolean
@@ -43,10 +43,10 @@ export interface PrepareOptions {
   readonly progress: (line: string) => void
 }
 
-type BuildRecord = NonNullable<ServiceRecord['build']>
+type BuildRecord = NonNullable<ServiceSpec['build']>
 
 /** The service with placeholders for its files, secrets and image. Use it for checks, and never deploy it. */
-export function draftService(plan: ProjectPlan, service: ServicePlan): ServiceRecord {
+export function draftService(plan: ProjectPlan, service: ServicePlan): ServiceSpec {
   const { name, replicas, ports } = service
   return { name, replicas, ports, file: unitFileOf(plan, service, placeholders) }
 }
@@ -58,7 +58,7 @@ export async function prepareServices(
   plan: ProjectPlan,
   options: PrepareOptions,
   services = plan.services,
-): Promise<readonly ServiceRecord[]> {
+): Promise<readonly ServiceSpec[]> {
   const machineIdsOf = await createMachineResolver(plan, options.node)
   // Everything is checked before the first slow step.
   const packed = new Map<BlobMountPlan, PackedBlob>()

@@ -5,18 +5,12 @@ import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { type LoadedProject, loadProject } from '../../../core/compose/load.ts'
 import { resolvePath } from '../../../core/compose/paths.ts'
 import { type Problem, Report } from '../../../core/compose/values.ts'
-import type {
-  DeploymentResponse,
-  ProjectRow,
-  RevisionResponse,
-  ServiceRecord,
-} from '../../../node/api/projects/response-schemas.ts'
+import type { ProjectRow, RevisionResponse } from '../../../node/api/projects/response-schemas.ts'
 import type { ProjectFiles } from '../../../ports/files/blobs.ts'
 import { type GlobalArguments, usageError } from '../command.ts'
 import type { NodeClient } from '../node-client.ts'
 import { text, repeatableText } from '../options.ts'
 import type { CommandOutput } from '../output-filter.ts'
-import type { DeployProjectRequest } from '../generated/api.ts'
 
 /** These options may come before or after the subcommand. */
 export const projectOptions = {
@@ -141,13 +135,6 @@ export const readRevision = (
   number?: number,
 ): Promise<RevisionResponse> => node.getProjectRevision(project, { number })
 
-/** Changes all units of the project at once. `start` names the services that must run afterwards. */
-export const deploy = (
-  node: NodeClient,
-  project: string,
-  deployment: DeployProjectRequest,
-): Promise<DeploymentResponse> => node.deployProject(project, deployment)
-
 /** Rejects with JGD_NOT_FOUND. */
 export async function readState(node: NodeClient, project: string): Promise<ProjectRow> {
   const [row] = (await node.listProjects({ name: project })).projects
@@ -158,10 +145,10 @@ export async function readState(node: NodeClient, project: string): Promise<Proj
 }
 
 /** The services with these names, or all of them. Throws JGD_NOT_FOUND. */
-export function chooseServices(
-  { services }: Pick<RevisionResponse, 'services'>,
+export function chooseServices<Service extends { readonly name: string }>(
+  { services }: { readonly services: readonly Service[] },
   names: readonly string[],
-): readonly ServiceRecord[] {
+): readonly Service[] {
   const unknown = names.find((name) => !services.some((service) => service.name === name))
   if (unknown === undefined)
     return services.filter(({ name }) => names.length === 0 || names.includes(name))

@@ -1,18 +1,16 @@
 import { blobOfImage, readableImageName } from '../../../base/units/blobs.ts'
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
-import type { ProjectRow, ServiceRecord } from '../../../node/api/projects/response-schemas.ts'
+import type { ProjectRow } from '../../../node/api/projects/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { repeatableText, tableOptions, text } from '../options.ts'
 import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
 import { hasEnded, stateColour } from '../units/unit-row.ts'
-import { canaryLines, runsEarlierVersion } from './canary.ts'
 import { flagWithoutEffect } from './flags.ts'
 import {
   chooseServices,
   projectNameOf,
-  readRevision,
   readState,
   servicesPositional,
   withProjectOptions,
@@ -66,6 +64,10 @@ export function exitCodeOf(row: UnitRow): number | undefined {
   return signal === undefined ? Number(code ?? 1) : 128 + Number(signal)
 }
 
+/** Whether the unit's old container still runs, while its new one cannot start yet. */
+const runsEarlierVersion = ({ sub, containerId }: UnitRow): boolean =>
+  containerId !== undefined && (sub === 'waiting' || sub === 'pulling')
+
 const dockerStates = ['created', 'running', 'restarting', 'exited', 'dead', 'paused', 'removing']
 
 function dockerStateOf(row: UnitRow): string {
@@ -86,38 +88,36 @@ function wantedStates(status: readonly string[] = [], filters: readonly string[]
 
 /** As in Docker Compose, a built image is named after the service's `image` key, or else `PROJECT-SERVICE`. */
 function imageText(
-  services: readonly ServiceRecord[],
+  { services }: ProjectRow,
   { service, image = '' }: ProjectRow['units'][number],
 ): string {
   if (blobOfImage(image) === undefined) return image
-  return services.find(({ name }) => name === service)?.builtImageName ?? readableImageName(image)
+  return (
+    services.find((each) => each.service === service)?.builtImageName ?? readableImageName(image)
+  )
 }
 
 /** A line of `ps --format json`, with Docker Compose's field names. */
-const dockerJsonOf = (
-  project: string,
-  row: ProjectRow['units'][number],
-  services: readonly ServiceRecord[],
-): string =>
+const dockerJsonOf = (project: ProjectRow, row: ProjectRow['units'][number]): string =>
   JSON.stringify({
     ID: row.containerId ?? '',
-    Name: `${project}-${containerName(project, row.name)}`,
-    Image: imageText(services, row),
-    Project: project,
+    Name: `${project.name}-${containerName(project.name, row.name)}`,
+    Image: imageText(project, row),
+    Project: project.name,
     Service: row.service,
     State: dockerStateOf(row),
     Status: statusText(row),
     Health: row.health ?? '',
     ExitCode: exitCodeOf(row) ?? 0,
-    Ports: portsText(services, row),
+    Ports: portsText(project, row),
     Machine: row.machineName ?? '',
   })
 
 const portsText = (
-  services: readonly ServiceRecord[],
+  { services }: ProjectRow,
   { service, machineAddress }: ProjectRow['units'][number],
 ): string =>
-  (services.find(({ name }) => name === service)?.ports ?? [])
+  (services.find((each) => each.service === service)?.ports ?? [])
     .map((port) =>
       /^(?:\d+|any)[-\d]*->/.test(port) && machineAddress !== null
         ? `${machineAddress}:${port}`
@@ -125,32 +125,35 @@ const portsText = (
     )
     .join(', ')
 
+const canaryLines = ({ services }: ProjectRow): readonly string[] =>
+  services.flatMap(({ service, canaries, counts: { wanted } }) =>
+    canaries === undefined || canaries >= wanted
+      ? []
+      : `${service}: ${canaries} of ${wanted} containers run the new version. To update the others: jangada compose up; to undo: jangada compose rollback, with --to if the project has changed since`,
+  )
+
 export function printContainers(
   args: TableArguments,
   project: ProjectRow,
-  services: readonly ServiceRecord[],
   emptyMessage = `The project ${project.name} has no containers.`,
 ): void {
-  const portsOf = (row: ProjectRow['units'][number]): string => portsText(services, row)
+  const portsOf = (row: ProjectRow['units'][number]): string => portsText(project, row)
   const columns: readonly Column<ProjectRow['units'][number]>[] = [
     { name: 'name', cell: ({ name }) => containerName(project.name, name) },
     { name: 'unit', isExtra: true, cell: ({ name }) => name },
-    { name: 'image', isExtra: true, cell: (row) => imageText(services, row) },
+    { name: 'image', isExtra: true, cell: (row) => imageText(project, row) },
     { name: 'service', cell: ({ service }) => service },
     { name: 'machine', cell: ({ machineName }) => machineName ?? '' },
     { name: 'ports', cell: portsOf },
     { name: 'status', cell: statusText, colour: stateColour },
   ]
-  const listed = project.units.filter(({ service }) =>
-    services.some(({ name }) => name === service),
-  )
-  const rows = [...Map.groupBy(listed, ({ name }) => name).values()].flatMap((copies) =>
+  const rows = [...Map.groupBy(project.units, ({ name }) => name).values()].flatMap((copies) =>
     copies.toSorted((a, b) =>
       (a.machineName ?? '').localeCompare(b.machineName ?? '', 'en', { numeric: true }),
     ),
   )
   printTable(args, columns, rows, emptyMessage)
-  if (args.legend) args.environment.stderr(canaryLines(services))
+  if (args.legend) args.environment.stderr(canaryLines(project))
   const example = rows.find(
     (row) => row.machineAddress !== null && row.sub !== 'lost' && portsOf(row).includes('*'),
   )
@@ -190,10 +193,16 @@ export const ps = defineCommand({
       throw usageError('--format takes "table" or "json"', 'in place of a template, use --fields')
     const states = wantedStates(args.status, args.filter)
     const [node, project] = [openNode(args), await projectNameOf(args)]
-    const services = chooseServices(await readRevision(node, project), args.service)
-    const state = await readState(node, project)
+    const whole = await readState(node, project)
+    const chosen = chooseServices(
+      { services: whole.services.map(({ service: name }) => ({ name })) },
+      args.service,
+    )
+    const isChosen = ({ service }: { readonly service: string }) =>
+      chosen.some(({ name }) => name === service)
+    const state = { ...whole, services: whole.services.filter(isChosen) }
     const units = state.units
-      .filter(({ service }) => services.some(({ name }) => name === service))
+      .filter(isChosen)
       .filter((row) => states.length === 0 || states.includes(dockerStateOf(row)))
     const listed = units.filter(
       (row) => args.all === true || states.length > 0 || dockerStateOf(row) === 'running',
@@ -204,14 +213,11 @@ export const ps = defineCommand({
     else if (args.services)
       environment.printLines([...new Set(listed.map(({ service }) => service))])
     else if (format === 'json')
-      environment.printText(
-        listed.map((row) => `${dockerJsonOf(project, row, services)}\n`).join(''),
-      )
+      environment.printText(listed.map((row) => `${dockerJsonOf(state, row)}\n`).join(''))
     else
       printContainers(
         args,
         { ...state, units },
-        services,
         states.length > 0 ? 'No container has this status.' : undefined,
       )
   },

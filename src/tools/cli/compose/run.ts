@@ -20,23 +20,24 @@ import { printJson } from '../output.ts'
 import { pollMs } from '../unit-changes/options.ts'
 import { runInContainer } from '../units/exec.ts'
 import { hasEnded } from '../units/unit-row.ts'
-import { dependencyChecker } from './dependency-check.ts'
 import { terminalOptions } from './flags.ts'
 import { pullOptions } from './image-options.ts'
 import { type PrepareOptions, prepareServices } from './prepare.ts'
 import {
-  deploy,
   ignoreUnknownUnit,
   type ProjectArguments,
   requireValid,
   withProjectOptions,
 } from './project.ts'
-import { statusText } from './ps.ts'
+import { containerName, statusText } from './ps.ts'
 import { planForCluster, uploadOptions } from './up.ts'
-import { unplacedMsMax } from './wait.ts'
+import { isStuck } from './wait.ts'
+import { serviceOf } from '../../../base/units/services.ts'
 
 /** How long to retry an unreachable node. The container keeps running while that node restarts. */
 const nodeRestartMsMax = 60_000
+/** A start that takes longer than this prints what it waits for. */
+const quietMs = 2000
 /** Tools such as proxies read a container's project and service from these labels. */
 const composeLabelPrefix = 'com.docker.compose.'
 
@@ -278,7 +279,7 @@ export async function startDependencies(
   const missing = needed.filter(({ name }) => !current.some((each) => each.name === name))
   const added = await prepareServices(plan, options, missing)
   const services = [...current, ...added].toSorted((a, b) => (a.name < b.name ? -1 : 1))
-  await deploy(node, plan.name, { services, start: needed.map(({ name }) => name), basedOn })
+  await node.deployProject(plan.name, { services, start: needed.map(({ name }) => name), basedOn })
 }
 
 interface OneOffRun {
@@ -292,10 +293,10 @@ interface OneOffRun {
 /** Attaches to the unit's container when it is ready to start, and resolves with its exit code. */
 async function runAttached(
   args: GlobalArguments,
-  node: Pick<NodeClient, 'getUnit' | 'listProjects'>,
+  node: Pick<NodeClient, 'getUnit' | 'listServices'>,
   { project, unit, hasTerminal, isDetached }: OneOffRun,
 ): Promise<number> {
-  const until = stateWaiter(args, node, unit, dependencyChecker(args.environment, node, project))
+  const until = stateWaiter(args, node, unit, (row) => requireDependencies(node, project, row))
   const attempt = { hasStarted: false }
   const onStart = (): void => void (attempt.hasStarted = true)
   /**
@@ -392,7 +393,7 @@ function stateWaiter(
         ? latestStatus
         : `waiting for a machine; next: jangada why ${unit}`
       // A start without problems prints nothing.
-      if (status !== printed && !json && environment.monotonicMs() - startMs > unplacedMsMax) {
+      if (status !== printed && !json && environment.monotonicMs() - startMs > quietMs) {
         environment.stderr(`${status}\n`)
         printed = status
       }
@@ -415,4 +416,32 @@ function reportDetachedExit({ environment, json }: GlobalArguments, row: UnitRow
   if (json) printJson(environment, { unit: row.name, code, message })
   else environment.stderr(`${message}\n`)
   return code
+}
+
+/** Rejects with JGD_CONFLICT if the container waits for a service that has failed, as Docker Compose does. */
+async function requireDependencies(
+  node: Pick<NodeClient, 'listServices'>,
+  project: string,
+  { sub, message }: UnitRow,
+): Promise<void> {
+  const awaitedIn = (reason = '') => /^waits until (\S+\.service) /.exec(reason)?.[1]
+  let awaited = sub === 'waiting' ? awaitedIn(message) : undefined
+  if (awaited === undefined) return
+  const { services } = await node.listServices({ project }).catch((error: unknown) => {
+    if (isJangadaError(error, 'JGD_UNREACHABLE')) return { services: [] }
+    throw error
+  })
+  // A dependency may itself wait for another one.
+  for (let step = 0; step < services.length && awaited !== undefined; step += 1) {
+    const service = serviceOf(awaited)
+    const status = services.find(({ name }) => name === service)
+    const { unit = awaited, kind, reason } = { ...status?.waitsFor }
+    if (status !== undefined && isStuck(status) && kind === 'failure') {
+      const name = containerName(project, unit)
+      throw new JangadaError('JGD_CONFLICT', `the dependency ${name} is not ready: ${reason}`, {
+        hint: `jangada compose logs ${name.replace(/-\d+$/, '')}`,
+      })
+    }
+    awaited = awaitedIn(reason)
+  }
 }

@@ -1,25 +1,16 @@
 import { isLimitedToOneReplica } from '../../../core/compose/replicas.ts'
-import type {
-  RevisionResponse,
-  ServiceRecord,
-} from '../../../node/api/projects/response-schemas.ts'
+import type { RevisionResponse, ServiceSpec } from '../../../node/api/projects/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { flagWithoutEffect } from './flags.ts'
-import {
-  chooseServices,
-  deploy,
-  projectNameOf,
-  readRevision,
-  withProjectOptions,
-} from './project.ts'
+import { chooseServices, projectNameOf, readRevision, withProjectOptions } from './project.ts'
 import { finishDeployment, waitOptions } from './wait.ts'
 
 /** Applies arguments of the form `web=3`. Throws JGD_NOT_FOUND or JGD_USAGE. An autoscaled service is refused. */
 export function withReplicas(
   { services, autoscaled }: Omit<RevisionResponse, 'number'>,
   assignments: readonly string[],
-): readonly ServiceRecord[] {
+): readonly ServiceSpec[] {
   const counts = new Map<string, number>()
   for (const assignment of assignments) {
     const [, name, count] = /^([^=]+)=(\d{1,6})$/.exec(assignment) ?? []
@@ -66,7 +57,7 @@ export const scale = defineCommand({
     const current = await readRevision(node, project)
     const services = withReplicas(current, args.counts)
     const start = args.counts.map((assignment) => assignment.replace(/=.*$/, ''))
-    const response = await deploy(node, project, { services, start, basedOn: current.number })
-    await finishDeployment(args, node, { project, response, services, start })
+    const response = await node.deployProject(project, { services, start, basedOn: current.number })
+    await finishDeployment(args, node, { project, response, start })
   },
 })

@@ -11,6 +11,7 @@ import { readState } from './project.ts'
 import { containerName, exitCodeOf } from './ps.ts'
 import { type StopArguments, stopServices } from './stop.ts'
 import { finishDeployment, type Rollout } from './wait.ts'
+import { unitsOfService } from '../../../base/units/projects.ts'
 
 /** How long to wait for the containers' last output lines. */
 const lastLinesMs = 1000
@@ -60,7 +61,10 @@ export async function runUntilExit(
     environment: { ...environment, signal, sleep },
   })
   const state = await readState(openNode(args), plan.name)
-  const units = state.units.filter(({ service }) => rollout.start.includes(service))
+  // The leader may not have created the units yet.
+  const units = plan.services.flatMap((service) =>
+    unitsOfService(plan.name, service).map((name) => ({ name, service: service.name })),
+  )
   const stopLogs = new AbortController()
   // This time comes from the cluster, so the clock of this computer does not matter.
   const query = { follow: true, since: state.history.at(-1)?.createdMs }
@@ -107,10 +111,8 @@ async function waitForExit(
     (!args['abort-on-container-failure'] && !awaited.includes(service))
   while (!environment.signal.aborted) {
     const rows = (await readState(node, plan.name)).units.filter(
-      ({ name, hash, desired, service }) =>
-        desired === 'launched' &&
-        rollout.start.includes(service) &&
-        rollout.response.units.some((unit) => unit.name === name && unit.hash === hash),
+      ({ isOutdated, desired, service }) =>
+        desired === 'launched' && rollout.start.includes(service) && isOutdated !== true,
     )
     const exits = rows
       .flatMap((row) => [exitCodeOf(row) ?? []].flat().map((code) => ({ ...row, code })))

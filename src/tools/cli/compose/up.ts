@@ -1,15 +1,10 @@
 import type { InferredOptionTypes } from 'yargs'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
-import { requireUnitCount, unitsOfService } from '../../../base/units/projects.ts'
+import { requireUnitCount } from '../../../base/units/projects.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import { planProject } from '../../../core/compose/project.ts'
 import { keepAutoscaledReplicas } from '../../../core/compose/replicas.ts'
-import {
-  changesNetwork,
-  isSpreadFile,
-  recreationOf,
-  withRecreation,
-} from '../../../core/compose/unit-file.ts'
+import { changesNetwork, isSpreadFile } from '../../../core/compose/unit-file.ts'
 import type {
   DeploymentResponse,
   RevisionResponse,
@@ -18,11 +13,10 @@ import { defineCommand, usageError } from '../command.ts'
 import { encryptionWarning } from '../network/encryption.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { completes, repeatableText, wholeNumber } from '../options.ts'
-import { requireFinishedUpdates, runsEarlierVersion, withCanaries } from './canary.ts'
+import type { DeployProjectRequest } from '../generated/api.ts'
 import { flagWithoutEffect } from './flags.ts'
 import { pullOptions, withImageOptions } from './image-options.ts'
 import { logFormatOptions } from './logs.ts'
-import { checkPlacement } from './placement-check.ts'
 import {
   draftService,
   type PrepareOptions,
@@ -30,7 +24,6 @@ import {
   requireFilesInside,
 } from './prepare.ts'
 import {
-  deploy,
   problemText,
   type ProjectArguments,
   readProject,
@@ -142,32 +135,12 @@ export const up = defineCommand({
     const drafts = plan.services.map((service) => draftService(whole, service))
     const others = keptServices(args, { plan, loaded, current }, drafts)
     servicesToDeploy(args, [...drafts, ...others], current)
-    const prepared = withRecreateMarks(
-      await servicesToRecreate({ ...args, isAttached }, plan, current),
-      await prepareServices(whole, prepare, plan.services),
-      current,
-    )
+    const restart = await servicesToRecreate({ ...args, isAttached }, plan, current)
+    const prepared = await prepareServices(whole, prepare, plan.services)
     const services = servicesToDeploy(args, [...prepared, ...others], current)
-    const longRunning = await checkUpdate(node, plan, current, services)
-    const deployment = {
-      services,
-      start,
-      basedOn: current.number,
-      ...rollbackRule(plan, longRunning),
-    }
-    const response = await deployPlan(node, plan, deployment)
-    const replaced = plan.services.filter(({ name }) =>
-      response.units.some(({ service, change }) => service === name && change === 'replaced'),
-    )
-    const monitorMs = monitorMsOf(replaced)
-    const result = {
-      project: plan.name,
-      response,
-      services,
-      start,
-      monitorMs,
-      mustKeepRunning: longRunning,
-    }
+    const canaries = args.canary !== undefined && { canary: args.canary }
+    const deployment = { services, start, restart, basedOn: current.number, ...canaries }
+    const result = { project: plan.name, response: await deployPlan(node, plan, deployment), start }
     await (isAttached ? runUntilExit(args, chosen, result) : finishDeployment(args, node, result))
     // The machines set up encryption between them only when the first project is spread over several machines. So check
     // for unencrypted traffic after the deployment.
@@ -202,36 +175,18 @@ async function servicesToRecreate(
   )
 }
 
-/**
- * Marks the unit files of the `recreated` services with the new revision number, so that their containers are replaced.
- * Any other file keeps its previous mark, because removing the mark would also replace the containers.
- */
-const withRecreateMarks = (
-  recreated: readonly string[],
-  services: RevisionResponse['services'],
-  current: RevisionResponse,
-): RevisionResponse['services'] =>
-  services.map((service) => {
-    const earlier = current.services.find(({ name }) => name === service.name)
-    if (earlier === undefined) return service
-    const revision = recreated.includes(service.name)
-      ? current.number + 1
-      : recreationOf(earlier.file)
-    return { ...service, file: withRecreation(service.file, revision) }
-  })
-
 /** Deploys, and makes the node's refusal or warnings point at the Compose file instead of the unit file. */
 async function deployPlan(
   node: NodeClient,
   { name: project, services }: ProjectPlan,
-  deployment: Parameters<typeof deploy>[2],
+  deployment: DeployProjectRequest,
 ): Promise<DeploymentResponse> {
   const placeOf = (service: unknown) => {
     const at = services.find(({ name }) => name === service)?.at
     return at && { file: at.file, line: at.line }
   }
   try {
-    const response = await deploy(node, project, deployment)
+    const response = await node.deployProject(project, deployment)
     const warnings = response.warnings?.map((each) => ({ ...each, ...placeOf(each.service) }))
     return { ...response, ...(warnings && { warnings }) }
   } catch (error) {
@@ -244,42 +199,9 @@ async function deployPlan(
   }
 }
 
-/**
- * Refuses an update that no machine can run, and canaries during an unfinished update. Resolves with the running units
- * that must keep running after the update. Rejects with JGD_USAGE and JGD_CONFLICT.
- */
-async function checkUpdate(
-  node: NodeClient,
-  plan: ProjectPlan,
-  { number, services: before }: RevisionResponse,
-  after: RevisionResponse['services'],
-): Promise<ReadonlySet<string>> {
-  if (number === 0) return new Set()
-  const { units: rows } = await readState(node, plan.name)
-  requireFinishedUpdates(plan.name, { before, after }, rows)
-  const running = new Set(
-    rows
-      .filter((row) => row.active === 'active' || runsEarlierVersion(row))
-      .map(({ name }) => name),
-  )
-  await checkPlacement(node, plan, { before, after, running })
-  const rolling = after.filter(({ name }) => mustKeepRunning(plan, name))
-  return running.intersection(new Set(rolling.flatMap((each) => unitsOfService(plan.name, each))))
-}
-
-/** Whether the service has a rolling update, and no other service waits for it to complete. */
-const mustKeepRunning = ({ services }: ProjectPlan, name: string): boolean =>
-  services.some((each) => each.name === name && each.update !== undefined) &&
-  !services.some(({ dependencies }) =>
-    dependencies.some(({ service, kind }) => service === name && kind === 'completed'),
-  )
-
-/** Applies the autoscalers, `--scale` and `--canary`. Throws JGD_USAGE, JGD_NOT_FOUND and JGD_TOO_MANY. */
+/** Applies the autoscalers and `--scale`. Throws JGD_USAGE, JGD_NOT_FOUND and JGD_TOO_MANY. */
 function servicesToDeploy(
-  {
-    scale = [],
-    canary,
-  }: { readonly scale: string[] | undefined; readonly canary: number | undefined },
+  { scale = [] }: { readonly scale: string[] | undefined },
   services: RevisionResponse['services'],
   current: RevisionResponse,
 ): RevisionResponse['services'] {
@@ -289,7 +211,7 @@ function servicesToDeploy(
     scale,
   )
   requireUnitCount(scaled)
-  return canary === undefined ? scaled : withCanaries(scaled, current.services, canary)
+  return scaled
 }
 
 /** The services of the current revision that this deployment leaves as they are. Throws JGD_USAGE. */
@@ -371,22 +293,6 @@ export async function planForCluster(
   }
   return { plan, planOptions, loaded, current, prepare }
 }
-
-/** The part of a deployment that requests an automatic rollback, for the services with `failure_action: rollback`. */
-function rollbackRule({ services }: ProjectPlan, runningUnits: ReadonlySet<string>) {
-  const watched = services.filter(({ update }) => update?.rollsBack)
-  if (watched.length === 0) return {}
-  return {
-    rollsBack: {
-      services: watched.map(({ name }) => name),
-      monitorMs: monitorMsOf(watched),
-      runningUnits: [...runningUnits],
-    },
-  }
-}
-
-const monitorMsOf = (services: ProjectPlan['services']): number =>
-  Math.round(Math.max(0, ...services.map(({ update }) => update?.monitorMs ?? 0)))
 
 async function readCurrentRevision(node: NodeClient, project: string): Promise<RevisionResponse> {
   try {

@@ -566,51 +566,37 @@ export interface CreateTokenRequest {
 
 export interface DeployProjectRequest {
   /** @maxItems 200 */
-  services: readonly Service[]
+  services: readonly ServiceSpec[]
   /**
    * The services that must run afterwards.
    * @maxItems 200
    */
   start: readonly string[]
   /**
+   * The services that get new containers even if they have not changed.
+   * @maxItems 200
+   */
+  restart?: readonly string[]
+  /**
+   * Only this many instances of each changed service get its new file.
+   * @min 1
+   */
+  canary?: number
+  /**
    * The revision that the client last read; 0 for a new project. The request fails if the project has changed since.
    * @min 0
    */
   basedOn: number
-  /** Roll back if a unit of these services fails within `monitorMs`. */
-  rollsBack?: {
-    /** @maxItems 200 */
-    services: readonly string[]
-    /**
-     * @min 0
-     * @max 3600000
-     */
-    monitorMs: number
-    /**
-     * The units that were running before the deployment. If one of them exits, the update fails, even with exit code 0.
-     * @maxItems 200
-     */
-    runningUnits?: readonly string[]
-  }
-}
-
-/** The change of a unit in a deployment. */
-export interface DeployedUnit {
-  /** The name of the unit, such as `web@1.service`. */
-  name: string
-  /** The name of the service. */
-  service: string
-  /** The SHA-1 of the options of the unit file, as in fleet. It also changes with a secret of the unit. */
-  hash: string
-  /** `started`: the unit was stopped or had failed, and its file is the same. */
-  change: 'created' | 'replaced' | 'started' | 'none' | 'removed'
 }
 
 /** A changed project. */
 export interface DeploymentResponse {
   /** The number of the current revision; 0 after the project was removed. */
   number: number
-  units: readonly DeployedUnit[]
+  /** The cluster carries the changes out without a further request. */
+  services: readonly ServiceChange[]
+  /** For a rollback: the number of the revision that was restored. */
+  restored?: number
   /** Absent if there are none. */
   warnings?: readonly DeploymentWarning[]
 }
@@ -906,6 +892,41 @@ export interface HealthResponse {
   leader: number | null
   /** This node is in contact with a majority of the voters. */
   hasQuorum: boolean
+}
+
+/** A revision in a history. */
+export interface HistoryRow {
+  /**
+   * The number of the revision. The first one is 1.
+   * @min 0
+   */
+  number: number
+  /**
+   * When the revision was added, in Unix milliseconds.
+   * @min 0
+   */
+  createdMs: number
+  /** Who added it. */
+  author?: {
+    kind: 'user' | 'token' | 'root' | 'leader' | 'node'
+    /** @maxLength 1024 */
+    name: string
+  }
+  /** `scale`: only the numbers of replicas have changed. */
+  cause: 'submit' | 'scale' | 'rollback' | 'automatic-rollback'
+  /**
+   * For a rollback: the number of the revision that it restores.
+   * @min 0
+   */
+  restores?: number
+  /** For an automatic rollback: the failure that caused it. */
+  rollbackCause?: string
+  /** How its rollout has ended. `unfinished`: it has neither succeeded nor failed. */
+  outcome: {
+    kind: 'succeeded' | 'failed' | 'unfinished'
+    /** @maxLength 1024 */
+    reason?: string
+  }
 }
 
 /** A machine that stores a system image. */
@@ -2050,11 +2071,6 @@ export type OverlayRow =
       reason: 'no-kernel-support' | 'no-wg-program' | 'unknown'
     }
 
-export interface PauseProjectAutoscalersRequest {
-  /** @maxItems 200 */
-  services: readonly string[]
-}
-
 /** A machine that asks to join. */
 export interface PendingMachine {
   /** The id of the machine: 32 hex digits. */
@@ -2253,16 +2269,56 @@ export interface ProjectRow {
   /** The number of the current revision. */
   number: number
   /** The stored revisions. The current one comes last. */
-  history: readonly {
-    /** The number of the revision. The first one is 1. */
-    number: number
-    /** When the revision was deployed. In Unix milliseconds. */
-    createdMs: number
-    /** For an automatic rollback: the failure that caused it. */
-    rollbackCause?: string
+  history: readonly HistoryRow[]
+  /** The status of each service, including those that are being removed. */
+  services: readonly {
+    /** The name of the template, or of the unit if it has none. */
+    name: string
+    /** The project that the service belongs to. */
+    project?: string
+    /** `progressing`: units are starting, stopping or being updated. `ready`: all launched units are up to date, and serve or have completed. `paused`: an update waits for a unit that has failed or has no machine. `blocked`: a unit has failed, has no machine, or waits for a stopped dependency. `stopped`: no unit is launched or runs. */
+    phase: 'progressing' | 'ready' | 'paused' | 'blocked' | 'stopped'
+    /** The launched units; those that have their wanted version; and those that serve or have completed. A global unit counts once for each machine. */
+    counts: {
+      /** @min 0 */
+      wanted: number
+      /** @min 0 */
+      updated: number
+      /** @min 0 */
+      ready: number
+    }
+    /** The unit that keeps the service from being ready or stopped. `reason` is empty for callers with the scope `monitor`. */
+    waitsFor?: {
+      /** @maxLength 1024 */
+      unit: string
+      /** @pattern ^[0-9a-f]{32}$ */
+      machine?: string
+      /** @maxLength 1024 */
+      hash: string
+      kind: 'start' | 'stop' | 'dependency' | 'machine' | 'failure'
+      /** @maxLength 1024 */
+      reason: string
+    }
+    /**
+     * Set if several replicas serve, but all on the machine with this id.
+     * @pattern ^[0-9a-f]{32}$
+     */
+    onlyMachine?: string
+    /** The name of the service. */
+    service: string
+    /**
+     * The published ports as the client shows them, such as `8080->80/tcp`.
+     * @maxItems 256
+     */
+    ports: readonly string[]
+    /**
+     * The `image` in the Compose file, if the cluster has built that image.
+     * @maxLength 1024
+     */
+    builtImageName?: string
+    /** Only this many instances have the newest file. */
+    canaries?: number
   }[]
-  /** The leader rolls back if one of these units fails during the update. */
-  watchedUnits: readonly string[]
   /** The networks of its units. */
   networks: readonly {
     name: string
@@ -2303,6 +2359,8 @@ export interface ProjectRow {
     imageDigest?: string
     /** The unit runs under the machine's systemd, not in a container. */
     isHostUnit?: true
+    /** A client has asked for another file or for a restart, and the machine does not have it yet. */
+    isOutdated?: true
     /** An update moves the unit to another machine. This row shows its old container. */
     isDisplaced?: true
     /** The id of the container, or systemd's invocation id for a host unit. */
@@ -2654,18 +2712,53 @@ export interface ReserveDhcpLeaseRequest {
   address?: string
 }
 
+export interface RestartProjectRequest {
+  /**
+   * If absent or empty, all services.
+   * @maxItems 200
+   */
+  services?: readonly string[]
+  /**
+   * The time between the stop signal and SIGKILL, for this request only.
+   * @min 0
+   * @max 86400000
+   */
+  stopGraceMs?: number
+}
+
+export interface RestartUnitsRequest {
+  /**
+   * @maxItems 500
+   * @minItems 1
+   */
+  units: readonly string[]
+}
+
 /** A revision of a project. */
 export interface RevisionResponse {
   /** The number of the revision. The first one is 1. */
   number: number
-  services: readonly Service[]
+  services: readonly ServiceSpec[]
   /** The services with an autoscaler. A deployment keeps their `replicas`. */
   autoscaled: readonly string[]
 }
 
+export interface RollBackProjectRequest {
+  /**
+   * The revision to restore. The default is the previous one.
+   * @min 1
+   */
+  to?: number
+  /**
+   * The request is refused unless this is the number of the current revision.
+   * @min 1
+   */
+  basedOn?: number
+}
+
 export interface RollBackUnitRequest {
   /**
-   * The revision to restore, for all instances that have the file of a stored revision. If absent, the previous revision is restored, only for the instances that have the current file.
+   * The revision to restore. The default is the previous one.
    * @min 1
    */
   to?: number
@@ -2682,7 +2775,7 @@ export interface RollbackResponse {
   number: number
   /** The number of the revision whose file was restored. */
   restored: number
-  /** The units that get the file. The leader changes the instances of a template in the next moments. */
+  /** The units that get the file, each in its turn. */
   units: readonly UnitChangeResponse[]
   /** The number of instances that keep a different file. */
   otherInstances: number
@@ -2834,30 +2927,60 @@ export interface SecretsResponse {
   secrets: readonly SecretRow[]
 }
 
+/** What a request has asked of a service. */
+export interface ServiceChange {
+  /** The name of the service. */
+  name: string
+  /** `started`: the service was not ready, and its file is the same. */
+  change:
+    'created' | 'updated' | 'scaled' | 'restarted' | 'started' | 'stopped' | 'removed' | 'none'
+}
+
+/** A service, as the leader judges it. */
+export interface ServiceRow {
+  /** The name of the template, or of the unit if it has none. */
+  name: string
+  /** The project that the service belongs to. */
+  project?: string
+  /** `progressing`: units are starting, stopping or being updated. `ready`: all launched units are up to date, and serve or have completed. `paused`: an update waits for a unit that has failed or has no machine. `blocked`: a unit has failed, has no machine, or waits for a stopped dependency. `stopped`: no unit is launched or runs. */
+  phase: 'progressing' | 'ready' | 'paused' | 'blocked' | 'stopped'
+  /** The launched units; those that have their wanted version; and those that serve or have completed. A global unit counts once for each machine. */
+  counts: {
+    /** @min 0 */
+    wanted: number
+    /** @min 0 */
+    updated: number
+    /** @min 0 */
+    ready: number
+  }
+  /** The unit that keeps the service from being ready or stopped. `reason` is empty for callers with the scope `monitor`. */
+  waitsFor?: {
+    /** @maxLength 1024 */
+    unit: string
+    /** @pattern ^[0-9a-f]{32}$ */
+    machine?: string
+    /** @maxLength 1024 */
+    hash: string
+    kind: 'start' | 'stop' | 'dependency' | 'machine' | 'failure'
+    /** @maxLength 1024 */
+    reason: string
+  }
+  /**
+   * Set if several replicas serve, but all on the machine with this id.
+   * @pattern ^[0-9a-f]{32}$
+   */
+  onlyMachine?: string
+}
+
 /** A service of a project. */
-export interface Service {
+export interface ServiceSpec {
   /**
    * The name of the service.
    * @pattern ^[a-zA-Z0-9][a-zA-Z0-9._-]{0,127}$
    */
   name: string
-  /**
-   * The unit file of each instance.
-   * @maxLength 262144
-   */
-  file: string
   /** The number of instances, or `global` for one unit that runs on every machine. */
   replicas: number | 'global'
-  /** Only the first `replicas` instances have `file`. The others keep `otherFile`. */
-  canary?: {
-    /**
-     * @min 1
-     * @max 200
-     */
-    replicas: number
-    /** @maxLength 262144 */
-    otherFile: string
-  }
   /**
    * The published ports as the client shows them, such as `8080->80/tcp`.
    * @maxItems 256
@@ -2876,6 +2999,30 @@ export interface Service {
    * @maxLength 1024
    */
   builtImageName?: string
+  /**
+   * The unit file of each instance.
+   * @maxLength 262144
+   */
+  file: string
+  /** Only the first `replicas` instances have `file`. The others have `otherFile`. */
+  canary?: {
+    /**
+     * @min 1
+     * @max 5000
+     */
+    replicas: number
+    /** @maxLength 262144 */
+    otherFile: string
+  }
+}
+
+/** The services of the cluster. */
+export interface ServicesResponse {
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the response is current; otherwise its age. */
+  stale: Staleness
+  services: readonly ServiceRow[]
 }
 
 export interface SetQuotaRequest {
@@ -2958,6 +3105,20 @@ export type Staleness =
       /** The data is at least this old. */
       forMs: number
     }
+
+export interface StartProjectRequest {
+  /**
+   * If absent or empty, all services.
+   * @maxItems 200
+   */
+  services?: readonly string[]
+  /**
+   * The time between the stop signal and SIGKILL, for this request only.
+   * @min 0
+   * @max 86400000
+   */
+  stopGraceMs?: number
+}
 
 /** A new job. */
 export interface StartedJob {
@@ -3049,6 +3210,20 @@ export interface StatusReport {
   events: readonly PublicEvent[]
   /** The machines that are booting, or have booted, over the network. */
   boots: readonly BootRow[]
+}
+
+export interface StopProjectRequest {
+  /**
+   * If absent or empty, all services.
+   * @maxItems 200
+   */
+  services?: readonly string[]
+  /**
+   * The time between the stop signal and SIGKILL, for this request only.
+   * @min 0
+   * @max 86400000
+   */
+  stopGraceMs?: number
 }
 
 /** How full the store is. */
@@ -3210,6 +3385,8 @@ export interface UnitChangeResponse {
   desired: DesiredState
   /** The SHA-1 of the options of the unit file, as in fleet. It also changes with a secret of the unit. */
   hash: string
+  /** The id of the revision that the unit has, or gets in its turn. */
+  revision: string
   /** The unit did not exist before. */
   created: boolean
   /** The unit existed, and its content has changed. */
@@ -3218,8 +3395,6 @@ export interface UnitChangeResponse {
   isTemplate: boolean
   /** The unit runs on every eligible machine. */
   isGlobal: boolean
-  /** The leader rolls this revision of the unit, or of its template, back if the new container fails. */
-  watchedRevision?: number
 }
 
 /** A unit file, without its text. */
@@ -3287,16 +3462,41 @@ export interface UnitResponse {
 
 /** A file that a unit has, or has had. */
 export interface UnitRevision {
-  /** The number of the revision. The first one is 1. */
+  /**
+   * The number of the revision. The first one is 1.
+   * @min 0
+   */
   number: number
-  /** When the unit got this file. In Unix milliseconds. */
-  submittedMs: number
+  /**
+   * When the revision was added, in Unix milliseconds.
+   * @min 0
+   */
+  createdMs: number
+  /** Who added it. */
+  author?: {
+    kind: 'user' | 'token' | 'root' | 'leader' | 'node'
+    /** @maxLength 1024 */
+    name: string
+  }
+  /** `scale`: only the numbers of replicas have changed. */
+  cause: 'submit' | 'scale' | 'rollback' | 'automatic-rollback'
+  /**
+   * For a rollback: the number of the revision that it restores.
+   * @min 0
+   */
+  restores?: number
+  /** For an automatic rollback: the failure that caused it. */
+  rollbackCause?: string
+  /** How its rollout has ended. `unfinished`: it has neither succeeded nor failed. */
+  outcome: {
+    kind: 'succeeded' | 'failed' | 'unfinished'
+    /** @maxLength 1024 */
+    reason?: string
+  }
   /** The hash of the file's content. */
   hash: string
   /** The unit file. */
   file: string
-  /** For an automatic rollback: the failure that caused it. */
-  rollbackCause?: string
   /** Only for a template: the number of instances with this content. They count for the newest such revision. */
   instances?: number
 }
@@ -3307,8 +3507,8 @@ export interface UnitRevisionsResponse {
   name: string
   /** The stored revisions. The current one comes last. */
   revisions: readonly UnitRevision[]
-  /** The leader rolls back if one of these units fails during the update. */
-  watchedUnits: readonly string[]
+  /** The leader rolls the current revision back if a unit fails in its turn, and a turn is open. */
+  isWatched: boolean
 }
 
 /** The state of a unit on one machine. A unit without a machine has one row with `machine: null`. The state that a machine last reported is used only while the machine is alive, and only for the current placement. */
@@ -3345,6 +3545,8 @@ export interface UnitRow {
   imageDigest?: string
   /** The unit runs under the machine's systemd, not in a container. */
   isHostUnit?: true
+  /** A client has asked for another file or for a restart, and the machine does not have it yet. */
+  isOutdated?: true
   /** An update moves the unit to another machine. This row shows its old container. */
   isDisplaced?: true
   /** The id of the container, or systemd's invocation id for a host unit. */
@@ -4067,6 +4269,23 @@ export abstract class Operations {
     })
   }
 
+  /** Gives launched units new containers. */
+  restartUnits(body: Loose<RestartUnitsRequest>): Promise<{
+    units: readonly UnitChangeResponse[]
+  }> {
+    return this.requestJson({ method: 'POST', path: `/v1/restarts`, body })
+  }
+
+  /** Lists services with their status. */
+  listServices(
+    query?: Loose<{
+      /** Only the services of this project. */
+      project?: string
+    }>,
+  ): Promise<ServicesResponse> {
+    return this.requestJson({ method: 'GET', path: `/v1/services`, query })
+  }
+
   /** Lists the current and the earlier files of a template or a single unit. */
   listUnitRevisions(name: string): Promise<UnitRevisionsResponse> {
     return this.requestJson({
@@ -4117,7 +4336,7 @@ export abstract class Operations {
     })
   }
 
-  /** Creates a project, or changes all its units at once. */
+  /** Creates a project, or changes its services. */
   deployProject(name: string, body: Loose<DeployProjectRequest>): Promise<DeploymentResponse> {
     return this.requestJson({
       method: 'PUT',
@@ -4126,11 +4345,58 @@ export abstract class Operations {
     })
   }
 
-  /** Destroys the units of a project, and deletes its revisions and secrets. */
-  deleteProject(name: string): Promise<DeploymentResponse> {
+  /** Removes the services of a project, and deletes its revisions and secrets. */
+  deleteProject(
+    name: string,
+    query?: Loose<{
+      /**
+       * The time between the stop signal and SIGKILL, for this request only.
+       * @min 0
+       * @max 86400000
+       */
+      stopGraceMs?: number
+    }>,
+  ): Promise<DeploymentResponse> {
     return this.requestJson({
       method: 'DELETE',
       path: `/v1/projects/${encodeURIComponent(name)}`,
+      query,
+    })
+  }
+
+  /** Starts the services that are stopped or have failed. */
+  startProject(name: string, body?: Loose<StartProjectRequest>): Promise<DeploymentResponse> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/projects/${encodeURIComponent(name)}/start`,
+      body,
+    })
+  }
+
+  /** Gives services new containers, with the settings of a rolling update. */
+  restartProject(name: string, body?: Loose<RestartProjectRequest>): Promise<DeploymentResponse> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/projects/${encodeURIComponent(name)}/restart`,
+      body,
+    })
+  }
+
+  /** Stops services, in the reverse order of their dependencies. */
+  stopProject(name: string, body?: Loose<StopProjectRequest>): Promise<DeploymentResponse> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/projects/${encodeURIComponent(name)}/stop`,
+      body,
+    })
+  }
+
+  /** Deploys an earlier revision of a project again. */
+  rollBackProject(name: string, body?: Loose<RollBackProjectRequest>): Promise<DeploymentResponse> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/projects/${encodeURIComponent(name)}/rollback`,
+      body,
     })
   }
 
@@ -4139,21 +4405,6 @@ export abstract class Operations {
     return this.requestJson({
       method: 'POST',
       path: `/v1/projects/${encodeURIComponent(name)}/secrets`,
-      body,
-    })
-  }
-
-  /** Pauses the autoscalers of services until a deployment starts the services again. */
-  pauseProjectAutoscalers(
-    name: string,
-    body: Loose<PauseProjectAutoscalersRequest>,
-  ): Promise<{
-    /** @maxItems 200 */
-    services: readonly string[]
-  }> {
-    return this.requestJson({
-      method: 'POST',
-      path: `/v1/projects/${encodeURIComponent(name)}/pause-autoscalers`,
       body,
     })
   }

@@ -1,10 +1,9 @@
 /** `start --replace --canary N`: for each template, only N of the named instances get the new file. */
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import { usageError } from '../command.ts'
-import { runsEarlierVersion } from '../compose/canary.ts'
 import type { UnitArgument } from '../units/unit-arguments.ts'
 import type { ChangedUnits } from './change-units.ts'
-import { serviceOf } from './monitored-updates.ts'
+import { byInstance, serviceOf } from '../../../base/units/services.ts'
 
 export interface CanaryGroup {
   readonly template: string
@@ -25,7 +24,7 @@ export function chooseCanaries(
   const instances = units
     .map(({ name }) => name)
     .filter((name) => serviceOf(name) !== name)
-    .toSorted((a, b) => a.length - b.length || (a < b ? -1 : 1))
+    .toSorted(byInstance)
   if (instances.length === 0) {
     throw usageError(
       '--canary needs instances of a template',
@@ -35,7 +34,7 @@ export function chooseCanaries(
   const launched = new Set(
     rows.flatMap(({ name, desired }) => (desired === 'launched' ? name : [])),
   )
-  const updating = new Set(rows.filter(runsEarlierVersion).map(({ name }) => name))
+  const updating = new Set(rows.filter((row) => row.isOutdated).map(({ name }) => name))
   return [...Map.groupBy(instances, serviceOf)].flatMap(([template, names]) => {
     const candidates = names.filter((name) => launched.has(name))
     if (candidates.length <= count) return []

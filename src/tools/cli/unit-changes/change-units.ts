@@ -1,7 +1,7 @@
 /** Requests unit changes, and prints the results. */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
-import type { UnitRow, UnitChangeResponse } from '../../../node/api/response-schemas.ts'
+import type { UnitChangeResponse } from '../../../node/api/response-schemas.ts'
 import { noMachineCode } from '../environment.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 import type { NodeClient } from '../node-client.ts'
@@ -23,6 +23,8 @@ const globalUnitsMax = 20
 export interface ChangedUnits {
   readonly done: readonly UnitChangeResponse[]
   readonly failed: readonly { readonly name: string; readonly error: JangadaError }[]
+  /** The units in `done` that get a new container with the same file. */
+  readonly restarted?: ReadonlySet<string>
 }
 
 /**
@@ -151,12 +153,15 @@ export async function finishChange(
     printRequested(args, changed)
     if (block) await reportUnplacedGlobals(environment, node, changed)
   }
-  const updates = new MonitoredUpdates(node, changed.done)
+  const updates = new MonitoredUpdates(
+    node,
+    changed.done.filter(({ name, replaced }) => replaced || changed.restarted?.has(name)),
+  )
   const result =
     block && names.length > 0
       ? await waitForUnits(args, node, {
           names,
-          checkOutcome: updates.checkOutcome(ignoreOldContent(changed, checkOutcome)),
+          checkOutcome: updates.checkOutcome(checkOutcome),
           beforeEachPoll: () => updates.refresh(),
           nextCommand,
         })
@@ -181,17 +186,6 @@ function printRequested({ environment, block }: WaitArguments, { done }: Changed
       environment.printLines(`Desired state of global unit ${name} is now ${desired}\n`)
     else if (!block) environment.printLines(`Desired state of ${name} is now ${desired}\n`)
   }
-}
-
-/** After a unit's content was replaced, ignores what its machine still reports about the old content. */
-function ignoreOldContent({ done }: ChangedUnits, checkOutcome: CheckOutcome): CheckOutcome {
-  const hashes = new Map(
-    done.flatMap(({ name, hash, replaced }) => (replaced ? [[name, hash]] : [])),
-  )
-  const isOld = ({ name, machine, hash }: UnitRow): boolean =>
-    machine !== null && hash !== (hashes.get(name) ?? hash)
-  return (rows, unchangedMs, name) =>
-    rows.some(isOld) ? undefined : checkOutcome(rows, unchangedMs, name)
 }
 
 /**

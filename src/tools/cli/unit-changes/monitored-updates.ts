@@ -1,54 +1,74 @@
-/** Waits for updates with `UpdateFailureAction=rollback`. The cluster rolls these updates back if they fail. */
+/** Follows the services of replaced units. The leader may pause their updates, or roll them back. */
 import { isJangadaError } from '../../../base/errors.ts'
-import { parseUnitName } from '../../../core/units/names.ts'
+import { serviceOf } from '../../../base/units/services.ts'
 import type { UnitChangeResponse } from '../../../node/api/response-schemas.ts'
-import type { UnitRevisionsResponse } from '../../../node/api/units/revisions/response-schemas.ts'
+import type {
+  ServiceRow,
+  UnitRevisionsResponse,
+} from '../../../node/api/services/response-schemas.ts'
 import type { NodeClient } from '../node-client.ts'
 import type { CheckOutcome } from './outcomes.ts'
 
-/** For an instance, returns the name of its template. For any other unit, returns the unit's own name. */
-export function serviceOf(name: string): string {
-  const parsed = parseUnitName(name)
-  return (parsed.ok ? parsed.name.templateName : undefined) ?? name
-}
-
 export class MonitoredUpdates {
   readonly #node: NodeClient
-  /** By unit: the revision that it was updated to. */
-  readonly #revisions: ReadonlyMap<string, number>
-  /** By service: the latest response. */
+  /** By unit: the revision that it was asked to get, if its file has changed. */
+  readonly #revisions: ReadonlyMap<string, string | undefined>
   readonly #histories = new Map<string, UnitRevisionsResponse>()
+  #statuses: readonly ServiceRow[] = []
+  /** By service: the reason of a pause that is older than the request. It does not count. */
+  #earlierPauses: ReadonlyMap<string, string | undefined> | undefined
 
+  /** `changed`: the units that were replaced or restarted. */
   constructor(node: NodeClient, changed: readonly UnitChangeResponse[]) {
     this.#node = node
     this.#revisions = new Map(
-      changed.flatMap(({ name, watchedRevision }) =>
-        watchedRevision === undefined ? [] : [[name, watchedRevision]],
-      ),
+      changed.map(({ name, replaced, revision }) => [name, replaced ? revision : undefined]),
     )
   }
 
   /** Call this before each use of `checkOutcome`. */
   async refresh(): Promise<void> {
+    if (this.#revisions.size === 0) return
+    this.#statuses = (await this.#node.listServices()).services.filter(
+      ({ phase }) => phase === 'paused',
+    )
+    this.#earlierPauses ??= new Map(
+      this.#statuses.map(({ name, waitsFor }) => [name, waitsFor?.hash]),
+    )
     this.#histories.clear()
-    for (const service of new Set(this.#revisions.keys().map(serviceOf))) {
+    const replaced = this.#revisions
+      .entries()
+      .flatMap(([name, revision]) => (revision ? [serviceOf(name)] : []))
+    for (const service of new Set(replaced)) {
       try {
         this.#histories.set(service, await this.#node.listUnitRevisions(service))
       } catch (error) {
-        if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN')) throw error
+        // An instance may have no template, or one that the caller may not see.
+        if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN') && !isJangadaError(error, 'JGD_FORBIDDEN'))
+          throw error
       }
     }
   }
 
-  /** Like `check`, but a unit fails if it was rolled back, and has no outcome while a rollback is still possible. */
+  /** Like `check`, but waits for the unit's turn, and for as long as a rollback is possible. */
   checkOutcome(check: CheckOutcome): CheckOutcome {
     return (rows, unchangedMs, name) => {
-      const [revision, history] = [this.#revisions.get(name), this.#histories.get(serviceOf(name))]
-      if (revision === undefined || history === undefined) return check(rows, unchangedMs, name)
-      const cause = history.revisions.find(({ number }) => number === revision + 1)?.rollbackCause
-      if (cause !== undefined)
+      if (!this.#revisions.has(name)) return check(rows, unchangedMs, name)
+      const service = serviceOf(name)
+      const { revisions = [], isWatched = false } = { ...this.#histories.get(service) }
+      const [failed, cause] = [revisions.at(-2)?.hash, revisions.at(-1)?.rollbackCause]
+      if (cause !== undefined && failed === this.#revisions.get(name))
         return { ok: false, text: `Unit ${name} is rolled back, because ${cause}` }
-      return history.watchedUnits.includes(name) ? undefined : check(rows, unchangedMs, name)
+      const outcome =
+        isWatched || rows.some((row) => row.isOutdated) ? undefined : check(rows, unchangedMs, name)
+      const { waitsFor } = { ...this.#statuses.find((each) => each.name === service) }
+      const isNew =
+        waitsFor?.kind === 'failure' && waitsFor.hash !== this.#earlierPauses?.get(service)
+      if (outcome !== undefined || !isNew) return outcome
+      return {
+        ok: false,
+        text: `Unit ${name} is not ready: the update has paused at ${waitsFor.unit}: ${waitsFor.reason}`,
+      }
     }
   }
 }

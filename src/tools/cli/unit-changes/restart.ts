@@ -1,13 +1,11 @@
 import { JangadaError } from '../../../base/errors.ts'
+import { serviceOf } from '../../../base/units/services.ts'
 import { defineCommand } from '../command.ts'
-import { noMachineCode } from '../environment.ts'
-import { type NodeClient, openNode } from '../node-client.ts'
-import { printJson } from '../output.ts'
+import { openNode } from '../node-client.ts'
 import { resolveUnits, unitsPositional } from '../units/unit-names.ts'
-import { placementWaitOptions, type WaitArguments } from './options.ts'
+import { finishChange } from './change-units.ts'
+import { placementWaitOptions } from './options.ts'
 import { launchOutcome } from './outcomes.ts'
-import { stopAndLaunch } from './restart-units.ts'
-import { waitForUnits, type WaitResult } from './wait-for-units.ts'
 
 export const restart = defineCommand({
   command: 'restart <units..>',
@@ -15,82 +13,56 @@ export const restart = defineCommand({
   builder: (yargs) =>
     yargs
       .positional('units', unitsPositional)
-      .options({
-        ...placementWaitOptions,
-        block: {
-          type: 'boolean',
-          default: true,
-          describe: 'Wait until each unit runs again; --no-block waits only until it has stopped',
-        },
-      })
+      .options(placementWaitOptions)
       .example([
         ['$0 restart web', ''],
         ["$0 restart 'hello@*'", 'All instances'],
       ])
       .epilogue(
-        'Each unit restarts on its machine. If a unit fails to come back, the ' +
-          'remaining units are not restarted. Only launched units can be restarted.',
+        'Each unit gets a new container on its machine. The instances of a template take turns, as in an update, even ' +
+          'if this command is interrupted. If a unit fails to come back, the remaining units are not restarted.',
       ),
   handler: async (args) => {
-    const { environment, json, setExitCode } = args
+    const { environment } = args
     const node = openNode(args)
     const names = await resolveUnits(node, args.units)
-    for (const name of names) await requireRestartable(node, name)
-    for (const [at, name] of names.entries()) {
-      const result = await restartUnit(args, node, name)
-      const hasSucceeded = result === 'succeeded'
-      if (hasSucceeded && !environment.signal.aborted) continue
-      const remaining = names.slice(at + 1)
-      if (result === 'noMachine') setExitCode(noMachineCode)
-      else if (!hasSucceeded || remaining.length > 0) setExitCode(1)
-      if (hasSucceeded && remaining.length > 0) {
-        environment.stderr(`interrupted; not restarted: ${remaining.join(', ')}\n`)
-      }
-      break
-    }
-    if (json && !environment.signal.aborted) {
-      const { units } = await node.listUnits()
-      const restarted = units.filter(({ name }) => names.includes(name))
-      printJson(environment, { units: restarted, failed: [] })
+    const services = [...Map.groupBy(names, serviceOf).values()]
+    if (services.length > 1) requireLaunched((await node.listUnits()).units, names)
+    for (const [at, units] of services.entries()) {
+      const { units: done } = await node.restartUnits({ units })
+      const isLast = at === services.length - 1
+      let code = 0
+      const json = args.json === true && isLast
+      const changed = { done, failed: [], restarted: new Set(units) }
+      await finishChange(
+        { ...args, json, setExitCode: (each) => (code = each) },
+        node,
+        changed,
+        launchOutcome,
+      )
+      if (code === 0 && (isLast || !environment.signal.aborted)) continue
+      if (!isLast)
+        environment.stderr(
+          `not restarted: ${services
+            .slice(at + 1)
+            .flat()
+            .join(', ')}\n`,
+        )
+      return args.setExitCode(code || 1)
     }
   },
 })
 
-/** Checks a unit. All units are checked before the first one restarts. Throws a `JangadaError`. */
-async function requireRestartable(node: NodeClient, name: string): Promise<void> {
-  const { desired, isGlobal, isTemplate } = await node.getUnit(name)
-  if (isTemplate) {
-    throw new JangadaError('JGD_UNIT_IS_TEMPLATE', `${name} is a template, which does not run`, {
-      hint: `restart its instances: jangada restart '${name.replace('@.service', '@*')}'`,
-    })
-  }
-  if (isGlobal) {
-    throw new JangadaError(
-      'JGD_CONFLICT',
-      `${name} is global, and a restart would stop it on all machines at the same time`,
-      { hint: `if that is acceptable: jangada stop ${name}, then jangada start ${name}` },
-    )
-  }
-  if (desired !== 'launched') {
-    throw new JangadaError('JGD_CONFLICT', `${name} is ${desired} and cannot be restarted`, {
-      hint: `jangada start ${name}`,
-    })
-  }
-}
-
-/** Resolves with `failed` when the unit did not stop or does not run again. */
-async function restartUnit(
-  args: WaitArguments,
-  node: NodeClient,
-  name: string,
-): Promise<WaitResult> {
-  const { environment, block, json } = args
-  const { hasStopped, output } = await stopAndLaunch(args, node, name)
-  if (!hasStopped) {
-    environment.printLines(output)
-    return 'failed'
-  }
-  if (block) return waitForUnits(args, node, { names: [name], checkOutcome: launchOutcome })
-  if (!json) environment.printLines(`Desired state of ${name} is now launched\n`)
-  return 'succeeded'
+/** Checks all units before the first one restarts. Throws JGD_CONFLICT. */
+function requireLaunched(
+  rows: readonly { name: string; desired: string }[],
+  names: readonly string[],
+): void {
+  const other = names.find(
+    (name) => !rows.some((row) => row.name === name && row.desired === 'launched'),
+  )
+  if (other === undefined) return
+  throw new JangadaError('JGD_CONFLICT', `${other} is not launched and cannot be restarted`, {
+    hint: `jangada start ${other}`,
+  })
 }

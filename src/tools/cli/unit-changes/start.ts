@@ -6,8 +6,15 @@ import { canaryLines, chooseCanaries } from './canary.ts'
 import { finishChange, submitUnits } from './change-units.ts'
 import { placementWaitOptions } from './options.ts'
 import { launchOutcome } from './outcomes.ts'
-import { endedUnits, restartEndedUnits } from './restart-units.ts'
+import { hasEnded } from '../units/unit-row.ts'
+import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import { readUnitArguments, replaceOption, unitsOrFiles } from '../units/unit-arguments.ts'
+
+/** The unit was launched and has failed or ended, and nothing will start it automatically. */
+const needsManualStart = (row: UnitRow): boolean =>
+  row.desired === 'launched' &&
+  (row.machine !== null || row.ended === true) &&
+  (row.active === 'failed' || hasEnded(row))
 
 export const start = defineCommand({
   command: 'start <units..>',
@@ -37,17 +44,20 @@ export const start = defineCommand({
     const node = openNode(args)
     const words = await resolvePatterns(node, environment, args.units)
     const named = await readUnitArguments(environment, words)
-    const groups =
-      canary === undefined ? [] : chooseCanaries(named, (await node.listUnits()).units, canary)
+    const { units: rows } = await node.listUnits()
+    const groups = canary === undefined ? [] : chooseCanaries(named, rows, canary)
     const skipped = new Set(groups.flatMap(({ others }) => others))
     const units = named.filter(({ name }) => !skipped.has(name))
-    const ended = await endedUnits(
-      node,
-      units.map(({ name }) => name),
-    )
     const changed = await submitUnits(node, units, { desired: 'launched', replace })
     if (!args.json) for (const line of canaryLines(groups, changed)) environment.stderr(`${line}\n`)
-    await restartEndedUnits(args, node, changed, ended)
-    await finishChange(args, node, changed, launchOutcome)
+    const rowsOf = Map.groupBy(rows, ({ name }) => name)
+    const ended = changed.done
+      .filter(({ created, replaced, isGlobal }) => !created && !replaced && !isGlobal)
+      .flatMap(({ name }) => (rowsOf.get(name)?.every(needsManualStart) === true ? name : []))
+    for (const name of ended) {
+      if (!args.json) environment.stderr(`${name} had ended and is started again\n`)
+      await node.restartUnits({ units: [name] })
+    }
+    await finishChange(args, node, { ...changed, restarted: new Set(ended) }, launchOutcome)
   },
 })

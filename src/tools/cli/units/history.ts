@@ -1,5 +1,5 @@
 import { JangadaError } from '../../../base/errors.ts'
-import type { UnitRevision } from '../../../node/api/units/revisions/response-schemas.ts'
+import type { UnitRevision } from '../../../node/api/services/response-schemas.ts'
 import { defineCommand } from '../command.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
@@ -21,7 +21,7 @@ const columnsOf = (
 ): readonly Column<UnitRevision>[] => [
   { name: 'revision', cell: ({ number }) => String(number) },
   { name: 'hash', cell: ({ hash }, full) => (full ? hash : hash.slice(0, 7)) },
-  { name: 'submitted', cell: ({ submittedMs }) => agoText(submittedMs, nowMs) },
+  { name: 'submitted', cell: ({ createdMs }) => agoText(createdMs, nowMs) },
   { name: 'instances', cell: ({ instances }) => String(instances ?? '') },
   { name: 'note', cell: (revision) => noteOf(revision, revisions) },
 ]

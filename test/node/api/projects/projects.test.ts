@@ -2,7 +2,7 @@ import t from 'tap'
 import { toBase64, utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
 import { secrets, units } from '../../../../src/core/records/keyspace.ts'
-import type { ServiceRecord } from '../../../../src/core/records/schemas/project.ts'
+import type { ServiceSpec } from '../../../../src/core/records/schemas/project.ts'
 import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
 import { readRecord } from '../../../../src/node/cluster-state/record-access.ts'
 import { createToken } from '../../../../src/node/enrol/tokens.ts'
@@ -14,7 +14,7 @@ type Client = Pick<Node, 'ask'>
 const digest = 'a'.repeat(64)
 const withHostMount = unitFile('-v /srv:/data busybox true')
 const codeOf = ({ value }: TestResponse): string | undefined => value?.error?.code
-const service = (name: string, file = unitFile(), replicas = 1): ServiceRecord => ({
+const service = (name: string, file = unitFile(), replicas = 1): ServiceSpec => ({
   name,
   file,
   replicas,
@@ -25,7 +25,7 @@ const withSecret = (name: string): string => unitFile(`--secret ${name} busybox 
 const deploy = (
   { ask }: Client,
   basedOn: number,
-  services: readonly ServiceRecord[],
+  services: readonly ServiceSpec[],
   project = 'shop',
 ): Promise<TestResponse> =>
   ask('PUT', `/v1/projects/${project}`, { services, basedOn, start: services.map((s) => s.name) })
@@ -64,7 +64,7 @@ async function clientWith(
 t.test('a deployment changes only the units that differ, and keeps five revisions', async (t) => {
   const node = await makeNode()
   await deploy(node, 0, [service('db'), service('old'), service('web')])
-  const web = (n: number): ServiceRecord => service('web', unitFile(`busybox echo ${n}`), 2)
+  const web = (n: number): ServiceSpec => service('web', unitFile(`busybox echo ${n}`), 2)
   t.match((await deploy(node, 1, [service('db'), web(2)])).value, {
     number: 2,
     units: [
@@ -128,7 +128,7 @@ t.test('a project with a canary also reserves the port of its non-canary replica
   const node = await makeNode()
   const withPort = (port: number): string =>
     unitFile('busybox', `[X-Fleet]\nOverlayNetwork=net\nServicePort=${port}:80\n`)
-  const withCanary = (port: number): ServiceRecord => ({
+  const withCanary = (port: number): ServiceSpec => ({
     ...service('web', withPort(port), 2),
     canary: { replicas: 1, otherFile: withPort(8080) },
   })

@@ -154,7 +154,7 @@ function groupReasons({ machines, isPlaced, unit }: WhyResponse): PlacementReaso
 
 /** The Compose service whose unit or template has this name. */
 function projectOf(source: PageSource, name: string): ProjectService | undefined {
-  for (const { name: project, revisions } of source.live.projects.values) {
+  for (const { name: project, history: revisions } of source.live.projects.values) {
     if (!name.startsWith(`${project}-`)) continue
     const { value: current } = source.getCached<RevisionResponse>({
       url: '/v1/projects/:name/revision',
@@ -172,9 +172,10 @@ function projectOf(source: PageSource, name: string): ProjectService | undefined
       service: service.name,
       replicas: service.replicas,
       replicasMax: isLimitedToOneReplica(service) ? 1 : projectUnitsMax,
-      revisions: revisions
-        .toReversed()
-        .map(({ number, createdMs, rollbackCause = '' }) => ({ number, createdMs, rollbackCause })),
+      revisions: revisions.toReversed().map(({ number, createdMs, failure }) => {
+        const rollbackCause = failure ? `${failure.unit} has failed: ${failure.reason}` : ''
+        return { number, createdMs, rollbackCause }
+      }),
     }
   }
   return undefined

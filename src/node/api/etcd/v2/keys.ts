@@ -2,7 +2,6 @@
 import { isJangadaError, type JangadaError } from '../../../../base/errors.ts'
 import type { Revision } from '../../../../base/ids.ts'
 import { TimeSlices } from '../../../../ports/time-slices.ts'
-import { timeSlicedReader } from '../../../cluster-state/cluster-records.ts'
 import type { StoreContext } from '../../context.ts'
 import type { AuthorizedRequest, HttpResponse } from '../exchange.ts'
 import { timeoutError, V2Error } from './errors.ts'
@@ -12,6 +11,7 @@ import { type KeysRequest, parseKeysRequest } from './request.ts'
 import { Tree } from './tree.ts'
 import { firstRevisionOfWait, Waits } from './wait.ts'
 import { type Outcome, Writer } from './writer.ts'
+import { timeSlicedReader } from '../../../cluster-state/record-access.ts'
 
 export class Keys {
   readonly #context: StoreContext

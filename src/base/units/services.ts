@@ -1,0 +1,20 @@
+/** The names of services, and the versions of their units. */
+
+/** The instances of a template form one service, which has the template's name. Any other unit is its own service. */
+export const serviceOf = (unit: string): string => unit.replace(/@.*\./s, '@.')
+
+/** The units of a service of a project, sorted by number. */
+export const replicaNames = (service: string, replicas: number | 'global'): readonly string[] =>
+  replicas === 'global'
+    ? [service]
+    : Array.from({ length: replicas }, (_, at) => service.replace('@', `@${at + 1}`))
+
+/** Sorts `web@2.service` before `web@10.service`. */
+export const byInstance = (a: string, b: string): number =>
+  a.length - b.length || (a < b ? -1 : a > b ? 1 : 0)
+
+/** The pointer that applies on `machine`. It differs from the unit's own only while a global unit is being updated. */
+export const pointerOn = <Unit, Behind extends { readonly machines: readonly string[] }>(
+  unit: Unit & { readonly behind?: readonly Behind[] },
+  machine: string,
+): Unit | Behind => unit.behind?.find(({ machines }) => machines.includes(machine)) ?? unit

@@ -1,0 +1,131 @@
+/**
+ * `DependsOn=` between services: what a unit waits for before it starts, and the reverse order in which a project stops.
+ * Source: `depends_on` in the Compose specification. `core/reconcile/start-conditions.ts` keeps the order on one
+ * machine without a leader, as after a reboot.
+ */
+import type { StartCondition } from '../../base/units/placement-rules.ts'
+import { serviceOf } from '../../base/units/services.ts'
+import { isLaunched, type Replica } from './replicas.ts'
+import type { RolloutRules } from './types.ts'
+
+export interface DependencyWait {
+  /** For example `waits until db@1.service is healthy`. */
+  readonly reason: string
+  /** Only a user can end the wait. */
+  readonly needsUser: boolean
+}
+
+const goals = {
+  started: 'has started',
+  healthy: 'is healthy',
+  completed: 'has completed successfully',
+} as const
+
+/** Checks conditions against one state of the cluster, and caches each result. */
+export class Dependencies {
+  readonly #replicasOf: (service: string) => readonly Replica[]
+  readonly #results = new Map<string, DependencyWait | undefined>()
+
+  constructor(replicasOf: (service: string) => readonly Replica[]) {
+    this.#replicasOf = replicasOf
+  }
+
+  /**
+   * The first unmet condition. An `update` waits for the new version of each dependency. A first `start` accepts the old
+   * version of a dependency that is in the middle of a rolling update, because that update may be paused.
+   */
+  waitOf(rules: RolloutRules, purpose: 'update' | 'start'): DependencyWait | undefined {
+    for (const condition of rules.startConditions) {
+      const key = `${condition.unit} ${condition.kind} ${purpose} ${rules.isOrderedAcrossMachines}`
+      if (!this.#results.has(key)) this.#results.set(key, this.#check(condition, rules, purpose))
+      const wait = this.#results.get(key)
+      if (wait !== undefined) return wait
+    }
+    return undefined
+  }
+
+  #check(
+    { unit: name, kind }: StartCondition,
+    { isOrderedAcrossMachines }: RolloutRules,
+    purpose: 'update' | 'start',
+  ): DependencyWait | undefined {
+    const service = serviceOf(name)
+    const others = this.#replicasOf(service).filter(
+      (each) => isLaunched(each) && (name === service || each.unit.name === name),
+    )
+    if (others.length === 0)
+      return { reason: `needs ${name}, which is not launched`, needsUser: true }
+    const isRolling =
+      others.some(({ turn, change }) => turn !== undefined && change === undefined) &&
+      others.some(({ change, servesOn }) => change !== undefined && servesOn !== undefined)
+    if (purpose === 'start' && kind !== 'completed' && isRolling) return undefined
+    // A global unit meets a condition if it does so on any machine.
+    const met = new Set(
+      others.flatMap((each) => (hasReached(each, kind, isOrderedAcrossMachines) ? each.unit : [])),
+    )
+    const unmet = others.find(({ unit }) => !met.has(unit))
+    return unmet && waitFor(unmet, kind)
+  }
+}
+
+function hasReached(
+  { change, condition, unit, hasRestarted }: Replica,
+  kind: StartCondition['kind'],
+  isAcrossMachines: boolean,
+): boolean {
+  if (change !== undefined) return false
+  if (kind === 'healthy') return condition.kind === 'ready' && condition.hasHealthCheck
+  // Units on one machine lose it together, so there an exit counts before the store has recorded it.
+  if (kind === 'completed')
+    return condition.kind === 'completed' || (condition.kind === 'exited' && !isAcrossMachines)
+  const hasRun = unit.ended !== undefined || hasRestarted
+  if (condition.kind === 'starting') return hasRun || condition.isRunning === true
+  return hasRun || (condition.kind !== 'unplaced' && condition.kind !== 'failed')
+}
+
+function waitFor(
+  { unit, condition, change }: Replica,
+  kind: StartCondition['kind'],
+): DependencyWait {
+  const reason = `waits until ${unit.name} ${goals[kind]}`
+  if (change !== undefined) return { reason, needsUser: false }
+  if (unit.ended !== undefined) {
+    const hint = `but that unit has ended. Next: run "jangada start ${unit.name}"`
+    return { reason: `${reason}, ${hint}`, needsUser: true }
+  }
+  return kind === 'healthy' && condition.kind === 'ready'
+    ? { reason: `${reason}, but that unit has no health check`, needsUser: true }
+    : { reason, needsUser: false }
+}
+
+/** A service of the same project. */
+export interface Sibling {
+  readonly name: string
+  readonly startConditions: readonly StartCondition[]
+  /** It was asked to stop, and may still have a container. */
+  readonly isStopping: boolean
+}
+
+/** A service that must stop before `name`, because it depends on `name`, directly or through other services. */
+export function findStoppingDependent(
+  name: string,
+  siblings: readonly Sibling[],
+): string | undefined {
+  const dependents = dependentsOf(name, siblings)
+  // A Compose file has no cycle, but updating its services one at a time can create one.
+  return siblings.find(
+    (each) =>
+      each.isStopping && dependents.has(each.name) && !dependentsOf(each.name, siblings).has(name),
+  )?.name
+}
+
+/** Includes `name` itself. */
+function dependentsOf(name: string, siblings: readonly Sibling[]): ReadonlySet<string> {
+  const found = new Set([name])
+  // The loop also visits the services that it adds.
+  for (const service of found) {
+    for (const each of siblings)
+      if (each.startConditions.some(({ unit }) => serviceOf(unit) === service)) found.add(each.name)
+  }
+  return found
+}

@@ -1,0 +1,74 @@
+/** The histories of projects and of other services. A rollback adds an entry that points to earlier revisions. */
+import { JangadaError } from '../../base/errors.ts'
+import type { HistoryEntry, Outcome, ServiceStatus } from '../records/schemas/service.ts'
+
+/** A service's status, and the revision that an entry gave the service. */
+export interface Progress {
+  readonly revision: string
+  readonly status: ServiceStatus | undefined
+}
+
+/** The outcome of the current entry. A revision with which its service has once been ready has succeeded for good. */
+export function outcomeOf(services: readonly Progress[]): Outcome {
+  const open = services.filter(
+    ({ revision, status }) =>
+      status?.stable !== revision || status.counts.updated < status.counts.wanted,
+  )
+  const failed = open.find(
+    ({ status }) => status?.phase === 'paused' || status?.phase === 'blocked',
+  )
+  const { unit, reason } = failed?.status?.waitsFor ?? {}
+  if (failed !== undefined) return { kind: 'failed', reason: `${unit}: ${reason}`.slice(0, 1024) }
+  const isIdle = open.every(({ status }) => status?.phase === 'stopped')
+  return { kind: isIdle && open.length < services.length ? 'succeeded' : 'unfinished' }
+}
+
+/** Returns the history with `entry` at its end, and with the outcome of the entry before it. */
+export function withEntry<Entry extends HistoryEntry>(
+  history: readonly Entry[],
+  entry: Entry,
+  previousOutcome: Outcome,
+  length: number,
+): Entry[] {
+  const { failure } = entry
+  const outcome: Outcome = failure
+    ? { kind: 'failed', reason: `${failure.unit}: ${failure.reason}`.slice(0, 1024) }
+    : previousOutcome
+  const earlier = history.map((each) => (each === history.at(-1) ? { ...each, outcome } : each))
+  return [...earlier, entry].slice(-length)
+}
+
+export interface RollbackRequest {
+  /** The number of the entry to restore. The default is the one before the current one. */
+  readonly to?: number
+  /** The request is refused unless this is the number of the current entry. */
+  readonly basedOn?: number
+}
+
+/** `what` and `command` are for messages. Throws JGD_CONFLICT or JGD_NOT_FOUND. */
+export function chooseEntry<Entry extends HistoryEntry>(
+  history: readonly Entry[],
+  { to, basedOn }: RollbackRequest,
+  { what, command }: { readonly what: string; readonly command: (verb: string) => string },
+): Entry {
+  const { number: current = 0, cause } = history.at(-1) ?? {}
+  const hint = `to list the revisions: ${command('history')}`
+  if (basedOn !== undefined && basedOn !== current)
+    throw new JangadaError('JGD_CONFLICT', `somebody else has changed ${what} meanwhile`, { hint })
+  if (to === undefined && cause === 'automatic-rollback') {
+    const message = `revision ${current - 1} of ${what} has failed, and the cluster has already rolled it back`
+    throw new JangadaError('JGD_CONFLICT', message, {
+      hint: `to restore a revision anyway: ${command('rollback')} --to NUMBER`,
+    })
+  }
+  const entry = history.find(({ number }) => number === (to ?? current - 1))
+  if (entry !== undefined) return entry
+  const missing = to === undefined ? 'earlier revision' : `revision ${to}`
+  throw new JangadaError('JGD_NOT_FOUND', `${what} has no ${missing}`, { hint })
+}
+
+/** The most frequent item. In a tie, the first wins. */
+export function mostCommon<T>(items: readonly T[]): T | undefined {
+  const groups = [...Map.groupBy(items, (item) => item)]
+  return groups.toSorted(([, a], [, b]) => b.length - a.length)[0]?.[0]
+}

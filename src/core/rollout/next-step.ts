@@ -1,0 +1,283 @@
+/**
+ * Decides the next step of one service: which units are created, started, stopped, updated and deleted, and what its
+ * status is. Updates, restarts, changed secrets, canaries, rollbacks, scaling and ordered stops all pass through here.
+ * `docs/services.md` describes the model, and `test/core/rollout/testdata` has its cases.
+ */
+import { sameJson } from '../../base/encoding/same-json.ts'
+import { pointerOn, replicaNames } from '../../base/units/services.ts'
+import type { CountedService, ServiceStatus } from '../records/schemas/service.ts'
+import type { Pointer, StoredUnit, Turn } from '../records/schemas/unit.ts'
+import { mayRun } from './condition.ts'
+import {
+  type Dependencies,
+  type DependencyWait,
+  findStoppingDependent,
+  type Sibling,
+} from './dependencies.ts'
+import { pointerOf, pointerTo, versionOf, versionOfReplica, withPointer } from './pointer.ts'
+import { isLaunched, type Replica } from './replicas.ts'
+import { failureOf, statusOf } from './status.ts'
+import { Stopwatch } from './stopwatch.ts'
+import { chooseMoves, firstTurn, hasPassed, isTrialOpen } from './turns.ts'
+import type { Observations, RolloutRules, ServiceSituation, UnitSituation } from './types.ts'
+
+/** A stop waits at most this long for the services that must stop first, plus its own grace period. */
+const stopOrderMsMax = 300_000
+
+export interface StepInput {
+  readonly service: ServiceSituation
+  /** The result of `replicasOf`. */
+  readonly replicas: readonly Replica[]
+  readonly dependencies: Dependencies
+  /** The services of the same project, including this one. */
+  readonly siblings: () => readonly Sibling[]
+  readonly observations: Observations
+  readonly nowMs: number
+  readonly wallMs: number
+}
+
+export interface UnitWrite {
+  readonly name: string
+  /** Undefined deletes the unit. */
+  readonly record: StoredUnit | undefined
+  /** Delete the unit's crash record, so that the unit is tried again. */
+  readonly forgetsCrashes: boolean
+}
+
+export interface Step {
+  /** Deletions come first. Write them before `status`. */
+  readonly writes: readonly UnitWrite[]
+  /** Undefined if nothing is left of the service. Its status is then deleted, and its record if it was removed. */
+  readonly status: ServiceStatus | undefined
+  /** A new container has failed, and its file has `UpdateFailureAction=rollback`. */
+  readonly failure: UpdateFailure | undefined
+  /** Pass these to the next step. */
+  readonly observations: Observations
+  /** The time of the next step, unless a record changes earlier. */
+  readonly wakeAtMs: number | undefined
+}
+
+export interface UpdateFailure {
+  readonly unit: string
+  readonly revision: string
+  readonly reason: string
+}
+
+/** Yields after each unit. */
+export function* nextStep(input: StepInput): Generator<undefined, Step> {
+  const { service, replicas } = input
+  const { record, status: previous } = service
+  const watch = new Stopwatch(input.observations, input.nowMs)
+  const counted = record?.kind === 'counted' ? record : undefined
+  const isRequested = counted !== undefined && counted.request !== previous?.applied
+  const stoppingDependent = isRequested ? findStopBlocker(input, counted, watch) : undefined
+  const request = isRequested && stoppingDependent === undefined ? counted : undefined
+  const created = counted === undefined ? [] : yield* createUnits(input, counted)
+  const moves = chooseMoves({
+    ...{ service, watch, replicas: counted?.desired === 'removed' ? [] : replicas },
+    created: created.filter(({ record: unit }) => unit?.desired === 'launched').length,
+    waitsForDependency: ({ rules }) => dependencyWait(input, rules, 'update') !== undefined,
+    isAwaited: () => isAwaited(input),
+  })
+  const byUnit = Map.groupBy(replicas, ({ unit }) => unit.name)
+  const [deleted, changed]: [UnitWrite[], UnitWrite[]] = [[], []]
+  let isChanging = created.length + moves.size > 0
+  for (const situation of service.units) {
+    const { name, record: unit } = situation
+    const own = byUnit.get(name)
+    if (unit === undefined) continue
+    if (own === undefined || (stoppingDependent === undefined && isRemovable(counted, situation))) {
+      deleted.push({ name, record: undefined, forgetsCrashes: true })
+      continue
+    }
+    const updated = withTurns(situation, own, moves, watch)
+    const next = withHold(input, own, request ? withRequest(updated, request) : updated)
+    const forgetsCrashes = situation.crash !== undefined && (!!request || next.hash !== unit.hash)
+    if (forgetsCrashes || !isSameUnit(next, unit))
+      changed.push({ name, record: next, forgetsCrashes })
+    isChanging ||= next.desired !== unit.desired || next.ended !== unit.ended || forgetsCrashes
+    yield undefined
+  }
+  const status = statusOf({
+    ...{ service, replicas, stoppingDependent, watch, isChanging },
+    applied: request?.request ?? previous?.applied ?? 0,
+    dependencyWaitOf: ({ unit, change, rules }) =>
+      change === undefined && unit.hold === undefined
+        ? undefined
+        : dependencyWait(input, rules, change === undefined ? 'start' : 'update'),
+  })
+  const isEmpty = status.phase === 'stopped' && service.units.every((each) => !each.record)
+  const isQuiet = status.phase === 'ready' && replicas.every(({ turn }) => turn === undefined)
+  return {
+    writes: [...deleted, ...changed, ...created],
+    status: isEmpty && (counted?.desired ?? 'removed') === 'removed' ? undefined : status,
+    failure: findFailure(replicas),
+    observations: isQuiet ? new Map() : watch.observations,
+    wakeAtMs: watch.wakeAtMs,
+  }
+}
+
+function findStopBlocker(
+  { siblings }: StepInput,
+  { name, desired, request, stopGraceMs = 0 }: CountedService,
+  watch: Stopwatch,
+): string | undefined {
+  const dependent = desired === 'launched' ? undefined : findStoppingDependent(name, siblings())
+  if (dependent === undefined) return undefined
+  return watch.hasLasted(`stop ${request}`, stopOrderMsMax + stopGraceMs) ? undefined : dependent
+}
+
+/** A deleted unit has no record that could hold a grace period. So a unit with one is stopped first. */
+const isRemovable = (service: CountedService | undefined, { record, copies }: UnitSituation) =>
+  service?.desired === 'removed' &&
+  (service.stopGraceMs === undefined || (record?.desired !== 'launched' && !copies.some(mayRun)))
+
+const isAwaited = ({ service, siblings }: StepInput): boolean =>
+  siblings().some(({ startConditions }) =>
+    startConditions.some(({ unit, kind }) => unit === service.name && kind === 'completed'),
+  )
+
+/** The leader keeps the order of a project, and that of `OrderScope=cluster`. Any other order is the agent's job. */
+const dependencyWait = (
+  { service, dependencies }: StepInput,
+  rules: RolloutRules,
+  purpose: 'update' | 'start',
+): DependencyWait | undefined =>
+  service.record?.kind === 'counted' || rules.isOrderedAcrossMachines
+    ? dependencies.waitOf(rules, purpose)
+    : undefined
+
+/** While a new version has not proved itself, a new replica gets the version of one that serves. */
+function* createUnits(
+  input: StepInput,
+  counted: CountedService,
+): Generator<undefined, UnitWrite[]> {
+  const { service, replicas, wallMs } = input
+  const { desired, restartRequests } = counted
+  if (desired === 'removed') return []
+  const existing = new Set(replicas.map(({ unit }) => unit.name))
+  const proven = isTrialOpen(replicas)
+    ? replicas.find(({ change, servesOn }) => change === 'file' && servesOn !== undefined)
+    : undefined
+  const writes: UnitWrite[] = []
+  for (const name of replicaNames(service.name, counted.replicas)) {
+    if (existing.has(name)) continue
+    const version = proven?.pointer ?? versionOfReplica(counted, name)
+    const rules = service.rulesOf(name, version.revision)
+    const secrets = rules.secrets.map((each) => [each, service.restartVersionOf(each)] as const)
+    const pointer = pointerTo(version, restartRequests, secrets)
+    const turn = proven === undefined ? firstTurn(rules) : undefined
+    const hold = desired === 'launched' ? dependencyWait(input, rules, 'start')?.reason : undefined
+    const unit = withPointer({ name, desired, submittedMs: wallMs }, pointer)
+    const record = { ...unit, ...(turn && { turn }), ...(hold !== undefined && { hold }) }
+    writes.push({ name, record, forgetsCrashes: false })
+    yield undefined
+  }
+  return writes
+}
+
+/** Returns the unit after `moves`, and without the turns that have passed. `own` has at least one replica. */
+function withTurns(
+  { record, lostMachines }: UnitSituation,
+  own: readonly Replica[],
+  moves: ReadonlyMap<Replica, Turn | undefined>,
+  watch: Stopwatch,
+): StoredUnit {
+  const [{ unit, wanted }] = own as [Replica]
+  const moved = own.filter((each) => moves.has(each))
+  const waiting = own.filter((each) => each.change !== undefined && !moves.has(each))
+  const isSameVersion = unit.revision === wanted.revision && unit.restart === wanted.restart
+  const isMoved = moved.length > 0 || (waiting.length === 0 && !isSameVersion)
+  const { next: _next, turn: _turn, behind: _behind, stopGraceMs, ...kept } = record ?? unit
+  const base: StoredUnit = isMoved ? withPointer(unit, wanted) : kept
+  const inTurn = own.flatMap((each) => {
+    if (moves.has(each)) return moves.get(each) ? each : []
+    const isOver = each.turn === undefined || hasPassed(each, each.turn, watch)
+    return isOver || (isMoved && each.change !== undefined) ? [] : each
+  })
+  const { machines: _machines, ...turn } = moves.get(moved[0] as Replica) ?? unit.turn ?? noTurn
+  const machines = inTurn.flatMap(({ machine }) => machine ?? [])
+  const isOpen = waiting.length + inTurn.length > 0
+  const behind = groupByPointer(base.hash, [
+    ...own.flatMap((each) => (each.machine === undefined || moves.has(each) ? [] : each)),
+    ...(isOpen && own[0]?.machine !== undefined ? lostMachines : []).map((machine) => ({
+      machine,
+      pointer: pointerOf(pointerOn(unit, machine)),
+    })),
+  ])
+  const isRestarting = own.some((each) => each.change ?? each.condition.kind === 'starting')
+  const isAsked = !isMoved && unit.revision !== wanted.revision && own[0]?.isNamed === true
+  return {
+    ...base,
+    ...(!isMoved && waiting.length === 0 && wanted.secrets && { secrets: wanted.secrets }),
+    ...(stopGraceMs !== undefined &&
+      (unit.desired !== 'launched' || isRestarting) && { stopGraceMs }),
+    ...(isAsked && { next: versionOf(wanted) }),
+    ...(inTurn.length > 0 && { turn: { ...turn, ...(machines.length > 0 && { machines }) } }),
+    ...(behind.length > 0 && { behind }),
+  }
+}
+
+const noTurn: Turn = { delayMs: 0, monitorMs: 0 }
+
+/** Leaves out the machines whose pointers have `hash`. */
+function groupByPointer(
+  hash: string,
+  all: readonly { readonly machine: string | undefined; readonly pointer: Pointer }[],
+): NonNullable<StoredUnit['behind']> {
+  const groups = Map.groupBy(all, ({ pointer }) => pointer.hash)
+  groups.delete(hash)
+  return Array.from(groups.values(), (group) => ({
+    ...(group[0]?.pointer as Pointer),
+    machines: group.flatMap(({ machine }) => machine ?? []).toSorted(),
+  }))
+}
+
+/** A unit that has completed, such as a migration, does not run again at a start. A unit that has failed does. */
+function withRequest(unit: StoredUnit, request: CountedService): StoredUnit {
+  const desired = request.desired === 'launched' ? 'launched' : 'loaded'
+  const { ended, stopGraceMs: earlierGraceMs, ...rest } = unit
+  const isSame = desired === unit.desired
+  const stopGraceMs = request.stopGraceMs ?? (isSame ? earlierGraceMs : undefined)
+  return {
+    ...rest,
+    desired,
+    ...(isSame && ended?.active === 'inactive' && { ended }),
+    ...(stopGraceMs !== undefined && { stopGraceMs }),
+  }
+}
+
+/** Holds back a unit that is about to start, until its dependencies are met. */
+function withHold(input: StepInput, own: readonly Replica[], next: StoredUnit): StoredUnit {
+  const [{ unit }] = own as [Replica]
+  const { hold: _hold, ...released } = next
+  const isNewStart =
+    unit.hold !== undefined || unit.desired !== 'launched' || next.hash !== unit.hash
+  if (next.desired !== 'launched' || !isNewStart) return released
+  const rules = input.service.rulesOf(unit.name, next.revision ?? '')
+  const hold = dependencyWait(input, rules, 'start')?.reason
+  return hold === undefined ? released : { ...released, hold }
+}
+
+/** Ignores the order of fields, and the file that `unit` may have been read with. */
+function isSameUnit(a: StoredUnit, b: StoredUnit): boolean {
+  const keys = new Set([...Object.keys(a), ...Object.keys(b)] as (keyof StoredUnit)[])
+  return keys
+    .values()
+    .every((key) => key === 'file' || a[key] === b[key] || sameJson(a[key], b[key]))
+}
+
+/** As in Swarm, a single failure of a new container fails the update. */
+function findFailure(replicas: readonly Replica[]): UpdateFailure | undefined {
+  for (const replica of replicas) {
+    const { unit, turn, pointer, change, rules, condition, hasRestarted } = replica
+    const isUpdated = turn?.from !== undefined && turn.from !== pointer.revision && !change
+    if (!isUpdated || !isLaunched(replica) || rules.update?.rollsBack !== true) continue
+    const restart = `its container has ended and was started again (jangada logs --previous ${unit.name})`
+    const reason =
+      failureOf(replica) ??
+      (condition.kind === 'crashing' ? condition.reason : hasRestarted ? restart : undefined)
+    if (reason !== undefined) return { unit: unit.name, revision: pointer.revision, reason }
+  }
+  return undefined
+}

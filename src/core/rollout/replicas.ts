@@ -1,0 +1,130 @@
+/** The replicas of a service: what each one runs, what it should run, and how it is doing. */
+import { hasHealthyContainer } from '../../base/units/serving.ts'
+import { pointerOn, replicaNames } from '../../base/units/services.ts'
+import type { Pointer, StoredUnit, Turn } from '../records/schemas/unit.ts'
+import { type Condition, conditionOf } from './condition.ts'
+import { pointerOf, pointerTo, wantedRestart, wantedVersion } from './pointer.ts'
+import type { Copy, RolloutRules, ServiceSituation, UnitSituation } from './types.ts'
+
+/** A unit, or a global unit on one of its machines. */
+export interface Replica {
+  readonly unit: StoredUnit
+  /** Only for a global unit that is placed. */
+  readonly machine: string | undefined
+  readonly pointer: Pointer
+  readonly wanted: Pointer
+  /** Why `wanted` needs a new container. Undefined if the replica is up to date. */
+  readonly change: 'file' | 'restart' | 'secret' | undefined
+  /** The rules of the wanted revision. */
+  readonly rules: RolloutRules
+  readonly turn: Turn | undefined
+  /** The condition of the container for `pointer`. */
+  readonly condition: Condition
+  /** A machine on which a healthy container of any revision runs. */
+  readonly servesOn: string | undefined
+  /** The container for `pointer` has ended at least once, and was started again. */
+  readonly hasRestarted: boolean
+  /** The new file must run on another machine, and the old container still runs. */
+  readonly isDisplaced: boolean
+  /** The unit belongs to no project. */
+  readonly isNamed: boolean
+}
+
+/**
+ * Returns the replicas in the order of their units, without the units that scaling down removes. Yields after each unit,
+ * whose file may have to be parsed.
+ */
+export function* replicasOf(service: ServiceSituation): Generator<undefined, readonly Replica[]> {
+  const { name, record } = service
+  const wanted = record?.kind === 'counted' && new Set(replicaNames(name, record.replicas))
+  const replicas: Replica[] = []
+  for (const unit of service.units) {
+    if (unit.record === undefined || (wanted && !wanted.has(unit.name))) continue
+    for (const replica of replicasOfUnit(service, unit, unit.record)) replicas.push(replica)
+    yield undefined
+  }
+  if (!replicas.some(({ change }) => change === 'secret')) return replicas
+  const isServing = replicas.some(({ servesOn }) => servesOn !== undefined)
+  const skipped = new Set(
+    replicas.flatMap((each) =>
+      each.change === 'secret' && ignoresSecrets(each, replicas.length, isServing) ? each.unit : [],
+    ),
+  )
+  // These units note the secrets' new versions, but keep their hash. They get the new values when they next start.
+  return replicas.map((each) =>
+    skipped.has(each.unit) && each.change === 'secret'
+      ? { ...each, change: undefined, wanted: { ...each.wanted, hash: each.pointer.hash } }
+      : each,
+  )
+}
+
+/** Whether a restart for a changed secret would throw work away, or do finished work again. */
+export function ignoresSecrets(
+  { unit, rules, condition, turn }: Replica,
+  replicaCount: number,
+  isServiceServing: boolean,
+): boolean {
+  if (unit.desired !== 'launched') return false
+  if (rules.task === 'one-off' || (rules.task === 'job-mode' && replicaCount > 1)) return true
+  // A wrong value may have ended the replica in its turn. It must try the next value first.
+  if (turn?.mustRun === true && replicaCount > 1) return false
+  if (condition.kind === 'exited' || condition.kind === 'completed') return true
+  return unit.ended !== undefined && !isServiceServing
+}
+
+function replicasOfUnit(
+  service: ServiceSituation,
+  { copies, crash, lostMachines }: UnitSituation,
+  unit: StoredUnit,
+): Replica[] {
+  const wanted = wantedPointer(service, unit)
+  const rules = service.rulesOf(unit.name, wanted.revision)
+  const placed = copies.filter(({ placement }) => placement !== undefined)
+  const replicaOn = (machine: string | undefined, own: readonly Copy[]): Replica => {
+    const pointer = pointerOf(machine === undefined ? unit : pointerOn(unit, machine))
+    const { hash } = pointer
+    const placement = machine === undefined ? undefined : own[0]?.placement
+    const ended = unit.ended ?? (placement?.hash === hash ? placement.ended : undefined)
+    const isOnLostMachine = lostMachines.length > 0
+    const hasTurn = machine === undefined || (unit.turn?.machines?.includes(machine) ?? true)
+    return {
+      ...{ unit, machine, pointer, wanted, rules, change: changeBetween(pointer, wanted) },
+      turn: hasTurn ? unit.turn : undefined,
+      condition: conditionOf({ hash, ended, crash, copies: own, isOnLostMachine }),
+      servesOn: own.find(({ state }) => state !== undefined && hasHealthyContainer(state))?.machine,
+      hasRestarted: own.some(({ state }) => state?.hash === hash && state.restarts > 0),
+      isDisplaced: own.some((copy) => copy.placement?.displaced === true),
+      isNamed: service.record?.kind !== 'counted',
+    }
+  }
+  const isGlobal = rules.isGlobal && service.rulesOf(unit.name, unit.revision ?? '').isGlobal
+  return isGlobal && placed.length > 0
+    ? placed.map((copy) => replicaOn(copy.machine, [copy]))
+    : [replicaOn(undefined, placed)]
+}
+
+function wantedPointer(service: ServiceSituation, unit: StoredUnit): Pointer {
+  const version = wantedVersion(service.record, unit)
+  const secrets = service
+    .rulesOf(unit.name, version.revision)
+    // Removing a secret restarts nothing.
+    .secrets.map((name) => [name, service.restartVersionOf(name) ?? unit.secrets?.[name]] as const)
+  return pointerTo(version, wantedRestart(service.record, unit), secrets)
+}
+
+function changeBetween(pointer: Pointer, wanted: Pointer): Replica['change'] {
+  if (pointer.revision !== wanted.revision) return 'file'
+  if (pointer.restart !== wanted.restart) return 'restart'
+  const secrets = Object.entries(wanted.secrets ?? {})
+  return secrets.some(([name, at]) => pointer.secrets?.[name] !== at) ? 'secret' : undefined
+}
+
+export const isLaunched = ({ unit }: Replica): boolean => unit.desired === 'launched'
+
+/** Whether the container has exited with 0, and was allowed to. */
+export const hasFinished = ({ condition, turn }: Replica): boolean =>
+  (condition.kind === 'completed' || condition.kind === 'exited') && turn?.mustRun !== true
+
+/** Whether the replica does its job: it serves, or has finished its work. */
+export const isUp = (replica: Replica): boolean =>
+  replica.servesOn !== undefined || replica.condition.kind === 'ready' || hasFinished(replica)

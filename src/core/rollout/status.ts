@@ -1,0 +1,159 @@
+/** Judges how far a service is. The command line, the dashboard and the alerts show this status, and judge nothing. */
+import { cutText } from '../../base/text/text.ts'
+import type { ServiceStatus } from '../records/schemas/service.ts'
+import { mayRun } from './condition.ts'
+import type { DependencyWait } from './dependencies.ts'
+import { hasFinished, isLaunched, isUp, type Replica } from './replicas.ts'
+import type { Stopwatch } from './stopwatch.ts'
+import { isReadyFor, steadyMs } from './turns.ts'
+import type { ServiceSituation } from './types.ts'
+
+type Wait = NonNullable<ServiceStatus['waitsFor']>
+
+/** How long a problem must last before the status reports it. The scheduler places a unit within milliseconds. */
+const problemMs = { failure: steadyMs, machine: 2000, dependency: 2000 } as const
+/** The store does not record the end of every unit, for example of a host unit. An exit counts after this time anyway. */
+const exitMs = 5000
+const reasonMax = 1024
+
+export interface StatusInput {
+  readonly service: ServiceSituation
+  readonly replicas: readonly Replica[]
+  /** The step creates, starts, stops or moves units, so `replicas` is about to be outdated. */
+  readonly isChanging: boolean
+  readonly applied: number
+  /** A service that must stop before this one. */
+  readonly stoppingDependent: string | undefined
+  readonly dependencyWaitOf: (replica: Replica) => DependencyWait | undefined
+  readonly watch: Stopwatch
+}
+
+export function statusOf(input: StatusInput): ServiceStatus {
+  const { name, observed, status: previous } = input.service
+  const launched = input.replicas.filter(isLaunched)
+  const { phase, waitsFor } = judge(input, launched)
+  const revisions = new Set(launched.map(({ pointer }) => pointer.revision))
+  const stable = phase === 'ready' && revisions.size === 1 ? [...revisions][0] : previous?.stable
+  const serving = launched.flatMap(({ servesOn }) => servesOn ?? [])
+  const onlyMachine = serving.length > 1 && new Set(serving).size === 1 ? serving[0] : undefined
+  return {
+    ...{ v: 1, service: name, observed, applied: input.applied, phase },
+    counts: {
+      wanted: launched.length,
+      updated: launched.filter(({ change }) => change === undefined).length,
+      ready: launched.filter(isUp).length,
+    },
+    ...(waitsFor && { waitsFor: { ...waitsFor, reason: cutText(waitsFor.reason, reasonMax) } }),
+    ...(stable !== undefined && { stable }),
+    ...(onlyMachine !== undefined && { onlyMachine }),
+  }
+}
+
+function judge(
+  input: StatusInput,
+  launched: readonly Replica[],
+): { readonly phase: ServiceStatus['phase']; readonly waitsFor?: Wait | undefined } {
+  const { service, stoppingDependent, isChanging } = input
+  if (stoppingDependent !== undefined) {
+    const reason = `waits until ${stoppingDependent} has stopped`
+    return {
+      phase: 'progressing',
+      waitsFor: { unit: service.name, hash: '', kind: 'stop', reason },
+    }
+  }
+  if (launched.length === 0) {
+    const unit = service.units.find(({ copies }) => copies.some(mayRun))?.name
+    if (unit === undefined) return { phase: isChanging ? 'progressing' : 'stopped' }
+    return {
+      phase: 'progressing',
+      waitsFor: { unit, hash: '', kind: 'stop', reason: 'it is stopping' },
+    }
+  }
+  const waits = launched
+    .filter((each) => !isSettled(each, input))
+    .map((replica) => ({ replica, ...waitOf(replica, input) }))
+    .toSorted((a, b) => rankOf(a) - rankOf(b))
+  const [first] = waits
+  if (first === undefined) return { phase: isChanging ? 'progressing' : 'ready' }
+  if (!first.isProblem) return { phase: 'progressing', waitsFor: first.wait }
+  const isUpdating =
+    first.replica.turn?.from !== undefined || launched.some(({ change }) => change !== undefined)
+  return { phase: isUpdating ? 'paused' : 'blocked', waitsFor: first.wait }
+}
+
+function isSettled(
+  replica: Replica,
+  { service: { status, observed }, watch }: StatusInput,
+): boolean {
+  const { change, condition, turn, unit } = replica
+  if (change !== undefined) return false
+  const wasReady = status?.phase === 'ready' && status.observed === observed
+  if (hasFinished(replica))
+    return (
+      condition.kind === 'completed' || wasReady || watch.hasLasted(`exited ${unit.name}`, exitMs)
+    )
+  return isReadyFor(replica, wasReady ? 0 : Math.max(steadyMs, turn?.monitorMs ?? 0), watch)
+}
+
+interface JudgedWait {
+  readonly wait: Wait
+  /** The wait is not expected to end by itself. */
+  readonly isProblem: boolean
+}
+
+const kindsByRank = ['failure', 'machine', 'start', 'dependency']
+
+/** The cause comes before its effects: a failure before a replica that only waits for its turn. */
+const rankOf = ({ wait, isProblem, replica }: JudgedWait & { readonly replica: Replica }): number =>
+  (isProblem ? 0 : 100) +
+  (replica.change !== undefined && wait.kind === 'start' ? 10 : 0) +
+  kindsByRank.indexOf(wait.kind) -
+  (replica.turn === undefined ? 0 : 0.5)
+
+function waitOf(replica: Replica, input: StatusInput): JudgedWait {
+  const { unit, machine, pointer, change, condition } = replica
+  const { status, observed } = input.service
+  const about = { unit: unit.name, ...(machine !== undefined && { machine }), hash: pointer.hash }
+  const { kind, reason, needsUser } = causeOf(replica, input)
+  const earlier =
+    status?.observed === observed && status.phase !== 'progressing' ? status.waitsFor : undefined
+  const isSame =
+    earlier?.unit === unit.name && earlier.machine === machine && earlier.hash === pointer.hash
+  // A container that fails again and again runs now and then. Its failure stands until it has settled.
+  if (isSame && earlier.kind === 'failure' && change === undefined && condition.kind !== 'failed')
+    return { wait: earlier, isProblem: true }
+  const wait = { ...about, kind, reason }
+  if (kind === 'start' || !needsUser) return { wait, isProblem: false }
+  // The time starts again after a client's request, because the agent may not have seen the request yet.
+  const fact = `${kind} ${unit.name} ${machine} ${pointer.hash} ${observed}`
+  const isProblem =
+    (isSame && earlier.kind === kind) || input.watch.hasLasted(fact, problemMs[kind])
+  return { wait, isProblem }
+}
+
+function causeOf(
+  replica: Replica,
+  { dependencyWaitOf }: StatusInput,
+): DependencyWait & { readonly kind: Exclude<Wait['kind'], 'stop'> } {
+  const { condition, change } = replica
+  if (change === undefined) {
+    const failure = failureOf(replica)
+    if (failure !== undefined) return { kind: 'failure', reason: failure, needsUser: true }
+    if (condition.kind === 'unplaced')
+      return { kind: 'machine', reason: condition.reason, needsUser: true }
+  }
+  const dependencyWait = dependencyWaitOf(replica)
+  if (dependencyWait !== undefined) return { kind: 'dependency', ...dependencyWait }
+  const own = 'reason' in condition ? condition.reason : 'it has only just started'
+  return { kind: 'start', reason: change ? 'it waits for its turn' : own, needsUser: false }
+}
+
+/** Why the replica's container has failed for good, if it has. */
+export function failureOf(replica: Replica): string | undefined {
+  const { condition } = replica
+  if (condition.kind === 'failed') return condition.reason
+  const hasExited = condition.kind === 'exited' || condition.kind === 'completed'
+  return hasExited && !hasFinished(replica)
+    ? 'it has exited with 0, although its earlier version kept running'
+    : undefined
+}

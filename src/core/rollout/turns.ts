@@ -1,0 +1,151 @@
+/**
+ * Decides whose turn it is. Two rules limit a rolling update:
+ * 1. At most `parallelism` replicas have a new version that has not proved itself. So a broken version does not spread,
+ *    whatever happens to the other replicas.
+ * 2. A serving replica stops only while fewer than `parallelism` others are unavailable. Source: `maxUnavailable` of a
+ *    Deployment in Kubernetes.
+ */
+import { defaultUpdateRule, type UpdateRule } from '../../base/units/placement-rules.ts'
+import type { Turn } from '../records/schemas/unit.ts'
+import { hasFinished, isLaunched, isUp, type Replica } from './replicas.ts'
+import type { Stopwatch } from './stopwatch.ts'
+import type { RolloutRules, ServiceSituation } from './types.ts'
+
+/** A container that exits at once is reported as running for a moment. So a state counts only after this time. */
+export const steadyMs = 1000
+
+export const isReadyFor = ({ unit, condition }: Replica, ms: number, watch: Stopwatch): boolean =>
+  condition.kind === 'ready' && watch.hasLasted(`ready ${unit.name} ${condition.run}`, ms)
+
+/** Whether the replica's new container has proved itself, so that its `turn` can be deleted. */
+export const hasPassed = (replica: Replica, { delayMs }: Turn, watch: Stopwatch): boolean =>
+  isReadyFor(replica, Math.max(delayMs, steadyMs), watch) ||
+  (hasFinished(replica) && replica.condition.kind === 'completed')
+
+/** Whether the replica keeps the next one from getting its turn. */
+function holdsTurn(replica: Replica, watch: Stopwatch): boolean {
+  const { turn, rules, change, isDisplaced } = replica
+  if (turn === undefined || hasFinished(replica)) return false
+  // With start-first, the agent has waited for the delay before it reports the new container as ready.
+  const hasWaited = change !== undefined || (rules.update?.startsFirst === true && !isDisplaced)
+  return !isReadyFor(replica, hasWaited ? 0 : turn.delayMs, watch)
+}
+
+/** Whether a replica has the version that it should have, and has not become ready with it. */
+export const isTrialOpen = (replicas: readonly Replica[]): boolean =>
+  replicas.some(
+    (each) =>
+      each.turn !== undefined &&
+      each.change === undefined &&
+      each.condition.kind !== 'ready' &&
+      !hasFinished(each),
+  )
+
+/** The turn of a unit that replaces no container. It delays nothing but the update of other units. */
+export const firstTurn = ({ update }: RolloutRules): Turn | undefined =>
+  update && { delayMs: update.monitorMs, monitorMs: 0 }
+
+export interface TurnInput {
+  readonly service: ServiceSituation
+  readonly replicas: readonly Replica[]
+  /** The number of launched units that this step creates. They count as being in their turn. */
+  readonly created: number
+  readonly waitsForDependency: (replica: Replica) => boolean
+  /** Another service waits for this one to complete. */
+  readonly isAwaited: () => boolean
+  readonly watch: Stopwatch
+}
+
+/** Returns the replicas whose pointers move now, each with its new `turn`. */
+export function chooseMoves(input: TurnInput): ReadonlyMap<Replica, Turn | undefined> {
+  const { service, replicas, created, watch } = input
+  const moves = new Map<Replica, Turn | undefined>()
+  const outdated = replicas.filter(({ change }) => change !== undefined)
+  if (outdated.length === 0) return moves
+  const launched = replicas.filter(isLaunched)
+  const inTurn = new Set(launched.filter((each) => holdsTurn(each, watch)))
+  const unavailable = new Set(launched.filter((each) => inTurn.has(each) || !isUp(each)))
+  const isOpen = isTrialOpen(replicas)
+  for (const replica of outdated.toSorted((a, b) => rankOf(a) - rankOf(b))) {
+    const rule = ruleOf(replica, service, launched.length)
+    const isIdle = (!isLaunched(replica) || hasFinished(replica)) && (!isOpen || rule === undefined)
+    if (!isLaunched(replica)) {
+      if (isIdle) moves.set(replica, firstTurn(replica.rules))
+      continue
+    }
+    const isForced = cannotWait(replica, service)
+    if (!isForced && input.waitsForDependency(replica)) continue
+    const isServing = replica.servesOn !== undefined
+    if (rule === undefined || isIdle || (replica.change === 'restart' && !isServing)) {
+      moves.set(replica, rule && replica.turn ? replica.turn : firstTurn(replica.rules))
+      continue
+    }
+    const mayStop = !isServing || rule.startsFirst || unavailable.size + created < rule.parallelism
+    const hasRoom = inTurn.size + created < rule.parallelism && mayStop
+    if (!isForced && !inTurn.has(replica) && !hasRoom) continue
+    moves.set(replica, turnOf(replica, rule, input))
+    inTurn.add(replica)
+    unavailable.add(replica)
+  }
+  return moves
+}
+
+/**
+ * Replicas in their turn keep it, and those that do not serve cost nothing. A replica without a working machine comes
+ * last, because it would hold its turn until it has one.
+ */
+function rankOf({ turn, condition, servesOn }: Replica): number {
+  if (turn !== undefined) return 0
+  if (condition.kind === 'unplaced') return 4
+  if (servesOn === undefined) return 1
+  return condition.kind === 'ready' ? 2 : 3
+}
+
+/** The rule for the replica's change. Undefined means all replicas at once. */
+function ruleOf(
+  { change, rules: { update } }: Replica,
+  { record }: ServiceSituation,
+  count: number,
+): UpdateRule | undefined {
+  if (change === 'file') return update
+  if (change === 'restart') {
+    // As in Docker Compose, the containers of a project restart together unless the file says otherwise.
+    const oneAtATime = { ...defaultUpdateRule, delayMs: steadyMs, monitorMs: 0 }
+    return update ?? (record?.kind === 'counted' ? undefined : oneAtATime)
+  }
+  // A wrong value of a secret must leave a replica serving.
+  if (update !== undefined && (update.startsFirst || update.parallelism < count)) return update
+  return count > 1 ? { ...(update ?? defaultUpdateRule), parallelism: 1 } : update
+}
+
+/**
+ * Whether the new file can run only after other units have theirs. The engine recreates a network only when no container
+ * uses it. And a group may have no machine for as long as its units have different placement rules.
+ */
+function cannotWait(
+  { unit, pointer, rules, condition }: Replica,
+  service: ServiceSituation,
+): boolean {
+  const old = service.rulesOf(unit.name, pointer.revision)
+  const hasOtherNetwork = Object.entries(rules.networks).some(
+    ([name, settings]) => (old.networks[name] ?? settings) !== settings,
+  )
+  return (
+    hasOtherNetwork ||
+    (condition.kind === 'unplaced' && old.groupPlacement !== rules.groupPlacement)
+  )
+}
+
+function turnOf(
+  { turn, pointer, servesOn, change, rules }: Replica,
+  { delayMs, monitorMs }: UpdateRule,
+  { replicas, isAwaited }: TurnInput,
+): Turn {
+  const isLongRunning =
+    (change === 'file' || (change === 'secret' && replicas.length > 1)) &&
+    (turn?.mustRun ?? servesOn !== undefined) &&
+    rules.task === undefined &&
+    !isAwaited()
+  const from = turn?.from ?? pointer.revision
+  return { from, ...(isLongRunning && { mustRun: true }), delayMs, monitorMs }
+}

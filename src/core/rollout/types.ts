@@ -1,0 +1,59 @@
+/** What the rollout of a service is decided from. `docs/services.md` describes the model. */
+import type { StartCondition, UpdateRule } from '../../base/units/placement-rules.ts'
+import type { Service, ServiceStatus } from '../records/schemas/service.ts'
+import type {
+  CrashRecord,
+  PlacementRecord,
+  StoredUnit,
+  UnitStateRecord,
+} from '../records/schemas/unit.ts'
+
+/** The settings of a revision that its rollout depends on, as they are for one unit. */
+export interface RolloutRules {
+  readonly update: UpdateRule | undefined
+  readonly startConditions: readonly StartCondition[]
+  /** `OrderScope=cluster`. */
+  readonly isOrderedAcrossMachines: boolean
+  readonly isGlobal: boolean
+  /** The container runs to its end once: a one-off container, or a replica of a Compose service in a job mode. */
+  readonly task: 'one-off' | 'job-mode' | undefined
+  readonly secrets: readonly string[]
+  /** The settings of each network that the unit creates, by name. Only their equality matters. */
+  readonly networks: Readonly<Record<string, string>>
+  /** Only for a unit that is placed together with others: its placement rules and needs. Only equality matters. */
+  readonly groupPlacement: string | undefined
+}
+
+/** A unit on one machine that is not lost. At least one of `placement` and `state` is present. */
+export interface Copy {
+  readonly machine: string
+  readonly placement: PlacementRecord | undefined
+  /** Undefined if the agent has not reported on this placement yet. */
+  readonly state: UnitStateRecord | undefined
+}
+
+export interface UnitSituation {
+  readonly name: string
+  /** Undefined for a deleted unit that still has copies. */
+  readonly record: StoredUnit | undefined
+  readonly copies: readonly Copy[]
+  /** The lost machines on which the unit is still placed. */
+  readonly lostMachines: readonly string[]
+  readonly crash: CrashRecord | undefined
+}
+
+export interface ServiceSituation {
+  readonly name: string
+  readonly record: Service | undefined
+  /** The store revision of `record`, or 0. */
+  readonly observed: number
+  readonly status: ServiceStatus | undefined
+  /** Sorted by instance. Without the template, and without instances of jobs. */
+  readonly units: readonly UnitSituation[]
+  readonly rulesOf: (unit: string, revision: string) => RolloutRules
+  /** Undefined if the secret does not exist, or has never asked for a restart. */
+  readonly restartVersionOf: (secret: string) => number | undefined
+}
+
+/** When the controller first saw each fact, on its monotonic clock. A new leader starts with an empty map. */
+export type Observations = ReadonlyMap<string, number>

@@ -1,0 +1,98 @@
+/** The response schemas of the routes for services and their histories. */
+import * as Type from 'typebox'
+import * as records from '../../../core/records/schemas/service.ts'
+import { boolean, fieldsOf, integer, list, namedSchema, oneOf, string } from '../fields.ts'
+import { listingSchema, unitChangeResponseSchema, unitNameField } from '../response-schemas.ts'
+import type { Shape } from '../responses.ts'
+
+export const serviceRowSchema = namedSchema('ServiceRow', 'A service, as the leader judges it.', {
+  name: string('The name of the template, or of the unit if it has none.'),
+  project: Type.Optional(string('The project that the service belongs to.')),
+  phase: oneOf(
+    [...records.phases],
+    '`progressing`: units are starting, stopping or being updated. `ready`: all launched units are up to date, and ' +
+      'serve or have completed. `paused`: an update waits for a unit that has failed or has no machine. `blocked`: ' +
+      'a unit has failed, has no machine, or waits for a stopped dependency. `stopped`: no unit is launched or runs.',
+  ),
+  ...fieldsOf(records.serviceStatusSchema, {
+    counts:
+      'The launched units; those that have their wanted version; and those that serve or have completed. ' +
+      'A global unit counts once for each machine.',
+    waitsFor:
+      'The unit that keeps the service from being ready or stopped. `reason` is empty for callers with the scope `monitor`.',
+    onlyMachine: 'Set if several replicas serve, but all on the machine with this id.',
+  }),
+})
+export type ServiceRow = Shape<typeof serviceRowSchema>
+
+export const servicesResponseSchema = namedSchema(
+  'ServicesResponse',
+  'The services of the cluster.',
+  {
+    ...listingSchema.properties,
+    services: list(serviceRowSchema),
+  },
+)
+
+export const historyRowSchema = namedSchema('HistoryRow', 'A revision in a history.', {
+  ...fieldsOf(records.historyEntrySchema, {
+    number: 'The number of the revision. The first one is 1.',
+    createdMs: 'When the revision was added, in Unix milliseconds.',
+    author: 'Who added it.',
+    cause: '`scale`: only the numbers of replicas have changed.',
+    restores: 'For a rollback: the number of the revision that it restores.',
+  }),
+  rollbackCause: Type.Optional(string('For an automatic rollback: the failure that caused it.')),
+  outcome: Type.With(records.outcomeSchema, {
+    description: 'How its rollout has ended. `unfinished`: it has neither succeeded nor failed.',
+  }),
+})
+export type HistoryRow = Shape<typeof historyRowSchema>
+
+const unitRevisionSchema = namedSchema('UnitRevision', 'A file that a unit has, or has had.', {
+  ...historyRowSchema.properties,
+  hash: string("The hash of the file's content."),
+  file: string('The unit file.'),
+  instances: Type.Optional(
+    integer(
+      'Only for a template: the number of instances with this content. They count for the newest such revision.',
+    ),
+  ),
+})
+export type UnitRevision = Shape<typeof unitRevisionSchema>
+
+export const unitRevisionsResponseSchema = namedSchema(
+  'UnitRevisionsResponse',
+  'The revisions of a template or a single unit.',
+  {
+    name: unitNameField,
+    revisions: list(unitRevisionSchema, 'The stored revisions. The current one comes last.'),
+    isWatched: boolean(
+      'The leader rolls the current revision back if a unit fails in its turn, and a turn is open.',
+    ),
+  },
+)
+export type UnitRevisionsResponse = Shape<typeof unitRevisionsResponseSchema>
+
+export const rollbackRequestSchema = Type.Object({
+  to: Type.Optional(
+    Type.Integer({
+      minimum: 1,
+      description: 'The revision to restore. The default is the previous one.',
+    }),
+  ),
+  basedOn: Type.Optional(
+    Type.Integer({
+      minimum: 1,
+      description: 'The request is refused unless this is the number of the current revision.',
+    }),
+  ),
+})
+
+export const rollbackResponseSchema = namedSchema('RollbackResponse', 'The result of a rollback.', {
+  number: integer('The number of the current revision, after the rollback.'),
+  restored: integer('The number of the revision whose file was restored.'),
+  units: list(unitChangeResponseSchema, 'The units that get the file, each in its turn.'),
+  otherInstances: integer('The number of instances that keep a different file.'),
+})
+export type RollbackResponse = Shape<typeof rollbackResponseSchema>

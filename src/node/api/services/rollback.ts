@@ -1,0 +1,155 @@
+/** Decides the rollback of a template or a single unit, for a client or for the rollout controller. */
+import { isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { services } from '../../../core/records/keyspace.ts'
+import type { Stored } from '../../../core/records/record.ts'
+import type { CallerPermissions } from '../../../core/records/schemas/autoscale.ts'
+import type { HistoryEntry, NamedService } from '../../../core/records/schemas/service.ts'
+import type { UnitRecord, Version } from '../../../core/records/schemas/unit.ts'
+import { chooseEntry, type RollbackRequest } from '../../../core/rollout/history.ts'
+import { withPointer } from '../../../core/rollout/pointer.ts'
+import type { ParsedUnitName } from '../../../core/units/types.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
+import { type Decision, timeSlicedReader, unchanged } from '../../cluster-state/record-access.ts'
+import { listUnits } from '../../cluster-state/units.ts'
+import type { StoreContext } from '../context.ts'
+import { hasAccess, type Permissions, storablePermissions } from '../permissions.ts'
+import {
+  checkFile,
+  decideNew,
+  findUnit,
+  hasContent,
+  readNamedService,
+  readPointer,
+  requireName,
+  toResponse,
+  type UnitFileSource,
+} from '../units/decisions.ts'
+import { unknownUnitError } from '../units/units.ts'
+import { type FileChange, requireStartFirstHolds } from '../units/update-check.ts'
+import { readVisibleEntries } from './history.ts'
+import type { RollbackResponse } from './response-schemas.ts'
+
+/** Rejects like `findUnit`. Also rejects with JGD_UNIT_UNKNOWN for a missing unit, and JGD_CONFLICT for an instance. */
+export async function requireHistory(
+  context: StoreContext,
+  permissions: Permissions,
+  name: ParsedUnitName,
+) {
+  const found = await findUnit(context, permissions, name)
+  const service = await readNamedService(context, name.name)
+  if (found !== undefined && name.kind === 'instance') {
+    throw new JangadaError('JGD_CONFLICT', `${name.name} is an instance, so it has no revisions`, {
+      hint: `name its template, ${name.templateName}`,
+    })
+  }
+  if (found === undefined || service === undefined) throw unknownUnitError(name.name)
+  const entries = await readVisibleEntries(context, permissions, found.value, service.value)
+  return { found, service, entries }
+}
+
+/**
+ * Both the caller and the file's original submitter must be allowed to submit the file. Rejects like `decideNew` and
+ * `chooseEntry`. Writes no event of its own.
+ */
+export async function decideRollback(
+  context: StoreContext,
+  permissions: Permissions,
+  name: ParsedUnitName,
+  request: RollbackRequest & { readonly failure?: HistoryEntry['failure'] },
+): Promise<Decision<RollbackResponse>> {
+  const { found, service, entries } = await requireHistory(context, permissions, name)
+  const command = (verb: string): string => `jangada ${verb} ${name.name}`
+  const target = chooseEntry(entries, request, { what: name.name, command })
+  const { revision, submitter } = target.version
+  // Without `to`, only the last update is undone. Instances that the update did not reach may have an even older file.
+  const undone = request.to === undefined || request.failure ? entries.slice(-1) : entries
+  const from = undone.map(({ version }) => version.revision).filter((each) => each !== revision)
+  const narrowed = submitter && narrowSubmitter(submitter, storablePermissions(permissions))
+  const source = { text: target.file, fileName: name.name, record: { submitter: narrowed } }
+  const { changes, to, except, others } =
+    name.kind === 'template'
+      ? await checkInstances(context, permissions, service, { source, from, revision })
+      : { changes: [], to: undefined, except: [], others: 0 }
+  // A refusal would leave the failed revision in place.
+  if (!request.failure) await requireStartFirstHolds(context, permissions, name.name, changes)
+  const instances = to && { from, to, except }
+  const units = changes.map(({ next }) => toResponse(next, 'instance', 'replaced'))
+  const current = service.value.history.at(-1)?.number ?? 0
+  const value = { number: current, restored: target.number, units, otherInstances: others }
+  if (hasContent(found.value, revision)) {
+    const then = instances
+      ? [services.put({ ...service.value, rollback: instances }, name.name)]
+      : []
+    return { value, compare: [unchanged(service.key, service)], then }
+  }
+  const restores = { number: target.number, failure: request.failure, instances }
+  const decision = await decideNew(
+    context,
+    permissions,
+    name,
+    found,
+    { ...source, restores },
+    found.value.desired,
+  )
+  return {
+    ...decision,
+    value: { ...value, number: current + 1, units: [decision.value, ...units] },
+  }
+}
+
+/** Later instances of the restored template get no privilege that the caller of the rollback lacks. */
+const narrowSubmitter = (
+  submitter: CallerPermissions,
+  caller: CallerPermissions,
+): CallerPermissions => ({
+  ...caller,
+  ...submitter,
+  isPrivileged: submitter.isPrivileged && caller.isPrivileged,
+  mayUseHostUnits: submitter.mayUseHostUnits && caller.mayUseHostUnits,
+})
+
+/**
+ * Checks the file for each instance that wants one of the revisions `from`. `except` lists those that the caller may not
+ * see, and `others` counts the visible ones that keep a different file.
+ */
+async function checkInstances(
+  context: StoreContext,
+  permissions: Permissions,
+  { value: { name: service } }: Stored<NamedService>,
+  { source, from, revision }: { source: UnitFileSource; from: readonly string[]; revision: string },
+) {
+  const slices = new TimeSlices(context.clock)
+  const [changes, except]: [FileChange[], string[]] = [[], []]
+  let [to, others]: [Version | undefined, number] = [undefined, 0]
+  for (const { value: unit } of await listUnits(timeSlicedReader(context), { service })) {
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
+    if (unit.name === service || hasContent(unit, revision)) continue
+    const isUndone = from.some((each) => hasContent(unit, each))
+    if (!hasAccess(permissions, unit.name, unit)) except.push(...(isUndone ? [unit.name] : []))
+    else if (!isUndone) others += 1
+    else {
+      const checked = await checkFile(context, permissions, requireName(unit.name), source)
+      const pointer = await readPointer(context, checked, unit)
+      const next: UnitRecord = { ...withPointer(unit, pointer), file: source.text }
+      changes.push({ current: unit, next })
+      to = checked.version
+    }
+  }
+  return { changes, to, except, others }
+}
+
+const refusals = [
+  'JGD_FORBIDDEN',
+  'JGD_CONFLICT',
+  'JGD_NOT_FOUND',
+  'JGD_UNIT_EXISTS',
+  'JGD_UNIT_SYNTAX',
+  'JGD_UNIT_UNKNOWN',
+  'JGD_UNIT_UNSUPPORTED',
+  'JGD_TOO_LARGE',
+  'JGD_TOO_MANY',
+] as const
+
+/** Whether retrying the rollback would fail in the same way. */
+export const isRollbackRefusal = (error: unknown): boolean =>
+  refusals.some((code) => isJangadaError(error, code))

@@ -1,0 +1,63 @@
+/** Turns the records of services into the rows of responses. */
+import { services, serviceStatuses } from '../../../core/records/keyspace.ts'
+import type { Stored } from '../../../core/records/record.ts'
+import type {
+  HistoryEntry,
+  Outcome,
+  Service,
+  ServiceStatus,
+} from '../../../core/records/schemas/service.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import type { RecordReader } from '../../cluster-state/record-access.ts'
+import type { HistoryRow, ServiceRow } from './response-schemas.ts'
+
+const noUnits = { wanted: 0, updated: 0, ready: 0 }
+
+/** A status that is older than the service's record counts as `progressing`, so a client never sees an earlier verdict. */
+export function serviceRow(
+  name: string,
+  service: Stored<Service> | undefined,
+  status: ServiceStatus | undefined,
+): ServiceRow {
+  const project = service?.value.kind === 'counted' && { project: service.value.project }
+  const { counts = noUnits, waitsFor, onlyMachine } = status ?? {}
+  if (status === undefined && !project) return { name, phase: 'stopped', counts }
+  if (status?.observed !== (service?.modRevision ?? 0))
+    return { name, ...project, phase: 'progressing', counts }
+  return {
+    ...{ name, ...project, phase: status.phase, counts },
+    ...(waitsFor && { waitsFor }),
+    ...(onlyMachine !== undefined && { onlyMachine }),
+  }
+}
+
+/** Sorted by name. A template without instances has no row. */
+export async function readServiceRows(store: RecordReader): Promise<readonly ServiceRow[]> {
+  const { revision: at } = await store.range({ key: services.prefix }, 'local')
+  const records = new Map(
+    (await listRecords(store, services, 'local', { at })).map((each) => [each.value.name, each]),
+  )
+  const statuses = new Map(
+    (await listRecords(store, serviceStatuses, 'local', { at })).map(({ value }) => [
+      value.service,
+      value,
+    ]),
+  )
+  const counted = records
+    .values()
+    .flatMap(({ value }) => (value.kind === 'counted' ? [value.name] : []))
+  return [...new Set([...statuses.keys(), ...counted])]
+    .toSorted()
+    .map((name) => serviceRow(name, records.get(name), statuses.get(name)))
+}
+
+/** `current` is the outcome of the entry if it is the last one. */
+export function historyRow(entry: HistoryEntry, current: Outcome): HistoryRow {
+  const { number, createdMs, author, cause, restores, failure, outcome = current } = entry
+  return {
+    ...{ number, createdMs, cause, outcome },
+    ...(author && { author }),
+    ...(restores !== undefined && { restores }),
+    ...(failure && { rollbackCause: `${failure.unit} has failed: ${failure.reason}` }),
+  }
+}

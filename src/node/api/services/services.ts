@@ -1,0 +1,157 @@
+/** Lists services, and the revisions of a template or a single unit. Rolls back to one of those revisions. */
+import * as Type from 'typebox'
+import type { ParsedUnitName } from '../../../core/units/types.ts'
+import { putEvent } from '../../cluster-state/events.ts'
+import { commitAndAwaitApplied, timeSlicedReader } from '../../cluster-state/record-access.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { listUnits } from '../../cluster-state/units.ts'
+import type { ApiContext, StoreContext } from '../context.ts'
+import { hasAccess, type Permissions, permissionsOf, readUnitVisibility } from '../permissions.ts'
+import { type Route, route } from '../route.ts'
+import { stalenessOf } from '../rows.ts'
+import { readMemberView } from '../status/status.ts'
+import { requireName } from '../units/decisions.ts'
+import { readOutcome } from './history.ts'
+import {
+  type HistoryRow,
+  rollbackRequestSchema,
+  rollbackResponseSchema,
+  type ServiceRow,
+  servicesResponseSchema,
+  type UnitRevisionsResponse,
+  unitRevisionsResponseSchema,
+} from './response-schemas.ts'
+import { decideRollback, requireHistory } from './rollback.ts'
+import { historyRow, readServiceRows } from './rows.ts'
+
+export const serviceRoutes = (context: ApiContext): Route[] => [
+  route({
+    method: 'GET',
+    url: '/v1/services',
+    access: 'monitor',
+    allowsLimitedTokens: true,
+    schema: {
+      operationId: 'listServices',
+      summary: 'Lists services with their status',
+      querystring: Type.Object({
+        project: Type.Optional(Type.String({ description: 'Only the services of this project.' })),
+      }),
+      responses: { 200: servicesResponseSchema },
+    },
+    handler: async ({ query: { project }, caller }) => {
+      const view = await readMemberView(context)
+      const all = await readServiceRows(timeSlicedReader(context))
+      const rows = all.filter((row) => (project ?? row.project) === row.project)
+      const services = await visibleRows(context, permissionsOf(caller), rows)
+      return { revision: view.revision, stale: stalenessOf(view), services }
+    },
+  }),
+  route({
+    method: 'GET',
+    url: '/v1/units/:name/revisions',
+    access: 'read',
+    allowsLimitedTokens: true,
+    schema: {
+      operationId: 'listUnitRevisions',
+      summary: 'Lists the current and the earlier files of a template or a single unit',
+      responses: { 200: unitRevisionsResponseSchema },
+    },
+    handler: ({ params, caller }) =>
+      listRevisions(context, permissionsOf(caller), requireName(params.name)),
+  }),
+  rollbackRoute(context),
+]
+
+const rollbackRoute = (context: ApiContext): Route =>
+  route({
+    method: 'POST',
+    url: '/v1/units/:name/rollback',
+    access: 'deploy',
+    allowsLimitedTokens: true,
+    schema: {
+      operationId: 'rollBackUnit',
+      summary: 'Gives an earlier file to a single unit, or to a template and its instances',
+      description:
+        'Without `to`, only the instances that have the current file change. With `to`, all instances change that ' +
+        'have the file of a stored revision.',
+      body: rollbackRequestSchema,
+      responses: { 200: rollbackResponseSchema },
+    },
+    handler: ({ params, body, caller }) =>
+      commitAndAwaitApplied(context.store, async () => {
+        const name = requireName(params.name)
+        const decision = await decideRollback(context, permissionsOf(caller), name, body)
+        if (decision.then.length === 0) return decision
+        const message = `${name.name} was rolled back to revision ${decision.value.restored}`
+        const event = {
+          kind: 'unit.rolled-back',
+          severity: 'info',
+          message,
+          unit: name.name,
+        } as const
+        return { ...decision, then: [...decision.then, putEvent(context, event)] }
+      }),
+  })
+
+/** A reason may quote the output of a container, and may name units that a limited caller must not see. */
+async function visibleRows(
+  { store }: StoreContext,
+  permissions: Permissions,
+  rows: readonly ServiceRow[],
+): Promise<ServiceRow[]> {
+  const names = rows.flatMap(({ name, waitsFor }) => [name, waitsFor?.unit ?? name])
+  const { isVisible, redactOthers } = await readUnitVisibility(store, permissions, names)
+  return rows
+    .filter(({ name }) => isVisible(name))
+    .map(({ waitsFor, ...row }) => {
+      if (waitsFor === undefined || !isVisible(waitsFor.unit)) return row
+      const reason = permissions.hasOnlyMonitorScope ? '' : redactOthers(waitsFor.reason)
+      return { ...row, waitsFor: { ...waitsFor, reason } }
+    })
+}
+
+async function listRevisions(
+  context: StoreContext,
+  permissions: Permissions,
+  name: ParsedUnitName,
+): Promise<UnitRevisionsResponse> {
+  // Read the units first. A rollback is in the history before a turn ends, so the client always sees one of the two.
+  const all = (await listUnits(timeSlicedReader(context), { service: name.name })).map(
+    ({ value }) => value,
+  )
+  const { entries } = await requireHistory(context, permissions, name)
+  const units = all.filter((unit) => hasAccess(permissions, unit.name, unit))
+  const instances = Map.groupBy(
+    units.filter((unit) => unit.name !== name.name),
+    (unit) => entries.findLast(({ version }) => version.revision === unit.revision),
+  )
+  const current = entries.at(-1)
+  const outcome = await readOutcome(context, [[name.name, current?.version.revision ?? '']])
+  const revisions = entries.map((entry) => {
+    const row = historyRow(entry, outcome)
+    const isVisible = units.some((unit) => unit.name === entry.failure?.unit)
+    return {
+      ...(permissions.limits === undefined
+        ? row
+        : withoutReasons(row, isVisible ? entry.failure?.unit : undefined)),
+      ...{ hash: entry.version.revision, file: entry.file },
+      ...(name.kind === 'template' && { instances: instances.get(entry)?.length ?? 0 }),
+    }
+  })
+  const isWatched = units.some(
+    (unit) =>
+      unit.desired === 'launched' &&
+      unit.turn?.from !== undefined &&
+      unit.revision === current?.version.revision &&
+      current?.cause !== 'automatic-rollback' &&
+      unitFileOf(unit).update?.rollsBack === true,
+  )
+  return { name: name.name, revisions, isWatched }
+}
+
+/** For a limited caller. A reason may name other units, or quote the output of a container. */
+const withoutReasons = (row: HistoryRow, failedUnit = 'another unit'): HistoryRow => ({
+  ...row,
+  outcome: { kind: row.outcome.kind },
+  ...(row.rollbackCause !== undefined && { rollbackCause: `${failedUnit} has failed` }),
+})

@@ -1,0 +1,48 @@
+/**
+ * Builds the description of a container in the overlay network. A unit with `ClusterSocket=`, such as a reverse proxy,
+ * lists these descriptions through that socket.
+ */
+import { machineId } from '../../../base/ids.ts'
+import { textMax } from '../../../core/records/fields.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
+import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
+import type { DescriptionRecord, EndpointRecord } from '../../../core/records/schemas/overlay.ts'
+import { containerFor } from '../../../core/units/container.ts'
+import { parseContainerUnit } from '../../../core/units/container-unit.ts'
+
+/** A container is not listed if its labels, as JSON, exceed this length. */
+const labelCharactersMax = 32_768
+
+/**
+ * Reverse proxies such as Traefik route by container labels. The labels come from the unit file, not from the agent, so
+ * a machine cannot claim the routes of units that are not placed on it. The labels are unknown if the unit file needs
+ * an environment file from the unit's machine. `ports` are the exposed ports that the agent has reported.
+ */
+export function describeContainer(
+  { address, unit }: EndpointRecord,
+  { file }: Pick<UnitRecord, 'file'>,
+  machine: Pick<MachineRecord, 'id' | 'name' | 'address'>,
+  ports: readonly number[],
+): DescriptionRecord {
+  const parsed = parseContainerUnit(unit, file)
+  const spec = parsed.ok ? parsed.spec : undefined
+  const facts = {
+    machineId: machineId(machine.id),
+    hostname: machine.name,
+    address: machine.address,
+  }
+  const result = spec && containerFor(spec, { ...facts, files: new Map() })
+  const { Image: image = '', Labels = {} } = result?.kind === 'ready' ? result.container : {}
+  const name = spec?.containerName ?? unit.replace(/\.service$/, '').replace('@', '-')
+  const hasKnownLabels =
+    result?.kind === 'ready' && JSON.stringify(Labels).length <= labelCharactersMax
+  return {
+    v: 1,
+    address,
+    unit,
+    name: name.slice(0, textMax),
+    image: image.slice(0, textMax),
+    ...(hasKnownLabels ? { labels: Labels } : { labels: {}, isUnknown: true }),
+    ports: [...ports],
+  }
+}

@@ -1,0 +1,206 @@
+/**
+ * Writes the subnets, endpoints and container descriptions of the overlay network (`core/network`). After each change,
+ * the controller recomputes all these records and writes the differences.
+ */
+import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
+import { describeError, isJangadaError } from '../../../base/errors.ts'
+import { acceptEncryption } from '../../../core/network/encryption.ts'
+import { endpointsOf, portOwners } from '../../../core/network/endpoints.ts'
+import { assignSubnets } from '../../../core/network/subnets.ts'
+import * as keyspace from '../../../core/records/keyspace.ts'
+import type { PlacementRecord, UnitRecord } from '../../../core/records/schemas/unit.ts'
+import type {
+  DescriptionRecord,
+  EndpointRecord,
+  OverlaySubnetRecord,
+} from '../../../core/records/schemas/overlay.ts'
+import { defaults } from '../../../core/records/settings.ts'
+import { serviceOf } from '../../../base/units/services.ts'
+import { sleep } from '../../../ports/clock.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { type ControllerContext, type LeaderTerm } from '../context.ts'
+import { describeContainer } from './descriptions.ts'
+import { OwnedRecords } from './owned-records.ts'
+import { type ClusterModel } from '../../cluster-state/cluster-model.ts'
+
+const retryMs = 100
+/** After a pass, the controller pauses for the pass's computation time multiplied by this factor. */
+const pauseFactor = 3
+
+const needsOverlay = (unit: UnitRecord): boolean =>
+  (unitFileOf(unit).overlay ?? unitFileOf(unit).forwardedPorts) !== undefined
+
+function claimsOf(unit: UnitRecord) {
+  const { overlay: settings, forwardedPorts = [] } = unitFileOf(unit)
+  return { unit: unit.name, service: serviceOf(unit.name), settings, forwardedPorts }
+}
+
+export class OverlayController {
+  readonly #context: ControllerContext
+  readonly #leaderTerm: LeaderTerm
+  readonly #task = new CoalescedTask(() => this.#run())
+  readonly #subnets
+  readonly #endpoints
+  readonly #descriptions
+  readonly #model: ClusterModel
+  /** By key: the units that are in the overlay. */
+  readonly #members = new Map<string, UnitRecord>()
+  /** False once a pass has found neither a unit in the overlay nor a record that this controller owns. */
+  #isInUse = true
+
+  constructor(context: ControllerContext, leaderTerm: LeaderTerm, model: ClusterModel) {
+    this.#model = model
+    this.#context = context
+    this.#leaderTerm = leaderTerm
+    this.#subnets = new OwnedRecords(context, leaderTerm, keyspace.overlaySubnets, (each) =>
+      keyspace.overlaySubnets.key(each.machine),
+    )
+    this.#endpoints = new OwnedRecords(context, leaderTerm, keyspace.endpoints, (each) =>
+      keyspace.endpoints.key(each.address, each.unit),
+    )
+    this.#descriptions = new OwnedRecords(context, leaderTerm, keyspace.descriptions, (each) =>
+      keyspace.descriptions.key(each.address, each.unit),
+    )
+  }
+
+  start(): void {
+    const model = this.#model
+    const { units, placements, states, machines, settings } = model
+    const inputs: readonly unknown[] = [units, placements, states, machines, settings]
+    model.onChange((view, key) => {
+      const unit = view === units ? units.items.get(key)?.value : undefined
+      if (unit !== undefined && needsOverlay(unit)) this.#members.set(key, unit)
+      else if (view === units) this.#members.delete(key)
+      if ((this.#isInUse || this.#members.size > 0) && inputs.includes(view)) this.#task.request()
+    })
+  }
+
+  async #run(): Promise<void> {
+    const { clock, log } = this.#context
+    const { signal } = this.#leaderTerm
+    if (signal.aborted) return
+    try {
+      await this.#model.reached(0)
+      const owned = [this.#subnets, this.#endpoints, this.#descriptions]
+      for (const records of owned) await records.load()
+      this.#isInUse = this.#members.size > 0 || owned.some(({ size }) => size > 0)
+      if (this.#isInUse && !signal.aborted) await this.#update(this.#model)
+    } catch (error) {
+      if (signal.aborted) return
+      // Anything other than a `JangadaError` is a bug. It is only logged and does not crash the process, because the
+      // next leader would hit the same bug.
+      const level = isJangadaError(error) ? 'debug' : 'error'
+      log[level]('cannot write the endpoints', { cause: describeError(error) })
+      await sleep(clock, isJangadaError(error) ? retryMs : 50 * retryMs, signal)
+      this.#task.request()
+    }
+  }
+
+  async #update(model: ClusterModel): Promise<void> {
+    const { clock } = this.#context
+    const { signal } = this.#leaderTerm
+    const startMs = clock.monotonicMs()
+    const slices = new TimeSlices(clock, signal)
+    const subnets = this.#decideSubnets(model)
+    const endpoints = this.#decideEndpoints(model, subnets)
+    const socketUnits = [...this.#members.values()].filter(
+      (unit) => unitFileOf(unit).hasClusterSocket,
+    )
+    const readers = socketUnits.flatMap(({ name }) => this.#placementsOf(name))
+    const socketNetworks = new Set(
+      socketUnits
+        .flatMap((unit) => unitFileOf(unit).overlay?.networks ?? [])
+        .map(({ name }) => name),
+    )
+    const described = endpoints.filter(({ networks }) =>
+      networks.some(({ name }) => socketNetworks.has(name)),
+    )
+    const descriptions = await slices.runToEnd(this.#decideDescriptions(model, described))
+    const computedMs = clock.monotonicMs() - startMs
+    await this.#subnets.write(this.#subnetRecords(model, subnets, readers))
+    // Write the descriptions first, because agents read the description of a container when they see its endpoint.
+    await this.#descriptions.write(descriptions)
+    await this.#endpoints.write(endpoints)
+    await sleep(clock, computedMs * pauseFactor, signal)
+  }
+
+  /** Machines get subnets when the first unit joins the overlay, and keep them. */
+  #decideSubnets({ machines, settings }: ClusterModel): ReadonlyMap<string, string> {
+    const isUsed = this.#members.size > 0
+    if (!isUsed && this.#subnets.size === 0) return new Map()
+    return assignSubnets({
+      range: settings.get('cluster')?.value.overlayRange ?? defaults.overlayRange,
+      machines: machines.values,
+      current: new Map(this.#subnets.values.map(({ machine, subnet }) => [machine, subnet])),
+      inUse: new Set(
+        this.#endpoints.values.flatMap(({ machine, networks }) =>
+          networks.length > 0 ? machine : [],
+        ),
+      ),
+    })
+  }
+
+  #subnetRecords(
+    { machines }: ClusterModel,
+    subnets: ReadonlyMap<string, string>,
+    readers: readonly PlacementRecord[],
+  ): readonly OverlaySubnetRecord[] {
+    const readingMachines = new Set(readers.map(({ machine }) => machine))
+    const accepted = acceptEncryption(
+      [...machines.items.values()],
+      new Map(this.#subnets.values.map(({ machine, encryption }) => [machine, encryption])),
+    )
+    return [...subnets].map(([machine, subnet]) => {
+      const encryption = accepted.get(machine)
+      const permissions = readingMachines.has(machine) && ({ readsDescriptions: true } as const)
+      return { v: 1, machine, subnet, ...(encryption && { encryption }), ...permissions }
+    })
+  }
+
+  #decideEndpoints(
+    { units, machines, states }: ClusterModel,
+    subnets: ReadonlyMap<string, string>,
+  ): readonly EndpointRecord[] {
+    const names = new Set([
+      ...[...this.#members.values()].map(({ name }) => name),
+      ...this.#endpoints.values.map(({ unit }) => unit),
+    ])
+    const owners = portOwners(
+      [...this.#members.values()].filter(({ name }) => !name.includes('@.')).map(claimsOf),
+    )
+    const placed = [...names].flatMap((name) => this.#placementsOf(name))
+    return placed.flatMap(({ unit, machine: id }) => {
+      const [record, machine] = [units.get(unit)?.value, machines.get(id)?.value]
+      if (record === undefined || machine === undefined) return []
+      const place = { machine, subnet: subnets.get(id), state: states.get(id, unit)?.value }
+      return endpointsOf({ ...claimsOf(record), ...place }, owners, (address) =>
+        this.#endpoints.get(address, unit),
+      )
+    })
+  }
+
+  /** A container keeps its description during an update of its unit. Yields after each new description. */
+  *#decideDescriptions(
+    { units, machines, states }: ClusterModel,
+    endpoints: readonly EndpointRecord[],
+  ): Generator<undefined, readonly DescriptionRecord[]> {
+    const all: DescriptionRecord[] = []
+    for (const endpoint of endpoints) {
+      const earlier = this.#descriptions.get(endpoint.address, endpoint.unit)
+      const [unit, machine] = [units.get(endpoint.unit), machines.get(endpoint.machine)]
+      if (earlier !== undefined) all.push(earlier)
+      if (earlier !== undefined || unit === undefined || machine === undefined) continue
+      const { addresses = [] } = states.get(endpoint.machine, endpoint.unit)?.value ?? {}
+      const { ports = [] } = addresses.find(({ address }) => address === endpoint.address) ?? {}
+      all.push(describeContainer(endpoint, unit.value, machine.value, ports))
+      yield undefined
+    }
+    return all
+  }
+
+  #placementsOf(unit: string): readonly PlacementRecord[] {
+    const { machinesOf, placements } = this.#model
+    return [...machinesOf(unit)].flatMap((machine) => placements.get(machine, unit)?.value ?? [])
+  }
+}

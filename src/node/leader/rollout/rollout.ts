@@ -1,0 +1,221 @@
+/**
+ * The rollout controller. It takes the next step (`core/rollout/next-step.ts`) of each service whose records have
+ * changed. Everything that it must remember is in the records, so a new leader continues where the last one stopped.
+ */
+import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
+import { Pairs } from '../../../base/collections/pairs.ts'
+import { describeError, isJangadaError } from '../../../base/errors.ts'
+import { serviceNameOf } from '../../../base/units/projects.ts'
+import { serviceOf } from '../../../base/units/services.ts'
+import { runWithoutYielding } from '../../../base/concurrency/parts.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
+import type { ProjectRecord } from '../../../core/records/schemas/project.ts'
+import type { SecretRecord } from '../../../core/records/schemas/trust.ts'
+import { Dependencies } from '../../../core/rollout/dependencies.ts'
+import { nextStep, type Step, type UpdateFailure } from '../../../core/rollout/next-step.ts'
+import { type Replica, replicasOf } from '../../../core/rollout/replicas.ts'
+import type { Observations } from '../../../core/rollout/types.ts'
+import { sleep, type Timer } from '../../../ports/clock.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
+import type { ClusterModel, ModelListener } from '../../cluster-state/cluster-model.ts'
+import type { Decision } from '../../cluster-state/record-access.ts'
+import type { ControllerContext, LeaderTerm } from '../context.ts'
+import { readSiblings, readSituation, type ReadSituation } from './situations.ts'
+import { inTransactions, type Writes, writesOf } from './writes.ts'
+
+/**
+ * Decides the writes of an automatic rollback. They may be only an event that says why it was refused, or none if the
+ * failure no longer concerns the current revision.
+ */
+export type RollBack = (
+  context: ControllerContext,
+  service: string,
+  failure: UpdateFailure,
+) => Promise<Decision<unknown>>
+
+const retryMs = 100
+/** After a pass, the controller pauses for the pass's computation time multiplied by this factor. */
+const pauseFactor = 2
+
+export class RolloutController {
+  readonly #context: ControllerContext
+  readonly #leaderTerm: LeaderTerm
+  readonly #model: ClusterModel
+  readonly #rollBack: RollBack
+  readonly #task = new CoalescedTask(() => this.#run())
+  /** The services that need a step. */
+  #dirty = new Set<string>()
+  /** Pairs each service with the services that its last step has looked at. */
+  readonly #readers = new Pairs()
+  readonly #observations = new Map<string, Observations>()
+  readonly #timers = new Map<string, Timer>()
+  /** By service: the last failure that was handled, so that a refused rollback is reported once. */
+  readonly #handledFailures = new Map<string, string>()
+
+  constructor(
+    context: ControllerContext,
+    leaderTerm: LeaderTerm,
+    model: ClusterModel,
+    rollBack: RollBack,
+  ) {
+    this.#context = context
+    this.#leaderTerm = leaderTerm
+    this.#model = model
+    this.#rollBack = rollBack
+  }
+
+  start(): void {
+    this.#model.onChange((...change) => {
+      for (const service of this.#servicesOf(...change)) this.#request(service)
+    })
+    const cancelTimers = (): void => this.#timers.forEach((timer) => timer.cancel())
+    this.#leaderTerm.signal.addEventListener('abort', cancelTimers, { once: true })
+  }
+
+  /** The services that a changed record concerns. */
+  #servicesOf(...[view, key, before]: Parameters<ModelListener>): Iterable<string> {
+    const model = this.#model
+    const [first = '', second = first] = view.kind.partsOf(key)
+    const after = view.items.get(key)?.value
+    const differs = <T>(field: keyof T): boolean =>
+      (before as T | undefined)?.[field] !== (after as T | undefined)?.[field]
+    if (view === model.settings) return []
+    if (view === model.revisions) return [first]
+    if (view === model.machines)
+      return differs<MachineRecord>('status') ? Array.from(model.unitsOn(first), serviceOf) : []
+    if (view === model.secrets) {
+      const isAsked = after !== undefined && differs<SecretRecord>('restartVersion')
+      return isAsked && model.revision !== undefined
+        ? model.statuses.values.map(({ service }) => service)
+        : []
+    }
+    if (view === model.projects) {
+      const services = (before as ProjectRecord | undefined)?.history.flatMap(
+        (each) => each.services,
+      )
+      return services?.map((each) => serviceNameOf(first, each)) ?? []
+    }
+    return [serviceOf(second)]
+  }
+
+  #request(service: string): void {
+    const model = this.#model
+    // Instances of jobs, whose records change all the time, have no revisions.
+    const [revision] = model.revisionsOf(service)
+    if ((revision ?? model.statuses.get(service) ?? model.services.get(service)) !== undefined)
+      this.#dirty.add(service)
+    for (const reader of this.#readers.firstsOf(service)) this.#dirty.add(reader)
+    if (this.#dirty.size > 0) this.#task.request()
+  }
+
+  async #run(): Promise<void> {
+    const { clock, log } = this.#context
+    const { signal } = this.#leaderTerm
+    const slices = new TimeSlices(clock, signal)
+    // The model calls its listeners once for each record of a transaction. Wait for all of them.
+    await slices.yieldToEventLoop()
+    if (signal.aborted) return
+    await this.#model.reached(0)
+    const [services, startMs] = [this.#dirty, clock.monotonicMs()]
+    this.#dirty = new Set()
+    try {
+      const writes: Writes[] = []
+      for (const service of services) writes.push(...(await this.#decide(service, slices)))
+      const computedMs = clock.monotonicMs() - startMs
+      await this.#commit(writes)
+      if (computedMs >= 1) await sleep(clock, computedMs * pauseFactor, signal)
+    } catch (error) {
+      if (signal.aborted) return
+      log.debug('cannot take the next step of the services', { cause: describeError(error) })
+      await sleep(clock, retryMs, signal)
+      for (const service of services) this.#request(service)
+    }
+  }
+
+  async #decide(name: string, slices: TimeSlices): Promise<readonly Writes[]> {
+    try {
+      const service = await slices.runToEnd(readSituation(this.#model, name))
+      const step = await slices.runToEnd(this.#stepOf(service))
+      this.#remember(name, step)
+      await this.#handleFailure(service, step.failure)
+      return writesOf(this.#context, this.#model, service, step)
+    } catch (error) {
+      if (isJangadaError(error) || this.#leaderTerm.signal.aborted) throw error
+      // A bug must not stop the other services. It must not end the process either: the next leader would hit it too.
+      this.#context.log.error('cannot roll a service out', { name, cause: describeError(error) })
+      return []
+    }
+  }
+
+  *#stepOf(service: ReadSituation): Generator<undefined, Step> {
+    const { clock } = this.#context
+    const { name, record } = service
+    const replicas = yield* replicasOf(service)
+    for (const other of [...this.#readers.secondsOf(name)]) this.#readers.set(name, other, false)
+    const replicasOfOther = (other: string): readonly Replica[] => {
+      this.#readers.set(name, other, true)
+      return runWithoutYielding(replicasOf(runWithoutYielding(readSituation(this.#model, other))))
+    }
+    let found: ReturnType<typeof readSiblings> | undefined
+    const siblings = () => {
+      if (found !== undefined) return found
+      found = record?.kind === 'counted' ? readSiblings(this.#model, record.project) : []
+      for (const other of found) if (other.isStopping) this.#readers.set(name, other.name, true)
+      return found
+    }
+    return yield* nextStep({
+      ...{ service, replicas, siblings, dependencies: new Dependencies(replicasOfOther) },
+      observations: this.#observations.get(name) ?? new Map(),
+      nowMs: clock.monotonicMs(),
+      wallMs: clock.wallMs(),
+    })
+  }
+
+  #remember(name: string, { observations, wakeAtMs }: Step): void {
+    const { clock } = this.#context
+    if (observations.size === 0) this.#observations.delete(name)
+    else this.#observations.set(name, observations)
+    this.#timers.get(name)?.cancel()
+    this.#timers.delete(name)
+    if (wakeAtMs === undefined) return
+    const waitMs = Math.max(1, Math.ceil(wakeAtMs - clock.monotonicMs()))
+    this.#timers.set(
+      name,
+      clock.after(waitMs, () => this.#request(name)),
+    )
+  }
+
+  async #handleFailure(
+    { name, observed }: ReadSituation,
+    failure: UpdateFailure | undefined,
+  ): Promise<void> {
+    if (failure === undefined) return void this.#handledFailures.delete(name)
+    const id = `${observed} ${failure.revision}`
+    if (this.#handledFailures.get(name) === id) return
+    const { compare, then } = await this.#rollBack(this.#context, name, failure)
+    if (then.length === 0 || (await this.#commit([{ service: name, compare, then }])))
+      this.#handledFailures.set(name, id)
+  }
+
+  /**
+   * Resolves when the model has the writes, with false if a record had changed. The writes of a service stop at its first
+   * failed transaction, and the service gets a new step.
+   */
+  async #commit(writes: readonly Writes[]): Promise<boolean> {
+    const { term, signal } = this.#leaderTerm
+    const failed = new Set<string>()
+    let at = 0
+    for (const batch of inTransactions(writes, failed)) {
+      const [compare, then] = [
+        batch.flatMap((each) => each.compare),
+        batch.flatMap((each) => each.then),
+      ]
+      const result = await this.#context.store.transact({ compare, then, otherwise: [], term })
+      at = result.revision
+      if (!result.succeeded) for (const { service } of batch) failed.add(service)
+    }
+    if (!signal.aborted) await this.#model.reached(at)
+    for (const service of failed) this.#request(service)
+    return failed.size === 0
+  }
+}

@@ -1,0 +1,116 @@
+/** Reads from the cluster's model what `core/rollout` decides from. */
+import { forEachYielding } from '../../../base/concurrency/parts.ts'
+import { byInstance, replicaNames } from '../../../base/units/services.ts'
+import { generationOf } from '../../../core/records/keyspace.ts'
+import type { CountedService } from '../../../core/records/schemas/service.ts'
+import { mayRun } from '../../../core/rollout/condition.ts'
+import type { Sibling } from '../../../core/rollout/dependencies.ts'
+import type {
+  Copy,
+  RolloutRules,
+  ServiceSituation,
+  UnitSituation,
+} from '../../../core/rollout/types.ts'
+import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
+
+/** A situation, and the store revisions of its units' records, which guard the writes. */
+export interface ReadSituation extends ServiceSituation {
+  readonly modRevisions: ReadonlyMap<string, number>
+}
+
+export function* readSituation(
+  model: ClusterModel,
+  name: string,
+): Generator<undefined, ReadSituation> {
+  const stored = model.services.get(name)
+  const status = model.statuses.get(name)?.value
+  const units: UnitSituation[] = []
+  const modRevisions = new Map<string, number>()
+  // The files are copied now, because the model may change while this generator is paused.
+  const files = new Map(
+    Array.from(model.revisionsOf(name), (id) => [id, model.revisions.get(name, id)?.value.file]),
+  )
+  yield* forEachYielding([...model.unitsOf(name)].toSorted(byInstance), (unit) => {
+    const found = model.units.get(unit)
+    const isTemplate = unit === name && name.includes('@')
+    if (isTemplate || (found !== undefined && found.value.revision === undefined)) return
+    modRevisions.set(unit, found?.modRevision ?? 0)
+    units.push(unitSituationOf(model, unit))
+  })
+  return {
+    ...{ name, status, units, modRevisions, record: stored?.value },
+    observed: stored?.modRevision ?? 0,
+    rulesOf: (unit, id) =>
+      rulesOf(unit, id, files.get(id) ?? model.revisions.get(name, id)?.value.file),
+    restartVersionOf: (secret) => model.secrets.get(secret)?.value.restartVersion,
+  }
+}
+
+function rulesOf(name: string, revision: string, file: string | undefined): RolloutRules {
+  if (file === undefined) throw new Error(`${name} points to the missing revision ${revision}`)
+  return unitFileOf({ name, revision, hash: revision, file }).rollout
+}
+
+function unitSituationOf(model: ClusterModel, name: string): UnitSituation {
+  const [copies, lostMachines]: [Copy[], string[]] = [[], []]
+  for (const machine of model.machinesOf(name)) {
+    const placement = model.placements.get(machine, name)
+    if (model.machines.get(machine)?.value.status !== 'ready') {
+      if (placement !== undefined) lostMachines.push(machine)
+      continue
+    }
+    const reported = model.states.get(machine, name)?.value
+    const isCurrent = placement === undefined || reported?.generation === generationOf(placement)
+    copies.push({ machine, placement: placement?.value, state: isCurrent ? reported : undefined })
+  }
+  return {
+    ...{ name, lostMachines, copies: copies.toSorted((a, b) => byInstance(a.machine, b.machine)) },
+    record: model.units.get(name)?.value,
+    crash: model.crashes.get(name)?.value,
+  }
+}
+
+/** The services of a project, including those that are being removed. */
+export const readSiblings = (model: ClusterModel, project: string): readonly Sibling[] =>
+  model.services.values
+    .filter((each): each is CountedService => each.kind === 'counted' && each.project === project)
+    .map(({ name, replicas, target, canary, desired, request }) => {
+      const [first = name] = replicaNames(name, replicas === 'global' ? replicas : 1)
+      const conditionsOf = ({ revision }: { readonly revision: string }) =>
+        rulesOf(first, revision, model.revisions.get(name, revision)?.value.file).startConditions
+      const isPending = model.statuses.get(name)?.value.applied !== request
+      const runs = (unit: string): boolean => unitSituationOf(model, unit).copies.some(mayRun)
+      return {
+        name,
+        startConditions: [target, ...(canary ? [canary.other] : [])].flatMap(conditionsOf),
+        isStopping: desired !== 'launched' && (isPending || [...model.unitsOf(name)].some(runs)),
+      }
+    })
+
+/** The revisions of the service that no unit, service or project points to. */
+export function unusedRevisions(model: ClusterModel, name: string): readonly string[] {
+  const unused = new Set(model.revisionsOf(name))
+  const keep = (version: { readonly revision?: string } | undefined): void =>
+    void unused.delete(version?.revision ?? '')
+  const service = model.services.get(name)?.value
+  if (service?.kind === 'counted') [service.target, service.canary?.other].forEach(keep)
+  if (service?.kind === 'named') service.history.map(({ version }) => version).forEach(keep)
+  if (service?.kind === 'named') keep(service.rollback?.to)
+  for (const unit of model.unitsOf(name)) {
+    if (unused.size === 0) return []
+    const record = model.units.get(unit)?.value
+    for (const version of [record, record?.next, ...(record?.behind ?? [])]) keep(version)
+  }
+  for (const { value } of projectsOf(model, name)) {
+    for (const { target, canary } of value.history.flatMap(({ services }) => services))
+      [target, canary?.other].forEach(keep)
+  }
+  return [...unused]
+}
+
+/** The projects whose histories may mention the service. The names of projects and services may both contain `-`. */
+export const projectsOf = (model: ClusterModel, service: string) =>
+  [...service.matchAll(/(?<!^)-/g)].flatMap(
+    ({ index }) => model.projects.get(service.slice(0, index)) ?? [],
+  )
