@@ -15,8 +15,7 @@ import { startRack } from './rack-fixture.ts'
 t.setTimeout(900_000)
 
 const hosts = ['n1', 'n2', 'n3']
-// n3 is admitted as a worker: it may read the endpoints (container addresses) and its own permits (records that allow a
-// unit to start), but may write neither.
+// n3 is admitted as a worker: it may read the endpoints (container addresses), but may not write them.
 const rack = await startRack(t, { hosts: 4, cluster: { clusterHosts: hosts, workers: ['n3'] } })
 
 const jangada = (...words: string[]): Promise<string> =>

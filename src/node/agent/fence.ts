@@ -149,8 +149,7 @@ export class Fence {
 
   /**
    * Resolves with a permit to pass to `guard`. The permit is the current value of `#expiries`, so it becomes invalid
-   * when the deadline next passes. This permit is unrelated to the leader's permit records. Rejects with
-   * `StartNotAllowed` if the unit is not allowed to start here now.
+   * when the deadline next passes. Rejects with `StartNotAllowed` if the unit is not allowed to start here now.
    */
   async permit(unit: UnitName, generation: Generation): Promise<number> {
     this.#checkDeadline()

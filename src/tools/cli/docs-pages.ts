@@ -19,6 +19,7 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
   ],
   'Run containers': [
     page('compose', 'Compose files', 'Run Compose files'),
+    page('services', 'Services', 'How updates, restarts, rollbacks and stops work'),
     page('jobs', 'Jobs', 'Run containers to completion, once or for each row of a table'),
     page('schedules', 'Schedules', 'Start jobs at the times of cron expressions'),
     page('placement', 'Placement', 'Where units run'),

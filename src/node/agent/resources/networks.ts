@@ -55,7 +55,7 @@ export class UnitNetworks {
     for (const each of createdNetworks(spec)) await this.#change(() => this.#createOne(each))
   }
 
-  /** Records the settings of the container's networks in a label, for `core/reconcile/network-change.ts`. */
+  /** Records the settings of the container's networks in a label. */
   async addToContainer(container: ContainerSpec): Promise<ContainerSpec> {
     const { Labels } = container
     const joined = networksOf(container)
