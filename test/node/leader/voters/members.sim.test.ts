@@ -282,6 +282,10 @@ t.test('a machine below the feature level of the cluster does not become a membe
     t.ok(await cluster.runUntil(() => recorded()?.featureLevel === level, timeoutMs))
   }
   const isVoter = (): boolean => votersOf(cluster).includes(worker)
+  // Otherwise the machine becomes a standby before it is downgraded.
+  await write(cluster, putVotingRecord(worker, 'worker'))
+  await cluster.runFor(10_000)
+  t.same(configOf(cluster)?.learners, [])
   await restartWith(1)
   await write(cluster, putVotingRecord(worker, 'voter'))
   t.notOk(await cluster.runUntil(isVoter, timeoutMs))
