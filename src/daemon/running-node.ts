@@ -17,8 +17,7 @@ import { AuditLog } from '../node/audit/audit-log.ts'
 import type { Blobs } from '../node/blobs/blobs.ts'
 import { BootTimeline } from '../node/boot/boot-timeline.ts'
 import { wakeMachine } from '../node/boot/wake.ts'
-import type { ExecPeer } from '../node/agent/exec/relay.ts'
-import { ClusterCore, type ClusterCoreOptions } from '../node/cluster-core.ts'
+import { ClusterCore } from '../node/cluster-core.ts'
 import { type IdentityFiles, readPeers } from '../node/enrol/identity-files.ts'
 import { storedImages } from '../node/disk-boot/slot-images.ts'
 import type { SlotUpdates } from '../node/disk-boot/slot-updates.ts'
@@ -82,7 +81,7 @@ import { maintainDiskBoot, openBootSlots } from './boot/disk-boot.ts'
 import { type EngineAccess, openBlobs, openEngine } from './engine.ts'
 import { EtcdPorts } from './etcd-ports.ts'
 import { FencerClient } from './fencer/client.ts'
-import { NodeForwarder } from './forward.ts'
+import { NodeCalls } from './node-calls.ts'
 import { readDisks } from './machine/disk-report.ts'
 import { reportDisk } from './machine/disk-request.ts'
 import {
@@ -139,7 +138,7 @@ export class RunningNode {
    * vote, and with limited access to the store). Also answers the API requests that such workers forward.
    */
   readonly #apiForwarder = new ApiForwarder({
-    entropy: () => this.#entropy,
+    entropy: this.#entropy,
     api: () => this.#loadApi?.(),
     connectToMember: () => this.#startedCore().connectToMember(),
   })
@@ -231,10 +230,10 @@ export class RunningNode {
     const streams = this.#createStreams(metricsRegistry)
     const audit = new AuditLog({ disk, clock: this.#clock, log: this.#log })
     this.#audit = audit
-    const nodeForwarder = this.#createNodeForwarder(audit)
+    const nodeCalls = this.#createNodeCalls(audit)
     const { bootId } = await this.#host.facts()
     const upgrade = this.#createUpgrades(disk, bootId)
-    const { blobs, engine } = this.#openEngine(disk, nodeForwarder)
+    const { blobs, engine } = this.#openEngine(disk, nodeCalls)
     const nodeMetrics = this.#createNodeMetrics(disk, metricsRegistry)
     const core = new ClusterCore({
       ...this.#identityAndDependencies(nodeMetrics),
@@ -245,8 +244,8 @@ export class RunningNode {
       onAddressChange: () => this.#agent?.factsChanged(),
       peers: await readPeers(disk),
       metrics: metricsRegistry.metrics,
-      methods: this.#methods([nodeForwarder, blobs, engine.peerImages, nodeMetrics]),
-      ...this.#leaderCalls(nodeForwarder),
+      methods: this.#methods([nodeCalls, blobs, engine.peerImages, nodeMetrics]),
+      power: { machinePower: this.#power, sendWakeOnLanFrom: nodeCalls.api.sendWakeOnLanFrom },
       onFatal: (reason) => this.#exitAfterFailure(reason),
     })
     this.#core = core
@@ -254,10 +253,10 @@ export class RunningNode {
     await core.start()
     this.#startAgent(core, engine, key.keyHash, disk, metricsRegistry)
     this.#maintainContainerFirewall(core)
-    const context = this.#apiContext(core, nodeForwarder, audit, nodeMetrics)
+    const context = this.#apiContext(core, nodeCalls, audit, nodeMetrics)
     const assets = await openAssets(disk)
     const images = this.#startImageCopies(core, assets)
-    const service = this.#bootServiceOptions(core, nodeForwarder, disk, metricsRegistry)
+    const service = this.#bootServiceOptions(core, nodeCalls, disk, metricsRegistry)
     this.#loadApi = apiLoader({
       ...context,
       blobs,
@@ -277,7 +276,7 @@ export class RunningNode {
     void this.#runWhileAllowedToVote(service, assets, images)
     this.#watchLoad(core, metricsRegistry, nodeMetrics)
     void reportDisk({ ...context, signal: this.#stopController.signal })
-    this.#startCertificateRenewal(core, key, disk, streams, nodeForwarder)
+    this.#startCertificateRenewal(core, key, disk, streams, nodeCalls)
   }
 
   #identityAndDependencies({ history }: NodeMetrics) {
@@ -292,7 +291,7 @@ export class RunningNode {
 
   #openEngine(
     disk: Disk,
-    { registryCredentials }: NodeForwarder,
+    { registryCredentials }: NodeCalls,
   ): { blobs: Blobs; engine: EngineAccess } {
     const shared = { clock: this.#clock, log: this.#log, signal: this.#stopController.signal }
     const node = {
@@ -349,18 +348,6 @@ export class RunningNode {
     })
   }
 
-  /** The leader reaches its own machine through direct calls, not over a connection. */
-  #leaderCalls({
-    sendWakeOnLanFrom,
-  }: NodeForwarder): Pick<ClusterCoreOptions, 'upgradeOwnMachine' | 'upgradeOwnImage' | 'power'> {
-    const [upgrade, reboot] = [this.#upgrade, this.#reboot]
-    return {
-      power: { machinePower: this.#power, sendWakeOnLanFrom },
-      ...(upgrade && { upgradeOwnMachine: (request) => upgrade.handle(request) }),
-      ...(reboot && { upgradeOwnImage: (request) => reboot.handle(request) }),
-    }
-  }
-
   async #readMachineFacts(disk: Disk): Promise<void> {
     this.#durable = await isStateDurable(this.#config.stateDirectory)
     this.#image = await readRunningImage()
@@ -369,19 +356,14 @@ export class RunningNode {
     this.#name = this.#config.name ?? (await readSavedName(disk)) ?? this.#host.hostname()
   }
 
-  /**
-   * Creates the forwarder for requests that only another node can serve, such as running a command in a unit that runs
-   * there.
-   */
-  #createNodeForwarder(audit: AuditLog): NodeForwarder {
-    return new NodeForwarder({
+  #createNodeCalls(audit: AuditLog): NodeCalls {
+    return new NodeCalls({
       audit,
       core: () => this.#startedCore(),
       clock: this.#clock,
       machineId: this.#identityFiles.machineId,
       entropy: this.#entropy,
-      localExec: this.#localExec(),
-      localUsage: () => this.#startedAgent().usage.units(),
+      agent: () => this.#startedAgent(),
       localBoots: () => this.#timeline.boots,
       localWake: (request) =>
         wakeMachine(
@@ -486,7 +468,7 @@ export class RunningNode {
     key: KeyPair,
     disk: Disk,
     streams: TlsStreams,
-    nodeForwarder: NodeForwarder,
+    nodeCalls: NodeCalls,
   ): void {
     void keepCertificateValid({
       files: this.#identityFiles,
@@ -500,7 +482,7 @@ export class RunningNode {
       disk,
       log: this.#log,
       signal: this.#stopController.signal,
-      renew: (request) => nodeForwarder.renew(this.#ownIdentity, request),
+      renew: (request) => nodeCalls.api.renew(this.#ownIdentity, request),
       onChanged: (files) => {
         this.#identityFiles = files
         this.#agent?.factsChanged()
@@ -690,7 +672,7 @@ export class RunningNode {
 
   #apiContext(
     core: ClusterCore,
-    nodeForwarder: NodeForwarder,
+    nodeCalls: NodeCalls,
     audit: AuditLog,
     nodeMetrics: NodeMetrics,
   ): ApiContext {
@@ -707,34 +689,24 @@ export class RunningNode {
       entropy: this.#entropy,
       log: this.#log,
       audit,
-      readAudit: nodeForwarder.readAudit,
-      readLastCredentialUses: nodeForwarder.readLastCredentialUses,
-      rotateCa: (options) => nodeForwarder.rotateCa(options),
+      ...nodeCalls.api,
       metricsText: () => nodeMetrics.publicText(),
       machineMetrics: (machine) => nodeMetrics.textOf(machine),
       metricsHistory: nodeMetrics.history,
       autoscalers: core.autoscaling,
       enrol: async (request, remoteAddress) => {
         try {
-          return await nodeForwarder.enrol(request, remoteAddress)
+          return await nodeCalls.api.enrol(request, remoteAddress)
         } catch (error) {
           if (isJangadaError(error)) this.#recordRefused(request.facts.macs, error.code)
           throw error
         }
       },
-      renew: (peer, request) => nodeForwarder.renew(peer, request),
-      issueUserCertificate: nodeForwarder.issueUserCertificate,
       connect: (host) => core.connect(host),
-      transferLeader: (to) => nodeForwarder.transferLeader(to),
       quorum: () => core.quorum(),
       secretMatches: (request) => core.secretMatches(request),
       logs: this.#logs,
       sendTestAlert: (name) => core.alerting.sendTestAlert(name),
-      unitExec: nodeForwarder.unitExec,
-      unitUsage: (machine) => nodeForwarder.unitUsage(machine),
-      saveSnapshot: (signal) => nodeForwarder.saveSnapshot(signal),
-      readBoots: nodeForwarder.readBoots,
-      sendWakeOnLanFrom: nodeForwarder.sendWakeOnLanFrom,
       preparePowerOff: this.#power.prepare,
       bootRoutes: async (request) => {
         if (this.#bootService !== undefined) return this.#bootService.routes(request)
@@ -745,7 +717,7 @@ export class RunningNode {
 
   #bootServiceOptions(
     core: ClusterCore,
-    nodeForwarder: NodeForwarder,
+    nodeCalls: NodeCalls,
     disk: Disk,
     metricsRegistry: MetricsRegistry,
   ): BootServiceOptions {
@@ -765,8 +737,8 @@ export class RunningNode {
       clusterId: this.#identityFiles.clusterId,
       machineId: this.#identityFiles.machineId,
       signal: this.#stopController.signal,
-      createNonce: (machine) => nodeForwarder.bootNonce(machine),
-      isUnusedNonce: (nonce) => nodeForwarder.isUnusedBootNonce(nonce),
+      createNonce: (machine) => nodeCalls.bootNonce(machine),
+      isUnusedNonce: (nonce) => nodeCalls.isUnusedBootNonce(nonce),
       onLinkChange: () => this.#agent?.factsChanged(),
     }
   }
@@ -891,7 +863,6 @@ export class RunningNode {
       ...parts.map((part) => part.methods()),
       this.#apiForwarder.methods(),
       this.#etcdPorts.methods(),
-      this.#agentMethods(),
       this.#logs.methods(),
       this.#power.methods(),
       bootFileMethods(() => this.#images),
@@ -902,28 +873,6 @@ export class RunningNode {
       ...(this.#upgrade === undefined ? [] : [this.#upgrade.methods()]),
       ...(this.#reboot === undefined ? [] : [this.#reboot.methods()]),
     ]
-  }
-
-  /** The agent always starts before the first call arrives. */
-  #agentMethods(): CallMethods {
-    const streamingCalls: CallMethods['streamingCalls'] = new Map([
-      [
-        'agent.exec',
-        (body, _context, signal) => this.#localExec().streamingCall('agent.exec', body, signal),
-      ],
-    ])
-    const calls: CallMethods['calls'] = new Map([
-      ['agent.usage', () => this.#startedAgent().usage.units()],
-      ['agent.exec-input', (body: unknown) => this.#localExec().call('agent.exec-input', body, 0)],
-    ])
-    return { calls, streamingCalls }
-  }
-
-  #localExec(): ExecPeer {
-    return {
-      call: (_method, body) => this.#startedAgent().exec.input(body),
-      streamingCall: (_method, body, signal) => this.#startedAgent().exec.run(body, signal),
-    }
   }
 
   #startedAgent(): Agent {

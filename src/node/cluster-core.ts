@@ -99,6 +99,7 @@ import {
 import { AddressBook, formatAddress, parseAddress } from './wire/address-book.ts'
 import type { CallContext, CallMethods, CallStream } from './wire/calls.ts'
 import { Discovery } from './wire/discovery.ts'
+import { Forwarder } from './wire/forwarder.ts'
 import { PeerConnections } from './wire/peer-connections.ts'
 import { type AddressSource, OwnAddress } from './wire/own-address.ts'
 
@@ -163,10 +164,6 @@ export interface ClusterCoreOptions extends Pick<
   readonly agent: JobsOptions['agent']
   /** The port of this node's web pages, to which notifications link. */
   readonly webPort: number
-  /** Upgrades this machine while it leads the cluster. Only some tests leave this out. */
-  readonly upgradeOwnMachine?: (request: UpgradeRequest) => Promise<UpgradeResponse>
-  /** Like `upgradeOwnMachine`, for the system image. Set only on netbooted machines. */
-  readonly upgradeOwnImage?: (request: ImageRequest) => Promise<MachineReport>
   /** The calls that the leader uses to switch machines on and off. */
   readonly power: Pick<PowerControllerOptions, 'machinePower' | 'sendWakeOnLanFrom'>
   /** Handlers for additional calls from other machines. */
@@ -186,6 +183,7 @@ export class ClusterCore {
   readonly autoscaling: Autoscaling
   readonly relay: HeartbeatRelay
   readonly connections: PeerConnections
+  readonly forwarder: Forwarder
   readonly #options: ClusterCoreOptions
   readonly #replica: LocalReplica
   readonly #remoteStore: RemoteStore
@@ -242,7 +240,9 @@ export class ClusterCore {
     const leaderMachine = (): Promise<string> => this.leaderMachine()
     this.jobs = new Jobs({ ...options, leaderMachine, connections })
     this.autoscaling = new Autoscaling({ ...options, clusterKeys, connections, leaderMachine })
-    this.connections = this.#createConnections()
+    const methods = this.#allMethods()
+    this.connections = this.#createConnections(methods)
+    this.forwarder = this.#createForwarder(methods)
     const refusals = new RefusalLog({ store: this.store, clock, entropy, log })
     const shared = { clusterId, machineId: ownMachineId, store: this.store, crypto, clock, entropy }
     this.enrol = { ...shared, clusterKeys, refusals }
@@ -259,8 +259,7 @@ export class ClusterCore {
       memberStore: () => this.#replica.store,
       machine: () => ({ id, name: this.#ownName }),
       url: () => `http://${this.address}:${webPort}/`,
-      leaderMachine: () => this.leaderMachine(),
-      connections: () => this.connections,
+      forwarder: () => this.forwarder,
       signal: this.#stop.signal,
     })
   }
@@ -311,7 +310,34 @@ export class ClusterCore {
     })
   }
 
-  #createConnections(): PeerConnections {
+  #allMethods(): CallMethods {
+    const { clock, methods } = this.#options
+    const { isRestrictedWorker } = this
+    return merge([
+      storeMethods({ store: () => this.#replica.store, clock, isRestrictedWorker }),
+      this.#replica.methods(),
+      this.relay.methods(),
+      this.#methods(),
+      this.alerting.methods(),
+      this.jobs.methods(),
+      this.autoscaling.methods(),
+      secretMethods(() => this.enrol),
+      ...methods,
+    ])
+  }
+
+  #createForwarder(methods: CallMethods): Forwarder {
+    const { clusterId, machineId: id, roleCeiling, key } = this.#options
+    return new Forwarder({
+      identity: { clusterId, machineId: id, roleCeiling, keyHash: key.keyHash, remoteAddress: '' },
+      methods,
+      connect: (machine) => this.connections.callStreamTo(machine),
+      leaderMachine: () => this.leaderMachine(),
+      members: () => this.#memberMachines(),
+    })
+  }
+
+  #createConnections(methods: CallMethods): PeerConnections {
     const options = this.#options
     const { clusterId, machineId: ownMachineId, clock, log } = options
     return new PeerConnections({
@@ -324,24 +350,7 @@ export class ClusterCore {
       memberId: () => this.#replica.memberId,
       machineOf: (id) => this.#knownMembers().find((known) => known.id === id)?.machineId,
       addresses: this.#addressBook,
-      methods: restrictWorkers(
-        merge([
-          storeMethods({
-            store: () => this.#replica.store,
-            clock,
-            isRestrictedWorker: this.isRestrictedWorker,
-          }),
-          this.#replica.methods(),
-          this.relay.methods(),
-          this.#methods(),
-          this.alerting.methods(),
-          this.jobs.methods(),
-          this.autoscaling.methods(),
-          secretMethods(() => this.enrol),
-          ...options.methods,
-        ]),
-        this.isRestrictedWorker,
-      ),
+      methods: restrictWorkers(methods, this.isRestrictedWorker),
       isRestrictedWorker: this.isRestrictedWorker,
       onRaftStream: (handshake) => this.#replica.acceptStream(handshake),
       onPeerEnded: (peer) => this.relay.onConnectionEnd(peer),
@@ -561,15 +570,12 @@ export class ClusterCore {
 
   /** A secret for a unit that is placed on this machine. Rejects like `askForSecret`. */
   fetchSecret(request: SecretRequest): Promise<Uint8Array> {
-    const { enrol, connections } = this
-    return askForSecret({ local: enrol, connections, members: this.#memberMachines() }, request)
+    return askForSecret(this.forwarder, request)
   }
 
   /** Whether a secret has this value, as in `compareSecret`. Rejects like `askWhetherSecretMatches`. */
   secretMatches(request: SecretComparison): Promise<boolean> {
-    const { enrol, connections } = this
-    const memberMachines = this.#memberMachines()
-    return askWhetherSecretMatches({ local: enrol, connections, members: memberMachines }, request)
+    return askWhetherSecretMatches(this.forwarder, request)
   }
 
   /** The transport for the heartbeats of this machine's agent. */
@@ -661,10 +667,7 @@ export class ClusterCore {
 
   /** The leader's report about the members, whichever machine leads. Rejects with JGD_NO_QUORUM. */
   async quorum(): Promise<QuorumReport> {
-    const machine = await this.leaderMachine()
-    if (machine === this.#options.machineId) return this.#ownQuorum()
-    const calls = await this.connections.callStreamTo(machine)
-    return checkQuorum(await calls.call('member.quorum', {}, quorumTimeoutMs))
+    return checkQuorum(await this.forwarder.callLeader('member.quorum', {}, quorumTimeoutMs))
   }
 
   #ownQuorum(): QuorumReport {
@@ -759,18 +762,13 @@ export class ClusterCore {
   }
 
   async #upgradeMachine(machine: MachineId, request: UpgradeRequest): Promise<UpgradeResponse> {
-    const { machineId: ownMachineId, upgradeOwnMachine } = this.#options
-    if (machine === ownMachineId && upgradeOwnMachine !== undefined)
-      return upgradeOwnMachine(request)
-    const calls = await this.connections.callStreamTo(machine)
-    return checkUpgradeResponse(await calls.call(upgradeMethod, request, upgradeTimeoutMs))
+    const response = await this.forwarder.call(machine, upgradeMethod, request, upgradeTimeoutMs)
+    return checkUpgradeResponse(response)
   }
 
   async #sendImageRequest(machine: MachineId, request: ImageRequest): Promise<MachineReport> {
-    const { machineId: ownMachineId, upgradeOwnImage } = this.#options
-    if (machine === ownMachineId && upgradeOwnImage !== undefined) return upgradeOwnImage(request)
-    const calls = await this.connections.callStreamTo(machine)
-    return checkMachineReport(await calls.call(imageUpgradeMethod, request, upgradeTimeoutMs))
+    const report = await this.forwarder.call(machine, imageUpgradeMethod, request, upgradeTimeoutMs)
+    return checkMachineReport(report)
   }
 
   #fail(reason: string): void {

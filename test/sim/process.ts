@@ -7,7 +7,7 @@ import { describeError } from '../../src/base/errors.ts'
 import type { DhcpSubnetRecord } from '../../src/core/records/schemas/machine.ts'
 import type { ForeignServer } from '../../src/core/conditions/foreign-dhcp-server.ts'
 import { firstFeatureLevel } from '../../src/core/records/features.ts'
-import { NodeForwarder } from '../../src/daemon/forward.ts'
+import { NodeCalls } from '../../src/daemon/node-calls.ts'
 import { keepCertificateValid } from '../../src/daemon/renewal.ts'
 import { shutDown } from '../../src/daemon/shutdown.ts'
 import { Agent } from '../../src/node/agent/agent.ts'
@@ -146,6 +146,7 @@ export class SimulatedProcess {
   readonly #upgrade: MachineUpgrade | undefined
   readonly #reboot: MachineReboot | undefined
   readonly #power: MachinePower
+  readonly #apiForwarder: ApiForwarder
 
   constructor(options: ProcessOptions) {
     this.clock = options.clock
@@ -155,6 +156,11 @@ export class SimulatedProcess {
       if (this.#isAlive) options.log(level, message, fields)
     })
     this.#audit = new AuditLog({ disk: options.disk, clock: this.clock, log: this.#log })
+    this.#apiForwarder = new ApiForwarder({
+      entropy: options.entropy,
+      api: () => this.#server?.api,
+      connectToMember: () => this.#core!.connectToMember(),
+    })
     this.blobs = this.#createBlobs()
     this.#peerImages = new PeerImages({
       ...options,
@@ -299,8 +305,8 @@ export class SimulatedProcess {
     const key = await crypto.importKey(files.privateKeyPem)
     if (!this.#isAlive) return
     this.#certificatePem = files.certificatePem
-    const nodeForwarder = this.#createNodeForwarder(files)
-    const core = this.#makeCore(files, key, await readPeers(disk), nodeForwarder)
+    const nodeCalls = this.#createNodeCalls(files)
+    const core = this.#makeCore(files, key, await readPeers(disk), nodeCalls)
     this.#core = core
     await core.start()
     this.#updateLoopDelay(core)
@@ -315,13 +321,13 @@ export class SimulatedProcess {
     })
     if (this.#options.recordsMetrics) this.#metrics.start()
     await this.#startImageCopies(core, files)
-    const api = this.#makeApi(core, files, nodeForwarder)
+    const api = this.#makeApi(core, files, nodeCalls)
     this.#server = {
       api,
       pins: () => crypto.issuerKeyHashes(this.#certificatePem),
       isAlive: () => this.#isAlive,
     }
-    this.#startCertificateRenewal(core, files, key, nodeForwarder)
+    this.#startCertificateRenewal(core, files, key, nodeCalls)
     void this.#upgrade?.confirm()
     this.#options.onApiOpen()
   }
@@ -330,7 +336,7 @@ export class SimulatedProcess {
     core: ClusterCore,
     files: IdentityFiles,
     key: KeyPair,
-    nodeForwarder: NodeForwarder,
+    nodeCalls: NodeCalls,
   ): void {
     const { clusterId, machineId, roleCeiling } = files
     const ownIdentity = { clusterId, machineId, roleCeiling, keyHash: key.keyHash }
@@ -348,7 +354,7 @@ export class SimulatedProcess {
       signal: new AbortController().signal,
       machineCount: () => core.machineCount,
       renew: (request) =>
-        nodeForwarder.renew({ ...ownIdentity, remoteAddress: address() }, request),
+        nodeCalls.api.renew({ ...ownIdentity, remoteAddress: address() }, request),
       onChanged: (changed) => {
         this.#certificatePem = changed.certificatePem
         this.#streams?.setIdentity(changed)
@@ -372,11 +378,10 @@ export class SimulatedProcess {
     files: IdentityFiles,
     key: KeyPair,
     peers: Awaited<ReturnType<typeof readPeers>>,
-    nodeForwarder: NodeForwarder,
+    nodeCalls: NodeCalls,
   ): ClusterCore {
     const { machine, disk, memberSizes, clock, entropy, crypto, endpoints } = this.#options
     const { notifier, urlReader } = this.#options
-    const [upgrade, reboot] = [this.#upgrade, this.#reboot]
     this.#streams = new SimulatedStreams(endpoints, {
       host: machine.host,
       clock,
@@ -410,17 +415,15 @@ export class SimulatedProcess {
       log: this.#log,
       metrics: noMetrics,
       featureLevel: this.#options.featureLevel,
-      methods: this.#methods(nodeForwarder),
-      ...(upgrade && { upgradeOwnMachine: (request) => upgrade.handle(request) }),
-      ...(reboot && { upgradeOwnImage: (request) => reboot.handle(request) }),
-      power: { machinePower: this.#power, sendWakeOnLanFrom: nodeForwarder.sendWakeOnLanFrom },
+      methods: this.#methods(nodeCalls),
+      power: { machinePower: this.#power, sendWakeOnLanFrom: nodeCalls.api.sendWakeOnLanFrom },
       onFatal: (reason) => this.#end(reason),
     })
   }
 
-  #methods(nodeForwarder: NodeForwarder): readonly CallMethods[] {
+  #methods(nodeCalls: NodeCalls): readonly CallMethods[] {
     return [
-      nodeForwarder.methods(),
+      nodeCalls.methods(),
       this.#apiForwarder.methods(),
       this.blobs.methods(),
       this.#peerImages.methods(),
@@ -436,8 +439,8 @@ export class SimulatedProcess {
     ]
   }
 
-  #createNodeForwarder(files: IdentityFiles): NodeForwarder {
-    return new NodeForwarder({
+  #createNodeCalls(files: IdentityFiles): NodeCalls {
+    return new NodeCalls({
       audit: this.#audit,
       core: () => {
         assert(this.#core !== undefined, 'the core is ready before the first request')
@@ -446,13 +449,7 @@ export class SimulatedProcess {
       clock: this.clock,
       machineId: files.machineId,
       entropy: this.#options.entropy,
-      localExec: {
-        call: () => Promise.reject(new Error('the simulation runs no commands')),
-        streamingCall: () => {
-          throw new Error('the simulation runs no commands')
-        },
-      },
-      localUsage: () => Promise.resolve([]),
+      agent: () => this.#agent!,
       localBoots: () => [],
       localWake: async (target) => {
         this.#options.sendWake(target)
@@ -513,16 +510,7 @@ export class SimulatedProcess {
     })
   }
 
-  readonly #apiForwarder = new ApiForwarder({
-    entropy: () => this.#options.entropy,
-    api: () => this.#server?.api,
-    connectToMember: async () => {
-      assert(this.#core !== undefined, 'the core is ready before the first request')
-      return this.#core.connectToMember()
-    },
-  })
-
-  #makeApi(core: ClusterCore, files: IdentityFiles, nodeForwarder: NodeForwarder): Api {
+  #makeApi(core: ClusterCore, files: IdentityFiles, nodeCalls: NodeCalls): Api {
     const { machine, clock, entropy, crypto } = this.#options
     const images = this.#systemImageCopies
     return createApi({
@@ -538,17 +526,11 @@ export class SimulatedProcess {
       entropy,
       log: this.#log,
       audit: this.#audit,
-      readAudit: nodeForwarder.readAudit,
-      readLastCredentialUses: nodeForwarder.readLastCredentialUses,
-      rotateCa: (options) => nodeForwarder.rotateCa(options),
+      ...nodeCalls.api,
       metricsText: () => this.#metrics.publicText(),
       machineMetrics: (other) => this.#metrics.textOf(other),
       metricsHistory: this.#metrics.history,
-      enrol: (request, remoteAddress) => nodeForwarder.enrol(request, remoteAddress),
-      renew: (peer, request) => nodeForwarder.renew(peer, request),
-      issueUserCertificate: nodeForwarder.issueUserCertificate,
       connect: (host) => core.connect(host),
-      transferLeader: (to) => nodeForwarder.transferLeader(to),
       quorum: () => core.quorum(),
       logs: this.logs,
       blobs: this.blobs,
@@ -556,10 +538,8 @@ export class SimulatedProcess {
         throw new Error('the simulation runs no commands')
       },
       unitUsage: () => Promise.resolve([]),
-      readBoots: nodeForwarder.readBoots,
       autoscalers: core.autoscaling,
       sendTestAlert: (name) => core.alerting.sendTestAlert(name),
-      sendWakeOnLanFrom: nodeForwarder.sendWakeOnLanFrom,
       preparePowerOff: this.#power.prepare,
       ...(this.#options.program && { program: this.#options.program }),
       ...(images && { importImage: (...args) => images.import(...args) }),

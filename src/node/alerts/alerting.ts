@@ -7,7 +7,7 @@ import type { ControllerContext, LeaderTerm } from '../leader/context.ts'
 import type { AlertSources } from '../leader/leader-controllers.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallMethods } from '../wire/calls.ts'
-import type { PeerConnections } from '../wire/peer-connections.ts'
+import type { Forwarder } from '../wire/forwarder.ts'
 import { AlertController, evaluateEveryMs } from './alert-controller.ts'
 import { Deliveries } from './deliveries.ts'
 import { FactSource } from './facts.ts'
@@ -31,9 +31,7 @@ const checkTestResult = checker(
 )
 
 export interface AlertingOptions extends SenderOptions, Omit<QuorumWatchOptions, 'send'> {
-  /** Rejects with JGD_NO_QUORUM. */
-  readonly leaderMachine: () => Promise<string>
-  readonly connections: () => Pick<PeerConnections, 'callStreamTo'>
+  readonly forwarder: () => Pick<Forwarder, 'callLeader'>
 }
 
 export class Alerting {
@@ -71,11 +69,8 @@ export class Alerting {
    * or JGD_NO_QUORUM.
    */
   async sendTestAlert(name: string): Promise<SendResult> {
-    const { leaderMachine, machine, connections } = this.#options
-    const leader = await leaderMachine()
-    if (leader === machine().id) return this.#sendTest(name)
-    const calls = await connections().callStreamTo(leader)
-    return checkTestResult(await calls.call(testMethod, { name }, testTimeoutMs))
+    const forwarder = this.#options.forwarder()
+    return checkTestResult(await forwarder.callLeader(testMethod, { name }, testTimeoutMs))
   }
 
   methods(): CallMethods {

@@ -5,12 +5,11 @@
  * those of the worker. Below, "voter" also means a standby.
  */
 import * as Type from 'typebox'
-import { concat, toHex, utf8 } from '../../base/encoding/bytes.ts'
+import { concat, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { cutText } from '../../base/text/text.ts'
-import type { Entropy } from '../../ports/entropy.ts'
 import { checker } from '../replica/wire-schemas.ts'
-import type { CallContext, CallMethods, CallStream } from '../wire/calls.ts'
+import type { CallMethods } from '../wire/calls.ts'
 import type { Api } from './api.ts'
 import { callRoute, type RouteResponse } from './call-route.ts'
 import {
@@ -21,14 +20,13 @@ import {
   type RouteGroup,
   asByteStream,
 } from './route.ts'
+import { Tunnel, type TunnelContext, type TunnelOptions } from './tunnel.ts'
 
 /** The streaming call that carries a forwarded request and its response. */
 export const forwardMethod = 'api.request'
 
 /** The response is sent in chunks of this size, so that it does not block other calls on the connection. */
 const chunkBytes = 262_144
-/** Maximum number of concurrent uploads. Further uploads are refused. */
-const uploadsMax = 256
 /** The client's address is cut to this length for the audit log. */
 const addressLengthMax = 64
 /**
@@ -51,15 +49,12 @@ const requestSchema = Type.Object({
   query: Type.Record(text, Type.Unknown()),
   headers: texts,
   body: Type.Unknown(),
-  /** Set when the body is a stream: the name under which the voter fetches the body from the worker. */
-  upload: Type.Optional(text),
   listener: Type.Union([Type.Literal('plain'), Type.Literal('tls')]),
   bearer: Type.Optional(text),
   address: text,
 })
 type ForwardedRequest = Type.Static<typeof requestSchema>
 const checkRequest = checker(requestSchema)
-const checkUpload = checker(Type.Object({ upload: text }))
 
 const responseSchema = Type.Object({
   status: Type.Integer({ minimum: 100, maximum: 599 }),
@@ -74,45 +69,27 @@ interface AnonymousResponse {
   readonly body: Uint8Array
 }
 
-type StreamingHandler = NonNullable<ReturnType<CallMethods['streamingCalls']['get']>>
-
-export interface ApiForwarderOptions {
-  readonly entropy: () => Entropy
+export interface ApiForwarderOptions extends TunnelOptions {
   /** The API that answers requests of workers; undefined while this node starts. */
   readonly api: () => Api | Promise<Api> | undefined
-  /** Connects to a voter or a standby; either can answer requests. Rejects with JGD_UNREACHABLE. */
-  readonly connectToMember: () => Promise<Pick<CallStream, 'streamingCall'>>
 }
 
 export class ApiForwarder implements Forwarder {
   readonly #options: ApiForwarderOptions
-  /** For each worker, the number of its forwarded requests that this node is answering. */
-  readonly #answering = new Map<string, number>()
-  /**
-   * Request bodies that the voter has not fetched yet. Each has a random name, which is sent only to the voter that
-   * handles the request.
-   */
-  readonly #uploads = new Map<string, AsyncIterable<Uint8Array>>()
-
+  readonly #tunnel: Tunnel
   /** In-flight responses to requests that need no token, by route, content type and query. */
   readonly #anonymousResponses = new Map<string, Promise<AnonymousResponse>>()
   #anonymousStreams = 0
 
   constructor(options: ApiForwarderOptions) {
     this.#options = options
+    this.#tunnel = new Tunnel(options, { uploadMethod: 'api.request-body', requestsMax })
   }
 
   methods(): CallMethods {
-    return {
-      calls: new Map(),
-      streamingCalls: new Map<string, StreamingHandler>([
-        [
-          forwardMethod,
-          (body, context, signal) => this.#respond(checkRequest(body), context, signal),
-        ],
-        ['api.request-body', (body) => this.#takeUpload(checkUpload(body).upload)],
-      ]),
-    }
+    return this.#tunnel.methods({
+      [forwardMethod]: (request, context) => this.#respond(checkRequest(request), context),
+    })
   }
 
   /** The worker's side: sends the request to a voter, and returns the voter's response. */
@@ -128,13 +105,6 @@ export class ApiForwarder implements Forwarder {
       this.#admitAnonymousStream(client.disconnectSignal)
     }
     const stream = asByteStream(request.body)
-    const upload = stream === undefined ? undefined : toHex(this.#options.entropy().bytes(16))
-    if (upload !== undefined && stream !== undefined) {
-      if (this.#uploads.size >= uploadsMax) {
-        throw new JangadaError('JGD_OVERLOADED', 'this node already forwards many uploads')
-      }
-      this.#uploads.set(upload, stream)
-    }
     const forwarded: ForwardedRequest = {
       prefix,
       method: route.method,
@@ -143,12 +113,11 @@ export class ApiForwarder implements Forwarder {
       query: { ...(request.query as object) },
       headers: textHeaders(request.headers),
       body: stream === undefined ? request.body : undefined,
-      ...(upload !== undefined && { upload }),
       listener: client.listener === 'plain' ? 'plain' : 'tls',
       ...(client.bearer !== undefined && { bearer: client.bearer }),
       address: client.address,
     }
-    const chunks = this.#send(forwarded, client.disconnectSignal)
+    const chunks = this.#tunnel.send(forwardMethod, forwarded, client.disconnectSignal, stream)
     const first = await chunks.next()
     if (first.done === true) {
       throw new JangadaError('JGD_UNREACHABLE', 'the voter ended the request without a response')
@@ -214,57 +183,17 @@ export class ApiForwarder implements Forwarder {
       address: '',
     }
     // Several clients share the response, so it is not cancelled when one of them disconnects.
-    const chunks = this.#send(request, new AbortController().signal)
+    const chunks = this.#tunnel.send(forwardMethod, request, new AbortController().signal)
     const head = checkResponse((await chunks.next()).value)
     const parts: Uint8Array[] = []
     for await (const part of bytesOf(chunks)) parts.push(part)
     return { head, body: concat(parts) }
   }
 
-  async *#send(request: ForwardedRequest, signal: AbortSignal): AsyncGenerator {
-    try {
-      const voter = await this.#options.connectToMember()
-      yield* voter.streamingCall(forwardMethod, request, signal)
-    } finally {
-      if (request.upload !== undefined) this.#uploads.delete(request.upload)
-    }
-  }
-
-  #takeUpload(name: string): AsyncIterable<Uint8Array> {
-    const upload = this.#uploads.get(name)
-    this.#uploads.delete(name)
-    if (upload !== undefined) return upload
-    throw new JangadaError('JGD_NOT_FOUND', 'this node forwards no such upload')
-  }
-
   /** The voter's side: answers a request that a worker has forwarded. */
   async *#respond(
     request: ForwardedRequest,
-    context: CallContext,
-    signal: AbortSignal,
-  ): AsyncGenerator {
-    const { machineId } = context.peer
-    const count = this.#answering.get(machineId) ?? 0
-    if (count >= requestsMax) {
-      throw new JangadaError(
-        'JGD_OVERLOADED',
-        'this machine forwards too many requests at the same time',
-      )
-    }
-    this.#answering.set(machineId, count + 1)
-    try {
-      yield* this.#answerOne(request, context, signal)
-    } finally {
-      const remaining = (this.#answering.get(machineId) ?? 1) - 1
-      if (remaining > 0) this.#answering.set(machineId, remaining)
-      else this.#answering.delete(machineId)
-    }
-  }
-
-  async *#answerOne(
-    request: ForwardedRequest,
-    { callsToPeer, peer }: CallContext,
-    signal: AbortSignal,
+    { worker, signal, upload }: TunnelContext,
   ): AsyncGenerator {
     const api = await this.#options.api()
     if (api === undefined) throw new JangadaError('JGD_UNREACHABLE', 'this node is starting')
@@ -281,20 +210,17 @@ export class ApiForwarder implements Forwarder {
         hint: 'the machines run different releases of Jangada; upgrade the older ones',
       })
     }
-    const { upload, bearer, listener, address } = request
+    const { bearer, listener, address } = request
     const response = await callRoute(api, {
       ...request,
       group,
       route,
       url: urlOf(request),
-      body:
-        upload === undefined
-          ? request.body
-          : bytesOf(callsToPeer.streamingCall('api.request-body', { upload }, signal)),
+      body: upload === undefined ? request.body : bytesOf(upload(signal)),
       client: {
         listener,
         // The worker could forge its client's address, so the worker's own address is appended.
-        address: cutText(`${address} via ${peer.remoteAddress}`, addressLengthMax),
+        address: cutText(`${address} via ${worker.remoteAddress}`, addressLengthMax),
         localAddress: '',
         disconnectSignal: signal,
         ...(bearer !== undefined && { bearer }),

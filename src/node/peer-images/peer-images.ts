@@ -25,6 +25,7 @@ import type { ImageHolders, ImageSource } from '../leader/image-holders.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallMethods } from '../wire/calls.ts'
+import type { Forwarder } from '../wire/forwarder.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
 
 /** The number of machines that are asked for an image in one round. */
@@ -61,9 +62,9 @@ const checkSources = checker(
 /** The parts of `ClusterCore` that the copies need. */
 interface ClusterAccess {
   readonly store: Pick<StoreAccess, 'range'>
-  readonly connections: Pick<PeerConnections, 'callStreamTo' | 'openTransferTo'>
+  readonly connections: Pick<PeerConnections, 'openTransferTo'>
+  readonly forwarder: Pick<Forwarder, 'callLeader'>
   readonly leaderControllers: { readonly imageHolders: ImageHolders } | undefined
-  leaderMachine(): Promise<string>
   machine(id: string): MachineRecord | undefined
   isRestrictedWorker(peer: Pick<PeerIdentity, 'machineId' | 'keyHash' | 'roleCeiling'>): boolean
 }
@@ -159,11 +160,8 @@ export class PeerImages {
   }
 
   async #askLeader(name: string): Promise<readonly ImageSource[]> {
-    const { core, machineId } = this.#options
-    const leader = await core().leaderMachine()
-    if (leader === machineId) return this.#locate(name, machineId)
-    const calls = await core().connections.callStreamTo(leader)
-    return checkSources(await calls.call('image.locate', { name }, locateTimeoutMs))
+    const { forwarder } = this.#options.core()
+    return checkSources(await forwarder.callLeader('image.locate', { name }, locateTimeoutMs))
   }
 
   async #copyFrom({ machine, id }: ImageSource, name: string, options: CopyOptions): Promise<void> {

@@ -16,7 +16,7 @@ import { readRecord, type RecordReader } from '../cluster-state/record-access.ts
 import { checker } from '../replica/wire-schemas.ts'
 import { failureText } from '../upgrade/failure-text.ts'
 import type { CallMethods } from '../wire/calls.ts'
-import type { PeerConnections } from '../wire/peer-connections.ts'
+import type { Forwarder } from '../wire/forwarder.ts'
 
 /** Restricted workers are not allowed to make either of these calls (see `workerCalls`). */
 const prepareMethod = 'power.prepare'
@@ -42,7 +42,7 @@ export interface MachinePowerOptions {
   readonly core: () => {
     readonly store: RecordReader
     readonly address: string
-    readonly connections: PeerConnections
+    readonly forwarder: Forwarder
   }
   /** Undefined while the node starts. */
   readonly agent: () => StoppableAgent | undefined
@@ -73,9 +73,7 @@ export class MachinePower {
 
   /** Enables Wake-on-LAN on this or another machine. Rejects when the machine does not answer. */
   readonly prepare = async (machine: MachineId): Promise<WakeReport> =>
-    machine === this.#options.machineId
-      ? this.#prepare()
-      : checkWakeReport(await this.#call(machine, prepareMethod))
+    checkWakeReport(await this.#call(machine, prepareMethod))
 
   /**
    * Asks another machine to shut down. The request may be repeated. Resolves with the reason why an earlier request has
@@ -84,9 +82,8 @@ export class MachinePower {
   readonly requestShutdown = async (machine: MachineId): Promise<string> =>
     checkShutdownResponse(await this.#call(machine, shutDownMethod)).problem
 
-  async #call(machine: MachineId, method: string): Promise<unknown> {
-    const calls = await this.#options.core().connections.callStreamTo(machine)
-    return calls.call(method, {}, callTimeoutMs)
+  #call(machine: MachineId, method: string): Promise<unknown> {
+    return this.#options.core().forwarder.call(machine, method, {}, callTimeoutMs)
   }
 
   async #prepare(): Promise<WakeReport> {

@@ -5,7 +5,7 @@ import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { EnrolContext } from '../enrol/context.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallContext, CallMethods } from '../wire/calls.ts'
-import type { PeerConnections } from '../wire/peer-connections.ts'
+import type { Forwarder } from '../wire/forwarder.ts'
 import { compareSecret, openSecret, type SecretComparison, type SecretRequest } from './secrets.ts'
 
 const callTimeoutMs = 2000
@@ -45,60 +45,24 @@ export const secretMethods = (context: () => EnrolContext): CallMethods => ({
 export const isSecretRefusal = (error: unknown): error is JangadaError =>
   isJangadaError(error, 'JGD_FORBIDDEN') || isJangadaError(error, 'JGD_NOT_FOUND')
 
-interface SecretCallContext {
-  /** This machine's id, store and keys. A member uses them to answer its own call. */
-  readonly local: EnrolContext
-  /** The ids of the machines that have a Raft member, which may be a voter or a learner. */
-  readonly members: readonly string[]
-  readonly connections: Pick<PeerConnections, 'callStreamTo'>
-}
+/** Only the voters among the members can decrypt secrets. */
+const callOptions = { timeoutMs: callTimeoutMs, isFinal: isSecretRefusal }
 
-/** Asks the voters for a secret. Rejects like `askVoters`. */
+/** Asks the voters for a secret. Rejects as soon as a voter refuses, or with the last error if no voter answers. */
 export async function askForSecret(
-  context: SecretCallContext,
+  forwarder: Forwarder,
   request: SecretRequest,
 ): Promise<Uint8Array> {
-  const { local } = context
-  const response = await askVoters(context, 'secret.open', request, () =>
-    openSecret(local, local.machineId, request),
-  )
+  const response = await forwarder.callMembers('secret.open', request, callOptions)
   if (response instanceof Uint8Array) return response
   throw new JangadaError('JGD_INTERNAL', 'a voter sent no secret')
 }
 
-/** Asks the voters whether a secret has this value, as in `compareSecret`. Rejects like `askVoters`. */
+/** Asks the voters whether a secret has this value, as in `compareSecret`. Rejects like `askForSecret`. */
 export async function askWhetherSecretMatches(
-  context: SecretCallContext,
+  forwarder: Forwarder,
   request: SecretComparison,
 ): Promise<boolean> {
   const body = { ...request, value: toBase64(request.value) }
-  return (
-    (await askVoters(context, 'secret.compare', body, () =>
-      compareSecret(context.local, request),
-    )) === true
-  )
-}
-
-/**
- * Asks the machines in `members`, this machine first. Only the voters among them can decrypt secrets. Rejects as soon
- * as a voter refuses, or with the last error if no voter answers.
- */
-async function askVoters(
-  { local, members, connections }: SecretCallContext,
-  method: string,
-  body: unknown,
-  answerHere: () => Promise<unknown>,
-): Promise<unknown> {
-  let lastError: unknown = new JangadaError('JGD_UNREACHABLE', 'this machine knows no member')
-  const isOwn = (machine: string): boolean => machine === local.machineId
-  for (const machine of members.toSorted((a, b) => Number(isOwn(b)) - Number(isOwn(a)))) {
-    try {
-      if (isOwn(machine)) return await answerHere()
-      return await (await connections.callStreamTo(machine)).call(method, body, callTimeoutMs)
-    } catch (error) {
-      if (isSecretRefusal(error)) throw error
-      lastError = error
-    }
-  }
-  throw lastError
+  return (await forwarder.callMembers('secret.compare', body, callOptions)) === true
 }

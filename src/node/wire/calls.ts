@@ -44,13 +44,17 @@ export interface CallContext {
   readonly callsToPeer: Pick<CallStream, 'streamingCall'>
 }
 
+export type CallHandler = (body: unknown, context: CallContext) => Promise<unknown>
+export type StreamingHandler = (
+  body: unknown,
+  context: CallContext,
+  signal: AbortSignal,
+) => AsyncIterable<unknown>
+
 /** The methods that this side answers. `body` comes from the peer: each method checks its shape. */
 export interface CallMethods {
-  readonly calls: ReadonlyMap<string, (body: unknown, context: CallContext) => Promise<unknown>>
-  readonly streamingCalls: ReadonlyMap<
-    string,
-    (body: unknown, context: CallContext, signal: AbortSignal) => AsyncIterable<unknown>
-  >
+  readonly calls: ReadonlyMap<string, CallHandler>
+  readonly streamingCalls: ReadonlyMap<string, StreamingHandler>
 }
 
 interface OutgoingCall {
@@ -476,7 +480,7 @@ const unreachableError = (): JangadaError =>
   new JangadaError('JGD_UNREACHABLE', 'the connection is closed')
 const overloadedError = (): JangadaError =>
   new JangadaError('JGD_OVERLOADED', `more than ${maxInFlight} requests are in flight`)
-const unknownMethodError = (method: string): JangadaError =>
+export const unknownMethodError = (method: string): JangadaError =>
   new JangadaError('JGD_BAD_REQUEST', `the peer does not know the method "${method}"`)
 
 /**

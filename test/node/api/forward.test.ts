@@ -11,7 +11,7 @@ t.test('concurrent requests for /status on a worker share one response from a vo
   const { promise: isCalled, resolve: call } = Promise.withResolvers<void>()
   let calls = 0
   const forwarder = new ApiForwarder({
-    entropy: () => entropy,
+    entropy,
     api: () => undefined,
     connectToMember: async () => ({
       async *streamingCall() {

@@ -754,7 +754,7 @@ t.test('closing the listener does not wait for a client that has not started TLS
 t.test('a worker treats a client as authenticated once a voter accepts the token', async (t) => {
   const { promise: isReleased, resolve: release } = Promise.withResolvers<void>()
   const forwarder = new ApiForwarder({
-    entropy: () => entropy,
+    entropy,
     api: () => undefined,
     connectToMember: async () => ({
       async *streamingCall() {

@@ -13,6 +13,7 @@ import { Deliveries } from '../../../src/node/alerts/deliveries.ts'
 import { createSender, newNotification } from '../../../src/node/alerts/send.ts'
 import { ClusterKeys } from '../../../src/node/enrol/cluster-keys.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
+import type { CallContext } from '../../../src/node/wire/calls.ts'
 import { directoryDisk } from '../../../src/platform/files/disk.ts'
 import { networkNotifier } from '../../../src/platform/notifier.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
@@ -55,14 +56,14 @@ async function startLeader(t: Test) {
     metrics: noMetrics,
     url: () => 'http://10.77.0.1:7380/',
     machine: () => ({ id: ids.n1, name: 'n1' }),
-    leaderMachine: async () => ids.n1,
     memberStore: () => store,
-    connections: () => ({
-      callStreamTo: () => Promise.reject(new Error('this test has one machine')),
+    forwarder: () => ({
+      callLeader: (method: string, body: unknown): Promise<unknown> =>
+        alerting.methods().calls.get(method)!(body, {} as CallContext),
     }),
     signal: stop.signal,
   }
-  const alerting = new Alerting(options)
+  const alerting: Alerting = new Alerting(options)
   const after: Clock['after'] = (delayMs, fire) => clock.after(delayMs / 100, fire)
   const leader = { ...context, clock: { ...clock, after } } as unknown as ControllerContext
   void new Deliveries(

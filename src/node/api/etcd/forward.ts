@@ -5,7 +5,6 @@
  * access than any other process on a machine of the cluster.
  */
 import * as Type from 'typebox'
-import { toHex } from '../../../base/encoding/bytes.ts'
 import { describeError, JangadaError } from '../../../base/errors.ts'
 import {
   grpcRequestBytesMax,
@@ -16,10 +15,10 @@ import {
 import { grpcCodes, GrpcError, grpcFrame, GrpcFrameReader } from '../../../base/protocols/grpc.ts'
 import { machineId } from '../../../base/ids.ts'
 import { cutText } from '../../../base/text/text.ts'
-import type { Entropy } from '../../../ports/entropy.ts'
 import { checker } from '../../replica/wire-schemas.ts'
-import type { CallContext, CallMethods, CallStream } from '../../wire/calls.ts'
+import type { CallMethods } from '../../wire/calls.ts'
 import { badRequest } from '../errors.ts'
+import { overloadedError, Tunnel, type TunnelContext, type TunnelOptions } from '../tunnel.ts'
 import {
   type EtcdApi,
   type EtcdClient,
@@ -67,11 +66,10 @@ const checkGrpc = checker(
     client: clientSchema,
     path: text,
     requiresLeader: Type.Boolean(),
-    /** The message of a unary call. For a stream, the name under which the member fetches the messages. */
+    /** The message of a unary call. The messages of a stream are the request's upload. */
     input: Type.Unknown(),
   }),
 )
-const checkInput = checker(Type.Object({ name: text }))
 const checkHead = checker(
   Type.Object({
     status: Type.Integer({ minimum: 200, maximum: 599 }),
@@ -88,39 +86,30 @@ export interface ServedApi {
   readonly signal: AbortSignal
 }
 
-export interface EtcdForwarderOptions {
-  readonly entropy: Entropy
+export interface EtcdForwarderOptions extends TunnelOptions {
   /** Returns undefined while the setting `etcd` is `off`. */
   readonly served: () => ServedApi | undefined
   readonly isThisMachineRestrictedWorker: () => boolean
-  /** Rejects with JGD_UNREACHABLE. */
-  readonly connectToMember: () => Promise<Pick<CallStream, 'streamingCall'>>
 }
 
 /** The context in which a member answers one forwarded request. */
-interface ForwardedRequestContext {
+interface ForwardedRequestContext extends Pick<TunnelContext, 'signal' | 'upload'> {
   readonly api: EtcdApi
-  readonly signal: AbortSignal
-  readonly callsToPeer: CallContext['callsToPeer']
   /** Throws JGD_UNREACHABLE if the worker and this member have different values of the setting `etcd`. */
   clientOf(sent: Type.Static<typeof clientSchema>): EtcdClient
   /** Sets the number of bytes that are currently buffered for the request. Throws JGD_OVERLOADED. */
   setBufferedBytes(bytes: number): void
 }
 
-type StreamingHandler = NonNullable<ReturnType<CallMethods['streamingCalls']['get']>>
-
 export class EtcdForwarder {
   readonly #options: EtcdForwarderOptions
-  /** On a worker: the request streams that the member has not fetched yet, each under a random name. */
-  readonly #inputs = new Map<string, AsyncIterable<Uint8Array>>()
-  /** On a member: the open requests of each worker. Invariant: `requests` > 0. */
-  readonly #usage = new Map<string, { requests: number; bytes: number }>()
+  readonly #tunnel: Tunnel
   /** On a worker: the number of forwarded requests that are open. */
   #sentRequests = 0
 
   constructor(options: EtcdForwarderOptions) {
     this.#options = options
+    this.#tunnel = new Tunnel(options, { uploadMethod: 'etcd.grpc-input', requestsMax })
   }
 
   /**
@@ -135,20 +124,18 @@ export class EtcdForwarder {
         isThisMachineRestrictedWorker() ? this.#sendHttp(request) : own.http(request),
       unary: (call, request) =>
         isThisMachineRestrictedWorker() ? this.#sendUnary(call, request) : own.unary(call, request),
-      stream: (...args) =>
-        isThisMachineRestrictedWorker() ? this.#sendStream(...args) : own.stream(...args),
+      stream: (call, requests, signal) =>
+        isThisMachineRestrictedWorker()
+          ? this.#sendGrpc(call, requests, signal)
+          : own.stream(call, requests, signal),
     }
   }
 
   methods(): CallMethods {
-    return {
-      calls: new Map(),
-      streamingCalls: new Map<string, StreamingHandler>([
-        ['etcd.http', (...args) => this.#respond(answerHttp, ...args)],
-        ['etcd.grpc', (...args) => this.#respond(answerGrpc, ...args)],
-        ['etcd.grpc-input', (body) => this.#takeInput(checkInput(body).name)],
-      ]),
-    }
+    return this.#tunnel.methods({
+      'etcd.http': (...args) => this.#respond(answerHttp, ...args),
+      'etcd.grpc': (...args) => this.#respond(answerGrpc, ...args),
+    })
   }
 
   async #sendHttp({ client, signal, ...request }: HttpRequest): Promise<HttpResponse> {
@@ -169,29 +156,16 @@ export class EtcdForwarder {
     throw new GrpcError(grpcCodes.unavailable, 'jangada: the member sent no response')
   }
 
-  async *#sendStream(
-    call: GrpcCall,
-    requests: AsyncIterable<Uint8Array>,
-    signal: AbortSignal,
-  ): AsyncGenerator<Uint8Array> {
-    const name = toHex(this.#options.entropy.bytes(16))
-    this.#inputs.set(name, requests)
-    try {
-      yield* this.#sendGrpc(call, name, signal)
-    } finally {
-      this.#inputs.delete(name)
-    }
-  }
-
   async *#sendGrpc(
     call: GrpcCall,
-    input: Uint8Array | string,
+    input: Uint8Array | AsyncIterable<Uint8Array>,
     signal: AbortSignal,
   ): AsyncGenerator<Uint8Array> {
     const reader = new GrpcFrameReader(Infinity)
-    const body = { ...call, client: sentClient(call.client), input }
+    const [unary, upload] = input instanceof Uint8Array ? [input] : [undefined, input]
+    const body = { ...call, client: sentClient(call.client), input: unary }
     try {
-      for await (const item of this.#send('etcd.grpc', body, signal)) {
+      for await (const item of this.#send('etcd.grpc', body, signal, upload)) {
         if (!(item instanceof Uint8Array)) {
           const { code, message } = checkStatus(item)
           throw new GrpcError(code, message)
@@ -204,38 +178,26 @@ export class EtcdForwarder {
     }
   }
 
-  async *#send(method: string, body: unknown, signal: AbortSignal): AsyncGenerator {
+  async *#send(...args: Parameters<Tunnel['send']>): AsyncGenerator {
     if (this.#sentRequests >= requestsMax) throw overloadedError()
     this.#sentRequests += 1
     try {
-      yield* (await this.#options.connectToMember()).streamingCall(method, body, signal)
+      yield* this.#tunnel.send(...args)
     } finally {
       this.#sentRequests -= 1
     }
   }
 
-  #takeInput(name: string): AsyncIterable<Uint8Array> {
-    const input = this.#inputs.get(name)
-    this.#inputs.delete(name)
-    if (input !== undefined) return input
-    throw new JangadaError('JGD_NOT_FOUND', 'this node forwards no such stream')
-  }
-
   async *#respond(
     respond: (body: unknown, answering: ForwardedRequestContext) => AsyncIterable<unknown>,
     body: unknown,
-    { peer, callsToPeer }: CallContext,
-    signal: AbortSignal,
+    { worker, usage, signal, upload }: TunnelContext,
   ): AsyncGenerator {
     const served = this.#options.served()
     if (served === undefined) throw settingChangedError()
     if (this.#options.isThisMachineRestrictedWorker()) {
       throw new JangadaError('JGD_FORBIDDEN', 'this machine is a worker, and cannot check tokens')
     }
-    const usage = this.#usage.get(peer.machineId) ?? { requests: 0, bytes: 0 }
-    if (usage.requests >= requestsMax) throw overloadedError()
-    this.#usage.set(peer.machineId, usage)
-    usage.requests += 1
     let bufferedBytes = 0
     const setBufferedBytes = (bytes: number): void => {
       usage.bytes += bytes - bufferedBytes
@@ -247,9 +209,9 @@ export class EtcdForwarder {
       if (mode !== served.mode) throw settingChangedError()
       return {
         mode: served.mode,
-        machineId: machineId(peer.machineId),
+        machineId: machineId(worker.machineId),
         // The worker could forge its client's address, so the worker's own address is appended.
-        address: `${cutText(address, addressLengthMax)} via ${peer.remoteAddress}`,
+        address: `${cutText(address, addressLengthMax)} via ${worker.remoteAddress}`,
         url,
         ...(bearer !== undefined && { bearer }),
       }
@@ -258,20 +220,13 @@ export class EtcdForwarder {
     const end = (): void => ended.abort('closed')
     for (const each of [signal, served.signal]) each.addEventListener('abort', end)
     try {
-      yield* respond(body, {
-        api: served.api,
-        signal: ended.signal,
-        callsToPeer,
-        clientOf,
-        setBufferedBytes,
-      })
+      const { api } = served
+      yield* respond(body, { api, signal: ended.signal, upload, clientOf, setBufferedBytes })
       if (served.signal.aborted) throw settingChangedError()
     } finally {
       for (const each of [signal, served.signal]) each.removeEventListener('abort', end)
       end()
       setBufferedBytes(0)
-      usage.requests -= 1
-      if (usage.requests === 0) this.#usage.delete(peer.machineId)
     }
   }
 }
@@ -303,11 +258,11 @@ async function* answerHttp(sent: unknown, answering: ForwardedRequestContext): A
 /** Yields the frames of the responses in pieces, and then the status if the call fails. */
 async function* answerGrpc(sent: unknown, answering: ForwardedRequestContext): AsyncGenerator {
   const { path, requiresLeader, client, input } = checkGrpc(sent)
-  const { api, signal, callsToPeer } = answering
+  const { api, signal, upload } = answering
   const call = { path, requiresLeader, client: answering.clientOf(client) }
   async function* requests(): AsyncGenerator<Uint8Array> {
-    const items = callsToPeer.streamingCall('etcd.grpc-input', { name: input }, signal)
-    for await (const item of items) yield requireBytes(item, grpcStreamRequestBytesMax)
+    for await (const item of upload?.(signal) ?? [])
+      yield requireBytes(item, grpcStreamRequestBytesMax)
   }
   const answerUnary = (request: Uint8Array): Promise<Uint8Array> => {
     answering.setBufferedBytes(request.length)
@@ -347,9 +302,6 @@ function requireBytes(value: unknown, bytesMax: number): Uint8Array {
   if (value instanceof Uint8Array && value.length <= bytesMax) return value
   throw badRequest(`a forwarded message must be at most ${bytesMax} bytes`)
 }
-
-const overloadedError = (): JangadaError =>
-  new JangadaError('JGD_OVERLOADED', 'this worker forwards too many requests at the same time')
 
 const settingChangedError = (): JangadaError =>
   new JangadaError('JGD_UNREACHABLE', 'the member has another value of the setting etcd')

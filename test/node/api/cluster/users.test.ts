@@ -140,7 +140,7 @@ t.test(
   'a worker cannot verify user certificates, and refers the client to a machine that can',
   async (t) => {
     const forwarder = new ApiForwarder({
-      entropy: () => entropy,
+      entropy,
       api: () => undefined,
       connectToMember: () => Promise.reject(new Error('nothing is forwarded')),
     })

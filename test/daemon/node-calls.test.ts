@@ -3,8 +3,10 @@ import t from 'tap'
 import { JangadaError } from '../../src/base/errors.ts'
 import { machineId } from '../../src/base/ids.ts'
 import { makeNonce, type NonceRequest } from '../../src/core/netboot/nonce.ts'
-import { NodeForwarder, type NodeForwarderOptions } from '../../src/daemon/forward.ts'
+import { NodeCalls, type NodeCallsOptions } from '../../src/daemon/node-calls.ts'
 import { encodeNonceRequest } from '../../src/node/enrol/boot-nonce.ts'
+import { Forwarder } from '../../src/node/wire/forwarder.ts'
+import type { PeerIdentity } from '../../src/ports/network/streams.ts'
 import { ip, mac, uuid } from '../core/netboot/clients.ts'
 
 t.test(
@@ -13,8 +15,8 @@ t.test(
     const range = (): Promise<never> =>
       Promise.reject(new JangadaError('JGD_UNREACHABLE', 'no member answers'))
     const options = { core: () => ({ store: { range } }), machineId: machineId('1'.repeat(32)) }
-    const forwarder = new NodeForwarder(options as unknown as NodeForwarderOptions)
-    const credentials = forwarder.registryCredentials('docker.io', new AbortController().signal)
+    const calls = new NodeCalls(options as unknown as NodeCallsOptions)
+    const credentials = calls.registryCredentials('docker.io', new AbortController().signal)
     t.equal(await credentials, undefined, 'most images need no credentials')
   },
 )
@@ -24,7 +26,8 @@ t.test('a boot node without the nonce key asks the voters in turn for a nonce', 
   const machine: NonceRequest = { mac, uuid, address, hasForeignAddress: false }
   const nonce = makeNonce({ hmacSha256: () => new Uint8Array(32) }, new Uint8Array(), machine, 1)
   const askedVoters: string[] = []
-  const callStreamTo = async (voter: string) => ({
+  const connect = async (voter: string) => ({
+    streamingCall: async function* () {},
     call: async (method: string, body: unknown): Promise<unknown> => {
       askedVoters.push(voter)
       t.same([method, body], ['boot.nonce', encodeNonceRequest(machine)])
@@ -32,14 +35,15 @@ t.test('a boot node without the nonce key asks the voters in turn for a nonce', 
       return nonce
     },
   })
-  const core = {
-    memberId: 0,
-    enrol: { clusterKeys: { nonceKey: async () => undefined } },
-    knownMembers: () =>
-      ['old', 'good', 'third'].map((each, at) => ({ id: at + 1, machineId: each })),
-    connections: { callStreamTo },
-  }
-  const forwarder = new NodeForwarder({ core: () => core } as unknown as NodeForwarderOptions)
-  t.equal(await forwarder.bootNonce(machine), nonce)
+  const core = () => ({ enrol: { clusterKeys: { nonceKey: async () => undefined } }, forwarder })
+  const calls = new NodeCalls({ core } as unknown as NodeCallsOptions)
+  const forwarder: Forwarder = new Forwarder({
+    identity: { machineId: 'boot node' } as PeerIdentity,
+    methods: calls.methods(),
+    connect,
+    leaderMachine: async () => 'good',
+    members: () => ['old', 'good', 'third'],
+  })
+  t.equal(await calls.bootNonce(machine), nonce)
   t.same(askedVoters, ['old', 'good'])
 })
