@@ -4,13 +4,11 @@
  */
 import path from 'node:path'
 import type { AgentBlobs } from '../node/agent/resources/blobs.ts'
-import { Blobs, type BlobsOptions } from '../node/blobs/blobs.ts'
+import type { Blobs } from '../node/blobs/blobs.ts'
 import { Builds } from '../node/blobs/builds.ts'
-import type { ClusterCore } from '../node/cluster-core.ts'
 import { PeerImages, type PeerImagesOptions } from '../node/peer-images/peer-images.ts'
 import { isBinary } from '../platform/assets.ts'
 import { blobDirectories } from '../platform/files/blob-directories.ts'
-import { newSha256 } from '../platform/crypto/digest.ts'
 import { dockerArchives } from '../platform/docker/archives.ts'
 import { socketServer } from '../platform/http/cluster-socket.ts'
 import { dockerConfigCredentials } from '../platform/docker/config.ts'
@@ -45,21 +43,6 @@ export interface EngineAccess {
   readonly builds: Builds
   readonly peerImages: PeerImages
 }
-
-/** `core` is called only after the node has started. */
-export const openBlobs = (
-  core: () => ClusterCore,
-  options: Pick<BlobsOptions, 'machineId' | 'disk' | 'clock' | 'log' | 'signal'>,
-): Blobs =>
-  new Blobs({
-    ...options,
-    newSha256,
-    store: () => core().store,
-    members: () => core().membersByReadiness(),
-    isRestrictedWorker: (peer) => core().isRestrictedWorker(peer),
-    isThisMachineRestrictedWorker: () => core().isThisMachineRestrictedWorker,
-    connect: (machine) => core().connections.openTransferTo(machine),
-  })
 
 interface EngineOptions extends Pick<
   PeerImagesOptions,

@@ -12,9 +12,10 @@ import type { Api } from '../node/api/api.ts'
 import type { ApiContext } from '../node/api/context.ts'
 import { ApiForwarder } from '../node/api/forward.ts'
 import type { Assets } from '../node/assets/assets.ts'
-import { bootFileMethods, ImageCopies } from '../node/assets/image-copies.ts'
+import { ImageCopies } from '../node/assets/image-copies.ts'
 import { AuditLog } from '../node/audit/audit-log.ts'
-import type { Blobs } from '../node/blobs/blobs.ts'
+import { Blobs } from '../node/blobs/blobs.ts'
+import { Transfers } from '../node/blobs/transfers.ts'
 import { BootTimeline } from '../node/boot/boot-timeline.ts'
 import { wakeMachine } from '../node/boot/wake.ts'
 import { ClusterCore } from '../node/cluster-core.ts'
@@ -78,7 +79,7 @@ import {
 import type { UpConfig } from './config.ts'
 import { maintainContainerFirewall } from './container-firewall.ts'
 import { maintainDiskBoot, openBootSlots } from './boot/disk-boot.ts'
-import { type EngineAccess, openBlobs, openEngine } from './engine.ts'
+import { type EngineAccess, openEngine } from './engine.ts'
 import { EtcdPorts } from './etcd-ports.ts'
 import { FencerClient } from './fencer/client.ts'
 import { NodeCalls } from './node-calls.ts'
@@ -160,7 +161,7 @@ export class RunningNode {
   #core: ClusterCore | undefined
   #audit: AuditLog | undefined
   #agent: Agent | undefined
-  #images: ImageCopies | undefined
+  readonly #transfers: Transfers
   readonly #logs: NodeLogs
   readonly #power: MachinePower
   #closeStreams: () => void = () => undefined
@@ -209,6 +210,13 @@ export class RunningNode {
       clock: this.#clock,
       log: this.#log,
       syslog: systemSyslog(),
+    })
+    this.#transfers = new Transfers({
+      machineId: files.machineId,
+      store: () => this.#startedCore().store,
+      isRestrictedWorker: (peer) => this.#startedCore().isRestrictedWorker(peer),
+      connect: (machine) => this.#startedCore().connections.openTransferTo(machine),
+      ...{ clock: this.#clock, log: this.#log, signal: this.#stopController.signal },
     })
     this.#power = new MachinePower({
       machineId: files.machineId,
@@ -299,7 +307,12 @@ export class RunningNode {
       machineId: this.#identityFiles.machineId,
       core: () => this.#startedCore(),
     }
-    const blobs = openBlobs(node.core, { ...node, disk })
+    const blobs = new Blobs({
+      ...{ ...node, disk, newSha256, transfers: this.#transfers },
+      store: () => node.core().store,
+      members: () => node.core().membersByReadiness(),
+      isThisMachineRestrictedWorker: () => node.core().isThisMachineRestrictedWorker,
+    })
     const options = { ...node, entropy: this.#entropy, blobs, registryCredentials }
     const engine = openEngine(this.#config, {
       ...options,
@@ -324,7 +337,7 @@ export class RunningNode {
       disk,
       bootId,
       store: () => this.#startedCore().store,
-      connect: (machine) => this.#startedCore().connections.openTransferTo(machine),
+      transfers: this.#transfers,
       clock: this.#clock,
       log: this.#log,
       signal: this.#stopController.signal,
@@ -620,13 +633,12 @@ export class RunningNode {
       machineId: this.#identityFiles.machineId,
       assets,
       store: core.store,
-      connect: (machine) => core.connections.openTransferTo(machine),
+      transfers: this.#transfers,
       clock: this.#clock,
       entropy: this.#entropy,
       log: this.#log,
       signal: this.#stopController.signal,
     })
-    this.#images = images
     this.#maintainDiskBoot(core, assets)
     return images
   }
@@ -636,7 +648,7 @@ export class RunningNode {
     const local = storedImages(this.#identityFiles.machineId, core.store, assets)
     const remote = workerImages({
       connectToMember: () => core.connectToMember(),
-      connect: (machine) => core.connections.openTransferTo(machine),
+      transfers: this.#transfers,
       entropy: this.#entropy,
       ...shared,
     })
@@ -865,11 +877,8 @@ export class RunningNode {
       this.#etcdPorts.methods(),
       this.#logs.methods(),
       this.#power.methods(),
-      bootFileMethods(() => this.#images),
-      ownImageMethods(
-        () => this.#startedCore().store,
-        () => this.#images,
-      ),
+      this.#transfers.methods(),
+      ownImageMethods(() => this.#startedCore().store),
       ...(this.#upgrade === undefined ? [] : [this.#upgrade.methods()]),
       ...(this.#reboot === undefined ? [] : [this.#reboot.methods()]),
     ]

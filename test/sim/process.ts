@@ -14,9 +14,10 @@ import { Agent } from '../../src/node/agent/agent.ts'
 import { type Api, createApi } from '../../src/node/api/api.ts'
 import { ApiForwarder } from '../../src/node/api/forward.ts'
 import { Assets } from '../../src/node/assets/assets.ts'
-import { bootFileMethods, ImageCopies } from '../../src/node/assets/image-copies.ts'
+import { ImageCopies } from '../../src/node/assets/image-copies.ts'
 import { AuditLog } from '../../src/node/audit/audit-log.ts'
 import { Blobs } from '../../src/node/blobs/blobs.ts'
+import { Transfers } from '../../src/node/blobs/transfers.ts'
 import { ClusterCore } from '../../src/node/cluster-core.ts'
 import { ownImageMethods } from '../../src/node/disk-boot/worker-images.ts'
 import { type IdentityFiles, readPeers } from '../../src/node/enrol/identity-files.ts'
@@ -129,6 +130,7 @@ export class SimulatedProcess {
   readonly entropy: Entropy
   /** The background loop that copies and removes blobs runs only if a test calls `run`. */
   readonly blobs: Blobs
+  readonly transfers: Transfers
   readonly logs: NodeLogs
   readonly #options: ProcessOptions
   readonly #log: Log
@@ -161,6 +163,7 @@ export class SimulatedProcess {
       api: () => this.#server?.api,
       connectToMember: () => this.#core!.connectToMember(),
     })
+    this.transfers = this.#createTransfers()
     this.blobs = this.#createBlobs()
     this.#peerImages = new PeerImages({
       ...options,
@@ -201,15 +204,24 @@ export class SimulatedProcess {
     })
   }
 
+  #createTransfers(): Transfers {
+    return new Transfers({
+      ...{ machineId: this.#options.machine.id, clock: this.clock, log: this.#log },
+      store: () => this.#core!.store,
+      isRestrictedWorker: (peer) => this.#core!.isRestrictedWorker(peer),
+      connect: (to) => this.#core!.connections.openTransferTo(to),
+      signal: new AbortController().signal,
+    })
+  }
+
   #createBlobs(): Blobs {
     const { machine, disk, clock } = this.#options
     return new Blobs({
       ...{ machineId: machine.id, disk, clock, newSha256, log: this.#log },
       store: () => this.#core!.store,
       members: () => this.#core!.membersByReadiness(),
-      isRestrictedWorker: (peer) => this.#core!.isRestrictedWorker(peer),
       isThisMachineRestrictedWorker: () => this.#core!.isThisMachineRestrictedWorker,
-      connect: (to) => this.#core!.connections.openTransferTo(to),
+      transfers: this.transfers,
       signal: new AbortController().signal,
     })
   }
@@ -224,7 +236,7 @@ export class SimulatedProcess {
       disk: this.#options.disk,
       bootId: this.#options.bootId,
       store: () => core().store,
-      connect: (machine) => core().connections.openTransferTo(machine),
+      transfers: this.transfers,
       clock: this.clock,
       log: this.#log,
       signal: new AbortController().signal,
@@ -430,11 +442,8 @@ export class SimulatedProcess {
       this.logs.methods(),
       this.#metrics.methods(),
       this.#power.methods(),
-      bootFileMethods(() => this.#systemImageCopies),
-      ownImageMethods(
-        () => this.#core!.store,
-        () => this.#systemImageCopies,
-      ),
+      this.transfers.methods(),
+      ownImageMethods(() => this.#core!.store),
       ...[this.#upgrade, this.#reboot].flatMap((each) => each?.methods() ?? []),
     ]
   }
@@ -559,7 +568,7 @@ export class SimulatedProcess {
         wallMs: () => this.clock.wallMs(),
       }),
       store: core.store,
-      connect: (to) => core.connections.openTransferTo(to),
+      transfers: this.transfers,
       clock: this.clock,
       entropy,
       log: this.#log,

@@ -14,7 +14,7 @@ export const imageFormat = 1
 export const manifestBytesMax = 64 * 1024
 export const imageFilesMax = 16
 /** The limit for each file of an image. */
-export const imageFileBytesMax = 4 * 1024 * 1024 * 1024
+const imageFileBytesMax = 4 * 1024 * 1024 * 1024
 const fieldCharactersMax = 512
 
 export interface ImageManifest {

@@ -9,6 +9,7 @@ import { chmod, link, open, rename, rm, stat } from 'node:fs/promises'
 import { createReadStream } from 'node:fs'
 import path from 'node:path'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
+import { verified } from '../../node/blobs/verify.ts'
 import { isBinary } from '../../platform/assets.ts'
 import { runCommand } from '../../platform/commands.ts'
 import { digestOfFile, newSha256 } from '../../platform/crypto/digest.ts'
@@ -177,23 +178,10 @@ async function writeChecked(
   chunks: AsyncIterable<Uint8Array>,
   { sha256, size }: ProgramFile,
 ): Promise<void> {
-  const digest = newSha256()
   const handle = await open(file, 'wx', 0o755)
   try {
-    let bytes = 0
-    for await (const chunk of chunks) {
-      bytes += chunk.length
-      if (bytes > size) break
-      digest.update(chunk)
+    for await (const chunk of verified(chunks, { name: 'the binary', sha256, size }, newSha256())) {
       await handle.appendFile(chunk)
-    }
-    const actual = digest.digestHex()
-    if (bytes !== size || actual !== sha256) {
-      throw new JangadaError(
-        'JGD_DIGEST_MISMATCH',
-        `the binary has ${bytes} bytes and sha256 ${actual}, not ${size} bytes and ${sha256}`,
-        { hint: 'the file was changed or truncated during the transfer: download it again' },
-      )
     }
     await handle.sync()
   } finally {

@@ -4,11 +4,10 @@
  * own record. A boot node also copies the `jangada` binaries of the other boot nodes. A machine that got its boot
  * script from another node can then continue its downloads here, even while the nodes run different versions.
  */
-import * as Type from 'typebox'
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { MachineId } from '../../base/ids.ts'
-import { type ImageFile, imageFileBytesMax } from '../../base/machines/image-manifest.ts'
+import type { ImageFile } from '../../base/machines/image-manifest.ts'
 import {
   hasFile,
   partitionUnusedFiles,
@@ -17,18 +16,16 @@ import {
 } from '../../core/netboot/boot-files.ts'
 import { bootFiles, systemImages } from '../../core/records/keyspace.ts'
 import type { BootFilesRecord, SystemImageRecord } from '../../core/records/schemas/boot.ts'
-import { type Clock, sleep, type Timer } from '../../ports/clock.ts'
+import type { Clock, Timer } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
 import type { Log } from '../../ports/log.ts'
+import type { Transfers } from '../blobs/transfers.ts'
 import { follow } from '../cluster-state/follow.ts'
 import { commitAndAwaitApplied, readRecord, unchanged } from '../cluster-state/record-access.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
-import { checker } from '../replica/wire-schemas.ts'
-import type { CallMethods, CallStream } from '../wire/calls.ts'
 import type { Assets, StoredImage } from './assets.ts'
 import { readImageRecord } from './image-record.ts'
-import { bytesPerSecondMax, onlyBytes, pauseMsMin } from './transfer.ts'
 
 export interface FileContent {
   readonly size: number
@@ -57,49 +54,19 @@ export interface ImageCopiesOptions {
   readonly machineId: MachineId
   readonly assets: Assets
   readonly store: Pick<StoreAccess, 'range' | 'watch' | 'transact' | 'view'>
-  /** Opens a connection for one transfer, so that the file data does not delay heartbeats. */
-  readonly connect: (machine: string) => Promise<CallStream>
+  readonly transfers: Pick<Transfers, 'serve' | 'download'>
   readonly clock: Clock
   readonly entropy: Entropy
   readonly log: Log
   readonly signal: AbortSignal
 }
 
-/**
- * Maximum number of concurrent transfers from this node. A node that is refused tries another source, or retries later.
- */
-const transfersMax = 4
-/** Small, because the receiver keeps up to `streamingWindow` pieces in memory. */
-const pieceBytes = 64 * 1024
 /** The pause after a copy that failed. A change of the records triggers a retry at once. */
 const retryMs = 5000
 /**
  * How many times the node announces its progress while it copies one file. Each announcement is a write to the store.
  */
 const announcementsPerFile = 10
-
-const readFileMethod = 'boot-files.read'
-const checkRead = checker(
-  Type.Object({
-    sha256: Type.String({ pattern: '^[0-9a-f]{64}$' }),
-    offset: Type.Integer({ minimum: 0, maximum: imageFileBytesMax }),
-  }),
-)
-
-/** The call that other nodes use to read boot files from this node. `copies` is undefined while the node starts. */
-export const bootFileMethods = (copies: () => ImageCopies | undefined): CallMethods => ({
-  calls: new Map(),
-  streamingCalls: new Map([
-    [
-      readFileMethod,
-      (body: unknown) => {
-        const started = copies()
-        if (started !== undefined) return started.read(body)
-        throw new JangadaError('JGD_UNREACHABLE', 'this node is still starting')
-      },
-    ],
-  ]),
-})
 
 export class ImageCopies {
   readonly #options: ImageCopiesOptions
@@ -119,16 +86,14 @@ export class ImageCopies {
   #lastCause: string | undefined
   /** The last record that this node wrote, as JSON. */
   #announced: string | undefined
-  /** Nothing is sent before this time on the monotonic clock, so that the rate stays within `bytesPerSecondMax`. */
-  #sendAtMs = 0
-  /** Invariant: 0 <= transfers <= transfersMax. */
-  #transfers = 0
 
   constructor(options: ImageCopiesOptions) {
     this.#options = options
     const request = (): void => this.#syncTask.request()
     this.#images = new RecordView(systemImages, request)
     this.#nodes = new RecordView(bootFiles, request)
+    const open = (sha256: string, offset: number) => this.#open(sha256, offset)
+    options.transfers.serve('boot-file', { open, sharesBandwidth: true })
   }
 
   /**
@@ -191,30 +156,14 @@ export class ImageCopies {
     return image
   }
 
-  /** Reads a boot file from an offset on, for another node. `body` comes from that node. */
-  async *read(body: unknown): AsyncGenerator<Uint8Array> {
-    const { sha256, offset } = checkRead(body)
-    if (this.#transfers >= transfersMax) {
-      throw new JangadaError('JGD_OVERLOADED', `this node already sends ${transfersMax} boot files`)
-    }
-    this.#transfers += 1
-    try {
-      for await (const chunk of await this.#open(sha256, offset)) {
-        for (let start = 0; start < chunk.length; start += pieceBytes) {
-          const piece = chunk.subarray(start, start + pieceBytes)
-          await this.#waitForBandwidth(piece.length)
-          yield piece
-        }
-      }
-    } finally {
-      this.#transfers -= 1
-    }
-  }
-
-  async #open(sha256: string, start: number): Promise<AsyncIterable<Uint8Array>> {
+  async #open(sha256: string, start: number): Promise<AsyncIterable<Uint8Array> | undefined> {
     const binary = this.#binary
-    if (binary?.sha256 !== sha256)
-      return (await this.#options.assets.open(sha256, { start })).chunks
+    const { assets } = this.#options
+    if (binary?.sha256 !== sha256) {
+      return (await assets.files.has(sha256))
+        ? (await assets.open(sha256, { start })).chunks
+        : undefined
+    }
     return binary.open({ start: Math.min(start, binary.size), end: binary.size })
   }
 
@@ -313,7 +262,7 @@ export class ImageCopies {
     let isComplete = true
     await this.#useCompleteImages()
     for (const file of this.#wantedFiles()) {
-      if ((await assets.stat(file.sha256)) !== undefined) continue
+      if (await assets.files.has(file.sha256)) continue
       if (await this.#copyFile(file)) {
         log.info('copied a boot file from another node', { file: file.name, sha256: file.sha256 })
         await this.#useCompleteImages()
@@ -333,8 +282,8 @@ export class ImageCopies {
       const { name, files } = image.manifest
       const current = await assets.image(name)
       if (current?.sha256 === image.sha256 || current?.isNew === true) continue
-      const found = await Promise.all(files.map(({ sha256 }) => assets.stat(sha256)))
-      if (!found.includes(undefined)) await assets.putImage(image)
+      const found = await Promise.all(files.map(({ sha256 }) => assets.files.has(sha256)))
+      if (!found.includes(false)) await assets.putImage(image)
     }
   }
 
@@ -342,58 +291,43 @@ export class ImageCopies {
    * Tries the nodes that have the file, in random order, until one has sent all of it. Resolves with false if all fail.
    */
   async #copyFile(file: ImageFile): Promise<boolean> {
-    const { machineId, entropy, signal } = this.#options
+    const { machineId, assets, transfers, entropy, signal } = this.#options
+    const { name, sha256, size } = file
     const sources = this.#nodes.values
-      .filter((node) => node.machine !== machineId && hasFile(node, file.sha256))
+      .filter((node) => node.machine !== machineId && hasFile(node, sha256))
       .map(({ machine }) => ({ machine, order: entropy.integer(0, 0xffff) }))
       .toSorted((a, b) => a.order - b.order)
-    for (const { machine } of sources) {
-      if (signal.aborted) return false
-      try {
-        await this.#copyFrom(machine, file)
-        return true
-      } catch (error) {
-        const message = `cannot copy ${file.name} from machine ${machine}`
-        this.#warnOnce(message, describeError(error))
-      } finally {
-        this.#copying = undefined
-      }
+      .map(({ machine }) => machine)
+    if (sources.length === 0) return false
+    let announced = 0
+    const onProgress = async (bytes: number): Promise<void> => {
+      this.#copying = { sha256, bytes }
+      const tenths = Math.floor((bytes / size) * announcementsPerFile)
+      if (tenths <= announced || bytes === size) return
+      announced = tenths
+      await this.#announce()
     }
-    return false
+    const missingError = (): JangadaError =>
+      new JangadaError('JGD_ASSET_MISSING', 'no node has the file')
+    try {
+      await transfers.download(
+        { kind: 'boot-file', sha256, sources, signal, missingError },
+        (read) => assets.files.resume(file, read, onProgress),
+      )
+      return true
+    } catch (error) {
+      if (!signal.aborted)
+        this.#warnOnce(`cannot copy ${name} from another node`, describeError(error))
+      return false
+    } finally {
+      this.#copying = undefined
+    }
   }
 
   /** Logs a warning unless its cause is the same as last time, so that retries do not flood the log. */
   #warnOnce(what: string, cause: string): void {
     if (cause !== this.#lastCause) this.#options.log.warn(what, { cause })
     this.#lastCause = cause
-  }
-
-  async #copyFrom(machine: string, file: ImageFile): Promise<void> {
-    const { assets, connect, signal } = this.#options
-    const { sha256, size } = file
-    const calls = await connect(machine)
-    let announced = 0
-    const read = (offset: number): AsyncIterable<Uint8Array> =>
-      onlyBytes(calls.streamingCall(readFileMethod, { sha256, offset }, signal))
-    try {
-      await assets.receiveFile(file, read, async (bytes) => {
-        this.#copying = { sha256, bytes }
-        const tenths = Math.floor((bytes / size) * announcementsPerFile)
-        if (tenths <= announced || bytes === size) return
-        announced = tenths
-        await this.#announce()
-      })
-    } finally {
-      calls.close()
-    }
-  }
-
-  /** Waits until `bytes` more may be sent. All transfers of this node share `bytesPerSecondMax`. */
-  async #waitForBandwidth(bytes: number): Promise<void> {
-    const { clock, signal } = this.#options
-    const nowMs = clock.monotonicMs()
-    this.#sendAtMs = Math.max(nowMs, this.#sendAtMs) + (bytes / bytesPerSecondMax) * 1000
-    if (this.#sendAtMs - nowMs > pauseMsMin) await sleep(clock, this.#sendAtMs - nowMs, signal)
   }
 
   async #removeUnusedFiles(): Promise<void> {
@@ -403,19 +337,20 @@ export class ImageCopies {
     const used = new Set(files.map(({ sha256 }) => sha256))
     const nowMs = clock.monotonicMs()
     const { toDelete, stillUnused } = partitionUnusedFiles(
-      await assets.files(),
+      await assets.files.list(),
       used,
       this.#unused,
       nowMs,
     )
     this.#unused = stillUnused
-    await assets.removeFiles(toDelete, used)
+    for (const sha256 of toDelete) await assets.files.remove(sha256)
+    await assets.files.removePartialCopies(used)
   }
 
   /** Writes the record that lists this node's boot files, if it has changed. */
   async #announce(): Promise<void> {
     const { assets, machineId, store } = this.#options
-    const files = await assets.files()
+    const files = await assets.files.list()
     const binary = this.#binary && { sha256: this.#binary.sha256, size: this.#binary.size }
     const record: BootFilesRecord = {
       v: 1,

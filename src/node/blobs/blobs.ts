@@ -21,17 +21,15 @@ import { type Clock, sleep } from '../../ports/clock.ts'
 import type { NewSha256 } from '../../ports/digest.ts'
 import type { Disk } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'
-import type { PeerIdentity } from '../../ports/network/streams.ts'
-import { onlyBytes, readSlowly, TransferLimit } from '../assets/transfer.ts'
 import { listAll, listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord } from '../cluster-state/record-access.ts'
-import { startableUnits } from '../cluster-state/startable-units.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallContext, CallMethods } from '../wire/calls.ts'
-import { ReusedStreams, type TransferStream } from '../wire/reused-streams.ts'
 import { BlobFiles } from './blob-files.ts'
+import type { Transfers } from './transfers.ts'
+import { verified } from './verify.ts'
 
 /** With two copies, a blob survives the loss of one machine. */
 const copiesMin = 2
@@ -56,11 +54,8 @@ const heldPackCheckMs = 300_000
 const responseTimeoutMs = 5000
 /** A pack has a few megabytes at most. */
 const packTimeoutMs = 15_000
-/** The largest blob takes nine minutes at the speed of `readSlowly`. */
+/** The largest blob takes nine minutes at the speed of `Throttle`. */
 const copyTimeoutMs = 1_200_000
-const transfersMax = 16
-/** The pause before all sources are asked again, when one of them was too busy. */
-const busyPauseMs = 250
 
 const checkRequest = checker(Type.Object({ digest: digestSchema }))
 const checkDigests = checker(Type.Array(digestSchema))
@@ -72,11 +67,9 @@ export interface BlobsOptions {
   readonly store: () => Pick<StoreAccess, 'range'>
   /** The ids of the machines that are Raft members. */
   readonly members: () => readonly string[]
-  readonly isRestrictedWorker: (peer: PeerIdentity) => boolean
   /** Whether this machine itself is a restricted worker. */
   readonly isThisMachineRestrictedWorker: () => boolean
-  /** Opens a dedicated stream to the machine. */
-  readonly connect: (machine: string) => Promise<TransferStream>
+  readonly transfers: Pick<Transfers, 'serve' | 'download' | 'call'>
   readonly clock: Clock
   readonly log: Log
   readonly signal: AbortSignal
@@ -85,8 +78,6 @@ export interface BlobsOptions {
 export class Blobs {
   readonly #options: BlobsOptions
   readonly #files: BlobFiles
-  readonly #streams: ReusedStreams
-  readonly #transfers = new TransferLimit(transfersMax)
   /** Serializes the copying and removal of each blob on this node. */
   readonly #changes = new KeyedQueues()
   /** The blobs that this node could not copy or hand over at its last attempt. */
@@ -112,8 +103,11 @@ export class Blobs {
 
   constructor(options: BlobsOptions) {
     this.#options = options
-    this.#files = new BlobFiles(options.disk, options.newSha256)
-    this.#streams = new ReusedStreams(options)
+    this.#files = new BlobFiles(options.disk, 'blobs', options.newSha256)
+    options.transfers.serve('blob', {
+      open: (digest, offset) => this.#open(digest, offset),
+      isOffered: (digest, machine) => this.#offers.get(digest) === machine,
+    })
   }
 
   /**
@@ -121,8 +115,8 @@ export class Blobs {
    * `expectedDigest`, and with the errors of `BlobFiles.receive`.
    */
   async receive(chunks: AsyncIterable<Uint8Array>, expectedDigest?: string): Promise<string> {
-    const checked = expectedDigest === undefined ? chunks : this.#verified(chunks, expectedDigest)
-    const digest = await this.#files.receive(checked)
+    const expected = expectedDigest === undefined ? undefined : blobFile(expectedDigest)
+    const digest = await this.#files.receive(chunks, expected)
     this.#unusedSinceMs.delete(digest)
     return digest
   }
@@ -197,29 +191,18 @@ export class Blobs {
    * bytes do not match the digest. When `use` rejects, it is called again with the next source. If all sources fail,
    * rejects with the first error other than JGD_NOT_FOUND, or else with JGD_NOT_FOUND.
    */
-  async read<T>(
+  read<T>(
     digest: string,
     use: (chunks: AsyncIterable<Uint8Array>) => Promise<T>,
     signal: AbortSignal,
     sources: readonly string[] = [this.#options.machineId, ...this.#otherMembers],
   ): Promise<T> {
-    for (;;) {
-      const errors: unknown[] = []
-      for (const machine of sources) {
-        signal.throwIfAborted()
-        try {
-          return await use(this.#readFrom(machine, digest, signal))
-        } catch (error) {
-          errors.push(error)
-        }
-      }
-      const codeOf = (error: unknown): unknown =>
-        error instanceof JangadaError ? error.code : undefined
-      if (!errors.some((error) => codeOf(error) === 'JGD_OVERLOADED')) {
-        throw errors.find((error) => codeOf(error) !== 'JGD_NOT_FOUND') ?? missingBlobError(digest)
-      }
-      await sleep(this.#options.clock, busyPauseMs, signal)
-    }
+    const { transfers, newSha256 } = this.#options
+    const missingError = (): JangadaError => missingBlobError(digest)
+    const download = { sha256: digest, sources, signal, missingError, waitsWhileBusy: true }
+    return transfers.download({ kind: 'blob', ...download }, (read) =>
+      use(verified(read(0), blobFile(digest), newSha256())),
+    )
   }
 
   /** Copies missing blobs to this node while it is a member, and removes unused ones. Never rejects. */
@@ -245,12 +228,7 @@ export class Blobs {
         ['blob.list', () => this.#files.list()],
         ['blob.listHeld', (_body, { peer }) => this.#listHeld(peer.machineId)],
       ]),
-      streamingCalls: new Map([
-        [
-          'blob.read',
-          (body, { peer }, signal) => this.#send(checkRequest(body).digest, peer, signal),
-        ],
-      ]),
+      streamingCalls: new Map(),
     }
   }
 
@@ -273,7 +251,7 @@ export class Blobs {
   /** The digests of the blobs on the machine, or undefined if it does not answer. */
   async #listOn(machine: string): Promise<ReadonlySet<string> | undefined> {
     if (machine === this.#options.machineId) return new Set(await this.#files.list())
-    const response = await this.#call(machine, 'blob.list', {}, responseTimeoutMs)
+    const response = await this.#options.transfers.call(machine, 'blob.list', {}, responseTimeoutMs)
     return response === undefined ? undefined : new Set(checkDigests(response))
   }
 
@@ -337,7 +315,12 @@ export class Blobs {
     const expired = stored.filter((digest) => this.#unusedMs(digest) >= heldPackCheckMs)
     if (expired.length === 0) return
     for (const member of this.#otherMembers) {
-      const response = await this.#call(member, 'blob.listHeld', {}, responseTimeoutMs)
+      const response = await this.#options.transfers.call(
+        member,
+        'blob.listHeld',
+        {},
+        responseTimeoutMs,
+      )
       if (response === undefined) continue
       const held = new Set(checkDigests(response))
       // Reset the timers of all held packs, so that they expire together and one request to a member covers them all.
@@ -443,54 +426,21 @@ export class Blobs {
 
   /** Resolves with false if the machine answers no or does not answer. */
   async #ask(machine: string, method: string, digest: string, timeoutMs: number): Promise<boolean> {
-    return (await this.#call(machine, method, { digest }, timeoutMs)) === true
+    return (await this.#options.transfers.call(machine, method, { digest }, timeoutMs)) === true
   }
 
-  /** Resolves with undefined if the call fails. */
-  async #call(machine: string, method: string, body: object, timeoutMs: number): Promise<unknown> {
-    let calls: TransferStream | undefined
-    try {
-      calls = await this.#streams.take(machine)
-      const response = await calls.call(method, body, timeoutMs)
-      this.#streams.release(machine, calls)
-      return response
-    } catch (error) {
-      calls?.close()
-      this.#options.log.debug('cannot ask a machine about blobs', {
-        machine,
-        cause: describeError(error),
-      })
-      return undefined
-    }
+  async #open(digest: string, start: number): Promise<AsyncIterable<Uint8Array> | undefined> {
+    const chunks = (await this.#files.open(digest, { start }))?.chunks
+    return chunks === undefined || start > 0 ? chunks : this.#removeIfDamaged(digest, chunks)
   }
 
-  async *#readFrom(
-    machine: string,
+  /** Otherwise a damaged file would count as a copy, and neither a member nor a client would replace it. */
+  async *#removeIfDamaged(
     digest: string,
-    signal: AbortSignal,
+    chunks: AsyncIterable<Uint8Array>,
   ): AsyncGenerator<Uint8Array> {
-    if (machine === this.#options.machineId) {
-      yield* this.#readOwn(digest)
-      return
-    }
-    const calls = await this.#streams.take(machine)
-    let isComplete = false
     try {
-      yield* this.#verified(onlyBytes(calls.streamingCall('blob.read', { digest }, signal)), digest)
-      isComplete = true
-    } finally {
-      if (isComplete) this.#streams.release(machine, calls)
-      else calls.close()
-    }
-  }
-
-  /**
-   * Reads the blob from this node's disk, and removes the file if it is damaged. Otherwise the file would count as a
-   * copy, and neither a member nor a client would replace it.
-   */
-  async *#readOwn(digest: string): AsyncGenerator<Uint8Array> {
-    try {
-      yield* this.#verified(this.#files.read(digest), digest)
+      yield* verified(chunks, blobFile(digest), this.#options.newSha256())
     } catch (error) {
       if (isJangadaError(error, 'JGD_DIGEST_MISMATCH')) {
         this.#options.log.warn('removing a blob that is damaged on this disk', { digest })
@@ -499,46 +449,9 @@ export class Blobs {
       throw error
     }
   }
-
-  async *#verified(
-    chunks: AsyncIterable<Uint8Array>,
-    expected: string,
-  ): AsyncGenerator<Uint8Array> {
-    const digest = this.#options.newSha256()
-    // The last chunk is held back, so that no reader gets a complete archive with wrong content.
-    let held: Uint8Array | undefined
-    for await (const chunk of chunks) {
-      digest.update(chunk)
-      if (held !== undefined) yield held
-      held = chunk
-    }
-    if (digest.digestHex() !== expected) {
-      throw new JangadaError(
-        'JGD_DIGEST_MISMATCH',
-        `the bytes of the blob ${expected} have another digest`,
-        {
-          hint: 'a file has changed during the upload, or a transfer was interrupted: try again',
-        },
-      )
-    }
-    if (held !== undefined) yield held
-  }
-
-  async *#send(
-    digest: string,
-    peer: PeerIdentity,
-    signal: AbortSignal,
-  ): AsyncGenerator<Uint8Array> {
-    const { store, isRestrictedWorker, clock } = this.#options
-    const mayRead = !isRestrictedWorker(peer) || this.#offers.get(digest) === peer.machineId
-    if (!mayRead && !(await isUsedOn(store(), peer.machineId, digest))) {
-      throw new JangadaError('JGD_FORBIDDEN', `no unit on this machine uses the blob ${digest}`)
-    }
-    yield* this.#transfers.send(peer.machineId, () =>
-      readSlowly(this.#readOwn(digest), clock, signal),
-    )
-  }
 }
+
+const blobFile = (sha256: string) => ({ name: 'the blob', sha256 })
 
 /** Passes the chunks of a blob on. Throws JGD_TOO_LARGE as soon as they exceed `bytesMax`. */
 export async function* limitSize(
@@ -599,14 +512,3 @@ export const blocksOf = ({ table }: JobSpec): readonly string[] =>
 
 /** The blocks of a job's table, and the blobs that the job's file mounts or runs. */
 const blobsOfJob = (spec: JobSpec): readonly string[] => [...blocksOf(spec), ...(spec.blobs ?? [])]
-
-async function isUsedOn(
-  store: Pick<StoreAccess, 'range'>,
-  machine: string,
-  digest: string,
-): Promise<boolean> {
-  for await (const unit of startableUnits(store, machine)) {
-    if (unitFileOf(unit).blobs.includes(digest)) return true
-  }
-  return false
-}

@@ -25,7 +25,8 @@ import {
 } from '../../core/disk-boot/slot.ts'
 import type { NewSha256 } from '../../ports/digest.ts'
 import { type Disk, type DiskFile, makeDurableDirectory } from '../../ports/files/disk.ts'
-import type { FileStream } from '../assets/stream-file.ts'
+import type { FileStream } from '../blobs/stream-file.ts'
+import { verified } from '../blobs/verify.ts'
 
 const stateFile = 'grubenv'
 const grubConfigFile = 'grub.cfg'
@@ -214,7 +215,8 @@ export class BootSlots {
     const openChecked = async (sha256: string): Promise<CheckedFile> => {
       const stream = await open(sha256)
       streams.push(stream)
-      return { size: stream.size, chunks: this.#checked(stream, sha256) }
+      const file = { name: "a file for this machine's disk", sha256 }
+      return { size: stream.size, chunks: verified(stream.chunks, file, this.#options.newSha256()) }
     }
     try {
       const kernel = await openChecked(version.kernel)
@@ -251,22 +253,6 @@ export class BootSlots {
     } finally {
       await file.close()
     }
-  }
-
-  /** The bytes of `stream`. At the end, throws `JGD_DIGEST_MISMATCH` if they do not match `sha256`. */
-  async *#checked(stream: FileStream, sha256: string): AsyncGenerator<Uint8Array> {
-    const digest = this.#options.newSha256()
-    for await (const bytes of stream.chunks) {
-      digest.update(bytes)
-      yield bytes
-    }
-    const actual = digest.digestHex()
-    if (actual === sha256) return
-    throw new JangadaError(
-      'JGD_DIGEST_MISMATCH',
-      `a file for this machine's disk has sha256 ${actual}, not ${sha256}`,
-      { hint: 'import the system image again' },
-    )
   }
 
   /** Overwrites the file in place, so that its position on the disk does not change: GRUB writes to it too. */

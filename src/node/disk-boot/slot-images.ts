@@ -9,14 +9,10 @@ import {
   type ImageManifest,
   matchesImage,
 } from '../../base/machines/image-manifest.ts'
-import { admissions, machines, profiles, systemImages } from '../../core/records/keyspace.ts'
-import { versionKinds, versionName } from '../../core/upgrade/image-versions.ts'
 import type { Assets } from '../assets/assets.ts'
-import type { FileStream } from '../assets/stream-file.ts'
-import { listRecords } from '../cluster-state/follow.ts'
-import { manifestOf, readImageToBoot } from '../cluster-state/image-versions.ts'
-import { profileOfAdmitted } from '../cluster-state/machine-profile.ts'
-import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
+import type { FileStream } from '../blobs/stream-file.ts'
+import { readImageNames, readNextImage } from '../cluster-state/machine-images.ts'
+import type { RecordReader } from '../cluster-state/record-access.ts'
 
 export interface SlotImage {
   readonly manifest: ImageManifest
@@ -32,32 +28,6 @@ export interface SlotImages {
   readonly nextImage: () => Promise<ImageIdentity | undefined>
   /** Undefined while the machine cannot read the image, or if the image does not belong to its profile. */
   readonly find: (image: ImageIdentity) => Promise<SlotImage | undefined>
-}
-
-/**
- * The version names of the image that a machine's profile specifies. The first is the version that a boot node would
- * give the machine now. Reads this node's copy of the store.
- */
-async function readImageNames(store: RecordReader, id: string): Promise<readonly string[]> {
-  const admission = (await readLocalRecord(store, admissions, id))?.value
-  const machine = (await readLocalRecord(store, machines, id))?.value
-  if (admission === undefined || machine === undefined) return []
-  const records = (await listRecords(store, profiles, 'local')).map(({ value }) => value)
-  const { image } = profileOfAdmitted(records, admission, machine)
-  if (image === undefined) return []
-  const versions = versionKinds.map((kind) => versionName(image, kind))
-  return [...new Set([await readImageToBoot(store, image, { id }), ...versions])]
-}
-
-/** The image that a machine of the cluster would get from a boot node now. Reads this node's copy of the store. */
-export async function readNextImage(
-  store: RecordReader,
-  id: string,
-): Promise<ImageManifest | undefined> {
-  const [name] = await readImageNames(store, id)
-  if (name === undefined) return undefined
-  const manifest = manifestOf((await readLocalRecord(store, systemImages, name))?.value)
-  return manifest?.joins === false ? undefined : manifest
 }
 
 /** Reads the images from this machine's own copies. A machine that may vote has copies of all images. */

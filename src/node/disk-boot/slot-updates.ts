@@ -17,8 +17,8 @@ import { slotKernelArguments, type SlotVersion } from '../../core/disk-boot/slot
 import type { Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
 import type { NodeBinary } from '../assets/image-copies.ts'
-import type { FileStream } from '../assets/stream-file.ts'
-import { readSlowly } from '../assets/transfer.ts'
+import type { FileStream } from '../blobs/stream-file.ts'
+import { Throttle } from '../blobs/limits.ts'
 import type { BootSlots } from './boot-slots.ts'
 import type { SlotImages } from './slot-images.ts'
 
@@ -116,7 +116,7 @@ export class SlotUpdates {
           ? streamOf(binary)
           : await image.open(findFile(({ sha256 }) => sha256 === digest))
       // Throttle the copy, because the member's log is on the same disk.
-      return { ...stream, chunks: readSlowly(stream.chunks, clock, signal) }
+      return { ...stream, chunks: new Throttle(clock).read(stream.chunks, signal) }
     }
     const { runningImage } = this.#options
     const isRunning = matchesImage(wanted, runningImage)

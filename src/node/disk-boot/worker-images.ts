@@ -8,35 +8,28 @@ import { describeError, JangadaError } from '../../base/errors.ts'
 import {
   type ImageFile,
   imageIdentityOf,
-  type ImageManifest,
   manifestBytesMax,
   matchesImage,
   parseImageManifest,
 } from '../../base/machines/image-manifest.ts'
 import { hasFile } from '../../core/netboot/boot-files.ts'
-import { admissions, bootFiles, machines } from '../../core/records/keyspace.ts'
+import { bootFiles, machines } from '../../core/records/keyspace.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Entropy } from '../../ports/entropy.ts'
-import type { ImageCopies } from '../assets/image-copies.ts'
-import { onlyBytes, TransferLimit } from '../assets/transfer.ts'
+import type { Transfers } from '../blobs/transfers.ts'
 import { listRecords } from '../cluster-state/follow.ts'
+import { readWorkerImage } from '../cluster-state/machine-images.ts'
 import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallMethods, CallStream } from '../wire/calls.ts'
-import { readNextImage, type SlotImages } from './slot-images.ts'
+import type { SlotImages } from './slot-images.ts'
 
 const describeMethod = 'own-image.describe'
-const readMethod = 'own-image.read'
 const describeTimeoutMs = 5000
 const sourcesMax = 16
 /** A worker stops trying to read a file after this many consecutive attempts that received no data. */
 const failuresMax = 5
 const retryMs = 2000
-/**
- * This limit is one below a node's total limit on image transfers, so that workers cannot keep boot nodes from copying
- * images.
- */
-const transfersMax = 3
 
 const checkDescription = checker(
   Type.Object({
@@ -46,58 +39,18 @@ const checkDescription = checker(
     sources: Type.Array(Type.String({ pattern: '^[0-9a-f]{32}$' }), { maxItems: sourcesMax }),
   }),
 )
-const checkRead = checker(
-  Type.Object({
-    sha256: Type.String({ pattern: '^[0-9a-f]{64}$' }),
-    offset: Type.Integer({ minimum: 0 }),
-  }),
-)
 
-/** The methods that workers call. `copies` is undefined while the node starts. */
-export function ownImageMethods(
-  store: () => RecordReader,
-  copies: () => Pick<ImageCopies, 'read'> | undefined,
-): CallMethods {
-  const transfers = new TransferLimit(transfersMax)
-  async function* read(machine: string, body: unknown): AsyncGenerator<Uint8Array> {
-    const { sha256, offset } = checkRead(body)
-    const manifest = await readOwnImage(store(), machine)
-    if (manifest?.files.some((file) => file.sha256 === sha256) !== true) {
-      throw new JangadaError(
-        'JGD_FORBIDDEN',
-        `the system image of machine ${machine} has no file ${sha256}`,
-      )
-    }
-    const started = copies()
-    if (started === undefined)
-      throw new JangadaError('JGD_UNREACHABLE', 'this node is still starting')
-    yield* started.read({ sha256, offset })
-  }
-  return {
-    calls: new Map([[describeMethod, (_body, { peer }) => describe(store(), peer.machineId)]]),
-    streamingCalls: new Map([
-      [
-        readMethod,
-        (body, { peer: { machineId } }) => transfers.send(machineId, () => read(machineId, body)),
-      ],
-    ]),
-  }
-}
-
-/** Undefined for a machine that has joined with a token: no boot node has ever given it an image. */
-async function readOwnImage(
-  store: RecordReader,
-  machine: string,
-): Promise<ImageManifest | undefined> {
-  const admission = await readLocalRecord(store, admissions, machine)
-  return admission?.value.by === 'nonce' ? readNextImage(store, machine) : undefined
-}
+/** The call with which a worker asks for its image. */
+export const ownImageMethods = (store: () => RecordReader): CallMethods => ({
+  calls: new Map([[describeMethod, (_body, { peer }) => describe(store(), peer.machineId)]]),
+  streamingCalls: new Map(),
+})
 
 async function describe(
   store: RecordReader,
   machine: string,
 ): Promise<ReturnType<typeof checkDescription>> {
-  const manifest = await readOwnImage(store, machine)
+  const manifest = await readWorkerImage(store, machine)
   if (manifest === undefined) return { manifest: '', sources: [] }
   const sources: string[] = []
   for (const { value: node } of await listRecords(store, bootFiles, 'local')) {
@@ -111,8 +64,7 @@ async function describe(
 
 export interface WorkerImagesOptions {
   readonly connectToMember: () => Promise<CallStream>
-  /** Opens a connection for one transfer, so that the file data does not delay heartbeats. */
-  readonly connect: (machine: string) => Promise<CallStream>
+  readonly transfers: Pick<Transfers, 'read'>
   readonly clock: Clock
   readonly entropy: Entropy
   readonly signal: AbortSignal
@@ -164,18 +116,20 @@ export function workerImages(options: WorkerImagesOptions): SlotImages {
  * attempt stopped.
  */
 async function* readFile(
-  { connect, clock, entropy, signal }: WorkerImagesOptions,
+  { transfers, clock, entropy, signal }: WorkerImagesOptions,
   sources: readonly string[],
   { sha256, size }: ImageFile,
 ): AsyncGenerator<Uint8Array> {
   let offset = 0
   let failures = 0
   while (offset < size) {
-    let calls: CallStream | undefined
+    const source = sources[entropy.integer(0, sources.length - 1)] ?? ''
     try {
-      calls = await connect(sources[entropy.integer(0, sources.length - 1)] ?? '')
-      for await (const bytes of onlyBytes(
-        calls.streamingCall(readMethod, { sha256, offset }, signal),
+      for await (const bytes of transfers.read(
+        source,
+        { kind: 'boot-file', sha256 },
+        offset,
+        signal,
       )) {
         offset += bytes.length
         failures = 0
@@ -185,8 +139,6 @@ async function* readFile(
     } catch (error) {
       failures += 1
       if (failures === failuresMax || signal.aborted) throw unavailableError(error)
-    } finally {
-      calls?.close()
     }
     await sleep(clock, retryMs, signal)
   }

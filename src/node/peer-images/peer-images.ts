@@ -18,7 +18,7 @@ import type { Entropy } from '../../ports/entropy.ts'
 import type { CopyImage, Images } from '../../ports/engine/images.ts'
 import type { Log } from '../../ports/log.ts'
 import type { PeerIdentity } from '../../ports/network/streams.ts'
-import { onlyBytes, readSlowly, TransferLimit } from '../assets/transfer.ts'
+import { onlyBytes, Throttle, TransferLimit } from '../blobs/limits.ts'
 import { startableUnits } from '../cluster-state/startable-units.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 import type { ImageHolders, ImageSource } from '../leader/image-holders.ts'
@@ -249,7 +249,9 @@ export class PeerImages {
     if (request.architecture !== architecture)
       throw new JangadaError('JGD_NOT_FOUND', `this machine has images for ${architecture}`)
     await this.#requireMayRead(request.name, receiver)
-    yield* this.#transfers.send(receiver, () => readSlowly(this.#save(request), clock, signal))
+    yield* this.#transfers.send(receiver, () =>
+      new Throttle(clock).read(this.#save(request), signal),
+    )
   }
 
   async *#save({

@@ -3,21 +3,19 @@
  * and restarts its node. The containers keep running meanwhile. The leader repeats its request until the machine
  * has the release or has failed, so a lost response, a restart or a new leader changes nothing.
  */
-import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
-import { clusterSettings, upgrades } from '../../core/records/keyspace.ts'
+import { describeError, JangadaError } from '../../base/errors.ts'
+import { clusterSettings } from '../../core/records/keyspace.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Disk } from '../../ports/files/disk.ts'
 import type { Log } from '../../ports/log.ts'
 import type { ProgramManager } from '../../ports/host/program.ts'
-import { onlyBytes, readSlowly, TransferLimit } from '../assets/transfer.ts'
-import { readLocalRecord, readRecord } from '../cluster-state/record-access.ts'
+import type { Transfers } from '../blobs/transfers.ts'
+import { readRecord } from '../cluster-state/record-access.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
-import type { CallMethods, CallStream } from '../wire/calls.ts'
+import type { CallMethods } from '../wire/calls.ts'
 import { failureText } from './failure-text.ts'
 import {
-  checkProgramRead,
   checkUpgradeRequest,
-  readProgramMethod,
   type UpgradeResponse,
   upgradeMethod,
   type UpgradeRequest,
@@ -25,19 +23,13 @@ import {
 import { readTrial, writeTrial } from './trial.ts'
 
 const confirmRetryMs = 100
-/**
- * Only one machine at a time needs the binary. The limit is higher, so that a compromised worker cannot block that
- * machine by keeping a transfer open.
- */
-const transfersMax = 4
 
 export interface MachineUpgradeOptions {
   readonly program: ProgramManager
   readonly disk: Disk
   readonly bootId: string
   readonly store: () => Pick<StoreAccess, 'range'>
-  /** Opens a connection for one transfer, so that no heartbeat waits behind its data. */
-  readonly connect: (machine: string) => Promise<CallStream>
+  readonly transfers: Pick<Transfers, 'serve' | 'download'>
   readonly clock: Clock
   readonly log: Log
   readonly signal: AbortSignal
@@ -52,12 +44,14 @@ interface Work {
 
 export class MachineUpgrade {
   readonly #options: MachineUpgradeOptions
-  readonly #transfers = new TransferLimit(transfersMax)
   #work: Work | undefined
   #isReplacing = false
 
   constructor(options: MachineUpgradeOptions) {
     this.#options = options
+    options.transfers.serve('binary', {
+      open: async (sha256, offset) => (await options.program.find(sha256))?.read(offset),
+    })
   }
 
   /** Whether the node is exiting because its binary has been replaced. */
@@ -68,12 +62,7 @@ export class MachineUpgrade {
   methods(): CallMethods {
     return {
       calls: new Map([[upgradeMethod, (body) => this.handle(body)]]),
-      streamingCalls: new Map([
-        [
-          readProgramMethod,
-          (body, { peer }) => this.#transfers.send(peer.machineId, () => this.#read(body)),
-        ],
-      ]),
+      streamingCalls: new Map(),
     }
   }
 
@@ -147,51 +136,19 @@ export class MachineUpgrade {
   }
 
   async #stage({ sha256, size, sources }: UpgradeRequest): Promise<void> {
-    const { program, connect, signal, log } = this.#options
+    const { program, transfers, signal } = this.#options
     const stored = await program.find(sha256)
     if (stored !== undefined) {
       await program.stage(stored.read(0), stored)
       return
     }
-    let lastError: unknown = new JangadaError(
-      'JGD_ASSET_MISSING',
-      'no machine that runs has the binary of this release',
-      { hint: 'start the upgrade again with the file' },
+    await transfers.download({ kind: 'binary', sha256, sources, signal, missingError }, (read) =>
+      program.stage(read(0), { sha256, size }),
     )
-    for (const source of sources) {
-      try {
-        const calls = await connect(source)
-        try {
-          const items = calls.streamingCall(readProgramMethod, { sha256 }, signal)
-          await program.stage(onlyBytes(items), { sha256, size })
-          return
-        } finally {
-          calls.close()
-        }
-      } catch (error) {
-        log.warn('cannot copy the binary', { source, cause: describeError(error) })
-        // Some sources lack the binary. Their response must not hide another cause, such as a full disk.
-        if (!isJangadaError(error, 'JGD_ASSET_MISSING')) lastError = error
-      }
-    }
-    throw lastError
-  }
-
-  /**
-   * Serves only the binaries listed in the current upgrade record, because the caller might be a compromised worker.
-   */
-  async *#read(body: unknown): AsyncGenerator<Uint8Array> {
-    const { sha256 } = checkProgramRead(body)
-    const { program, store, clock, signal } = this.#options
-    const upgrade = await readLocalRecord(store(), upgrades, 'current')
-    const { to, from, missedBinary } = upgrade?.value ?? {}
-    const isPartOfUpgrade = [to, from, missedBinary?.to].some(
-      (release) => release?.sha256 === sha256,
-    )
-    const stored = isPartOfUpgrade ? await program.find(sha256) : undefined
-    if (stored === undefined) {
-      throw new JangadaError('JGD_ASSET_MISSING', `this machine has no binary ${sha256}`)
-    }
-    yield* readSlowly(stored.read(0), clock, signal)
   }
 }
+
+const missingError = (): JangadaError =>
+  new JangadaError('JGD_ASSET_MISSING', 'no machine that runs has the binary of this release', {
+    hint: 'start the upgrade again with the file',
+  })

@@ -1,4 +1,4 @@
-/** The calls that the leader uses to upgrade a machine, and that machines use to copy the binary from each other. */
+/** The calls that the leader uses to upgrade a machine. */
 import * as Type from 'typebox'
 import { checker } from '../replica/wire-schemas.ts'
 
@@ -57,11 +57,7 @@ export const checkMachineReport = checker(
   }),
 )
 
-export const checkProgramRead = checker(Type.Object({ sha256: digest }))
-
 /** The leader repeats this call to the machine that is being upgraded, until that machine has the release. */
 export const upgradeMethod = 'upgrade.machine'
 /** Like `upgradeMethod`, for a system image. A restricted worker is not allowed to send it (see `workerCalls`). */
 export const imageUpgradeMethod = 'upgrade.image'
-/** Reads the new or the previous binary of the current upgrade. */
-export const readProgramMethod = 'upgrade.read'

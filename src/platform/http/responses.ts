@@ -200,7 +200,7 @@ const isFileRequest = ({ routeOptions }: FastifyRequest): boolean =>
 /**
  * The unread bytes that count towards the limits. A file download counts as at most `sliceBytes`, although its slices
  * are four times as large. Otherwise 64 booting machines would leave no capacity for other responses. As a result,
- * downloads can hold four times the limit, unless they share their chunks (`node/assets/shared-chunks.ts`).
+ * downloads can hold four times the limit, unless they share their chunks (`node/blobs/shared-chunks.ts`).
  */
 function unreadBytes({ raw, bufferedBytes, isFile }: PendingResponse): number {
   const queuedBytes = raw.socket?.writableLength ?? 0

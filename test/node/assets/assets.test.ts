@@ -5,7 +5,7 @@ import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
 import { Assets } from '../../../src/node/assets/assets.ts'
-import { chunkBytesMax } from '../../../src/node/assets/stream-file.ts'
+import { chunkBytesMax } from '../../../src/node/blobs/stream-file.ts'
 import { readTarZstd } from '../../../src/platform/files/archive.ts'
 import { newSha256 } from '../../../src/platform/crypto/digest.ts'
 import { directoryDisk } from '../../../src/platform/files/disk.ts'
@@ -47,13 +47,7 @@ t.test('an image is imported, found after a restart, and read in ranges', async 
   const { disk, directory } = makeDirectories(t)
   const image = await smallImage(directory, contents)
   const first = await openAssets(disk)
-  const finishedFiles: string[] = []
-  await first.importImage(image.read(), image.sha256, {
-    onProgress: ({ file, bytesDone, bytesTotal }) => {
-      if (bytesDone === bytesTotal) finishedFiles.push(file)
-    },
-  })
-  t.same(finishedFiles, ['vmlinuz', 'initrd.img', 'root.squashfs'], 'progress names each file')
+  await first.importImage(image.read(), image.sha256)
 
   const assets = await openAssets(disk)
   const { sha256: archiveSha256, manifest } = image
@@ -77,8 +71,8 @@ t.test('a refused import leaves nothing behind', async (t) => {
   const good = await smallImage(directory, contents)
   const refused = async (image: typeof good, sha256: string, code: string): Promise<void> => {
     await t.rejects(assets.importImage(image.read(), sha256), { code })
-    t.same(await disk.list('assets/sha256'), [])
-    t.same(await disk.list('assets/incoming'), [])
+    t.same(await disk.list('assets/sha256'), ['incoming'])
+    t.same(await disk.list('assets/sha256/incoming'), [])
     t.same(await assets.images(), [])
   }
   await refused(good, '0'.repeat(64), 'JGD_DIGEST_MISMATCH')
@@ -137,13 +131,13 @@ t.test(
     t.equal((await assets.images()).length, 1, 'one image for each name')
     t.equal((await assets.image('jangada'))?.sha256, current?.sha256)
     t.equal(await assets.image('../jangada'), undefined)
-    t.equal((await assets.files()).length, 4, 'the two images have different kernels')
+    t.equal((await assets.files.list()).length, 4, 'the two images have different kernels')
     await assets.removeImage('jangada')
     t.same(await assets.images(), [])
     const oldKernel = old?.manifest.files[0]?.sha256 ?? ''
     t.match(await assets.stat(oldKernel), { size: 100 })
-    await assets.removeFiles([oldKernel], new Set())
-    t.equal((await assets.files()).length, 3)
+    await assets.files.remove(oldKernel)
+    t.equal((await assets.files.list()).length, 3)
     await t.rejects(assets.open(oldKernel), { code: 'JGD_ASSET_MISSING' })
   },
 )
@@ -161,7 +155,7 @@ t.test('a copy from another node resumes where it was interrupted', async (t) =>
   const { disk } = makeDirectories(t)
   const offsets: number[] = []
   const receive = async (limit: number): Promise<void> =>
-    (await openAssets(disk)).receiveFile(
+    (await openAssets(disk)).files.resume(
       rootFile,
       (offset) => {
         offsets.push(offset)
@@ -172,7 +166,7 @@ t.test('a copy from another node resumes where it was interrupted', async (t) =>
   await t.rejects(receive(300_000), { message: /lost its power/ })
   await t.rejects(receive(400_000), { message: /lost its power/ })
   await receive(root.length)
-  t.same(offsets, [0, 300_000, 400_000])
+  t.same(offsets, [0, 299_000, 399_000], 'only the chunk that was held back is sent again')
   t.ok((await bytesOf(await openAssets(disk), rootFile.sha256)).equals(root))
 })
 
@@ -183,7 +177,7 @@ t.test('an image is refused if it would leave no space for the Raft log', async 
   await t.rejects(assets.importImage(image.read(), image.sha256), { code: 'JGD_DISK_FULL' })
   const read = (offset: number) => sendUpTo(root.length, offset)
   await t.rejects(
-    assets.receiveFile(rootFile, read, async () => {}),
+    assets.files.resume(rootFile, read, async () => {}),
     { code: 'JGD_DISK_FULL' },
   )
   t.equal(medium.usedBytes, 0)
@@ -192,15 +186,15 @@ t.test('an image is refused if it would leave no space for the Raft log', async 
 t.test('a copy that was interrupted after its last byte needs no other node', async (t) => {
   const { disk } = makeDirectories(t)
   const assets = await openAssets(disk)
-  const partialFile = `assets/partial/${rootFile.sha256}`
+  const partialFile = `assets/sha256/incoming/${rootFile.sha256}`
   const file = await disk.open(partialFile, { create: true })
   await file.write(0, root)
   await file.close()
   const read = () => {
     throw new Error('no byte is missing')
   }
-  await assets.receiveFile(rootFile, read, async () => {})
-  t.same(await assets.files(), [rootFile.sha256])
+  await assets.files.resume(rootFile, read, async () => {})
+  t.same(await assets.files.list(), [rootFile.sha256])
 })
 
 t.test(
@@ -226,14 +220,14 @@ t.test('a corrupt copy is discarded and downloaded again in full', async (t) => 
   const wrong = new Uint8Array(root.length)
   const onDone = async (): Promise<void> => {}
   const receive = (bytes: Uint8Array, limit: number): Promise<void> =>
-    assets.receiveFile(rootFile, (offset) => sendUpTo(limit, offset, bytes), onDone)
-  await t.rejects(receive(wrong, 1000), { message: /lost its power/ })
+    assets.files.resume(rootFile, (offset) => sendUpTo(limit, offset, bytes), onDone)
+  await t.rejects(receive(wrong, 2000), { message: /lost its power/ })
   await t.rejects(receive(root, root.length), { code: 'JGD_DIGEST_MISMATCH' })
   const longer = new Uint8Array(root.length + 1000)
   await t.rejects(receive(longer, longer.length), { code: 'JGD_DIGEST_MISMATCH' })
-  t.same(await assets.files(), [])
+  t.same(await assets.files.list(), [])
   await receive(root, root.length)
-  t.same(await assets.files(), [rootFile.sha256])
+  t.same(await assets.files.list(), [rootFile.sha256])
 })
 
 t.test('only one import runs at a time', async (t) => {

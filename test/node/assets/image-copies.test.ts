@@ -57,7 +57,10 @@ async function startNode() {
       },
       view: () => Promise.reject(new JangadaError('JGD_UNREACHABLE', 'not needed')),
     },
-    connect: () => Promise.reject(new Error('there is no other node')),
+    transfers: {
+      serve: () => undefined,
+      download: () => Promise.reject(new Error('there is no other node')),
+    },
     clock,
     entropy: seededEntropy(random),
     log: quietLog,
@@ -71,20 +74,20 @@ async function startNode() {
 }
 
 t.test('the files of a deleted image are removed once no booting machine needs them', async (t) => {
-  const { access, copies, disk, time } = await startNode()
+  const { access, assets, copies, disk, time } = await startNode()
   copies.bootMachines(nodeBinary(new Uint8Array(10)))
   await time.runUntilSettled(copies.import(archive(), image.sha256), 1000)
   const deletion = { kind: 'delete', key: systemImages.key('jangada') } as const
   await access.transact({ compare: [], then: [deletion], otherwise: [] })
   await time.runFor(keepUnusedMs - 10_000)
   t.same(disk.names('assets/images'), [])
-  t.equal(disk.names('assets/sha256').length, 3)
+  t.equal((await assets.files.list()).length, 3)
   await time.runFor(20_000)
-  t.same(disk.names('assets/sha256'), [])
+  t.same(await assets.files.list(), [])
 })
 
 t.test('a node that is not a boot node can be told to store all images', async (t) => {
-  const { access, assets, copies, disk, time } = await startNode()
+  const { access, assets, copies, time } = await startNode()
   await time.runUntilSettled(copies.import(archive(), image.sha256), 1000)
   const newer = fakeSystemImage({ ...files, vmlinuz: new Uint8Array(101) })
   const text = JSON.stringify(newer.manifest)
@@ -98,7 +101,7 @@ t.test('a node that is not a boot node can be told to store all images', async (
     { sha256: image.sha256 },
     'the old image stays until the newer one is copied',
   )
-  t.equal(disk.names('assets/sha256').length, 3)
+  t.equal((await assets.files.list()).length, 3)
 })
 
 t.test('an image that was imported without a quorum is recorded in the store later', async (t) => {

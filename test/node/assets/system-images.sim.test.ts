@@ -107,8 +107,8 @@ t.test('a copy resumes after both the sender and the receiver lose power', async
   const image = imageWith(8, 12_000_000)
   const root = digestsOf(image).at(-1)!
   const bytesOnThird = (): number => {
-    const isPartial = third.disk.names('assets/partial').includes(root)
-    return isPartial ? third.disk.contentOf(`assets/partial/${root}`).length : 0
+    const isPartial = third.disk.names('assets/sha256/incoming').includes(root)
+    return isPartial ? third.disk.contentOf(`assets/sha256/incoming/${root}`).length : 0
   }
   t.equal(await importOn(cluster, first, image), 201)
   t.ok(await cluster.runUntil(() => hasFiles(second, digestsOf(image)), 30_000))
@@ -173,7 +173,7 @@ t.test('a netbooted worker may download only the image that its boot profile set
   const core = worker.process!.core!
   const images = workerImages({
     connectToMember: () => core.connectToMember(),
-    connect: (machine) => core.connections.openTransferTo(machine),
+    transfers: worker.process!.transfers,
     clock: worker.process!.clock,
     entropy: worker.process!.entropy,
     signal: new AbortController().signal,

@@ -8,7 +8,7 @@ const mebibyte = 2 ** 20
 
 t.test('many concurrent small uploads leave enough free space for the Raft log', async (t) => {
   const disk = new SimulatedDisk(new SeededRandom(1), { capacityBytes: 260 * mebibyte })
-  const files = new BlobFiles(disk.mount(), newSha256)
+  const files = new BlobFiles(disk.mount(), 'blobs', newSha256)
   async function* upload(byte: number): AsyncGenerator<Uint8Array> {
     for (let n = 0; n < 4; n += 1) yield new Uint8Array(mebibyte).fill(byte)
   }

@@ -6,6 +6,7 @@ import { SeededRandom } from '../../../src/base/random.ts'
 import { jobPacks, projects, schedules, units } from '../../../src/core/records/keyspace.ts'
 import type { ScheduleRecord } from '../../../src/core/records/schemas/schedule.ts'
 import { Blobs } from '../../../src/node/blobs/blobs.ts'
+import { Transfers } from '../../../src/node/blobs/transfers.ts'
 import type { CallContext, CallStream } from '../../../src/node/wire/calls.ts'
 import { newSha256, sha256OfText } from '../../../src/platform/crypto/digest.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
@@ -37,6 +38,12 @@ function unitWithBlob() {
   return units.put({ v: 1, name, file, hash: 'h', desired: 'inactive', submittedMs: 1 }, name)
 }
 
+interface Node {
+  readonly blobs: Blobs
+  readonly transfers: Transfers
+  readonly disk: SimulatedDisk
+}
+
 /** Three members (a, b and c), a machine that is not a member (d), and a restricted worker. */
 class Cluster {
   readonly #random = new SeededRandom(1)
@@ -54,7 +61,7 @@ class Cluster {
     return [...this.#nodes].filter(([, { disk }]) => has(disk)).map(([id]) => id)
   }
 
-  node(id: string): { blobs: Blobs; disk: SimulatedDisk } {
+  node(id: string): Node {
     const node = this.#nodes.get(id)
     if (node !== undefined && !this.down.has(id)) return node
     throw new JangadaError('JGD_UNREACHABLE', `${id} is down`)
@@ -68,28 +75,34 @@ class Cluster {
     return this.node(id).blobs.read(digest, readText, this.stop.signal)
   }
 
-  #start(machineId: string): { blobs: Blobs; disk: SimulatedDisk } {
+  #start(machineId: string): Node {
     const disk = new SimulatedDisk(this.#random)
-    const blobs = new Blobs({
+    const clock = new SimulatedClock(this.time, this.#random)
+    const shared = {
       machineId,
-      disk: disk.mount(),
-      newSha256,
       store: () => this.store,
-      members: () => this.members,
-      isRestrictedWorker: (peer) => peer.machineId === worker,
-      isThisMachineRestrictedWorker: () => machineId === worker,
-      connect: async (to) => this.#connect(machineId, to),
-      clock: new SimulatedClock(this.time, this.#random),
+      clock,
       log: silentLog,
       signal: this.stop.signal,
+    }
+    const transfers = new Transfers({
+      ...shared,
+      isRestrictedWorker: (peer) => peer.machineId === worker,
+      connect: async (to) => this.#connect(machineId, to),
+    })
+    const blobs = new Blobs({
+      ...{ ...shared, disk: disk.mount(), newSha256, transfers },
+      members: () => this.members,
+      isThisMachineRestrictedWorker: () => machineId === worker,
     })
     void blobs.run()
-    return { blobs, disk }
+    return { blobs, transfers, disk }
   }
 
   #connect(machineId: string, to: string): CallStream {
     this.connectionCount += 1
-    const { calls, streamingCalls } = this.node(to).blobs.methods()
+    const { calls } = this.node(to).blobs.methods()
+    const { streamingCalls } = this.node(to).transfers.methods()
     const context = { peer: { machineId } } as CallContext
     return {
       call: (method: string, body: unknown) => calls.get(method)?.(body, context),

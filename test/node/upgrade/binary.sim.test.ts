@@ -3,7 +3,6 @@ import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { upgradedMachines } from '../../../src/core/records/keyspace.ts'
 import type { UpgradeResponse } from '../../../src/node/api/operation-response-schemas.ts'
-import { readProgramMethod } from '../../../src/node/upgrade/messages.ts'
 import { callApi } from '../../support/call-api.ts'
 import { eventMessages, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
@@ -205,13 +204,9 @@ t.test('a compromised worker cannot read the binary many times at once', async (
   await request(cluster, 'POST', '/v1/upgrade/pause')
   const readFrom = async ({ process }: SimulatedMachine): Promise<string> => {
     const calls = await process!.core!.connections.callStreamTo(source!.id)
-    const body = { sha256: sha256Of(binary) }
+    const body = { kind: 'binary', sha256: sha256Of(binary), offset: 0 }
     try {
-      for await (const _ of calls.streamingCall(
-        readProgramMethod,
-        body,
-        new AbortController().signal,
-      ))
+      for await (const _ of calls.streamingCall('blob.read', body, new AbortController().signal))
         continue
       return 'read'
     } catch (error) {

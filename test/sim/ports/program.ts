@@ -5,7 +5,7 @@
 import { concat, fromUtf8 } from '../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../src/base/errors.ts'
 import { binaryFeatureLevel } from '../../../src/core/records/features.ts'
-import { chunkBytesMax } from '../../../src/node/assets/stream-file.ts'
+import { chunkBytesMax } from '../../../src/node/blobs/stream-file.ts'
 import { readTrial, trialMs, writeTrial } from '../../../src/node/upgrade/trial.ts'
 import type {
   ProgramManager,

@@ -59,11 +59,12 @@ export async function streamFile(
   }
 }
 
-async function* readChunks(
+/** The bytes from `start` up to, but not including, `end`. Calls `close` when the iteration ends, even early. */
+export async function* readChunks(
   file: Pick<DiskFile, 'read'>,
   start: number,
   end: number,
-  close: () => Promise<void>,
+  close?: () => Promise<void>,
 ): AsyncIterable<Uint8Array> {
   try {
     let at = start
@@ -75,7 +76,7 @@ async function* readChunks(
       at += bytes.length
     }
   } finally {
-    await close()
+    await close?.()
   }
 }
 

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SharedChunks, sharedChunksMax } from '../../../src/node/assets/shared-chunks.ts'
+import { SharedChunks, sharedChunksMax } from '../../../src/node/blobs/shared-chunks.ts'
 
 function disk() {
   const shared = new SharedChunks()

@@ -1,25 +1,32 @@
-/** Limits the speed of large transfers between machines, and checks the received data. */
+/** Limits the speed and the number of large transfers between machines. */
 import { JangadaError } from '../../base/errors.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 
 /** About a quarter of a 1 Gbit/s link, to leave bandwidth for heartbeats and Raft traffic. */
 export const bytesPerSecondMax = 32 * 1024 * 1024
 /** The shortest pause that the rate limiter makes. Shorter pauses would only waste CPU time. */
-export const pauseMsMin = 20
+const pauseMsMin = 20
 
-/** Reads `chunks` no faster than `bytesPerSecondMax`. */
-export async function* readSlowly(
-  chunks: AsyncIterable<Uint8Array>,
-  clock: Clock,
-  signal: AbortSignal,
-): AsyncGenerator<Uint8Array> {
-  const startedMs = clock.monotonicMs()
-  let bytes = 0
-  for await (const chunk of chunks) {
-    yield chunk
-    bytes += chunk.length
-    const aheadMs = startedMs + (bytes / bytesPerSecondMax) * 1000 - clock.monotonicMs()
-    if (aheadMs > pauseMsMin) await sleep(clock, aheadMs, signal)
+/** All chunks that pass through one throttle together are no faster than `bytesPerSecondMax`. */
+export class Throttle {
+  readonly #clock: Clock
+  /** When the bytes that have passed would be sent at the full rate, on the monotonic clock. */
+  #sentAtMs = -Infinity
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  async *read(chunks: AsyncIterable<Uint8Array>, signal: AbortSignal): AsyncGenerator<Uint8Array> {
+    for await (const chunk of chunks) {
+      const nowMs = this.#clock.monotonicMs()
+      // A reader may make up for a short delay, such as a late timer.
+      this.#sentAtMs = Math.max(nowMs - pauseMsMin, this.#sentAtMs)
+      this.#sentAtMs += (chunk.length / bytesPerSecondMax) * 1000
+      const aheadMs = this.#sentAtMs - nowMs
+      if (aheadMs > pauseMsMin) await sleep(this.#clock, aheadMs, signal)
+      yield chunk
+    }
   }
 }
 
