@@ -18,13 +18,14 @@ import type { Entropy } from '../../ports/entropy.ts'
 import type { CopyImage, Images } from '../../ports/engine/images.ts'
 import type { Log } from '../../ports/log.ts'
 import type { PeerIdentity } from '../../ports/network/streams.ts'
-import { onlyBytes, readSlowly, TransferLimit } from '../assets/transfer.ts'
+import { onlyBytes, Throttle, TransferLimit } from '../blobs/limits.ts'
 import { startableUnits } from '../cluster-state/startable-units.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 import type { ImageHolders, ImageSource } from '../leader/image-holders.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallMethods } from '../wire/calls.ts'
+import type { Forwarder } from '../wire/forwarder.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
 
 /** The number of machines that are asked for an image in one round. */
@@ -61,9 +62,9 @@ const checkSources = checker(
 /** The parts of `ClusterCore` that the copies need. */
 interface ClusterAccess {
   readonly store: Pick<StoreAccess, 'range'>
-  readonly connections: Pick<PeerConnections, 'callStreamTo' | 'openTransferTo'>
+  readonly connections: Pick<PeerConnections, 'openTransferTo'>
+  readonly forwarder: Pick<Forwarder, 'callLeader'>
   readonly leaderControllers: { readonly imageHolders: ImageHolders } | undefined
-  leaderMachine(): Promise<string>
   machine(id: string): MachineRecord | undefined
   isRestrictedWorker(peer: Pick<PeerIdentity, 'machineId' | 'keyHash' | 'roleCeiling'>): boolean
 }
@@ -159,11 +160,8 @@ export class PeerImages {
   }
 
   async #askLeader(name: string): Promise<readonly ImageSource[]> {
-    const { core, machineId } = this.#options
-    const leader = await core().leaderMachine()
-    if (leader === machineId) return this.#locate(name, machineId)
-    const calls = await core().connections.callStreamTo(leader)
-    return checkSources(await calls.call('image.locate', { name }, locateTimeoutMs))
+    const { forwarder } = this.#options.core()
+    return checkSources(await forwarder.callLeader('image.locate', { name }, locateTimeoutMs))
   }
 
   async #copyFrom({ machine, id }: ImageSource, name: string, options: CopyOptions): Promise<void> {
@@ -251,7 +249,9 @@ export class PeerImages {
     if (request.architecture !== architecture)
       throw new JangadaError('JGD_NOT_FOUND', `this machine has images for ${architecture}`)
     await this.#requireMayRead(request.name, receiver)
-    yield* this.#transfers.send(receiver, () => readSlowly(this.#save(request), clock, signal))
+    yield* this.#transfers.send(receiver, () =>
+      new Throttle(clock).read(this.#save(request), signal),
+    )
   }
 
   async *#save({
