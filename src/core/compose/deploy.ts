@@ -73,8 +73,6 @@ function readUpdate({ plan, isSpread }: ServiceContext, update: Field): void {
   const startsFirst = wantsStartFirst && obstacle === undefined
   update.get('max_failure_ratio').warnIfSet('one failed container fails the update')
   update.rejectOtherKeys()
-  if (plan.replicas === 'global' && !isSpread)
-    update.warn('all machines update a global service at once')
   plan.update = {
     parallelism,
     delayMs: Math.max(delayMs, monitorMs),

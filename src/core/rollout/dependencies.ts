@@ -106,17 +106,14 @@ export interface Sibling {
   readonly isStopping: boolean
 }
 
-/** A service that must stop before `name`, because it depends on `name`, directly or through other services. */
-export function findStoppingDependent(
-  name: string,
-  siblings: readonly Sibling[],
-): string | undefined {
+/** The services that must stop before `name`, because they depend on `name`, directly or through other services. */
+export function findStoppingDependents(name: string, siblings: readonly Sibling[]): readonly string[] {
   const dependents = dependentsOf(name, siblings)
-  // A Compose file has no cycle, but updating its services one at a time can create one.
-  return siblings.find(
-    (each) =>
-      each.isStopping && dependents.has(each.name) && !dependentsOf(each.name, siblings).has(name),
-  )?.name
+  return siblings
+    .filter((each) => each.isStopping && dependents.has(each.name))
+    .map((each) => each.name)
+    // A Compose file has no cycle, but updating its services one at a time can create one.
+    .filter((each) => !dependentsOf(each, siblings).has(name))
 }
 
 /** Includes `name` itself. */

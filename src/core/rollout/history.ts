@@ -10,10 +10,7 @@ export interface Progress {
 
 /** The outcome of the current entry. A revision with which its service has once been ready has succeeded for good. */
 export function outcomeOf(services: readonly Progress[]): Outcome {
-  const open = services.filter(
-    ({ revision, status }) =>
-      status?.stable !== revision || status.counts.updated < status.counts.wanted,
-  )
+  const open = services.filter(({ revision, status }) => status?.stable !== revision)
   const failed = open.find(
     ({ status }) => status?.phase === 'paused' || status?.phase === 'blocked',
   )

@@ -11,7 +11,7 @@ import { mayRun } from './condition.ts'
 import {
   type Dependencies,
   type DependencyWait,
-  findStoppingDependent,
+  findStoppingDependents,
   type Sibling,
 } from './dependencies.ts'
 import { pointerOf, pointerTo, versionOf, versionOfReplica, withPointer } from './pointer.ts'
@@ -21,7 +21,7 @@ import { Stopwatch } from './stopwatch.ts'
 import { chooseMoves, firstTurn, hasPassed, isTrialOpen } from './turns.ts'
 import type { Observations, RolloutRules, ServiceSituation, UnitSituation } from './types.ts'
 
-/** A stop waits at most this long for the services that must stop first, plus its own grace period. */
+/** A stop waits at most this long for each service that must stop first, plus its own grace period. */
 const stopOrderMsMax = 300_000
 
 export interface StepInput {
@@ -111,7 +111,7 @@ export function* nextStep(input: StepInput): Generator<undefined, Step> {
   return {
     writes: [...deleted, ...changed, ...created],
     status: isEmpty && (counted?.desired ?? 'removed') === 'removed' ? undefined : status,
-    failure: findFailure(replicas),
+    failure: findFailure(replicas, previous?.stable),
     observations: isQuiet ? new Map() : watch.observations,
     wakeAtMs: watch.wakeAtMs,
   }
@@ -122,9 +122,11 @@ function findStopBlocker(
   { name, desired, request, stopGraceMs = 0 }: CountedService,
   watch: Stopwatch,
 ): string | undefined {
-  const dependent = desired === 'launched' ? undefined : findStoppingDependent(name, siblings())
-  if (dependent === undefined) return undefined
-  return watch.hasLasted(`stop ${request}`, stopOrderMsMax + stopGraceMs) ? undefined : dependent
+  const dependents = desired === 'launched' ? [] : findStoppingDependents(name, siblings())
+  if (dependents.length === 0) return undefined
+  // The dependents may have to stop one after the other, so the time starts again whenever one of them has stopped.
+  const limitMs = dependents.length * (stopOrderMsMax + stopGraceMs)
+  return watch.hasLasted(`stop ${request} ${dependents.length}`, limitMs) ? undefined : dependents[0]
 }
 
 /** A deleted unit has no record that could hold a grace period. So a unit with one is stopped first. */
@@ -267,12 +269,12 @@ function isSameUnit(a: StoredUnit, b: StoredUnit): boolean {
     .every((key) => key === 'file' || a[key] === b[key] || sameJson(a[key], b[key]))
 }
 
-/** As in Swarm, a single failure of a new container fails the update. */
-function findFailure(replicas: readonly Replica[]): UpdateFailure | undefined {
+/** As in Swarm, a single failure of a new container fails the update, unless the service has been ready with it. */
+function findFailure(replicas: readonly Replica[], stable: string | undefined): UpdateFailure | undefined {
   for (const replica of replicas) {
     const { unit, turn, pointer, change, rules, condition, hasRestarted } = replica
     const isUpdated = turn?.from !== undefined && turn.from !== pointer.revision && !change
-    if (!isUpdated || !isLaunched(replica) || rules.update?.rollsBack !== true) continue
+    if (!isUpdated || pointer.revision === stable || !isLaunched(replica) || rules.update?.rollsBack !== true) continue
     const restart = `its container has ended and was started again (jangada logs --previous ${unit.name})`
     const reason =
       failureOf(replica) ??

@@ -26,6 +26,8 @@ export interface Replica {
   readonly hasRestarted: boolean
   /** The new file must run on another machine, and the old container still runs. */
   readonly isDisplaced: boolean
+  /** A machine that the unit has left is still stopping its container. */
+  readonly isLeaving: boolean
   /** The unit belongs to no project. */
   readonly isNamed: boolean
 }
@@ -60,7 +62,7 @@ export function* replicasOf(service: ServiceSituation): Generator<undefined, rea
 
 /** Whether a restart for a changed secret would throw work away, or do finished work again. */
 export function ignoresSecrets(
-  { unit, rules, condition, turn }: Replica,
+  { unit, rules, condition, turn, servesOn }: Replica,
   replicaCount: number,
   isServiceServing: boolean,
 ): boolean {
@@ -69,6 +71,8 @@ export function ignoresSecrets(
   // A wrong value may have ended the replica in its turn. It must try the next value first.
   if (turn?.mustRun === true && replicaCount > 1) return false
   if (condition.kind === 'exited' || condition.kind === 'completed') return true
+  // With `RemainAfterExit=`, a unit is ready although its container has exited.
+  if (condition.kind === 'ready') return servesOn === undefined
   return unit.ended !== undefined && !isServiceServing
 }
 
@@ -80,6 +84,10 @@ function replicasOfUnit(
   const wanted = wantedPointer(service, unit)
   const rules = service.rulesOf(unit.name, wanted.revision)
   const placed = copies.filter(({ placement }) => placement !== undefined)
+  const isLeaving = copies.some(
+    ({ placement, state }) =>
+      placement === undefined && ['active', 'activating', 'deactivating'].includes(state?.active ?? ''),
+  )
   const replicaOn = (machine: string | undefined, own: readonly Copy[]): Replica => {
     const pointer = pointerOf(machine === undefined ? unit : pointerOn(unit, machine))
     const { hash } = pointer
@@ -94,6 +102,7 @@ function replicasOfUnit(
       servesOn: own.find(({ state }) => state !== undefined && hasHealthyContainer(state))?.machine,
       hasRestarted: own.some(({ state }) => state?.hash === hash && state.restarts > 0),
       isDisplaced: own.some((copy) => copy.placement?.displaced === true),
+      isLeaving,
       isNamed: service.record?.kind !== 'counted',
     }
   }

@@ -92,7 +92,9 @@ function isSettled(
     return (
       condition.kind === 'completed' || wasReady || watch.hasLasted(`exited ${unit.name}`, exitMs)
     )
-  return isReadyFor(replica, wasReady ? 0 : Math.max(steadyMs, turn?.monitorMs ?? 0), watch)
+  if (wasReady) return isReadyFor(replica, 0, watch)
+  const isSteady = isReadyFor(replica, Math.max(steadyMs, turn?.monitorMs ?? 0), watch)
+  return isSteady && !replica.isDisplaced && !replica.isLeaving
 }
 
 interface JudgedWait {

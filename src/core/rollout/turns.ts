@@ -19,7 +19,7 @@ export const isReadyFor = ({ unit, condition }: Replica, ms: number, watch: Stop
 
 /** Whether the replica's new container has proved itself, so that its `turn` can be deleted. */
 export const hasPassed = (replica: Replica, { delayMs }: Turn, watch: Stopwatch): boolean =>
-  isReadyFor(replica, Math.max(delayMs, steadyMs), watch) ||
+  isReadyFor(replica, delayMs, watch) ||
   (hasFinished(replica) && replica.condition.kind === 'completed')
 
 /** Whether the replica keeps the next one from getting its turn. */
@@ -44,6 +44,13 @@ export const isTrialOpen = (replicas: readonly Replica[]): boolean =>
 /** The turn of a unit that replaces no container. It delays nothing but the update of other units. */
 export const firstTurn = ({ update }: RolloutRules): Turn | undefined =>
   update && { delayMs: update.monitorMs, monitorMs: 0 }
+
+/** The turn of a replica that moves without waiting, because it does not serve or has no update rule. */
+function freeTurn({ rules, change, turn, pointer }: Replica): Turn | undefined {
+  if (rules.update === undefined || change !== 'file') return rules.update && (turn ?? firstTurn(rules))
+  const { monitorMs } = rules.update
+  return { from: turn?.from ?? pointer.revision, delayMs: monitorMs, monitorMs }
+}
 
 export interface TurnInput {
   readonly service: ServiceSituation
@@ -70,14 +77,14 @@ export function chooseMoves(input: TurnInput): ReadonlyMap<Replica, Turn | undef
     const rule = ruleOf(replica, service, launched.length)
     const isIdle = (!isLaunched(replica) || hasFinished(replica)) && (!isOpen || rule === undefined)
     if (!isLaunched(replica)) {
-      if (isIdle) moves.set(replica, firstTurn(replica.rules))
+      if (isIdle) moves.set(replica, freeTurn(replica))
       continue
     }
     const isForced = cannotWait(replica, service)
     if (!isForced && input.waitsForDependency(replica)) continue
     const isServing = replica.servesOn !== undefined
     if (rule === undefined || isIdle || (replica.change === 'restart' && !isServing)) {
-      moves.set(replica, rule && replica.turn ? replica.turn : firstTurn(replica.rules))
+      moves.set(replica, freeTurn(replica))
       continue
     }
     const mayStop = !isServing || rule.startsFirst || unavailable.size + created < rule.parallelism

@@ -277,7 +277,7 @@ export class SchedulerInput {
       hasStopped: isFenced && this.#leader?.hasStopped(placement) === true,
       isStuck: this.#leader?.isStuck(placement) === true,
       // Without a leader, a plan is a preview, which shows where the units end up.
-      isRollingUpdate: this.#leader !== undefined && this.#canWaitForTurn(placement),
+      isRollingUpdate: this.#leader !== undefined && this.#canBeDisplaced(placement),
       wallMs,
     })
   }
@@ -289,12 +289,12 @@ export class SchedulerInput {
   isDisplaced(placement: PlacementRecord): boolean {
     if (placement.displaced === undefined) return false
     return (
-      this.#records.unit(placement.unit)?.hash === placement.hash && this.#canWaitForTurn(placement)
+      this.#records.unit(placement.unit)?.hash === placement.hash && this.#canBeDisplaced(placement)
     )
   }
 
   /** Whether the placement's container could keep running until its replacement on another machine takes over. */
-  #canWaitForTurn({ unit, machine: id, fence }: PlacementRecord): boolean {
+  #canBeDisplaced({ unit, machine: id, fence }: PlacementRecord): boolean {
     const [record, machine] = [this.#records.unit(unit), this.#machines.get(id)]
     if (record === undefined || fence !== undefined || !movesInTurn(record)) return false
     return this.#units.has(unit) && machine?.status === 'ready' && machine.drain !== 'now'

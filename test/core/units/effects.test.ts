@@ -18,8 +18,6 @@ const needsNoEffect: Readonly<Record<string, string>> = {
   'X-Fleet.RunAs': 'it only keeps the file from becoming a host unit',
   'X-Compose.Project': 'for readers of the file',
   'X-Compose.Service': 'for readers of the file',
-  'X-Compose.SecretVersion': 'changes only the hash',
-  'X-Compose.RecreatedInRevision': 'changes only the hash',
   'Install.WantedBy': 'for systemctl enable, as in fleet',
   'Install.RequiredBy': 'for systemctl enable, as in fleet',
   'Install.Also': 'for systemctl enable, as in fleet',

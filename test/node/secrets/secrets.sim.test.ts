@@ -5,7 +5,7 @@ import { isJangadaError } from '../../../src/base/errors.ts'
 import { secrets } from '../../../src/core/records/keyspace.ts'
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
 import type { EventRecord } from '../../../src/core/records/schemas/event.ts'
-import { serviceOf } from '../../../src/core/rollout/permits.ts'
+import { serviceOf } from '../../../src/base/units/services.ts'
 import type { StoredSecret } from '../../../src/node/api/response-schemas.ts'
 import { saveSecret } from '../../../src/node/secrets/secrets.ts'
 import { startCluster, timeoutMs, votersOf } from '../../sim/helpers/cluster-helpers.ts'
@@ -124,19 +124,18 @@ t.test('a changed secret restarts its unit once, even if the leader crashes', as
   await machineOfUnit(cluster)
   const { machine: leader } = cluster.leader!
   const other = cluster.machines.find((each) => each !== leader)!
-  const isPending = (): boolean => {
+  const isChanged = (): boolean => {
     const item = cluster.leader?.store.member.store.get(secrets.key('password'))
-    return item !== undefined && secrets.read(item)?.value.isRestartPending === true
+    return item !== undefined && secrets.read(item)?.value.restartVersion !== undefined
   }
   const context = other.process!.core!.enrol
   const change = { value: utf8('new'), units: undefined, restartsUnits: () => true }
   void saveSecret(context, 'password', change).catch(() => undefined)
-  t.ok(await cluster.runUntil(isPending, timeoutMs))
+  t.ok(await cluster.runUntil(isChanged, timeoutMs))
   leader.crash()
   leader.startIfStopped()
   await cluster.runFor(10_000)
   t.equal(mountedSecret(await machineOfUnit(cluster)), 'new')
-  t.notOk(isPending())
   const containers = runningContainers(cluster.machines)
   await startUnit(cluster, unit, file)
   await cluster.runFor(2000)
@@ -165,17 +164,17 @@ t.test(
     await startUnit(cluster, 'run.service', unitFile('WaitForAttach=true', { flags }))
     await waitUntilUnitsRunExactlyOnce(cluster, ...copies)
     await cluster.runFor(3000)
-    const unitFiles = async () =>
-      (
-        await request<{ unitFiles: { hash: string }[] }>(cluster, 'GET', '/v1/unit-files')
-      ).unitFiles.map(({ hash }) => hash)
-    const before = await unitFiles()
+    // A stopped unit gets a new hash, but does not start.
+    const hashes = () =>
+      cluster.records.units.values.flatMap(({ desired, hash }) => (desired === 'launched' ? hash : []))
+    const before = hashes()
     const response = await request<StoredSecret>(cluster, 'PUT', '/v1/secrets/password', {
       value: 'new',
     })
     t.same([response.restarting, response.notRestarting], [[], copies])
     await cluster.runFor(2000)
-    t.same(await unitFiles(), before)
+    t.same(hashes(), before)
+    t.same(machinesRunning(cluster, 'stopped.service'), [])
   },
 )
 
@@ -288,7 +287,7 @@ t.test('a paused restart writes one event, even if the leader changes', async (t
   await waitUntilUnitsRunExactlyOnce(cluster, ...names)
   const pauses = async () =>
     (await request<{ events: EventRecord[] }>(cluster, 'GET', '/v1/events')).events.filter(
-      ({ kind }) => kind === 'secret.restart-paused',
+      ({ kind }) => kind === 'service.paused',
     )
   await setPassword(cluster, 'right')
   await cluster.runFor(5000)
@@ -306,7 +305,7 @@ t.test('a paused restart writes one event, even if the leader changes', async (t
     for (const { id, engine } of containers()) if (!old.has(id)) engine.killContainer(id)
   }
   const events = await pauses()
-  t.match(events, [{ unit: names[0], severity: 'warning', message: /secret set password/ }])
+  t.match(events, [{ unit: names[0], severity: 'warning' }])
   t.equal(events.length, 1)
 })
 
@@ -329,7 +328,7 @@ t.test('a changed secret skips an instance that has finished since the last rest
   t.equal((await setPassword(cluster, 'three')).restarting.length, 2)
   t.ok(await cluster.runUntil(() => values() === 'three,three', 10_000))
   const { events } = await request<{ events: EventRecord[] }>(cluster, 'GET', '/v1/events')
-  t.notOk(events.some(({ kind }) => kind === 'secret.restart-paused'))
+  t.notOk(events.some(({ kind }) => kind === 'service.paused'))
 })
 
 t.test(

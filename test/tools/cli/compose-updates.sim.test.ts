@@ -123,7 +123,7 @@ t.test('the progress of a global service has one line for each machine', async (
   t.same(healthy?.toSorted(), ['m1', 'm2', 'm3'])
   t.match(text, /^agent +m1 .*\nagent +m2 .*\nagent +m3 /m, 'the table is sorted by machine')
   const failure = await up(web('v1', pauses), '', agent('unhealthy'))
-  t.match(failure.text, /^agent on m\d has failed: running \(unhealthy\)[^;]*\nnext:/m)
+  t.match(failure.text, /^agent on m\d has failed: its health check fails\nnext:/m)
 })
 
 t.test(
@@ -135,9 +135,9 @@ t.test(
     })
     const { cluster, compose, up, healthyVersions, fewestHealthy } = await startShop(t, on('ssd'))
     const countsByMachine = () => cluster.machines.map(({ engine }) => engine.running.length)
-    t.match(await up(web('v2', on('sdd'))), { code: 1, text: /no machine could run web-1.*sdd/s })
+    t.match(await up(web('v2', on('sdd'))), { code: 1, text: /no machine could run web .*sdd/s })
     const tooLarge = { ...on('ssd'), resources: { reservations: { memory: '512G' } } }
-    t.match(await up(web('v2', tooLarge)), { code: 1, text: /no machine could run web-1/ })
+    t.match(await up(web('v2', tooLarge)), { code: 1, text: /no machine could run web / })
 
     t.has(await up(web('v2', on('hdd'))), { code: 0 })
     t.same(
@@ -153,13 +153,18 @@ t.test(
   },
 )
 
-t.test('replicas keep running if "up" cannot detect in advance that no machine fits', async (t) => {
-  const { up, compose, healthyVersions, fewestHealthy } = await startShop(t, rollsBack)
-  await up(web('v1', rollsBack), '', { other: { image: 'busybox:jangada' } })
-  const tooLarge = { ...rollsBack, resources: { reservations: { memory: '512G' } } }
-  const { code, text } = await up(web('v2', tooLarge), '--remove-orphans')
-  t.not(code, 0)
-  t.match(text, /no machine can run web-1.*of memory.*old container keeps running/s)
+t.test('replicas keep running if the machine for their new file goes away', async (t) => {
+  const on = (disk: string) => ({
+    ...rollsBack,
+    placement: { constraints: [`node.labels.disk == ${disk}`] },
+  })
+  const { cluster, up, compose, healthyVersions, fewestHealthy } = await startShop(t, on('ssd'))
+  await up(web('v2', on('hdd')), '--no-wait')
+  await request(cluster, 'POST', '/v1/machines/m2/drain', {})
+  t.match(await compose('start'), {
+    code: 3,
+    text: /no machine can run web-1.*old container keeps running/s,
+  })
   t.has(await compose('rollback'), { code: 0 })
   t.same([healthyVersions(), fewestHealthy()], [['v1', 'v1', 'v1'], 3])
 })
@@ -200,7 +205,7 @@ t.test('"up" reports a replacement that fails on its new machine', async (t) => 
   })
   const { up, fewestHealthy } = await startShop(t, on('ssd'))
   const result = await up(web('v2', on('hdd'), { command: ['false'] }))
-  t.match(result, { code: 1, text: /web-1 on m2 has failed/ })
+  t.match(result, { code: 1, text: /web-1 on m2: failed[^]*web-1 has failed/ })
   t.equal(fewestHealthy(), 3)
 })
 
@@ -307,7 +312,7 @@ t.test('a service grows into the capacity that another one frees on its machine'
 
 t.test('"up" refuses services that would wait for each other to move', async (t) => {
   const { up, webOn, apiOn } = await startCrowdedShop(t, 'stop-first')
-  const refusal = { code: 1, text: /no machine could run (api|web)-1/ }
+  const refusal = { code: 1, text: /no machine could run (api|web) / }
   const api = apiOn('v2', 'm1')
   t.match(await up(webOn('v2', 'm2'), '', { api }), refusal, 'the services swap their machines')
   const dependent = { ...webOn('v2', 'm3'), depends_on: ['api'] }
@@ -316,18 +321,17 @@ t.test('"up" refuses services that would wait for each other to move', async (t)
 
 t.test('a service that fits nowhere is reported even if its dependent must move', async (t) => {
   const { up, webOn, apiOn } = await startCrowdedShop(t, 'stop-first')
-  // `up` skips its placement check when it removes containers.
   const options = '--wait-timeout 20 --scale web=1'
   const dependent = { ...webOn('v2', 'm3'), depends_on: ['api'] }
   const result = await up(dependent, options, { api: apiOn('v2', 'm2', 5) })
-  t.match(result, { code: 3, text: /no machine can run api-1 now[^]*old container keeps running;/ })
+  t.match(result, { code: 1, text: 'no machine could run api after' })
 })
 
 t.test('a service that fits nowhere is reported even if its dependent sorts first', async (t) => {
   const { up, webOn, apiOn } = await startCrowdedShop(t, 'stop-first')
   const api = { ...apiOn('v2', 'm3'), depends_on: ['web'] }
   const result = await up(webOn('v2', 'm1', 5), '--wait-timeout 20 --scale web=1', { api })
-  t.match(result, { code: 3, text: 'no machine can run web-1 now' })
+  t.match(result, { code: 1, text: 'no machine could run web after' })
 })
 
 t.test('a replica that cannot leave a draining machine does not prevent an update', async (t) => {
@@ -344,7 +348,7 @@ t.test('"--force-recreate" follows the rules of an update', async (t) => {
   const before = ids()
   t.has(await up(web('v1', rollsBack), '--force-recreate'), { code: 0 })
   t.ok(await cluster.runUntil(() => ids().isDisjointFrom(before), 5000))
-  t.notMatch((await up(web('v1', rollsBack))).text, 'replaced', 'the next "up" changes nothing')
+  t.notMatch((await up(web('v1', rollsBack))).text, /web: \w+ed/, 'the next "up" changes nothing')
   t.match(await up(web('unhealthy', rollsBack), '--force-recreate'), { code: 1, text: /goes back/ })
   t.same([healthyVersions(), fewestHealthy()], [['v1', 'v1', 'v1'], 3])
 })
@@ -433,7 +437,7 @@ for (const [options, deploy, fewest] of [
     await set('two')
     await runUntilAllHave('two')
     t.same([values(), fewestHealthy()], [['two', 'two', 'two'], fewest])
-    t.match((await compose('rollback')).text, 'from revision 2', 'no revision was added')
+    t.match((await compose('ls')).text, /^shop +2 /m, 'no revision was added')
   })
 }
 
@@ -442,21 +446,21 @@ t.test('"down" stops services in order after their secret has changed', async (t
   const { compose, set, run } = await startShopWithSecret(t, pauses, '', { proxy })
   await set('two')
   await run(1000)
-  t.match(await compose('down'), { code: 0, text: /proxy-1: stopped[^]*web-1/ })
+  t.match(await compose('down'), { code: 0, text: /proxy: stopped[^]*web: stopped/ })
 })
 
-t.test('"--canary" is refused while an earlier update is paused', async (t) => {
+t.test('"--canary" after a paused update leaves the other replicas alone', async (t) => {
   const { up, healthyVersions } = await startShop(t, pauses)
   t.has(await up(web('unhealthy', pauses)), { code: 1 })
-  t.match(await up(web('v3', pauses), '--canary 1'), { code: 2, text: /compose rollback/ })
-  t.same(healthyVersions(), ['v1', 'v1'])
+  t.has(await up(web('v3', pauses), '--canary 1'), { code: 0 })
+  t.same(healthyVersions(), ['v1', 'v1', 'v3'])
 })
 
 t.test('a stopped service accepts a file that no machine can run', async (t) => {
   const { compose, up } = await startShop(t, pauses)
   await compose('stop web')
   const nowhere = { ...pauses, placement: { constraints: ['node.labels.disk == tape'] } }
-  t.match((await up(web('v2', nowhere))).text, /web-1: replaced.*starts as soon as one can/s)
+  t.match((await up(web('v2', nowhere))).text, /web: updated.*starts as soon as one can/s)
 })
 
 t.test('exit code 0 is accepted from a job, or from a service awaited to complete', async (t) => {

@@ -100,7 +100,7 @@ t.test('a failed start-first update is rolled back, and no container stops', asy
   t.has(await update('v2'), { code: 0 })
   t.equal(healthyVersions(), 'v2 v2 v2')
   const { text } = await jangada('history web@ --json')
-  t.same(JSON.parse(text).watchedUnits, [], 'a later failure causes no rollback')
+  t.equal(JSON.parse(text).isWatched, false, 'a later failure causes no rollback')
 })
 
 t.test('a new leader rolls back the failed update of a single unit', async (t) => {

@@ -49,7 +49,7 @@ export type Pointer = Type.Static<typeof pointerSchema>
 
 /** The pointer has moved, and the new container has not proved itself yet. */
 const turnSchema = Type.Object({
-  /** The revision that the unit had before. Absent for a unit that is new or was stopped. */
+  /** The revision that the unit had before. Absent for a new unit. */
   from: Type.Optional(text),
   /** The old container was serving, so even an exit with 0 is a failure. */
   mustRun: Type.Optional(Type.Literal(true)),

@@ -55,7 +55,7 @@ export const acceptedKeys: Readonly<Record<string, readonly string[]>> = {
     ...overlayKeys,
     'RunAs',
   ],
-  'X-Compose': ['Project', 'Service', 'Mode', 'PathsOf', 'SecretVersion', 'RecreatedInRevision'],
+  'X-Compose': ['Project', 'Service', 'Mode', 'PathsOf'],
 }
 
 const secretAdvice =

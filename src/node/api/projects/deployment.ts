@@ -252,7 +252,8 @@ async function decideService(
     stopGraceMs,
   } = { ...found?.value, desired: old?.desired }
   const isStarted = old === undefined || (start.includes(name) && !(await isReady(context, found)))
-  const isRestarted = old !== undefined && restart.includes(name)
+  // A new file replaces the containers anyway. Its rollback must not restart those that it has not reached.
+  const isRestarted = old?.target.revision === target.revision && restart.includes(name)
   const record: CountedService = {
     ...{ v: 1, kind: 'counted', name: key, project, replicas, target, ...(canary && { canary }) },
     ...(isStarted ? { desired: 'launched', request: request + 1 } : { desired, request }),

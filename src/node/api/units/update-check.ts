@@ -28,6 +28,7 @@ import {
 import { movesInTurn, unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { StoreContext } from '../context.ts'
 import { type Permissions, visibleTo } from '../permissions.ts'
+import { findBlockedUpdates } from '../../../core/rollout/blocked-updates.ts'
 
 interface Update {
   /** The units of each service, as they are after the update. */
@@ -76,7 +77,10 @@ export async function findUpdateProblems(
     if (current?.desired !== 'launched' || states === undefined) return []
     const evictions = states.map(({ machine }) => evictionOf(unit, machine))
     if (evictions[0] !== undefined && !evictions.includes(undefined)) return evictions[0]
-    const network = changedNetwork(unit, current.file)
+    // A rollback keeps an old container that has not been replaced yet.
+    const isOld = states.every(({ active, oldContainerServes }) => oldContainerServes ?? active === 'activating')
+    const isKept = isOld && current.turn?.from === unit.revision
+    const network = isKept ? undefined : changedNetwork(unit, current.file)
     return network === undefined ? { kind: 'none' } : { kind: 'network', network }
   }
   const slices = new TimeSlices(context.clock)
@@ -111,9 +115,12 @@ async function planUpdate(
   // Plan as if the destroyed units had already freed their ports and memory.
   const placements = records.placements.filter(({ value }) => !removed.has(value.unit))
   const snapshot = await snapshotOf({ ...records, units, placements }, clock)
+  const conditions = new Map(
+    [...services.values()].flat().map((unit) => [unit.name, unitFileOf(unit).rollout.startConditions]),
+  )
   const slices = new TimeSlices(clock)
   const { decisions, unplaced, after } = await slices.runToEnd(
-    planInStages(snapshot, () => () => false),
+    planInStages(snapshot, (waiting) => findBlockedUpdates(conditions, waiting)),
   )
   const evictions = new Map(
     decisions
@@ -141,7 +148,7 @@ async function planUpdate(
     const unit = after.units.find(({ name }) => name === record.name)
     if (unit === undefined || !unplaced.has(unitName(record.name))) return move
     const reasons = explainer.why(unit, nameOf)
-    if (reasons.some(({ verdict, isTemporary }) => verdict !== 'refused' || isTemporary))
+    if (reasons.some(({ verdict }) => verdict !== 'refused'))
       return move
     const byMachine = reasons
       .filter((each) => visibleMachines.has(each.machine))

@@ -34,6 +34,7 @@ export type RollBack = (
 ) => Promise<Decision<unknown>>
 
 const retryMs = 100
+const rollbackRetryMs = 1000
 /** After a pass, the controller pauses for the pass's computation time multiplied by this factor. */
 const pauseFactor = 2
 
@@ -140,7 +141,7 @@ export class RolloutController {
       await this.#handleFailure(service, step.failure)
       return writesOf(this.#context, this.#model, service, step)
     } catch (error) {
-      if (isJangadaError(error) || this.#leaderTerm.signal.aborted) throw error
+      if (this.#leaderTerm.signal.aborted) throw error
       // A bug must not stop the other services. It must not end the process either: the next leader would hit it too.
       this.#context.log.error('cannot roll a service out', { name, cause: describeError(error) })
       return []
@@ -175,14 +176,15 @@ export class RolloutController {
     const { clock } = this.#context
     if (observations.size === 0) this.#observations.delete(name)
     else this.#observations.set(name, observations)
+    this.#wakeAfter(name, wakeAtMs === undefined ? undefined : wakeAtMs - clock.monotonicMs())
+  }
+
+  #wakeAfter(name: string, ms: number | undefined): void {
     this.#timers.get(name)?.cancel()
     this.#timers.delete(name)
-    if (wakeAtMs === undefined) return
-    const waitMs = Math.max(1, Math.ceil(wakeAtMs - clock.monotonicMs()))
-    this.#timers.set(
-      name,
-      clock.after(waitMs, () => this.#request(name)),
-    )
+    if (ms === undefined || this.#leaderTerm.signal.aborted) return
+    const wake = (): void => this.#request(name)
+    this.#timers.set(name, this.#context.clock.after(Math.max(1, Math.ceil(ms)), wake))
   }
 
   async #handleFailure(
@@ -192,9 +194,16 @@ export class RolloutController {
     if (failure === undefined) return void this.#handledFailures.delete(name)
     const id = `${observed} ${failure.revision}`
     if (this.#handledFailures.get(name) === id) return
-    const { compare, then } = await this.#rollBack(this.#context, name, failure)
-    if (then.length === 0 || (await this.#commit([{ service: name, compare, then }])))
-      this.#handledFailures.set(name, id)
+    try {
+      const { compare, then } = await this.#rollBack(this.#context, name, failure)
+      if (then.length === 0 || (await this.#commit([{ service: name, compare, then }])))
+        this.#handledFailures.set(name, id)
+    } catch (error) {
+      // The other services must not wait for this one.
+      if (!isJangadaError(error)) throw error
+      this.#context.log.info('cannot roll back yet', { name, cause: describeError(error) })
+      this.#wakeAfter(name, rollbackRetryMs)
+    }
   }
 
   /**

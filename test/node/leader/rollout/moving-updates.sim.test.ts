@@ -5,7 +5,8 @@
  */
 import t from 'tap'
 import { drain, runStory, Stack, versionsThatMove } from '../../../sim/helpers/stack-story.ts'
-import { request, unitRows } from '../../../sim/helpers/unit-helpers.ts'
+import { request, setMetadata, unitRows } from '../../../sim/helpers/unit-helpers.ts'
+import { readLabels } from '../../../../src/core/reconcile/labels.ts'
 
 t.setTimeout(300_000)
 
@@ -20,6 +21,15 @@ async function startOnSsd(options: Parameters<typeof Stack.start>[1] = {}): Prom
   await stack.deploy('v1-on-ssd')
   await stack.waitUntilRuns('v1-on-ssd')
   return stack
+}
+
+/** The node refuses a file that no machine can run. So m2 has the label `disk=tape` until the update has begun. */
+async function deployWithoutMachine(stack: Stack): Promise<void> {
+  const { cluster } = stack
+  await setMetadata(cluster, cluster.machines[1]!, { disk: 'tape' })
+  await stack.deploy('v2-on-tape', { rollsBack: false })
+  await setMetadata(cluster, cluster.machines[1]!, { disk: null })
+  await cluster.runFor(4000)
 }
 
 t.test('all instances stay healthy under faults while updates move them', async (t) => {
@@ -58,9 +68,8 @@ t.test('old containers survive node restarts while no machine may run the new fi
   const ids = () =>
     stack.cluster.machines.flatMap(({ engine }) => engine.running.map(({ id }) => id))
   const before = ids()
-  await stack.deploy('v2-on-tape', { rollsBack: false })
-  await stack.cluster.runFor(2000)
-  t.match(await unitRows(stack.cluster, 'shop-web@2.service'), [
+  await deployWithoutMachine(stack)
+  t.match(await unitRows(stack.cluster, 'shop-web@1.service'), [
     { isDisplaced: true, message: /keeps running until another machine runs the new file/ },
   ])
   for (const machine of stack.cluster.machines) {
@@ -75,18 +84,16 @@ t.test('old containers survive node restarts while no machine may run the new fi
 
 t.test('an instance whose old container has died leaves its machine', async (t) => {
   const stack = await startOnSsd()
-  await stack.deploy('v2-on-tape', { rollsBack: false })
-  await stack.cluster.runFor(2000)
-  const machine = stack.machineOf('shop-web@3.service')
-  stack.killContainer(machine, machine.engine.running[0]!.id)
+  await deployWithoutMachine(stack)
+  const machine = stack.machineOf('shop-web@1.service')
+  stack.killContainer(machine, machine.engine.running.find(({ labels }) => readLabels(labels)?.unit === 'shop-web@1.service')!.id)
   await stack.cluster.runFor(3000)
-  t.same([displacedUnits(stack).length, runningCount(stack)], [2, 2])
+  t.same([displacedUnits(stack).length, runningCount(stack)], [0, 2])
 })
 
 t.test('an instance is updated in place if its machine gets the label meanwhile', async (t) => {
   const stack = await startOnSsd()
-  await stack.deploy('v2-on-tape')
-  await stack.cluster.runFor(2000)
+  await deployWithoutMachine(stack)
   const machine = stack.machineOf('shop-web@1.service')
   machine.crash()
   Object.assign(machine.spec.metadata, { disk: 'tape' })
@@ -99,9 +106,10 @@ t.test('a drain moves an instance that waits for its turn in a paused update', a
     const stack = await startOnSsd({ order })
     await stack.deploy('unhealthy-on-hdd', { rollsBack: false })
     await stack.cluster.runFor(3000)
-    await drain(stack.cluster, stack.machineOf('shop-web@3.service'))
-    await stack.cluster.runFor(3000)
-    t.equal((await unitRows(stack.cluster, 'shop-web@3.service')).length, 2)
+    const drained = stack.machineOf('shop-web@3.service')
+    await drain(stack.cluster, drained)
+    await stack.cluster.runFor(6000)
+    t.not(stack.machineOf('shop-web@3.service').name, drained.name, 'it has moved with its own revision')
     t.equal(stack.healthyVersions().length, order === 'start-first' ? 3 : 2)
   }
 })
@@ -137,9 +145,8 @@ t.test('outside the overlay, a drain waits until a start-first unit is healthy',
 
 t.test('a request to move a displaced instance is refused', async (t) => {
   const stack = await startOnSsd()
-  await stack.deploy('v2-on-tape')
-  await stack.cluster.runFor(2000)
-  const move = request(stack.cluster, 'POST', '/v1/units/shop-web@3.service/move', {})
+  await deployWithoutMachine(stack)
+  const move = request(stack.cluster, 'POST', '/v1/units/shop-web@1.service/move', {})
   await t.rejects(move, /move when its turn comes in an update/)
 })
 
@@ -147,8 +154,7 @@ t.test('a stop-first update first restores the instance that has no machine', as
   const stack = await startOnSsd({ order: 'stop-first' })
   await stack.deploy('unhealthy-on-hdd', { rollsBack: false })
   await stack.cluster.runFor(3000)
-  await stack.deploy('v2-on-tape', { rollsBack: false })
-  await stack.cluster.runFor(3000)
+  await deployWithoutMachine(stack)
   t.equal(stack.cluster.records.placements.values.length, 2)
   await stack.deploy('unhealthy', { rollsBack: false })
   await stack.cluster.runFor(5000)

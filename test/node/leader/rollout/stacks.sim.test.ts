@@ -5,7 +5,7 @@
 import t from 'tap'
 import { readLabels } from '../../../../src/core/reconcile/labels.ts'
 import { drain, Stack, runStory } from '../../../sim/helpers/stack-story.ts'
-import { request, unitRows } from '../../../sim/helpers/unit-helpers.ts'
+import { request } from '../../../sim/helpers/unit-helpers.ts'
 
 for (const seed of [1, 2]) {
   t.test(
@@ -38,8 +38,9 @@ t.test(
     await stack.deploy('unhealthy', { rollsBack: false })
     await stack.cluster.runFor(15_000)
     t.same(stack.healthyVersions(), ['v2', 'v2'])
-    const [row] = await unitRows(stack.cluster, 'shop-web@3.service')
-    t.match(row?.message, /keeps running until shop-web@1.service is ready/)
+    t.match((await stack.project())?.services, [
+      { phase: 'paused', counts: { updated: 1, ready: 2 }, waitsFor: { unit: 'shop-web@1.service' } },
+    ])
   },
 )
 
