@@ -107,13 +107,18 @@ export interface Sibling {
 }
 
 /** The services that must stop before `name`, because they depend on `name`, directly or through other services. */
-export function findStoppingDependents(name: string, siblings: readonly Sibling[]): readonly string[] {
+export function findStoppingDependents(
+  name: string,
+  siblings: readonly Sibling[],
+): readonly string[] {
   const dependents = dependentsOf(name, siblings)
-  return siblings
-    .filter((each) => each.isStopping && dependents.has(each.name))
-    .map((each) => each.name)
-    // A Compose file has no cycle, but updating its services one at a time can create one.
-    .filter((each) => !dependentsOf(each, siblings).has(name))
+  return (
+    siblings
+      .filter((each) => each.isStopping && dependents.has(each.name))
+      .map((each) => each.name)
+      // A Compose file has no cycle, but updating its services one at a time can create one.
+      .filter((each) => !dependentsOf(each, siblings).has(name))
+  )
 }
 
 /** Includes `name` itself. */

@@ -79,27 +79,13 @@ export function* nextStep(input: StepInput): Generator<undefined, Step> {
     waitsForDependency: ({ rules }) => dependencyWait(input, rules, 'update') !== undefined,
     isAwaited: () => isAwaited(input),
   })
-  const byUnit = Map.groupBy(replicas, ({ unit }) => unit.name)
-  const [deleted, changed]: [UnitWrite[], UnitWrite[]] = [[], []]
-  let isChanging = created.length + moves.size > 0
-  for (const situation of service.units) {
-    const { name, record: unit } = situation
-    const own = byUnit.get(name)
-    if (unit === undefined) continue
-    if (own === undefined || (stoppingDependent === undefined && isRemovable(counted, situation))) {
-      deleted.push({ name, record: undefined, forgetsCrashes: true })
-      continue
-    }
-    const updated = withTurns(situation, own, moves, watch)
-    const next = withHold(input, own, request ? withRequest(updated, request) : updated)
-    const forgetsCrashes = situation.crash !== undefined && (!!request || next.hash !== unit.hash)
-    if (forgetsCrashes || !isSameUnit(next, unit))
-      changed.push({ name, record: next, forgetsCrashes })
-    isChanging ||= next.desired !== unit.desired || next.ended !== unit.ended || forgetsCrashes
-    yield undefined
-  }
+  const isRemoving = counted?.desired === 'removed' && stoppingDependent === undefined
+  const changes = yield* changeUnits(input, { moves, request, isRemoving, watch })
+  const isChanging = changes.isChanging || created.length + moves.size > 0
+  const isStopping = isRemoving || request?.desired === 'loaded'
   const status = statusOf({
-    ...{ service, replicas, stoppingDependent, watch, isChanging },
+    ...{ service, stoppingDependent, watch, isChanging },
+    replicas: isStopping ? [] : replicas,
     applied: request?.request ?? previous?.applied ?? 0,
     dependencyWaitOf: ({ unit, change, rules }) =>
       change === undefined && unit.hold === undefined
@@ -109,12 +95,51 @@ export function* nextStep(input: StepInput): Generator<undefined, Step> {
   const isEmpty = status.phase === 'stopped' && service.units.every((each) => !each.record)
   const isQuiet = status.phase === 'ready' && replicas.every(({ turn }) => turn === undefined)
   return {
-    writes: [...deleted, ...changed, ...created],
+    writes: [...changes.writes, ...created],
     status: isEmpty && (counted?.desired ?? 'removed') === 'removed' ? undefined : status,
     failure: findFailure(replicas, previous?.stable),
     observations: isQuiet ? new Map() : watch.observations,
     wakeAtMs: watch.wakeAtMs,
   }
+}
+
+interface Changes {
+  readonly moves: ReadonlyMap<Replica, Turn | undefined>
+  /** A start or stop that reaches the units in this step. */
+  readonly request: CountedService | undefined
+  readonly isRemoving: boolean
+  readonly watch: Stopwatch
+}
+
+/** The writes of the existing units. `isChanging`: a unit is deleted, started, stopped or tried again. */
+function* changeUnits(
+  input: StepInput,
+  { moves, request, isRemoving, watch }: Changes,
+): Generator<undefined, { readonly writes: readonly UnitWrite[]; readonly isChanging: boolean }> {
+  const { service, replicas } = input
+  const byUnit = Map.groupBy(replicas, ({ unit }) => unit.name)
+  const [deleted, changed]: [UnitWrite[], UnitWrite[]] = [[], []]
+  // A deleted unit has no record that could hold a grace period. So a unit with one is stopped first.
+  const hasGrace = service.record?.kind === 'counted' && service.record.stopGraceMs !== undefined
+  let isChanging = false
+  for (const situation of service.units) {
+    const { name, record: unit, copies, crash } = situation
+    if (unit === undefined) continue
+    const own = byUnit.get(name)
+    const isStopped = unit.desired !== 'launched' && !copies.some(mayRun)
+    if (own === undefined || (isRemoving && (!hasGrace || isStopped))) {
+      deleted.push({ name, record: undefined, forgetsCrashes: true })
+      continue
+    }
+    const updated = withTurns(situation, own, moves, watch)
+    const next = withHold(input, own, request ? withRequest(updated, request) : updated)
+    const forgetsCrashes = crash !== undefined && (request !== undefined || next.hash !== unit.hash)
+    if (forgetsCrashes || !isSameUnit(next, unit))
+      changed.push({ name, record: next, forgetsCrashes })
+    isChanging ||= next.desired !== unit.desired || next.ended !== unit.ended || forgetsCrashes
+    yield undefined
+  }
+  return { writes: [...deleted, ...changed], isChanging: isChanging || deleted.length > 0 }
 }
 
 function findStopBlocker(
@@ -126,13 +151,10 @@ function findStopBlocker(
   if (dependents.length === 0) return undefined
   // The dependents may have to stop one after the other, so the time starts again whenever one of them has stopped.
   const limitMs = dependents.length * (stopOrderMsMax + stopGraceMs)
-  return watch.hasLasted(`stop ${request} ${dependents.length}`, limitMs) ? undefined : dependents[0]
+  return watch.hasLasted(`stop ${request} ${dependents.length}`, limitMs)
+    ? undefined
+    : dependents[0]
 }
-
-/** A deleted unit has no record that could hold a grace period. So a unit with one is stopped first. */
-const isRemovable = (service: CountedService | undefined, { record, copies }: UnitSituation) =>
-  service?.desired === 'removed' &&
-  (service.stopGraceMs === undefined || (record?.desired !== 'launched' && !copies.some(mayRun)))
 
 const isAwaited = ({ service, siblings }: StepInput): boolean =>
   siblings().some(({ startConditions }) =>
@@ -270,11 +292,20 @@ function isSameUnit(a: StoredUnit, b: StoredUnit): boolean {
 }
 
 /** As in Swarm, a single failure of a new container fails the update, unless the service has been ready with it. */
-function findFailure(replicas: readonly Replica[], stable: string | undefined): UpdateFailure | undefined {
+function findFailure(
+  replicas: readonly Replica[],
+  stable: string | undefined,
+): UpdateFailure | undefined {
   for (const replica of replicas) {
     const { unit, turn, pointer, change, rules, condition, hasRestarted } = replica
     const isUpdated = turn?.from !== undefined && turn.from !== pointer.revision && !change
-    if (!isUpdated || pointer.revision === stable || !isLaunched(replica) || rules.update?.rollsBack !== true) continue
+    if (
+      !isUpdated ||
+      pointer.revision === stable ||
+      !isLaunched(replica) ||
+      rules.update?.rollsBack !== true
+    )
+      continue
     const restart = `its container has ended and was started again (jangada logs --previous ${unit.name})`
     const reason =
       failureOf(replica) ??

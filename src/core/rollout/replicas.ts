@@ -86,7 +86,8 @@ function replicasOfUnit(
   const placed = copies.filter(({ placement }) => placement !== undefined)
   const isLeaving = copies.some(
     ({ placement, state }) =>
-      placement === undefined && ['active', 'activating', 'deactivating'].includes(state?.active ?? ''),
+      placement === undefined &&
+      ['active', 'activating', 'deactivating'].includes(state?.active ?? ''),
   )
   const replicaOn = (machine: string | undefined, own: readonly Copy[]): Replica => {
     const pointer = pointerOf(machine === undefined ? unit : pointerOn(unit, machine))

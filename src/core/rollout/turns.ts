@@ -47,7 +47,8 @@ export const firstTurn = ({ update }: RolloutRules): Turn | undefined =>
 
 /** The turn of a replica that moves without waiting, because it does not serve or has no update rule. */
 function freeTurn({ rules, change, turn, pointer }: Replica): Turn | undefined {
-  if (rules.update === undefined || change !== 'file') return rules.update && (turn ?? firstTurn(rules))
+  if (rules.update === undefined || change !== 'file')
+    return rules.update && (turn ?? firstTurn(rules))
   const { monitorMs } = rules.update
   return { from: turn?.from ?? pointer.revision, delayMs: monitorMs, monitorMs }
 }

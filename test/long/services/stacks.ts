@@ -1,14 +1,18 @@
 /**
  * `npm run test:long -- stacks [SEEDS [FIRST]]` runs the simulated updates of `test/sim/helpers/stack-story.ts` with many
- * seeds. With an odd seed, the updates move the instances to other machines.
+ * seeds. The seeds take turns: updates in place, updates that move the instances, and a paused update.
  */
 import { describeError } from '../../../src/base/errors.ts'
-import { runStory, versionsThatMove } from '../../sim/helpers/stack-story.ts'
+import { runPausedStory, runStory, versionsThatMove } from '../../sim/helpers/stack-story.ts'
 
 const [count = 100, first = 1] = process.argv.slice(2).map(Number)
 let failures = 0
 for (let seed = first; seed < first + count; seed += 1) {
-  await runStory(seed, seed % 2 === 0 ? undefined : versionsThatMove).catch((error: unknown) => {
+  const story =
+    seed % 3 === 2
+      ? runPausedStory(seed)
+      : runStory(seed, seed % 3 === 0 ? undefined : versionsThatMove)
+  await story.catch((error: unknown) => {
     failures += 1
     process.stdout.write(`seed ${seed}: ${describeError(error)}\n`)
   })

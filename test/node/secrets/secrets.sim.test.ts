@@ -166,7 +166,9 @@ t.test(
     await cluster.runFor(3000)
     // A stopped unit gets a new hash, but does not start.
     const hashes = () =>
-      cluster.records.units.values.flatMap(({ desired, hash }) => (desired === 'launched' ? hash : []))
+      cluster.records.units.values.flatMap(({ desired, hash }) =>
+        desired === 'launched' ? hash : [],
+      )
     const before = hashes()
     const response = await request<StoredSecret>(cluster, 'PUT', '/v1/secrets/password', {
       value: 'new',

@@ -57,11 +57,14 @@ export class Stack {
   checksBackendsHealthy = false
   readonly #options: StackOptions
   #replicas = 3
+  #version = ''
   /**
    * At least this many containers must be healthy at all times. The minimum is 0 before they have started, and after a
    * power cut.
    */
   #healthyMin = 0
+  /** The instances that have started a broken version since the last deployment. */
+  readonly #broken = new Set<string>()
   /** The values that the last check read. Most events change none of them. */
   #checkedInputs: readonly unknown[] = []
 
@@ -87,6 +90,8 @@ export class Stack {
     const { replicas = this.#replicas, rollsBack = true, canaryOf } = options
     this.#healthyMin = Math.max(0, this.#healthyMin - Math.max(0, this.#replicas - replicas))
     this.#replicas = replicas
+    this.#version = version
+    this.#broken.clear()
     const canary = canaryOf && { replicas: 1, otherFile: fileOf(canaryOf, this.#options, true) }
     const service = {
       name: 'web',
@@ -174,6 +179,15 @@ export class Stack {
     return this.#healthy().flatMap(({ labels }) => readLabels(labels)?.overlay?.address ?? [])
   }
 
+  /** No unit starts a revision before its turn. A broken version never ends its turn, so only one instance may start it. */
+  #checkTurns(): void {
+    if (this.#version.startsWith('v')) return
+    for (const { labels } of this.cluster.machines.flatMap(({ engine }) => engine.running))
+      if (labels['version'] === this.#version) this.#broken.add(readLabels(labels)?.unit ?? '')
+    const text = `${[...this.#broken].join(' and ')} have started ${this.#version}`
+    assertHolds(this.#broken.size <= 1, 'turns', text)
+  }
+
   #check(): void {
     const inputs: unknown[] = [this.#healthyMin, this.checksBackendsHealthy]
     for (const { engine, overlay } of this.cluster.machines)
@@ -182,6 +196,7 @@ export class Stack {
     this.#checkedInputs = inputs
     const units = new Set(this.#healthy().map(({ labels }) => readLabels(labels)?.unit))
     assertHolds(units.size >= this.#healthyMin, 'stack', `only ${units.size} instances are healthy`)
+    this.#checkTurns()
     if (!this.checksBackendsHealthy) return
     const healthy = this.#healthyAddresses()
     for (const machine of this.cluster.machines) {
@@ -242,4 +257,32 @@ export async function runStory(seed: number, versions = versionsInPlace): Promis
     end()
     await stack.waitUntilRuns(good)
   }
+}
+
+/**
+ * Pauses an update at a broken version. Then containers of the other instances die, and machines fail. Those instances
+ * must come back with their own revision. Throws when an invariant breaks.
+ */
+export async function runPausedStory(seed: number): Promise<void> {
+  const stack = await Stack.start(seed, { order: seed % 2 === 0 ? 'start-first' : 'stop-first' })
+  const { cluster } = stack
+  const random = cluster.random.fork()
+  await stack.deploy('unhealthy', { rollsBack: false })
+  for (let round = 0; round < 3; round += 1) {
+    await cluster.runFor(random.integer(0, 3000))
+    const machine = random.pick(cluster.machines)
+    const container = machine.engine.running.find(({ labels }) => labels['version'] === 'v1')
+    if (container !== undefined) stack.killContainer(machine, container.id)
+    const end = random.pick(faults)(
+      stack,
+      random.pick([cluster.leader?.machine ?? machine, machine]),
+    )
+    await cluster.runFor(random.integer(500, 4000))
+    end()
+  }
+  await cluster.runFor(5000)
+  const isRestored = () => stack.healthyVersions().length >= 2
+  assertHolds(await cluster.runUntil(isRestored, 4 * timeoutMs), 'turns', 'the old version is down')
+  await stack.deploy('v2')
+  await stack.waitUntilRuns('v2')
 }

@@ -78,7 +78,9 @@ export async function findUpdateProblems(
     const evictions = states.map(({ machine }) => evictionOf(unit, machine))
     if (evictions[0] !== undefined && !evictions.includes(undefined)) return evictions[0]
     // A rollback keeps an old container that has not been replaced yet.
-    const isOld = states.every(({ active, oldContainerServes }) => oldContainerServes ?? active === 'activating')
+    const isOld = states.every(
+      ({ active, oldContainerServes }) => oldContainerServes ?? active === 'activating',
+    )
     const isKept = isOld && current.turn?.from === unit.revision
     const network = isKept ? undefined : changedNetwork(unit, current.file)
     return network === undefined ? { kind: 'none' } : { kind: 'network', network }
@@ -116,7 +118,9 @@ async function planUpdate(
   const placements = records.placements.filter(({ value }) => !removed.has(value.unit))
   const snapshot = await snapshotOf({ ...records, units, placements }, clock)
   const conditions = new Map(
-    [...services.values()].flat().map((unit) => [unit.name, unitFileOf(unit).rollout.startConditions]),
+    [...services.values()]
+      .flat()
+      .map((unit) => [unit.name, unitFileOf(unit).rollout.startConditions]),
   )
   const slices = new TimeSlices(clock)
   const { decisions, unplaced, after } = await slices.runToEnd(
@@ -148,8 +152,7 @@ async function planUpdate(
     const unit = after.units.find(({ name }) => name === record.name)
     if (unit === undefined || !unplaced.has(unitName(record.name))) return move
     const reasons = explainer.why(unit, nameOf)
-    if (reasons.some(({ verdict }) => verdict !== 'refused'))
-      return move
+    if (reasons.some(({ verdict }) => verdict !== 'refused')) return move
     const byMachine = reasons
       .filter((each) => visibleMachines.has(each.machine))
       .map((each) => ({ name: nameOf(each.machine), reason: each.text }))

@@ -86,7 +86,11 @@ t.test('an instance whose old container has died leaves its machine', async (t) 
   const stack = await startOnSsd()
   await deployWithoutMachine(stack)
   const machine = stack.machineOf('shop-web@1.service')
-  stack.killContainer(machine, machine.engine.running.find(({ labels }) => readLabels(labels)?.unit === 'shop-web@1.service')!.id)
+  stack.killContainer(
+    machine,
+    machine.engine.running.find(({ labels }) => readLabels(labels)?.unit === 'shop-web@1.service')!
+      .id,
+  )
   await stack.cluster.runFor(3000)
   t.same([displacedUnits(stack).length, runningCount(stack)], [0, 2])
 })
@@ -109,7 +113,11 @@ t.test('a drain moves an instance that waits for its turn in a paused update', a
     const drained = stack.machineOf('shop-web@3.service')
     await drain(stack.cluster, drained)
     await stack.cluster.runFor(6000)
-    t.not(stack.machineOf('shop-web@3.service').name, drained.name, 'it has moved with its own revision')
+    t.not(
+      stack.machineOf('shop-web@3.service').name,
+      drained.name,
+      'it has moved with its own revision',
+    )
     t.equal(stack.healthyVersions().length, order === 'start-first' ? 3 : 2)
   }
 })

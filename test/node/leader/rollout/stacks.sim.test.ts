@@ -4,7 +4,7 @@
  */
 import t from 'tap'
 import { readLabels } from '../../../../src/core/reconcile/labels.ts'
-import { drain, Stack, runStory } from '../../../sim/helpers/stack-story.ts'
+import { drain, runPausedStory, runStory, Stack } from '../../../sim/helpers/stack-story.ts'
 import { request } from '../../../sim/helpers/unit-helpers.ts'
 
 for (const seed of [1, 2]) {
@@ -15,6 +15,10 @@ for (const seed of [1, 2]) {
     },
   )
 }
+
+t.test('a paused update does not spread when other instances restart or move', async (t) => {
+  await t.resolves(runPausedStory(1))
+})
 
 t.test(
   'no machine routes to a stopping container during an update, a drain or a scale-down',
@@ -39,7 +43,11 @@ t.test(
     await stack.cluster.runFor(15_000)
     t.same(stack.healthyVersions(), ['v2', 'v2'])
     t.match((await stack.project())?.services, [
-      { phase: 'paused', counts: { updated: 1, ready: 2 }, waitsFor: { unit: 'shop-web@1.service' } },
+      {
+        phase: 'paused',
+        counts: { updated: 1, ready: 2 },
+        waitsFor: { unit: 'shop-web@1.service' },
+      },
     ])
   },
 )

@@ -1,0 +1,271 @@
+/**
+ * One project for the cases in `testdata`. Replica N is on the machine mN, and a global service is on m1 to m3. Agents
+ * report only what a command says.
+ *
+ * | command | effect |
+ * |---|---|
+ * | `file NAME [parallelism=N] [start-first] [rollback] [global] [after=SERVICE:KIND] [secret] [network=X]` | defines a revision. Its delay is 5 s |
+ * | `deploy SERVICE=FILE[*REPLICAS]… [canary=N]` | changes and starts services together |
+ * | `start`, `restart`, `stop`, `remove SERVICE…` | a client's request |
+ * | `ready`, `crash`, `fail`, `exit`, `gone REPLICA…` | the agent's report on `web@1`, `agent/m1`, or all of `web` |
+ * | `lose MACHINE`, `secret`, `wait SECONDS`, `elect` | a lost machine, a new value, time, a new leader |
+ */
+import { assertPresent } from '../../../src/base/assert.ts'
+import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
+import type { StartCondition } from '../../../src/base/units/placement-rules.ts'
+import { byInstance, pointerOn, serviceOf } from '../../../src/base/units/services.ts'
+import type { CountedService, ServiceStatus } from '../../../src/core/records/schemas/service.ts'
+import type { StoredUnit, UnitStateRecord } from '../../../src/core/records/schemas/unit.ts'
+import { mayRun } from '../../../src/core/rollout/condition.ts'
+import { Dependencies } from '../../../src/core/rollout/dependencies.ts'
+import { nextStep } from '../../../src/core/rollout/next-step.ts'
+import { replicasOf } from '../../../src/core/rollout/replicas.ts'
+import type {
+  Observations,
+  RolloutRules,
+  ServiceSituation,
+  UnitSituation,
+} from '../../../src/core/rollout/types.ts'
+
+const short = (text: string): string => text.replaceAll(/@?\.service/g, '')
+
+const reports = {
+  ready: { active: 'active', sub: 'running', health: 'healthy' },
+  crash: { active: 'activating', sub: 'auto-restart', message: 'exit code 1' },
+  fail: {
+    active: 'active',
+    sub: 'running',
+    health: 'unhealthy',
+    message: 'its health check fails',
+  },
+  exit: { active: 'inactive', sub: 'dead' },
+  gone: { active: 'inactive', sub: 'dead', containerId: '' },
+} as const
+
+function rulesFrom(words: readonly string[]): RolloutRules {
+  const valueOf = (key: string) => words.find((each) => each.startsWith(`${key}=`))?.split('=')[1]
+  const [parallelism, network] = [valueOf('parallelism'), valueOf('network')]
+  const [dependency, kind] = valueOf('after')?.split(':') ?? []
+  const update = {
+    ...{ parallelism: Number(parallelism), delayMs: 5000, monitorMs: 5000 },
+    startsFirst: words.includes('start-first'),
+    ...(words.includes('rollback') && ({ rollsBack: true } as const)),
+  }
+  return {
+    update: parallelism === undefined ? undefined : update,
+    startConditions: dependency
+      ? [{ unit: `${dependency}@.service`, kind: kind as StartCondition['kind'] }]
+      : [],
+    ...{ isOrderedAcrossMachines: true, isGlobal: words.includes('global') },
+    ...{ task: undefined, groupPlacement: undefined },
+    secrets: words.includes('secret') ? ['key'] : [],
+    networks: network === undefined ? {} : { default: network },
+  }
+}
+
+export class World {
+  readonly #files = new Map<string, RolloutRules>()
+  readonly #services = new Map<string, { record: CountedService; observed: number }>()
+  readonly #statuses = new Map<string, ServiceStatus>()
+  readonly #units = new Map<string, StoredUnit>()
+  /** By unit, then by machine. */
+  readonly #states = new Map<string, Map<string, UnitStateRecord>>()
+  readonly #observations = new Map<string, Observations>()
+  readonly #lost = new Set<string>()
+  readonly #printed = new Map<string, string>()
+  #secretVersion: number | undefined
+  #nowMs = 0
+  #counter = 0
+
+  /** Runs a command, and takes steps until nothing changes. */
+  run(line: string): readonly string[] {
+    const [command = '', ...words] = line.split(' ')
+    if (command === 'file') this.#files.set(words[0] ?? '', rulesFrom(words))
+    else if (command === 'deploy') this.#deploy(words)
+    else if (command === 'wait') this.#nowMs += Number(words[0]) * 1000
+    else if (command === 'lose') this.#lost.add(words[0] ?? '')
+    else if (command === 'secret') this.#secretVersion = this.#counter += 1
+    else if (command === 'elect') this.#observations.clear()
+    else if (command in reports)
+      for (const each of words) this.#report(command as keyof typeof reports, each)
+    else for (const each of words) this.#request(command, each)
+    const lines: string[] = []
+    for (let isDone = false; !isDone;) {
+      const before = JSON.stringify([[...this.#units], [...this.#statuses]])
+      lines.push(...[...this.#services.keys()].flatMap((name) => this.#step(name)))
+      isDone = before === JSON.stringify([[...this.#units], [...this.#statuses]])
+    }
+    return [...lines, ...this.#statusLines()]
+  }
+
+  #deploy(words: readonly string[]): void {
+    const canaries = words.find((each) => each.startsWith('canary='))?.slice('canary='.length)
+    for (const word of words.filter((each) => !each.startsWith('canary='))) {
+      const [service, revision = '', count] = word.split(/[=*]/)
+      const { isGlobal } = this.#rules(revision)
+      const name = `${service}${isGlobal ? '' : '@'}.service`
+      const old = this.#services.get(name)?.record
+      this.#put({
+        ...{
+          v: 1,
+          kind: 'counted',
+          name,
+          project: 'shop',
+          target: { revision },
+          desired: 'launched',
+        },
+        replicas: isGlobal ? 'global' : Number(count ?? old?.replicas ?? 1),
+        ...(canaries && old && { canary: { replicas: Number(canaries), other: old.target } }),
+        request: (old?.request ?? 0) + 1,
+        restartRequests: old?.restartRequests ?? 0,
+      })
+    }
+  }
+
+  #request(command: string, service: string): void {
+    const { record } = assertPresent(this.#services.get(`${service}@.service`), service)
+    this.#put({
+      ...record,
+      desired: command === 'stop' ? 'loaded' : command === 'remove' ? 'removed' : 'launched',
+      request: record.request + 1,
+      restartRequests: record.restartRequests + Number(command === 'restart'),
+    })
+  }
+
+  #put(record: CountedService): void {
+    this.#services.set(record.name, { record, observed: (this.#counter += 1) })
+  }
+
+  #rules = (revision: string): RolloutRules => assertPresent(this.#files.get(revision), revision)
+
+  #report(kind: keyof typeof reports, word: string): void {
+    const [name, only] = word.split('/')
+    for (const unit of this.#unitNames().filter((each) =>
+      [each, serviceOf(each)].map(short).includes(name ?? ''),
+    )) {
+      const record = this.#units.get(unit)
+      const states = this.#states.get(unit) ?? new Map<string, UnitStateRecord>()
+      this.#states.set(unit, states)
+      for (const machine of only === undefined ? machinesOf(unit) : [only]) {
+        states.set(machine, {
+          ...{ v: 1, unit, machine, generation: 1, load: 'loaded', image: '', imageDigest: '' },
+          hash: record === undefined ? '' : pointerOn(record, machine).hash,
+          ...{ restarts: 0, sinceMs: 0, message: '', containerId: String((this.#counter += 1)) },
+          ...reports[kind],
+        })
+      }
+      const ended = { active: 'inactive', message: '', atMs: 0, machine: '' } as const
+      if (kind === 'exit' && record !== undefined) this.#units.set(unit, { ...record, ended })
+      if (kind === 'gone' && record === undefined) this.#states.delete(unit)
+    }
+  }
+
+  #unitNames = (): string[] =>
+    [...new Set([...this.#units.keys(), ...this.#states.keys()])].toSorted(byInstance)
+
+  #unitSituation(name: string): UnitSituation {
+    const record = this.#units.get(name)
+    const copies = machinesOf(name)
+      .filter((machine) => !this.#lost.has(machine))
+      .map((machine) => ({
+        machine,
+        state: this.#states.get(name)?.get(machine),
+        placement: record && {
+          ...({ v: 1, unit: name, machine, placedMs: 0 } as const),
+          hash: pointerOn(record, machine).hash,
+          desired: record.desired === 'launched' ? record.desired : ('loaded' as const),
+        },
+      }))
+    const lostMachines = machinesOf(name).filter((machine) => this.#lost.has(machine))
+    return { name, record, copies, lostMachines, crash: undefined }
+  }
+
+  #situation(name: string): ServiceSituation {
+    const { record, observed = 0 } = { ...this.#services.get(name) }
+    return {
+      ...{ name, record, observed, status: this.#statuses.get(name) },
+      units: this.#unitNames().flatMap((unit) =>
+        serviceOf(unit) === name ? this.#unitSituation(unit) : [],
+      ),
+      rulesOf: (_unit, revision) => this.#rules(revision),
+      restartVersionOf: () => this.#secretVersion,
+    }
+  }
+
+  #step(name: string): readonly string[] {
+    const replicasOfService = (each: string) =>
+      runWithoutYielding(replicasOf(this.#situation(each)))
+    const siblings = () =>
+      Array.from(this.#services.values(), ({ record }) => ({
+        name: record.name,
+        startConditions: this.#rules(record.target.revision).startConditions,
+        isStopping:
+          record.desired !== 'launched' &&
+          this.#situation(record.name).units.some(({ copies }) => copies.some(mayRun)),
+      }))
+    const step = runWithoutYielding(
+      nextStep({
+        ...{ service: this.#situation(name), replicas: replicasOfService(name), siblings },
+        dependencies: new Dependencies(replicasOfService),
+        observations: this.#observations.get(name) ?? new Map(),
+        ...{ nowMs: this.#nowMs, wallMs: 0 },
+      }),
+    )
+    this.#observations.set(name, step.observations)
+    if (step.status !== undefined) this.#statuses.set(name, step.status)
+    else for (const records of [this.#statuses, this.#services]) records.delete(name)
+    const lines = step.writes.flatMap(({ name: unit, record }) => {
+      const changes = describeChanges(this.#units.get(unit), record)
+      if (record === undefined) this.#units.delete(unit)
+      else this.#units.set(unit, record)
+      return changes.length === 0 ? [] : `${short(unit)}: ${changes.join(', ')}`
+    })
+    const failure =
+      step.failure && `asks for a rollback: ${short(step.failure.unit)}: ${step.failure.reason}`
+    return [
+      ...lines,
+      ...this.#ifChanged(`failure ${name}`, failure ? `${short(name)} ${failure}` : ''),
+    ]
+  }
+
+  #statusLines(): readonly string[] {
+    const names = new Set([
+      ...this.#statuses.keys(),
+      ...this.#printed.keys().filter((each) => !each.includes(' ')),
+    ])
+    return [...names].flatMap((name) => {
+      const status = this.#statuses.get(name)
+      if (status === undefined) return this.#ifChanged(name, `${short(name)} is gone`)
+      const { phase, counts, waitsFor } = status
+      const where = waitsFor?.machine === undefined ? '' : `/${waitsFor.machine}`
+      const reason = waitsFor === undefined ? '' : `; ${waitsFor.unit}${where}: ${waitsFor.reason}`
+      const numbers = `${counts.updated} updated and ${counts.ready} ready of ${counts.wanted}`
+      return this.#ifChanged(name, short(`${name} is ${phase}, ${numbers}${reason}`))
+    })
+  }
+
+  #ifChanged(key: string, line: string): readonly string[] {
+    const before = this.#printed.get(key)
+    this.#printed.set(key, line)
+    return line === before || line === '' ? [] : [line]
+  }
+}
+
+const machinesOf = (unit: string): readonly string[] =>
+  unit.includes('@') ? [`m${/@(\d+)/.exec(unit)?.[1]}`] : ['m1', 'm2', 'm3']
+
+function describeChanges(
+  before: StoredUnit | undefined,
+  after: StoredUnit | undefined,
+): readonly string[] {
+  if (after === undefined) return ['deleted']
+  const hold = after.hold === before?.hold ? [] : [after.hold ? short(after.hold) : 'may start']
+  if (before === undefined) return [`created with ${after.revision}`, ...hold]
+  const moves = machinesOf(after.name).flatMap((machine) => {
+    const [from, to] = [pointerOn(before, machine), pointerOn(after, machine)]
+    const where = after.name.includes('@') ? '' : ` on ${machine}`
+    const move = from.revision === to.revision ? 'restarts' : `gets ${to.revision}`
+    return from.hash === to.hash ? [] : move + where
+  })
+  return [...moves, ...(before.desired === after.desired ? [] : [after.desired]), ...hold]
+}
