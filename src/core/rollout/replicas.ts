@@ -26,8 +26,6 @@ export interface Replica {
   readonly hasRestarted: boolean
   /** The new file must run on another machine, and the old container still runs. */
   readonly isDisplaced: boolean
-  /** A machine that the unit has left is still stopping its container. */
-  readonly isLeaving: boolean
   /** The unit belongs to no project. */
   readonly isNamed: boolean
 }
@@ -84,11 +82,6 @@ function replicasOfUnit(
   const wanted = wantedPointer(service, unit)
   const rules = service.rulesOf(unit.name, wanted.revision)
   const placed = copies.filter(({ placement }) => placement !== undefined)
-  const isLeaving = copies.some(
-    ({ placement, state }) =>
-      placement === undefined &&
-      ['active', 'activating', 'deactivating'].includes(state?.active ?? ''),
-  )
   const replicaOn = (machine: string | undefined, own: readonly Copy[]): Replica => {
     const pointer = pointerOf(machine === undefined ? unit : pointerOn(unit, machine))
     const { hash } = pointer
@@ -103,7 +96,6 @@ function replicasOfUnit(
       servesOn: own.find(({ state }) => state !== undefined && hasHealthyContainer(state))?.machine,
       hasRestarted: own.some(({ state }) => state?.hash === hash && state.restarts > 0),
       isDisplaced: own.some((copy) => copy.placement?.displaced === true),
-      isLeaving,
       isNamed: service.record?.kind !== 'counted',
     }
   }

@@ -94,7 +94,7 @@ function isSettled(
     )
   if (wasReady) return isReadyFor(replica, 0, watch)
   const isSteady = isReadyFor(replica, Math.max(steadyMs, turn?.monitorMs ?? 0), watch)
-  return isSteady && !replica.isDisplaced && !replica.isLeaving
+  return isSteady && !replica.isDisplaced
 }
 
 interface JudgedWait {

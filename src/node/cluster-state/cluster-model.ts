@@ -11,7 +11,8 @@ import { prefixEnd, type RecordKind } from '../../core/records/record.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
 import { follow, type FollowOptions, type RangeCopy } from './follow.ts'
 import { RecordView } from './record-view.ts'
-import { type UnitKind, withFile } from './units.ts'
+import { withFile } from './units.ts'
+import { type UnitRecord } from '../../core/records/schemas/unit.ts'
 
 type AnyView = RecordView<unknown, readonly string[]>
 
@@ -22,11 +23,11 @@ export class ClusterModel implements RangeCopy {
   /** By prefix. Revisions come before the units that point to them. */
   readonly #views = new Map<string, AnyView>()
   readonly revisions = this.#add(keyspace.revisions)
-  readonly units = this.#add({
+  readonly units = this.#add<UnitRecord, [name: string]>({
     ...keyspace.units,
     read: (item) =>
       withFile(keyspace.units.read(item), (key) => this.revisions.items.get(key)?.value.file),
-  } as UnitKind)
+  })
   readonly services = this.#add(keyspace.services)
   readonly statuses = this.#add(keyspace.serviceStatuses)
   readonly projects = this.#add(keyspace.projects)

@@ -160,6 +160,15 @@ export class LeaderControllers {
   readonly #otherPlacements: OtherPlacements = (...args) =>
     this.#placement?.placementsOnOtherMachines(...args) ?? []
 
+  /** Starts the controllers that read the shared model of the records. */
+  #startOnModel(leaderTerm: LeaderTerm): void {
+    const { context, rollBack } = this.#options
+    const model = new ClusterModel()
+    new OverlayController(context, leaderTerm, model).start()
+    new RolloutController(context, leaderTerm, model, rollBack).start()
+    void model.follow({ ...context, signal: leaderTerm.signal })
+  }
+
   async #start(): Promise<void> {
     const { context, term, connections, peerPort, upgradeMachine, sendImageRequest } = this.#options
     const { signal } = this.#abort
@@ -207,10 +216,7 @@ export class LeaderControllers {
     voters.start()
     const quorum = (): QuorumReport => voters.quorum()
     new UpgradeController({ context, leaderTerm, quorum, upgradeMachine, sendImageRequest }).start()
-    const model = new ClusterModel()
-    new OverlayController(context, leaderTerm, model).start()
-    new RolloutController(context, leaderTerm, model, this.#options.rollBack).start()
-    void model.follow({ ...context, signal })
+    this.#startOnModel(leaderTerm)
     this.#options.startAutoscalers(context, leaderTerm)
     this.#options.startAlerts(context, leaderTerm, { placement, quorum })
     this.#options.startJobs(context, leaderTerm, clocks)

@@ -70,8 +70,8 @@ export class LiveCluster {
       for (const kind of Object.keys(unitKinds) as UnitRecordKind[]) {
         const { range, copy } =
           kind === 'units'
-            ? followedUnits(({ read }) => this.#copyForUnits(kind, read))
-            : { ...unitKinds[kind], copy: this.#copyForUnits(kind, unitKinds[kind].read) }
+            ? followedUnits((withFiles) => this.#copyForUnits(kind, withFiles))
+            : { ...unitKinds[kind], copy: this.#copyForUnits(kind, unitKinds[kind]) }
         void start(range, copy)
       }
     })
@@ -138,10 +138,10 @@ export class LiveCluster {
 
   #copyForUnits(
     kind: UnitRecordKind,
-    read: (item: KeyValue) => Parameters<LiveUnits['set']>[2],
+    records: { read(item: KeyValue): Parameters<LiveUnits['set']>[2] },
   ): RangeCopy {
     const [units, listed, update] = [this.units, this.#listedKinds, this.#update]
-    const put = (item: KeyValue): void => units.set(kind, item.key, read(item))
+    const put = (item: KeyValue): void => units.set(kind, item.key, records.read(item))
     function* resetYielding(items: readonly KeyValue[]): Generator<undefined> {
       if (listed.delete(kind)) yield* units.clear(kind)
       yield* forEachYielding(items, put)

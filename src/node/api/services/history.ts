@@ -70,7 +70,7 @@ export async function putEntry(
   found: Stored<NamedService> | undefined,
   { version, rules, restores }: NewEntry,
 ): Promise<Operation> {
-  const { history: before = [], rollback = undefined } = { ...found?.value }
+  const { history: before = [], rollback } = { ...found?.value }
   const base = rules.update?.rollsBack && (await findBase(context, name, before))
   const entry = {
     ...nextEntry(context, permissions, before, restores),

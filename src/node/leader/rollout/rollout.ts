@@ -78,14 +78,14 @@ export class RolloutController {
     const model = this.#model
     const [first = '', second = first] = view.kind.partsOf(key)
     const after = view.items.get(key)?.value
-    const differs = <T>(field: keyof T): boolean =>
-      (before as T | undefined)?.[field] !== (after as T | undefined)?.[field]
+    const differs = (field: keyof MachineRecord | keyof SecretRecord): boolean =>
+      Reflect.get(before ?? {}, field) !== Reflect.get(after ?? {}, field)
     if (view === model.settings) return []
     if (view === model.revisions) return [first]
     if (view === model.machines)
-      return differs<MachineRecord>('status') ? Array.from(model.unitsOn(first), serviceOf) : []
+      return differs('status') ? Array.from(model.unitsOn(first), serviceOf) : []
     if (view === model.secrets) {
-      const isAsked = after !== undefined && differs<SecretRecord>('restartVersion')
+      const isAsked = after !== undefined && differs('restartVersion')
       return isAsked && model.revision !== undefined
         ? model.statuses.values.map(({ service }) => service)
         : []
