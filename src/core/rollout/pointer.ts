@@ -72,7 +72,7 @@ export function wantedVersion(service: Service | undefined, unit: StoredUnit): V
   const asked = unit.next ?? versionOf(unit)
   const { rollback } = service ?? {}
   const isRolledBack =
-    rollback?.from.includes(asked.revision) && !rollback.except.includes(unit.name)
+    rollback?.from.includes(asked.revision) && rollback.units.includes(unit.name)
   return isRolledBack === true && rollback !== undefined ? rollback.to : asked
 }
 

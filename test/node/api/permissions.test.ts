@@ -447,6 +447,7 @@ t.test('a monitor token reads states, but no files, messages, keys or output', a
     '/v1/metrics/loads',
     '/v1/quorum',
     '/v1/schedules',
+    '/v1/services',
     '/v1/status',
     '/v1/units',
     '/v1/units/:name/metrics/history',

@@ -62,11 +62,11 @@ const namedServiceSchema = Type.Object({
     { minItems: 1 },
   ),
   /**
-   * A template was rolled back. The rollout controller sets `next` to `to` in the instances that want one of the
-   * revisions `from`, and then deletes this field.
+   * A template was rolled back. The rollout controller sets `next` to `to` in those `units` that want one of the
+   * revisions `from`, and then deletes this field. Only these units have passed the checks for the file of `to`.
    */
   rollback: Type.Optional(
-    Type.Object({ from: Type.Array(text), to: versionSchema, except: Type.Array(text) }),
+    Type.Object({ from: Type.Array(text), to: versionSchema, units: Type.Array(text) }),
   ),
 })
 export type NamedService = Type.Static<typeof namedServiceSchema>

@@ -66,13 +66,13 @@ export async function decideRollback(
   const from = undone.map(({ version }) => version.revision).filter((each) => each !== revision)
   const narrowed = submitter && narrowSubmitter(submitter, storablePermissions(permissions))
   const source = { text: target.file, fileName: name.name, record: { submitter: narrowed } }
-  const { changes, to, except, others } =
+  const { changes, to, allowed, others } =
     name.kind === 'template'
       ? await checkInstances(context, permissions, service, { source, from, revision })
-      : { changes: [], to: undefined, except: [], others: 0 }
+      : { changes: [], to: undefined, allowed: [], others: 0 }
   // A refusal would leave the failed revision in place.
   if (!request.failure) await requireStartFirstHolds(context, permissions, name.name, changes)
-  const instances = to && { from, to, except }
+  const instances = to && { from, to, units: allowed }
   const units = changes.map(({ next }) => toResponse(next, 'instance', 'replaced'))
   const current = service.value.history.at(-1)?.number ?? 0
   const value = { number: current, restored: target.number, units, otherInstances: others }
@@ -109,8 +109,9 @@ const narrowSubmitter = (
 })
 
 /**
- * Checks the file for each instance that wants one of the revisions `from`. `except` lists those that the caller may not
- * see, and `others` counts the visible ones that keep a different file.
+ * Checks the file for each instance that the caller may see. It must pass for those that want one of the revisions `from`.
+ * `allowed` also lists the others for which it passes, because a client may be updating them right now. `others` counts
+ * the visible instances that keep a different file.
  */
 async function checkInstances(
   context: StoreContext,
@@ -119,23 +120,27 @@ async function checkInstances(
   { source, from, revision }: { source: UnitFileSource; from: readonly string[]; revision: string },
 ) {
   const slices = new TimeSlices(context.clock)
-  const [changes, except]: [FileChange[], string[]] = [[], []]
+  const [changes, allowed]: [FileChange[], string[]] = [[], []]
   let [to, others]: [Version | undefined, number] = [undefined, 0]
   for (const { value: unit } of await listUnits(timeSlicedReader(context), { service })) {
     if (slices.isSliceOver) await slices.yieldToEventLoop()
-    if (unit.name === service || hasContent(unit, revision)) continue
+    if (unit.name === service || !hasAccess(permissions, unit.name, unit)) continue
     const isUndone = from.some((each) => hasContent(unit, each))
-    if (!hasAccess(permissions, unit.name, unit)) except.push(...(isUndone ? [unit.name] : []))
-    else if (!isUndone) others += 1
-    else {
-      const checked = await checkFile(context, permissions, requireName(unit.name), source)
-      const pointer = await readPointer(context, checked, unit)
-      const next: UnitRecord = { ...withPointer(unit, pointer), file: source.text }
-      changes.push({ current: unit, next })
-      to = checked.version
-    }
+    if (!isUndone && !hasContent(unit, revision)) others += 1
+    const checked = await checkFile(context, permissions, requireName(unit.name), source).catch(
+      (error: unknown) => {
+        if (isUndone || !isRollbackRefusal(error)) throw error
+      },
+    )
+    if (checked === undefined) continue
+    allowed.push(unit.name)
+    if (!isUndone) continue
+    const pointer = await readPointer(context, checked, unit)
+    const next: UnitRecord = { ...withPointer(unit, pointer), file: source.text }
+    changes.push({ current: unit, next })
+    to = checked.version
   }
-  return { changes, to, except, others }
+  return { changes, to, allowed, others }
 }
 
 const refusals = [

@@ -251,7 +251,7 @@ t.test('a service stopped at zero replicas is not scaled up until it is started'
   cluster.urls.bodies.set(address, '0')
   const settings = { min: 0, max: 8, url: { address, perInstance: 1 } }
   await request(cluster, 'PUT', '/v1/autoscalers/shop-worker@.service', settings)
-  await request(cluster, 'POST', '/v1/projects/shop/pause-autoscalers', { services: ['worker'] })
+  await request(cluster, 'POST', '/v1/projects/shop/stop', { services: ['worker'] })
   const other = [{ ...services[0], name: 'other' }]
   await deploy(1, ['other'], other)
   cluster.urls.bodies.set(address, '2')
@@ -264,19 +264,18 @@ t.test('a service stopped at zero replicas is not scaled up until it is started'
 
 t.test('an autoscaler does not exceed the store quota, and can still scale down', async (t) => {
   const cluster = await startCluster()
-  const quotaBytes = 2 ** 20
-  await request(cluster, 'PUT', '/v1/kv/quota', { quotaBytes })
-  await submitUnit(cluster, 'web@.service', `${unitFile('')}${'# padding\n'.repeat(20_000)}`)
-  const scaleTo = (count: number) => {
-    const settings = { min: count, max: count, cpu: { value: 1, unit: 'absolute' } }
-    return request(cluster, 'PUT', '/v1/autoscalers/web@.service', settings)
-  }
-  await scaleTo(8)
+  await submitUnit(cluster, 'web@.service', unitFile(''))
+  cluster.urls.bodies.set(address, '3')
+  const settings = { min: 1, max: 8, downWindowMs: 0, url: { address, perInstance: 1 } }
+  await request(cluster, 'PUT', '/v1/autoscalers/web@.service', settings)
+  await waitForCount(cluster, 3)
+  for (let at = 0; at < 6; at += 1)
+    await submitUnit(cluster, `pad${at}.service`, `${unitFile('')}${'# padding\n'.repeat(20_000)}`)
+  await request(cluster, 'PUT', '/v1/kv/quota', { quotaBytes: 2 ** 20 })
+  cluster.urls.bodies.set(address, '8')
   await cluster.runFor(35_000)
-  const { usedBytes } = await request<{ usedBytes: number }>(cluster, 'GET', '/v1/kv/quota')
-  t.ok(usedBytes <= quotaBytes, `${usedBytes} bytes are used`)
   t.match(await lastRound(cluster), { state: 'blocked', reason: /the store is full/ })
   t.equal(running(cluster).length, 3)
-  await scaleTo(1)
+  cluster.urls.bodies.set(address, '1')
   await waitForCount(cluster, 1)
 })

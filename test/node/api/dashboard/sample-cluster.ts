@@ -28,6 +28,7 @@ import {
   putUnitState,
   unitFile,
 } from '../fixture.ts'
+import { rollOut } from '../rollouts.ts'
 import { putInstance, putJob } from '../sample-jobs.ts'
 
 const gibibyte = 2 ** 30
@@ -155,6 +156,7 @@ export async function sampleCluster(
     ]
     await node.ask('PUT', '/v1/projects/shop', { services, basedOn, start: ['api'] })
   }
+  await rollOut(node)
   for (const at of [1, 2]) runOn(node, `shop-api@${at}.service`, 5 + at, { image: 'shop:2' })
   await node.ask('PUT', '/v1/kv?key=/config/shop/currency', { value: 'EUR' })
   await node.ask('PUT', '/v1/kv?key=/locks/report', { value: 'n4' })

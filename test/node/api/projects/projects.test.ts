@@ -1,13 +1,15 @@
 import t from 'tap'
 import { toBase64, utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
+import { projectServicesMax, projectUnitsMax } from '../../../../src/base/units/projects.ts'
 import { secrets, units } from '../../../../src/core/records/keyspace.ts'
-import type { ServiceSpec } from '../../../../src/core/records/schemas/project.ts'
+import type { ServiceSpec } from '../../../../src/node/api/projects/response-schemas.ts'
 import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
-import { readRecord } from '../../../../src/node/cluster-state/record-access.ts'
+import { readUnit } from '../../../../src/node/cluster-state/units.ts'
 import { createToken } from '../../../../src/node/enrol/tokens.ts'
 import { memoryBlobs } from '../../jobs/memory-blobs.ts'
 import { type TestResponse, makeNode, type Node, unitFile } from '../fixture.ts'
+import { startRollouts } from '../rollouts.ts'
 
 type Client = Pick<Node, 'ask'>
 
@@ -61,19 +63,19 @@ async function clientWith(
   }
 }
 
-t.test('a deployment changes only the units that differ, and keeps five revisions', async (t) => {
-  const node = await makeNode()
+t.test('a deployment changes only the services that differ, and keeps five revisions', async (t) => {
+  const node = startRollouts(t, await makeNode())
   await deploy(node, 0, [service('db'), service('old'), service('web')])
   const web = (n: number): ServiceSpec => service('web', unitFile(`busybox echo ${n}`), 2)
   t.match((await deploy(node, 1, [service('db'), web(2)])).value, {
     number: 2,
-    units: [
-      { name: 'shop-db@1.service', change: 'none' },
-      { name: 'shop-web@1.service', change: 'replaced' },
-      { name: 'shop-web@2.service', change: 'created' },
-      { name: 'shop-old@1.service', change: 'removed' },
+    services: [
+      { name: 'db', change: 'none' },
+      { name: 'web', change: 'updated' },
+      { name: 'old', change: 'removed' },
     ],
   })
+  t.same(await unitNames(node), ['shop-db@1.service', 'shop-web@1.service', 'shop-web@2.service'])
   t.equal((await deploy(node, 2, [service('db'), web(2)])).value.number, 2, 'no new revision')
   t.equal(codeOf(await deploy(node, 1, [])), 'JGD_CONFLICT', 'the client has missed a revision')
   for (let n = 2; n < 6; n += 1) await deploy(node, n, [web(n + 1)])
@@ -102,8 +104,8 @@ t.test('a refused deployment changes nothing', async (t) => {
   const refusals = [
     ['JGD_UNIT_EXISTS', service('taken')],
     ['JGD_BAD_REQUEST', service('web')],
-    ['JGD_TOO_MANY', service('many', unitFile(), 200)],
-    ['JGD_TOO_LARGE', service('large', large, 199)],
+    ['JGD_TOO_MANY', service('many', unitFile(), projectUnitsMax)],
+    ['JGD_TOO_LARGE', service('large', large, 1000)],
     ['JGD_NOT_FOUND', service('files', unitFile(`--mount type=blob,src=${digest},dst=/a busybox`))],
   ] as const
   for (const [code, bad] of refusals) {
@@ -112,16 +114,32 @@ t.test('a refused deployment changes nothing', async (t) => {
   t.equal(node.store.store.revision, revision)
 })
 
-t.test('a project leaves a unit alone once another project has taken the unit name', async (t) => {
-  const node = await makeNode()
-  const name = 'shop-eu-db@1.service'
-  await deploy(node, 0, [service('eu-db')])
-  await node.ask('DELETE', `/v1/units/${name}`)
+t.test('a project cannot take the service name of another project', async (t) => {
+  const node = startRollouts(t, await makeNode())
   const file = unitFile('postgres')
+  await deploy(node, 0, [service('eu-db')])
+  t.equal(codeOf(await deploy(node, 0, [service('db', file)], 'shop-eu')), 'JGD_UNIT_EXISTS')
+  await deploy(node, 1, [service('web')])
   await deploy(node, 0, [service('db', file)], 'shop-eu')
-  t.equal(codeOf(await deploy(node, 1, [service('eu-db')])), 'JGD_UNIT_EXISTS')
+  t.equal(codeOf(await deploy(node, 2, [service('eu-db')])), 'JGD_UNIT_EXISTS')
+  t.equal(codeOf(await node.ask('POST', '/v1/projects/shop/rollback', {})), 'JGD_UNIT_EXISTS')
   t.equal((await node.ask('DELETE', '/v1/projects/shop')).status, 200)
-  t.equal((await readRecord(node.store, units, name))?.value.file, file)
+  t.equal((await readUnit(node.store, 'shop-eu-db@1.service'))?.value.file, file)
+})
+
+t.test("a project's units cannot be destroyed, replaced or added by hand", async (t) => {
+  const node = startRollouts(t, await makeNode())
+  await deploy(node, 0, [service('web')])
+  const body = { file: unitFile('alpine'), replace: true }
+  t.equal(codeOf(await node.ask('DELETE', '/v1/units/shop-web@1.service')), 'JGD_CONFLICT')
+  for (const name of ['shop-web@1.service', 'shop-web@2.service', 'shop-web@.service'])
+    t.equal(codeOf(await node.ask('PUT', `/v1/units/${name}`, body)), 'JGD_CONFLICT', name)
+})
+
+t.test('a service can have 250 replicas', async (t) => {
+  const node = startRollouts(t, await makeNode())
+  await deploy(node, 0, [service('web', unitFile(), 250)])
+  t.equal((await unitNames(node)).length, 250)
 })
 
 t.test('a project with a canary also reserves the port of its non-canary replicas', async (t) => {
@@ -157,6 +175,7 @@ t.test('an unprivileged token has no way to deploy a privileged file', async (t)
     'JGD_FORBIDDEN',
     'a rollback to the privileged file is refused',
   )
+  t.equal(codeOf(await client.ask('POST', '/v1/projects/shop/rollback', {})), 'JGD_FORBIDDEN')
 })
 
 t.test('projects, blobs and builds need an unlimited token with the right scope', async (t) => {
@@ -173,6 +192,10 @@ t.test('projects, blobs and builds need an unlimited token with the right scope'
     ['PUT', '/v1/projects/shop'],
     ['DELETE', '/v1/projects/shop'],
     ['POST', '/v1/projects/shop/secrets'],
+    ['POST', '/v1/projects/shop/start'],
+    ['POST', '/v1/projects/shop/stop'],
+    ['POST', '/v1/projects/shop/restart'],
+    ['POST', '/v1/projects/shop/rollback'],
     ['GET', `/v1/blobs/${digest}`],
     ['PUT', `/v1/blobs/${digest}`],
     ['POST', '/v1/builds'],
@@ -219,7 +242,7 @@ t.test('a limited token cannot use a network or group of a project', async (t) =
 })
 
 t.test('a secret is kept while a retained revision or another unit uses it', async (t) => {
-  const node = await makeNode()
+  const node = startRollouts(t, await makeNode())
   const [own, shared] = [await storeSecret(node, 'one'), await storeSecret(node, 'two')]
   await node.ask('PUT', '/v1/units/shop-backup.service', { file: withSecret(shared) })
   await deploy(node, 0, [service('web', withSecret(own))])
@@ -236,7 +259,7 @@ t.test('a secret is kept while a retained revision or another unit uses it', asy
 })
 
 t.test('a project of the maximum size with many secrets can be changed and removed', async (t) => {
-  const node = await makeNode()
+  const node = startRollouts(t, await makeNode())
   const addSecrets = (): void => {
     for (let n = 0; n < 300; n += 1) {
       const name = `shop_key.${n}`
@@ -244,9 +267,10 @@ t.test('a project of the maximum size with many secrets can be changed and remov
     }
   }
   addSecrets()
-  t.equal((await deploy(node, 0, [service('web', unitFile(), 200)])).status, 200)
+  const services = Array.from({ length: projectServicesMax }, (_, at) => service(`web${at}`))
+  t.equal((await deploy(node, 0, services)).status, 200)
   addSecrets()
-  t.equal((await node.ask('DELETE', '/v1/projects/shop')).value.units?.length, 200)
+  t.equal((await node.ask('DELETE', '/v1/projects/shop')).value.services?.length, services.length)
   t.same([await unitNames(node), await secretNames(node)], [[], []])
 })
 
@@ -294,7 +318,7 @@ t.test('a project with many services does not block the event loop', async (t) =
 })
 
 t.test('the files of a project have limits together, and every replica counts', async (t) => {
-  const node = await makeNode()
+  const node = startRollouts(t, await makeNode())
   const file = unitFile('-p 20000-20599:20000-20599 busybox true')
   t.equal(codeOf(await deploy(node, 0, [service('web', file, 200)])), 'JGD_TOO_LARGE')
   t.same(await unitNames(node), [])

@@ -9,6 +9,7 @@ import { requireInstanceAllowed } from '../../../../src/node/api/jobs/access.ts'
 import { readRecord } from '../../../../src/node/cluster-state/record-access.ts'
 import { type TestResponse, unitFile } from '../fixture.ts'
 import { makeJobsNode, recordOf, newTokenOptions } from '../jobs/fixture.ts'
+import { rollOut } from '../rollouts.ts'
 
 /** Only instance 7 is privileged: it would publish port 7381, the port of the API. */
 const file = unitFile('-p %i381:80 busybox')
@@ -130,6 +131,7 @@ async function withProject() {
       sender,
     )
     basedOn = response.value.number ?? basedOn
+    await rollOut(node)
     return messageOf(response)
   }
   return { node, token, deploy }
