@@ -71,8 +71,7 @@ export function wantedVersion(service: Service | undefined, unit: StoredUnit): V
   if (service?.kind === 'counted') return versionOfReplica(service, unit.name)
   const asked = unit.next ?? versionOf(unit)
   const { rollback } = service ?? {}
-  const isRolledBack =
-    rollback?.from.includes(asked.revision) && rollback.units.includes(unit.name)
+  const isRolledBack = rollback?.from.includes(asked.revision) && rollback.units.includes(unit.name)
   return isRolledBack === true && rollback !== undefined ? rollback.to : asked
 }
 

@@ -25,7 +25,7 @@ function startController({ context, store }: Node, signal: AbortSignal): () => P
   void model.follow({ ...controllerContext, signal })
   return async () => {
     await model.reached(0)
-    for (let seen = -1; seen !== store.store.revision; ) {
+    for (let seen = -1; seen !== store.store.revision;) {
       seen = store.store.revision
       for (let turn = 0; turn < quietTurns; turn += 1) await setImmediate()
     }

@@ -5,6 +5,7 @@ import t from 'tap'
 import { units } from '../../../src/core/records/keyspace.ts'
 import type { UnitRecord } from '../../../src/core/records/schemas/unit.ts'
 import { ids, machine, makeNode, placement, unitFile } from './fixture.ts'
+import { rollOut } from './rollouts.ts'
 import { slowClock } from './slow-clock.ts'
 
 const count = 1500
@@ -72,7 +73,9 @@ t.test('a deployment that only changes an image does not read the whole cluster'
     const services = [{ name: 'web', file, replicas: 1, ports: [] }]
     const response = await node.ask('PUT', '/v1/projects/shop', { services, start: [], basedOn })
     t.equal(response.status, 200)
-    return clock.loopReleases - before
+    const releases = clock.loopReleases - before
+    await rollOut(node)
+    return releases
   }
   await loopReleasesOf('busybox:1', 0)
   const inEmptyCluster = await loopReleasesOf('busybox:2', 1)

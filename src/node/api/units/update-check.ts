@@ -135,6 +135,7 @@ async function planUpdate(
   if (evictions.size === 0) return () => undefined
   const explainer = await slices.runToEnd(Explainer.fromSnapshotYielding(after))
   const followed = new Set(after.units.flatMap(({ rules }) => rules.machineOf))
+  const fenced = new Set(placements.flatMap(({ value }) => (value.fence ? value.unit : [])))
   const nameOf = (id: string): string => visibleMachines.get(id)?.name ?? id
   return (record, machine) => {
     const eviction = evictions.get(`${machine}/${record.name}`)
@@ -144,7 +145,7 @@ async function planUpdate(
     // A unit that moves alone does so in its turn. With start-first, its old container must also be able to stay.
     const isInTurn =
       update?.startsFirst === true
-        ? movesInTurn(record) && !followed.has(record.name)
+        ? movesInTurn(record) && !followed.has(record.name) && !fenced.has(record.name)
         : rules?.group === undefined && rules?.machineOf.length === 0
     const move = isInTurn
       ? undefined

@@ -162,7 +162,8 @@ t.test('settings and targets that cannot work are refused', async (t) => {
   const global = unitFile('busybox true', '[X-Fleet]\nGlobal=true\n')
   await node.ask('PUT', template, { file: global, replace: true })
   t.match(await refusal(onCpu), /is global/)
-  const { revision: _revision, ...value } = (await readRecord(node.store, units, 'web@.service'))!.value
+  const { revision: _revision, ...value } = (await readRecord(node.store, units, 'web@.service'))!
+    .value
   const rows = [{ row: 1, values: {} }]
   const instance = { job: 'web', id: 'a', attempt: 1, isBatch: false, timeoutMs: undefined, rows }
   const jobUnit = { ...value, name: 'web@7.service', file: instanceFile(unitFile(), instance) }

@@ -473,6 +473,7 @@ t.test('new options are refused if they would interrupt a healthy start-first un
       options: [
         execStart,
         option('X-Fleet', 'UpdateOrder', 'start-first'),
+        option('X-Fleet', 'Group', 'shop'),
         option('X-Fleet', 'MachineID', id),
       ],
     })

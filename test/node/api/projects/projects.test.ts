@@ -63,29 +63,33 @@ async function clientWith(
   }
 }
 
-t.test('a deployment changes only the services that differ, and keeps five revisions', async (t) => {
-  const node = startRollouts(t, await makeNode())
-  await deploy(node, 0, [service('db'), service('old'), service('web')])
-  const web = (n: number): ServiceSpec => service('web', unitFile(`busybox echo ${n}`), 2)
-  t.match((await deploy(node, 1, [service('db'), web(2)])).value, {
-    number: 2,
-    services: [
-      { name: 'db', change: 'none' },
-      { name: 'web', change: 'updated' },
-      { name: 'old', change: 'removed' },
-    ],
-  })
-  t.same(await unitNames(node), ['shop-db@1.service', 'shop-web@1.service', 'shop-web@2.service'])
-  t.equal((await deploy(node, 2, [service('db'), web(2)])).value.number, 2, 'no new revision')
-  t.equal(codeOf(await deploy(node, 1, [])), 'JGD_CONFLICT', 'the client has missed a revision')
-  for (let n = 2; n < 6; n += 1) await deploy(node, n, [web(n + 1)])
-  t.equal(codeOf(await node.ask('GET', '/v1/projects/shop/revision?number=1')), 'JGD_NOT_FOUND')
-  const second = await node.ask('GET', '/v1/projects/shop/revision?number=2')
-  t.same(second.value.services, [service('db'), web(2)])
-  await node.ask('DELETE', '/v1/projects/shop')
-  t.same(await unitNames(node), [])
-  t.same((await node.ask('GET', '/v1/projects')).value.projects, [])
-})
+t.test(
+  'a deployment changes only the services that differ, and keeps five revisions',
+  async (t) => {
+    const node = startRollouts(t, await makeNode())
+    await deploy(node, 0, [service('db'), service('old'), service('web')])
+    const web = (n: number): ServiceSpec => service('web', unitFile(`busybox echo ${n}`), 2)
+    t.match((await deploy(node, 1, [service('db'), web(2)])).value, {
+      number: 2,
+      services: [
+        // Nothing runs the units here, so db is not ready.
+        { name: 'db', change: 'started' },
+        { name: 'web', change: 'updated' },
+        { name: 'old', change: 'removed' },
+      ],
+    })
+    t.same(await unitNames(node), ['shop-db@1.service', 'shop-web@1.service', 'shop-web@2.service'])
+    t.equal((await deploy(node, 2, [service('db'), web(2)])).value.number, 2, 'no new revision')
+    t.equal(codeOf(await deploy(node, 1, [])), 'JGD_CONFLICT', 'the client has missed a revision')
+    for (let n = 2; n < 6; n += 1) await deploy(node, n, [web(n + 1)])
+    t.equal(codeOf(await node.ask('GET', '/v1/projects/shop/revision?number=1')), 'JGD_NOT_FOUND')
+    const second = await node.ask('GET', '/v1/projects/shop/revision?number=2')
+    t.same(second.value.services, [service('db'), web(2)])
+    await node.ask('DELETE', '/v1/projects/shop')
+    t.same(await unitNames(node), [])
+    t.same((await node.ask('GET', '/v1/projects')).value.projects, [])
+  },
+)
 
 t.test('a refused deployment changes nothing', async (t) => {
   const missing = (): Promise<never> => Promise.reject(new JangadaError('JGD_NOT_FOUND', 'no blob'))

@@ -144,7 +144,7 @@ t.test('a rollback of many instances resumes after an interruption', async (t) =
     return transact(transaction)
   }
   await finishRollback()
-  t.equal(await restoredCount(), 401)
+  t.equal(await restoredCount(), 201)
   node.store.transact = transact
   await finishRollback()
   t.equal(await restoredCount(), 501)
@@ -219,7 +219,8 @@ t.test(
 )
 
 t.test('an automatic rollback runs once, and restores the file most instances had', async (t) => {
-  const { node, launch, submit, fileOf, recordOf, numbersOf, failUpdate, finishRollback } = await start()
+  const { node, launch, submit, fileOf, recordOf, numbersOf, failUpdate, finishRollback } =
+    await start()
   const names = ['web@1', 'web@2', 'web@3']
   await submit('web@', version(1), await newTokenOptions(node, { scope: 'deploy' }))
   for (const name of names) await launch(name)

@@ -7,7 +7,7 @@ import {
 } from '../../../../src/core/records/keyspace.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
 import { machineId, revision, type Revision } from '../../../../src/base/ids.ts'
-import type { CrashRecord, UnitRecord } from '../../../../src/core/records/schemas/unit.ts'
+import type { CrashRecord, StoredUnit } from '../../../../src/core/records/schemas/unit.ts'
 import type {
   PlanRow,
   UnitsResponse,
@@ -124,7 +124,7 @@ t.test(
     const body = { file: unitFile('busybox true'), desired: 'launched' }
     const { value } = await ask('PUT', '/v1/units/job.service', body)
     const end = { active: 'inactive', message: 'exit code 0', atMs: 7 } as const
-    const record = async (): Promise<UnitRecord> => {
+    const record = async (): Promise<StoredUnit> => {
       const { items } = await node.store.range({ key: unitRecords.key('job.service') }, 'local')
       return unitRecords.read(items[0]!)!.value
     }

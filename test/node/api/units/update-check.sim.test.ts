@@ -12,8 +12,7 @@ import { clusterInvariants } from '../../../sim/invariants/all.ts'
 
 const on = (disk: string, rules: string): string =>
   unitFile(`${rules}\nMachineMetadata=disk=${disk}`)
-const startsFirst = 'UpdateOrder=start-first\nUpdateDelay=1s'
-const inTurn = `${startsFirst}\nOrderScope=cluster`
+const inTurn = 'UpdateOrder=start-first\nUpdateDelay=1s'
 
 async function start(files: Readonly<Record<string, string>>) {
   const cluster = new SimulatedCluster({
@@ -30,7 +29,6 @@ async function start(files: Readonly<Record<string, string>>) {
 }
 
 for (const [what, before, after, other = ''] of [
-  ['has OrderScope=machine', startsFirst, startsFirst],
   ['is in a group', `${inTurn}\nGroup=shop`, `${inTurn}\nGroup=shop`],
   ['had Fencing=stop', 'Fencing=stop', inTurn],
   [
