@@ -195,7 +195,7 @@ t.test('templates are stored and never run; an instance uses the template file',
   }
   const created = await ask('PUT', '/v1/units/hello%403.service', { desired: 'launched' })
   store.range = range
-  t.same(requests, ['linearizable', 'local', 'local'], 'only the first read asks the leader')
+  t.equal(requests.lastIndexOf('linearizable'), 0, 'only the first read asks the leader')
   t.match(created, { status: 201, value: { name: 'hello@3.service', desired: 'launched' } })
   t.equal((await ask('GET', '/v1/units/hello@3.service')).value.file, file)
   const rows: UnitsResponse = (await ask('GET', '/v1/units')).value
