@@ -266,13 +266,14 @@ t.test('an autoscaler does not exceed the store quota, and can still scale down'
   const cluster = await startCluster()
   await submitUnit(cluster, 'web@.service', unitFile(''))
   cluster.urls.bodies.set(address, '3')
-  const settings = { min: 1, max: 8, downWindowMs: 0, url: { address, perInstance: 1 } }
+  const settings = { min: 1, max: 50, downWindowMs: 0, url: { address, perInstance: 1 } }
   await request(cluster, 'PUT', '/v1/autoscalers/web@.service', settings)
   await waitForCount(cluster, 3)
   for (let at = 0; at < 6; at += 1)
     await submitUnit(cluster, `pad${at}.service`, `${unitFile('')}${'# padding\n'.repeat(20_000)}`)
   await request(cluster, 'PUT', '/v1/kv/quota', { quotaBytes: 2 ** 20 })
-  cluster.urls.bodies.set(address, '8')
+  // Even a full store admits a write as small as a few instances.
+  cluster.urls.bodies.set(address, '50')
   await cluster.runFor(35_000)
   t.match(await lastRound(cluster), { state: 'blocked', reason: /the store is full/ })
   t.equal(running(cluster).length, 3)

@@ -17,7 +17,7 @@ t.test('a monitor token sees no reasons, and a limited token no other services',
   const listWith = async (token: Parameters<typeof newTokenOptions>[1]) =>
     node.ask('GET', '/v1/services', undefined, await newTokenOptions(node, token))
   const monitor = await listWith({ scope: 'monitor' })
-  t.has(monitor.value.services, [{ phase: 'blocked' }, { waitsFor: { unit: 'web.service' } }])
+  t.has(monitor.value.services, [{ name: 'db.service' }, { waitsFor: { kind: 'failure' } }])
   t.notMatch(monitor.text, 'hunter2')
   const limited = await listWith({ scope: 'read', units: ['web*'] })
   t.match(limited.value.services, [{ name: 'web.service', waitsFor: { reason: /hunter2/ } }])
