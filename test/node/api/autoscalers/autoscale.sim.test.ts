@@ -265,18 +265,20 @@ t.test('a service stopped at zero replicas is not scaled up until it is started'
 t.test('an autoscaler does not exceed the store quota, and can still scale down', async (t) => {
   const cluster = await startCluster()
   await submitUnit(cluster, 'web@.service', unitFile(''))
-  cluster.urls.bodies.set(address, '3')
-  const settings = { min: 1, max: 50, downWindowMs: 0, url: { address, perInstance: 1 } }
-  await request(cluster, 'PUT', '/v1/autoscalers/web@.service', settings)
+  const scaleTo = (count: number) => {
+    const settings = { min: count, max: count, cpu: { value: 1, unit: 'absolute' } }
+    return request(cluster, 'PUT', '/v1/autoscalers/web@.service', settings)
+  }
+  await scaleTo(3)
   await waitForCount(cluster, 3)
   for (let at = 0; at < 6; at += 1)
     await submitUnit(cluster, `pad${at}.service`, `${unitFile('')}${'# padding\n'.repeat(20_000)}`)
   await request(cluster, 'PUT', '/v1/kv/quota', { quotaBytes: 2 ** 20 })
   // Even a full store admits a write as small as a few instances.
-  cluster.urls.bodies.set(address, '50')
+  await scaleTo(50)
   await cluster.runFor(35_000)
   t.match(await lastRound(cluster), { state: 'blocked', reason: /the store is full/ })
   t.equal(running(cluster).length, 3)
-  cluster.urls.bodies.set(address, '1')
+  await scaleTo(1)
   await waitForCount(cluster, 1)
 })
