@@ -32,6 +32,7 @@ export interface PlacementOptions {
   readonly desired?: 'loaded' | 'launched'
   readonly isLeaving?: boolean
   readonly ended?: DesiredUnit['ended']
+  readonly hold?: string
   readonly rules?: Partial<UnitRules>
   readonly stopReason?: string
 }
@@ -58,6 +59,7 @@ export class TestMachine {
       desiredState: options.desired ?? 'launched',
       isLeaving: options.isLeaving ?? false,
       ended: options.ended,
+      hold: options.hold,
       ...(options.stopReason !== undefined && { stopReason: options.stopReason }),
       fileState: { kind: 'ready', rules: { ...defaultRules, ...options.rules } },
     })

@@ -141,3 +141,19 @@ for (const key of ['after', 'requires', 'bindsTo'] as const) {
     t.same(summarize(machine.settle()), ['start a.service', 'start b.service'])
   })
 }
+
+t.test("the leader's hold delays the first start, but no restart", async (t) => {
+  const machine = new TestMachine()
+  const hold = 'waits until db.service is healthy'
+  const rules = { ...dependsOn('db.service').rules, orderScope: 'cluster' } as const
+  machine.place('web.service', { rules, hold })
+  t.same(machine.settle(), [])
+  t.equal(machine.message('web.service'), hold)
+  machine.place('web.service', { rules })
+  t.same(summarize(machine.settle()), ['start web.service'], 'db may run on another machine')
+  machine.place('web.service', { rules, hold })
+  machine.exit(machine.idOf('web.service'), 1)
+  machine.settle()
+  machine.nowMs += 1000
+  t.same(summarize(machine.settle()), ['start web.service'])
+})

@@ -9,6 +9,7 @@ import { isRestrictedLabel } from '../../../src/base/machines/restricted-label.t
 import * as keyspace from '../../../src/core/records/keyspace.ts'
 import { eventRecord } from '../../../src/core/records/schemas/event.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
+import type { StoredUnit } from '../../../src/core/records/schemas/unit.ts'
 import type { Command, Compare, KeyValue, Operation } from '../../../src/core/store/types.ts'
 import { admittedRecord } from '../../../src/core/trust/admission.ts'
 import { mayRead, mayWatch, mayWrite } from '../../../src/core/records/worker-access.ts'
@@ -308,6 +309,40 @@ t.test('a worker reads its own units, but not users’ keys', (t) => {
   const guess = [{ target: 'value', key: 'password', is: '=', to: utf8('a') }] as const
   t.notOk(mayWrite(worker, transaction([], guess), store), 'a comparison is a read')
   t.end()
+})
+
+t.test('a worker reads only the revisions that its units point to', async (t) => {
+  const localStore = cluster()
+  const { store } = localStore
+  const putUnit = (name: string, revision: string, more: Partial<StoredUnit> = {}) =>
+    keyspace.units.put(
+      { v: 1, name, revision, hash: revision, desired: 'launched', submittedMs: 1, ...more },
+      name,
+    )
+  const behind = [{ revision: 'old', hash: 'old', machines: [worker] }]
+  localStore.put(
+    putUnit('web.service', 'a', { next: { revision: 'b' } }),
+    putUnit('database.service', 'a'),
+    putUnit('api@1.service', 'a'),
+    putUnit('api@2.service', 'b'),
+    putUnit('global.service', 'new', { behind }),
+    placementOf(worker, 'api@1.service'),
+    placementOf(other, 'api@2.service'),
+    placementOf(worker, 'global.service'),
+  )
+  const { revisions } = keyspace
+  const may = (service: string, id: string): boolean =>
+    mayRead(worker, { key: revisions.key(service, id) }, store)
+  t.same([may('web.service', 'a'), may('web.service', 'b')], [true, false], 'not before its turn')
+  t.same([may('api@.service', 'a'), may('api@.service', 'b')], [true, false])
+  t.same([may('global.service', 'old'), may('global.service', 'new')], [true, false])
+  t.notOk(may('database.service', 'a'), 'this unit runs elsewhere')
+  for (const range of [revisions.range, revisions.under('web.service'), keyspace.revisionsAndUnits])
+    t.notOk(mayRead(worker, range, store) || mayWatch(worker, range, store), range.key)
+  t.notOk(
+    mayWatch(worker, { key: revisions.key('web.service', 'a') }, store),
+    'a watch would outlive the permission',
+  )
 })
 
 /** Any operation on any record: another machine's record, the worker's record with other contents, or a user's key. */

@@ -24,13 +24,16 @@ async function* chunksOf(text: string): AsyncGenerator<Uint8Array> {
 }
 
 const project = (...blobs: string[][]) => {
-  const revisions = blobs.map((each, number) => ({
+  const history = blobs.map((each, number) => ({
     number,
     createdMs: 1,
+    cause: 'submit' as const,
+    permissions: { isPrivileged: true, mayUseHostUnits: false },
+    services: [],
     blobs: each,
     secrets: [],
   }))
-  return projects.put({ v: 1, name: 'shop', revisions }, 'shop')
+  return projects.put({ v: 1, name: 'shop', history }, 'shop')
 }
 
 function unitWithBlob() {

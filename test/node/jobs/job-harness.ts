@@ -11,6 +11,7 @@ import { jobStatuses, placements, units } from '../../../src/core/records/keyspa
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import type { UnitRecord } from '../../../src/core/records/schemas/unit.ts'
 import type { Operation } from '../../../src/core/store/types.ts'
+import { withFile } from '../../../src/node/cluster-state/units.ts'
 import { requireInstanceAllowed } from '../../../src/node/api/jobs/access.ts'
 import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
 import { JobController } from '../../../src/node/jobs/controller.ts'
@@ -172,7 +173,8 @@ export class JobHarness {
     const request = { ...units.range, fromRevision: revision(1) }
     for await (const { events } of this.store.watch(request, new AbortController().signal)) {
       for (const event of events) {
-        const unit = event.kind === 'put' ? units.read(event.item)?.value : undefined
+        const stored = event.kind === 'put' ? units.read(event.item) : undefined
+        const unit = withFile(stored, () => undefined)?.value
         const [unitName] = units.partsOf(event.kind === 'put' ? event.item.key : event.key)
         this.#ended.delete(unitName)
         if (unit?.ended !== undefined) this.#keepEnded(unitName, unit.ended.machine)

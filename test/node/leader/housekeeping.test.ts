@@ -9,7 +9,6 @@ import {
   eventKey,
   events,
   nonces,
-  unitRevisions,
   units,
   votingPreferences,
 } from '../../../src/core/records/keyspace.ts'
@@ -17,21 +16,12 @@ import type { AdmissionRecord } from '../../../src/core/records/schemas/trust.ts
 import { listRecords } from '../../../src/node/cluster-state/follow.ts'
 import { readLocalRecord } from '../../../src/node/cluster-state/record-access.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
-import { Housekeeping, unitRevisionsMax } from '../../../src/node/leader/housekeeping.ts'
+import { Housekeeping } from '../../../src/node/leader/housekeeping.ts'
 import type { Clock } from '../../../src/ports/clock.ts'
 import { ids, machine, makeNode, type Node, silentLog, putUnitState } from '../api/fixture.ts'
 
 const hourMs = 3_600_000
 const wallMs = 10_000 * hourMs
-
-const putUnit = (name: string, revision?: number) =>
-  units.put(
-    {
-      ...{ v: 1, name, file: '', hash: '', desired: 'inactive', submittedMs: 0 },
-      ...(revision !== undefined && { revision }),
-    },
-    name,
-  )
 
 interface TestLeader {
   readonly store: Node['store']
@@ -245,33 +235,4 @@ t.test('a flood of requests leaves a limited number of used nonces', async (t) =
   t.equal(flood.filter(has).length, 16_384)
   t.ok(flood.slice(700).every(has))
   t.ok(has(waiting.nonce))
-})
-
-t.test('the oldest revisions of units are deleted when the cluster has too many', async (t) => {
-  const { store, runRoundAt } = await startHousekeeping(t)
-  const add = (prefix: string, length: number): void => {
-    const record = { v: 1, number: 1, file: '', submittedMs: 0 } as const
-    const names = Array.from({ length }, (_, at) => prefix + at)
-    store.put(...names.map((name) => putUnit(name, 2)))
-    store.put(...names.map((name) => unitRevisions.put(record, name, '1')))
-  }
-  add('old', 300)
-  for (let at = 0; at < unitRevisionsMax / 500; at += 1) add(`new${at}-`, 500)
-  await runRoundAt(0)
-  const kept = await listRecords(store, unitRevisions, 'local')
-  t.equal(kept.length, unitRevisionsMax)
-  t.notOk(kept.some(({ key }) => key.includes('old')))
-})
-
-t.test('earlier files are deleted if their unit is gone or has a new history', async (t) => {
-  const { store, runRoundAt } = await startHousekeeping(t)
-  const record = { v: 1, number: 1, file: '', submittedMs: 0 } as const
-  store.put(putUnit('replaced', 2), putUnit('taken-over-by-a-project'))
-  for (const name of ['replaced', 'taken-over-by-a-project', 'destroyed'])
-    store.put(unitRevisions.put(record, name, '1'))
-  await runRoundAt(0)
-  t.same(
-    (await listRecords(store, unitRevisions, 'local')).map(({ key }) => key),
-    [unitRevisions.key('replaced', '1')],
-  )
 })

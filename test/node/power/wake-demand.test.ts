@@ -1,8 +1,7 @@
 import t from 'tap'
 import { unitName } from '../../../src/base/ids.ts'
 import type { ObstacleCounts } from '../../../src/core/placement/decisions.ts'
-import { units } from '../../../src/core/records/keyspace.ts'
-import { listRecords } from '../../../src/node/cluster-state/follow.ts'
+import { listUnits } from '../../../src/node/cluster-state/units.ts'
 import { wakeDemand } from '../../../src/node/power/wake-demand.ts'
 import { makeNode, unitFile } from '../api/fixture.ts'
 
@@ -12,9 +11,7 @@ t.test('`wakeDemand` changes only when the waiting units or the machines change'
   await ask('PUT', '/v1/units/all.service', {
     file: unitFile('busybox true', '[X-Fleet]\nGlobal=true\n'),
   })
-  const stored = new Map(
-    (await listRecords(store, units, 'local')).map((each) => [each.value.name, each]),
-  )
+  const stored = new Map((await listUnits(store)).map((each) => [each.value.name, each]))
   const demand = (waiting: Record<string, ObstacleCounts>, modRevision = 1) => {
     const unplaced = Object.entries(waiting).map(
       ([name, counts]) => [unitName(`${name}.service`), counts] as const,

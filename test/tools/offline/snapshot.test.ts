@@ -63,13 +63,16 @@ for (const [name, overrides] of [
   const record = { ...machineRecord(name), ...(overrides && { overrides }) }
   await store.transact({ compare: [], then: [machines.put(record, record.id)], otherwise: [] })
 }
-const revisions = [1, 2].map((number) => ({
+const history = [1, 2].map((number) => ({
   number,
   createdMs: 1,
+  cause: 'submit' as const,
+  permissions: { isPrivileged: true, mayUseHostUnits: false },
+  services: [],
   blobs: ['a'.repeat(64)],
   secrets: [],
 }))
-const project = projects.put({ v: 1, name: 'shop', revisions }, 'shop')
+const project = projects.put({ v: 1, name: 'shop', history }, 'shop')
 await store.transact({ compare: [], then: [project], otherwise: [] })
 const saver = new SnapshotSaver(() => clusterId(old.clusterId), clock)
 

@@ -15,6 +15,7 @@ import { Store } from '../../../../src/core/store/store.ts'
 import type { KeyValue, Operation } from '../../../../src/core/store/types.ts'
 import { placementKeyOf } from '../../../../src/node/cluster-state/placement-keys.ts'
 import { ChangeTrackingView } from '../../../../src/node/cluster-state/record-view.ts'
+import { followedUnits } from '../../../../src/node/cluster-state/units.ts'
 import type { ControllerContext, LeaderTerm } from '../../../../src/node/leader/context.ts'
 import { DrainDeadlines } from '../../../../src/node/leader/placement/drain-deadlines.ts'
 import { Fences } from '../../../../src/node/leader/placement/fence.ts'
@@ -54,7 +55,7 @@ class Leader {
     const ignore = (): void => undefined
     this.records = {
       machines: new ChangeTrackingView(keyspace.machines, ignore),
-      units: new ChangeTrackingView(keyspace.units, ignore),
+      units: followedUnits((kind) => new ChangeTrackingView(kind, ignore)).units,
       placements: new ChangeTrackingView(keyspace.placements, ignore),
       crashes: new ChangeTrackingView(keyspace.crashes, ignore),
       resources: new ResourceRecords(
