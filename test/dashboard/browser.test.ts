@@ -20,6 +20,7 @@ import {
   createTokenText,
 } from '../node/api/dashboard/sample-cluster.ts'
 import { silentLog } from '../node/api/fixture.ts'
+import { rollOut } from '../node/api/rollouts.ts'
 import {
   accessibilityViolations,
   launchBrowser,
@@ -229,6 +230,7 @@ t.test(
     await page.goto(`${origin}/unit?name=mail.service`)
     await press(page, 'Start')
     await seeText(page, 'The cluster starts mail.service.')
+    await rollOut(node)
     const record = (await readLocalRecord(node.store, keyspace.units, unit.name))?.value
     t.same([record?.desired, record?.ended], ['launched', undefined])
     await node.ask('DELETE', `/v1/tokens/${id}`)
@@ -244,6 +246,7 @@ t.test('a person scales a Compose service, and rolls its project back', async (t
   await fill(page, '.scale input', '3')
   await press(page, 'Scale')
   await seeText(page, '3 (current)')
+  await rollOut(node)
   t.match(await current(), { services: [{ replicas: 3, file: /shop:2/ }] })
   await seeText(page, 'to 3 containers')
   // Wait for the placement of the new instance. It arrives later and shifts the button, so a click could miss.

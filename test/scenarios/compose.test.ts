@@ -66,7 +66,7 @@ volumes: {log: }`,
   t.equal(await shop.run('ls'), 'compose.yaml\n', 'no directory appears beside the file')
   t.notMatch(
     await shop.run('jangada compose up --no-spread'),
-    /created|replaced|started/,
+    /created|updated|scaled|started/,
     'a second "up" changes nothing',
   )
 
@@ -146,10 +146,10 @@ secrets: {pin: {file: ./pin.txt}}`,
 
   await site.write('www/index.html', 'second page\n')
   const update = await site.run('jangada compose up --no-spread')
-  t.match(update, 'site-1: replaced')
-  t.notMatch(update, /Building|app-1: replaced/, 'only the service with the changed file restarts')
+  t.match(update, 'site: updated')
+  t.notMatch(update, /Building|app: updated/, 'only the service with the changed file restarts')
   t.equal(await page(host, 8081, /page/), 'second page\n')
-  t.match(await site.run('WORD=second jangada compose up --no-spread'), 'app-1: replaced')
+  t.match(await site.run('WORD=second jangada compose up --no-spread'), 'app: updated')
   t.match(await logsWith(site, 'app', 'app-1 |'), 'app-1 | second\n')
 
   await site.run('jangada compose rollback --to 1')
@@ -246,18 +246,22 @@ t.test('replicas are updated one by one, and a failed update is rolled back', as
   await api.run('jangada compose down')
 })
 
-t.test('"compose restart" leaves no service stopped if the command gets SIGHUP', async (t) => {
+t.test('"compose restart" goes on if the command gets SIGHUP', async (t) => {
   const slow = project('slow')
-  const service = '{image: "busybox:jangada", command: sleep 99999, stop_grace_period: 30s}'
+  const service = '{image: "busybox:jangada", command: sleep 99999, stop_grace_period: 1h}'
   await slow.write('compose.yaml', `services: {web: ${service}}`)
   await slow.run('jangada compose up --no-spread')
-  const unitFiles = 'jangada unit-files --fields unit,dstate'
+  const [host, [old]] = [await slow.host(), await slow.containers()]
   const { stdout } = await slow.shell(`{ jangada compose restart & }
-    until ${unitFiles} | grep -q 'slow-web.* loaded' || ! kill -0 $!; do sleep 0.2; done
-    kill -HUP $!; wait $!; echo code $?`)
-  t.match(stdout, 'code 130', 'the signal came while the container stopped')
-  t.match(await slow.run(unitFiles), /slow-web@1.service +launched/)
-  await slow.run('jangada compose down --no-wait')
+    until jangada compose ps | grep -q stopping || ! kill -0 $!; do sleep 0.2; done
+    kill -HUP $! && echo signalled; wait $!; echo code $?`)
+  t.match(stdout, /signalled[^]*code [1-9]/, 'the signal came while the container stopped')
+  await rack.sh(host, ['docker', 'kill', old?.containerId ?? ''])
+  await until(rack.clock, waitOptions('a new container runs'), async () => {
+    const [row] = await slow.containers()
+    return (row?.active === 'active' && row.containerId !== old?.containerId) || undefined
+  })
+  await slow.run('jangada compose down -t 0')
 })
 
 t.test('"up" says what has failed', async (t) => {

@@ -259,7 +259,7 @@ await t.test(
       async () => {
         await api.run('WORD=new jangada compose up')
         const failed = await api.shell('WORD=broken RUN=false jangada compose up')
-        t.match(failed.stderr, /api-api@1.service has failed: exit code 1[^]*revision 2/)
+        t.match(failed.stderr, /api-api@[12].service has failed: exit code 1[^]*revision 2/)
         t.match((await api.shell('jangada compose rollback')).stderr, 'has already rolled it back')
         await api.run('jangada compose scale api=3')
         await jangada('drain', 'n3')

@@ -79,7 +79,7 @@ await t.test('a service scales up under CPU load, and down when the load ends', 
     return from === to && readings?.[0]?.note === ''
   })
   await print('autoscale', 'show', 'shop/web')
-  t.notMatch(await shop.run('jangada compose up'), /removed|replaced/, '"up" keeps the instances')
+  t.notMatch(await shop.run('jangada compose up'), /scaled|updated/, '"up" keeps the instances')
   await rack.sh('n1', ['systemctl', 'stop', 'load'])
   await waitUntil('web has shrunk', async () => (await countOf('shop-web@')) === 1)
   const { projects } = JSON.parse(await shop.run('jangada compose ls --json'))

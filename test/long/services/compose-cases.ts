@@ -120,7 +120,7 @@ await t.test('a migration runs once, after its database is healthy', async (t) =
 
   await shop.run('jangada compose exec db touch /ready')
   await shop.waitUntilReported('db', 'app')
-  t.notMatch(await shop.run('jangada compose up'), /created|replaced|started/)
+  t.notMatch(await shop.run('jangada compose up'), /created|updated|scaled|started/)
   t.equal(await migrations(), 1)
 
   const [home = ''] = await machinesOf(shop, 'migrate')
@@ -326,9 +326,18 @@ secrets: {word: {external: true}}`,
   const setSecret = (input: string) =>
     rack.sh('n1', [jangadaPath, 'secret', 'set', 'word'], { input })
   const waitForPs = (pattern: RegExp) => waitForOutput(bank, 'jangada compose ps', pattern)
-  const waitForRestart = async (): Promise<void> => {
-    await waitForPs(/web-3 .*old container keeps running/)
-    await waitForPs(/(running \(healthy\)[^]*){3}/)
+  const ids = async () => (await bank.containers()).map((row) => row.containerId)
+  const restartWith = async (secret: string): Promise<void> => {
+    const before = await ids()
+    await setSecret(secret)
+    await until(rack.clock, waitOptions('three new containers are healthy'), async () => {
+      const rows = await bank.containers()
+      const isNew = ({ containerId, health }: (typeof rows)[number]): boolean =>
+        health === 'healthy' && !before.includes(containerId)
+      return rows.every(isNew) || undefined
+    })
+    // This waits until the last turn is over.
+    await bank.run('jangada compose start')
   }
   await setSecret('good-1')
   await bank.run('jangada compose up')
@@ -337,20 +346,17 @@ secrets: {word: {external: true}}`,
 
   const load = { client: laptop, urls, rate: 5, answersFirst: 1 }
   const { responses, failures } = await underLoad(rack, load, async () => {
-    await setSecret('good-2')
-    await waitForRestart()
-    const otherIds = async () => (await bank.containers()).slice(1).map((row) => row.containerId)
-    const before = await otherIds()
+    await restartWith('good-2')
+    const before = await ids()
     await setSecret('wrong')
-    await waitForPs(/web-1 .*exit code 1[^]*(keeps running until \S*web@1[^]*){2}/)
-    t.same(await otherIds(), before, 'the other replicas keep their containers')
-    t.match(await bank.run('jangada units --full'), /bank-web@2.* until bank-web@1/)
-    await setSecret('good-3')
-    await waitForRestart()
+    await waitForPs(/web-1 .*exit code 1/)
+    await waitForOutput(bank, 'jangada events', /bank-web@.service has paused at bank-web@1/)
+    t.same((await ids()).slice(1), before.slice(1), 'the other replicas keep their containers')
+    await restartWith('good-3')
   })
   t.same(failures, [], 'no request has failed')
   t.same(Object.keys(responses).toSorted(), ['good-1', 'good-2', 'good-3'])
-  t.notMatch(await bank.run('jangada compose up'), /created|replaced|started/)
+  t.notMatch(await bank.run('jangada compose up'), /created|updated|scaled|started/)
   await bank.run('jangada compose down')
 })
 

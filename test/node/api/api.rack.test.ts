@@ -97,6 +97,10 @@ await t.test('units', async (t) => {
   t.match(await api.call('execInUnit', { ...web, body: concat(frames) }), 'hi')
   await api.call('planRebalance')
   await api.call('moveUnit', web)
+  await api.call('restartUnits', { body: { units: ['nowhere.service'] } })
+  await callUntil('listServices', {}, ({ services }) =>
+    services.some((each: Value) => each.waitsFor),
+  )
   await api.call('getUnit', { path: ['absent.service'], status: 404 })
 })
 
@@ -181,10 +185,13 @@ await t.test('projects and builds', async (t) => {
   await api.call('addProjectSecret', { ...shop, body: { name: 'key', value: toBase64(utf8('x')) } })
   const services = [{ name: 'app', file: unitFile(''), replicas: 1, ports: [] }]
   await api.call('deployProject', { ...shop, body: { services, start: ['app'], basedOn: 0 } })
-  t.equal((await api.call('listProjects')).projects[0].units.length, 1)
+  await callUntil('listProjects', {}, ({ projects }) => projects[0].units.length === 1)
   await api.call('getProjectRevision', shop)
-  await api.call('pauseProjectAutoscalers', { ...shop, body: { services: ['app'] } })
+  for (const id of ['stopProject', 'startProject', 'restartProject'])
+    await api.call(id, { ...shop, body: { services: ['app'] } })
+  await api.call('rollBackProject', { ...shop, body: { to: 1 } })
   await api.call('deleteProject', shop)
+  await callUntil('listServices', { query: { project: 'shop' } }, ({ services }) => !services[0])
 })
 
 await t.test('jobs', async (t) => {
