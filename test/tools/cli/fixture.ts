@@ -6,7 +6,7 @@ import type { Test } from 'tap'
 import { fromUtf8, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { revision } from '../../../src/base/ids.ts'
 import { placements, states, units } from '../../../src/core/records/keyspace.ts'
-import type { UnitRecord } from '../../../src/core/records/schemas/unit.ts'
+import type { StoredUnit, UnitStateRecord } from '../../../src/core/records/schemas/unit.ts'
 import { parseUnitName } from '../../../src/core/units/names.ts'
 import * as config from '../../../src/daemon/config.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
@@ -28,6 +28,10 @@ import {
   putUnitState,
 } from '../../node/api/fixture.ts'
 import { serveOnSocket } from './listeners.ts'
+import { type PassTime, startRolloutController } from './rollout-controller.ts'
+
+/** The nodes for which `simulateAgents` was called. */
+const controllers = new WeakMap<Node, PassTime>()
 
 export interface CommandResult {
   readonly code: number
@@ -64,8 +68,9 @@ export async function makeTestCluster(
   const jangada: TestCluster['jangada'] = async (line, changes = {}) => {
     let out = ''
     let err = ''
+    const environment = { ...testEnvironment(socket, files), ...changes }
+    const passTime = controllers.get(node)
     const code = await runCli(typeof line === 'string' ? line.split(' ') : line, {
-      ...testEnvironment(socket, files),
       stdout: (text) => {
         out += text
       },
@@ -78,8 +83,13 @@ export async function makeTestCluster(
       stderrBytes: async (bytes) => {
         err += fromUtf8(bytes)
       },
-      ...changes,
+      ...environment,
+      sleep: async (ms, options) => {
+        await passTime?.(ms)
+        await environment.sleep(ms, options)
+      },
     })
+    await passTime?.(0)
     return { code, out, err }
   }
   return { node, socket, files, jangada }
@@ -159,18 +169,37 @@ export const testEnvironment = (
   offline: notAvailable,
 })
 
+type Outcome = 'runs' | 'ends' | 'fails' | 'waits' | 'unplaced'
+
+/** A `loaded` unit (placed, but not started) has no container. A unit that has exited keeps its container. */
+function stateOf({ desired, hold }: StoredUnit, outcome: Outcome): Partial<UnitStateRecord> {
+  if (desired === 'loaded') return { active: 'inactive', sub: 'dead', containerId: '' }
+  if (hold !== undefined)
+    return { active: 'activating', sub: 'waiting', message: hold, containerId: '' }
+  if (outcome === 'ends') return { active: 'inactive', sub: 'dead' }
+  if (outcome === 'fails') return { active: 'failed', sub: 'failed', message: 'exit code 1' }
+  if (outcome === 'waits') return { active: 'activating', sub: 'waiting-for-client' }
+  return { active: 'active', sub: 'running' }
+}
+
 /**
- * Simulates the leader and the agents: launched units are placed on n1 and run there immediately,
- * unless `outcome` says that a unit exits, fails, waits for a client, or fits no machine.
+ * Starts the real rollout controller, and simulates the scheduler and the agents: launched units are placed on n1 and
+ * run there immediately, unless `outcome` says that a unit exits, fails, waits for a client, or fits no machine.
  */
 export function simulateAgents(
   t: Test,
   node: Node,
-  outcome: (name: string) => 'runs' | 'ends' | 'fails' | 'waits' | 'unplaced' = () => 'runs',
+  outcome: (name: string) => Outcome = () => 'runs',
 ): void {
   const stop = new AbortController()
   t.teardown(() => stop.abort())
-  const place = ({ name, desired, hash }: UnitRecord): void => {
+  controllers.set(node, startRolloutController(node, stop.signal))
+  /** By unit: what its placement asks for. An agent ignores the other fields of a unit, such as its turn. */
+  const requests = new Map<string, string>()
+  const place = (unit: StoredUnit): void => {
+    const { name, desired, hash, hold } = unit
+    const request = `${desired} ${hash} ${hold}`
+    if (requests.get(name) === request) return
     const parsed = parseUnitName(name)
     const isTemplate = !parsed.ok || parsed.name.kind === 'template'
     if (isTemplate || outcome(name) === 'unplaced') return
@@ -178,29 +207,18 @@ export function simulateAgents(
       removePlacement(name)
       return
     }
+    requests.set(name, request)
     node.store.put(placement(name, ids.n1, { desired, hash }))
-    const stateAfterStart =
-      outcome(name) === 'fails'
-        ? ({ active: 'failed', sub: 'failed', message: 'exit code 1' } as const)
-        : outcome(name) === 'waits'
-          ? ({ active: 'activating', sub: 'waiting-for-client' } as const)
-          : ({ active: 'active', sub: 'running' } as const)
-    const isStarted = desired === 'launched' && outcome(name) !== 'ends'
-    const ended = { active: 'inactive', sub: 'dead' } as const
-    // A `loaded` unit (placed, but not started) has no container. A unit that has exited keeps its container.
-    const stateWhenStopped = desired === 'loaded' ? { ...ended, containerId: '' } : ended
-    node.store.put(
-      putUnitState(node, name, ids.n1, {
-        ...(isStarted ? stateAfterStart : stateWhenStopped),
-        hash,
-      }),
-    )
+    const state = stateOf(unit, outcome(name))
+    node.store.put(putUnitState(node, name, ids.n1, { ...state, hash }))
   }
-  const removePlacement = (name: string): void =>
+  const removePlacement = (name: string): void => {
+    requests.delete(name)
     node.store.put(
       { kind: 'delete', key: placements.key(ids.n1, name) },
       { kind: 'delete', key: states.key(ids.n1, name) },
     )
+  }
   const watchUnits = async (): Promise<void> => {
     const from = { ...units.range, fromRevision: revision(node.store.store.revision + 1) }
     for await (const batch of node.store.watch(from, stop.signal)) {
