@@ -61,6 +61,9 @@ function ofState(state: UnitStateRecord): Condition {
     return { kind: 'starting', reason: 'it has not passed its health check yet', isRunning: true }
   if (sub === 'auto-restart')
     return { kind: restarts >= restartsMax ? 'failed' : 'crashing', reason: message }
+  // An agent may report no state between two attempts.
+  if (restarts >= restartsMax && (sub === 'start-pre' || sub === 'start'))
+    return { kind: 'failed', reason: `it keeps restarting (jangada logs --previous ${state.unit})` }
   if (active === 'inactive' && containerId !== '') return { kind: 'exited' }
   return message === '' ? starting : { kind: 'starting', reason: message }
 }

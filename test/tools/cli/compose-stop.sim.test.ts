@@ -1,4 +1,4 @@
-/** `compose stop`, `restart` and `down` stop a service before its dependencies, in a simulated cluster. */
+/** `compose stop` and `down` stop a service before its dependencies, in a simulated cluster. */
 import path from 'node:path'
 import t, { type Test } from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
@@ -16,6 +16,11 @@ const services = {
   db: { image, init: true },
   api: { image, stop_grace_period: '1s', depends_on: ['db'] },
   web: { image, stop_grace_period: '4s', depends_on: ['api'] },
+}
+
+const slowServices = {
+  db: { image, stop_grace_period: '1h' },
+  web: { ...services.web, stop_grace_period: '1h' },
 }
 
 /** Calls `hook` with the method and the path of each request, before the request is sent. */
@@ -85,7 +90,7 @@ async function startShop(t: Test, mode = '--no-spread', changes: object = {}) {
 for (const mode of ['--no-spread', '--spread']) {
   t.test(`a service stops before its dependencies (${mode})`, async (t) => {
     const { compose, stopped } = await startShop(t, mode)
-    for (const command of ['restart', 'stop', 'down']) {
+    for (const command of ['stop', 'down']) {
       t.has(await compose('start'), { code: 0 })
       t.has(await compose(command), { code: 0 })
       t.same(stopped.splice(0), ['web', 'api', 'db'], command)
@@ -93,21 +98,17 @@ for (const mode of ['--no-spread', '--spread']) {
   })
 }
 
+t.test('"restart" replaces the dependencies first, with --timeout', async (t) => {
+  const { compose, running, stopped } = await startShop(t, '--no-spread', slowServices)
+  t.has(await compose('restart -t 1'), { code: 0 })
+  t.same(stopped, ['db', 'api', 'web'])
+  t.equal(running().length, 3)
+})
+
 t.test('the stop order applies to indirect dependencies too', async (t) => {
   const { compose, stopped } = await startShop(t)
   await compose('stop db web')
   t.same(stopped, ['web', 'db'])
-})
-
-t.test('"down" keeps the order for a replica that is added during an earlier stage', async (t) => {
-  const { cluster, compose, stopped } = await startShop(t)
-  let scaling: Promise<unknown> | undefined
-  const sleep = async (ms: number) => {
-    await (scaling ??= compose('up --no-wait --no-deps --scale api=2 api'))
-    await cluster.runFor(ms)
-  }
-  t.has(await compose('down', { sleep }), { code: 0 })
-  t.same(stopped, ['web', 'api', 'api', 'db'])
 })
 
 t.test('a container on a lost machine does not delay stopping its dependencies', async (t) => {
@@ -120,27 +121,24 @@ t.test('a container on a lost machine does not delay stopping its dependencies',
   t.same(left, ['web on m3'])
 })
 
-t.test('if a container does not stop in time, its dependencies are still stopped', async (t) => {
+t.test('if a container does not stop in five minutes, its dependencies are stopped', async (t) => {
   const web = { ...services.web, stop_grace_period: '1h' }
-  const { compose, stopped } = await startShop(t, '--no-spread', { web })
+  const { cluster, compose, stopped } = await startShop(t, '--no-spread', { web })
   t.match(await compose('down --wait-timeout 3'), {
     code: 1,
-    text: /not stopped yet: shop-web@1\.service\n[^]*shop is removed/,
+    text: /not stopped yet, and the cluster goes on stopping them: .*web/,
   })
-  t.same(stopped, ['api', 'db'])
+  t.same(stopped, [])
+  await cluster.runFor(305_000)
+  t.same(stopped.toSorted(), ['api', 'db'])
 })
-
-const slowServices = {
-  db: { image, stop_grace_period: '1h' },
-  web: { ...services.web, stop_grace_period: '1h' },
-}
 
 for (const mode of ['--no-spread', '--spread']) {
   t.test(`--timeout shortens the grace period, and keeps the order (${mode})`, async (t) => {
     const { cluster, compose, stopped } = await startShop(t, mode, slowServices)
     const hashes = () => cluster.records.units.values.map(({ hash }) => hash)
     const before = hashes()
-    for (const command of ['restart -t 1', 'stop -t 0', 'down -t 0']) {
+    for (const command of ['stop -t 1', 'down -t 0']) {
       t.has(await compose('start'), { code: 0 })
       t.same(hashes(), before)
       t.has(await compose(command), { code: 0 })
@@ -187,45 +185,30 @@ t.test('"up" stops its services with --timeout after an exit', async (t) => {
   t.same(running(), [])
 })
 
-t.test('Ctrl-C leaves the dependencies running, and "down" can be repeated', async (t) => {
+t.test('after Ctrl-C, "stop" and "down" go on in the same order', async (t) => {
   const { cluster, compose, interrupt, running, stopped } = await startShop(t)
   for (const command of ['stop', 'down']) {
+    await compose('start')
     const { code, text } = await interrupt(command)
-    t.match({ code, text }, { code: 130, text: 'these services were not stopped: api, db' })
+    t.match({ code, text }, { code: 130, text: 'the cluster goes on stopping them: ' })
     t.notMatch(text, 'is removed')
+    await cluster.runFor(10_000)
+    t.same(stopped.splice(0), ['web', 'api', 'db'], command)
+    t.same(running(), [])
   }
-  await cluster.runFor(6000)
-  t.same(stopped, ['web'])
-  t.has(await compose('down'), { code: 0 })
-  t.same(running(), [])
 })
 
-for (const isCtrlC of [true, false]) {
-  const reason = isCtrlC ? 'Ctrl-C' : 'the loss of its node'
-  t.test(`"down" lists what still runs after ${reason} during a request`, async (t) => {
-    const { cluster, compose } = await startShop(t)
-    /** Runs "down". Counting from the first match of `first`, `passing` requests succeed and all later ones fail. */
-    const downUntil = async (first: RegExp, passing = 0): Promise<string> => {
-      await compose('up')
-      const controller = new AbortController()
-      let count = 0
-      const failing = beforeRequests(cluster, (request) => {
-        if (count > 0 || first.test(request)) count += 1
-        if (count <= passing) return
-        if (isCtrlC) controller.abort()
-        throw new JangadaError('JGD_UNREACHABLE', 'the node does not answer')
-      })
-      const { code, text } = await compose('down', { ...failing, signal: controller.signal })
-      t.equal(code, isCtrlC ? 130 : 1)
-      return text
-    }
-    const stopOfWeb = /^(?!GET).*shop-web/
-    t.match(await downUntil(stopOfWeb), 'were not stopped: web, api, db\n')
-    t.match(await downUntil(stopOfWeb, 1), /not stopped yet: shop-web@1.service\n.*: api, db\n/)
-    t.match(await downUntil(/^DELETE/), 'were not stopped: db\n')
-    t.match(await downUntil(/^DELETE/, 1), 'not stopped yet: shop-db@1.service\n')
+t.test('"down" finishes although the command has lost its node', async (t) => {
+  const { cluster, compose, stopped } = await startShop(t)
+  let isLost = false
+  const failing = beforeRequests(cluster, (request) => {
+    if (isLost) throw new JangadaError('JGD_UNREACHABLE', 'the node does not answer')
+    isLost = request.startsWith('DELETE')
   })
-}
+  t.match(await compose('down', failing), { code: 1, text: 'JGD_UNREACHABLE' })
+  await cluster.runFor(10_000)
+  t.same(stopped, ['web', 'api', 'db'])
+})
 
 t.test('"down --json" reports a container whose machine is lost during the command', async (t) => {
   const db = { image, deploy: { placement: { constraints: ['node.hostname == m3'] } } }
@@ -239,18 +222,18 @@ t.test('"down --json" reports a container whose machine is lost during the comma
   })
 })
 
-t.test('an interrupted "restart" leaves no service stopped', async (t) => {
+t.test('an interrupted "restart" still replaces every container', async (t) => {
   const { cluster, interrupt, running, stopped } = await startShop(t)
   await interrupt('restart')
-  await cluster.runFor(8000)
-  t.same(stopped, ['web'])
+  await cluster.runFor(15_000)
+  t.same(stopped, ['db', 'api', 'web'])
   t.equal(running().length, 3)
 })
 
 t.test('with --no-wait, all services stop although the command has returned', async (t) => {
-  const { cluster, compose, running } = await startShop(t)
+  const { cluster, compose, running, stopped } = await startShop(t)
   await compose('stop --no-wait')
   t.ok(running().some(({ service }) => service === 'web'))
-  await cluster.runFor(6000)
-  t.same(running(), [])
+  await cluster.runFor(10_000)
+  t.same(stopped, ['web', 'api', 'db'])
 })

@@ -33,6 +33,9 @@ import { type PassTime, startRolloutController } from './rollout-controller.ts'
 /** The nodes for which `simulateAgents` was called. */
 const controllers = new WeakMap<Node, PassTime>()
 
+/** Lets time pass for the rollout controller of `simulateAgents`. Each pause of a command does this too. */
+export const passTime = async (node: Node, ms: number): Promise<void> => controllers.get(node)?.(ms)
+
 export interface CommandResult {
   readonly code: number
   readonly out: string
@@ -69,7 +72,6 @@ export async function makeTestCluster(
     let out = ''
     let err = ''
     const environment = { ...testEnvironment(socket, files), ...changes }
-    const passTime = controllers.get(node)
     const code = await runCli(typeof line === 'string' ? line.split(' ') : line, {
       stdout: (text) => {
         out += text
@@ -85,11 +87,11 @@ export async function makeTestCluster(
       },
       ...environment,
       sleep: async (ms, options) => {
-        await passTime?.(ms)
+        await passTime(node, ms)
         await environment.sleep(ms, options)
       },
     })
-    await passTime?.(0)
+    await passTime(node, 0)
     return { code, out, err }
   }
   return { node, socket, files, jangada }

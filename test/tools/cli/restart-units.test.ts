@@ -4,9 +4,8 @@ import { JangadaError } from '../../../src/base/errors.ts'
 import { units } from '../../../src/core/records/keyspace.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { openHttpClient } from '../../../src/platform/http/client.ts'
-import type { EventsResponse } from '../../../src/node/api/response-schemas.ts'
 import { ids, unitFile } from '../../node/api/fixture.ts'
-import { makeTestCluster, simulateAgents } from './fixture.ts'
+import { makeTestCluster, passTime, simulateAgents } from './fixture.ts'
 
 t.test('`start` does not wait for a unit that has ended', async (t) => {
   const { node, files, jangada } = await makeTestCluster(t)
@@ -82,95 +81,90 @@ t.test(
     const { node, files, jangada } = await makeTestCluster(t)
     simulateAgents(t, node, (name) => (name === broken ? 'fails' : 'runs'))
     files.set('hello@.service', unitFile('busybox echo %i'))
-    files.set('everywhere.service', unitFile('busybox true', '[X-Fleet]\nGlobal=true\n'))
-    await jangada('submit hello@.service everywhere.service')
+    await jangada('submit hello@.service')
     await jangada('start hello@{1..3}')
-    /** The events `unit.loaded` and `unit.launched`. */
-    const desiredStateEvents = async (): Promise<string[]> => {
-      const { events } = (await node.ask('GET', '/v1/events')).value as EventsResponse
-      return events.flatMap(({ kind, unit }) =>
-        kind.startsWith('unit.l') ? `${kind} ${unit}` : [],
+    const hashes = () =>
+      Promise.all(
+        [1, 2, 3].map(async (n) => (await node.ask('GET', `/v1/units/hello@${n}.service`)).value.hash),
       )
+    let before = await hashes()
+    /** The numbers of the instances that have got a new container since the last call. */
+    const newContainers = async (): Promise<number[]> => {
+      const earlier = before
+      before = await hashes()
+      return [1, 2, 3].filter((n) => before[n - 1] !== earlier[n - 1])
     }
-    const before = (await desiredStateEvents()).length
     const restarted = await jangada(['restart', 'hello@[12]*'])
     t.match(restarted, { code: 0, err: '' })
     t.equal(
       restarted.out,
       'Unit hello@1.service launched on n1 (10.77.0.1)\nUnit hello@2.service launched on n1 (10.77.0.1)\n',
     )
-    t.same((await desiredStateEvents()).slice(before), [
-      'unit.loaded hello@1.service',
-      'unit.launched hello@1.service',
-      'unit.loaded hello@2.service',
-      'unit.launched hello@2.service',
-    ])
+    t.same(await newContainers(), [1, 2])
 
     broken = 'hello@1.service'
-    const halted = await jangada(['restart', 'hello@*'])
-    t.match(halted, {
+    t.match(await jangada(['restart', 'hello@*']), {
       code: 1,
-      out: 'Unit hello@1.service failed on n1 (10.77.0.1): exit code 1\n',
+      out: /^Unit hello@1.service failed on n1 .*: exit code 1\n.*hello@2.* paused at hello@1/,
     })
-    t.equal((await desiredStateEvents()).length, before + 6, 'the other units were not touched')
+    t.same(await newContainers(), [1], 'the other units were not touched')
 
     t.match(await jangada('restart hello@.service'), { code: 1, err: /JGD_UNIT_IS_TEMPLATE/ })
-    await jangada('start everywhere.service')
-    t.match(await jangada('restart everywhere'), {
-      code: 1,
-      err: /global, and a restart would stop it on all machines/,
-    })
-    await jangada('stop hello@2')
-    t.match(await jangada('restart hello@3 hello@2'), {
-      code: 1,
-      err: /cannot be restarted.*\nnext: /,
-    })
-    t.equal(
-      (await desiredStateEvents()).at(-1),
-      'unit.loaded hello@2.service',
-      'all units are checked before the first restart',
-    )
   },
 )
 
-t.test('an interrupted restart does not leave a running unit stopped', async (t) => {
+t.test('"restart" checks all units before the first restart', async (t) => {
   const { node, files, jangada } = await makeTestCluster(t)
   simulateAgents(t, node)
-  files.set('hello@.service', unitFile('busybox echo %i'))
-  await jangada('submit hello@.service')
-  await jangada('start hello@{1..3}')
-  const stop = new AbortController()
-  stop.abort()
-  t.match(await jangada('restart hello@2', { signal: stop.signal }), { code: 130 })
-  const interrupting = new AbortController()
-  const sleep = async (): Promise<void> => interrupting.abort()
-  const interrupted = jangada('restart hello@3', { signal: interrupting.signal, sleep })
-  t.match(await interrupted, { err: /interrupted|^$/ })
-  const { value } = await node.ask('GET', '/v1/units/hello@3.service')
-  t.equal(value.desired, 'launched', 'Ctrl-C does not leave a running unit stopped')
-
-  const afterFirst = new AbortController()
-  const restart = jangada('restart hello@1 hello@2', {
-    signal: afterFirst.signal,
-    stdout: () => afterFirst.abort(),
-  })
-  t.match(await restart, { code: 130, err: /interrupted; not restarted: hello@2\.service/ })
+  for (const name of ['hello@', 'web']) files.set(`${name}.service`, unitFile())
+  await jangada('start hello@.service web.service hello@1 hello@2')
+  await jangada('stop hello@2')
+  const before = node.store.store.revision
+  for (const other of ['hello@1', 'web'])
+    t.match(await jangada(`restart ${other} hello@2`), {
+      code: 1,
+      err: /cannot be restarted.*\nnext: /,
+    })
+  t.equal(node.store.store.revision, before)
 })
 
-t.test('a restart whose first request gets no response leaves the unit running', async (t) => {
+t.test('after Ctrl-C, the instances of a template go on restarting, but no other unit begins', async (t) => {
+  const { node, files, jangada } = await makeTestCluster(t)
+  simulateAgents(t, node)
+  for (const name of ['hello@', 'web']) files.set(`${name}.service`, unitFile())
+  await jangada('start hello@.service web.service hello@1 hello@2')
+  const read = () =>
+    Promise.all(
+      ['hello@1', 'hello@2', 'web'].map(
+        async (name) => (await node.ask('GET', `/v1/units/${name}.service`)).value,
+      ),
+    )
+  const before = await read()
+  const stop = new AbortController()
+  const sleep = async (): Promise<void> => stop.abort()
+  t.match(await jangada('restart hello@1 hello@2 web', { signal: stop.signal, sleep }), {
+    code: 130,
+    err: /interrupted[^]*not restarted: web\.service/,
+  })
+  await passTime(node, 10_000)
+  t.same(
+    (await read()).map(({ desired, hash }, at) => [desired, hash !== before[at].hash]),
+    [true, true, false].map((isRestarted) => ['launched', isRestarted]),
+  )
+})
+
+t.test('a restart whose request gets no response leaves the unit running', async (t) => {
   const { node, files, jangada } = await makeTestCluster(t)
   simulateAgents(t, node)
   files.set('web.service', unitFile())
   await jangada('start web.service')
-  let failures = 0
-  /** Drops the responses to the first two writes, as when the leader is killed. */
+  /** Drops the response to each write, as when the leader is killed. */
   const openNode: CliEnvironment['openNode'] = (target) => {
     const http = openHttpClient(target)
     return {
       request: async (request) => {
         const response = await http.request(request)
-        if (request.method !== 'POST' || failures === 2) return response
-        failures += 1
+        if (request.method !== 'POST') return response
         throw new JangadaError('JGD_OUTCOME_UNKNOWN', 'the leader went away')
       },
     }
@@ -178,20 +172,4 @@ t.test('a restart whose first request gets no response leaves the unit running',
   const restarted = await jangada('restart web', { openNode })
   t.match(restarted, { code: 1, err: /JGD_OUTCOME_UNKNOWN/ })
   t.equal((await node.ask('GET', '/v1/units/web.service')).value.desired, 'launched')
-
-  // If no request reaches the node, the command says how to start the unit later.
-  const openUnreachableNode: CliEnvironment['openNode'] = (target) => {
-    const http = openHttpClient(target)
-    return {
-      request: (request) => {
-        if (request.method !== 'POST') return http.request(request)
-        throw new JangadaError('JGD_UNREACHABLE', 'the node does not answer')
-      },
-    }
-  }
-  const lost = await jangada('restart web', { openNode: openUnreachableNode })
-  t.match(lost, {
-    code: 1,
-    err: /web\.service may be stopped, and was not started again: the node does not answer.*\nnext: .*jangada start web/,
-  })
 })

@@ -26,18 +26,19 @@ const graceOf = ({ timeout }: StopArguments) =>
   timeout === undefined ? {} : { stopGraceMs: timeout * 1000 }
 const namesOf = ({ services }: DeploymentResponse): string[] => services.map(({ name }) => name)
 
-/** The lines about containers on lost machines. Nothing can confirm that they stop. */
-async function lostContainerLines(
-  node: NodeClient,
+const unitsOnLostMachines = async (node: NodeClient): Promise<string[]> =>
+  (await node.listUnits()).units.flatMap(({ name, sub }) => (sub === 'lost' ? name : []))
+
+/** Reports those `lost` units that belong to the `services`. Nothing can confirm that they stop. */
+function reportLost(
+  { environment }: StopArguments,
   project: string,
   services: readonly string[],
-): Promise<string[]> {
-  const { units = [] } = (await node.listProjects({ name: project })).projects[0] ?? {}
-  return units
-    .filter(
-      ({ sub, service }) => sub === 'lost' && (services.length === 0 || services.includes(service)),
-    )
-    .map(({ name }) => `${containerName(project, name)}: stops when its machine is back`)
+  lost: readonly string[],
+): void {
+  for (const name of new Set(lost))
+    if (services.some((each) => name.replace(/(@.*)?\.service$/, '') === `${project}-${each}`))
+      environment.stderr(`${containerName(project, name)}: stops when its machine is back\n`)
 }
 
 export const down = defineCommand({
@@ -71,15 +72,17 @@ export const down = defineCommand({
     }
     const [node, project] = [openNode(args), await projectNameOf(args)]
     const hasRemovedOneOffs = await removeOrReportOneOffs(args, node, project)
-    const lost = await lostContainerLines(node, project, [])
+    // A unit on a machine that is already lost leaves the list as soon as it is deleted.
+    const lost = await unitsOnLostMachines(node)
     const response = await node.deleteProject(project, graceOf(args)).catch((error: unknown) => {
       // `compose run` works without a deployed project, so "not found" is fine if one-off containers were removed.
       if (hasRemovedOneOffs && isJangadaError(error, 'JGD_NOT_FOUND'))
         return { number: 0, services: [] }
       throw error
     })
-    args.environment.stderr(lost)
     if (args.wait && !(await waitUntilStopped(args, node, project, namesOf(response)))) return
+    if (args.wait) lost.push(...(await unitsOnLostMachines(node)))
+    reportLost(args, project, namesOf(response), lost)
     if (args.json) printJson(args.environment, response)
     else
       args.environment.stderr(
@@ -137,7 +140,7 @@ export async function stopServices(
 ): Promise<DeploymentResponse> {
   const response = await node.stopProject(project, { services: args.services, ...graceOf(args) })
   if (args.wait && (await waitUntilStopped(args, node, project, namesOf(response))))
-    args.environment.stderr(await lostContainerLines(node, project, args.services))
+    reportLost(args, project, namesOf(response), await unitsOnLostMachines(node))
   return response
 }
 

@@ -2,46 +2,36 @@
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
-import { JangadaError } from '../../../../src/base/errors.ts'
 import { oneOffDescription } from '../../../../src/core/compose/unit-file.ts'
 import { units } from '../../../../src/core/records/keyspace.ts'
 import { readLocalRecord } from '../../../../src/node/cluster-state/record-access.ts'
 import { openHttpClient } from '../../../../src/platform/http/client.ts'
 import type { CliEnvironment } from '../../../../src/tools/cli/environment.ts'
-import { startWithRetries } from '../../../../src/tools/cli/unit-changes/restart-units.ts'
 import { ids, machine } from '../../../node/api/fixture.ts'
-import { memoryBlobs } from '../../../node/jobs/memory-blobs.ts'
 import { db, setUpShop, web } from './shop.ts'
 
-t.test('"stop" stops the other containers if one was destroyed by hand', async (t) => {
-  const { write, compose, jangada } = await setUpShop(t)
+t.test('a container can be stopped by hand, but not destroyed or replaced', async (t) => {
+  const { node, write, compose, jangada } = await setUpShop(t)
   write(web, db)
   await compose('up')
-  await jangada('destroy shop-db@1')
-  t.match(await compose('stop'), { code: 0, err: 'web-1: stopped' })
+  t.has(await jangada('destroy shop-db@1'), { code: 1 })
+  const file = (await jangada('cat shop-db@1')).out.replace('db:1', 'db:patched')
+  const replaced = await node.ask('PUT', '/v1/units/shop-db@1.service', { file, replace: true })
+  t.equal(replaced.status, 409)
+  t.has(await jangada('stop shop-db@1'), { code: 0 })
+  t.match(await compose('stop'), { code: 0, err: 'web: stopped' })
 })
 
-t.test('"down" does not stop a dependent unit that was replaced by hand', async (t) => {
-  const { node, write, compose, jangada } = await setUpShop(t)
+t.test('"stop" stops waiting if another command starts the services again', async (t) => {
+  const { write, compose } = await setUpShop(t)
   write('web: {image: "web:1", depends_on: [db]}', db)
   await compose('up')
-  const file = (await jangada('cat shop-web@1')).out.replace('web:1', 'web:patched')
-  await node.ask('PUT', '/v1/units/shop-web@1.service', { file, replace: true })
-  t.match(await compose('down'), { code: 0 })
-  t.match((await jangada('unit-files --fields unit,dstate')).out, /shop-web@1\S* +launched/)
+  const start = beforeRequest('GET', '/v1/services', () => compose('start'))
+  const { code, err } = await compose('stop', start)
+  t.match({ code, err }, { code: 1, err: 'another command has started it again' })
+  t.notMatch(err, 'have not stopped yet')
+  t.match((await compose('ps')).out, /db-1 .*running/)
 })
-
-t.test(
-  '"stop" leaves the dependencies running if another command starts the service again',
-  async (t) => {
-    const { write, compose } = await setUpShop(t)
-    write('web: {image: "web:1", depends_on: [db]}', db)
-    await compose('up')
-    const start = beforeRequest('GET', '/v1/units', () => compose('start'))
-    t.match(await compose('stop', start), { code: 1, err: 'were not stopped: db' })
-    t.match((await compose('ps')).out, /db-1 .*running/)
-  },
-)
 
 t.test('"down" never deletes data', async (t) => {
   const { write, compose } = await setUpShop(t)
@@ -90,106 +80,43 @@ t.test('"down" removes nothing if an error makes the name of the project uncerta
   )
 })
 
-t.test('an interrupted restart still pauses between its attempts to start', async (t) => {
-  const pauses: unknown[] = []
-  const sleep: CliEnvironment['sleep'] = async (_, options) => void pauses.push(options)
-  const failing = () => Promise.reject(new JangadaError('JGD_UNREACHABLE', 'the node restarts'))
-  await t.rejects(startWithRetries({ sleep }, { what: 'shop', command: 'start' }, failing), {
-    message: /shop may be stopped/,
-  })
-  t.match(pauses, [{ ignoresInterrupt: true }])
-})
-
-t.test('"restart" starts the services again even if the node is briefly down', async (t) => {
-  const { node, write, compose, jangada } = await setUpShop(t)
-  write(web)
-  await compose('up')
-  const transact = node.store.transact.bind(node.store)
-  let writes = 0
-  node.store.transact = (transaction) =>
-    ++writes === 2
-      ? Promise.reject(new JangadaError('JGD_NO_QUORUM', 'no leader'))
-      : transact(transaction)
-  t.match(await compose('restart'), { code: 0 })
-  t.ok(writes > 2, 'the start was repeated')
-  t.match((await jangada('unit-files --fields dstate')).out, 'launched')
-})
-
-t.test('"restart" stops nothing if the cluster would refuse the start', async (t) => {
-  let hasBlobs = true
-  const replicate = async (): Promise<number> => {
-    if (hasBlobs) return 2
-    throw new JangadaError('JGD_NOT_FOUND', 'no member has the blob')
-  }
-  const { node, write, compose, jangada } = await setUpShop(t, undefined, {
-    blobs: { ...memoryBlobs(), exists: async () => true, replicate },
-  })
-  const desiredStates = async () => (await jangada('unit-files --fields dstate')).out
-  write(web, 'db: {image: "db:1", configs: [a]}', '\nconfigs: {a: {content: text}}')
-  await compose('up')
-  hasBlobs = false
-  t.match(await compose('restart'), { code: 1, err: /no member has the blob/ })
-  t.notMatch(await desiredStates(), 'loaded')
-
-  hasBlobs = true
-  const file = (await jangada('cat shop-db@1')).out.replace('db:1', 'db:patched')
-  await node.ask('PUT', '/v1/units/shop-db@1.service', { file, replace: true })
-  t.match(await compose('restart web'), { code: 1, err: /shop has not deployed its file/ })
-  t.notMatch(await desiredStates(), 'loaded')
-})
-
-/** Waits for the command's stop request. Then runs `other` once, just before the next `method` request to `url`. */
+/** Waits for the command's first POST. Then runs `other` once, just before the next `method` request to `url`. */
 function beforeRequest(
   method: string,
   url: string,
   other: () => Promise<unknown>,
 ): Partial<CliEnvironment> {
   let running: Promise<unknown> | undefined
-  let hasStopped = false
+  let hasPosted = false
   return {
     openNode: (target) => ({
       request: async (request) => {
-        if (hasStopped && request.method === method && request.path === url)
+        if (hasPosted && request.method === method && request.path.split('?')[0] === url)
           await (running ??= other())
-        hasStopped ||= request.path.endsWith('/state')
+        hasPosted ||= request.method === 'POST'
         return openHttpClient(target).request(request)
       },
     }),
   }
 }
 
-t.test('"restart" does not undo an "up" that comes between its stop and its start', async (t) => {
+t.test('"restart" does not undo an "up" that comes while it waits', async (t) => {
   const { write, compose, jangada } = await setUpShop(t)
   write(db)
   await compose('up')
   write(db.replace('db:1', 'db:2'))
-  const up = beforeRequest('PUT', '/v1/projects/shop', () => compose('up'))
+  const up = beforeRequest('GET', '/v1/projects', () => compose('up'))
   t.match(await compose('restart', up), { code: 0, out: /db-1 .*running/ })
   t.match((await jangada('cat shop-db@1')).out, 'db:2')
 })
-
-t.test(
-  '"restart" stops waiting for a service to stop if another command has started it',
-  async (t) => {
-    const { write, compose } = await setUpShop(t)
-    write(db)
-    await compose('up')
-    const start = beforeRequest('GET', '/v1/units', () => compose('start'))
-    const { code, out, err } = await compose('restart', start)
-    t.match({ code, out }, { code: 1, out: /db-1 .*running/ })
-    t.match(err, 'db-1: another command has started it again')
-    t.notMatch(err, 'have not stopped yet')
-  },
-)
 
 t.test('"restart" does not bring back a project that "down" has removed meanwhile', async (t) => {
   const { write, compose, jangada } = await setUpShop(t)
   write(db)
   await compose('up')
-  const down = beforeRequest('PUT', '/v1/projects/shop', () => compose('down'))
+  const down = beforeRequest('GET', '/v1/projects', () => compose('down'))
   const { code, err } = await compose('restart', down)
   t.match({ code, err }, { code: 1, err: /the project shop does not exist/ })
-  t.notMatch(err, 'when the cluster answers again')
   t.notMatch((await jangada('unit-files')).out, 'shop-db')
 })
 

@@ -23,11 +23,11 @@ t.test('"up" replaces only what has changed, and "rollback" undoes the change', 
   })
   write(web.replace('web:1', 'web:2'), db)
   const { err } = await compose('up')
-  t.match(err, 'web-1: replaced')
-  t.notMatch(err, 'db-1')
+  t.match(err, 'web: updated')
+  t.notMatch(err, 'db')
   t.match(await compose('rollback'), {
     code: 0,
-    err: /revision 2 to .* revision 1\nweb-1: replaced/,
+    err: /back to .* revision 1\nweb: updated/,
   })
   t.match((await jangada('cat shop-web@1')).out, 'web:1')
   t.match((await compose('ls')).out, /shop +3 .* n1 +running\(2\)/)
@@ -101,14 +101,14 @@ t.test('"up" does not wait for a container that an autoscaler has removed', asyn
   isUpdating = true
   write('db: {image: "db:2"}')
   const [up] = await Promise.all([compose('up'), replaced.promise.then(() => autoscaleDb(node, 1))])
-  t.match(up, { code: 0, err: /db-2: replaced/ })
+  t.match(up, { code: 0, err: /db: updated/ })
 })
 
 t.test('a later "up" keeps --spread; a conflict with another project is refused', async (t) => {
   const { write, compose } = await setUpShop(t)
   write(web)
   t.match(await compose('up --spread'), { code: 0, out: /\*:8080->80/ })
-  t.notMatch((await compose('up')).err, 'replaced')
+  t.notMatch((await compose('up')).err, /updated|restarted/)
   t.match(await compose('-p other up --spread'), {
     code: 1,
     err: /shop already publishes 8080\/tcp/,
@@ -166,8 +166,8 @@ t.test('"up --force-recreate" replaces a service that has not changed', async (t
   const { write, compose } = await setUpShop(t)
   write(db)
   await compose('up')
-  t.notMatch((await compose('up')).err, 'replaced')
-  t.match(await compose('up --force-recreate'), { code: 0, err: /db-1: replaced/ })
+  t.notMatch((await compose('up')).err, /updated|restarted/)
+  t.match(await compose('up --force-recreate'), { code: 0, err: /db: restarted/ })
 })
 
 const withLabel = (value: string): string => `\nnetworks: {default: {labels: {a: ${value}}}}`
@@ -176,7 +176,7 @@ t.test('"secret set" restarts only the services with that external secret or con
   const { write, compose, jangada } = await setUpShop(t)
   const set = async (name: string, value: string) =>
     (await jangada(`secret set ${name}`, { terminal: pipedTerminal(value) })).out
-  const replaced = async () => (await compose('up')).err.match(/\S+(?=: replaced)/g) ?? []
+  const replaced = async () => (await compose('up')).err.match(/\S+(?=: (?:updated|restarted))/g) ?? []
   write(
     'web: {image: "web:1", secrets: [key]}',
     'proxy: {image: "proxy:1", configs: [rules]}',
@@ -319,7 +319,7 @@ t.test('"up --no-deps" leaves the dependencies as they are', async (t) => {
   write(...both)
   await compose('up')
   write(...both.map((service) => service.replace(':1', ':2')))
-  t.same((await compose('up --no-deps web')).err.match(/\S+: replaced/g), ['web-1: replaced'])
+  t.same((await compose('up --no-deps web')).err.match(/\S+: updated/g), ['web: updated'])
 })
 
 t.test('"up --exit-code-from" returns the code of the service, and stops the others', async (t) => {
@@ -334,12 +334,12 @@ t.test('"up --exit-code-from" returns the code of the service, and stops the oth
   outcome = 'fails'
   t.match(
     await compose('up --exit-code-from tests'),
-    { code: 1, err: /tests-1 exited with code 1\n[^]*db-1: stopped/ },
+    { code: 1, err: /tests-1 exited with code 1\n[^]*db: stopped/ },
     'an earlier success does not count',
   )
   t.equal((await compose('ps --services')).out, '')
   outcome = 'ends'
-  t.match(await compose('up --abort-on-container-exit'), { code: 0, err: 'db-1: stopped' })
+  t.match(await compose('up --abort-on-container-exit'), { code: 0, err: 'db: stopped' })
   t.match(await compose('up --exit-code-from db'), { code: 1, err: 'db has not finished' })
 })
 
@@ -356,7 +356,7 @@ t.test('"up --exit-code-from" ignores a migration that exits, and stops on Ctrl-
       await new Promise(setImmediate)
     },
   })
-  t.match(result, { code: 130, err: 'tests-1: stopped' })
+  t.match(result, { code: 130, err: 'tests: stopped' })
   t.notMatch(result.err, 'exited with')
 })
 
@@ -370,12 +370,12 @@ t.test('"up --exit-code-from" leaves the dependencies of named services running'
   )
   await compose('up')
   const command = 'up --exit-code-from tests tests'
-  t.match(await compose(command), { code: 0, err: 'tests-1: stopped' })
+  t.match(await compose(command), { code: 0, err: 'tests: stopped' })
   t.equal((await compose('ps --services')).out, 'db\n')
   const restarting = { active: 'activating', sub: 'auto-restart' } as const
   node.store.put(putUnitState(node, 'shop-db@1.service', ids.n1, restarting))
   const { err } = await compose(`${command} --wait-timeout 1`)
-  t.notMatch(err, 'db-2: replaced', 'a restart of another replica is not an exit')
+  t.notMatch(err, 'db: restarted', 'a restart of another replica is not an exit')
 })
 
 t.test('"up --exit-code-from" reports an unplaced container only in its progress', async (t) => {
@@ -401,9 +401,9 @@ t.test('"up" obeys --no-recreate, --pull and --no-build', async (t) => {
   await compose('up')
   await compose('stop')
   write(web, db.replace('db:1', 'db:2'))
-  t.match((await compose('up --no-recreate')).err, /db-1: started\nweb-1: created/)
+  t.match((await compose('up --no-recreate')).err, /db: started\nweb: created/)
   await compose('up --pull always')
-  t.match((await compose('up --pull always db')).err, 'db-1: replaced', 'every "up" pulls')
+  t.match((await compose('up --pull always db')).err, 'db: restarted', 'every "up" pulls')
   t.match((await jangada('cat shop-db@1')).out, '--pull always')
   write('app: {image: "app:7", build: ./missing}')
   t.match(await compose('up --no-build'), { code: 0 })
@@ -426,7 +426,7 @@ t.test('"up" reports a crash loop even if every poll finds the container startin
     monotonicMs: () => restarts * 250,
   })
   t.equal(code, 1)
-  t.match(err, /db-1: restarting: .*\ndb-1 has failed: restarting: .*logs --previous/)
+  t.match(err, /db-1: restarting.*\ndb-1 has failed: it keeps restarting .*logs --previous/)
   t.match((await compose('ps --status restarting')).out, /db-1 .* restarting\n/)
 })
 
