@@ -71,7 +71,9 @@ export function* nextStep(input: StepInput): Generator<undefined, Step> {
   const counted = record?.kind === 'counted' ? record : undefined
   const isRequested = counted !== undefined && counted.request !== previous?.applied
   const stoppingDependent = isRequested ? findStopBlocker(input, counted, watch) : undefined
-  const request = isRequested && stoppingDependent === undefined ? counted : undefined
+  // A removal also stops a unit that a user has started again since.
+  const applies = isRequested || counted?.desired === 'removed'
+  const request = applies && stoppingDependent === undefined ? counted : undefined
   const created = counted === undefined ? [] : yield* createUnits(input, counted)
   const moves = chooseMoves({
     ...{ service, watch, replicas: counted?.desired === 'removed' ? [] : replicas },
@@ -119,15 +121,14 @@ function* changeUnits(
   const { service, replicas } = input
   const byUnit = Map.groupBy(replicas, ({ unit }) => unit.name)
   const [deleted, changed]: [UnitWrite[], UnitWrite[]] = [[], []]
-  // A deleted unit has no record that could hold a grace period. So a unit with one is stopped first.
-  const hasGrace = service.record?.kind === 'counted' && service.record.stopGraceMs !== undefined
   let isChanging = false
   for (const situation of service.units) {
     const { name, record: unit, copies, crash } = situation
     if (unit === undefined) continue
     const own = byUnit.get(name)
+    // A unit is stopped first. Once it is deleted, no record holds its grace period, or says whether it still runs.
     const isStopped = unit.desired !== 'launched' && !copies.some(mayRun)
-    if (own === undefined || (isRemoving && (!hasGrace || isStopped))) {
+    if (own === undefined || (isRemoving && isStopped)) {
       deleted.push({ name, record: undefined, forgetsCrashes: true })
       continue
     }

@@ -122,15 +122,15 @@ t.test('a container on a lost machine does not delay stopping its dependencies',
 })
 
 t.test('if a container does not stop in five minutes, its dependencies are stopped', async (t) => {
-  const web = { ...services.web, stop_grace_period: '1h' }
+  const web = { image, stop_grace_period: '1h', depends_on: ['db'] }
   const { cluster, compose, stopped } = await startShop(t, '--no-spread', { web })
   t.match(await compose('down --wait-timeout 3'), {
     code: 1,
     text: /not stopped yet, and the cluster goes on stopping them: .*web/,
   })
-  t.same(stopped, [])
+  t.same(stopped, ['api'])
   await cluster.runFor(305_000)
-  t.same(stopped.toSorted(), ['api', 'db'])
+  t.same(stopped, ['api', 'db'])
 })
 
 for (const mode of ['--no-spread', '--spread']) {
@@ -175,6 +175,13 @@ t.test('"down -t 0" ends a stop that is already waiting', async (t) => {
   await compose('stop --no-wait')
   await cluster.runFor(5000)
   t.has(await compose('down -t 0'), { code: 0 })
+  t.same(running(), [])
+})
+
+t.test('--timeout also applies to "down --no-wait"', async (t) => {
+  const { cluster, compose, running } = await startShop(t, '--no-spread', slowServices)
+  t.has(await compose('down -t 0 --no-wait'), { code: 0 })
+  await cluster.runFor(5000)
   t.same(running(), [])
 })
 
