@@ -164,10 +164,10 @@ t.test('--timeout does not apply to a later update', async (t) => {
 
 t.test('--timeout extends the grace period and the wait', async (t) => {
   const { cluster, compose, stopped } = await startShop(t)
-  await compose('stop -t 3600 --no-wait web')
+  t.has(await compose('stop -t 20 --wait-timeout 5 web'), { code: 0 })
+  await compose('stop -t 3600 --no-wait api')
   await cluster.runFor(20_000)
-  t.same(stopped, [])
-  t.has(await compose('stop -t 20 --wait-timeout 5 api'), { code: 0 })
+  t.same(stopped, ['web'])
 })
 
 t.test('"down -t 0" ends a stop that is already waiting', async (t) => {

@@ -39,7 +39,7 @@ export function startRolloutController({ store, context }: Node, signal: AbortSi
   return async (ms) => {
     nowMs += ms
     for (const timer of [...timers]) if (timer.atMs <= nowMs && timers.delete(timer)) timer.fire()
-    for (let quiet = 0; quiet < quietTurns; ) {
+    for (let quiet = 0; quiet < quietTurns;) {
       const before = store.store.revision
       await new Promise(setImmediate)
       quiet = store.store.revision === before ? quiet + 1 : 0

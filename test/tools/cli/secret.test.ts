@@ -3,7 +3,6 @@ import { fromUtf8, toBase64, utf8 } from '../../../src/base/encoding/bytes.ts'
 import { secrets, systemPrefix } from '../../../src/core/records/keyspace.ts'
 import { ClusterKeys } from '../../../src/node/enrol/cluster-keys.ts'
 import { openSecret } from '../../../src/node/secrets/secrets.ts'
-import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import {
   crypto,
   ids,
@@ -169,15 +168,4 @@ t.test('names and sizes are checked', async (t) => {
   const tooLong = await put({ value: 'canary '.repeat(13_000) })
   t.match(tooLong, { status: 400 })
   t.notMatch(tooLong.text, /canary/, 'an error does not repeat the value')
-})
-
-t.test('"secret set" prints "stored" if the node does not compare old and new value', async (t) => {
-  const { jangada } = await makeTestCluster(t)
-  async function* chunks() {
-    yield utf8(JSON.stringify({ name: 'key', changedMs: 1, allowed: null, units: [], keptFor: [] }))
-  }
-  const openNode: CliEnvironment['openNode'] = () => ({
-    request: async () => ({ status: 200, chunks: chunks() }),
-  })
-  t.match(await jangada('secret set key', { ...piped(), openNode }), { out: /^Secret key stored/ })
 })

@@ -176,7 +176,8 @@ t.test('"secret set" restarts only the services with that external secret or con
   const { write, compose, jangada } = await setUpShop(t)
   const set = async (name: string, value: string) =>
     (await jangada(`secret set ${name}`, { terminal: pipedTerminal(value) })).out
-  const replaced = async () => (await compose('up')).err.match(/\S+(?=: (?:updated|restarted))/g) ?? []
+  const replaced = async () =>
+    (await compose('up')).err.match(/\S+(?=: (?:updated|restarted))/g) ?? []
   write(
     'web: {image: "web:1", secrets: [key]}',
     'proxy: {image: "proxy:1", configs: [rules]}',
