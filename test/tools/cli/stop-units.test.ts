@@ -3,11 +3,10 @@
  * unknown.
  */
 import t, { type Test } from 'tap'
-import type { EventsResponse } from '../../../src/node/api/response-schemas.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { leavingUnits, placements, states } from '../../../src/core/records/keyspace.ts'
 import { ids, machine, placement, putUnitState, unitFile } from '../../node/api/fixture.ts'
-import { type TestCluster, makeTestCluster, simulateAgents } from './fixture.ts'
+import { type TestCluster, makeTestCluster, passTime, simulateAgents } from './fixture.ts'
 
 /**
  * A clock that advances only while a command sleeps. `onTick` runs after each sleep, and can change the cluster.
@@ -151,7 +150,7 @@ t.test(
 )
 
 t.test(
-  'a restart with --no-block still waits for each stop, and prints each unit once',
+  'a restart with --no-block finishes after the command, and prints each unit once',
   async (t) => {
     const { node, files, jangada } = await makeTestCluster(t)
     simulateAgents(t, node)
@@ -160,26 +159,23 @@ t.test(
     await jangada('start hello@{1..2}')
     const restarted = await jangada('restart hello@1 hello@2 --json')
     t.match(JSON.parse(restarted.out), { units: [{ active: 'active' }, { active: 'active' }] })
+    const hashes = () =>
+      Promise.all(
+        [1, 2].map(async (n) => (await node.ask('GET', `/v1/units/hello@${n}.service`)).value.hash),
+      )
+    const before = await hashes()
     const unawaited = await jangada('restart hello@1 hello@2 --no-block')
     t.equal(
       unawaited.out,
       'Desired state of hello@1.service is now launched\nDesired state of hello@2.service is now launched\n',
     )
-    const { events } = (await node.ask('GET', '/v1/events')).value as EventsResponse
-    t.same(
-      events.slice(-4).map(({ kind, unit }) => `${kind} ${unit}`),
-      [
-        'unit.loaded hello@1.service',
-        'unit.launched hello@1.service',
-        'unit.loaded hello@2.service',
-        'unit.launched hello@2.service',
-      ],
+    await passTime(node, 10_000)
+    const after = await hashes()
+    t.ok(
+      before.every((hash, at) => hash !== after[at]),
+      'both units have a new container',
     )
     t.match(await jangada('restart hello@.service'), { code: 1, err: /next: .*restart 'hello@\*/ })
-    t.match(
-      (await jangada('restart --help')).out,
-      /--no-block\s+waits\s+only\s+until\s+it\s+has\s+stopped/,
-    )
   },
 )
 
