@@ -104,6 +104,7 @@ t.test(
     )
     t.same(await newContainers(), [1, 2])
 
+    await passTime(node, 60_000)
     broken = 'hello@1.service'
     t.match(await jangada(['restart', 'hello@*']), {
       code: 1,
@@ -148,7 +149,7 @@ t.test(
     const sleep = async (): Promise<void> => stop.abort()
     t.match(await jangada('restart hello@1 hello@2 web', { signal: stop.signal, sleep }), {
       code: 130,
-      err: /interrupted[^]*not restarted: web\.service/,
+      err: /not restarted: web\.service/,
     })
     await passTime(node, 10_000)
     t.same(

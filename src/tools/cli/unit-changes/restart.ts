@@ -34,20 +34,18 @@ export const restart = defineCommand({
       let code = 0
       const json = args.json === true && isLast
       const changed = { done, failed: [], restarted: new Set(units) }
-      await finishChange(
-        { ...args, json, setExitCode: (each) => (code = each) },
-        node,
-        changed,
-        launchOutcome,
-      )
+      const reportRest = (): void => {
+        const rest = services.slice(at + 1).flat()
+        if (!isLast) environment.stderr(`not restarted: ${rest.join(', ')}\n`)
+      }
+      const waitArgs = { ...args, json, setExitCode: (each: number) => (code = each) }
+      // Ctrl-C also aborts the requests.
+      await finishChange(waitArgs, node, changed, launchOutcome).catch((error: unknown) => {
+        reportRest()
+        throw error
+      })
       if (code === 0 && (isLast || !environment.signal.aborted)) continue
-      if (!isLast)
-        environment.stderr(
-          `not restarted: ${services
-            .slice(at + 1)
-            .flat()
-            .join(', ')}\n`,
-        )
+      reportRest()
       return args.setExitCode(code || 1)
     }
   },
