@@ -1,5 +1,6 @@
+import { JangadaError } from '../../base/errors.ts'
 import { hasFixedPort } from './networks.ts'
-import { isSpreadFile } from './unit-file.ts'
+import { changesNetwork, isSpreadFile } from './unit-file.ts'
 
 /** If a project is not spread, all its containers run on one machine, so only one replica can publish a fixed port. */
 export const isLimitedToOneReplica = (service: {
@@ -34,3 +35,10 @@ export const keepAutoscaledReplicas = <Service extends ScaledService>(
       !isLimitedToOneReplica(service)
     return keepsCount ? { ...service, replicas } : service
   })
+
+/** Throws JGD_USAGE if canaries with the file `after` could not run beside the containers that keep `before`. */
+export function requireCanariesFit(service: string, before: string, after: string): void {
+  if (!changesNetwork(before, after) && isSpreadFile(before) === isSpreadFile(after)) return
+  const message = `the networks of ${service} change, so its containers cannot be updated separately`
+  throw new JangadaError('JGD_USAGE', message, { hint: 'leave out --canary' })
+}

@@ -191,7 +191,7 @@ await t.test('projects and builds', async (t) => {
     await api.call(id, { ...shop, body: { services: ['app'] } })
   await api.call('rollBackProject', { ...shop, body: { to: 1 } })
   await api.call('deleteProject', shop)
-  await callUntil('listServices', { query: { project: 'shop' } }, ({ services }) => !services[0])
+  await callUntil('listServices', { query: { project: 'shop' } }, (list) => !list.services[0])
 })
 
 await t.test('jobs', async (t) => {

@@ -7,8 +7,7 @@ import { sameJson } from '../../../base/encoding/same-json.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { requireUnitCount, serviceNameOf } from '../../../base/units/projects.ts'
 import { replicaNames, serviceOf } from '../../../base/units/services.ts'
-import { keepAutoscaledReplicas } from '../../../core/compose/replicas.ts'
-import { changesNetwork, isSpreadFile } from '../../../core/compose/unit-file.ts'
+import { keepAutoscaledReplicas, requireCanariesFit } from '../../../core/compose/replicas.ts'
 import { projects, services, serviceStatuses, units } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { DeployedService, ProjectEntry } from '../../../core/records/schemas/project.ts'
@@ -39,7 +38,6 @@ import {
 } from '../../cluster-state/record-access.ts'
 import { listUnits, rangeOfService } from '../../cluster-state/units.ts'
 import type { StoreContext } from '../context.ts'
-import { badRequest } from '../errors.ts'
 import type { Permissions } from '../permissions.ts'
 import { nextEntry, readOutcome, type Restoration } from '../services/history.ts'
 import { serviceRow } from '../services/rows.ts'
@@ -195,11 +193,7 @@ async function withCanaries(
   const others = existing.filter((unit) => !canaries.has(unit.name))
   const otherFile = mostCommon((others.length > 0 ? others : existing).map((unit) => unit.file))
   if (otherFile === undefined || revisionOf(otherFile) === revisionOf(file)) return spec
-  if (changesNetwork(otherFile, file) || isSpreadFile(otherFile) !== isSpreadFile(file))
-    throw badRequest(
-      `the networks of ${name} change, so its containers cannot be updated separately`,
-      'leave out --canary',
-    )
+  requireCanariesFit(name, otherFile, file)
   return { ...spec, canary: { replicas: count, otherFile } }
 }
 

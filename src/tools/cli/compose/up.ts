@@ -3,7 +3,7 @@ import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { requireUnitCount } from '../../../base/units/projects.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import { planProject } from '../../../core/compose/project.ts'
-import { keepAutoscaledReplicas } from '../../../core/compose/replicas.ts'
+import { keepAutoscaledReplicas, requireCanariesFit } from '../../../core/compose/replicas.ts'
 import { changesNetwork, isSpreadFile } from '../../../core/compose/unit-file.ts'
 import type {
   DeploymentResponse,
@@ -199,9 +199,12 @@ async function deployPlan(
   }
 }
 
-/** Applies the autoscalers and `--scale`. Throws JGD_USAGE, JGD_NOT_FOUND and JGD_TOO_MANY. */
+/** Applies the autoscalers and `--scale`, and checks `--canary`. Throws JGD_USAGE, JGD_NOT_FOUND and JGD_TOO_MANY. */
 function servicesToDeploy(
-  { scale = [] }: { readonly scale: string[] | undefined },
+  {
+    scale = [],
+    canary = Infinity,
+  }: { readonly scale: string[] | undefined; readonly canary: number | undefined },
   services: RevisionResponse['services'],
   current: RevisionResponse,
 ): RevisionResponse['services'] {
@@ -211,6 +214,11 @@ function servicesToDeploy(
     scale,
   )
   requireUnitCount(scaled)
+  for (const { name, file, replicas } of scaled) {
+    const old = current.services.find((each) => each.name === name)
+    if (old !== undefined && Number(replicas) > canary)
+      requireCanariesFit(name, old.canary?.otherFile ?? old.file, file)
+  }
   return scaled
 }
 

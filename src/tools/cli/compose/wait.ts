@@ -164,7 +164,9 @@ async function exitCodeOf(
   if (failed !== undefined) return giveUp(failed, 'has failed')
   const progressing = awaited.filter(({ phase }) => phase === 'progressing')
   // Another service may be about to free the capacity.
-  const mayFree = progressing.some(({ waitsFor }) => waitsFor?.kind !== 'dependency')
+  const mayFree = state.services.some(
+    ({ phase, waitsFor }) => phase === 'progressing' && waitsFor?.kind !== 'dependency',
+  )
   if (
     unplaced !== undefined &&
     !mayFree &&

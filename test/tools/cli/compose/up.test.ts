@@ -442,7 +442,7 @@ t.test('a command with a mistake in its options stores no secret', async (t) => 
     ['up --scale app', /expected SERVICE=NUMBER/],
     ['up --scale cache=2', /no service cache/],
     ['up --scale web=2', /cannot publish the same port/],
-    ['up --scale app=200', /at most 200 containers/],
+    ['up --scale app=5000', /at most 5000 containers/],
     ['job app --table - --range 1..2', /exclude each other/],
   ] as const) {
     t.match((await compose(line)).err, err, line)
