@@ -6,7 +6,7 @@ import type { HttpResponse } from '../../src/node/api/etcd/exchange.ts'
 import { Keys } from '../../src/node/api/etcd/v2/keys.ts'
 import type { NodeJson, V2Event } from '../../src/node/api/etcd/v2/nodes.ts'
 import type { KeysRequest } from '../../src/node/api/etcd/v2/request.ts'
-import type { StoreContext } from '../../src/node/api/context.ts'
+import type { StoreContext } from '../../src/node/cluster-state/record-access.ts'
 import type { Caller } from '../../src/node/api/route.ts'
 
 export interface V2Response extends Partial<V2Event> {

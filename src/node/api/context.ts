@@ -150,8 +150,3 @@ export interface ApiContext {
     name: string | undefined,
   ) => Promise<StoredImage>
 }
-
-/**
- * The part of the context that is needed to read records and build transactions. The leader's controllers have it too.
- */
-export type StoreContext = Pick<ApiContext, 'store' | 'clock' | 'entropy' | 'author'>

@@ -9,6 +9,8 @@ import type { TokenRecord } from '../../core/records/schemas/trust.ts'
 import type { ApiScope } from '../../core/trust/token-check.ts'
 import type { PeerIdentity } from '../../ports/network/streams.ts'
 import type { BodyOf, Responses } from './responses.ts'
+import { limitsOf } from '../../core/trust/token-limits.ts'
+import type { Permissions } from '../workloads/permissions.ts'
 
 export type ApiListener =
   /** 7380: plain HTTP, read-only, no credentials. */
@@ -74,6 +76,26 @@ export type Caller =
    * for a request that it forwards to a voter, which then authenticates the request.
    */
   | { readonly kind: 'anonymous' }
+
+export function permissionsOf(caller: Caller): Permissions {
+  if (caller.kind !== 'token' && caller.kind !== 'user') {
+    const isRoot = caller.kind === 'root'
+    return {
+      isPrivileged: isRoot,
+      mayUseHostUnits: isRoot,
+      limits: undefined,
+      hasOnlyMonitorScope: false,
+    }
+  }
+  const { scope, privileged, hostUnits } = caller.permissions
+  const mayUseHostUnits = scope === 'admin' || (scope === 'deploy' && hostUnits === true)
+  return {
+    isPrivileged: mayUseHostUnits || (scope === 'deploy' && privileged === true),
+    mayUseHostUnits,
+    limits: limitsOf(caller.permissions),
+    hasOnlyMonitorScope: scope === 'monitor',
+  }
+}
 
 /**
  * The permission that a route requires.

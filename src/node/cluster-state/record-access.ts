@@ -7,6 +7,8 @@ import type { Compare, Operation } from '../../core/store/types.ts'
 import type { Consistency, StoreAccess } from '../replica/store-access.ts'
 import { type Clock } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
+import type { Entropy } from '../../ports/entropy.ts'
+import type { Author } from '../../base/author.ts'
 
 export type RecordReader = Pick<StoreAccess, 'range'>
 export type RecordStore = Pick<StoreAccess, 'range' | 'transact'>
@@ -129,4 +131,12 @@ async function commitDecision<T>(
       hint: 'try again in a moment',
     },
   )
+}
+
+/** What is needed to read records and build transactions. The API's handlers and the leader's controllers have it. */
+export interface StoreContext {
+  readonly store: StoreAccess
+  readonly clock: Clock
+  readonly entropy: Entropy
+  readonly author?: () => Author | undefined
 }

@@ -1,7 +1,7 @@
 /** Runs the leader's rollout controller on the store of a test node. Nothing places or runs the units. */
 import { setImmediate } from 'node:timers/promises'
 import type { Test } from 'tap'
-import { decideAutomaticRollback } from '../../../src/node/api/services/automatic-rollback.ts'
+import { decideAutomaticRollback } from '../../../src/node/workloads/automatic-rollback.ts'
 import { ClusterModel } from '../../../src/node/cluster-state/cluster-model.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
 import { RolloutController } from '../../../src/node/leader/rollout/rollout.ts'

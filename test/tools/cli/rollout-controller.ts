@@ -1,6 +1,6 @@
 /** Runs the leader's real rollout controller on the store of a test node. Its time passes only while a command sleeps. */
 import type { Node } from '../../node/api/fixture.ts'
-import { decideAutomaticRollback } from '../../../src/node/api/services/automatic-rollback.ts'
+import { decideAutomaticRollback } from '../../../src/node/workloads/automatic-rollback.ts'
 import { ClusterModel } from '../../../src/node/cluster-state/cluster-model.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
 import { RolloutController } from '../../../src/node/leader/rollout/rollout.ts'

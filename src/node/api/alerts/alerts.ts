@@ -11,8 +11,8 @@ import {
 import { listAll, listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { ApiContext } from '../context.ts'
-import { readUnitVisibility, type Permissions, permissionsOf } from '../permissions.ts'
-import { type Route, route } from '../route.ts'
+import { readUnitVisibility, type Permissions } from '../../workloads/permissions.ts'
+import { permissionsOf, type Route, route } from '../route.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import {

@@ -18,9 +18,9 @@ import { readCa } from '../../enrol/ca.ts'
 import { urlRowName, urlValueAt } from '../../metrics/url-values.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { type Permissions, permissionsOf, storablePermissions } from '../permissions.ts'
-import { type Route, route } from '../route.ts'
-import { requireName } from '../units/decisions.ts'
+import { type Permissions, storablePermissions } from '../../workloads/permissions.ts'
+import { permissionsOf, type Route, route } from '../route.ts'
+import { requireName } from '../../workloads/units/decisions.ts'
 import {
   type AutoscalerDryRun,
   autoscalerNameSchema,
@@ -32,7 +32,7 @@ import {
 } from './response-schemas.ts'
 import { urlReading } from './loop.ts'
 import { sealUrl } from './sealed-url.ts'
-import { readScaleTarget, requireProjectAccess, usageGoals } from './target.ts'
+import { readScaleTarget, requireProjectAccess, usageGoals } from '../../workloads/scale-target.ts'
 
 /** The default wait before scaling down. Kubernetes has the same default. */
 const defaultDownWindowMs = 300_000

@@ -6,10 +6,8 @@ import { machines, placements, states } from '../../../core/records/keyspace.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { listAll } from '../../cluster-state/follow.ts'
-import { readLocalRecord } from '../../cluster-state/record-access.ts'
+import { readLocalRecord, type StoreContext, timeSlicedReader } from '../../cluster-state/record-access.ts'
 import type { LatestUsage } from '../../metrics/history-keeper.ts'
-import type { StoreContext } from '../context.ts'
-import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 
 /**
  * After three steps (sampling intervals) of the metrics history, a container's CPU rate no longer includes its startup.

@@ -17,10 +17,10 @@ import { putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from '../../leader/context.ts'
 import type { HistoryKeeper } from '../../metrics/history-keeper.ts'
-import { restorePermissions } from '../permissions.ts'
+import { restorePermissions } from '../../workloads/permissions.ts'
 import type { AutoscalerRound } from './response-schemas.ts'
 import { type RunningStates, sampleOf, WarmUp } from './instances.ts'
-import { readScaleTarget, type ScaleTarget, usageGoals } from './target.ts'
+import { readScaleTarget, type ScaleTarget, usageGoals } from '../../workloads/scale-target.ts'
 
 /** A problem is reported only after this long, to ignore short gaps in the data after a unit start or an election. */
 const reportAfterMs = 120_000

@@ -3,8 +3,7 @@ import * as Type from 'typebox'
 import { openLogs } from '../../logs/log-reader.ts'
 import type { LogRecord } from '../../logs/log-records.ts'
 import type { ApiContext } from '../context.ts'
-import { permissionsOf } from '../permissions.ts'
-import { type Route, route } from '../route.ts'
+import { permissionsOf, type Route, route } from '../route.ts'
 import { toLogQuery } from '../units/logs.ts'
 
 export const plainLogsRoute = (context: ApiContext): Route =>

@@ -19,7 +19,8 @@ import { readCluster, readClusterWithFiles } from '../../cluster-state/cluster-r
 import { commitAndAwaitApplied, type Decision } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { ApiContext } from '../context.ts'
-import { type Permissions, permissionsOf, visibleTo } from '../permissions.ts'
+import { type Permissions, visibleTo } from '../../workloads/permissions.ts'
+import { permissionsOf, type ApiRequest, type Route, route } from '../route.ts'
 import { type FleetCurrentState, fleetCurrentStateOf } from '../rows.ts'
 import {
   decideDesired,
@@ -27,9 +28,8 @@ import {
   decideNew,
   findUnit,
   hasContent,
-} from '../units/decisions.ts'
+} from '../../workloads/units/decisions.ts'
 import { findNameError } from './names.ts'
-import { type ApiRequest, type Route, route } from '../route.ts'
 import { bodyValidatorFor } from '../validator.ts'
 import { pageOf, pageQuery } from './pages.ts'
 import { FleetError, fleetJson, readUnitName, readJson } from './replies.ts'

@@ -10,7 +10,7 @@ import {
   authorizeSubmit,
   requireFileSubmitterMaySubmit,
   type Permissions,
-} from '../permissions.ts'
+} from '../../workloads/permissions.ts'
 
 /** Throws JGD_FORBIDDEN if `hasJobAccess` returns false. */
 export function requireJobAccess(

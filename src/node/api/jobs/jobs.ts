@@ -14,8 +14,8 @@ import {
 import { TableQuota } from '../../jobs/table-quota.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { type Permissions, permissionsOf } from '../permissions.ts'
-import { type Route, route } from '../route.ts'
+import type { Permissions } from '../../workloads/permissions.ts'
+import { permissionsOf, type Route, route } from '../route.ts'
 import { requireMayRerun } from './access.ts'
 import {
   jobResponseSchema,

@@ -24,8 +24,8 @@ import {
   requireFileSubmitterMaySubmit,
   restorePermissions,
   type Permissions,
-} from '../permissions.ts'
-import { findUnit, unitFileError, requireName, requireSecretAccess } from '../units/decisions.ts'
+} from '../../workloads/permissions.ts'
+import { findUnit, unitFileError, requireName, requireSecretAccess } from '../../workloads/units/decisions.ts'
 import { requireJobAccess, tableOwnerOf } from './access.ts'
 import { type JobSettings, jobSettingsSchema, type NewJob } from './response-schemas.ts'
 

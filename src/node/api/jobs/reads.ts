@@ -8,7 +8,7 @@ import { readLocalRecord, type RecordReader } from '../../cluster-state/record-a
 import { findJob, type FoundJob, type JobAndStatus } from '../../jobs/decisions.ts'
 import type { Listing } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
-import { hasJobAccess, type Permissions } from '../permissions.ts'
+import { hasJobAccess, type Permissions } from '../../workloads/permissions.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import { requireJobAccess } from './access.ts'

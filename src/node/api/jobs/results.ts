@@ -17,8 +17,7 @@ import type { ApiContext } from '../context.ts'
 import { codedError } from '../errors.ts'
 import { requireBlobStore } from '../projects/blobs.ts'
 import { jsonLines } from '../responses.ts'
-import { permissionsOf } from '../permissions.ts'
-import { type Route, route } from '../route.ts'
+import { permissionsOf, type Route, route } from '../route.ts'
 import {
   jobAttemptsResponseSchema,
   jobInterruptionsSchema,

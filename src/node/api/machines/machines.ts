@@ -17,10 +17,10 @@ import {
 import type { ApiContext } from '../context.ts'
 import { decideLabels, labelNameMax, labelValueMax } from './labels.ts'
 import { findMachine, findByIdOrName } from './find-machine.ts'
-import { type Permissions, permissionsOf, visibleTo } from '../permissions.ts'
+import { type Permissions, visibleTo } from '../../workloads/permissions.ts'
+import { permissionsOf, type Route, route } from '../route.ts'
 import { machineDetails, stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
-import { type Route, route } from '../route.ts'
 import {
   admissionResponseSchema,
   labelsResponseSchema,

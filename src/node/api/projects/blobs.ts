@@ -8,8 +8,7 @@ import type { BuildRequest } from '../../blobs/builds.ts'
 import { auditOutcome } from '../audited.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { permissionsOf } from '../permissions.ts'
-import { type ApiRequest, type Route, route, asByteStream } from '../route.ts'
+import { permissionsOf, type ApiRequest, type Route, route, asByteStream } from '../route.ts'
 import { readUpload } from '../upload.ts'
 import {
   blobExistsSchema,

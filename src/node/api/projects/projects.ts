@@ -21,22 +21,12 @@ import { saveSecret } from '../../secrets/secrets.ts'
 import type { UnitRow } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { type Permissions, permissionsOf } from '../permissions.ts'
-import { type Route, route } from '../route.ts'
+import type { Permissions } from '../../workloads/permissions.ts'
+import { permissionsOf, type Route, route } from '../route.ts'
 import { stalenessOf, unitRows } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
-import {
-  type DeploymentResponse,
-  deploymentResponseSchema,
-  type DeploymentWarning,
-  type ProjectRow,
-  type ProjectsResponse,
-  projectsResponseSchema,
-  projectSecretSchema,
-  type RevisionResponse,
-  revisionResponseSchema,
-  serviceSchema,
-} from './response-schemas.ts'
+import type { DeploymentResponse, DeploymentWarning } from '../../workloads/types.ts'
+import { deploymentResponseSchema, type ProjectRow, type ProjectsResponse, projectsResponseSchema, projectSecretSchema, type RevisionResponse, revisionResponseSchema, serviceSchema } from './response-schemas.ts'
 import { requireBlobStore } from './blobs.ts'
 import {
   decideDeployment,
@@ -46,14 +36,14 @@ import {
   referencedBlobsAndSecrets,
   type Request,
   targetsOf,
-} from './deployment.ts'
-import { findAutoscaled, readProject, readSpecs, unknownProjectError } from './project-state.ts'
-import { decideSecretRemoval } from './secrets.ts'
-import { readOutcome } from '../services/history.ts'
+} from '../../workloads/projects/deployment.ts'
+import { findAutoscaled, readProject, readSpecs, unknownProjectError } from '../../workloads/projects/project-state.ts'
+import { decideSecretRemoval } from '../../workloads/projects/secrets.ts'
+import { readOutcome } from '../../workloads/history.ts'
 import { rollbackRequestSchema, type ServiceRow } from '../services/response-schemas.ts'
 import { historyRow, readServiceRows } from '../services/rows.ts'
 import { byInstance, serviceOf } from '../../../base/units/services.ts'
-import { parseServiceFiles, type ServiceFile } from './service-files.ts'
+import { parseServiceFiles, type ServiceFile } from '../../workloads/projects/service-files.ts'
 
 const serviceNames = (description: string) =>
   Type.Array(Type.String({ maxLength: 128 }), { maxItems: projectServicesMax, description })

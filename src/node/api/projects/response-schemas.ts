@@ -92,7 +92,6 @@ const serviceChangeSchema = namedSchema('ServiceChange', 'What a request has ask
     '`started`: the service was not ready, and its file is the same.',
   ),
 })
-export type ServiceChange = Shape<typeof serviceChangeSchema>
 
 const deploymentWarningSchema = namedSchema(
   'DeploymentWarning',
@@ -105,7 +104,6 @@ const deploymentWarningSchema = namedSchema(
     reason: string('What happens, and why.'),
   },
 )
-export type DeploymentWarning = Shape<typeof deploymentWarningSchema>
 
 export const deploymentResponseSchema = namedSchema('DeploymentResponse', 'A changed project.', {
   number: integer('The number of the current revision; 0 after the project was removed.'),

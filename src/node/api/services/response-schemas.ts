@@ -95,4 +95,3 @@ export const rollbackResponseSchema = namedSchema('RollbackResponse', 'The resul
   units: list(unitChangeResponseSchema, 'The units that get the file, each in its turn.'),
   otherInstances: integer('The number of instances that keep a different file.'),
 })
-export type RollbackResponse = Shape<typeof rollbackResponseSchema>

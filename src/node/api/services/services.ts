@@ -2,16 +2,16 @@
 import * as Type from 'typebox'
 import type { ParsedUnitName } from '../../../core/units/types.ts'
 import { putEvent } from '../../cluster-state/events.ts'
-import { commitAndAwaitApplied, timeSlicedReader } from '../../cluster-state/record-access.ts'
+import { commitAndAwaitApplied, timeSlicedReader, type StoreContext } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { listUnits } from '../../cluster-state/units.ts'
-import type { ApiContext, StoreContext } from '../context.ts'
-import { hasAccess, type Permissions, permissionsOf, readUnitVisibility } from '../permissions.ts'
-import { type Route, route } from '../route.ts'
+import type { ApiContext } from '../context.ts'
+import { hasAccess, type Permissions, readUnitVisibility } from '../../workloads/permissions.ts'
+import { permissionsOf, type Route, route } from '../route.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
-import { requireName } from '../units/decisions.ts'
-import { readOutcome } from './history.ts'
+import { requireName } from '../../workloads/units/decisions.ts'
+import { readOutcome } from '../../workloads/history.ts'
 import {
   type HistoryRow,
   rollbackRequestSchema,
@@ -21,7 +21,7 @@ import {
   type UnitRevisionsResponse,
   unitRevisionsResponseSchema,
 } from './response-schemas.ts'
-import { decideRollback, requireHistory } from './rollback.ts'
+import { decideRollback, requireHistory } from '../../workloads/units/rollback.ts'
 import { historyRow, readServiceRows } from './rows.ts'
 
 export const serviceRoutes = (context: ApiContext): Route[] => [

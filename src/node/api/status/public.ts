@@ -13,8 +13,8 @@ import {
   statusReportSchema,
 } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
-import { type ApiListener, type ApiReply, type ApiRequest, type Route, route } from '../route.ts'
-import { type Permissions, permissionsOf, visibleTo } from '../permissions.ts'
+import { type ApiListener, type ApiReply, type ApiRequest, type Route, route, permissionsOf } from '../route.ts'
+import { type Permissions, visibleTo } from '../../workloads/permissions.ts'
 import { type StatusSnapshot, StatusSource, readMemberView } from './status.ts'
 import { StatusText } from './status-text.ts'
 import { plainText } from '../responses.ts'

@@ -16,11 +16,11 @@ import type { ApiContext } from '../context.ts'
 import { ExecEvents } from './exec-events.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import { resumeStream } from './resume-stream.ts'
-import { requireAccess, requireMayExec, permissionsOf, visibleTo } from '../permissions.ts'
+import { requireAccess, requireMayExec, visibleTo } from '../../workloads/permissions.ts'
+import { permissionsOf, type ApiReply, type ApiRequest, type Route, route, asByteStream } from '../route.ts'
 import { requireUnit } from './units.ts'
 import * as Type from 'typebox'
 import { badRequest } from '../errors.ts'
-import { type ApiReply, type ApiRequest, type Route, route, asByteStream } from '../route.ts'
 import { bytes } from '../responses.ts'
 
 /**

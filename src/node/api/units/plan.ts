@@ -44,17 +44,10 @@ import {
   requireName,
   submitterOfCopy,
   missingTemplateError,
-} from './decisions.ts'
-import { RequestBudget } from './request-budget.ts'
-import {
-  requireAccess,
-  authorizeSubmit,
-  requireFileSubmitterMaySubmit,
-  type Permissions,
-  permissionsOf,
-  visibleTo,
-} from '../permissions.ts'
-import { type Caller, type Route, route } from '../route.ts'
+} from '../../workloads/units/decisions.ts'
+import { RequestBudget } from '../../workloads/units/request-budget.ts'
+import { requireAccess, authorizeSubmit, requireFileSubmitterMaySubmit, type Permissions, visibleTo } from '../../workloads/permissions.ts'
+import { permissionsOf, type Caller, type Route, route } from '../route.ts'
 
 const unitsMax = 1000
 /**

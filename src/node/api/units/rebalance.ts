@@ -24,10 +24,10 @@ import {
 import type { ApiContext } from '../context.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
-import { requireAccess, type Permissions, permissionsOf, visibleTo } from '../permissions.ts'
+import { requireAccess, type Permissions, visibleTo } from '../../workloads/permissions.ts'
+import { permissionsOf, type Route, route } from '../route.ts'
 import { requireUnit } from './units.ts'
 import * as Type from 'typebox'
-import { type Route, route } from '../route.ts'
 
 const movesDefault = 100
 const movesMax = 1000

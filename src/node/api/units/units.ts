@@ -27,16 +27,11 @@ import {
   whyResponseSchema,
 } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
-import {
-  requireAccess,
-  type Permissions,
-  permissionsOf,
-  visibleTo,
-  type VisibleRecords,
-} from '../permissions.ts'
+import { requireAccess, type Permissions, visibleTo, type VisibleRecords } from '../../workloads/permissions.ts'
+import { permissionsOf, type Route, route } from '../route.ts'
 import { isTemplate, monitorUnitRow, fleetCurrentStateOf, stalenessOf, unitRows } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
-import { type Route, route } from '../route.ts'
+import { templateCannotRunError, unknownUnitError } from '../../workloads/units/decisions.ts'
 
 const filteredRead = { method: 'GET', access: 'read', allowsLimitedTokens: true } as const
 
@@ -122,16 +117,6 @@ export function requireUnit(records: ClusterRecords, name: string): UnitRecord {
   if (unit !== undefined) return unit
   throw unknownUnitError(name)
 }
-
-export const unknownUnitError = (name: string): JangadaError =>
-  new JangadaError('JGD_UNIT_UNKNOWN', `unit ${name} does not exist`, {
-    hint: 'to list the units: jangada unit-files; to submit its file: jangada submit FILE',
-  })
-
-export const templateCannotRunError = (name: string): JangadaError =>
-  new JangadaError('JGD_UNIT_IS_TEMPLATE', `${name} is a template, and a template cannot run`, {
-    hint: `name instances: jangada start ${name.replace(/@\.(\w+)$/, '@{1..3}.$1').replace(/\.service$/, '')}`,
-  })
 
 function unitResponse(records: ClusterRecords, listing: Listing, name: string): UnitResponse {
   const { file, hash, desired, submittedMs } = requireUnit(records, name)

@@ -13,11 +13,11 @@ import {
   usageResponseSchema,
   type UsageRow,
 } from '../operation-response-schemas.ts'
-import { type Permissions, permissionsOf, visibleTo } from '../permissions.ts'
+import { type Permissions, visibleTo } from '../../workloads/permissions.ts'
+import { permissionsOf, type Route, route } from '../route.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import * as Type from 'typebox'
-import { type Route, route } from '../route.ts'
 
 const usageQuery = Type.Object({
   machine: Type.Optional(Type.String({ description: 'Only this machine: its name or id.' })),

@@ -18,11 +18,11 @@ import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { type VolumeRow, type VolumesResponse, volumesResponseSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { findByIdOrName } from '../machines/find-machine.ts'
-import { permissionsOf, visibleTo } from '../permissions.ts'
+import { permissionsOf, type Route, route } from '../route.ts'
+import { visibleTo } from '../../workloads/permissions.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import * as Type from 'typebox'
-import { type Route, route } from '../route.ts'
 import { volumesForgottenSchema } from '../operation-response-schemas.ts'
 
 const forgetQuery = Type.Object({

@@ -5,30 +5,15 @@ import { stopGraceMsMax } from '../../../base/units/projects.ts'
 import type { DesiredState, UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { parseContainerUnit } from '../../../core/units/container-unit.ts'
 import { unitTextBytesMax } from '../../../core/units/syntax/options.ts'
-import type { ParsedUnitName } from '../../../core/units/types.ts'
 import { commitAndAwaitApplied, type Decision } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import { type UnitChangeResponse, unitChangeResponseSchema } from '../response-schemas.ts'
+import type { UnitChangeResponse } from '../../workloads/types.ts'
+import { unitChangeResponseSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { type Permissions, permissionsOf, requireAccess } from '../permissions.ts'
-import { type Route, route } from '../route.ts'
-import {
-  decideDesired,
-  decideDestroy,
-  decideNew,
-  decideRestart,
-  findUnit,
-  otherContentError,
-  hasContent,
-  hashOf,
-  missingReplacementError,
-  requireName,
-  sourceOfTemplate,
-  type UnitFileSource,
-  readTemplate,
-} from './decisions.ts'
-import { unknownUnitError } from './units.ts'
+import { permissionsOf, type Route, route } from '../route.ts'
+import { requireAccess } from '../../workloads/permissions.ts'
+import { decideDesired, decideDestroy, decideRestart, decideSubmit, findUnit, requireName, unknownUnitError } from '../../workloads/units/decisions.ts'
 import { listNames } from '../../../base/text/text.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 
@@ -53,7 +38,6 @@ const submitSchema = Type.Object({
     }),
   ),
 })
-type Submit = Type.Static<typeof submitSchema>
 const stateSchema = Type.Object({
   desired: desiredSchema,
   stopGraceMs: Type.Optional(
@@ -192,40 +176,3 @@ async function handOverBlobs(context: ApiContext, name: string, file: string): P
   }
 }
 
-async function decideSubmit(
-  context: ApiContext,
-  permissions: Permissions,
-  name: ParsedUnitName,
-  submit: Submit,
-): Promise<Decision<UnitChangeResponse>> {
-  const found = await findUnit(context, permissions, name)
-  if (submit.file === undefined && found !== undefined && submit.replace !== true) {
-    return decideDesired(context, name, found, submit.desired ?? found.value.desired)
-  }
-  const source = await sourceOf(context, permissions, name, submit.file, found !== undefined)
-  if (found === undefined) {
-    return decideNew(context, permissions, name, undefined, source, submit.desired ?? 'inactive')
-  }
-  const hash = hashOf(name.name, source)
-  const desired = submit.desired ?? found.value.desired
-  if (hasContent(found.value, hash)) return decideDesired(context, name, found, desired)
-  if (submit.replace !== true) throw otherContentError(name.name, found.value.hash, hash)
-  return decideNew(context, permissions, name, found, source, desired)
-}
-
-/** The given file, or the template's file. Throws when there is neither. */
-async function sourceOf(
-  context: ApiContext,
-  permissions: Permissions,
-  name: ParsedUnitName,
-  text: string | undefined,
-  exists: boolean,
-): Promise<UnitFileSource> {
-  if (text !== undefined) return { text, fileName: name.name }
-  try {
-    return sourceOfTemplate(await readTemplate(context, permissions, name))
-  } catch (error) {
-    const isMissing = exists && isJangadaError(error, 'JGD_UNIT_UNKNOWN')
-    throw isMissing ? missingReplacementError(name) : error
-  }
-}

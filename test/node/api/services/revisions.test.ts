@@ -2,7 +2,7 @@
 import t from 'tap'
 import { serviceOf } from '../../../../src/base/units/services.ts'
 import { revisions, services, units } from '../../../../src/core/records/keyspace.ts'
-import { decideAutomaticRollback } from '../../../../src/node/api/services/automatic-rollback.ts'
+import { decideAutomaticRollback } from '../../../../src/node/workloads/automatic-rollback.ts'
 import { readEvents } from '../../../../src/node/cluster-state/events.ts'
 import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
 import { readRecord } from '../../../../src/node/cluster-state/record-access.ts'

@@ -11,7 +11,7 @@ import {
   readClusterWithFiles,
 } from '../../../cluster-state/cluster-records.ts'
 import { unitFileOf } from '../../../cluster-state/unit-files.ts'
-import type { StoreContext } from '../../context.ts'
+import type { StoreContext } from '../../../cluster-state/record-access.ts'
 import { statesOf } from '../../fleet/states.ts'
 import type { Caller } from '../../route.ts'
 import { isTemplate, fleetCurrentStateOf } from '../../rows.ts'

@@ -2,7 +2,7 @@
 import { isJangadaError, type JangadaError } from '../../../../base/errors.ts'
 import type { Revision } from '../../../../base/ids.ts'
 import { TimeSlices } from '../../../../ports/time-slices.ts'
-import type { StoreContext } from '../../context.ts'
+import { type StoreContext, timeSlicedReader } from '../../../cluster-state/record-access.ts'
 import type { AuthorizedRequest, HttpResponse } from '../exchange.ts'
 import { timeoutError, V2Error } from './errors.ts'
 import { isInFleetView, readFleetView } from './fleet-view.ts'
@@ -11,7 +11,6 @@ import { type KeysRequest, parseKeysRequest } from './request.ts'
 import { Tree } from './tree.ts'
 import { firstRevisionOfWait, Waits } from './wait.ts'
 import { type Outcome, Writer } from './writer.ts'
-import { timeSlicedReader } from '../../../cluster-state/record-access.ts'
 
 export class Keys {
   readonly #context: StoreContext

@@ -12,7 +12,7 @@ import {
 } from '../../../../core/records/etcd-v2-keys.ts'
 import type { EventBatch, StoreEvent } from '../../../../core/store/types.ts'
 import { TimeSlices } from '../../../../ports/time-slices.ts'
-import type { StoreContext } from '../../context.ts'
+import type { StoreContext } from '../../../cluster-state/record-access.ts'
 import { keyOfEvent } from '../../kv/watch-output.ts'
 import { V2Error } from './errors.ts'
 import {

@@ -2,21 +2,20 @@
  * `UpdateFailureAction=rollback`: undoes the entry of the history that has brought a failed revision. The rollback has the
  * permissions of the caller who added that entry. A rollback of this kind is never rolled back itself.
  */
-import { describeError } from '../../../base/errors.ts'
-import { cutText } from '../../../base/text/text.ts'
-import { serviceNameOf } from '../../../base/units/projects.ts'
-import { textMax } from '../../../core/records/fields.ts'
-import { projects, services } from '../../../core/records/keyspace.ts'
-import type { ProjectEntry } from '../../../core/records/schemas/project.ts'
-import type { HistoryEntry, NamedService } from '../../../core/records/schemas/service.ts'
-import type { UpdateFailure } from '../../../core/rollout/next-step.ts'
-import { type NewEvent, putEvent } from '../../cluster-state/events.ts'
-import { type Decision, readLocalRecord } from '../../cluster-state/record-access.ts'
-import type { StoreContext } from '../context.ts'
-import { type Permissions, restorePermissions } from '../permissions.ts'
-import { decideProjectRollback } from '../projects/deployment.ts'
-import { requireName } from '../units/decisions.ts'
-import { decideRollback, isRollbackRefusal } from './rollback.ts'
+import { describeError } from '../../base/errors.ts'
+import { cutText } from '../../base/text/text.ts'
+import { serviceNameOf } from '../../base/units/projects.ts'
+import { textMax } from '../../core/records/fields.ts'
+import { projects, services } from '../../core/records/keyspace.ts'
+import type { ProjectEntry } from '../../core/records/schemas/project.ts'
+import type { HistoryEntry, NamedService } from '../../core/records/schemas/service.ts'
+import type { UpdateFailure } from '../../core/rollout/next-step.ts'
+import { type NewEvent, putEvent } from '../cluster-state/events.ts'
+import { type Decision, readLocalRecord, type StoreContext } from '../cluster-state/record-access.ts'
+import { type Permissions, restorePermissions } from './permissions.ts'
+import { decideProjectRollback } from './projects/deployment.ts'
+import { requireName } from './units/decisions.ts'
+import { decideRollback, isRollbackRefusal } from './units/rollback.ts'
 
 type Request = {
   readonly to: number

@@ -3,15 +3,9 @@ import { jobs, projects, schedules, secrets } from '../../../core/records/keyspa
 import { maxOperationsPerTransaction } from '../../../core/store/types.ts'
 import { serviceOf } from '../../../base/units/services.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import {
-  type Decision,
-  readRecord,
-  timeSlicedReader,
-  unchanged,
-} from '../../cluster-state/record-access.ts'
+import { type Decision, readRecord, timeSlicedReader, unchanged, type StoreContext } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { listUnits } from '../../cluster-state/units.ts'
-import type { StoreContext } from '../context.ts'
 
 /**
  * The project's secrets that are not in `kept`, and that no job, schedule or unit uses. The units of the services

@@ -26,7 +26,7 @@ import {
   snapshotOf,
 } from '../../cluster-state/cluster-records.ts'
 import { movesInTurn, unitFileOf } from '../../cluster-state/unit-files.ts'
-import type { StoreContext } from '../context.ts'
+import type { StoreContext } from '../../cluster-state/record-access.ts'
 import { type Permissions, visibleTo } from '../permissions.ts'
 import { findBlockedUpdates } from '../../../core/rollout/blocked-updates.ts'
 

@@ -7,7 +7,7 @@ import { parseContainerUnit } from '../../../core/units/container-unit.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import type { StoreContext } from '../context.ts'
+import type { StoreContext } from '../../cluster-state/record-access.ts'
 import { firstUnitOf, type ServiceFile, versionsOf } from './service-files.ts'
 import { readSpecs } from './project-state.ts'
 

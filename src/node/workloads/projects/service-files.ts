@@ -5,11 +5,11 @@ import { unitHash } from '../../../core/units/syntax/options.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
-import { badRequest } from '../errors.ts'
+import { JangadaError } from '../../../base/errors.ts'
 import { describeHostUnit } from '../permissions.ts'
 import { parseNewFile } from '../units/decisions.ts'
 import { RequestBudget } from '../units/request-budget.ts'
-import { type ServiceSpec } from './response-schemas.ts'
+import type { ServiceSpec } from '../types.ts'
 
 /** One version of a service (a service with canaries has two), parsed under the name of its first unit. */
 export interface ServiceFile extends ParsedFile {
@@ -36,7 +36,7 @@ export async function parseServiceFiles(
 ): Promise<readonly ServiceFile[]> {
   requireUnitCount(services)
   if (new Set(services.map(({ name }) => name)).size < services.length) {
-    throw badRequest('two services have the same name')
+    throw new JangadaError('JGD_BAD_REQUEST', 'two services have the same name')
   }
   const budget = new RequestBudget('project', 'split the project, or use fewer replicas')
   const slices = new TimeSlices(clock)
@@ -48,7 +48,7 @@ export async function parseServiceFiles(
     budget.spendText(file, copies)
     const { spec, options } = parseNewFile(unit, { text: file, fileName: unit })
     if (spec.runsAs !== 'container')
-      throw badRequest(`a project has only containers, but ${describeHostUnit(spec, unit)}`)
+      throw new JangadaError('JGD_BAD_REQUEST', `a project has only containers, but ${describeHostUnit(spec, unit)}`)
     budget.spendParsed(spec.needs, spec.placement, copies)
     files.push({ revision: unitHash(options), service, spec, options })
     if (slices.isSliceOver) await slices.yieldToEventLoop()

@@ -4,13 +4,12 @@ import type { CountedService } from '../../../core/records/schemas/service.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { pointerTo, versionOfReplica, withPointer } from '../../../core/rollout/pointer.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
-import { timeSlicedReader } from '../../cluster-state/record-access.ts'
+import { timeSlicedReader, type StoreContext } from '../../cluster-state/record-access.ts'
 import { listUnits } from '../../cluster-state/units.ts'
-import type { StoreContext } from '../context.ts'
 import type { Permissions } from '../permissions.ts'
-import type { Restoration } from '../services/history.ts'
+import type { Restoration } from '../history.ts'
 import { findUpdateProblems, mayInterrupt, updateRefusal } from '../units/update-check.ts'
-import type { DeploymentWarning, ServiceChange, ServiceSpec } from './response-schemas.ts'
+import type { DeploymentWarning, ServiceChange, ServiceSpec } from '../types.ts'
 
 /** `record` is undefined if the service stays as it was `found`. */
 interface ServiceAfter extends ServiceChange {

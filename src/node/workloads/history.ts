@@ -1,20 +1,19 @@
 /** The history of a template or a single unit. An instance has none of its own. */
-import { revisions, services, serviceStatuses } from '../../../core/records/keyspace.ts'
-import type { Stored } from '../../../core/records/record.ts'
+import { revisions, services, serviceStatuses } from '../../core/records/keyspace.ts'
+import type { Stored } from '../../core/records/record.ts'
 import {
   type HistoryEntry,
   historyLength,
   type NamedService,
   type Outcome,
-} from '../../../core/records/schemas/service.ts'
-import type { UnitRecord, Version } from '../../../core/records/schemas/unit.ts'
-import { mostCommon, outcomeOf, withEntry } from '../../../core/rollout/history.ts'
-import type { RolloutRules } from '../../../core/rollout/types.ts'
-import type { Operation } from '../../../core/store/types.ts'
-import { readLocalRecord, timeSlicedReader } from '../../cluster-state/record-access.ts'
-import { listUnits } from '../../cluster-state/units.ts'
-import type { StoreContext } from '../context.ts'
-import { hasAccess, type Permissions, storablePermissions } from '../permissions.ts'
+} from '../../core/records/schemas/service.ts'
+import type { UnitRecord, Version } from '../../core/records/schemas/unit.ts'
+import { mostCommon, outcomeOf, withEntry } from '../../core/rollout/history.ts'
+import type { RolloutRules } from '../../core/rollout/types.ts'
+import type { Operation } from '../../core/store/types.ts'
+import { readLocalRecord, timeSlicedReader, type StoreContext } from '../cluster-state/record-access.ts'
+import { listUnits } from '../cluster-state/units.ts'
+import { hasAccess, type Permissions, storablePermissions } from './permissions.ts'
 
 export type NamedEntry = NamedService['history'][number]
 

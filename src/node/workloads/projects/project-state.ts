@@ -12,7 +12,7 @@ import {
   type RecordReader,
 } from '../../cluster-state/record-access.ts'
 import { readFile } from '../../cluster-state/units.ts'
-import type { ServiceSpec } from './response-schemas.ts'
+import type { ServiceSpec } from '../types.ts'
 
 export interface ProjectState {
   readonly stored: Stored<ProjectRecord> | undefined

@@ -30,17 +30,10 @@ import { parseOptions, unitHash } from '../../../core/units/syntax/options.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { type NewEvent, putEvent } from '../../cluster-state/events.ts'
 import { listAll } from '../../cluster-state/follow.ts'
-import {
-  type Decision,
-  readLocalRecord,
-  timeSlicedReader,
-  unchanged,
-} from '../../cluster-state/record-access.ts'
+import { type Decision, readLocalRecord, timeSlicedReader, unchanged, type StoreContext } from '../../cluster-state/record-access.ts'
 import { listUnits, rangeOfService } from '../../cluster-state/units.ts'
-import type { StoreContext } from '../context.ts'
 import type { Permissions } from '../permissions.ts'
-import { nextEntry, readOutcome, type Restoration } from '../services/history.ts'
-import { serviceRow } from '../services/rows.ts'
+import { nextEntry, readOutcome, type Restoration } from '../history.ts'
 import { checkFile, putRevision, requireName } from '../units/decisions.ts'
 import { requireNoClash } from './clashes.ts'
 import { checkInterruptions } from './interruptions.ts'
@@ -52,7 +45,7 @@ import {
   readSpecs,
   unknownProjectError,
 } from './project-state.ts'
-import type { DeploymentResponse, ServiceChange, ServiceSpec } from './response-schemas.ts'
+import type { DeploymentResponse, ServiceChange, ServiceSpec } from '../types.ts'
 import { findUnusedSecrets, withDeletions } from './secrets.ts'
 import { parseServiceFiles, type ServiceFile } from './service-files.ts'
 
@@ -274,14 +267,10 @@ async function isReady(
 ): Promise<boolean> {
   if (found?.value.desired !== 'launched') return false
   const { name, replicas } = found.value
-  const { phase, counts } = serviceRow(
-    name,
-    found,
-    (await readLocalRecord(store, serviceStatuses, name))?.value,
-  )
-  return (
-    replicas === 0 || (phase === 'ready' && (replicas === 'global' || counts.wanted === replicas))
-  )
+  if (replicas === 0) return true
+  const status = (await readLocalRecord(store, serviceStatuses, name))?.value
+  if (status?.observed !== found.modRevision || status.phase !== 'ready') return false
+  return replicas === 'global' || status.counts.wanted === replicas
 }
 
 /** Rejects with JGD_UNIT_EXISTS if another project, a template or a unit has the name of the service. */

@@ -35,10 +35,9 @@ import type {
 import { parseUnit } from '../../../core/units/unit.ts'
 import { destroyOperations } from '../../cluster-state/destroy-unit.ts'
 import { putEvent } from '../../cluster-state/events.ts'
-import { type Decision, readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
+import { type Decision, readLocalRecord, unchanged, type StoreContext } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import type { UnitChangeResponse } from '../response-schemas.ts'
-import type { StoreContext } from '../context.ts'
+import type { UnitChangeResponse } from '../types.ts'
 import {
   describeHostUnit,
   requireAccess,
@@ -48,14 +47,13 @@ import {
   type Permissions,
   storablePermissions,
 } from '../permissions.ts'
-import { templateCannotRunError, unknownUnitError } from './units.ts'
 import { readUnit } from '../../cluster-state/units.ts'
 import { serviceOf } from '../../../base/units/services.ts'
 import { type NamedService } from '../../../core/records/schemas/service.ts'
 import { pointerTo, withPointer } from '../../../core/rollout/pointer.ts'
 import { firstTurn } from '../../../core/rollout/turns.ts'
 import { type RolloutRules } from '../../../core/rollout/types.ts'
-import { putEntry, type Restoration } from '../services/history.ts'
+import { putEntry, type Restoration } from '../history.ts'
 import { requireStartFirstHolds } from './update-check.ts'
 
 type UnitDecision = Decision<UnitChangeResponse>
@@ -102,6 +100,16 @@ export async function readTemplate(
   if (template !== undefined) return template.value
   throw missingTemplateError(name)
 }
+
+export const unknownUnitError = (name: string): JangadaError =>
+  new JangadaError('JGD_UNIT_UNKNOWN', `unit ${name} does not exist`, {
+    hint: 'to list the units: jangada unit-files; to submit its file: jangada submit FILE',
+  })
+
+export const templateCannotRunError = (name: string): JangadaError =>
+  new JangadaError('JGD_UNIT_IS_TEMPLATE', `${name} is a template, and a template cannot run`, {
+    hint: `name instances: jangada start ${name.replace(/@\.(\w+)$/, '@{1..3}.$1').replace(/\.service$/, '')}`,
+  })
 
 /** The error for when neither the unit nor its template exists. */
 export const missingTemplateError = ({ name, templateName }: ParsedUnitName): JangadaError =>
@@ -328,6 +336,44 @@ export async function decideNew(
       ...(waits ? [] : [forgetCrashes(name)]),
       putEvent(context, { kind: `unit.${verb}`, severity: 'info', message, unit: name }),
     ],
+  }
+}
+
+export async function decideSubmit(
+  context: StoreContext,
+  permissions: Permissions,
+  name: ParsedUnitName,
+  submit: { readonly file?: string; readonly desired?: DesiredState; readonly replace?: boolean },
+): Promise<UnitDecision> {
+  const found = await findUnit(context, permissions, name)
+  if (submit.file === undefined && found !== undefined && submit.replace !== true) {
+    return decideDesired(context, name, found, submit.desired ?? found.value.desired)
+  }
+  const source = await sourceOf(context, permissions, name, submit.file, found !== undefined)
+  if (found === undefined) {
+    return decideNew(context, permissions, name, undefined, source, submit.desired ?? 'inactive')
+  }
+  const hash = hashOf(name.name, source)
+  const desired = submit.desired ?? found.value.desired
+  if (hasContent(found.value, hash)) return decideDesired(context, name, found, desired)
+  if (submit.replace !== true) throw otherContentError(name.name, found.value.hash, hash)
+  return decideNew(context, permissions, name, found, source, desired)
+}
+
+/** The given file, or the template's file. Throws when there is neither. */
+async function sourceOf(
+  context: StoreContext,
+  permissions: Permissions,
+  name: ParsedUnitName,
+  text: string | undefined,
+  exists: boolean,
+): Promise<UnitFileSource> {
+  if (text !== undefined) return { text, fileName: name.name }
+  try {
+    return sourceOfTemplate(await readTemplate(context, permissions, name))
+  } catch (error) {
+    const isMissing = exists && isJangadaError(error, 'JGD_UNIT_UNKNOWN')
+    throw isMissing ? missingReplacementError(name) : error
   }
 }
 

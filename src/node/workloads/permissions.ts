@@ -7,17 +7,7 @@ import type { CallerPermissions } from '../../core/records/schemas/autoscale.ts'
 import type { JobRecord } from '../../core/records/schemas/job.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { UnitRecord } from '../../core/records/schemas/unit.ts'
-import {
-  coversMachine,
-  allowsUnit,
-  coversResourceName,
-  findLimitProblem,
-  type LimitProblem,
-  limitsOf,
-  noAccessProblem,
-  staysOnMachines,
-  type TokenLimits,
-} from '../../core/trust/token-limits.ts'
+import { coversMachine, allowsUnit, coversResourceName, findLimitProblem, type LimitProblem, noAccessProblem, staysOnMachines, type TokenLimits } from '../../core/trust/token-limits.ts'
 import { parseUnitName } from '../../core/units/names.ts'
 import {
   namedNetworks,
@@ -32,8 +22,6 @@ import { parseUnit } from '../../core/units/unit.ts'
 import type { ClusterRecords } from '../cluster-state/cluster-records.ts'
 import { type RecordReader } from '../cluster-state/record-access.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
-import type { PublicEvent } from './response-schemas.ts'
-import type { Caller } from './route.ts'
 import { readUnit } from '../cluster-state/units.ts'
 
 export interface Permissions {
@@ -51,26 +39,6 @@ export interface Permissions {
    * file or the output of a container.
    */
   readonly hasOnlyMonitorScope: boolean
-}
-
-export function permissionsOf(caller: Caller): Permissions {
-  if (caller.kind !== 'token' && caller.kind !== 'user') {
-    const isRoot = caller.kind === 'root'
-    return {
-      isPrivileged: isRoot,
-      mayUseHostUnits: isRoot,
-      limits: undefined,
-      hasOnlyMonitorScope: false,
-    }
-  }
-  const { scope, privileged, hostUnits } = caller.permissions
-  const mayUseHostUnits = scope === 'admin' || (scope === 'deploy' && hostUnits === true)
-  return {
-    isPrivileged: mayUseHostUnits || (scope === 'deploy' && privileged === true),
-    mayUseHostUnits,
-    limits: limitsOf(caller.permissions),
-    hasOnlyMonitorScope: scope === 'monitor',
-  }
 }
 
 export function storablePermissions({
@@ -255,6 +223,11 @@ export function requireMayExec(permissions: Permissions, { name, file }: UnitRec
 const describeSetting = (fileName: string, { line, setting, effect }: PrivilegedSetting): string =>
   `${fileName}${line === 0 ? '' : `:${line}`}: ${setting} ${effect}`
 
+interface EventText {
+  readonly unit: string
+  readonly message: string
+}
+
 /** The records of the cluster as the caller of a request may see them. */
 export interface VisibleRecords {
   /** Responses are built from these records. */
@@ -265,7 +238,7 @@ export interface VisibleRecords {
   /** Replaces the names of units that the caller may not see. */
   readonly redactOthers: (text: string) => string
   /** Returns the events that the caller may see. */
-  readonly visibleEvents: (events: readonly PublicEvent[]) => readonly PublicEvent[]
+  readonly visibleEvents: <E extends EventText>(events: readonly E[]) => readonly E[]
 }
 
 type UnitVisibility = Pick<VisibleRecords, 'isVisible' | 'redactOthers' | 'visibleEvents'>
@@ -310,7 +283,7 @@ function visibilityOf(limits: TokenLimits, units: ReadonlyMap<string, UnitRecord
   }
   const redactOthers = (text: string): string =>
     text.replace(unitNamePattern, (name) => (isVisible(name) ? name : 'another unit'))
-  const visibleEvents = (events: readonly PublicEvent[]): readonly PublicEvent[] =>
+  const visibleEvents = <E extends EventText>(events: readonly E[]): readonly E[] =>
     events
       .filter(({ unit }) => unit !== '' && isVisible(unit))
       .map((event) => ({ ...event, message: redactOthers(event.message) }))
@@ -334,11 +307,11 @@ export async function readUnitVisibility(
 }
 
 /** The events that the caller may see, without the names of units that the caller may not see. */
-export async function readVisibleEvents(
+export async function readVisibleEvents<E extends EventText>(
   store: RecordReader,
   permissions: Permissions,
-  events: readonly PublicEvent[],
-): Promise<readonly PublicEvent[]> {
+  events: readonly E[],
+): Promise<readonly E[]> {
   if (permissions.limits === undefined) return events
   const names = events.flatMap(({ unit, message }) => [
     unit,
