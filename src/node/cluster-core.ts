@@ -41,18 +41,13 @@ import { follow, listAll } from './cluster-state/follow.ts'
 import { decideAndCommit } from './cluster-state/record-access.ts'
 import { RecordView } from './cluster-state/record-view.ts'
 import { parseUnitFilesAhead } from './cluster-state/unit-files.ts'
-import type { JobBlobs } from './jobs/context.ts'
-import { Jobs, type JobsOptions } from './jobs/jobs.ts'
-import { ScheduleController } from './schedules/controller.ts'
-import type { ControllerContext, LeaderTerm } from './leader/context.ts'
+import type { JobBlobs } from './leader/jobs/context.ts'
+import { Jobs, type JobsOptions } from './leader/jobs/jobs.ts'
 import { type QuorumReport, quorumReportSchema } from './leader/voters/quorum-report.ts'
-import type { MemberClocks } from './leader/member-clocks.ts'
-import { LeaderControllers } from './leader/leader-controllers.ts'
+import { LeaderControllers, type LeaderControllersOptions } from './leader/leader-controllers.ts'
 import type { EnrolContext } from './enrol/context.ts'
-import { Autoscaling, type AutoscalingOptions } from './api/autoscalers/autoscaling.ts'
+import { Autoscaling, type AutoscalingOptions } from './leader/autoscalers/autoscaling.ts'
 import { forwardMethod } from './api/forward.ts'
-import { decideAutomaticRollback } from './workloads/automatic-rollback.ts'
-import { requireInstanceAllowed } from './api/jobs/access.ts'
 import { writePeers } from './enrol/identity-files.ts'
 import { ListedKeys } from './enrol/listed-keys.ts'
 import type { Peer } from './enrol/messages.ts'
@@ -60,7 +55,6 @@ import { RefusalLog } from './enrol/refusals.ts'
 import { encryptSecretsAgain } from './enrol/rotate-ca.ts'
 import { ClusterKeys, sealKeysForNewVoter } from './enrol/cluster-keys.ts'
 import { restrictWorkers } from './enrol/worker-calls.ts'
-import { PowerController, type PowerControllerOptions } from './power/power-controller.ts'
 import { type KnownMember, toKnownMember } from './replica/member-directory.ts'
 import { noQuorumError } from './replica/errors.ts'
 import { transferLeadership } from './replica/member/leadership-transfer.ts'
@@ -163,7 +157,7 @@ export interface ClusterCoreOptions extends Pick<
   /** The port of this node's web pages, to which notifications link. */
   readonly webPort: number
   /** The calls that the leader uses to switch machines on and off. */
-  readonly power: Pick<PowerControllerOptions, 'machinePower' | 'sendWakeOnLanFrom'>
+  readonly power: LeaderControllersOptions['power']
   /** Handlers for additional calls from other machines. */
   readonly methods: readonly CallMethods[]
   /**
@@ -236,7 +230,12 @@ export class ClusterCore {
     const clusterKeys = new ClusterKeys({ machineId: ownMachineId, key, store: this.store, crypto })
     this.alerting = this.#createAlerting(clusterKeys)
     const leaderMachine = (): Promise<string> => this.leaderMachine()
-    this.jobs = new Jobs({ ...options, leaderMachine, connections })
+    this.jobs = new Jobs({
+      ...{ ...options, leaderMachine, connections },
+      machine: (id) => this.machine(id),
+      machines: () => this.machineRecords,
+      memberMachines: () => this.#memberMachines(),
+    })
     this.autoscaling = new Autoscaling({ ...options, clusterKeys, connections, leaderMachine })
     const methods = this.#allMethods()
     this.connections = this.#createConnections(methods)
@@ -714,41 +713,15 @@ export class ClusterCore {
       peerPort: listen.port,
       featureLevel: this.#options.featureLevel ?? binaryFeatureLevel,
       sealKeysForNewVoter: (machine) => this.#sealKeysForNewVoter(machine),
-      rollBack: decideAutomaticRollback,
-      startAutoscalers: (...args) => this.autoscaling.lead(...args),
-      startAlerts: (...args) => void this.alerting.lead(...args),
-      startJobs: (...args) => this.#startJobs(...args),
-      mayMoveInstance: (...args) => this.jobs.mayMove(...args),
-      createPowerController: (context, leaderTerm, placement) =>
-        new PowerController({
-          ...this.#options.power,
-          context,
-          leaderTerm,
-          placement,
-          jobs: this.jobs,
-        }).afterPlan,
-      startSchedules: (...args) => new ScheduleController(...args),
+      autoscaling: this.autoscaling,
+      jobs: this.jobs,
+      send: this.alerting.send,
+      power: this.#options.power,
       machineId: this.#options.machineId,
       memberMachines: () => this.#memberMachines(),
       encryptSecretsAgain: () => encryptSecretsAgain(this.enrol),
       upgradeMachine: (machine, request) => this.#upgradeMachine(machine, request),
       sendImageRequest: (machine, request) => this.#sendImageRequest(machine, request),
-    })
-  }
-
-  #startJobs(context: ControllerContext, leaderTerm: LeaderTerm, memberClocks: MemberClocks): void {
-    const isReady = (machine?: MachineRecord): boolean => machine?.status === 'ready'
-    const { blobs, crypto, machineId: ownMachineId } = this.#options
-    this.jobs.lead({
-      ...{ ...context, leaderTerm, memberClocks, blobs, crypto, machineId: ownMachineId },
-      machine: (id) => this.machine(id),
-      machines: () => this.machineRecords,
-      schedulableCpuCount: () =>
-        this.machineRecords
-          .filter((machine) => isReady(machine) && machine.drain === undefined)
-          .reduce((sum, { cpus }) => sum + cpus, 0),
-      readyMembers: () => this.#memberMachines().filter((id) => isReady(this.machine(id))).length,
-      authorizeSubmit: requireInstanceAllowed,
     })
   }
 

@@ -1,16 +1,10 @@
-/** Connects the parts of alerting on one node: the leader's controllers, the quorum watch, and test messages. */
+/** Connects the parts of alerting on every node: the quorum watch, and test messages. `leader/alerts` has the rest. */
 import * as Type from 'typebox'
 import { alertOf } from '../../core/alerts/evaluate.ts'
-import { sleep } from '../../ports/clock.ts'
 import { type SendResult, sendTimeoutMs } from '../../ports/network/notifier.ts'
-import type { ControllerContext, LeaderTerm } from '../leader/context.ts'
-import type { AlertSources } from '../leader/leader-controllers.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallMethods } from '../wire/calls.ts'
 import type { Forwarder } from '../wire/forwarder.ts'
-import { AlertController, evaluateEveryMs } from './alert-controller.ts'
-import { Deliveries } from './deliveries.ts'
-import { FactSource } from './facts.ts'
 import { type QuorumWatchOptions, watchQuorum } from './quorum-watch.ts'
 import { requireReceiver } from './receivers.ts'
 import { createSender, newNotification, type Send, type SenderOptions } from './send.ts'
@@ -36,32 +30,15 @@ export interface AlertingOptions extends SenderOptions, Omit<QuorumWatchOptions,
 
 export class Alerting {
   readonly #options: AlertingOptions
-  readonly #send: Send
+  readonly send: Send
 
   constructor(options: AlertingOptions) {
     this.#options = options
-    this.#send = createSender(options)
+    this.send = createSender(options)
   }
 
   start(): void {
-    void watchQuorum({ ...this.#options, send: this.#send })
-  }
-
-  /** Runs the leader's part until the term ends. Never rejects. */
-  async lead(
-    context: ControllerContext,
-    leaderTerm: LeaderTerm,
-    sources: AlertSources,
-  ): Promise<void> {
-    void new Deliveries(context, leaderTerm, this.#send)
-    // Wait first: the alert controller reads the states of all units, which must not slow down the first scheduling
-    // rounds of a new leader.
-    await sleep(context.clock, evaluateEveryMs, leaderTerm.signal)
-    await new AlertController(
-      context,
-      leaderTerm,
-      new FactSource(context, leaderTerm, sources),
-    ).run()
+    void watchQuorum({ ...this.#options, send: this.send })
   }
 
   /**
@@ -88,12 +65,12 @@ export class Alerting {
     }
     const alert = alertOf({ name: 'JangadaTest', severity: 'warning' }, problem, clock.wallMs())
     const content = { rule: alert.rule, title: alert.summary, alerts: [alert] }
-    const result = await this.#send(
+    const result = await this.send(
       receiver,
       newNotification(this.#options, { ...content, status: 'firing' }),
     )
     if (result.kind !== 'accepted') return result
     // Without the resolution, a receiver that tracks incidents would keep the test incident open.
-    return this.#send(receiver, newNotification(this.#options, { ...content, status: 'resolved' }))
+    return this.send(receiver, newNotification(this.#options, { ...content, status: 'resolved' }))
   }
 }

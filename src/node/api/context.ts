@@ -33,7 +33,7 @@ import type { UserCertificateRequest } from '../enrol/users.ts'
 import type { LogAccess } from '../logs/messages.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import type { SecretComparison } from '../secrets/secrets.ts'
-import type { LeaderAutoscalers } from './autoscalers/leader-calls.ts'
+import type { LeaderAutoscalers } from '../leader/autoscalers/leader-calls.ts'
 import type { Renderer } from './dashboard/views.ts'
 import type { Forwarder } from './route.ts'
 

@@ -2,18 +2,18 @@
  * Converts between the instances of a job and the records of their units. A job has a table of parameters, and each
  * instance runs one or more rows of that table.
  */
-import { describeError } from '../../base/errors.ts'
+import { describeError, JangadaError } from '../../base/errors.ts'
 import type { JobInstance } from '../../base/units/jobs.ts'
-import type { JobRecord, JobSpec } from '../../core/records/schemas/job.ts'
+import type { JobPermissions, JobRecord, JobSpec } from '../../core/records/schemas/job.ts'
 import { units } from '../../core/records/keyspace.ts'
 import { prefixEnd } from '../../core/records/record.ts'
 import type { UnitRecord } from '../../core/records/schemas/unit.ts'
+import type { ParsedFile } from '../../core/units/privileged-settings.ts'
 import { instanceFile } from '../../core/units/sections/job-instance.ts'
 import { parseOptions, unitHash } from '../../core/units/syntax/options.ts'
 import { parseUnit } from '../../core/units/unit.ts'
 import type { KeyRange } from '../cluster-state/follow.ts'
-import type { JobsContext } from './context.ts'
-import type { Instance } from './instances.ts'
+import { authorizeSubmit, requireFileSubmitterMaySubmit } from '../workloads/permissions.ts'
 
 /** The keys of all units whose names begin with `JOB@`. */
 export function instanceRange(job: string): KeyRange {
@@ -36,8 +36,10 @@ export function unitOf(
   { spec, permissions }: Pick<JobRecord, 'spec' | 'permissions'>,
   name: string,
   instance: JobInstance,
-  state: Pick<UnitRecord, 'desired' | 'submittedMs'> &
-    Partial<Pick<Instance, 'excludedMachines' | 'failedOn'>>,
+  state: Pick<UnitRecord, 'desired' | 'submittedMs'> & {
+    readonly excludedMachines?: readonly string[]
+    readonly failedOn?: UnitRecord['failedOn']
+  },
 ): UnitRecord {
   const file = instanceFile(spec.file, instance)
   const hash = unitHash(parseOptions(file).options)
@@ -55,7 +57,6 @@ export function unitOf(
  * instance is checked like a file that the job's owner has submitted.
  */
 export function findUnitProblem(
-  { authorizeSubmit }: Pick<JobsContext, 'authorizeSubmit'>,
   { permissions }: JobRecord,
   { name, file }: UnitRecord,
 ): string | undefined {
@@ -67,9 +68,35 @@ export function findUnitProblem(
   if (spec.runsAs === 'host')
     return `a job runs only containers, but ${spec.whyNotContainer.reason}`
   try {
-    authorizeSubmit(permissions, { spec, options })
+    requireInstanceAllowed(permissions, { spec, options })
     return undefined
   } catch (error) {
     return describeError(error)
   }
+}
+
+/**
+ * Throws JGD_FORBIDDEN unless both the job's owner and the submitter of the job's file may submit this instance, which
+ * has the values of its row.
+ */
+export function requireInstanceAllowed(owner: JobPermissions, parsed: ParsedFile): void {
+  const { isPrivileged, limits, submitterLimits, secrets } = owner
+  const { name, secrets: used } = parsed.spec
+  authorizeSubmit(
+    { isPrivileged, limits, mayUseHostUnits: false, hasOnlyMonitorScope: false },
+    parsed,
+    name,
+  )
+  const submitter = submitterLimits && {
+    isPrivileged,
+    mayUseHostUnits: false,
+    limits: submitterLimits,
+  }
+  requireFileSubmitterMaySubmit(submitter, parsed, name)
+  const forbiddenSecret = limits && used.find((each) => secrets?.includes(each) !== true)
+  if (forbiddenSecret === undefined) return
+  throw new JangadaError(
+    'JGD_FORBIDDEN',
+    `${name} may not use the secret ${forbiddenSecret}: with a limited token, each row may use only the secrets of the first row`,
+  )
 }

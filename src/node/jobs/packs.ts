@@ -14,7 +14,8 @@ import type { Clock } from '../../ports/clock.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
-import type { JobBlobs, JobsContext } from './context.ts'
+import type { Crypto } from '../../ports/crypto.ts'
+import type { Blobs } from '../blobs/blobs.ts'
 import type { FoundJob } from './decisions.ts'
 import { readBlob } from './tables.ts'
 
@@ -31,8 +32,8 @@ export const encodeResults = (results: readonly RowResult[]): Uint8Array =>
   concat(results.map((result) => packr.pack(result)))
 
 export interface PackSource {
-  readonly blobs: Pick<JobBlobs, 'read'>
-  readonly crypto: JobsContext['crypto']
+  readonly blobs: Pick<Blobs, 'read'>
+  readonly crypto: Pick<Crypto, 'hmacSha256' | 'aes256Ctr'>
 }
 
 export async function readPack(

@@ -14,7 +14,7 @@ import {
 } from '../../core/jobs/table.ts'
 import type { JobSpec, StoredTable } from '../../core/records/schemas/job.ts'
 import { limitSize } from '../blobs/blobs.ts'
-import type { JobBlobs } from './context.ts'
+import type { Blobs } from '../blobs/blobs.ts'
 
 /**
  * No valid block is larger. Reads need this limit because a client may pass any blob as a block, even a container
@@ -28,7 +28,7 @@ const blobBytesMax = 2 ** 20
 export const copyTimeoutMs = 5000
 
 /** Stores `bytes` on this node, and resolves with their digest. */
-export function receiveBytes(blobs: Pick<JobBlobs, 'receive'>, bytes: Uint8Array): Promise<string> {
+export function receiveBytes(blobs: Pick<Blobs, 'receive'>, bytes: Uint8Array): Promise<string> {
   async function* chunks(): AsyncGenerator<Uint8Array> {
     yield bytes
   }
@@ -37,7 +37,7 @@ export function receiveBytes(blobs: Pick<JobBlobs, 'receive'>, bytes: Uint8Array
 
 /** Stores `bytes` on this node, and resolves with their digest and the number of members that have them. */
 export async function storeBlob(
-  blobs: Pick<JobBlobs, 'receive' | 'replicate'>,
+  blobs: Pick<Blobs, 'receive' | 'replicate'>,
   bytes: Uint8Array,
 ): Promise<{ readonly digest: string; readonly copies: number }> {
   const digest = await receiveBytes(blobs, bytes)
@@ -46,7 +46,7 @@ export async function storeBlob(
 
 /** Rejects with JGD_TOO_LARGE if the blob has more than `bytesMax` bytes, and with the errors of `Blobs.read`. */
 export const readBlob = (
-  blobs: Pick<JobBlobs, 'read'>,
+  blobs: Pick<Blobs, 'read'>,
   { digest, bytesMax }: { readonly digest: string; readonly bytesMax: number },
   signal: AbortSignal,
 ): Promise<Uint8Array> =>
@@ -75,7 +75,7 @@ interface UploadOptions {
  * and `checkQuota`.
  */
 export async function storeTable(
-  blobs: Pick<JobBlobs, 'receive' | 'replicate'>,
+  blobs: Pick<Blobs, 'receive' | 'replicate'>,
   columns: readonly string[],
   rows: AsyncIterable<unknown> | Iterable<unknown>,
   { checkQuota, owner }: UploadOptions = {},
@@ -110,13 +110,13 @@ const tooLargeError = (limit: string): JangadaError =>
 
 /** Reads the rows of a table. It keeps one block in memory, so rows should be read in order. */
 export class TableReader {
-  readonly #blobs: Pick<JobBlobs, 'read'>
+  readonly #blobs: Pick<Blobs, 'read'>
   readonly #table: JobSpec['table']
   readonly #owner: string | undefined
   #block: { readonly firstRow: number; readonly rows: readonly unknown[] } | undefined
 
   constructor(
-    blobs: Pick<JobBlobs, 'read'>,
+    blobs: Pick<Blobs, 'read'>,
     { table, tableOwner }: Pick<JobSpec, 'table' | 'tableOwner'>,
   ) {
     this.#owner = tableOwner

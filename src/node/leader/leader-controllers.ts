@@ -14,7 +14,6 @@ import type { ControllerContext, LeaderTerm } from './context.ts'
 import { CrashLoops, type OtherPlacements } from './placement/crash-loops.ts'
 import { Housekeeping } from './housekeeping.ts'
 import { ImageHolders } from './image-holders.ts'
-import type { MayMoveInstance } from './placement/instance-moves.ts'
 import { LeaseController } from './leases.ts'
 import { LivenessController, type LivenessOptions } from './liveness/liveness.ts'
 import { MachineConditions } from './liveness/machine-conditions.ts'
@@ -25,20 +24,22 @@ import { Reachability } from './liveness/reachability.ts'
 import { QuotaAlarm } from './quota.ts'
 import { reencryptAfterCaRotations } from './secrets-encryption.ts'
 import { OverlayController } from './overlay/overlay.ts'
-import { type RollBack, RolloutController } from './rollout/rollout.ts'
+import { RolloutController } from './rollout/rollout.ts'
 import { ClusterModel } from '../cluster-state/cluster-model.ts'
 import { EndedUnits } from './units/ended-units.ts'
 import { UnitStates } from './units/states.ts'
 import { UpgradeController, type UpgradeControllerOptions } from './upgrade/upgrade.ts'
 import { VotersController } from './voters/voters.ts'
+import type { Send } from '../alerts/send.ts'
+import { runAlerts } from './alerts/alert-controller.ts'
+import { Deliveries } from './alerts/deliveries.ts'
+import type { AlertSources } from './alerts/facts.ts'
+import type { Autoscaling } from './autoscalers/autoscaling.ts'
+import type { Jobs } from './jobs/jobs.ts'
+import { PowerController, type PowerControllerOptions } from './power/power-controller.ts'
+import { ScheduleController } from './schedules/controller.ts'
 
 const barrierRetryMs = 20
-
-/** The state that the alert rules read from other controllers. */
-export interface AlertSources {
-  readonly placement: Pick<PlacementController, 'hasRecords' | 'records' | 'unplaced'>
-  readonly quorum: () => QuorumReport
-}
 
 export interface LeaderControllersOptions {
   readonly context: ControllerContext
@@ -53,38 +54,11 @@ export interface LeaderControllersOptions {
   /** Re-encrypts unit secrets and registry credentials for the new key after a CA rotation. */
   readonly encryptSecretsAgain: () => Promise<void>
   readonly upgradeMachine: UpgradeControllerOptions['upgradeMachine']
-  /** Injected because it uses API code, which this folder cannot import. */
-  readonly rollBack: RollBack
-  /** Starts the autoscalers. Injected for the same reason as `rollBack`. */
-  readonly startAutoscalers: (context: ControllerContext, leaderTerm: LeaderTerm) => void
-  /** Starts the controllers of `node/alerts`. Injected to avoid an import cycle. */
-  readonly startAlerts: (
-    context: ControllerContext,
-    leaderTerm: LeaderTerm,
-    sources: AlertSources,
-  ) => void
-  /** Starts the controller of `node/jobs`. Injected to avoid an import cycle. */
-  readonly startJobs: (
-    context: ControllerContext,
-    leaderTerm: LeaderTerm,
-    clocks: MemberClocks,
-  ) => void
-  readonly mayMoveInstance: MayMoveInstance
-  /**
-   * Creates the controller of `node/power`, and returns the function to call after each placement plan. Injected to
-   * avoid an import cycle.
-   */
-  readonly createPowerController: (
-    context: ControllerContext,
-    leaderTerm: LeaderTerm,
-    placement: PlacementController,
-  ) => () => void
-  /** Starts the controller of `node/schedules`. Injected to avoid an import cycle. */
-  readonly startSchedules: (
-    context: ControllerContext,
-    leaderTerm: LeaderTerm,
-    clocks: MemberClocks,
-  ) => void
+  readonly autoscaling: Autoscaling
+  readonly jobs: Jobs
+  readonly send: Send
+  /** The calls that switch machines on and off. */
+  readonly power: Pick<PowerControllerOptions, 'machinePower' | 'sendWakeOnLanFrom'>
   readonly machineId: string
   readonly memberMachines: () => readonly string[]
   readonly sendImageRequest: UpgradeControllerOptions['sendImageRequest']
@@ -160,17 +134,8 @@ export class LeaderControllers {
   readonly #otherPlacements: OtherPlacements = (...args) =>
     this.#placement?.placementsOnOtherMachines(...args) ?? []
 
-  /** Starts the controllers that read the shared model of the records. */
-  #startOnModel(leaderTerm: LeaderTerm): void {
-    const { context, rollBack } = this.#options
-    const model = new ClusterModel()
-    new OverlayController(context, leaderTerm, model).start()
-    new RolloutController(context, leaderTerm, model, rollBack).start()
-    void model.follow({ ...context, signal: leaderTerm.signal })
-  }
-
   async #start(): Promise<void> {
-    const { context, term, connections, peerPort, upgradeMachine, sendImageRequest } = this.#options
+    const { context, term, upgradeMachine, sendImageRequest } = this.#options
     const { signal } = this.#abort
     const electedMs = context.clock.monotonicMs()
     await this.#waitForOwnEntry()
@@ -204,8 +169,9 @@ export class LeaderControllers {
     const msUntilFenced = liveness.msUntilFenced.bind(liveness)
     const placement = new PlacementController(context, leaderTerm, msUntilFenced)
     this.#placement = placement
-    const afterPlan = this.#options.createPowerController(context, leaderTerm, placement)
-    placement.start(afterPlan, this.#options.mayMoveInstance)
+    const { jobs, power } = this.#options
+    const { afterPlan } = new PowerController({ ...power, context, leaderTerm, placement, jobs })
+    placement.start(afterPlan, (...args) => jobs.mayMove(...args))
     const voters = new VotersController({
       ...this.#options,
       leaderTerm,
@@ -216,15 +182,25 @@ export class LeaderControllers {
     voters.start()
     const quorum = (): QuorumReport => voters.quorum()
     new UpgradeController({ context, leaderTerm, quorum, upgradeMachine, sendImageRequest }).start()
-    this.#startOnModel(leaderTerm)
-    this.#options.startAutoscalers(context, leaderTerm)
-    this.#options.startAlerts(context, leaderTerm, { placement, quorum })
-    this.#options.startJobs(context, leaderTerm, clocks)
-    this.#options.startSchedules(context, leaderTerm, clocks)
+    this.#startOthers(leaderTerm, clocks, { placement, quorum })
+    context.log.info('leading', { term })
+  }
+
+  /** Starts the controllers that no other controller calls. */
+  #startOthers(leaderTerm: LeaderTerm, clocks: MemberClocks, sources: AlertSources): void {
+    const { context, autoscaling, jobs, send, connections, peerPort } = this.#options
+    const model = new ClusterModel()
+    new OverlayController(context, leaderTerm, model).start()
+    new RolloutController(context, leaderTerm, model).start()
+    void model.follow({ ...context, signal: leaderTerm.signal })
+    autoscaling.lead(context, leaderTerm)
+    void new Deliveries(context, leaderTerm, send)
+    void runAlerts(context, leaderTerm, sources)
+    jobs.lead(context, leaderTerm, clocks)
+    void new ScheduleController(context, leaderTerm, clocks)
     new Housekeeping(context, leaderTerm).start()
     new QuotaAlarm(context, leaderTerm).start()
     void reencryptAfterCaRotations(context, leaderTerm, this.#options.encryptSecretsAgain)
     void new Reachability({ context, leaderTerm, connections, peerPort }).start()
-    context.log.info('leading', { term })
   }
 }

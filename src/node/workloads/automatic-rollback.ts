@@ -11,7 +11,11 @@ import type { ProjectEntry } from '../../core/records/schemas/project.ts'
 import type { HistoryEntry, NamedService } from '../../core/records/schemas/service.ts'
 import type { UpdateFailure } from '../../core/rollout/next-step.ts'
 import { type NewEvent, putEvent } from '../cluster-state/events.ts'
-import { type Decision, readLocalRecord, type StoreContext } from '../cluster-state/record-access.ts'
+import {
+  type Decision,
+  readLocalRecord,
+  type StoreContext,
+} from '../cluster-state/record-access.ts'
 import { type Permissions, restorePermissions } from './permissions.ts'
 import { decideProjectRollback } from './projects/deployment.ts'
 import { requireName } from './units/decisions.ts'

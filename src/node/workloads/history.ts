@@ -11,7 +11,11 @@ import type { UnitRecord, Version } from '../../core/records/schemas/unit.ts'
 import { mostCommon, outcomeOf, withEntry } from '../../core/rollout/history.ts'
 import type { RolloutRules } from '../../core/rollout/types.ts'
 import type { Operation } from '../../core/store/types.ts'
-import { readLocalRecord, timeSlicedReader, type StoreContext } from '../cluster-state/record-access.ts'
+import {
+  readLocalRecord,
+  timeSlicedReader,
+  type StoreContext,
+} from '../cluster-state/record-access.ts'
 import { listUnits } from '../cluster-state/units.ts'
 import { hasAccess, type Permissions, storablePermissions } from './permissions.ts'
 

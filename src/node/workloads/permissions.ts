@@ -7,7 +7,16 @@ import type { CallerPermissions } from '../../core/records/schemas/autoscale.ts'
 import type { JobRecord } from '../../core/records/schemas/job.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { UnitRecord } from '../../core/records/schemas/unit.ts'
-import { coversMachine, allowsUnit, coversResourceName, findLimitProblem, type LimitProblem, noAccessProblem, staysOnMachines, type TokenLimits } from '../../core/trust/token-limits.ts'
+import {
+  coversMachine,
+  allowsUnit,
+  coversResourceName,
+  findLimitProblem,
+  type LimitProblem,
+  noAccessProblem,
+  staysOnMachines,
+  type TokenLimits,
+} from '../../core/trust/token-limits.ts'
 import { parseUnitName } from '../../core/units/names.ts'
 import {
   namedNetworks,

@@ -14,7 +14,13 @@ import type { UnitRecord } from '../../core/records/schemas/unit.ts'
 import { isEvent } from '../../core/records/worker-access.ts'
 import { parseUnit } from '../../core/units/unit.ts'
 import { TimeSlices } from '../../ports/time-slices.ts'
-import { type Decision, readLocalRecord, unchanged, type StoreContext, timeSlicedReader } from '../cluster-state/record-access.ts'
+import {
+  type Decision,
+  readLocalRecord,
+  unchanged,
+  type StoreContext,
+  timeSlicedReader,
+} from '../cluster-state/record-access.ts'
 import { unitFileOf } from '../cluster-state/unit-files.ts'
 import { checkUnits } from './projects/deployment.ts'
 import { readProject, readSpecs } from './projects/project-state.ts'

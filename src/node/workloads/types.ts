@@ -21,7 +21,9 @@ export interface RollbackResponse {
 }
 
 /** A service of a project, with its files in place of revisions. */
-export interface ServiceSpec extends Readonly<Omit<DeployedService, 'target' | 'canary' | 'ports'>> {
+export interface ServiceSpec extends Readonly<
+  Omit<DeployedService, 'target' | 'canary' | 'ports'>
+> {
   readonly ports: readonly string[]
   readonly file: string
   readonly canary?: { readonly replicas: number; readonly otherFile: string }
@@ -29,7 +31,8 @@ export interface ServiceSpec extends Readonly<Omit<DeployedService, 'target' | '
 
 export interface ServiceChange {
   readonly name: string
-  readonly change: 'created' | 'updated' | 'scaled' | 'restarted' | 'started' | 'stopped' | 'removed' | 'none'
+  readonly change:
+    'created' | 'updated' | 'scaled' | 'restarted' | 'started' | 'stopped' | 'removed' | 'none'
 }
 
 export interface DeploymentWarning {

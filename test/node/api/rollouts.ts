@@ -1,7 +1,6 @@
 /** Runs the leader's rollout controller on the store of a test node. Nothing places or runs the units. */
 import { setImmediate } from 'node:timers/promises'
 import type { Test } from 'tap'
-import { decideAutomaticRollback } from '../../../src/node/workloads/automatic-rollback.ts'
 import { ClusterModel } from '../../../src/node/cluster-state/cluster-model.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
 import { RolloutController } from '../../../src/node/leader/rollout/rollout.ts'
@@ -21,7 +20,7 @@ function startController({ context, store }: Node, signal: AbortSignal): () => P
   } as unknown as ControllerContext
   const leaderTerm = { term: store.leadership.term, electedMs: 0, signal }
   const model = new ClusterModel()
-  new RolloutController(controllerContext, leaderTerm, model, decideAutomaticRollback).start()
+  new RolloutController(controllerContext, leaderTerm, model).start()
   void model.follow({ ...controllerContext, signal })
   return async () => {
     await model.reached(0)

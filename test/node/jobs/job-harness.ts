@@ -12,9 +12,8 @@ import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts
 import type { UnitRecord } from '../../../src/core/records/schemas/unit.ts'
 import type { Operation } from '../../../src/core/store/types.ts'
 import { withFile } from '../../../src/node/cluster-state/units.ts'
-import { requireInstanceAllowed } from '../../../src/node/api/jobs/access.ts'
 import { decideAndCommit } from '../../../src/node/cluster-state/record-access.ts'
-import { JobController } from '../../../src/node/jobs/controller.ts'
+import { JobController } from '../../../src/node/leader/jobs/controller.ts'
 import { decideStart, findJob } from '../../../src/node/jobs/decisions.ts'
 import { readResults } from '../../../src/node/jobs/packs.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
@@ -163,7 +162,6 @@ export class JobHarness {
       askAgent: (machine) => this.askAgent(machine),
       schedulableCpuCount: () => 2 * this.machines.length,
       readyMembers: () => (this.workers === undefined ? 3 : 1),
-      authorizeSubmit: requireInstanceAllowed,
     })
     controller.start()
     return { controller, abort }

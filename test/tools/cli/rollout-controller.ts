@@ -1,6 +1,5 @@
 /** Runs the leader's real rollout controller on the store of a test node. Its time passes only while a command sleeps. */
 import type { Node } from '../../node/api/fixture.ts'
-import { decideAutomaticRollback } from '../../../src/node/workloads/automatic-rollback.ts'
 import { ClusterModel } from '../../../src/node/cluster-state/cluster-model.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
 import { RolloutController } from '../../../src/node/leader/rollout/rollout.ts'
@@ -34,7 +33,7 @@ export function startRolloutController({ store, context }: Node, signal: AbortSi
   const leader = { ...context, clock, log } as unknown as ControllerContext
   const model = new ClusterModel()
   const term = { term: store.leadership.term, electedMs: 0, signal }
-  new RolloutController(leader, term, model, decideAutomaticRollback).start()
+  new RolloutController(leader, term, model).start()
   void model.follow({ ...leader, signal })
   return async (ms) => {
     nowMs += ms

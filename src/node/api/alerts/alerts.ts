@@ -1,7 +1,7 @@
 /** Lists the alerts that fire, and manages the receivers of notifications. No response contains a URL or a password. */
 import type { DeliveryRecord, ReceiverRecord } from '../../../core/records/schemas/alert.ts'
 import { alerts, deliveries, notifications, receivers } from '../../../core/records/keyspace.ts'
-import { pendingNotificationsFor } from '../../alerts/deliveries.ts'
+import { pendingNotificationsFor } from '../../leader/alerts/deliveries.ts'
 import {
   deleteReceiver,
   receiverSettingsSchema,

@@ -30,8 +30,8 @@ import {
   dryRunSchema,
   settingsSchema,
 } from './response-schemas.ts'
-import { urlReading } from './loop.ts'
-import { sealUrl } from './sealed-url.ts'
+import { urlReading } from '../../leader/autoscalers/loop.ts'
+import { sealUrl } from '../../leader/autoscalers/sealed-url.ts'
 import { readScaleTarget, requireProjectAccess, usageGoals } from '../../workloads/scale-target.ts'
 
 /** The default wait before scaling down. Kubernetes has the same default. */

@@ -1,7 +1,8 @@
 /** The requests and responses about autoscalers. Responses contain only the origin of a URL. */
 import * as Type from 'typebox'
 import * as records from '../../../core/records/schemas/autoscale.ts'
-import { namedSchema, fieldsOf, integer, list, number, oneOf, string, time } from '../fields.ts'
+import { readingSchema, roundSchema, scalingFields } from '../../leader/autoscalers/leader-calls.ts'
+import { namedSchema, fieldsOf, integer, list, string, time } from '../fields.ts'
 import { nullable, type Shape } from '../responses.ts'
 
 const name = string('The template of the instances, such as `web@.service`.')
@@ -51,41 +52,7 @@ export const settingsSchema = namedSchema(
 )
 export type AutoscalerSettings = Shape<typeof settingsSchema>
 
-const readingSchema = namedSchema('MetricReading', 'The result of one metric.', {
-  metric: oneOf(['cpu', 'memory', 'url']),
-  target: number('The target per instance: CPU cores, bytes, or an amount of the URL metric.'),
-  result: nullable(
-    Type.Object(
-      {
-        value: number('The mean of the measured instances, or the value read from the URL.'),
-        needed: integer('The number of instances that this metric requires.'),
-      },
-      { description: 'Null without data.' },
-    ),
-  ),
-  note: string('Says which data is missing. Empty if none is.'),
-})
 export type MetricReading = Shape<typeof readingSchema>
-
-const scalingFields = {
-  from: integer('The number of instances before the round.'),
-  to: integer('The number of instances after the round.'),
-  reason: string('The cause of the decision.'),
-}
-
-export const roundSchema = namedSchema(
-  'AutoscalerRound',
-  'The last round (evaluation of the metrics) of an autoscaler.',
-  {
-    ageMs: number('The time since the round.'),
-    state: oneOf(
-      ['active', 'no-data', 'paused', 'blocked'],
-      '`no-data`: a metric has no data. `paused`: an instance is stopped. `blocked`: the instances cannot be changed.',
-    ),
-    ...scalingFields,
-    readings: list(readingSchema),
-  },
-)
 export type AutoscalerRound = Shape<typeof roundSchema>
 
 export const autoscalerRowSchema = namedSchema('AutoscalerRow', 'An autoscaler.', {

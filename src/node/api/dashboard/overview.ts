@@ -4,7 +4,12 @@ import type { JobRecord } from '../../../core/records/schemas/job.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 import type { PublicEvent } from '../response-schemas.ts'
-import { hasAccess, hasJobAccess, type Permissions, visibleTo } from '../../workloads/permissions.ts'
+import {
+  hasAccess,
+  hasJobAccess,
+  type Permissions,
+  visibleTo,
+} from '../../workloads/permissions.ts'
 import type { LiveCluster } from './live-cluster.ts'
 import { type ListedUnit, UnitGroups } from './unit-groups.ts'
 

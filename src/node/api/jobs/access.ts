@@ -1,16 +1,10 @@
 /** Decides which jobs a limited token (a token for only some units or machines) may see and change. */
 import { toHex, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
-import type { JobRecord, JobPermissions } from '../../../core/records/schemas/job.ts'
+import type { JobRecord } from '../../../core/records/schemas/job.ts'
 import { noAccessProblem } from '../../../core/trust/token-limits.ts'
-import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
 import type { ApiContext } from '../context.ts'
-import {
-  hasJobAccess,
-  authorizeSubmit,
-  requireFileSubmitterMaySubmit,
-  type Permissions,
-} from '../../workloads/permissions.ts'
+import { hasJobAccess, type Permissions } from '../../workloads/permissions.ts'
 
 /** Throws JGD_FORBIDDEN if `hasJobAccess` returns false. */
 export function requireJobAccess(
@@ -46,32 +40,5 @@ export function requireMayRerun(
     'JGD_FORBIDDEN',
     `the ${kind} ${jobOrSchedule.name} runs with the permissions of a privileged user, and you may not submit privileged units`,
     { hint: 'use a token that may: jangada token create --scope deploy --privileged' },
-  )
-}
-
-/**
- * The leader runs this check for each instance (a unit that runs rows of the job's parameter table), after filling in
- * the row's values. Throws JGD_FORBIDDEN unless both the job's owner and the submitter of the job's file may submit the
- * resulting unit.
- */
-export function requireInstanceAllowed(owner: JobPermissions, parsed: ParsedFile): void {
-  const { isPrivileged, limits, submitterLimits, secrets } = owner
-  const { name, secrets: used } = parsed.spec
-  authorizeSubmit(
-    { isPrivileged, limits, mayUseHostUnits: false, hasOnlyMonitorScope: false },
-    parsed,
-    name,
-  )
-  const submitter = submitterLimits && {
-    isPrivileged,
-    mayUseHostUnits: false,
-    limits: submitterLimits,
-  }
-  requireFileSubmitterMaySubmit(submitter, parsed, name)
-  const forbiddenSecret = limits && used.find((each) => secrets?.includes(each) !== true)
-  if (forbiddenSecret === undefined) return
-  throw new JangadaError(
-    'JGD_FORBIDDEN',
-    `${name} may not use the secret ${forbiddenSecret}: with a limited token, each row may use only the secrets of the first row`,
   )
 }

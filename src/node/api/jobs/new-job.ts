@@ -25,7 +25,12 @@ import {
   restorePermissions,
   type Permissions,
 } from '../../workloads/permissions.ts'
-import { findUnit, unitFileError, requireName, requireSecretAccess } from '../../workloads/units/decisions.ts'
+import {
+  findUnit,
+  unitFileError,
+  requireName,
+  requireSecretAccess,
+} from '../../workloads/units/decisions.ts'
 import { requireJobAccess, tableOwnerOf } from './access.ts'
 import { type JobSettings, jobSettingsSchema, type NewJob } from './response-schemas.ts'
 

@@ -21,7 +21,7 @@ import {
   readRecord,
   unchanged,
 } from '../../cluster-state/record-access.ts'
-import { PowerFactsReader } from '../../power/facts.ts'
+import { PowerFactsReader } from '../../leader/power/facts.ts'
 import { type PowerOffResponse, powerOffResponseSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { type Caller, type Route, route } from '../route.ts'

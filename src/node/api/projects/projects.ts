@@ -26,7 +26,16 @@ import { permissionsOf, type Route, route } from '../route.ts'
 import { stalenessOf, unitRows } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import type { DeploymentResponse, DeploymentWarning } from '../../workloads/types.ts'
-import { deploymentResponseSchema, type ProjectRow, type ProjectsResponse, projectsResponseSchema, projectSecretSchema, type RevisionResponse, revisionResponseSchema, serviceSchema } from './response-schemas.ts'
+import {
+  deploymentResponseSchema,
+  type ProjectRow,
+  type ProjectsResponse,
+  projectsResponseSchema,
+  projectSecretSchema,
+  type RevisionResponse,
+  revisionResponseSchema,
+  serviceSchema,
+} from './response-schemas.ts'
 import { requireBlobStore } from './blobs.ts'
 import {
   decideDeployment,
@@ -37,7 +46,12 @@ import {
   type Request,
   targetsOf,
 } from '../../workloads/projects/deployment.ts'
-import { findAutoscaled, readProject, readSpecs, unknownProjectError } from '../../workloads/projects/project-state.ts'
+import {
+  findAutoscaled,
+  readProject,
+  readSpecs,
+  unknownProjectError,
+} from '../../workloads/projects/project-state.ts'
 import { decideSecretRemoval } from '../../workloads/projects/secrets.ts'
 import { readOutcome } from '../../workloads/history.ts'
 import { rollbackRequestSchema, type ServiceRow } from '../services/response-schemas.ts'

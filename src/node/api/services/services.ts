@@ -2,7 +2,11 @@
 import * as Type from 'typebox'
 import type { ParsedUnitName } from '../../../core/units/types.ts'
 import { putEvent } from '../../cluster-state/events.ts'
-import { commitAndAwaitApplied, timeSlicedReader, type StoreContext } from '../../cluster-state/record-access.ts'
+import {
+  commitAndAwaitApplied,
+  timeSlicedReader,
+  type StoreContext,
+} from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { listUnits } from '../../cluster-state/units.ts'
 import type { ApiContext } from '../context.ts'

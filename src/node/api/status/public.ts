@@ -13,7 +13,14 @@ import {
   statusReportSchema,
 } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
-import { type ApiListener, type ApiReply, type ApiRequest, type Route, route, permissionsOf } from '../route.ts'
+import {
+  type ApiListener,
+  type ApiReply,
+  type ApiRequest,
+  type Route,
+  route,
+  permissionsOf,
+} from '../route.ts'
 import { type Permissions, visibleTo } from '../../workloads/permissions.ts'
 import { type StatusSnapshot, StatusSource, readMemberView } from './status.ts'
 import { StatusText } from './status-text.ts'

@@ -17,7 +17,14 @@ import { ExecEvents } from './exec-events.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import { resumeStream } from './resume-stream.ts'
 import { requireAccess, requireMayExec, visibleTo } from '../../workloads/permissions.ts'
-import { permissionsOf, type ApiReply, type ApiRequest, type Route, route, asByteStream } from '../route.ts'
+import {
+  permissionsOf,
+  type ApiReply,
+  type ApiRequest,
+  type Route,
+  route,
+  asByteStream,
+} from '../route.ts'
 import { requireUnit } from './units.ts'
 import * as Type from 'typebox'
 import { badRequest } from '../errors.ts'

@@ -22,7 +22,13 @@ import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import { jsonLines } from '../responses.ts'
-import { hasAccess, hasJobAccess, hasMachineAccess, requireAccess, type Permissions } from '../../workloads/permissions.ts'
+import {
+  hasAccess,
+  hasJobAccess,
+  hasMachineAccess,
+  requireAccess,
+  type Permissions,
+} from '../../workloads/permissions.ts'
 import { permissionsOf, type Route, route } from '../route.ts'
 
 export type { LogLine, LogRecord, SentLogRecord } from '../../logs/log-records.ts'

@@ -46,7 +46,13 @@ import {
   missingTemplateError,
 } from '../../workloads/units/decisions.ts'
 import { RequestBudget } from '../../workloads/units/request-budget.ts'
-import { requireAccess, authorizeSubmit, requireFileSubmitterMaySubmit, type Permissions, visibleTo } from '../../workloads/permissions.ts'
+import {
+  requireAccess,
+  authorizeSubmit,
+  requireFileSubmitterMaySubmit,
+  type Permissions,
+  visibleTo,
+} from '../../workloads/permissions.ts'
 import { permissionsOf, type Caller, type Route, route } from '../route.ts'
 
 const unitsMax = 1000

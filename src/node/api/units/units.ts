@@ -27,7 +27,12 @@ import {
   whyResponseSchema,
 } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
-import { requireAccess, type Permissions, visibleTo, type VisibleRecords } from '../../workloads/permissions.ts'
+import {
+  requireAccess,
+  type Permissions,
+  visibleTo,
+  type VisibleRecords,
+} from '../../workloads/permissions.ts'
 import { permissionsOf, type Route, route } from '../route.ts'
 import { isTemplate, monitorUnitRow, fleetCurrentStateOf, stalenessOf, unitRows } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'

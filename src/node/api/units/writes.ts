@@ -13,7 +13,15 @@ import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { permissionsOf, type Route, route } from '../route.ts'
 import { requireAccess } from '../../workloads/permissions.ts'
-import { decideDesired, decideDestroy, decideRestart, decideSubmit, findUnit, requireName, unknownUnitError } from '../../workloads/units/decisions.ts'
+import {
+  decideDesired,
+  decideDestroy,
+  decideRestart,
+  decideSubmit,
+  findUnit,
+  requireName,
+  unknownUnitError,
+} from '../../workloads/units/decisions.ts'
 import { listNames } from '../../../base/text/text.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 
@@ -175,4 +183,3 @@ async function handOverBlobs(context: ApiContext, name: string, file: string): P
     })
   }
 }
-

@@ -18,20 +18,10 @@ import type { Observations } from '../../../core/rollout/types.ts'
 import { sleep, type Timer } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import type { ClusterModel, ModelListener } from '../../cluster-state/cluster-model.ts'
-import type { Decision } from '../../cluster-state/record-access.ts'
+import { decideAutomaticRollback } from '../../workloads/automatic-rollback.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
 import { readSiblings, readSituation, type ReadSituation } from './situations.ts'
 import { inTransactions, type Writes, writesOf } from './writes.ts'
-
-/**
- * Decides the writes of an automatic rollback. They may be only an event that says why it was refused, or none if the
- * failure no longer concerns the current revision.
- */
-export type RollBack = (
-  context: ControllerContext,
-  service: string,
-  failure: UpdateFailure,
-) => Promise<Decision<unknown>>
 
 const retryMs = 100
 const rollbackRetryMs = 1000
@@ -42,7 +32,6 @@ export class RolloutController {
   readonly #context: ControllerContext
   readonly #leaderTerm: LeaderTerm
   readonly #model: ClusterModel
-  readonly #rollBack: RollBack
   readonly #task = new CoalescedTask(() => this.#run())
   /** The services that need a step. */
   #dirty = new Set<string>()
@@ -53,16 +42,10 @@ export class RolloutController {
   /** By service: the last failure that was handled, so that a refused rollback is reported once. */
   readonly #handledFailures = new Map<string, string>()
 
-  constructor(
-    context: ControllerContext,
-    leaderTerm: LeaderTerm,
-    model: ClusterModel,
-    rollBack: RollBack,
-  ) {
+  constructor(context: ControllerContext, leaderTerm: LeaderTerm, model: ClusterModel) {
     this.#context = context
     this.#leaderTerm = leaderTerm
     this.#model = model
-    this.#rollBack = rollBack
   }
 
   start(): void {
@@ -195,7 +178,7 @@ export class RolloutController {
     const id = `${observed} ${failure.revision}`
     if (this.#handledFailures.get(name) === id) return
     try {
-      const { compare, then } = await this.#rollBack(this.#context, name, failure)
+      const { compare, then } = await decideAutomaticRollback(this.#context, name, failure)
       if (then.length === 0 || (await this.#commit([{ service: name, compare, then }])))
         this.#handledFailures.set(name, id)
     } catch (error) {

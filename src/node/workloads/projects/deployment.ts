@@ -30,7 +30,13 @@ import { parseOptions, unitHash } from '../../../core/units/syntax/options.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { type NewEvent, putEvent } from '../../cluster-state/events.ts'
 import { listAll } from '../../cluster-state/follow.ts'
-import { type Decision, readLocalRecord, timeSlicedReader, unchanged, type StoreContext } from '../../cluster-state/record-access.ts'
+import {
+  type Decision,
+  readLocalRecord,
+  timeSlicedReader,
+  unchanged,
+  type StoreContext,
+} from '../../cluster-state/record-access.ts'
 import { listUnits, rangeOfService } from '../../cluster-state/units.ts'
 import type { Permissions } from '../permissions.ts'
 import { nextEntry, readOutcome, type Restoration } from '../history.ts'

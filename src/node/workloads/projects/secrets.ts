@@ -3,7 +3,13 @@ import { jobs, projects, schedules, secrets } from '../../../core/records/keyspa
 import { maxOperationsPerTransaction } from '../../../core/store/types.ts'
 import { serviceOf } from '../../../base/units/services.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import { type Decision, readRecord, timeSlicedReader, unchanged, type StoreContext } from '../../cluster-state/record-access.ts'
+import {
+  type Decision,
+  readRecord,
+  timeSlicedReader,
+  unchanged,
+  type StoreContext,
+} from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { listUnits } from '../../cluster-state/units.ts'
 

@@ -48,7 +48,10 @@ export async function parseServiceFiles(
     budget.spendText(file, copies)
     const { spec, options } = parseNewFile(unit, { text: file, fileName: unit })
     if (spec.runsAs !== 'container')
-      throw new JangadaError('JGD_BAD_REQUEST', `a project has only containers, but ${describeHostUnit(spec, unit)}`)
+      throw new JangadaError(
+        'JGD_BAD_REQUEST',
+        `a project has only containers, but ${describeHostUnit(spec, unit)}`,
+      )
     budget.spendParsed(spec.needs, spec.placement, copies)
     files.push({ revision: unitHash(options), service, spec, options })
     if (slices.isSliceOver) await slices.yieldToEventLoop()

@@ -1,5 +1,5 @@
 /** Decides how a unit's record changes and which events are written, for both Jangada's API and fleet's API. */
-import { JangadaError } from '../../../base/errors.ts'
+import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { CallerPermissions } from '../../../core/records/schemas/autoscale.ts'
 import {
   clusterSettings,
@@ -35,7 +35,12 @@ import type {
 import { parseUnit } from '../../../core/units/unit.ts'
 import { destroyOperations } from '../../cluster-state/destroy-unit.ts'
 import { putEvent } from '../../cluster-state/events.ts'
-import { type Decision, readLocalRecord, unchanged, type StoreContext } from '../../cluster-state/record-access.ts'
+import {
+  type Decision,
+  readLocalRecord,
+  unchanged,
+  type StoreContext,
+} from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { UnitChangeResponse } from '../types.ts'
 import {

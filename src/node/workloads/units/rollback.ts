@@ -9,10 +9,26 @@ import { chooseEntry, type RollbackRequest } from '../../../core/rollout/history
 import { withPointer } from '../../../core/rollout/pointer.ts'
 import type { ParsedUnitName } from '../../../core/units/types.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
-import { type Decision, timeSlicedReader, unchanged, type StoreContext } from '../../cluster-state/record-access.ts'
+import {
+  type Decision,
+  timeSlicedReader,
+  unchanged,
+  type StoreContext,
+} from '../../cluster-state/record-access.ts'
 import { listUnits } from '../../cluster-state/units.ts'
 import { hasAccess, type Permissions, storablePermissions } from '../permissions.ts'
-import { checkFile, decideNew, findUnit, hasContent, readNamedService, readPointer, requireName, toResponse, type UnitFileSource, unknownUnitError } from './decisions.ts'
+import {
+  checkFile,
+  decideNew,
+  findUnit,
+  hasContent,
+  readNamedService,
+  readPointer,
+  requireName,
+  toResponse,
+  type UnitFileSource,
+  unknownUnitError,
+} from './decisions.ts'
 import { type FileChange, requireStartFirstHolds } from './update-check.ts'
 import { readVisibleEntries } from '../history.ts'
 import type { RollbackResponse } from '../types.ts'

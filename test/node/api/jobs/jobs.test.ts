@@ -1,7 +1,6 @@
 import t from 'tap'
 import { utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { jobInterruptions } from '../../../../src/core/records/keyspace.ts'
-import { requireInstanceAllowed } from '../../../../src/node/api/jobs/access.ts'
 import { findUnitProblem, firstAttempt, unitOf } from '../../../../src/node/jobs/instance-units.ts'
 import {
   type TestResponse,
@@ -333,7 +332,7 @@ t.test("a limited token cannot reach another team's secret via a later table row
     const instance = firstAttempt(job, '1.1', [{ row: 2, values: { KEY } }])
     const state = { desired: 'launched', submittedMs: 0 } as const
     const unit = unitOf(job, 'web-load@2.service', instance, state)
-    return findUnitProblem({ authorizeSubmit: requireInstanceAllowed }, job, unit)
+    return findUnitProblem(job, unit)
   }
   t.equal(problemWith('own'), undefined)
   t.match(problemWith('shared'), 'may not use the secret shared')

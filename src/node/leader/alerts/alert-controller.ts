@@ -1,0 +1,174 @@
+/**
+ * The leader's alert controller. It evaluates the rules of `core/alerts` every few seconds. One transaction changes
+ * a group of alerts and writes their notification and their event. So a new leader finds both the change and its
+ * notification, or neither. `deliveries.ts` sends the notifications.
+ */
+import { describeError } from '../../../base/errors.ts'
+import { evaluate, type RuleTimers, titleOf } from '../../../core/alerts/evaluate.ts'
+import type { ClusterFacts, AlertRule } from '../../../core/alerts/rule.ts'
+import { rules } from '../../../core/alerts/rules.ts'
+import { restoreTimers, saveTimers } from '../../../core/alerts/timers.ts'
+import {
+  type AlertRecord,
+  alertsPerRuleMax,
+  type NotificationRecord,
+} from '../../../core/records/schemas/alert.ts'
+import { alerts, alertTimers, notifications } from '../../../core/records/keyspace.ts'
+import type { Compare, Operation } from '../../../core/store/types.ts'
+import { sleep } from '../../../ports/clock.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
+import { type NewEvent, putEvent } from '../../cluster-state/events.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import { readLocalRecord } from '../../cluster-state/record-access.ts'
+import type { ControllerContext, LeaderTerm } from '../context.ts'
+import { type AlertSources, FactSource } from './facts.ts'
+import { newNotification } from '../../alerts/send.ts'
+
+const evaluateEveryMs = 5000
+
+type Status = NotificationRecord['status']
+
+interface RuleState {
+  readonly rule: AlertRule
+  /** Undefined before the first evaluation in this leader term. */
+  timers: RuleTimers | undefined
+  readonly lastGroupMs: Record<Status, number>
+}
+
+/** Runs until the term ends. Never rejects. */
+export async function runAlerts(
+  context: ControllerContext,
+  leaderTerm: LeaderTerm,
+  sources: AlertSources,
+): Promise<void> {
+  // Wait first: the facts include the states of all units, which must not slow down a new leader's first plans.
+  await sleep(context.clock, evaluateEveryMs, leaderTerm.signal)
+  await new AlertController(context, leaderTerm, new FactSource(context, leaderTerm, sources)).run()
+}
+
+class AlertController {
+  readonly #context: ControllerContext
+  readonly #leaderTerm: LeaderTerm
+  readonly #facts: Pick<FactSource, 'read'>
+  readonly #states: readonly RuleState[] = rules.map((rule) => ({
+    rule,
+    timers: undefined,
+    lastGroupMs: { firing: -Infinity, resolved: -Infinity },
+  }))
+
+  constructor(context: ControllerContext, leaderTerm: LeaderTerm, facts: Pick<FactSource, 'read'>) {
+    this.#context = context
+    this.#leaderTerm = leaderTerm
+    this.#facts = facts
+  }
+
+  /** Runs until the term ends. Never rejects. */
+  async run(): Promise<void> {
+    const { clock, log, metrics } = this.#context
+    const { signal } = this.#leaderTerm
+    while (!signal.aborted) {
+      await sleep(clock, evaluateEveryMs, signal)
+      const facts = signal.aborted ? undefined : this.#facts.read()
+      if (facts === undefined) continue
+      for (const state of this.#states) {
+        // A rule whose write fails must not hold up the others.
+        await this.#evaluate(state, facts).catch((error: unknown) => {
+          if (signal.aborted) return
+          log.warn('cannot update alerts', { rule: state.rule.name, cause: describeError(error) })
+        })
+      }
+    }
+    for (const { name } of rules) metrics.gauge('jangada_alerts_firing', 0, { rule: name })
+  }
+
+  async #evaluate(state: RuleState, facts: ClusterFacts): Promise<void> {
+    const { store, clock, metrics } = this.#context
+    const { rule } = state
+    const stored = await listRecords(store, alerts, 'local', { under: [rule.name] })
+    metrics.gauge('jangada_alerts_firing', stored.length, { rule: rule.name })
+    const firing = new Map(stored.map(({ value }) => [value.subject, value]))
+    const saved = await readLocalRecord(store, alertTimers, rule.name)
+    const nowMs = clock.monotonicMs()
+    const { timers, fired, firedProblems, resolved, updated } = await new TimeSlices(
+      clock,
+      this.#leaderTerm.signal,
+    ).runToEnd(
+      evaluate({
+        ...state,
+        problems: rule.problems(facts),
+        firing,
+        timers: state.timers ?? restoreTimers(saved?.value, nowMs),
+        alertsMax: alertsPerRuleMax,
+        nowMs,
+        wallMs: facts.wallMs,
+      }),
+    )
+    state.timers = timers
+    await this.#commitGroup(state, 'firing', fired, firedProblems)
+    await this.#commitGroup(state, 'resolved', resolved, resolved.length)
+    if (updated.length > 0) await this.#commit(updated, 'firing', updated.map(put))
+    const running = saveTimers(timers, firing, alertsPerRuleMax, nowMs)
+    if (running !== undefined) await this.#transact([], [alertTimers.put(running, rule.name)])
+    else if (saved !== undefined) await this.#transact([], [{ kind: 'delete', key: saved.key }])
+  }
+
+  async #commitGroup(
+    state: RuleState,
+    status: Status,
+    group: readonly AlertRecord[],
+    problems: number,
+  ): Promise<void> {
+    if (group.length === 0) return
+    const { rule } = state
+    const title = titleOf(rule, group, problems)
+    const notification = newNotification(this.#context, {
+      rule: rule.name,
+      status,
+      title,
+      alerts: [...group],
+    })
+    const isCommitted = await this.#commit(group, status === 'firing' ? 'absent' : 'firing', [
+      ...group.map(status === 'firing' ? put : remove),
+      notifications.put(notification, notification.id),
+      putEvent(this.#context, eventOf(notification)),
+    ])
+    if (isCommitted) state.lastGroupMs[status] = this.#context.clock.monotonicMs()
+  }
+
+  /**
+   * Commits `then` if all alerts of `group` are still in the `expected` state. This check fails if an earlier
+   * transaction with an unknown outcome was in fact committed.
+   */
+  #commit(
+    group: readonly AlertRecord[],
+    expected: 'absent' | 'firing',
+    then: readonly Operation[],
+  ): Promise<boolean> {
+    const is = expected === 'absent' ? '=' : '>'
+    const compare = group.map(
+      (alert) => ({ target: 'modRevision', key: keyOf(alert), is, to: 0 }) as const,
+    )
+    return this.#transact(compare, then)
+  }
+
+  async #transact(compare: readonly Compare[], then: readonly Operation[]): Promise<boolean> {
+    const { term } = this.#leaderTerm
+    return (await this.#context.store.transact({ compare, then, otherwise: [], term })).succeeded
+  }
+}
+
+const keyOf = ({ rule, subject }: AlertRecord): string => alerts.key(rule, subject)
+const put = (alert: AlertRecord): Operation => alerts.put(alert, alert.rule, alert.subject)
+const remove = (alert: AlertRecord): Operation => ({ kind: 'delete', key: keyOf(alert) })
+
+function eventOf({ rule, status, title, alerts: group }: NotificationRecord): NewEvent {
+  const [first] = group
+  const about = first !== undefined &&
+    group.length === 1 && { machine: first.machine, unit: first.unit }
+  if (status === 'resolved') {
+    const message = `the alert ${rule} is resolved; it was: ${title}`
+    return { kind: 'alert.resolved', severity: 'info', message, ...about }
+  }
+  const severity = first?.severity === 'critical' ? 'alarm' : 'warning'
+  return { kind: 'alert.firing', severity, message: `the alert ${rule} fires: ${title}`, ...about }
+}

@@ -1,0 +1,158 @@
+/**
+ * Gathers the facts for the alert rules on the leader. It reuses the records that the placement controller already
+ * watches.
+ */
+import type { ClusterFacts } from '../../../core/alerts/rule.ts'
+import { mayBeFailing } from '../../../core/alerts/unit-rules.ts'
+import { describeObstacleCounts } from '../../../core/placement/explain.ts'
+import {
+  generationOf,
+  jobs,
+  jobStatuses,
+  members,
+  quotaAlarm,
+  schedules,
+  scheduleStatuses,
+  states,
+  subnets,
+  users,
+} from '../../../core/records/keyspace.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
+import type { PlacementController } from '../placement/placement.ts'
+import type { QuorumReport } from '../voters/quorum-report.ts'
+
+/**
+ * The unit state records, filtered to units that might be failing. Healthy states are not kept, because a cluster may
+ * have 50,000 of them.
+ */
+const suspectStates: typeof states = {
+  ...states,
+  read: (item) => {
+    const stored = states.read(item)
+    return stored !== undefined && mayBeFailing(stored.value) ? stored : undefined
+  },
+}
+
+/** `jangada run` writes this line into the job's unit file, unless the command runs detached. */
+const attachedLine = /^WaitForAttach=true$/m
+
+const ignoreChange = (): void => undefined
+
+/** The state that the alert rules read from other controllers. */
+export interface AlertSources {
+  readonly placement: Pick<PlacementController, 'hasRecords' | 'records' | 'unplaced'>
+  readonly quorum: () => QuorumReport
+}
+
+export class FactSource {
+  readonly #context: ControllerContext
+  readonly #sources: AlertSources
+  readonly #views
+
+  constructor(context: ControllerContext, leaderTerm: LeaderTerm, leader: AlertSources) {
+    this.#context = context
+    this.#sources = leader
+    this.#views = {
+      states: watchRecords(context, suspectStates, leaderTerm, ignoreChange),
+      members: watchRecords(context, members, leaderTerm, ignoreChange),
+      users: watchRecords(context, users, leaderTerm, ignoreChange),
+      subnets: watchRecords(context, subnets, leaderTerm, ignoreChange),
+      jobs: watchRecords(context, jobs, leaderTerm, ignoreChange),
+      jobStatuses: watchRecords(context, jobStatuses, leaderTerm, ignoreChange),
+      schedules: watchRecords(context, schedules, leaderTerm, ignoreChange),
+      scheduleStatuses: watchRecords(context, scheduleStatuses, leaderTerm, ignoreChange),
+      quota: watchRecords(context, quotaAlarm, leaderTerm, ignoreChange),
+    }
+  }
+
+  /** Undefined until all records are read, because incomplete facts would wrongly resolve alerts. */
+  read(): ClusterFacts | undefined {
+    const { records } = this.#sources.placement
+    const viewsReady = Object.values(this.#views).every(({ revision }) => revision !== undefined)
+    if (!viewsReady || !this.#sources.placement.hasRecords) return undefined
+    const quorum = this.#sources.quorum()
+    const machineOf = (member: number) => {
+      const id = this.#views.members.get(String(member))?.value.machineId
+      return id === undefined ? undefined : records.machines.get(id)?.value
+    }
+    const leaderConditions = machineOf(quorum.leader)?.conditions ?? []
+    const { clockAheadMs = 0 } = leaderConditions.find(({ type }) => type === 'ClockInSync') ?? {}
+    const wallMs = this.#context.clock.wallMs()
+    return {
+      wallMs,
+      commonWallMs: wallMs - clockAheadMs,
+      machines: records.machines.values,
+      voters: quorum.members
+        .filter(({ isVoter }) => isVoter)
+        .map(({ memberId, isReachable }) => ({
+          name: machineOf(memberId)?.name ?? `member ${memberId}`,
+          isReachable,
+        })),
+      users: this.#views.users.values,
+      subnets: this.#views.subnets.values,
+      isStoreFull: this.#views.quota.get('alarm') !== undefined,
+      jobs: this.#jobs(),
+      schedules: this.#schedules(),
+      unplacedUnits: this.#unplaced().filter(({ job }) => job === ''),
+      unplacedInstances: this.#unplaced().filter(({ job }) => job !== ''),
+      crashes: this.#crashes(),
+      unitStates: this.#unitStates(),
+    }
+  }
+
+  #jobs(): ClusterFacts['jobs'] {
+    return [...this.#views.jobs.items.values()].flatMap(({ value, createRevision }) => {
+      const status = this.#views.jobStatuses.get(value.name)?.value
+      if (status === undefined || value.desired === 'removed') return []
+      const { schedule, spec } = value
+      const wasAttached =
+        status.state === 'failed' && schedule === undefined && attachedLine.test(spec.file)
+      return { ...status, schedule, createRevision, wasAttached }
+    })
+  }
+
+  #schedules(): ClusterFacts['schedules'] {
+    return this.#views.schedules.values.flatMap(({ name, isPaused }) => {
+      const status = this.#views.scheduleStatuses.get(name)?.value
+      return status === undefined || isPaused ? [] : { ...status, name }
+    })
+  }
+
+  /** The name of the unit's job. Empty for a unit that is not a job instance. */
+  #jobOf(unit: string): string {
+    const record = this.#sources.placement.records.units.get(unit)?.value
+    return (record && unitFileOf(record).job) ?? ''
+  }
+
+  *#unplaced(): Generator<{ unit: string; job: string; reason: string }, undefined> {
+    for (const [unit, counts] of this.#sources.placement.unplaced) {
+      // Skip units in crash-loop backoff or at their start limit: they are reported as failing instead. Also skip units
+      // that only wait for the rate limit on replacements: they start without intervention.
+      if (counts.crashPause ?? counts.startLimitHit ?? counts.rateLimited) continue
+      yield { unit, job: this.#jobOf(unit), reason: describeObstacleCounts(counts) }
+    }
+  }
+
+  *#crashes(): ClusterFacts['crashes'] {
+    const { crashes, units } = this.#sources.placement.records
+    for (const { value: crash } of crashes.items.values()) {
+      const unit = units.get(crash.unit)?.value
+      const isCurrent = unit?.desired === 'launched' && unit.hash === crash.hash
+      if (isCurrent && this.#jobOf(crash.unit) === '') yield crash
+    }
+  }
+
+  *#unitStates(): ClusterFacts['unitStates'] {
+    const { placements, machines } = this.#sources.placement.records
+    for (const { value: state } of this.#views.states.items.values()) {
+      const placement = placements.get(state.machine, state.unit)
+      const machine = machines.get(state.machine)?.value
+      const isCurrent =
+        placement?.value.desired === 'launched' && generationOf(placement) === state.generation
+      if (!isCurrent || machine === undefined || machine.status === 'left') continue
+      if (this.#jobOf(state.unit) !== '') continue
+      yield { ...state, machineName: machine.name, isMachineLost: machine.status === 'lost' }
+    }
+  }
+}

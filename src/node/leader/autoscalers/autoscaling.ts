@@ -1,0 +1,143 @@
+/** Runs a loop for each autoscaler while this node is the leader, and forwards the API's queries to the leader. */
+import { ConcurrencyLimit } from '../../../base/concurrency/limit.ts'
+import { JangadaError } from '../../../base/errors.ts'
+import { parseUrlMetric, type UrlMetric } from '../../../core/autoscale/url-metric.ts'
+import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.ts'
+import { autoscalers } from '../../../core/records/keyspace.ts'
+import type { Crypto } from '../../../ports/crypto.ts'
+import { readTimeoutMs, type UrlReader } from '../../../ports/network/url-reader.ts'
+import type { ClusterKeys } from '../../enrol/cluster-keys.ts'
+import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
+import type { HistoryKeeper } from '../../metrics/history-keeper.ts'
+import { urlRowName } from '../../metrics/url-values.ts'
+import type { CallMethods } from '../../wire/calls.ts'
+import type { PeerConnections } from '../../wire/peer-connections.ts'
+import { RunningStates } from './instances.ts'
+import {
+  checkRounds,
+  checkUrlMetric,
+  checkUrlRequest,
+  type LeaderAutoscalers,
+  type NamedRound,
+  type UrlRequest,
+} from './leader-calls.ts'
+import { AutoscalerLoop, type LoopSources } from './loop.ts'
+import { openUrl } from './sealed-url.ts'
+
+const roundsMethod = 'autoscalers.rounds'
+const urlMethod = 'autoscalers.read-url'
+const callTimeoutMs = 2000
+/**
+ * Limits concurrent URL requests. All loops of a new leader start at once, and their TLS handshakes must not delay the
+ * leader's heartbeats.
+ */
+const concurrentReadsMax = 16
+
+export interface AutoscalingOptions {
+  readonly machineId: string
+  readonly urlReader: UrlReader
+  readonly metricsHistory: Pick<HistoryKeeper, 'latestUsage' | 'recordUrlValue'>
+  readonly crypto: Pick<Crypto, 'sha256'>
+  readonly clusterKeys: Pick<ClusterKeys, 'decrypt'>
+  /** Rejects with JGD_NO_QUORUM. */
+  readonly leaderMachine: () => Promise<string>
+  readonly connections: () => Pick<PeerConnections, 'callStreamTo'>
+}
+
+interface RunningLoop {
+  readonly loop: AutoscalerLoop
+  readonly modRevision: number
+  readonly stop: AbortController
+}
+
+export class Autoscaling implements LeaderAutoscalers {
+  readonly #options: AutoscalingOptions
+  readonly #reads = new ConcurrencyLimit(concurrentReadsMax)
+  /** The last term in which this node led, and that term's loops by autoscaler name. */
+  #leading: { readonly signal: AbortSignal; readonly loops: Map<string, RunningLoop> } | undefined
+
+  constructor(options: AutoscalingOptions) {
+    this.#options = options
+  }
+
+  /** Runs a loop for each autoscaler until the term ends. Without autoscalers, no timer runs. */
+  lead(context: ControllerContext, leaderTerm: LeaderTerm): void {
+    const loops = new Map<string, RunningLoop>()
+    this.#leading = { signal: leaderTerm.signal, loops }
+    const sources: LoopSources = {
+      states: new RunningStates(context),
+      history: this.#options.metricsHistory,
+      readUrl: (autoscaler, signal) => this.#reads.run(() => this.#readSealed(autoscaler, signal)),
+    }
+    const view = watchRecords(context, autoscalers, leaderTerm, () => {
+      for (const [name, { modRevision, stop }] of loops) {
+        if (view.get(name)?.modRevision === modRevision) continue
+        stop.abort()
+        loops.delete(name)
+      }
+      for (const stored of view.items.values()) {
+        if (loops.has(stored.value.name)) continue
+        const stop = new AbortController()
+        const signal = AbortSignal.any([stop.signal, leaderTerm.signal])
+        const loop = new AutoscalerLoop(context, { ...leaderTerm, signal }, stored, sources)
+        loops.set(stored.value.name, { loop, modRevision: stored.modRevision, stop })
+        void loop.run()
+      }
+    })
+  }
+
+  methods(): CallMethods {
+    const calls = new Map<string, (body: unknown) => Promise<unknown>>([
+      [roundsMethod, async () => this.#ownRounds()],
+      [urlMethod, async (body) => this.#readHere(checkUrlRequest(body))],
+    ])
+    return { calls, streamingCalls: new Map() }
+  }
+
+  async lastRounds(): Promise<readonly NamedRound[]> {
+    const calls = await this.#callStreamToLeader()
+    if (calls === undefined) return this.#ownRounds()
+    return checkRounds(await calls.call(roundsMethod, {}, callTimeoutMs))
+  }
+
+  async readUrl(request: UrlRequest): Promise<UrlMetric> {
+    const calls = await this.#callStreamToLeader()
+    if (calls === undefined) return this.#readHere(request)
+    return checkUrlMetric(await calls.call(urlMethod, request, readTimeoutMs + callTimeoutMs))
+  }
+
+  /** Undefined when this machine leads. */
+  async #callStreamToLeader() {
+    const { leaderMachine, machineId, connections } = this.#options
+    const leader = await leaderMachine()
+    return leader === machineId ? undefined : connections().callStreamTo(leader)
+  }
+
+  #ownRounds(): readonly NamedRound[] {
+    if (this.#leading === undefined || this.#leading.signal.aborted) {
+      throw new JangadaError('JGD_NOT_LEADER', 'this machine is not the leader')
+    }
+    return [...this.#leading.loops].flatMap(([name, { loop }]) => {
+      const round = loop.lastRound
+      return round === undefined ? [] : { name, round }
+    })
+  }
+
+  /** Reads the autoscaler's URL, and records its value for later dry runs. */
+  async #readSealed(autoscaler: AutoscalerRecord, signal: AbortSignal): Promise<UrlMetric> {
+    if (signal.aborted) return { kind: 'failed', reason: 'the autoscaler has ended' }
+    const { clusterKeys, crypto, metricsHistory } = this.#options
+    const address = await openUrl(clusterKeys, autoscaler).catch(() => undefined)
+    if (address === undefined) return { kind: 'failed', reason: 'the leader cannot decrypt it' }
+    const request = { ...autoscaler.url, address }
+    const found = await this.#readHere(request)
+    const value = found.kind === 'number' ? found.value : null
+    metricsHistory.recordUrlValue(urlRowName(crypto, request), value)
+    return found
+  }
+
+  async #readHere({ address, field }: UrlRequest): Promise<UrlMetric> {
+    const result = await this.#options.urlReader.read(address)
+    return result.kind === 'body' ? parseUrlMetric(result.text, field) : result
+  }
+}

@@ -1,0 +1,242 @@
+/** The part of the power controller that wakes machines. */
+import { type MachineId, machineId, type UnitName } from '../../../base/ids.ts'
+import { shellSafeMachineName } from '../../../base/machines/argument.ts'
+import type { WakeSenders } from '../../../core/power/wake-senders.ts'
+import {
+  type HeldBackUnits,
+  type WakePlan,
+  wakePlanYielding,
+} from '../../../core/placement/wake-plan.ts'
+import { nextWakeStep } from '../../../core/power/next-step.ts'
+import { WakeBackoff } from '../../../core/power/wake-backoff.ts'
+import { admissions, machines } from '../../../core/records/keyspace.ts'
+import type { PowerRecord } from '../../../core/records/schemas/power.ts'
+import type { ClusterSettingsRecord } from '../../../core/records/schemas/cluster.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
+import { readClusterWithFiles, snapshotOf } from '../../cluster-state/cluster-records.ts'
+import { putEvent } from '../../cluster-state/events.ts'
+import { readLocalRecord } from '../../cluster-state/record-access.ts'
+import type { ControllerContext, LeaderTerm } from '../context.ts'
+import { findMachineToWakeForJob } from './job-copies.ts'
+import { findVotersToWake } from './missing-voters.ts'
+import type { PowerRecords, StoredMachine } from './power-records.ts'
+import { readWakeTarget, sendWake, type SendWakeOnLanFrom } from '../../power/send-wake.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
+
+/** If no node is on a machine's link, the leader waits this long before it tries to wake the machine again. */
+const unreachableBackoffMs = 10 * 60_000
+/**
+ * How long a woken machine is treated as starting. This allows for an engine that becomes ready later than the node.
+ */
+const engineStartMs = 120_000
+
+export interface WakesOptions {
+  readonly context: ControllerContext
+  readonly leaderTerm: LeaderTerm
+  readonly sendWakeOnLanFrom: SendWakeOnLanFrom
+}
+
+interface SentPackets {
+  readonly lastMs: number
+  /** The ids of the nodes that claim to have sent Wake-on-LAN packets. The latest sender comes last. */
+  readonly senders: readonly string[]
+}
+
+/** All maps are keyed by machine id. All times in them are on the monotonic clock. */
+export class Wakes {
+  readonly #options: WakesOptions
+  readonly #records: PowerRecords
+  readonly #backoff = new WakeBackoff()
+  /** An entry stays until its machine is ready, or is woken again. */
+  readonly #sent = new Map<string, SentPackets>()
+  readonly #startingUntilMs = new Map<MachineId, number>()
+  readonly #unreachableUntilMs = new Map<MachineId, number>()
+
+  constructor(options: WakesOptions, records: PowerRecords) {
+    this.#options = options
+    this.#records = records
+  }
+
+  /** Call this in each pass, to notice the machines that have woken. */
+  observe(all: readonly MachineRecord[]): void {
+    for (const { id, status } of all) {
+      if (status === 'ready' && this.#sent.delete(id))
+        this.#backoff.recordSuccess(this.#options.context.clock.monotonicMs())
+    }
+  }
+
+  /** Chooses machines for the waiting units, and marks them as `waking`. `advance` sends the packets. */
+  async planAndBegin(heldBack: readonly HeldBackUnits[]): Promise<WakePlan> {
+    const { context, leaderTerm } = this.#options
+    const { clock } = context
+    const snapshot = await snapshotOf(await readClusterWithFiles(context), clock)
+    const input = {
+      starting: unexpired(this.#startingUntilMs, clock.monotonicMs()),
+      unreachable: unexpired(this.#unreachableUntilMs, clock.monotonicMs()),
+      heldBack,
+    }
+    const slices = new TimeSlices(clock, leaderTerm.signal)
+    const plan = await slices.runToEnd(wakePlanYielding(snapshot, input))
+    const waking = snapshot.machines.filter(({ power }) => power === 'waking').length
+    const jobOfHeldBack = new Map(
+      heldBack.flatMap(({ job, names }) => names.map((name) => [name, job] as const)),
+    )
+    const reasons = plan.wakes.map(({ machine, units }) => ({
+      machine,
+      why: describeDemand(units, jobOfHeldBack),
+    }))
+    await this.#begin(reasons, waking)
+    return plan
+  }
+
+  /** Marks machines as `waking` if too few of the running machines are allowed to vote. */
+  async beginForVoters(
+    all: readonly MachineRecord[],
+    settings: ClusterSettingsRecord,
+  ): Promise<void> {
+    const { context } = this.#options
+    const found = await findVotersToWake(timeSlicedReader(context), all, settings, this.#isWakeable)
+    const why = `fewer than ${settings.voters} running machines may vote`
+    await this.#begin(
+      found.map(({ id }) => ({ machine: id, why })),
+      countWaking(all),
+    )
+  }
+
+  /** Marks a machine as `waking` if a job runs, and no second machine can hold its results. */
+  async beginForJobs(all: readonly MachineRecord[]): Promise<void> {
+    const store = timeSlicedReader(this.#options.context)
+    const found = await findMachineToWakeForJob(store, all, this.#isWakeable)
+    if (found === undefined) return
+    const why = `the job ${found.job} needs a second machine for its results`
+    await this.#begin([{ machine: found.machine, why }], countWaking(all))
+  }
+
+  readonly #isWakeable = (id: string): boolean =>
+    (this.#unreachableUntilMs.get(machineId(id)) ?? -Infinity) <=
+    this.#options.context.clock.monotonicMs()
+
+  /** `waking` is the number of machines that are being woken already. */
+  async #begin(
+    wanted: readonly { readonly machine: string; readonly why: string }[],
+    waking: number,
+  ): Promise<void> {
+    const { clock, store } = this.#options.context
+    const allowed = Math.max(0, this.#backoff.concurrentWakeupsMax(clock.monotonicMs()) - waking)
+    for (const { machine, why } of wanted.slice(0, allowed)) {
+      const stored = await readLocalRecord(store, machines, machine)
+      if (stored?.value.status !== 'lost' || stored.value.power?.state !== 'off') continue
+      const message = `${stored.value.name} is being woken, because ${why}`
+      const event = { kind: 'machine.waking', severity: 'info', message } as const
+      const { cause } = stored.value.power
+      await this.#records.write(stored, { state: 'waking', cause }, event)
+      this.#sent.delete(machine)
+    }
+  }
+
+  /** Takes the next step for a machine that is being woken. */
+  async advance(
+    stored: StoredMachine,
+    power: PowerRecord,
+    senders: () => WakeSenders<MachineRecord>,
+    timeoutMs: number,
+  ): Promise<void> {
+    const nowMs = this.#options.context.clock.monotonicMs()
+    const id = machineId(stored.value.id)
+    this.#startingUntilMs.set(id, nowMs + engineStartMs)
+    const sent = this.#sent.get(id)
+    const waitedMs = this.#records.waitedMs(id, power)
+    const step = nextWakeStep({
+      waitedMs,
+      sinceSentMs: nowMs - (sent?.lastMs ?? -Infinity),
+      timeoutMs,
+    })
+    if (step === 'give-up') return this.#giveUp(stored, timeoutMs, nowMs - waitedMs)
+    if (step === 'wait') return
+    const earlier = sent?.senders ?? []
+    const sender = await this.#send(stored.value, senders(), earlier)
+    // Postpone only if no packet was ever sent. After a packet, the machine may be booting even if the sender is gone.
+    if (sender === undefined && sent === undefined) return this.#postpone(stored, power)
+    const latest =
+      sender === undefined ? earlier : [...earlier.filter((each) => each !== sender), sender]
+    this.#sent.set(id, { lastMs: nowMs, senders: latest })
+  }
+
+  /** Resolves with the id of the sender; undefined if no node is on the link of the machine. */
+  async #send(
+    { id, address }: MachineRecord,
+    senders: WakeSenders<MachineRecord>,
+    earlier: readonly string[],
+  ): Promise<string | undefined> {
+    const { context, sendWakeOnLanFrom } = this.#options
+    const macs = (await readLocalRecord(context.store, admissions, id))?.value.macs ?? []
+    const target = await readWakeTarget(context.store, macs, [address])
+    // The nodes take turns, because a node may claim to have sent packets that never arrive.
+    const nodes = senders
+      .nearestTo(target.addresses)
+      .toSorted((a, b) => earlier.indexOf(a.id) - earlier.indexOf(b.id))
+    return (await sendWake({ sendWakeOnLanFrom, log: context.log }, nodes, target))?.sender.id
+  }
+
+  /** The machine counts as lost from now on: it raises an alert, and is not woken again. */
+  async #giveUp(stored: StoredMachine, timeoutMs: number, startedMs: number): Promise<void> {
+    const { clock } = this.#options.context
+    const machine = stored.value
+    const message =
+      `${machine.name} is not ready ${timeoutMs / 1000} s after Wake-on-LAN, and now counts as lost. ` +
+      `Next: check its power, and Wake-on-LAN in its firmware, and run "jangada power on ${shellSafeMachineName(machine)}"`
+    const event = { kind: 'machine.wake-failed', severity: 'alarm', message } as const
+    const value = { ...machine, statusSinceMs: clock.wallMs(), wakeFailed: true as const }
+    if (!(await this.#records.write({ ...stored, value }, undefined, event))) return
+    const pauseMs = this.#backoff.recordFailure(startedMs, clock.monotonicMs())
+    if (pauseMs !== undefined) await this.#reportPause(machine, pauseMs)
+  }
+
+  async #reportPause(last: MachineRecord, pauseMs: number): Promise<void> {
+    const { context, leaderTerm } = this.#options
+    const message =
+      `several machines in a row did not wake, so the leader wakes no other for ${pauseMs / 60_000} minutes. ` +
+      `Next: check the boot nodes and the network, and run "jangada power on ${shellSafeMachineName(last)}"`
+    const then = [putEvent(context, { kind: 'machine.waking-paused', severity: 'alarm', message })]
+    await context.store.transact({ compare: [], then, otherwise: [], term: leaderTerm.term })
+  }
+
+  async #postpone(stored: StoredMachine, { cause }: PowerRecord): Promise<void> {
+    const { id, name, address } = stored.value
+    const untilMs = this.#options.context.clock.monotonicMs() + unreachableBackoffMs
+    this.#unreachableUntilMs.set(machineId(id), untilMs)
+    const message =
+      `${name} cannot be woken, because no ready node is on its link (${address}). The leader tries again in ` +
+      `${unreachableBackoffMs / 60_000} minutes if it still needs the machine. Next: switch a machine on that link on by hand`
+    const event = { kind: 'machine.wake-failed', severity: 'warning', message } as const
+    await this.#records.write(stored, { state: 'off', cause }, event)
+  }
+}
+
+const countWaking = (all: readonly MachineRecord[]): number =>
+  all.filter(({ power }) => power?.state === 'waking').length
+
+/** Deletes the expired entries, and returns the ids of the machines that remain. */
+function unexpired(untilMs: Map<MachineId, number>, nowMs: number): ReadonlySet<MachineId> {
+  for (const [id, endMs] of untilMs) if (endMs <= nowMs) untilMs.delete(id)
+  return new Set(untilMs.keys())
+}
+
+/** Job instances that are held back have no unit yet, so the text names their job instead. */
+function describeDemand(
+  units: readonly UnitName[],
+  jobOfHeldBack: ReadonlyMap<UnitName, string>,
+): string {
+  const existing = units.filter((name) => !jobOfHeldBack.has(name))
+  if (existing.length > 0) return `${waitingText(existing)} for a machine`
+  const [job] = units.map((name) => jobOfHeldBack.get(name))
+  return `the job ${job} has more rows to start`
+}
+
+function waitingText([first, ...others]: readonly UnitName[]): string {
+  if (others.length === 0) return `${first} waits`
+  return others.length === 1
+    ? `${first} and ${others[0]} wait`
+    : `${first} and ${others.length} more units wait`
+}
