@@ -44,6 +44,7 @@ const memberRules = [
   systemd,
   devices,
   volumes,
+  fencing,
 ]
 
 const constraints = {

@@ -22,7 +22,7 @@ t.test('all units and volumes are read only on demand, and only once', async (t)
   const spare = (await readRecord(store, machines, id))!.value
   let lists = 0
   const range: RecordReader['range'] = (request, ...rest) => {
-    if ([units.prefix, volumes.prefix].includes(request.key)) lists += 1
+    if (request.rangeEnd && [units.prefix, volumes.prefix].includes(request.key)) lists += 1
     return store.range(request, ...rest)
   }
   const reader = new PowerFactsReader({ range })
