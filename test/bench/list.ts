@@ -144,6 +144,21 @@ const compose = defineBenchmark({
   },
 })
 
+const rollout = defineBenchmark({
+  sizes: {
+    runs,
+    services: { full: 10, smoke: 2 },
+    replicas: { full: 30, smoke: 2 },
+    storedReplicas: { full: 200, smoke: 2 },
+    largeReplicas: { full: 250, smoke: 2 },
+  },
+  paths: { baseline: 'BINARY' },
+  async run(options, progress) {
+    const { benchRollout } = await import('./rollout.ts')
+    return resultFromFigures(await benchRollout(options, progress))
+  },
+})
+
 const ports = defineBenchmark({
   sizes: { runs, roundsPerRun: { full: 5, smoke: 1 } },
   async run(options, progress) {
@@ -231,6 +246,7 @@ export const benchmarks: ReadonlyMap<string, Benchmark> = new Map(
     footprint,
     settled,
     compose,
+    rollout,
     ports,
     jobs,
     dashboard,
