@@ -112,9 +112,9 @@ export async function readJob(
   }
 }
 
-export const excludedMachinesOf = ({ exclusions = [] }: JobStatusRecord) =>
+export const excludedMachinesOf = ({ state, exclusions = [] }: JobStatusRecord) =>
   exclusions.flatMap(({ machine, machineName, failure, untilMs }) =>
-    untilMs === undefined ? [] : { machine, machineName, failure, untilMs },
+    state !== 'running' || untilMs === undefined ? [] : { machine, machineName, failure, untilMs },
   )
 
 /** The job may exist even if this returns undefined: this node's copy of the store may not have a new job yet. */
