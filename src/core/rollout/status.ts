@@ -6,7 +6,7 @@ import type { DependencyWait } from './dependencies.ts'
 import { hasFinished, isLaunched, isUp, type Replica } from './replicas.ts'
 import type { Stopwatch } from './stopwatch.ts'
 import { isReadyFor, steadyMs } from './turns.ts'
-import type { ServiceSituation } from './types.ts'
+import type { ServiceSituation, UnitSituation } from './types.ts'
 
 type Wait = NonNullable<ServiceStatus['waitsFor']>
 
@@ -49,10 +49,9 @@ export function statusOf(input: StatusInput): ServiceStatus {
   }
 }
 
-function judge(
-  input: StatusInput,
-  launched: readonly Replica[],
-): { readonly phase: ServiceStatus['phase']; readonly waitsFor?: Wait | undefined } {
+type Judgement = Pick<ServiceStatus, 'phase' | 'waitsFor'>
+
+function judge(input: StatusInput, launched: readonly Replica[]): Judgement {
   const { service, stoppingDependent, isChanging } = input
   if (stoppingDependent !== undefined) {
     const reason = `waits until ${stoppingDependent} has stopped`
@@ -61,38 +60,57 @@ function judge(
       waitsFor: { unit: service.name, hash: '', kind: 'stop', reason },
     }
   }
-  if (launched.length === 0) {
-    const unit = service.units.find(({ copies }) => copies.some(mayRun))?.name
-    if (unit === undefined) return { phase: isChanging ? 'progressing' : 'stopped' }
-    return {
-      phase: 'progressing',
-      waitsFor: { unit, hash: '', kind: 'stop', reason: 'it is stopping' },
-    }
-  }
+  if (launched.length === 0)
+    return stopping(
+      service.units.find(({ copies }) => copies.some(mayRun)),
+      isChanging,
+      'stopped',
+    )
   const waits = launched
     .filter((each) => !isSettled(each, input))
     .map((replica) => ({ replica, ...waitOf(replica, input) }))
     .toSorted((a, b) => rankOf(a) - rankOf(b))
   const [first] = waits
-  if (first === undefined) return { phase: isChanging ? 'progressing' : 'ready' }
+  if (first === undefined)
+    return stopping(
+      wasReady(service) ? undefined : service.units.find(hasLeftover),
+      isChanging,
+      'ready',
+    )
   if (!first.isProblem) return { phase: 'progressing', waitsFor: first.wait }
   const isUpdating =
     first.replica.turn?.from !== undefined || launched.some(({ change }) => change !== undefined)
   return { phase: isUpdating ? 'paused' : 'blocked', waitsFor: first.wait }
 }
 
-function isSettled(
-  replica: Replica,
-  { service: { status, observed }, watch }: StatusInput,
-): boolean {
+/** The service reaches `phase` when `unit` has stopped. */
+function stopping(
+  unit: UnitSituation | undefined,
+  isChanging: boolean,
+  phase: 'ready' | 'stopped',
+): Judgement {
+  if (unit === undefined) return { phase: isChanging ? 'progressing' : phase }
+  const reason = 'it is stopping'
+  return { phase: 'progressing', waitsFor: { unit: unit.name, hash: '', kind: 'stop', reason } }
+}
+
+/** Whether a container may still run although its unit was deleted, or has moved to another machine. */
+const hasLeftover = ({ record, copies }: UnitSituation): boolean =>
+  copies.some((copy) => (record === undefined || copy.placement === undefined) && mayRun(copy))
+
+const wasReady = ({ status, observed }: ServiceSituation): boolean =>
+  status?.phase === 'ready' && status.observed === observed
+
+function isSettled(replica: Replica, { service, watch }: StatusInput): boolean {
   const { change, condition, turn, unit } = replica
   if (change !== undefined) return false
-  const wasReady = status?.phase === 'ready' && status.observed === observed
   if (hasFinished(replica))
     return (
-      condition.kind === 'completed' || wasReady || watch.hasLasted(`exited ${unit.name}`, exitMs)
+      condition.kind === 'completed' ||
+      wasReady(service) ||
+      watch.hasLasted(`exited ${unit.name}`, exitMs)
     )
-  if (wasReady) return isReadyFor(replica, 0, watch)
+  if (wasReady(service)) return isReadyFor(replica, 0, watch)
   const isSteady = isReadyFor(replica, Math.max(steadyMs, turn?.monitorMs ?? 0), watch)
   return isSteady && !replica.isDisplaced
 }
