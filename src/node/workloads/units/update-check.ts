@@ -153,7 +153,9 @@ async function planUpdate(
     const unit = after.units.find(({ name }) => name === record.name)
     if (unit === undefined || !unplaced.has(unitName(record.name))) return move
     const reasons = explainer.why(unit, nameOf)
-    if (reasons.some(({ verdict }) => verdict !== 'refused')) return move
+    // A preview cannot know when a fenced container has stopped, so the unit still waits for that.
+    const waitsForFence = fenced.has(record.name) && reasons.some(({ isTemporary }) => isTemporary)
+    if (waitsForFence || reasons.some(({ verdict }) => verdict !== 'refused')) return move
     const byMachine = reasons
       .filter((each) => visibleMachines.has(each.machine))
       .map((each) => ({ name: nameOf(each.machine), reason: each.text }))
