@@ -356,7 +356,9 @@ await t.test('system images and their upgrades', async (t) => {
   const untilDone = () => callUntil('getUpgrade', {}, ({ upgrade }) => upgrade.state === 'done')
   await api.call('importImage', await upload('first'))
   await callUntil('listImages', {}, ({ images }) => images[0]?.nodes.length > 0)
-  await api.call('planImageUpgrade', { query: { name: 'jangada', root: sha256Of(utf8('next')) } })
+  await api.call('planImageUpgrade', {
+    query: { name: 'jangada', root: sha256Of(utf8('next')), content: '' },
+  })
   await api.call('startImageUpgrade', await upload('next'))
   await untilDone()
   await api.call('acceptUpgrade')
@@ -388,6 +390,8 @@ await t.test('members and machines', async (t) => {
   await api.call('undrainMachine', n2)
   await api.call('getCa')
   await api.call('rotateCa')
+  // A machine connects again when it has its new certificate, which would break a call to it.
+  await callUntil('getCa', {}, ({ isRotating }) => isRotating === false)
   await api.call('setRolePreference', { ...n2, body: { preference: 'worker' } })
   await waitFor(
     rack,

@@ -1,9 +1,23 @@
 /** A unit's state message while its machine has no overlay subnet. */
 import t from 'tap'
+import { overlaySubnets } from '../../../../src/core/records/keyspace.ts'
+import { sleep } from '../../../../src/ports/clock.ts'
 import { SimulatedCluster } from '../../../sim/cluster.ts'
 import { timeoutMs } from '../../../sim/helpers/cluster-helpers.ts'
 import { machinesRunning, request, startUnit, unitFile } from '../../../sim/helpers/unit-helpers.ts'
 import { clusterInvariants } from '../../../sim/invariants/all.ts'
+
+/** The leader writes subnets half a second late, so that the placements arrive first. */
+function delaySubnets(cluster: SimulatedCluster): void {
+  const { core, clock } = cluster.leader!.machine.process!
+  const store = core!.memberStore!
+  const transact = store.transact.bind(store)
+  store.transact = async (request, ...rest) => {
+    if (request.then.some(({ key }) => key.startsWith(overlaySubnets.prefix)))
+      await sleep(clock, 500)
+    return transact(request, ...rest)
+  }
+}
 
 /** Starts a unit in the overlay on five machines, and records all its state messages. */
 async function startInRange(range: string) {
@@ -23,6 +37,7 @@ async function startInRange(range: string) {
     cluster.runUntil(() => machinesRunning(cluster, 'web.service').length === count, timeoutMs)
   if (!(await cluster.start())) throw new Error('the cluster did not start')
   await setRange(range)
+  delaySubnets(cluster)
   await startUnit(cluster, 'web.service', unitFile('Global=true\nOverlayNetwork=shop:web'))
   return { cluster, setRange, runsOn, allMessages: () => [...messages].join('\n') }
 }
