@@ -3,7 +3,6 @@
  * effect, old revisions of units, the contents of removed etcd v2 directories, and old history. It also revokes
  * the keys of machines whose removal was interrupted, and limits the number of machines that wait for admission.
  */
-import { describeError } from '../../base/errors.ts'
 import { type Revision, revision } from '../../base/ids.ts'
 import {
   admissions,
@@ -17,12 +16,12 @@ import { rangesToDelete } from '../../core/records/latest.ts'
 import { isObsolete } from '../../core/placement/constraints/crash-loop.ts'
 import { type Operation } from '../../core/store/types.ts'
 import { hasObsoleteKeyRequest } from '../../core/trust/admission.ts'
-import { sleep } from '../../ports/clock.ts'
 import { sweepDirectories } from '../cluster-state/etcd-v2-sweep.ts'
 import { listRecords } from '../cluster-state/follow.ts'
 import { findUnrevoked, revocationOf } from '../cluster-state/left-machines.ts'
 import { readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
+import { periodic } from './runner.ts'
 import { limitJoinRequests } from './join-requests.ts'
 import { timeSlicedReader } from '../cluster-state/record-access.ts'
 
@@ -82,30 +81,23 @@ export class Housekeeping {
   }
 
   start(): void {
-    void this.#run()
+    const message = 'housekeeping failed; trying again later'
+    periodic(this.#context, this.#leaderTerm, roundEveryMs, message, () => this.#round()).wakeAfter(
+      roundEveryMs,
+    )
   }
 
-  async #run(): Promise<void> {
-    while (!this.#leaderTerm.signal.aborted) {
-      await sleep(this.#context.clock, roundEveryMs, this.#leaderTerm.signal)
-      if (this.#leaderTerm.signal.aborted) return
-      try {
-        const neededNonces = await limitJoinRequests(
-          this.#context,
-          this.#leaderTerm,
-          (key) => this.#nonceAgeMs(key) >= nonceExpiredMs,
-        )
-        await this.#deleteOldRecords(neededNonces)
-        await this.#compactHistory()
-        await this.#finishRemovals()
-        await this.#deleteObsoleteKeyRequests()
-        this.#nextSweepKey = await sweepDirectories(this.#context.store, this.#nextSweepKey)
-      } catch (error) {
-        this.#context.log.debug('housekeeping failed; trying again later', {
-          cause: describeError(error),
-        })
-      }
-    }
+  async #round(): Promise<void> {
+    const neededNonces = await limitJoinRequests(
+      this.#context,
+      this.#leaderTerm,
+      (key) => this.#nonceAgeMs(key) >= nonceExpiredMs,
+    )
+    await this.#deleteOldRecords(neededNonces)
+    await this.#compactHistory()
+    await this.#finishRemovals()
+    await this.#deleteObsoleteKeyRequests()
+    this.#nextSweepKey = await sweepDirectories(this.#context.store, this.#nextSweepKey)
   }
 
   /**

@@ -31,7 +31,7 @@ import { UnitStates } from './units/states.ts'
 import { UpgradeController, type UpgradeControllerOptions } from './upgrade/upgrade.ts'
 import { VotersController } from './voters/voters.ts'
 import type { Send } from '../alerts/send.ts'
-import { runAlerts } from './alerts/alert-controller.ts'
+import { AlertController } from './alerts/alert-controller.ts'
 import { Deliveries } from './alerts/deliveries.ts'
 import type { AlertSources } from './alerts/facts.ts'
 import type { Autoscaling } from './autoscalers/autoscaling.ts'
@@ -195,12 +195,12 @@ export class LeaderControllers {
     void model.follow({ ...context, signal: leaderTerm.signal })
     autoscaling.lead(context, leaderTerm)
     void new Deliveries(context, leaderTerm, send)
-    void runAlerts(context, leaderTerm, sources)
+    new AlertController(context, leaderTerm, sources).start()
     jobs.lead(context, leaderTerm, clocks)
     void new ScheduleController(context, leaderTerm, clocks)
     new Housekeeping(context, leaderTerm).start()
     new QuotaAlarm(context, leaderTerm).start()
-    void reencryptAfterCaRotations(context, leaderTerm, this.#options.encryptSecretsAgain)
-    void new Reachability({ context, leaderTerm, connections, peerPort }).start()
+    reencryptAfterCaRotations(context, leaderTerm, this.#options.encryptSecretsAgain)
+    new Reachability({ context, leaderTerm, connections, peerPort }).start()
   }
 }

@@ -9,6 +9,7 @@ import type { Command, Lease, LeaseId } from '../../core/store/types.ts'
 import { sleep } from '../../ports/clock.ts'
 import type { LeaseQuery, LeaseTimeToLive } from '../replica/store-access.ts'
 import { assertStillLeading, type ControllerContext, type LeaderTerm } from './context.ts'
+import { Runner } from './runner.ts'
 
 const longestSleepMs = 500
 const revocationsMax = 64
@@ -108,16 +109,16 @@ export class LeaseController {
    */
   async #run(): Promise<void> {
     const { clock } = this.#context
-    const { signal } = this.#leaderTerm
     await this.#takeOver()
-    while (!signal.aborted) {
-      const nowMs = clock.monotonicMs()
-      const expired = this.#deadlines.expired(nowMs, revocationsMax)
-      await Promise.all(expired.map((id) => this.#revoke(id)))
-      const wakeMs = this.#deadlines.nextWakeMs() ?? Infinity
-      const waitMs = Math.min(longestSleepMs, wakeMs - clock.monotonicMs())
-      await sleep(clock, Math.max(1, waitMs), signal)
-    }
+    const runner: Runner = new Runner(this.#context, this.#leaderTerm, {
+      pass: async () => {
+        const expired = this.#deadlines.expired(clock.monotonicMs(), revocationsMax)
+        await Promise.all(expired.map((id) => this.#revoke(id)))
+        const waitMs = (this.#deadlines.nextWakeMs() ?? Infinity) - clock.monotonicMs()
+        runner.wakeAfter(Math.max(1, Math.min(longestSleepMs, waitMs)))
+      },
+    })
+    runner.wake()
   }
 
   /** Deletes the next batch of the lease's keys. If keys remain, `handleApplied` continues. */

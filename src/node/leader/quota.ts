@@ -2,12 +2,11 @@
  * The leader's alarm for a full store. It is raised when a write was refused or little space is left. It is
  * cleared when there is space again and no write was refused for a while.
  */
-import { describeError } from '../../base/errors.ts'
 import { quotaAlarm } from '../../core/records/keyspace.ts'
-import { sleep } from '../../ports/clock.ts'
 import { putEvent } from '../cluster-state/events.ts'
 import { quotaInMiB } from '../replica/store/quota-gate.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
+import { periodic } from './runner.ts'
 
 const updateEveryMs = 1000
 /** The alarm is raised and cleared at these fractions of the space available to users. */
@@ -26,20 +25,8 @@ export class QuotaAlarm {
   }
 
   start(): void {
-    void this.#run()
-  }
-
-  async #run(): Promise<void> {
-    const { clock, log } = this.#context
-    const { signal } = this.#leaderTerm
-    while (!signal.aborted) {
-      try {
-        await this.#update()
-      } catch (error) {
-        log.debug('cannot update the alarm about a full store', { cause: describeError(error) })
-      }
-      await sleep(clock, updateEveryMs, signal)
-    }
+    const message = 'cannot update the alarm about a full store'
+    periodic(this.#context, this.#leaderTerm, updateEveryMs, message, () => this.#update()).wake()
   }
 
   async #update(): Promise<void> {

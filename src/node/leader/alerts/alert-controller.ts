@@ -15,12 +15,12 @@ import {
 } from '../../../core/records/schemas/alert.ts'
 import { alerts, alertTimers, notifications } from '../../../core/records/keyspace.ts'
 import type { Compare, Operation } from '../../../core/store/types.ts'
-import { sleep } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { type NewEvent, putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
+import { Runner } from '../runner.ts'
 import { type AlertSources, FactSource } from './facts.ts'
 import { newNotification } from '../../alerts/send.ts'
 
@@ -35,56 +35,52 @@ interface RuleState {
   readonly lastGroupMs: Record<Status, number>
 }
 
-/** Runs until the term ends. Never rejects. */
-export async function runAlerts(
-  context: ControllerContext,
-  leaderTerm: LeaderTerm,
-  sources: AlertSources,
-): Promise<void> {
-  // Wait first: the facts include the states of all units, which must not slow down a new leader's first plans.
-  await sleep(context.clock, evaluateEveryMs, leaderTerm.signal)
-  await new AlertController(context, leaderTerm, new FactSource(context, leaderTerm, sources)).run()
-}
-
-class AlertController {
+export class AlertController {
   readonly #context: ControllerContext
   readonly #leaderTerm: LeaderTerm
-  readonly #facts: Pick<FactSource, 'read'>
+  readonly #sources: AlertSources
+  #facts: FactSource | undefined
   readonly #states: readonly RuleState[] = rules.map((rule) => ({
     rule,
     timers: undefined,
     lastGroupMs: { firing: -Infinity, resolved: -Infinity },
   }))
 
-  constructor(context: ControllerContext, leaderTerm: LeaderTerm, facts: Pick<FactSource, 'read'>) {
+  constructor(context: ControllerContext, leaderTerm: LeaderTerm, sources: AlertSources) {
     this.#context = context
     this.#leaderTerm = leaderTerm
-    this.#facts = facts
+    this.#sources = sources
   }
 
-  /** Runs until the term ends. Never rejects. */
-  async run(): Promise<void> {
-    const { clock, log, metrics } = this.#context
+  /** Waits first: the facts include the states of all units, which must not slow down a new leader's first plans. */
+  start(): void {
+    const options = { pass: () => this.#evaluateAll(), everyMs: evaluateEveryMs }
+    new Runner(this.#context, this.#leaderTerm, options).wakeAfter(evaluateEveryMs)
+    this.#leaderTerm.signal.addEventListener('abort', () => {
+      for (const { name } of rules)
+        this.#context.metrics.gauge('jangada_alerts_firing', 0, { rule: name })
+    })
+  }
+
+  async #evaluateAll(): Promise<void> {
     const { signal } = this.#leaderTerm
-    while (!signal.aborted) {
-      await sleep(clock, evaluateEveryMs, signal)
-      const facts = signal.aborted ? undefined : this.#facts.read()
-      if (facts === undefined) continue
-      for (const state of this.#states) {
-        // A rule whose write fails must not hold up the others.
-        await this.#evaluate(state, facts).catch((error: unknown) => {
-          if (signal.aborted) return
-          log.warn('cannot update alerts', { rule: state.rule.name, cause: describeError(error) })
-        })
-      }
+    this.#facts ??= new FactSource(this.#context, this.#leaderTerm, this.#sources)
+    const facts = this.#facts.read()
+    if (facts === undefined) return
+    for (const state of this.#states) {
+      // A rule whose write fails must not hold up the others.
+      await this.#evaluate(state, facts).catch((error: unknown) => {
+        const fields = { rule: state.rule.name, cause: describeError(error) }
+        if (!signal.aborted) this.#context.log.warn('cannot update alerts', fields)
+      })
     }
-    for (const { name } of rules) metrics.gauge('jangada_alerts_firing', 0, { rule: name })
   }
 
   async #evaluate(state: RuleState, facts: ClusterFacts): Promise<void> {
     const { store, clock, metrics } = this.#context
     const { rule } = state
     const stored = await listRecords(store, alerts, 'local', { under: [rule.name] })
+    if (this.#leaderTerm.signal.aborted) return
     metrics.gauge('jangada_alerts_firing', stored.length, { rule: rule.name })
     const firing = new Map(stored.map(({ value }) => [value.subject, value]))
     const saved = await readLocalRecord(store, alertTimers, rule.name)

@@ -4,8 +4,6 @@
  * from that position. Delivery is at least once: a notification is repeated if the receiver's response is lost, or if
  * the term ends before the leader has recorded the response.
  */
-import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
-import { describeError } from '../../../base/errors.ts'
 import { retryPauseMs } from '../../../core/alerts/retry.ts'
 import type {
   DeliveryRecord,
@@ -21,12 +19,12 @@ import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readRecord, unchanged } from '../../cluster-state/record-access.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
+import { Runner } from '../runner.ts'
 import type { Send } from '../../alerts/send.ts'
 
 /** The maximum number of pending notifications. Beyond this limit, the oldest ones are dropped. */
 export const pendingNotificationsMax = 200
-/** The pause before a retry after a store error. */
-const storeRetryMs = 1000
+const retry = { message: 'cannot update the deliveries', afterMs: 1000 }
 
 type Receiver = Stored<ReceiverRecord>
 type Notification = Stored<NotificationRecord>
@@ -43,26 +41,45 @@ export const pendingNotificationsFor = <T extends { readonly createRevision: num
     .toSorted((a, b) => a.createRevision - b.createRevision)
 }
 
+/** Sends to one receiver. Its attempts never overlap. */
+interface Sender {
+  readonly runner: Runner
+  /** The last attempt, until it is recorded. A store error must not repeat the attempt. */
+  unrecorded?: Attempt
+}
+
+interface Attempt {
+  readonly receiver: Receiver
+  readonly compare: readonly Compare[]
+  readonly then: readonly Operation[]
+  /** The pause before the next attempt. Absent if the notification will not be sent again. */
+  readonly pauseMs?: number
+}
+
 export class Deliveries {
   readonly #context: ControllerContext
   readonly #leaderTerm: LeaderTerm
   readonly #send: Send
   readonly #receivers
   readonly #notifications
-  /** The sending task of each receiver, by receiver name. A receiver has only one task, so attempts never overlap. */
-  readonly #senders = new Map<string, CoalescedTask>()
+  /** By the name of the receiver. */
+  readonly #senders = new Map<string, Sender>()
   /** The pause before each receiver's next attempt, by receiver name. Editing the receiver ends the pause. */
   readonly #pauses = new Map<
     string,
     { readonly modRevision: number; readonly end: AbortController }
   >()
-  readonly #cleanUp = new CoalescedTask(() => this.#retry(() => this.#deleteNotifications()))
+  readonly #cleanUp: Runner
 
   /** Runs until the term ends. */
   constructor(context: ControllerContext, leaderTerm: LeaderTerm, send: Send) {
     this.#context = context
     this.#leaderTerm = leaderTerm
     this.#send = send
+    this.#cleanUp = new Runner(context, leaderTerm, {
+      pass: () => this.#deleteNotifications(),
+      retry,
+    })
     this.#receivers = watchRecords(context, receivers, leaderTerm, () => this.#onChange())
     this.#notifications = watchRecords(context, notifications, leaderTerm, () => this.#onChange())
   }
@@ -73,51 +90,50 @@ export class Deliveries {
     }
     if (this.#notifications.items.size === 0) return
     for (const { name } of this.#receivers.values) {
-      const sender =
-        this.#senders.get(name) ?? new CoalescedTask(() => this.#retry(() => this.#sendAll(name)))
+      const pass = (): Promise<void> => this.#sendNext(name, sender)
+      const sender: Sender = this.#senders.get(name) ?? {
+        runner: new Runner(this.#context, this.#leaderTerm, { pass, retry }),
+      }
       this.#senders.set(name, sender)
-      sender.request()
+      sender.runner.wake()
     }
-    this.#cleanUp.request()
+    this.#cleanUp.wake()
   }
 
-  async #sendAll(name: string): Promise<void> {
+  /** Records the last attempt, and makes the next one. */
+  async #sendNext(name: string, sender: Sender): Promise<void> {
     const { store } = this.#context
-    while (!this.#leaderTerm.signal.aborted) {
-      // These reads need a quorum, so a leader that was deposed without noticing it sends nothing.
-      const receiver = await readRecord(store, receivers, name)
-      const delivery = await readRecord(store, deliveries, name)
-      if (receiver === undefined || this.#leaderTerm.signal.aborted) return
-      const [next] = pendingNotificationsFor(
-        receiver,
-        delivery?.value,
-        this.#notifications.items.values(),
-      )
-      if (next === undefined) return
-      const result = await this.#send(receiver.value, next.value)
-      const { then, pauseMs } = this.#outcomeOf(receiver, delivery?.value, next, result)
-      // Do not recreate the delivery record of a receiver that was removed meanwhile.
-      const compare: Compare[] = [
-        { target: 'createRevision', key: receiver.key, is: '=', to: receiver.createRevision },
-        unchanged(deliveries.key(name), delivery),
-      ]
-      // After a store error, retry only the write. Do not send the notification again.
-      await this.#retry(() => this.#commit(compare, then))
-      if (pauseMs === undefined) this.#cleanUp.request()
+    if (sender.unrecorded !== undefined) {
+      const { receiver, compare, then, pauseMs } = sender.unrecorded
+      await this.#commit(compare, then)
+      delete sender.unrecorded
+      if (pauseMs === undefined) this.#cleanUp.wake()
       else await this.#pause(receiver, pauseMs)
     }
+    // These reads need a quorum, so a leader that was deposed without noticing it sends nothing.
+    const receiver = await readRecord(store, receivers, name)
+    const delivery = await readRecord(store, deliveries, name)
+    if (receiver === undefined || this.#leaderTerm.signal.aborted) return
+    const all = this.#notifications.items.values()
+    const [next] = pendingNotificationsFor(receiver, delivery?.value, all)
+    if (next === undefined) return
+    const result = await this.#send(receiver.value, next.value)
+    const outcome = this.#outcomeOf(receiver, delivery?.value, next, result)
+    // Do not recreate the delivery record of a receiver that was removed meanwhile.
+    const compare: Compare[] = [
+      { target: 'createRevision', key: receiver.key, is: '=', to: receiver.createRevision },
+      unchanged(deliveries.key(name), delivery),
+    ]
+    sender.unrecorded = { receiver, compare, ...outcome }
+    sender.runner.wake()
   }
 
-  /**
-   * The writes that record an attempt. `pauseMs` is the delay before the next attempt, and is absent if the
-   * notification will not be sent again.
-   */
   #outcomeOf(
     { value: { name, changedMs } }: Receiver,
     before: DeliveryRecord | undefined,
     { createRevision, value: { title, status } }: Notification,
     result: SendResult,
-  ): { readonly then: readonly Operation[]; readonly pauseMs?: number } {
+  ): Pick<Attempt, 'then' | 'pauseMs'> {
     const atMs = this.#context.clock.wallMs()
     const done = { v: 1, doneRevision: createRevision, attempts: 0 } as const
     if (result.kind === 'accepted')
@@ -193,19 +209,5 @@ export class Deliveries {
       otherwise: [],
       term: this.#leaderTerm.term,
     })
-  }
-
-  /** Repeats `work` until it succeeds or the term ends. Never rejects. */
-  async #retry(work: () => Promise<void>): Promise<void> {
-    const { clock, log } = this.#context
-    const { signal } = this.#leaderTerm
-    while (!signal.aborted) {
-      try {
-        return await work()
-      } catch (error) {
-        log.debug('cannot update the deliveries', { cause: describeError(error) })
-        await sleep(clock, storeRetryMs, signal)
-      }
-    }
   }
 }

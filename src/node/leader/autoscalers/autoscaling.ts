@@ -81,7 +81,7 @@ export class Autoscaling implements LeaderAutoscalers {
         const signal = AbortSignal.any([stop.signal, leaderTerm.signal])
         const loop = new AutoscalerLoop(context, { ...leaderTerm, signal }, stored, sources)
         loops.set(stored.value.name, { loop, modRevision: stored.modRevision, stop })
-        void loop.run()
+        loop.start()
       }
     })
   }

@@ -2,7 +2,7 @@
  * Runs one autoscaler on the leader. Each round measures the load and adjusts the number of instances. A loop lasts
  * until the leader's term ends or the autoscaler's record changes.
  */
-import { describeError, isJangadaError } from '../../../base/errors.ts'
+import { isJangadaError } from '../../../base/errors.ts'
 import {
   type Reading,
   readingFromTotal,
@@ -12,10 +12,10 @@ import { roundMs, Scaler, type Scaling } from '../../../core/autoscale/scaler.ts
 import type { UrlMetric } from '../../../core/autoscale/url-metric.ts'
 import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.ts'
 import type { Stored } from '../../../core/records/record.ts'
-import { sleep } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
+import { periodic } from '../runner.ts'
 import type { HistoryKeeper } from '../../metrics/history-keeper.ts'
 import { restorePermissions } from '../../workloads/permissions.ts'
 import type { Round } from './leader-calls.ts'
@@ -72,21 +72,14 @@ export class AutoscalerLoop {
     return last && { ...last.outcome, ageMs: this.#context.clock.monotonicMs() - last.atMs }
   }
 
-  /** Never rejects. */
-  async run(): Promise<void> {
+  start(): void {
     const { clock, log } = this.#context
-    const { signal } = this.#leaderTerm
-    while (!signal.aborted) {
-      try {
-        const outcome = await this.#round()
-        this.#last = { outcome, atMs: clock.monotonicMs() }
-        await this.#reportLastingProblem(outcome)
-      } catch (error) {
-        const fields = { autoscaler: this.#stored.value.name, cause: describeError(error) }
-        log[isJangadaError(error) ? 'debug' : 'error']('a round of an autoscaler failed', fields)
-      }
-      await sleep(clock, roundMs, signal)
-    }
+    const context = { clock, log: log.child({ autoscaler: this.#stored.value.name }) }
+    periodic(context, this.#leaderTerm, roundMs, 'a round of an autoscaler failed', async () => {
+      const outcome = await this.#round()
+      this.#last = { outcome, atMs: clock.monotonicMs() }
+      await this.#reportLastingProblem(outcome)
+    }).wake()
   }
 
   async #round(): Promise<Outcome> {

@@ -2,8 +2,7 @@
  * The leader's job controller: runs the current round of each job (its first run or a rerun), and removes jobs whose
  * retention time is over.
  */
-import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
-import { describeError, JangadaError } from '../../../base/errors.ts'
+import { JangadaError } from '../../../base/errors.ts'
 import { jobNameOf } from '../../../base/units/jobs.ts'
 import { sumOf } from '../../../base/collections/sum.ts'
 import type { InstanceReport } from '../../../core/jobs/results.ts'
@@ -12,13 +11,13 @@ import type { JobRecord, JobStatusRecord } from '../../../core/records/schemas/j
 import * as keyspace from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import { maxKeysDeletedTogether, type Operation } from '../../../core/store/types.ts'
-import { sleep, type Timer } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { follow, startFollowing } from '../../cluster-state/follow.ts'
 import { readRecord, unchanged } from '../../cluster-state/record-access.ts'
 import { ChangeTrackingView } from '../../cluster-state/record-view.ts'
 import { AgentAnswers } from './agent-answers.ts'
 import type { JobsContext } from './context.ts'
+import { Runner } from '../runner.ts'
 import { jobEvent } from '../../jobs/events.ts'
 import { InstancePlacements } from './instances.ts'
 import { PackCopies } from './pack-copies.ts'
@@ -166,18 +165,21 @@ class JobRunner {
   round: JobRound | undefined
   readonly #context: JobsContext
   readonly #options: RunnerOptions
-  readonly #task = new CoalescedTask(() => this.#run())
-  #timer: Timer | undefined
-  #isStopped = false
+  readonly #runner: Runner
 
   constructor(context: JobsContext, job: Stored<JobRecord>, options: RunnerOptions) {
     this.#context = context
     this.job = job
     this.#options = options
+    const log = context.log.child({ job: job.value.name })
+    this.#runner = new Runner({ ...context, log }, context.leaderTerm, {
+      pass: () => this.#run(),
+      retry: { message: 'loading a job again', level: 'warn', afterMs: retryMs },
+    })
   }
 
   requestStep(): void {
-    this.#task.request()
+    this.#runner.wake()
   }
 
   placementsChanged(unit: string): void {
@@ -187,8 +189,7 @@ class JobRunner {
   }
 
   stop(): void {
-    this.#isStopped = true
-    this.#timer?.cancel()
+    this.#runner.stop()
     this.#setRound(undefined)
   }
 
@@ -199,20 +200,13 @@ class JobRunner {
   }
 
   async #run(): Promise<void> {
-    const { clock, log, leaderTerm } = this.#context
-    this.#timer?.cancel()
-    if (this.#isStopped || leaderTerm.signal.aborted) return
     try {
-      const delayMs = (await this.#step()) - clock.monotonicMs()
-      const waitMs = Math.max(0, Math.min(waitMsMax, delayMs))
-      this.#timer = clock.after(waitMs, () => this.requestStep())
+      const delayMs = (await this.#step()) - this.#context.clock.monotonicMs()
+      this.#runner.wakeAfter(Math.max(0, Math.min(waitMsMax, delayMs)))
     } catch (error) {
       this.#setRound(undefined)
       this.status = undefined
-      if (leaderTerm.signal.aborted) return
-      log.warn('loading a job again', { job: this.job.value.name, cause: describeError(error) })
-      await sleep(clock, retryMs, leaderTerm.signal)
-      this.requestStep()
+      throw error
     }
   }
 

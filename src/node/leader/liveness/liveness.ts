@@ -16,7 +16,7 @@ import {
 } from '../../../core/liveness/heartbeat-table.ts'
 import { machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
-import { sleep, Sleeper } from '../../../ports/clock.ts'
+import { sleep } from '../../../ports/clock.ts'
 import { type NewEvent, putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
@@ -39,6 +39,7 @@ import {
 import { SilentAgentRecorder } from './silent-agent-recorder.ts'
 import { StallWatch } from './stall-watch.ts'
 import { KernelProbes } from './kernel-probes.ts'
+import { Runner } from '../runner.ts'
 
 /**
  * The timeout for fetching a member's heartbeat table, which says when that member last heard from each machine. A
@@ -257,18 +258,12 @@ export class LivenessController {
   async #run(): Promise<void> {
     const { context, leaderTerm } = this.#options
     await this.#collectTables()
-    const sleeper = new Sleeper(context.clock, leaderTerm.signal)
-    while (!leaderTerm.signal.aborted) {
-      let waitMs = checkEveryMsMax
-      try {
-        waitMs = await this.#check()
-      } catch (error) {
-        if (!leaderTerm.signal.aborted) {
-          context.log.warn('cannot write that a machine is lost', { cause: describeError(error) })
-        }
-      }
-      await sleeper.sleep(waitMs)
-    }
+    const message = 'cannot write that a machine is lost'
+    const runner: Runner = new Runner(context, leaderTerm, {
+      pass: async () => runner.wakeAfter(await this.#check()),
+      retry: { message, level: 'warn', afterMs: checkEveryMsMax },
+    })
+    runner.wake()
   }
 
   /**

@@ -25,6 +25,7 @@ import { unchanged } from '../../cluster-state/record-access.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
 import type { RelayedHeartbeat } from '../../replica/heartbeat-messages.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
+import { Runner } from '../runner.ts'
 
 /** The time between two comparisons of all clocks. */
 const clocksEveryMs = 5_000
@@ -60,7 +61,8 @@ export class MachineConditions {
     this.#context = context
     this.#leaderTerm = leaderTerm
     this.#machines = watchRecords(context, machines, leaderTerm, () => undefined)
-    void this.#compareClocks()
+    const options = { pass: () => this.#compareClocks(), everyMs: clocksEveryMs }
+    new Runner(context, leaderTerm, options).wakeAfter(clocksEveryMs)
   }
 
   /** Handles the latest heartbeat of a machine. */
@@ -73,22 +75,17 @@ export class MachineConditions {
     void this.#writeConditions(id)
   }
 
-  async #compareClocks(): Promise<void> {
-    const { clock } = this.#context
-    const { signal } = this.#leaderTerm
-    while (!signal.aborted) {
-      await sleep(clock, clocksEveryMs, signal)
-      const nowMs = clock.monotonicMs()
-      const offsets = new Map<MachineId, number>()
-      for (const [id, { offsetMs, atMs }] of this.#reports) {
-        if (nowMs - atMs > clocksEveryMs) this.#reports.delete(id)
-        else if (offsetMs !== undefined) offsets.set(id, offsetMs)
-      }
-      const { states, stableErrorsMs } = updateClockErrors(this.#clocks, offsets, nowMs)
-      this.#clocks = states
-      this.#clockErrors = stableErrorsMs
-      for (const id of stableErrorsMs.keys()) void this.#writeConditions(id)
+  #compareClocks(): void {
+    const nowMs = this.#context.clock.monotonicMs()
+    const offsets = new Map<MachineId, number>()
+    for (const [id, { offsetMs, atMs }] of this.#reports) {
+      if (nowMs - atMs > clocksEveryMs) this.#reports.delete(id)
+      else if (offsetMs !== undefined) offsets.set(id, offsetMs)
     }
+    const { states, stableErrorsMs } = updateClockErrors(this.#clocks, offsets, nowMs)
+    this.#clocks = states
+    this.#clockErrors = stableErrorsMs
+    for (const id of stableErrorsMs.keys()) void this.#writeConditions(id)
   }
 
   /**

@@ -3,14 +3,13 @@
  * work even if that address is unreachable, because a machine is also contacted at the address that its heartbeats come
  * from. The remaining failures are hard to diagnose, so an event reports the machine, the address and the fix.
  */
-import { describeError } from '../../../base/errors.ts'
 import { machines } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
-import { Sleeper } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
 import type { PeerConnections } from '../../wire/peer-connections.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
+import { periodic } from '../runner.ts'
 
 /** The pause between two checks, so that they do not keep a new leader of thousands of machines busy. */
 const checkEveryMs = 200
@@ -46,19 +45,12 @@ export class Reachability {
     })
   }
 
-  async start(): Promise<void> {
+  start(): void {
     const { context, leaderTerm } = this.#options
-    const sleeper = new Sleeper(context.clock, leaderTerm.signal)
-    while (!leaderTerm.signal.aborted) {
-      await sleeper.sleep(checkEveryMs)
+    periodic(context, leaderTerm, checkEveryMs, 'cannot check an address', async () => {
       const machine = this.#next()
-      if (machine === undefined || leaderTerm.signal.aborted) continue
-      try {
-        await this.#checkAddress(machine)
-      } catch (error) {
-        context.log.debug('cannot check an address', { cause: describeError(error) })
-      }
-    }
+      if (machine !== undefined) await this.#checkAddress(machine)
+    }).wakeAfter(checkEveryMs)
   }
 
   #next(): MachineRecord | undefined {

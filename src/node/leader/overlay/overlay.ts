@@ -2,8 +2,6 @@
  * Writes the subnets, endpoints and container descriptions of the overlay network (`core/network`). After each change,
  * the controller recomputes all these records and writes the differences.
  */
-import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
-import { describeError, isJangadaError } from '../../../base/errors.ts'
 import { acceptEncryption } from '../../../core/network/encryption.ts'
 import { endpointsOf, portOwners } from '../../../core/network/endpoints.ts'
 import { assignSubnets } from '../../../core/network/subnets.ts'
@@ -20,11 +18,11 @@ import { sleep } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { type ControllerContext, type LeaderTerm } from '../context.ts'
+import { Runner } from '../runner.ts'
 import { describeContainer } from './descriptions.ts'
 import { OwnedRecords } from './owned-records.ts'
 import { type ClusterModel } from '../../cluster-state/cluster-model.ts'
 
-const retryMs = 100
 /** After a pass, the controller pauses for the pass's computation time multiplied by this factor. */
 const pauseFactor = 3
 
@@ -39,7 +37,7 @@ function claimsOf(unit: UnitRecord) {
 export class OverlayController {
   readonly #context: ControllerContext
   readonly #leaderTerm: LeaderTerm
-  readonly #task = new CoalescedTask(() => this.#run())
+  readonly #runner: Runner
   readonly #subnets
   readonly #endpoints
   readonly #descriptions
@@ -53,6 +51,10 @@ export class OverlayController {
     this.#model = model
     this.#context = context
     this.#leaderTerm = leaderTerm
+    this.#runner = new Runner(context, leaderTerm, {
+      pass: () => this.#run(),
+      retry: { message: 'cannot write the endpoints', afterMs: 100, afterMsMax: 5000 },
+    })
     this.#subnets = new OwnedRecords(context, leaderTerm, keyspace.overlaySubnets, (each) =>
       keyspace.overlaySubnets.key(each.machine),
     )
@@ -72,29 +74,16 @@ export class OverlayController {
       const unit = view === units ? units.items.get(key)?.value : undefined
       if (unit !== undefined && needsOverlay(unit)) this.#members.set(key, unit)
       else if (view === units) this.#members.delete(key)
-      if ((this.#isInUse || this.#members.size > 0) && inputs.includes(view)) this.#task.request()
+      if ((this.#isInUse || this.#members.size > 0) && inputs.includes(view)) this.#runner.wake()
     })
   }
 
   async #run(): Promise<void> {
-    const { clock, log } = this.#context
-    const { signal } = this.#leaderTerm
-    if (signal.aborted) return
-    try {
-      await this.#model.reached(0)
-      const owned = [this.#subnets, this.#endpoints, this.#descriptions]
-      for (const records of owned) await records.load()
-      this.#isInUse = this.#members.size > 0 || owned.some(({ size }) => size > 0)
-      if (this.#isInUse && !signal.aborted) await this.#update(this.#model)
-    } catch (error) {
-      if (signal.aborted) return
-      // Anything other than a `JangadaError` is a bug. It is only logged and does not crash the process, because the
-      // next leader would hit the same bug.
-      const level = isJangadaError(error) ? 'debug' : 'error'
-      log[level]('cannot write the endpoints', { cause: describeError(error) })
-      await sleep(clock, isJangadaError(error) ? retryMs : 50 * retryMs, signal)
-      this.#task.request()
-    }
+    await this.#model.reached(0)
+    const owned = [this.#subnets, this.#endpoints, this.#descriptions]
+    for (const records of owned) await records.load()
+    this.#isInUse = this.#members.size > 0 || owned.some(({ size }) => size > 0)
+    if (this.#isInUse && !this.#leaderTerm.signal.aborted) await this.#update(this.#model)
   }
 
   async #update(model: ClusterModel): Promise<void> {

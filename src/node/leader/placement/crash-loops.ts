@@ -4,7 +4,6 @@
  * `core/placement/constraints/crash-loop.ts` decides when the unit is tried again.
  */
 import type { MachineId } from '../../../base/ids.ts'
-import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { crashes, generationOf, machines, placements } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type {
@@ -20,6 +19,7 @@ import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { UnitReport } from '../../replica/heartbeat-messages.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
+import { Runner } from '../runner.ts'
 import { deletePlacement, stopPermanently } from './fence.ts'
 import { reserveUntilGone } from './resource-records.ts'
 import { UnitStateQueue } from '../units/state-queue.ts'
@@ -35,9 +35,7 @@ export class CrashLoops {
   readonly #context: ControllerContext
   readonly #leaderTerm: LeaderTerm
   readonly #queue: UnitStateQueue
-  readonly #task = new CoalescedTask(() =>
-    this.#queue.handleAll(this.#leaderTerm.signal, (state) => this.#handleCrashLoop(state)),
-  )
+  readonly #runner: Runner
 
   constructor(
     context: ControllerContext,
@@ -48,11 +46,14 @@ export class CrashLoops {
     this.#context = context
     this.#leaderTerm = leaderTerm
     this.#queue = new UnitStateQueue(context.log)
+    this.#runner = new Runner(context, leaderTerm, {
+      pass: () => this.#queue.handleAll(leaderTerm.signal, (state) => this.#handleCrashLoop(state)),
+    })
   }
 
   receive(machine: MachineId, reports: readonly UnitReport[]): void {
     this.#queue.add(machine, reports, ({ crashLoop }) => crashLoop !== undefined)
-    if (!this.#queue.isEmpty) this.#task.request()
+    if (!this.#queue.isEmpty) this.#runner.wake()
   }
 
   /**

@@ -5,7 +5,6 @@
  */
 import { describeError, type ErrorCode, isJangadaError } from '../../../base/errors.ts'
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
-import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { crashes, machines, placements } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { Stored } from '../../../core/records/record.ts'
@@ -17,7 +16,7 @@ import type {
 import { type Violation, violationsYielding } from '../../../core/placement/verify.ts'
 import type { Decision, Plan } from '../../../core/placement/decisions.ts'
 import { type Compare, maxOperationsPerTransaction } from '../../../core/store/types.ts'
-import { sleep, type Timer } from '../../../ports/clock.ts'
+import { sleep } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import type { ChangeTrackingView } from '../../cluster-state/record-view.ts'
@@ -39,6 +38,7 @@ import { placementKeyOf } from '../../cluster-state/placement-keys.ts'
 import { type SchedulerRecords, SchedulerUpdater } from './scheduler-updater.ts'
 import { type PlacementState, readUnitStates } from './read-unit-states.ts'
 import { ReplacementRateLimiter } from './replacement-rate-limiter.ts'
+import { Runner } from '../runner.ts'
 
 /** The pause after a plan that failed with one of `transientErrors`. */
 const retryMs = 100
@@ -116,7 +116,7 @@ export class PlacementController {
   readonly #placements: Placements
   readonly #crashes: Crashes
   readonly #resources: ResourceRecords
-  readonly #planTask: CoalescedTask
+  readonly #runner: Runner
   /** Whether the failure of the last plan has been reported in an event. */
   #isStuckReported = false
   /** The decision limit for the next plan: from `decisionLimitMin` to `decisionLimitMax`. */
@@ -125,8 +125,6 @@ export class PlacementController {
   #unplaced: Plan['unplaced'] | undefined
   #afterPlan: (() => void) | undefined
   #mayMoveInstance: MayMoveInstance = () => true
-  #retryTimer: Timer | undefined
-  #nextPlanTimer: Timer | undefined
   readonly #rateLimiter: ReplacementRateLimiter
   readonly #fences: Fences
   readonly #drains: DrainDeadlines
@@ -155,8 +153,11 @@ export class PlacementController {
     this.#context = context
     this.#leaderTerm = leaderTerm
     this.#rateLimiter = new ReplacementRateLimiter(context, leaderTerm)
-    this.#planTask = new CoalescedTask(() => this.#run())
-    const requestPlan = (): void => this.#planTask.request()
+    this.#runner = new Runner(context, leaderTerm, {
+      pass: () => this.#run(),
+      retry: { message: 'cannot commit a placement plan', level: 'warn', afterMs: retryMs },
+    })
+    const requestPlan = this.#runner.wake
     this.#machines = watchRecordChanges(context, machines, leaderTerm, requestPlan)
     this.#units = watchUnitChanges(context, leaderTerm, requestPlan)
     this.#placements = watchRecordChanges(context, placements, leaderTerm, requestPlan)
@@ -192,7 +193,7 @@ export class PlacementController {
     this.#mayMoveInstance = mayMoveInstance ?? this.#mayMoveInstance
     // Create the counter at 0. Prometheus sees the first failure as an increase only if the counter existed before.
     this.#context.metrics.count('jangada_placement_failures_total', {}, 0)
-    this.#planTask.request()
+    this.#runner.wake()
   }
 
   /** False until every view in `records` has loaded. */
@@ -211,7 +212,6 @@ export class PlacementController {
   }
 
   async #run(): Promise<void> {
-    if (this.#leaderTerm.signal.aborted) return
     if (!this.hasRecords) return
     try {
       await this.#planOnce()
@@ -230,18 +230,11 @@ export class PlacementController {
           },
         )
         await this.#reportStuck(error)
-        this.#planTask.request()
+        this.#runner.wake()
         return
       }
-      if (!isJangadaError(error) || !transientErrors.includes(error.code)) {
-        await this.#handleFailedPlan(error)
-        return
-      }
-      if (error.code !== 'JGD_STALE_TERM') {
-        this.#context.log.warn('cannot commit a placement plan', { cause: describeError(error) })
-      }
-      await sleep(this.#context.clock, retryMs, this.#leaderTerm.signal)
-      this.#planTask.request()
+      if (isJangadaError(error) && transientErrors.includes(error.code)) throw error
+      await this.#handleFailedPlan(error)
     }
   }
 
@@ -263,14 +256,13 @@ export class PlacementController {
    * leader would make the same plan and crash too.
    */
   async #handleFailedPlan(error: unknown): Promise<void> {
-    const { log, clock, metrics } = this.#context
+    const { log, metrics } = this.#context
     metrics.count('jangada_placement_failures_total')
     log.error('placement has stopped: cannot carry out a plan', {
       cause: describeError(error),
     })
     this.#updater = this.#newUpdater()
-    this.#retryTimer?.cancel()
-    this.#retryTimer = clock.after(stuckRetryMs, () => this.#planTask.request())
+    this.#runner.wakeAfter(stuckRetryMs)
     if (!this.#isStuckReported) this.#isStuckReported = await this.#reportStuck(error)
   }
 
@@ -339,12 +331,12 @@ export class PlacementController {
     for (const writes of writeChunks(updates)) {
       if (!(await this.#commit(writes))) return
       if (updater.hasNewlyLostMachine) {
-        this.#planTask.request()
+        this.#runner.wake()
         return
       }
     }
     this.#decisionLimit = Math.min(decisionLimitMax, 2 * this.#decisionLimit)
-    if (!isComplete) this.#planTask.request()
+    if (!isComplete) this.#runner.wake()
   }
 
   #countCommitted(decisions: readonly Decision[]): void {
@@ -377,7 +369,7 @@ export class PlacementController {
    */
   #dropRestOfPlan(): void {
     this.#decisionLimit = Math.max(decisionLimitMin, this.#decisionLimit / 2)
-    this.#planTask.request()
+    this.#runner.wake()
   }
 
   /**
@@ -475,11 +467,7 @@ export class PlacementController {
       this.#updater.scheduler.needsRecheck || decisions.some(({ kind }) => kind === 'stopFirst')
     const unchangedMs = this.#updater.msUntilNextChange(clock.wallMs())
     const delayMs = Math.min(limitMs, unchangedMs, isWaiting ? replacementCheckMs : Infinity)
-    this.#nextPlanTimer?.cancel()
-    this.#nextPlanTimer =
-      delayMs === Infinity
-        ? undefined
-        : clock.after(Math.min(delayMs, nextPlanMsMax), () => this.#planTask.request())
+    this.#runner.wakeAfter(delayMs === Infinity ? delayMs : Math.min(delayMs, nextPlanMsMax))
   }
 
   /**

@@ -10,7 +10,6 @@ import type { WakeSenders } from '../../../core/power/wake-senders.ts'
 import type { ClusterSettingsRecord } from '../../../core/records/schemas/cluster.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { defaults } from '../../../core/records/settings.ts'
-import { sleep } from '../../../ports/clock.ts'
 import type { Jobs } from '../jobs/jobs.ts'
 import type { PlacementController } from '../placement/placement.ts'
 import { PowerFactsReader } from './facts.ts'
@@ -20,6 +19,7 @@ import { Shutdowns, type ShutdownsOptions } from './shutdowns.ts'
 import { wakeDemand } from './wake-demand.ts'
 import { Wakes, type WakesOptions } from './wakes.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
+import { Runner } from '../runner.ts'
 
 const passEveryMs = 1000
 /** Units must wait this long before a machine is woken, because capacity is often free again within a moment. */
@@ -36,6 +36,7 @@ const pausePerPlanTime = 10
 const replanEveryMs = 30_000
 /** The maximum number of machines whose steps run at the same time. */
 const concurrentStepsMax = 32
+const failureMessage = 'cannot switch machines on or off'
 
 export interface PowerControllerOptions extends ShutdownsOptions, WakesOptions {
   readonly placement: Pick<PlacementController, 'records' | 'unplaced'>
@@ -46,6 +47,7 @@ export class PowerController {
   readonly #options: PowerControllerOptions
   readonly #shutdowns: Shutdowns
   readonly #wakes: Wakes
+  readonly #runner: Runner
   #isRunning = false
   /** The start of the current period with at least one waiting unit. Undefined while no unit waits. */
   #waitingSinceMs: number | undefined
@@ -66,6 +68,10 @@ export class PowerController {
     const records = new PowerRecords(options.context, options.leaderTerm)
     this.#shutdowns = new Shutdowns(options, records)
     this.#wakes = new Wakes(options, records)
+    this.#runner = new Runner(options.context, options.leaderTerm, {
+      pass: () => this.#run(),
+      retry: { message: failureMessage, level: 'warn', afterMs: passEveryMs },
+    })
   }
 
   /**
@@ -73,7 +79,7 @@ export class PowerController {
    * machine has the field `power`.
    */
   readonly afterPlan = (): void => {
-    if (!this.#isRunning && this.#isInUse) void this.#run()
+    if (!this.#isRunning && this.#isInUse) this.#runner.wake()
   }
 
   get #machines(): StoredMachine[] {
@@ -90,20 +96,17 @@ export class PowerController {
   }
 
   async #run(): Promise<void> {
-    const { context, leaderTerm } = this.#options
-    this.#isRunning = true
-    while (!leaderTerm.signal.aborted && this.#isInUse) {
-      await this.#advanceAll()
-      await this.#decide().catch((error: unknown) => this.#logFailure(error))
-      await sleep(context.clock, passEveryMs, leaderTerm.signal)
-    }
-    this.#isRunning = false
+    this.#isRunning = this.#isInUse
+    if (!this.#isRunning) return
+    await this.#advanceAll()
+    await this.#decide()
+    this.#runner.wakeAfter(passEveryMs)
   }
 
   #logFailure(error: unknown): void {
     const { context, leaderTerm } = this.#options
     if (leaderTerm.signal.aborted) return
-    context.log.warn('cannot switch machines on or off', { cause: describeError(error) })
+    context.log.warn(failureMessage, { cause: describeError(error) })
   }
 
   /** Takes the next step for every machine that has the field `power`. Never rejects. */

@@ -2,7 +2,6 @@
  * The rollout controller. It takes the next step (`core/rollout/next-step.ts`) of each service whose records have
  * changed. Everything that it must remember is in the records, so a new leader continues where the last one stopped.
  */
-import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { Pairs } from '../../../base/collections/pairs.ts'
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import { serviceNameOf } from '../../../base/units/projects.ts'
@@ -15,15 +14,15 @@ import { Dependencies } from '../../../core/rollout/dependencies.ts'
 import { nextStep, type Step, type UpdateFailure } from '../../../core/rollout/next-step.ts'
 import { type Replica, replicasOf } from '../../../core/rollout/replicas.ts'
 import type { Observations } from '../../../core/rollout/types.ts'
-import { sleep, type Timer } from '../../../ports/clock.ts'
+import { sleep } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import type { ClusterModel, ModelListener } from '../../cluster-state/cluster-model.ts'
 import { decideAutomaticRollback } from '../../workloads/automatic-rollback.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
+import { Runner } from '../runner.ts'
 import { readSiblings, readSituation, type ReadSituation } from './situations.ts'
 import { inTransactions, type Writes, writesOf } from './writes.ts'
 
-const retryMs = 100
 const rollbackRetryMs = 1000
 /** After a pass, the controller pauses for the pass's computation time multiplied by this factor. */
 const pauseFactor = 2
@@ -32,13 +31,14 @@ export class RolloutController {
   readonly #context: ControllerContext
   readonly #leaderTerm: LeaderTerm
   readonly #model: ClusterModel
-  readonly #task = new CoalescedTask(() => this.#run())
+  readonly #runner: Runner
   /** The services that need a step. */
   #dirty = new Set<string>()
   /** Pairs each service with the services that its last step has looked at. */
   readonly #readers = new Pairs()
   readonly #observations = new Map<string, Observations>()
-  readonly #timers = new Map<string, Timer>()
+  /** By service: the monotonic time of its next step, unless a record changes earlier. */
+  readonly #wakeAtMs = new Map<string, number>()
   /** By service: the last failure that was handled, so that a refused rollback is reported once. */
   readonly #handledFailures = new Map<string, string>()
 
@@ -46,14 +46,20 @@ export class RolloutController {
     this.#context = context
     this.#leaderTerm = leaderTerm
     this.#model = model
+    this.#runner = new Runner(context, leaderTerm, {
+      pass: () => this.#run(),
+      retry: {
+        message: 'cannot take the next step of the services',
+        afterMs: 100,
+        afterMsMax: 1000,
+      },
+    })
   }
 
   start(): void {
     this.#model.onChange((...change) => {
       for (const service of this.#servicesOf(...change)) this.#request(service)
     })
-    const cancelTimers = (): void => this.#timers.forEach((timer) => timer.cancel())
-    this.#leaderTerm.signal.addEventListener('abort', cancelTimers, { once: true })
   }
 
   /** The services that a changed record concerns. */
@@ -83,24 +89,34 @@ export class RolloutController {
   }
 
   #request(service: string): void {
+    this.#markDirty(service)
+    if (this.#dirty.size > 0) this.#runner.wake()
+  }
+
+  #markDirty(service: string): void {
     const model = this.#model
     // Instances of jobs, whose records change all the time, have no revisions.
     const [revision] = model.revisionsOf(service)
     if ((revision ?? model.statuses.get(service) ?? model.services.get(service)) !== undefined)
       this.#dirty.add(service)
     for (const reader of this.#readers.firstsOf(service)) this.#dirty.add(reader)
-    if (this.#dirty.size > 0) this.#task.request()
   }
 
   async #run(): Promise<void> {
-    const { clock, log } = this.#context
+    const { clock } = this.#context
     const { signal } = this.#leaderTerm
     const slices = new TimeSlices(clock, signal)
     // The model calls its listeners once for each record of a transaction. Wait for all of them.
     await slices.yieldToEventLoop()
     if (signal.aborted) return
     await this.#model.reached(0)
-    const [services, startMs] = [this.#dirty, clock.monotonicMs()]
+    const startMs = clock.monotonicMs()
+    for (const [service, atMs] of this.#wakeAtMs) {
+      if (atMs > startMs) continue
+      this.#wakeAtMs.delete(service)
+      this.#markDirty(service)
+    }
+    const services = this.#dirty
     this.#dirty = new Set()
     try {
       const writes: Writes[] = []
@@ -109,11 +125,11 @@ export class RolloutController {
       await this.#commit(writes)
       if (computedMs >= 1) await sleep(clock, computedMs * pauseFactor, signal)
     } catch (error) {
-      if (signal.aborted) return
-      log.debug('cannot take the next step of the services', { cause: describeError(error) })
-      await sleep(clock, retryMs, signal)
-      for (const service of services) this.#request(service)
+      for (const service of services) this.#markDirty(service)
+      throw error
     }
+    const nextMs = this.#wakeAtMs.values().reduce((a, b) => Math.min(a, b), Infinity)
+    this.#runner.wakeAfter(Math.max(1, Math.ceil(nextMs - clock.monotonicMs())))
   }
 
   async #decide(name: string, slices: TimeSlices): Promise<readonly Writes[]> {
@@ -156,18 +172,10 @@ export class RolloutController {
   }
 
   #remember(name: string, { observations, wakeAtMs }: Step): void {
-    const { clock } = this.#context
     if (observations.size === 0) this.#observations.delete(name)
     else this.#observations.set(name, observations)
-    this.#wakeAfter(name, wakeAtMs === undefined ? undefined : wakeAtMs - clock.monotonicMs())
-  }
-
-  #wakeAfter(name: string, ms: number | undefined): void {
-    this.#timers.get(name)?.cancel()
-    this.#timers.delete(name)
-    if (ms === undefined || this.#leaderTerm.signal.aborted) return
-    const wake = (): void => this.#request(name)
-    this.#timers.set(name, this.#context.clock.after(Math.max(1, Math.ceil(ms)), wake))
+    if (wakeAtMs === undefined) this.#wakeAtMs.delete(name)
+    else this.#wakeAtMs.set(name, wakeAtMs)
   }
 
   async #handleFailure(
@@ -185,7 +193,7 @@ export class RolloutController {
       // The other services must not wait for this one.
       if (!isJangadaError(error)) throw error
       this.#context.log.info('cannot roll back yet', { name, cause: describeError(error) })
-      this.#wakeAfter(name, rollbackRetryMs)
+      this.#wakeAtMs.set(name, this.#context.clock.monotonicMs() + rollbackRetryMs)
     }
   }
 

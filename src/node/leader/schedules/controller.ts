@@ -1,5 +1,4 @@
 /** The leader's schedule controller: starts the jobs of schedules when they are due, and removes their old jobs. */
-import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { describeError } from '../../../base/errors.ts'
 import type { Revision } from '../../../base/ids.ts'
 import { jobs, jobStatuses, schedules, scheduleStatuses } from '../../../core/records/keyspace.ts'
@@ -10,12 +9,12 @@ import type {
 } from '../../../core/records/schemas/schedule.ts'
 import { findDue } from '../../../core/schedules/due.ts'
 import type { EarlierJob } from '../../../core/schedules/earlier-jobs.ts'
-import type { Timer } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { type Decision, readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
 import { decideRemove, decideStop, type FoundJob } from '../../jobs/decisions.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
+import { Runner } from '../runner.ts'
 import type { MemberClocks } from '../member-clocks.ts'
 import { parseCalendar } from '../../schedules/calendar.ts'
 import { type FoundSchedule, guardsOf, readSchedule } from '../../schedules/decisions.ts'
@@ -44,11 +43,10 @@ export class ScheduleController {
   readonly #leaderTerm: LeaderTerm
   readonly #clocks: Pick<MemberClocks, 'wallMs'>
   readonly #schedules: RecordView<ScheduleRecord, [string]>
-  readonly #task = new CoalescedTask(() => this.#run())
+  /** Its timer runs only while at least one schedule is not paused. */
+  readonly #runner: Runner
   /** Keyed by the schedule's key in the store. */
   #idle = new Map<string, Idle>()
-  /** Runs only while at least one schedule is not paused. */
-  #timer: Timer | undefined
 
   /** Runs until the leader's term ends. */
   constructor(
@@ -59,8 +57,8 @@ export class ScheduleController {
     this.#context = context
     this.#leaderTerm = leaderTerm
     this.#clocks = clocks
-    this.#schedules = watchRecords(context, schedules, leaderTerm, () => this.#task.request())
-    leaderTerm.signal.addEventListener('abort', () => this.#timer?.cancel())
+    this.#runner = new Runner(context, leaderTerm, { pass: () => this.#run() })
+    this.#schedules = watchRecords(context, schedules, leaderTerm, this.#runner.wake)
   }
 
   async #run(): Promise<void> {
@@ -69,7 +67,6 @@ export class ScheduleController {
     const active = [...this.#schedules.items.values()].filter(({ value }) => !value.isPaused)
     const idle = new Map<string, Idle>()
     const slices = new TimeSlices(clock)
-    this.#timer?.cancel()
     for (const schedule of active) {
       const nowMs = this.#clocks.wallMs()
       if (nowMs === undefined || signal.aborted) break
@@ -77,11 +74,11 @@ export class ScheduleController {
       if (slices.isSliceOver) await slices.yieldToEventLoop()
     }
     this.#idle = idle
-    if (active.length === 0 || signal.aborted) return
+    if (active.length === 0) return this.#runner.wakeAfter(Infinity)
     const nextMs = Math.min(...idle.values().map(({ untilMs }) => untilMs))
     const nowMs = this.#clocks.wallMs()
     const delayMs = nowMs === undefined || idle.size < active.length ? retryMs : nextMs - nowMs
-    this.#timer = clock.after(Math.max(1, Math.min(waitMsMax, delayMs)), () => this.#task.request())
+    this.#runner.wakeAfter(Math.max(1, Math.min(waitMsMax, delayMs)))
   }
 
   /** Never rejects. */

@@ -4,7 +4,6 @@
  * in the store, the unit would then run a second time, on the same machine or elsewhere.
  */
 import type { MachineId } from '../../../base/ids.ts'
-import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { generationOf, machines, placements, units } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
@@ -15,6 +14,7 @@ import type { RecordView } from '../../cluster-state/record-view.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { UnitReport } from '../../replica/heartbeat-messages.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
+import { Runner } from '../runner.ts'
 import type { OtherPlacements } from '../placement/crash-loops.ts'
 import { isPlacementServing } from '../placement/read-unit-states.ts'
 import { UnitStateQueue } from './state-queue.ts'
@@ -37,19 +37,20 @@ export class EndedUnits {
   readonly #leaderTerm: LeaderTerm
   readonly #machines: RecordView<MachineRecord, [string]>
   readonly #queue: UnitStateQueue
-  readonly #task = new CoalescedTask(() => this.#run())
+  readonly #runner: Runner
 
   constructor(context: ControllerContext, leaderTerm: LeaderTerm, moving: MovingUnits) {
     this.#moving = moving
     this.#context = context
     this.#leaderTerm = leaderTerm
     this.#queue = new UnitStateQueue(context.log)
-    this.#machines = watchRecords(context, machines, leaderTerm, () => this.#task.request())
+    this.#runner = new Runner(context, leaderTerm, { pass: () => this.#run() })
+    this.#machines = watchRecords(context, machines, leaderTerm, this.#runner.wake)
   }
 
   receive(machine: MachineId, reports: readonly UnitReport[]): void {
     this.#queue.add(machine, reports, ({ final }) => final !== undefined)
-    if (!this.#queue.isEmpty) this.#task.request()
+    if (!this.#queue.isEmpty) this.#runner.wake()
   }
 
   async #run(): Promise<void> {

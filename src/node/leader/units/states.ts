@@ -10,9 +10,9 @@ import type { MachineId } from '../../../base/ids.ts'
 import { leavingUnits, placements, states } from '../../../core/records/keyspace.ts'
 import { maxOperationsPerTransaction, type Operation } from '../../../core/store/types.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
-import type { Timer } from '../../../ports/clock.ts'
 import type { UnitReport } from '../../replica/heartbeat-messages.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
+import { Runner } from '../runner.ts'
 
 const batchEveryMs = 50
 /** A batch is full when its values have this many bytes, which is well below the limit of a transaction. */
@@ -32,7 +32,8 @@ export class UnitStates {
   readonly #context: ControllerContext
   readonly #leaderTerm: LeaderTerm
   readonly #waiting = new Map<string, Report>()
-  #timer: Timer | undefined
+  readonly #runner: Runner
+  #isScheduled = false
   /** The keys of the batch that is being written. */
   #writing: ReadonlySet<string> | undefined
   /** The next batch does not begin before this time, on the monotonic clock. */
@@ -41,6 +42,7 @@ export class UnitStates {
   constructor(context: ControllerContext, leaderTerm: LeaderTerm) {
     this.#context = context
     this.#leaderTerm = leaderTerm
+    this.#runner = new Runner(context, leaderTerm, { pass: () => this.#write() })
   }
 
   /**
@@ -77,15 +79,13 @@ export class UnitStates {
   }
 
   #schedule(): void {
-    if (this.#writing || this.#timer || this.#waiting.size === 0) return
-    const { clock } = this.#context
-    this.#timer = clock.after(Math.max(0, this.#pausedUntilMs - clock.monotonicMs()), () => {
-      this.#timer = undefined
-      void this.#write()
-    })
+    if (this.#writing || this.#isScheduled || this.#waiting.size === 0) return
+    this.#isScheduled = true
+    this.#runner.wakeAfter(Math.max(0, this.#pausedUntilMs - this.#context.clock.monotonicMs()))
   }
 
   async #write(): Promise<void> {
+    this.#isScheduled = false
     const { changes, isFull } = this.#takeBatch()
     this.#writing = new Set(changes.map(({ key }) => key))
     const then = changes.map(operationOf)
@@ -103,7 +103,7 @@ export class UnitStates {
       this.#pausedUntilMs = this.#context.clock.monotonicMs() + batchEveryMs
     }
     this.#writing = undefined
-    if (!this.#leaderTerm.signal.aborted) this.#schedule()
+    this.#schedule()
   }
 
   /**

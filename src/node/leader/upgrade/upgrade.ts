@@ -26,13 +26,13 @@ import {
   describeNextCommands,
   describeTarget,
 } from '../../../core/upgrade/requests.ts'
-import { sleep } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { readImageVersions } from '../../cluster-state/image-versions.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
 import type { UpgradeResponse, UpgradeRequest } from '../../upgrade/messages.ts'
 import { watchRecords } from '../context.ts'
+import { Runner } from '../runner.ts'
 import type { QuorumReport } from '../voters/quorum-report.ts'
 import { ImageSteps, type ImageStepsOptions, type Writes } from './image.ts'
 import { type ImageMachine, readImageMachines, toUpgradeMachines } from './machines.ts'
@@ -104,23 +104,17 @@ export class UpgradeController {
   }
 
   start(): void {
-    void this.#run()
-  }
-
-  async #run(): Promise<void> {
     const { context, leaderTerm } = this.#options
-    const { signal } = leaderTerm
-    while (!signal.aborted) {
-      let pauseMs = checkEveryMs
-      try {
+    const runner: Runner = new Runner(context, leaderTerm, {
+      retry: { message: 'cannot continue the upgrade yet', afterMs: checkEveryMs },
+      pass: async () => {
         const item = context.store.member.store.get(upgrades.key('current'))
         const upgrade = item && upgrades.read(item)
-        if (upgrade === undefined || !(await this.#continue(upgrade))) pauseMs = idleCheckEveryMs
-      } catch (error) {
-        context.log.debug('cannot continue the upgrade yet', { cause: describeError(error) })
-      }
-      await sleep(context.clock, pauseMs, signal)
-    }
+        const isBusy = upgrade !== undefined && (await this.#continue(upgrade))
+        runner.wakeAfter(isBusy ? checkEveryMs : idleCheckEveryMs)
+      },
+    })
+    runner.wake()
   }
 
   /** Resolves to false while there is nothing to do. */

@@ -2,8 +2,8 @@
 import type { MemberId } from '../../../base/ids.ts'
 import type { ProgressStatus, RaftStatus } from '../../../core/raft/types.ts'
 import { CommitTimes } from '../../../core/voters/commit-times.ts'
-import { Sleeper } from '../../../ports/clock.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
+import { Runner } from '../runner.ts'
 import type { MemberReport, QuorumReport } from './quorum-report.ts'
 
 const updateEveryMs = 100
@@ -35,15 +35,7 @@ export class MemberProgress {
 
   constructor(context: ControllerContext, leaderTerm: LeaderTerm) {
     this.#context = context
-    void this.#run(leaderTerm)
-  }
-
-  async #run({ signal }: LeaderTerm): Promise<void> {
-    const sleeper = new Sleeper(this.#context.clock, signal)
-    while (!signal.aborted) {
-      this.#update()
-      await sleeper.sleep(updateEveryMs)
-    }
+    new Runner(context, leaderTerm, { pass: () => this.#update(), everyMs: updateEveryMs }).wake()
   }
 
   #update(): void {

@@ -3,7 +3,6 @@
  * step is tried again. After every step, the cluster still has a quorum.
  */
 import { assertNever } from '../../../base/assert.ts'
-import { describeError } from '../../../base/errors.ts'
 import { machineId, type MachineId, type MemberId, memberId } from '../../../base/ids.ts'
 import type { RaftStatus } from '../../../core/raft/types.ts'
 import { firstFeatureLevel, levelOfMembers } from '../../../core/records/features.ts'
@@ -32,11 +31,12 @@ import type {
   VotersStep,
   VotersView,
 } from '../../../core/voters/view.ts'
-import { sleep, Sleeper } from '../../../ports/clock.ts'
+import { sleep } from '../../../ports/clock.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
 import type { RecordView } from '../../cluster-state/record-view.ts'
 import { assertStillLeading, watchRecords } from '../context.ts'
+import { Runner } from '../runner.ts'
 import { MemberProgress } from './member-progress.ts'
 import type { QuorumReport } from './quorum-report.ts'
 import { type VotersOptions, VotersSteps } from './steps.ts'
@@ -99,14 +99,21 @@ export class VotersController {
   readonly #transferFailedUntilMs = new Map<MemberId, number>()
   /** Why a needed voter change is blocked, and since when. `why` is '' if no change is needed. */
   #obstacle = { why: '', sinceMs: 0, isReported: false }
-  readonly #sleeper: Sleeper
+  readonly #runner: Runner
   /** When a record last changed, or a step was last needed. */
   #unsettledAtMs = -Infinity
 
   constructor(options: VotersOptions) {
     this.#options = options
     const { context, leaderTerm } = options
-    this.#sleeper = new Sleeper(context.clock, leaderTerm.signal)
+    this.#runner = new Runner(context, leaderTerm, {
+      pass: () => this.#check().then(() => this.#scheduleCheck()),
+      retry: {
+        message: 'cannot change the voters; trying again',
+        level: 'info',
+        afterMs: checkEveryMs,
+      },
+    })
     const onChange = (): void => this.#markUnsettled()
     this.#machines = watchRecords(context, machines, leaderTerm, onChange)
     this.#admissions = watchRecords(context, admissions, leaderTerm, onChange)
@@ -118,15 +125,14 @@ export class VotersController {
   }
 
   start(): void {
-    void this.#run()
+    this.#scheduleCheck()
   }
 
   quorum(): QuorumReport {
     return this.#memberProgress.report(this.#obstacle.why)
   }
 
-  async #run(): Promise<void> {
-    const { context, leaderTerm } = this.#options
+  async #check(): Promise<void> {
     const views = [
       this.#machines,
       this.#admissions,
@@ -134,28 +140,14 @@ export class VotersController {
       this.#votingPreferences,
       this.#settings,
     ]
-    while (!leaderTerm.signal.aborted) {
-      await this.#waitForNextCheck()
-      if (leaderTerm.signal.aborted) return
-      if (views.some(({ revision }) => revision === undefined)) continue
-      try {
-        // The same loop raises the feature level and adds members, so a member with a lower level cannot be added
-        // while the level is being raised.
-        if (!(await this.#raiseFeatureLevel())) await this.#runStep(decideVoters(this.#view()))
-      } catch (error) {
-        if (!leaderTerm.signal.aborted) {
-          context.log.info('cannot change the voters; trying again', {
-            cause: describeError(error),
-          })
-        }
-      }
-    }
+    if (views.some(({ revision }) => revision === undefined)) return
+    // The same pass raises the feature level and adds members, so a member with a lower level cannot be added while the
+    // level is being raised.
+    if (!(await this.#raiseFeatureLevel())) await this.#runStep(decideVoters(this.#view()))
   }
 
-  async #waitForNextCheck(): Promise<void> {
-    if (this.#isSettled && !(await this.#sleeper.sleep(checkSettledEveryMs))) return
-    // Changes that closely follow each other are checked together.
-    await this.#sleeper.sleep(checkEveryMs)
+  #scheduleCheck(): void {
+    this.#runner.wakeAfter(this.#isSettled ? checkSettledEveryMs : checkEveryMs)
   }
 
   get #isSettled(): boolean {
@@ -163,7 +155,8 @@ export class VotersController {
   }
 
   #markUnsettled(): void {
-    if (this.#isSettled) this.#sleeper.wake()
+    // Changes that closely follow each other are checked together.
+    if (this.#isSettled) this.#runner.wakeAfter(checkEveryMs)
     this.#unsettledAtMs = this.#options.context.clock.monotonicMs()
   }
 
