@@ -21,6 +21,7 @@ import { restorePermissions } from '../../workloads/permissions.ts'
 import type { Round } from './leader-calls.ts'
 import { type RunningStates, sampleOf, WarmUp } from './instances.ts'
 import { readScaleTarget, type ScaleTarget, usageGoals } from '../../workloads/scale-target.ts'
+import { requireSpaceForReplicas } from '../../workloads/store-space.ts'
 
 /** A problem is reported only after this long, to ignore short gaps in the data after a unit start or an election. */
 const reportAfterMs = 120_000
@@ -149,6 +150,7 @@ export class AutoscalerLoop {
   async #commit(target: ScaleTarget, { from, to, reason }: Scaling): Promise<boolean> {
     const { key, value: autoscaler } = this.#stored
     const decision = await target.decideCount(restorePermissions(autoscaler.permissions), to)
+    await requireSpaceForReplicas(this.#context, to - from)
     const event = putEvent(this.#context, {
       kind: 'unit.scaled',
       severity: 'info',
@@ -156,15 +158,12 @@ export class AutoscalerLoop {
       unit: autoscaler.name,
       units: [...decision.value],
     })
-    const transaction = {
+    const { succeeded } = await this.#context.store.transact({
       compare: [unchanged(key, this.#stored), ...decision.compare],
       then: [...decision.then, event],
       otherwise: [],
-    }
-    const { store } = this.#context
-    // The leader's own writes bypass the store's quota. Check the quota here, as if a user had created the instances.
-    if (to > from) store.gate.check({ kind: 'transaction', transaction })
-    const { succeeded } = await store.transact({ ...transaction, term: this.#leaderTerm.term })
+      term: this.#leaderTerm.term,
+    })
     return succeeded
   }
 

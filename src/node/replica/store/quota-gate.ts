@@ -47,15 +47,7 @@ export class QuotaGate {
     const { quotaBytes } = this
     if (quotaAllows({ store, command, quotaBytes, isUserData })) return
     this.#refusedAtMs = this.#clock.monotonicMs()
-    const { used, available } = quotaInMiB(this.usage())
-    throw new JangadaError(
-      'JGD_STORE_FULL',
-      `the store is full: ${used} of ${available} MiB are used`,
-      {
-        hint: 'delete keys (jangada kv del --prefix), or raise the quota: jangada kv quota SIZE',
-        details: this.usage(),
-      },
-    )
+    throw storeFullError(this.usage())
   }
 
   get quotaBytes(): number {
@@ -82,6 +74,16 @@ export class QuotaGate {
     if (this.#refusedAtMs === undefined) return undefined
     return this.#clock.monotonicMs() - this.#refusedAtMs
   }
+}
+
+/** `need` says what does not fit, if it is more than the request itself. */
+export function storeFullError(usage: QuotaUsage, need = ''): JangadaError {
+  const { used, available } = quotaInMiB(usage)
+  const message = `the store is full: ${used} of ${available} MiB are used${need}`
+  return new JangadaError('JGD_STORE_FULL', message, {
+    hint: 'delete keys (jangada kv del --prefix), or raise the quota: jangada kv quota SIZE',
+    details: usage,
+  })
 }
 
 /**

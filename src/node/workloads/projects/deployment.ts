@@ -3,6 +3,7 @@
  * services and their revisions, and no unit: the rollout controller does the rest. The file of each unit passes the same
  * checks as a unit that is submitted alone.
  */
+import { sumOf } from '../../../base/collections/sum.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { requireUnitCount, serviceNameOf } from '../../../base/units/projects.ts'
@@ -54,6 +55,7 @@ import {
 import type { DeploymentResponse, ServiceChange, ServiceSpec } from '../types.ts'
 import { findUnusedSecrets, withDeletions } from './secrets.ts'
 import { parseServiceFiles, type ServiceFile } from './service-files.ts'
+import { requireSpaceForReplicas } from '../store-space.ts'
 
 export interface Deployment {
   readonly project: string
@@ -119,6 +121,8 @@ export async function decideDeployment(
   )
   const removals = dropped.map((each) => decideRequest(project, current, each, 'removed'))
   const all = [...decisions, ...removals]
+  // A refusal of an automatic rollback would leave the failed revision in place.
+  if (!restores?.failure) await requireSpaceForReplicas(context, sumOf(all, addedReplicas))
   const warnings = await checkInterruptions(context, deployment, specs, all)
   const response = {
     number: current.number,
@@ -148,6 +152,15 @@ export async function decideDeployment(
 
 export const targetsOf = (project: string, deployed: readonly DeployedService[]) =>
   deployed.map((each) => [serviceNameOf(project, each), each.target.revision] as const)
+
+const unitCountOf = (service: CountedService | undefined): number =>
+  service === undefined || service.desired === 'removed'
+    ? 0
+    : service.replicas === 'global'
+      ? 1
+      : service.replicas
+const addedReplicas = ({ found, record = found?.value }: ServiceDecision): number =>
+  unitCountOf(record) - unitCountOf(found?.value)
 
 const changeOf = ({ name, change }: ServiceChange): ServiceChange => ({ name, change })
 const revisionOf = (file: string): string => unitHash(parseOptions(file).options)

@@ -274,8 +274,7 @@ t.test('an autoscaler does not exceed the store quota, and can still scale down'
   for (let at = 0; at < 6; at += 1)
     await submitUnit(cluster, `pad${at}.service`, `${unitFile('')}${'# padding\n'.repeat(20_000)}`)
   await request(cluster, 'PUT', '/v1/kv/quota', { quotaBytes: 2 ** 20 })
-  // Even a full store admits a write as small as a few instances.
-  await scaleTo(50)
+  await scaleTo(4)
   await cluster.runFor(35_000)
   t.match(await lastRound(cluster), { state: 'blocked', reason: /the store is full/ })
   t.equal(running(cluster).length, 3)

@@ -3,6 +3,7 @@ import { toBase64, utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
 import { projectServicesMax, projectUnitsMax } from '../../../../src/base/units/projects.ts'
 import { secrets, units } from '../../../../src/core/records/keyspace.ts'
+import { quotaBytesMin } from '../../../../src/core/store/quota.ts'
 import type { ServiceSpec } from '../../../../src/node/workloads/types.ts'
 import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
 import { readUnit } from '../../../../src/node/cluster-state/units.ts'
@@ -328,3 +329,19 @@ t.test('the files of a project have limits together, and every replica counts', 
   t.same(await unitNames(node), [])
   t.equal((await deploy(node, 0, [service('web', file, 2)])).status, 200)
 })
+
+t.test(
+  'a small request for many replicas is refused if their records exceed the quota',
+  async (t) => {
+    const node = startRollouts(t, await makeNode())
+    await node.ask('PUT', '/v1/kv/quota', { quotaBytes: quotaBytesMin })
+    const scale = (basedOn: number, replicas: number) =>
+      deploy(node, basedOn, [service('web', unitFile(), replicas)])
+    await scale(0, 3)
+    t.equal(codeOf(await scale(1, 1000)), 'JGD_STORE_FULL')
+    t.equal((await unitNames(node)).length, 3)
+    node.store.put({ kind: 'put', key: '/filler', value: new Uint8Array(quotaBytesMin - 4096) })
+    t.equal(codeOf(await scale(1, 4)), 'JGD_STORE_FULL')
+    t.equal(codeOf(await scale(1, 2)), undefined, 'scaling down works in a full store')
+  },
+)
