@@ -236,7 +236,7 @@ export class ClusterCore {
       machines: () => this.machineRecords,
       memberMachines: () => this.#memberMachines(),
     })
-    this.autoscaling = new Autoscaling({ ...options, clusterKeys, connections, leaderMachine })
+    this.autoscaling = new Autoscaling({ ...options, clusterKeys, forwarder: () => this.forwarder })
     const methods = this.#allMethods()
     this.connections = this.#createConnections(methods)
     this.forwarder = this.#createForwarder(methods)

@@ -11,7 +11,7 @@ import { type ControllerContext, type LeaderTerm, watchRecords } from '../contex
 import type { HistoryKeeper } from '../../metrics/history-keeper.ts'
 import { urlRowName } from '../../metrics/url-values.ts'
 import type { CallMethods } from '../../wire/calls.ts'
-import type { PeerConnections } from '../../wire/peer-connections.ts'
+import type { Forwarder } from '../../wire/forwarder.ts'
 import { RunningStates } from './instances.ts'
 import {
   checkRounds,
@@ -34,14 +34,11 @@ const callTimeoutMs = 2000
 const concurrentReadsMax = 16
 
 export interface AutoscalingOptions {
-  readonly machineId: string
   readonly urlReader: UrlReader
   readonly metricsHistory: Pick<HistoryKeeper, 'latestUsage' | 'recordUrlValue'>
   readonly crypto: Pick<Crypto, 'sha256'>
   readonly clusterKeys: Pick<ClusterKeys, 'decrypt'>
-  /** Rejects with JGD_NO_QUORUM. */
-  readonly leaderMachine: () => Promise<string>
-  readonly connections: () => Pick<PeerConnections, 'callStreamTo'>
+  readonly forwarder: () => Pick<Forwarder, 'callLeader'>
 }
 
 interface RunningLoop {
@@ -95,22 +92,12 @@ export class Autoscaling implements LeaderAutoscalers {
   }
 
   async lastRounds(): Promise<readonly NamedRound[]> {
-    const calls = await this.#callStreamToLeader()
-    if (calls === undefined) return this.#ownRounds()
-    return checkRounds(await calls.call(roundsMethod, {}, callTimeoutMs))
+    return checkRounds(await this.#options.forwarder().callLeader(roundsMethod, {}, callTimeoutMs))
   }
 
   async readUrl(request: UrlRequest): Promise<UrlMetric> {
-    const calls = await this.#callStreamToLeader()
-    if (calls === undefined) return this.#readHere(request)
-    return checkUrlMetric(await calls.call(urlMethod, request, readTimeoutMs + callTimeoutMs))
-  }
-
-  /** Undefined when this machine leads. */
-  async #callStreamToLeader() {
-    const { leaderMachine, machineId, connections } = this.#options
-    const leader = await leaderMachine()
-    return leader === machineId ? undefined : connections().callStreamTo(leader)
+    const timeoutMs = readTimeoutMs + callTimeoutMs
+    return checkUrlMetric(await this.#options.forwarder().callLeader(urlMethod, request, timeoutMs))
   }
 
   #ownRounds(): readonly NamedRound[] {
