@@ -1,5 +1,6 @@
 /** The revisions of templates and single units, and who may roll them back. */
 import t from 'tap'
+import { JangadaError } from '../../../../src/base/errors.ts'
 import { serviceOf } from '../../../../src/base/units/services.ts'
 import { revisions, services, units } from '../../../../src/core/records/keyspace.ts'
 import { decideAutomaticRollback } from '../../../../src/node/workloads/automatic-rollback.ts'
@@ -140,7 +141,7 @@ t.test('a rollback of many instances resumes after an interruption', async (t) =
     (await listUnits(node.store)).filter((each) => each.value.file === version(1)).length
   const { transact } = node.store
   node.store.transact = (transaction) => {
-    node.store.transact = () => Promise.reject(new Error('deposed'))
+    node.store.transact = () => Promise.reject(new JangadaError('JGD_STALE_TERM', 'deposed'))
     return transact(transaction)
   }
   await finishRollback()
