@@ -5,7 +5,7 @@
  */
 import { memoize } from '../base/collections/memoize.ts'
 import * as Type from 'typebox'
-import { describeError, JangadaError } from '../base/errors.ts'
+import { describeError } from '../base/errors.ts'
 import {
   type ClusterId,
   isMachineId,
@@ -56,7 +56,7 @@ import { encryptSecretsAgain } from './enrol/rotate-ca.ts'
 import { ClusterKeys, sealKeysForNewVoter } from './enrol/cluster-keys.ts'
 import { restrictWorkers } from './enrol/worker-calls.ts'
 import { type KnownMember, toKnownMember } from './replica/member-directory.ts'
-import { noQuorumError } from './replica/errors.ts'
+import { noQuorumError, notLeaderError } from './replica/errors.ts'
 import { transferLeadership } from './replica/member/leadership-transfer.ts'
 import {
   checkIdentityResponse,
@@ -632,9 +632,7 @@ export class ClusterCore {
   /** Transfers leadership to another member. Only the leader can do this. */
   transferTo(id: MemberId): void {
     const member = this.#replica.store?.member
-    if (member?.leadership.role !== 'leader') {
-      throw new JangadaError('JGD_NOT_LEADER', 'this machine is not the leader')
-    }
+    if (member?.leadership.role !== 'leader') throw notLeaderError()
     member.transferTo(id)
   }
 
@@ -670,7 +668,7 @@ export class ClusterCore {
   #ownQuorum(): QuorumReport {
     const report = this.#leaderControllers?.quorum()
     if (report !== undefined) return report
-    throw new JangadaError('JGD_NOT_LEADER', 'this machine is not the leader')
+    throw notLeaderError()
   }
 
   async stop(): Promise<void> {

@@ -3,8 +3,7 @@
  * default `behavior`.
  */
 import type { AutoscalerRecord } from '../records/schemas/autoscale.ts'
-import { describeReading } from './describe.ts'
-import type { Reading } from './formula.ts'
+import type { Metric, Reading } from './formula.ts'
 
 /** The time between two rounds, as in Kubernetes. */
 export const roundMs = 15_000
@@ -120,4 +119,22 @@ function readinessBound(readiness: readonly boolean[], wanted: number): Bound {
     min: readyPositions.slice(0, wanted).at(-1) ?? 0,
     reason: 'instances with lower numbers are not ready',
   }
+}
+
+const subjects: Readonly<Record<Metric, string>> = { cpu: 'CPU', memory: 'memory', url: 'the URL' }
+
+function amountText(metric: Metric, amount: number): string {
+  if (metric === 'memory') return `${Number((amount / 2 ** 20).toFixed(1))} MiB`
+  return String(Number(amount.toFixed(3)))
+}
+
+/** For example `CPU needs 4 (0.9 per instance, target 0.5)`. The text is public, so it never contains the URL. */
+function describeReading({ metric, target, result, note }: Reading): string {
+  if (result === null) return `${subjects[metric]} has no data (${note})`
+  const [value, goal] = [amountText(metric, result.value), amountText(metric, target)]
+  const facts =
+    metric === 'url'
+      ? `${value} in all, target ${goal} per instance`
+      : `${value} per instance, target ${goal}`
+  return `${subjects[metric]} needs ${result.needed} (${facts}${note && `; ${note}`})`
 }

@@ -37,13 +37,16 @@ import {
   readLocalRecord,
   readRecord,
   unchanged,
+  type RecordReader,
 } from '../cluster-state/record-access.ts'
 import { decryptCloudConfig } from './cloud-configs.ts'
 import type { EnrolContext } from './context.ts'
 import type { ClusterCa } from './ca.ts'
 import { issueCertificate } from './issue.ts'
-import type { EnrolResponse, EnrolRequest, MachineFacts } from './messages.ts'
-import { readPeersOf } from './peers.ts'
+import type { EnrolResponse, EnrolRequest, MachineFacts, Peer } from './messages.ts'
+import { machines, members } from '../../core/records/keyspace.ts'
+import { peerAddressOf } from '../../core/records/schemas/cluster.ts'
+import { listRecords } from '../cluster-state/follow.ts'
 import { type JoiningMachine, checkProof, type CheckedProof } from './proof.ts'
 
 /** The time after which a waiting machine may ask again. */
@@ -313,4 +316,15 @@ async function toResponse(
     ...(diskPermission === undefined ? {} : { disk: diskPermission }),
     wallMs,
   }
+}
+
+/** The peer addresses of the members, from this node's own copy: a stale list is good enough to find the cluster. */
+async function readPeersOf(store: RecordReader): Promise<Peer[]> {
+  const found = await listRecords(store, members, 'local')
+  return Promise.all(
+    found.map(async ({ value: { machineId, address } }) => {
+      const machine = await readLocalRecord(store, machines, machineId)
+      return { machineId, address: peerAddressOf({ address }, machine?.value) }
+    }),
+  )
 }

@@ -7,7 +7,7 @@
  * other members copy their missing frames from the leader. A new leader copies its missing frames from the others.
  */
 import { assertNever } from '../../base/assert.ts'
-import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
+import { describeError, isJangadaError } from '../../base/errors.ts'
 import { type MemberId, noMember, type Term } from '../../base/ids.ts'
 import { forEachYielding } from '../../base/concurrency/parts.ts'
 import { clusterKey, findRow, type Frame } from '../../core/metrics/frame.ts'
@@ -38,6 +38,7 @@ import {
   type Report,
 } from './messages.ts'
 import { Recorder, reportIntervalMsMin, rowKeyOf } from './recorder.ts'
+import { notLeaderError } from '../replica/errors.ts'
 
 const callTimeoutMs = 3000
 /** The other members start copying this long after each step begins, so that the leader has time to make the frames. */
@@ -420,6 +421,3 @@ export class HistoryKeeper implements MetricsHistory {
     }
   }
 }
-
-const notLeaderError = (): JangadaError =>
-  new JangadaError('JGD_NOT_LEADER', 'this machine is not the leader')

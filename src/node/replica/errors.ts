@@ -11,6 +11,9 @@ export const noQuorumError = (): JangadaError =>
     hint: 'see "jangada status": a majority of the voters must be up and reach each other',
   })
 
+export const notLeaderError = (): JangadaError =>
+  new JangadaError('JGD_NOT_LEADER', 'this machine is not the leader')
+
 export const unknownOutcomeError = (why: string): JangadaError =>
   new JangadaError('JGD_OUTCOME_UNKNOWN', `${why}; the write may or may not have been applied`, {
     hint: 'read the current state before you write again',
@@ -45,7 +48,7 @@ export function droppedProposalError(reason: DropReason): JangadaError {
     case 'notLeader':
     case 'transferring':
     case 'removed':
-      return new JangadaError('JGD_NOT_LEADER', 'this member is not the leader')
+      return notLeaderError()
     case 'uncommittedLimit':
       return new JangadaError(
         'JGD_OVERLOADED',

@@ -30,13 +30,12 @@ import {
   toBootIdentity,
   heartbeatStatus,
   maxHeartbeatsPerRelay,
+  type Heartbeat,
+  type AgentHeartbeatResponse,
+  type RelayResponse,
+  type RelayedHeartbeat,
 } from './heartbeat-messages.ts'
-import type {
-  Heartbeat,
-  AgentHeartbeatResponse,
-  RelayResponse,
-  RelayedHeartbeat,
-} from './heartbeat-messages.ts'
+import { notLeaderError } from './errors.ts'
 
 const relayIntervalMs = 50
 /**
@@ -293,7 +292,7 @@ export class HeartbeatRelay {
   #handleAsLeader(heartbeats: readonly RelayedHeartbeat[]): Promise<RelayResponse> {
     const handle = this.#options.handleAsLeader()
     if (handle === undefined) {
-      return Promise.reject(new JangadaError('JGD_NOT_LEADER', 'this member is not the leader'))
+      return Promise.reject(notLeaderError())
     }
     return handle(heartbeats)
   }

@@ -5,18 +5,21 @@
  */
 import { registryOfImage } from '../../../base/units/registry-name.ts'
 import type { BlobMount } from '../../../base/units/blobs.ts'
-import type { ContainerSpec, EndpointSettings } from '../../../base/units/container-spec.ts'
+import type {
+  ContainerSpec,
+  EndpointSettings,
+  HostConfig,
+} from '../../../base/units/container-spec.ts'
 import type { Needs } from '../../../base/units/resources.ts'
 import { longFlag, shortFlag } from './flags.ts'
 import type { DockerFlag } from './flag-kinds.ts'
-import { newDraft } from './draft.ts'
-import type { Draft, RunContext } from './draft.ts'
+import { newDraft, type Draft, type RunContext } from './draft.ts'
 import { containerInMode, isUserDefinedNetwork, setMount, toRecord } from './setters.ts'
 import { writableDataPathsOf } from '../data-paths.ts'
 import { type SecretUse, secretConflicts } from '../secret-uses.ts'
 import { isOmittedWord, findEmptyFieldVariable, withoutMarks } from './empty-variables.ts'
-import { neededDevicesOf } from './devices.ts'
-import { localVolumesOf } from './volumes.ts'
+import { isReportedDevice } from '../../../base/machines/devices.ts'
+import { normalizeTarget, localVolumesOf } from './volumes.ts'
 import type { PullPolicy } from '../types.ts'
 import { unknownValue } from '../syntax/words.ts'
 
@@ -533,4 +536,10 @@ function endpointsOf(draft: Draft): Readonly<Record<string, EndpointSettings>> |
   // `NetworkMode` already names the first network.
   const isNeeded = endpoints.some(([, settings], at) => at > 0 || Object.keys(settings).length > 0)
   return isNeeded ? Object.fromEntries(endpoints) : undefined
+}
+
+/** The devices that restrict the unit's placement: sorted, without duplicates. Leaves out the paths that machines do not report. */
+function neededDevicesOf({ Devices = [] }: HostConfig): string[] {
+  const paths = Devices.map(({ PathOnHost }) => normalizeTarget(PathOnHost))
+  return [...new Set(paths.filter(isReportedDevice))].toSorted()
 }

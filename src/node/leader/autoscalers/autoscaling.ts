@@ -1,6 +1,5 @@
 /** Runs a loop for each autoscaler while this node is the leader, and forwards the API's queries to the leader. */
 import { ConcurrencyLimit } from '../../../base/concurrency/limit.ts'
-import { JangadaError } from '../../../base/errors.ts'
 import { parseUrlMetric, type UrlMetric } from '../../../core/autoscale/url-metric.ts'
 import type { AutoscalerRecord } from '../../../core/records/schemas/autoscale.ts'
 import { autoscalers } from '../../../core/records/keyspace.ts'
@@ -23,6 +22,7 @@ import {
 } from './leader-calls.ts'
 import { AutoscalerLoop, type LoopSources } from './loop.ts'
 import { openUrl } from './sealed-url.ts'
+import { notLeaderError } from '../../replica/errors.ts'
 
 const roundsMethod = 'autoscalers.rounds'
 const urlMethod = 'autoscalers.read-url'
@@ -101,9 +101,7 @@ export class Autoscaling implements LeaderAutoscalers {
   }
 
   #ownRounds(): readonly NamedRound[] {
-    if (this.#leading === undefined || this.#leading.signal.aborted) {
-      throw new JangadaError('JGD_NOT_LEADER', 'this machine is not the leader')
-    }
+    if (this.#leading === undefined || this.#leading.signal.aborted) throw notLeaderError()
     return [...this.#leading.loops].flatMap(([name, { loop }]) => {
       const round = loop.lastRound
       return round === undefined ? [] : { name, round }

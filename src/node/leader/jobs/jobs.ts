@@ -19,6 +19,7 @@ import type { ControllerContext, LeaderTerm } from '../context.ts'
 import type { MemberClocks } from '../member-clocks.ts'
 import type { JobsContext } from './context.ts'
 import { JobController } from './controller.ts'
+import { notLeaderError } from '../../replica/errors.ts'
 
 const askTimeoutMs = 2000
 const sendTimeoutMs = 30_000
@@ -162,7 +163,7 @@ export class Jobs implements JobReports {
 
   #requireController(): JobController {
     if (this.#controller !== undefined) return this.#controller
-    throw new JangadaError('JGD_NOT_LEADER', 'this machine is not the leader')
+    throw notLeaderError()
   }
 }
 

@@ -13,7 +13,7 @@ import {
 import { type Clock, sleep } from '../../../ports/clock.ts'
 import type { PeerIdentity } from '../../../ports/network/streams.ts'
 import type { CallContext, CallMethods } from '../../wire/calls.ts'
-import { withOutcomeUnknown } from '../errors.ts'
+import { withOutcomeUnknown, notLeaderError } from '../errors.ts'
 import type { MemberStore } from './member-store.ts'
 import type { WatchRequest } from '../store-access.ts'
 import {
@@ -171,9 +171,7 @@ class WorkerWrites {
    * has changed since the worker read it, this method returns a failed transaction result.
    */
   check({ member }: MemberStore, machine: string, command: Command): ApplyResult | undefined {
-    if (member.leadership.role !== 'leader') {
-      throw new JangadaError('JGD_NOT_LEADER', 'this member is not the leader')
-    }
+    if (member.leadership.role !== 'leader') throw notLeaderError()
     if (isMachineId(machine) && mayWrite(machine, command, member.store)) {
       if (this.#budgetOf(machine, command).take(this.#clock.monotonicMs())) return undefined
       throw new JangadaError('JGD_OVERLOADED', `machine ${machine} writes too often`)

@@ -94,7 +94,7 @@ export async function findUnit(
  * Throws JGD_UNIT_UNKNOWN when `name` has no template, and JGD_FORBIDDEN when the caller has no access to the
  * template.
  */
-export async function readTemplate(
+async function readTemplate(
   context: StoreContext,
   permissions: Permissions,
   name: ParsedUnitName,

@@ -1,11 +1,11 @@
-import type { MemberDetails } from '../../../node/api/response-schemas.ts'
-import { defineCommand } from '../command.ts'
+import type { MemberDetails, PreferenceResponse } from '../../../node/api/response-schemas.ts'
+import { defineCommand, type GlobalArguments } from '../command.ts'
 import { idText } from '../format.ts'
 import { machinePositional } from '../machines/machine-positional.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
-import { requestRole } from './requested-role.ts'
+import { assertNever } from '../../../base/assert.ts'
 
 const pinnedRoles = { auto: '', voter: 'voter', worker: 'worker' } as const
 
@@ -96,3 +96,32 @@ export const members = defineCommand({
     else printTable(args, columns, response.members)
   },
 })
+
+interface RoleRequest {
+  /** With `as-is`, the machine keeps its current role. With `auto`, the cluster chooses. */
+  readonly preference: PreferenceResponse['preference'] | 'as-is'
+  readonly force?: boolean | undefined
+}
+
+async function requestRole(
+  args: GlobalArguments,
+  machine: string,
+  { preference, force = false }: RoleRequest,
+): Promise<void> {
+  const response = await openNode(args).setRolePreference(machine, { preference, force })
+  if (args.json) printJson(args.environment, response)
+  else args.environment.printLines(`${response.name} ${roleText(response)}\n`)
+}
+
+function roleText({ preference, role }: PreferenceResponse): string {
+  switch (preference) {
+    case 'auto':
+      return 'has no fixed role; the cluster chooses'
+    case 'voter':
+      return role === 'voter' ? 'stays a voter' : 'will become a voter; see "jangada members"'
+    case 'worker':
+      return role === 'worker' ? 'stays a worker' : 'will become a worker; see "jangada members"'
+    default:
+      return assertNever(preference)
+  }
+}
