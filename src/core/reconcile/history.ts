@@ -5,7 +5,7 @@
 import { isStoppedRequirementMessage } from '../../base/units/waiting-messages.ts'
 import type { UnitName } from '../../base/ids.ts'
 import type { Ownership } from './labels.ts'
-import { isFailedRun, restartDelayMs, steadyRunMs } from './restart.ts'
+import { isFailedRun, restartDelayMs, steadyRunMs, unhealthyBackoffMs } from './restart.ts'
 import type {
   DesiredUnit,
   ObservedContainer,
@@ -223,6 +223,7 @@ export function newHistory({ generation, hash }: DesiredUnit): UnitHistory {
     restarts: 0,
     shortRuns: 0,
     failures: 0,
+    unhealthyRuns: 0,
     running: undefined,
     isOutOfMemory: false,
     lastRun: undefined,
@@ -245,12 +246,15 @@ function withRunningContainer(
     // stop may have been a change from healthy to unhealthy.
     (reported?.containerId === current.id &&
       (reported.health === 'healthy' || reported.active === 'deactivating'))
+  const replaceAtMs = isSameContainer && !wasHealthy ? history.running?.replaceAtMs : undefined
   return {
     ...history,
+    unhealthyRuns: wasHealthy ? 0 : history.unhealthyRuns,
     running: {
       containerId: current.id,
       sinceMs: isSameContainer ? (history.running?.sinceMs ?? nowMs) : nowMs,
       ...(wasHealthy && { wasHealthy }),
+      ...(replaceAtMs !== undefined && { replaceAtMs }),
     },
     lastRun: undefined,
     restarts: Math.max(history.restarts, current.owner.restarts),
@@ -258,8 +262,8 @@ function withRunningContainer(
 }
 
 /**
- * `RestartUnhealthy=true` ends the run of a container that has become unhealthy. A container that has never been healthy
- * keeps running: it may be slow to start, or wait for a service that is down.
+ * `RestartUnhealthy=true` ends the run of an unhealthy container. A container that has never been healthy keeps running
+ * during a back-off: it may be slow to start, or wait for a service that is down.
  */
 function endIfUnhealthy(
   history: UnitHistory,
@@ -269,8 +273,12 @@ function endIfUnhealthy(
 ): UnitHistory {
   const { fileState } = desired
   const isEnabled = fileState.kind === 'ready' && fileState.rules.restartsUnhealthy === true
-  if (!isEnabled || current.health?.status !== 'unhealthy' || !history.running?.wasHealthy)
-    return history
+  const { running, unhealthyRuns } = history
+  if (!isEnabled || current.health?.status !== 'unhealthy' || running === undefined) return history
+  if (running.wasHealthy === undefined) {
+    const { replaceAtMs = nowMs + unhealthyBackoffMs(unhealthyRuns) } = running
+    if (nowMs < replaceAtMs) return { ...history, running: { ...running, replaceAtMs } }
+  }
   const result: RunResult = { kind: 'unhealthy', output: current.health.output }
   const ended = recordRun(
     history,
@@ -280,6 +288,7 @@ function endIfUnhealthy(
   )
   return {
     ...ended,
+    unhealthyRuns: running.wasHealthy ? 0 : unhealthyRuns + 1,
     lastRun: { result, atMs: nowMs, isStopping: true },
     stoppedOnPurpose: [...history.stoppedOnPurpose, current.id],
   }

@@ -11,7 +11,7 @@
  * - It is a duplicate: another running container of the same unit is the current one.
  * - It is still running although the fencer (`Fencing=stop`) or the agent has already tried to stop it.
  *
- * With `RestartUnhealthy=true`, a container that has become unhealthy is stopped too (`history.ts`). The agent also
+ * With `RestartUnhealthy=true`, an unhealthy container is stopped too (`history.ts`). The agent also
  * stops a job instance that exceeds its job's limits (`node/agent/job-instances.ts`).
  *
  * The caller must never pass placements that are older than those of an earlier call.
@@ -89,6 +89,9 @@ export function reconcile(
       statesByUnit.set(view.name, withServing(unitState, { ...view, history: after }, localUnits))
     if (reconcileAtMs !== undefined)
       nextReconcileMs = Math.min(nextReconcileMs ?? Infinity, reconcileAtMs)
+    const replaceAtMs = after?.running?.replaceAtMs
+    if (replaceAtMs !== undefined && replaceAtMs > input.nowMs)
+      nextReconcileMs = Math.min(nextReconcileMs ?? Infinity, replaceAtMs)
   }
   return {
     actions,

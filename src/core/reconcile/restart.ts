@@ -114,6 +114,13 @@ export function restartDelayMs(
 }
 
 /**
+ * How long a container that has never been healthy may stay unhealthy. `unhealthyRuns`: the number of such containers
+ * before it. The values are those of kubelet's CrashLoopBackOff.
+ */
+export const unhealthyBackoffMs = (unhealthyRuns: number): number =>
+  Math.min(300_000, 10_000 * 2 ** unhealthyRuns)
+
+/**
  * Docker reports `OOMKilled` when the kernel killed any process of the container during the run, even if the
  * main process continued and ended later by itself. So the text gives memory as the cause of the exit only if the
  * signal was SIGKILL.

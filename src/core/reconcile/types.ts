@@ -50,7 +50,7 @@ export interface UnitRules {
   readonly links?: readonly string[]
   /** After exit code 0 the unit counts as active and is not started again. */
   readonly remainsAfterExit?: boolean
-  /** A container that has been healthy is replaced when it becomes unhealthy. */
+  /** An unhealthy container is replaced. */
   readonly restartsUnhealthy?: boolean
   /**
    * The agent never reports a job instance as `final`. The leader's job controller decides when an instance has ended
@@ -183,6 +183,8 @@ export interface UnitHistory {
   readonly shortRuns: number
   /** The number of failures in a row, without a long run in between. */
   readonly failures: number
+  /** The number of containers in a row that were replaced without having been healthy. */
+  readonly unhealthyRuns: number
   /** The container that was last seen running. `sinceMs` is on the caller's monotonic clock. */
   readonly running:
     | {
@@ -190,6 +192,8 @@ export interface UnitHistory {
         readonly sinceMs: number
         /** The container has passed its health check at least once. */
         readonly wasHealthy?: true
+        /** The container has never been healthy. It is replaced at this time, unless it becomes healthy. */
+        readonly replaceAtMs?: number
         /**
          * The engine was unresponsive at some point since the container was last seen running. The engine may have
          * stopped the container during its own shutdown.

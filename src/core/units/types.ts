@@ -242,7 +242,7 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly orderScope: OrderScope
   /** `KeepAnonymousVolumes=`: the unit's next container on the same machine inherits the anonymous volumes. */
   readonly keepsAnonymousVolumes: boolean
-  /** `RestartUnhealthy=`: a container is replaced when it changes from healthy to unhealthy. */
+  /** `RestartUnhealthy=`: an unhealthy container is replaced. */
   readonly restartsUnhealthy: boolean
   /** `WaitForAttach=`: the container starts only when a client is attached to its standard streams. */
   readonly waitsForAttach: boolean

@@ -37,10 +37,43 @@ t.test('a container that turns unhealthy is replaced, which counts as a restart'
   t.has(state(), { active: 'active', restarts: 1 })
 })
 
-t.test('a replacement that never becomes healthy keeps running', async (t) => {
-  const { applyHealth } = startWeb()
-  t.same(applyHealth('healthy', 'unhealthy'), ['remove', 'start'])
-  t.same(applyHealth('starting', 'unhealthy', 'unhealthy'), [])
+/** Fails the health check of a container that has never been healthy. Returns the time until it is removed. */
+function timeUntilReplaced({ machine, setHealthOfAll }: ReturnType<typeof startWeb>): number {
+  const beforeMs = machine.nowMs
+  setHealthOfAll('unhealthy')
+  t.same(machine.settle(), [])
+  const dueMs = machine.lastResult?.nextReconcileMs ?? Infinity
+  machine.nowMs = dueMs - 1
+  t.same(machine.settle(), [])
+  machine.nowMs = dueMs
+  t.match(machine.settle(), [{ kind: 'remove' }])
+  machine.nowMs = machine.lastResult?.nextReconcileMs ?? Infinity
+  t.match(machine.settle(), [{ kind: 'start' }])
+  return dueMs - beforeMs
+}
+
+t.test('a container that has never been healthy is replaced with a back-off', async (t) => {
+  const web = startWeb()
+  const seconds = Array.from({ length: 7 }, () => timeUntilReplaced(web) / 1000)
+  t.same(seconds, [10, 20, 40, 80, 160, 300, 300])
+  t.same(web.applyHealth('healthy', 'unhealthy'), ['remove', 'start'])
+  t.equal(timeUntilReplaced(web), 10_000, 'a healthy container resets the back-off')
+})
+
+t.test('a container that becomes healthy during the back-off keeps running', async (t) => {
+  const { machine, setHealthOfAll, applyHealth } = startWeb()
+  setHealthOfAll('unhealthy')
+  machine.settle()
+  machine.nowMs += 60_000
+  t.same(applyHealth('healthy', 'healthy'), [])
+})
+
+t.test('a long outage of a dependency does not become a crash loop', async (t) => {
+  const web = startWeb({ startLimit: { burst: 5, resetAfterMs: 60_000 } })
+  for (let run = 0; run < 10; run += 1) {
+    timeUntilReplaced(web)
+    t.ok(web.machine.lastResult!.history.get('web.service' as UnitName)!.failures < 5)
+  }
 })
 
 t.test('the restart delay grows when each replacement fails soon after its start', async (t) => {

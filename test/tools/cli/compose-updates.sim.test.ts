@@ -6,6 +6,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import t, { type Test } from 'tap'
+import type { ProjectsResponse } from '../../../src/node/api/projects/response-schemas.ts'
 import { projectFiles } from '../../../src/platform/files/project-files.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { runCli } from '../../../src/tools/cli/main.ts'
@@ -112,6 +113,32 @@ t.test(
     t.has(await up(once('v4')), { code: 0 }, 'a migration may run again')
   },
 )
+
+for (const order of ['stop-first', 'start-first']) {
+  t.test(`an update stays paused while its unhealthy replica is replaced (${order})`, async (t) => {
+    const deploy = { update_config: { ...timing, order } }
+    const { cluster, up, fewestHealthy } = await startShop(t, deploy, '--spread')
+    t.has(await up(web('unhealthy', deploy)), { code: 1 })
+    const [containers, statuses] = [new Set<string>(), new Set<string>()]
+    for (let step = 0; step < 140; step += 1) {
+      await cluster.runFor(250)
+      for (const { id, labels } of cluster.machines.flatMap(({ engine }) => engine.running))
+        if (labels['version'] === 'unhealthy') containers.add(id)
+      const { projects } = await request<ProjectsResponse>(cluster, 'GET', '/v1/projects')
+      statuses.add(JSON.stringify(projects[0]?.services))
+    }
+    t.equal(containers.size, 3)
+    t.match([...statuses], [/"paused"/])
+    t.equal(statuses.size, 1)
+    t.equal(fewestHealthy(), order === 'start-first' ? 3 : 2)
+  })
+}
+
+t.test('a replica that never becomes healthy rolls the update back', async (t) => {
+  const { up, healthyVersions } = await startShop(t, rollsBack, '--spread')
+  t.match(await up(web('unhealthy', rollsBack)), { code: 1, text: /goes back from revision 2/ })
+  t.same(healthyVersions(), ['v1', 'v1', 'v1'])
+})
 
 t.test('the progress of a global service has one line for each machine', async (t) => {
   const { up } = await startShop(t, pauses)

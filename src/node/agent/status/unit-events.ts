@@ -55,7 +55,7 @@ export class UnitEvents {
       ...(isOneOff
         ? this.#oneOffFailed(before, state, history, nowMs)
         : [
-            ...this.#healthChanged(before, state, nowMs),
+            ...this.#healthChanged(before, state, history, nowMs),
             ...this.#imageFailed(state, history, nowMs),
             ...this.#failed(before, state, nowMs),
           ]),
@@ -173,14 +173,16 @@ export class UnitEvents {
   #healthChanged(
     before: UnitStateRecord | undefined,
     { unit, machine, health, active }: UnitStateRecord,
+    history: UnitHistory | undefined,
     nowMs: number,
   ): readonly UnitEvent[] {
     const subject = { unit, machine }
     if (health === 'unhealthy' && before?.health !== 'unhealthy') {
+      const limit = history?.running?.replaceAtMs === undefined ? '' : ' for now'
       const effect =
         active === 'deactivating'
           ? `is replaced. For its output, run "jangada logs --previous ${unit}"`
-          : `keeps running. For the output, run "jangada status ${unit}"`
+          : `keeps running${limit}. For the output, run "jangada status ${unit}"`
       const message = `${unit} is unhealthy on ${this.#machineName}: its health check fails, and its container ${effect}`
       return this.#unlessRecent(
         { kind: 'unit.unhealthy', severity: 'warning', message, ...subject },
