@@ -14,6 +14,8 @@ export type UnplaceReason =
   | { readonly kind: 'drained' }
   /** The unit has moved, and runs elsewhere. */
   | { readonly kind: 'moved' }
+  /** An update spreads the instances of the unit's template. */
+  | { readonly kind: 'crowded' }
   /** A unit of higher priority needs the capacity. */
   | { readonly kind: 'preempted'; readonly by: UnitName }
 
@@ -44,7 +46,7 @@ export type Decision =
       readonly machine: MachineId
       readonly reason: UnplaceReason
     }
-  /** The unit's new file cannot run on `machine`. The old container runs until it is replaced: see `displaced.ts`. */
+  /** An update moves the unit off `machine`. The old container runs until it is replaced: see `displaced.ts`. */
   | {
       readonly kind: 'displace'
       readonly unit: UnitName

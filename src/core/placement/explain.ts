@@ -233,6 +233,8 @@ export function describeUnplace(
       return 'its machine is being drained'
     case 'moved':
       return 'it has moved, and its replacement runs'
+    case 'crowded':
+      return 'another machine runs fewer replicas of its service'
     case 'preempted':
       return `${reason.by} has a higher priority and needs its resources`
     default:

@@ -3,16 +3,17 @@
  * may be very many, so the sorting yields often and does not block the event loop.
  */
 import { firstYielding, forEachYielding, sortYielding } from '../../base/concurrency/parts.ts'
-import type { Needs } from '../../base/units/resources.ts'
 import type { MachineState } from './scheduler-view.ts'
 import type { SchedulerState } from './scheduler-state.ts'
 import { byPlacementOrder } from './order.ts'
-import type { SchedulerPlacement, SchedulerUnit } from './types.ts'
+import type { ChangedPlacement, SchedulerPlacement, SchedulerUnit } from './types.ts'
 
 export interface PlacedUnit {
   readonly unit: SchedulerUnit
   readonly state: MachineState
 }
+
+type ChangedUnit = PlacedUnit & Pick<ChangedPlacement, 'previousNeeds' | 'mayMove'>
 
 /**
  * The first `count` placements that a plan can remove: either the unit is unknown, not wanted or stopped for good, or
@@ -61,15 +62,15 @@ export function* placementsPastDrainDeadline(
  */
 export function* placementsUnderOlderFile(
   cluster: SchedulerState,
-): Generator<undefined, (PlacedUnit & { readonly previousNeeds: Needs })[]> {
-  const found: (PlacedUnit & { readonly previousNeeds: Needs })[] = []
+): Generator<undefined, ChangedUnit[]> {
+  const found: ChangedUnit[] = []
   yield* forEachYielding(
     cluster.changedPlacements.values(),
-    ({ unit: name, machine, previousNeeds }) => {
+    ({ unit: name, machine, previousNeeds, mayMove }) => {
       const state = cluster.machines.get(machine)
       const unit = state?.units.get(name)
       const isThere = unit?.wanted === true && state?.machine.status === 'ready'
-      if (isThere) found.push({ unit, state, previousNeeds })
+      if (isThere) found.push({ unit, state, previousNeeds, mayMove })
     },
   )
   return yield* sortYielding(found, (a, b) => byPlacementOrder(b.unit, a.unit))

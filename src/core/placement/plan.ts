@@ -12,6 +12,7 @@ import { assert } from '../../base/assert.ts'
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import { forEachYielding, runWithoutYielding, sortYielding } from '../../base/concurrency/parts.ts'
 import { Availability } from './availability.ts'
+import { lessCrowdedMachine } from './crowding.ts'
 import {
   finishedDisplacements,
   placementsPastDrainDeadline,
@@ -108,6 +109,7 @@ export function* planFrom(state: PlanningState, input: PlanInput): Generator<und
   const builder = new PlanBuilder(state, input)
   yield* builder.removeInvalid()
   yield* builder.place()
+  yield* builder.spread()
   return yield* builder.result()
 }
 
@@ -321,6 +323,19 @@ class PlanBuilder {
       const hasPlacedOthers = yield* this.#placeOthers()
       if (this.#isFull || (!hasPlacedGlobals && !hasPlacedOthers)) return
     }
+  }
+
+  /** Moves updated replicas off crowded machines. This comes last, so it takes no capacity that a waiting unit needs. */
+  *spread(): Generator<undefined> {
+    const cluster = this.#cluster
+    yield* forEachYielding(yield* placementsUnderOlderFile(cluster), ({ unit, state, mayMove }) => {
+      if (!mayMove || cluster.machinesOf(unit.name).size > 1) return
+      if (!this.#retention.canStay(unit, state.machine.id) || !this.#canDisplace(unit, state)) return
+      const better = lessCrowdedMachine(unit, state, cluster)
+      if (better === undefined) return
+      this.#displace(unit, state.machine.id, { kind: 'crowded' })
+      this.#place(unit, better)
+    })
   }
 
   /**
@@ -561,10 +576,12 @@ class PlanBuilder {
    */
   #evict(unit: SchedulerUnit, state: MachineState, obstacle: Obstacle): void {
     const [machine, reason] = [state.machine.id, { kind: 'obstacle', obstacle } as const]
-    if (freesCapacityNow(reason) || !this.#canDisplace(unit, state)) {
+    if (freesCapacityNow(reason) || !this.#canDisplace(unit, state))
       this.#unplace(unit, machine, reason)
-      return
-    }
+    else this.#displace(unit, machine, reason)
+  }
+
+  #displace(unit: SchedulerUnit, machine: MachineId, reason: UnplaceReason): void {
     this.#decisions.push({ kind: 'displace', unit: unit.name, machine, reason })
     this.#cluster.remove(unit, machine)
     this.#cluster.displacedPlacements.set({ unit: unit.name, machine }, 'begun')

@@ -309,9 +309,10 @@ export class SchedulerState implements SchedulerView {
     }
     this.stoppingPlacements.delete(key)
     this.displacedPlacements.delete(placement)
-    const isRollingUpdate = placement.isRollingUpdate === true
+    const { isRollingUpdate = false, mayMove = false } = placement
+    const update = { isRollingUpdate, mayMove }
     if (previousNeeds === undefined) this.changedPlacements.delete(key)
-    else this.changedPlacements.set(key, { unit: name, machine, previousNeeds, isRollingUpdate })
+    else this.changedPlacements.set(key, { unit: name, machine, previousNeeds, ...update })
     const wasMoving = this.movingPlacements.has(name, machine)
     this.movingPlacements.set(name, machine, isMoving === true)
     this.#resolvePlacement(placement)

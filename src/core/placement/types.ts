@@ -76,6 +76,7 @@ export interface ChangedPlacement {
   /** The needs with which the unit was placed, before its file changed. */
   readonly previousNeeds: Needs
   readonly isRollingUpdate: boolean
+  readonly mayMove: boolean
 }
 
 /**
@@ -109,6 +110,8 @@ export interface SchedulerPlacement {
   readonly previousNeeds?: Needs
   /** The new file is part of a rolling update. Set only if `previousNeeds` is set. */
   readonly isRollingUpdate?: true
+  /** The rolling update may move the unit to spread its service (`crowding.ts`). */
+  readonly mayMove?: true
   readonly displaced?: Displacement
   /** Only for a unit that must never run twice; see `constraints/fencing.ts`. */
   readonly fence?: {

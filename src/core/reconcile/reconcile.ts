@@ -326,7 +326,7 @@ const withoutCrashLoop = ({ crashLoop: _crashLoop, ...unitState }: UnitState): U
   unitState
 
 /**
- * Handles a displaced unit: one whose new file is not allowed to run on this machine. Its old container keeps running
+ * Handles a displaced unit: one whose new file runs on another machine. Its old container keeps running
  * until the leader has moved the unit. If the container is unhealthy, it is stopped, and the leader then removes the
  * placement.
  */

@@ -129,6 +129,8 @@ export interface ObservedContainer {
   readonly isOutOfMemory?: true
   /** Undefined without a limit. */
   readonly memoryLimitBytes?: number
+  readonly volumes?: readonly string[]
+  readonly anonymousVolumePaths?: readonly string[]
   /** In ascending order. */
   readonly exposedPorts?: readonly number[]
 }
@@ -280,6 +282,8 @@ export interface UnitState {
   readonly isNotReady?: true
   /** See `UnitStateRecord.oldContainerServes`. */
   readonly oldContainerServes?: true
+  /** See `UnitStateRecord.hasVolume`. */
+  readonly hasVolume?: true
   /** The last run ended with an OOM kill. Stays set after the unit has restarted. */
   readonly outOfMemory?: true
   /**

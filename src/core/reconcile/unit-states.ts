@@ -111,6 +111,7 @@ export function ofCurrentContainer(view: UnitView): UnitState | undefined {
     sub: 'running',
     ...containerFields(current),
     ...(current.health && { health: current.health.status }),
+    ...((current.volumes ?? current.anonymousVolumePaths) && { hasVolume: true }),
     message: current.state === 'paused' ? 'its container is paused' : healthText(current.health),
   }
 }

@@ -26,6 +26,8 @@ export interface Replica {
   readonly hasRestarted: boolean
   /** The new file must run on another machine, and the old container still runs. */
   readonly isDisplaced: boolean
+  /** The replica has one container, which serves and has no volume. So another machine could take it over. */
+  readonly mayMove: boolean
   /** The unit belongs to no project. */
   readonly isNamed: boolean
 }
@@ -96,6 +98,7 @@ function replicasOfUnit(
       servesOn: own.find(({ state }) => state !== undefined && hasHealthyContainer(state))?.machine,
       hasRestarted: own.some(({ state }) => state?.hash === hash && state.restarts > 0),
       isDisplaced: own.some((copy) => copy.placement?.displaced === true),
+      mayMove: machine === undefined && own.length === 1 && own.every(servesWithoutVolume),
       isNamed: service.record?.kind !== 'counted',
     }
   }
@@ -104,6 +107,10 @@ function replicasOfUnit(
     ? placed.map((copy) => replicaOn(copy.machine, [copy]))
     : [replicaOn(undefined, placed)]
 }
+
+/** Only the state `running` says whether the container has a volume. */
+const servesWithoutVolume = ({ state }: Copy): boolean =>
+  state?.sub === 'running' && hasHealthyContainer(state) && state.hasVolume === undefined
 
 function wantedPointer(service: ServiceSituation, unit: StoredUnit): Pointer {
   const version = wantedVersion(service.record, unit)

@@ -47,8 +47,12 @@ export const firstTurn = ({ update }: RolloutRules): Turn | undefined =>
 
 /** The turn of a replica that moves without waiting, because it does not serve or has no update rule. */
 function freeTurn({ rules, change, turn, pointer }: Replica): Turn | undefined {
-  if (rules.update === undefined || change !== 'file')
-    return rules.update && (turn ?? firstTurn(rules))
+  if (rules.update === undefined || (change !== 'file' && turn === undefined))
+    return firstTurn(rules)
+  if (change !== 'file' && turn !== undefined) {
+    const { mayMove: _mayMove, ...kept } = turn
+    return kept
+  }
   const { monitorMs } = rules.update
   return { from: turn?.from ?? pointer.revision, delayMs: monitorMs, monitorMs }
 }
@@ -145,7 +149,7 @@ function cannotWait(
 }
 
 function turnOf(
-  { turn, pointer, servesOn, change, rules }: Replica,
+  { turn, pointer, servesOn, change, rules, mayMove }: Replica,
   { delayMs, monitorMs }: UpdateRule,
   { replicas, isAwaited }: TurnInput,
 ): Turn {
@@ -155,5 +159,6 @@ function turnOf(
     rules.task === undefined &&
     !isAwaited()
   const from = turn?.from ?? pointer.revision
-  return { from, ...(isLongRunning && { mustRun: true }), delayMs, monitorMs }
+  const move = mayMove && rules.task === undefined && { mayMove }
+  return { from, ...(isLongRunning && { mustRun: true }), ...move, delayMs, monitorMs }
 }

@@ -16,7 +16,7 @@ import { pointerOn } from '../../base/units/services.ts'
 
 export interface PlacementContext {
   /** The unit's record; undefined for an unknown unit. */
-  readonly unitRecord: Pick<UnitRecord, 'hash' | 'ended' | 'behind'> | undefined
+  readonly unitRecord: Pick<UnitRecord, 'hash' | 'ended' | 'behind' | 'turn'> | undefined
   /** The unit must never run twice. */
   readonly usesFencing: boolean
   /** The unit's container on the placement's machine has certainly stopped. */
@@ -50,6 +50,7 @@ export function toSchedulerPlacement(
   const hasChanged =
     unitRecord !== undefined &&
     (pointerOn(unitRecord, machine).hash !== hash || isStartedAgain || displaced === true)
+  const mayMove = isRollingUpdate && unitRecord?.turn?.mayMove === true && unitRecord.hash !== hash
   const shouldMove = isStuck || (moving !== undefined && moving.untilMs > wallMs)
   const isMoving = shouldMove && unitRecord?.ended === undefined
   const placement = {
@@ -58,6 +59,7 @@ export function toSchedulerPlacement(
     ...(isMoving && { isMoving }),
     ...(hasChanged && { previousNeeds: needs ?? noNeeds }),
     ...(hasChanged && isRollingUpdate && { isRollingUpdate }),
+    ...(mayMove && { mayMove }),
   }
   if (fence === undefined && !usesFencing) return placement
   const isLeaving = fence?.leaving === true

@@ -21,6 +21,8 @@ interface StackOptions {
   readonly restart: 'always' | 'no'
   /** Outside the overlay, the instances have no addresses and no service port. */
   readonly isInOverlay: boolean
+  /** More flags of `docker run`. */
+  readonly flags?: string
 }
 
 const commands: Readonly<Record<string, string>> = { crashing: 'false', exiting: 'true' }
@@ -31,7 +33,7 @@ const commands: Readonly<Record<string, string>> = { crashing: 'false', exiting:
  */
 function fileOf(
   version: string,
-  { order, restart, isInOverlay }: StackOptions,
+  { order, restart, isInOverlay, flags = '' }: StackOptions,
   rollsBack: boolean,
 ): string {
   const [kind = '', disk] = version.split('-on-')
@@ -41,7 +43,7 @@ function fileOf(
     `OrderScope=cluster\n${overlay}UpdateOrder=${order}\nUpdateDelay=1s${constraint}${rollsBack ? '\nUpdateFailureAction=rollback' : ''}`,
     {
       service: `Restart=${restart}`,
-      flags: `--label version=${version} --health-cmd "sleep 1; ${kind !== 'unhealthy'}"`,
+      flags: `${flags} --label version=${version} --health-cmd "sleep 1; ${kind !== 'unhealthy'}"`,
       ...(kind === 'unpullable' && { image: 'busybox:mistyped' }),
       command: commands[kind] ?? '',
     },

@@ -53,6 +53,8 @@ const turnSchema = Type.Object({
   from: Type.Optional(text),
   /** The old container was serving, so even an exit with 0 is a failure. */
   mustRun: Type.Optional(Type.Literal(true)),
+  /** The old container was ready and had no volume, so the scheduler may move the unit to spread its service. */
+  mayMove: Type.Optional(Type.Literal(true)),
   /** The next unit gets its turn when the new container has been ready for this long. */
   delayMs: timeMs,
   /** The update of the unit has succeeded when the new container has been ready for this long. */
@@ -131,7 +133,7 @@ export const placementSchema = Type.Object({
   /** The unit should move away once a replacement runs. If none is found by `untilMs`, the unit stays. */
   moving: Type.Optional(Type.Object({ untilMs: timeMs })),
   /**
-   * The machine is not allowed to run the file with `hash`. The agent keeps the old container, and starts no new one.
+   * The file with `hash` runs on another machine. The agent keeps the old container, and starts no new one.
    * `needs` are those of the old file.
    */
   displaced: Type.Optional(Type.Literal(true)),
@@ -242,6 +244,8 @@ export const unitStateSchema = Type.Object({
    * replacement. Only for a unit without `addresses`.
    */
   oldContainerServes: Type.Optional(Type.Literal(true)),
+  /** The running container has a volume. The unit's file does not show a volume that the image declares. */
+  hasVolume: Type.Optional(Type.Literal(true)),
   /** The last run ended with an OOM kill. Stays set after the unit has restarted. */
   outOfMemory: Type.Optional(Type.Literal(true)),
   /**

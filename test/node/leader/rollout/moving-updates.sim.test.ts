@@ -155,7 +155,7 @@ t.test('a request to move a displaced instance is refused', async (t) => {
   const stack = await startOnSsd()
   await deployWithoutMachine(stack)
   const move = request(stack.cluster, 'POST', '/v1/units/shop-web@1.service/move', {})
-  await t.rejects(move, /move when its turn comes in an update/)
+  await t.rejects(move, /is already moving in an update/)
 })
 
 t.test('a stop-first update first restores the instance that has no machine', async (t) => {
@@ -167,4 +167,58 @@ t.test('a stop-first update first restores the instance that has no machine', as
   await stack.deploy('unhealthy', { rollsBack: false })
   await stack.cluster.runFor(5000)
   t.same(stack.healthyVersions(), ['v1-on-ssd', 'v1-on-ssd'])
+})
+
+/** All instances run on m2, and the other machines are empty. */
+async function startPiledUp(options: Parameters<typeof Stack.start>[1] = {}): Promise<Stack> {
+  const stack = await Stack.start(3, options)
+  const { cluster } = stack
+  const others = cluster.machines.filter(({ name }) => name !== 'm2')
+  for (const machine of others) await drain(cluster, machine)
+  await cluster.runUntil(() => others.every(({ engine }) => engine.running.length === 0), 60_000)
+  for (const { id } of others) await request(cluster, 'POST', `/v1/machines/${id}/undrain`, {})
+  await stack.waitUntilRuns('v1')
+  t.same(countsOf(stack), [0, 3, 0])
+  return stack
+}
+
+const countsOf = ({ cluster }: Stack): number[] =>
+  cluster.machines.map(({ engine }) => engine.running.length)
+
+for (const order of ['start-first', 'stop-first'] as const) {
+  t.test(`instances that have piled up spread at the next update (${order})`, async (t) => {
+    const stack = await startPiledUp({ order })
+    await stack.deploy('v2')
+    await stack.waitUntilRuns('v2')
+    t.same(countsOf(stack), [1, 1, 1])
+    const before = stack.cluster.records.placements.values.map(({ unit }) => stack.machineOf(unit).name)
+    await stack.deploy('v3')
+    await stack.waitUntilRuns('v3')
+    const after = stack.cluster.records.placements.values.map(({ unit }) => stack.machineOf(unit).name)
+    t.same(after, before, 'an even spread stays as it is')
+  })
+}
+
+t.test('instances that have piled up spread at a restart', async (t) => {
+  const stack = await startPiledUp()
+  await request(stack.cluster, 'POST', '/v1/projects/shop/restart', {})
+  await stack.waitUntilRuns('v1')
+  await stack.cluster.runFor(10_000)
+  t.same(countsOf(stack), [1, 1, 1])
+})
+
+t.test('a rollback keeps the old container of an instance that was about to spread', async (t) => {
+  const stack = await startPiledUp()
+  const ids = () => stack.cluster.machines[1]!.engine.running.map(({ id }) => id)
+  const before = ids()
+  await stack.deploy('unhealthy')
+  await stack.waitUntilRuns('v1')
+  t.same(ids(), before)
+})
+
+t.test('an instance with a volume that its file does not name stays on its machine', async (t) => {
+  const stack = await startPiledUp({ flags: '--volume /data' })
+  await stack.deploy('v2')
+  await stack.waitUntilRuns('v2')
+  t.same(countsOf(stack), [0, 3, 0])
 })
