@@ -330,7 +330,8 @@ class PlanBuilder {
     const cluster = this.#cluster
     yield* forEachYielding(yield* placementsUnderOlderFile(cluster), ({ unit, state, mayMove }) => {
       if (!mayMove || cluster.machinesOf(unit.name).size > 1) return
-      if (!this.#retention.canStay(unit, state.machine.id) || !this.#canDisplace(unit, state)) return
+      if (!this.#retention.canStay(unit, state.machine.id) || !this.#canDisplace(unit, state))
+        return
       const better = lessCrowdedMachine(unit, state, cluster)
       if (better === undefined) return
       this.#displace(unit, state.machine.id, { kind: 'crowded' })

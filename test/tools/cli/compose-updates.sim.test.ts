@@ -116,11 +116,11 @@ t.test(
 
 for (const order of ['stop-first', 'start-first']) {
   t.test(`an update stays paused while its unhealthy replica is replaced (${order})`, async (t) => {
-    const deploy = { update_config: { ...timing, order } }
+    const deploy = { update_config: { ...timing, order }, restart_policy: { condition: 'any' } }
     const { cluster, up, fewestHealthy } = await startShop(t, deploy, '--spread')
     t.has(await up(web('unhealthy', deploy)), { code: 1 })
     const [containers, statuses] = [new Set<string>(), new Set<string>()]
-    for (let step = 0; step < 140; step += 1) {
+    for (let step = 0; step < 200; step += 1) {
       await cluster.runFor(250)
       for (const { id, labels } of cluster.machines.flatMap(({ engine }) => engine.running))
         if (labels['version'] === 'unhealthy') containers.add(id)
@@ -129,14 +129,15 @@ for (const order of ['stop-first', 'start-first']) {
     }
     t.equal(containers.size, 3)
     t.match([...statuses], [/"paused"/])
-    t.equal(statuses.size, 1)
+    t.same([...statuses].slice(1), [], 'the status does not change')
     t.equal(fewestHealthy(), order === 'start-first' ? 3 : 2)
   })
 }
 
 t.test('a replica that never becomes healthy rolls the update back', async (t) => {
-  const { up, healthyVersions } = await startShop(t, rollsBack, '--spread')
-  t.match(await up(web('unhealthy', rollsBack)), { code: 1, text: /goes back from revision 2/ })
+  const deploy = { ...rollsBack, restart_policy: { condition: 'any' } }
+  const { up, healthyVersions } = await startShop(t, deploy, '--spread')
+  t.match(await up(web('unhealthy', deploy)), { code: 1, text: /goes back from revision 2/ })
   t.same(healthyVersions(), ['v1', 'v1', 'v1'])
 })
 

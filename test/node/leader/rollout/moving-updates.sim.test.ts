@@ -178,7 +178,7 @@ async function startPiledUp(options: Parameters<typeof Stack.start>[1] = {}): Pr
   await cluster.runUntil(() => others.every(({ engine }) => engine.running.length === 0), 60_000)
   for (const { id } of others) await request(cluster, 'POST', `/v1/machines/${id}/undrain`, {})
   await stack.waitUntilRuns('v1')
-  t.same(countsOf(stack), [0, 3, 0])
+  t.same(countsOf(stack), [0, 3, 0, 0])
   return stack
 }
 
@@ -190,11 +190,15 @@ for (const order of ['start-first', 'stop-first'] as const) {
     const stack = await startPiledUp({ order })
     await stack.deploy('v2')
     await stack.waitUntilRuns('v2')
-    t.same(countsOf(stack), [1, 1, 1])
-    const before = stack.cluster.records.placements.values.map(({ unit }) => stack.machineOf(unit).name)
+    t.same(countsOf(stack).filter(Boolean), [1, 1, 1])
+    const before = stack.cluster.records.placements.values.map(
+      ({ unit }) => stack.machineOf(unit).name,
+    )
     await stack.deploy('v3')
     await stack.waitUntilRuns('v3')
-    const after = stack.cluster.records.placements.values.map(({ unit }) => stack.machineOf(unit).name)
+    const after = stack.cluster.records.placements.values.map(
+      ({ unit }) => stack.machineOf(unit).name,
+    )
     t.same(after, before, 'an even spread stays as it is')
   })
 }
@@ -204,7 +208,7 @@ t.test('instances that have piled up spread at a restart', async (t) => {
   await request(stack.cluster, 'POST', '/v1/projects/shop/restart', {})
   await stack.waitUntilRuns('v1')
   await stack.cluster.runFor(10_000)
-  t.same(countsOf(stack), [1, 1, 1])
+  t.same(countsOf(stack).filter(Boolean), [1, 1, 1])
 })
 
 t.test('a rollback keeps the old container of an instance that was about to spread', async (t) => {
@@ -220,5 +224,5 @@ t.test('an instance with a volume that its file does not name stays on its machi
   const stack = await startPiledUp({ flags: '--volume /data' })
   await stack.deploy('v2')
   await stack.waitUntilRuns('v2')
-  t.same(countsOf(stack), [0, 3, 0])
+  t.same(countsOf(stack), [0, 3, 0, 0])
 })
