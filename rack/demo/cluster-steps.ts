@@ -2,7 +2,7 @@
 import { readFile, stat, writeFile } from 'node:fs/promises'
 import { availableParallelism } from 'node:os'
 import path from 'node:path'
-import type { StatusReport } from '../../src/node/api/response-schemas.ts'
+import type { StatusReport } from '../../src/node/api/status/response-schemas.ts'
 import { emulationArguments } from '../blank.ts'
 import { bringUpCluster } from '../cluster.ts'
 import { inspectContainerStart } from '../host/engine.ts'

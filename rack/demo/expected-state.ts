@@ -1,7 +1,7 @@
 /** Waits until the cluster is in the expected state, and runs commands on its hosts. */
 import { readFile, readdir } from 'node:fs/promises'
 import path from 'node:path'
-import type { StatusReport } from '../../src/node/api/response-schemas.ts'
+import type { StatusReport } from '../../src/node/api/status/response-schemas.ts'
 import { jangadaPath } from '../cluster.ts'
 import type { Rack } from '../rack.ts'
 import { rackError, until } from '../until.ts'

@@ -1,5 +1,5 @@
 /** Observes the cluster from outside: through its engines, its sockets and the network. */
-import type { StatusReport } from '../../src/node/api/response-schemas.ts'
+import type { StatusReport } from '../../src/node/api/status/response-schemas.ts'
 import { listUnitContainers } from '../host/engine.ts'
 import { inNetwork } from '../network/network.ts'
 import { runOrThrow } from '../processes/processes.ts'

@@ -1,6 +1,6 @@
 /** Power cuts, and failures of the agent, the engine and the disk, on three hosts with real engines. */
 import t, { type Test } from 'tap'
-import type { StatusReport } from '../../src/node/api/response-schemas.ts'
+import type { StatusReport } from '../../src/node/api/status/response-schemas.ts'
 import { sleep } from '../../src/ports/clock.ts'
 import { waitForNode, clusterStateDir } from '../../rack/cluster.ts'
 import { waitForSameStatus, containerStarts } from '../../rack/demo/cluster-steps.ts'

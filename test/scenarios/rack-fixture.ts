@@ -5,7 +5,7 @@
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import type { Test } from 'tap'
-import type { StatusReport } from '../../src/node/api/response-schemas.ts'
+import type { StatusReport } from '../../src/node/api/status/response-schemas.ts'
 import {
   bringUpCluster,
   type ClusterOptions,

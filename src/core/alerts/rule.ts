@@ -5,7 +5,7 @@ import type { JobStatusRecord } from '../records/schemas/job.ts'
 import type { ScheduleStatusRecord } from '../records/schemas/schedule.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { UserRecord } from '../records/schemas/trust.ts'
-import type { CrashRecord, UnitStateRecord } from '../records/schemas/unit.ts'
+import type { ServiceStatus } from '../records/schemas/service.ts'
 
 export interface JobFacts extends JobStatusRecord {
   /** The schedule that has created the job. */
@@ -48,12 +48,7 @@ export interface ClusterFacts {
   /** The units that should run, but for which the scheduler finds no machine. */
   readonly unplacedUnits: Iterable<UnplacedUnit>
   readonly unplacedInstances: Iterable<UnplacedUnit & { readonly job: string }>
-  /** The crash records of units that should run. Records from an earlier version of the unit file are left out. */
-  readonly crashes: Iterable<CrashRecord>
-  /** The states of current placements on ready or lost machines. States for which `mayBeFailing` is false may be missing. */
-  readonly unitStates: Iterable<
-    UnitStateRecord & { readonly machineName: string; readonly isMachineLost: boolean }
-  >
+  readonly services: readonly ServiceStatus[]
 }
 
 /**

@@ -298,7 +298,7 @@ function findFailure(
   stable: string | undefined,
 ): UpdateFailure | undefined {
   for (const replica of replicas) {
-    const { unit, turn, pointer, change, rules, condition, hasRestarted } = replica
+    const { unit, turn, pointer, change, rules, condition, restartedMs } = replica
     const isUpdated = turn?.from !== undefined && turn.from !== pointer.revision && !change
     if (
       !isUpdated ||
@@ -310,7 +310,11 @@ function findFailure(
     const restart = `its container has ended and was started again (jangada logs --previous ${unit.name})`
     const reason =
       failureOf(replica) ??
-      (condition.kind === 'crashing' ? condition.reason : hasRestarted ? restart : undefined)
+      (condition.kind === 'crashing'
+        ? condition.reason
+        : restartedMs === undefined
+          ? undefined
+          : restart)
     if (reason !== undefined) return { unit: unit.name, revision: pointer.revision, reason }
   }
   return undefined

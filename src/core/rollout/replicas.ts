@@ -22,8 +22,8 @@ export interface Replica {
   readonly condition: Condition
   /** A machine on which a healthy container of any revision runs. */
   readonly servesOn: string | undefined
-  /** The container for `pointer` has ended at least once, and was started again. */
-  readonly hasRestarted: boolean
+  /** Set if the container for `pointer` has ended and was started again: the time of its last change of state. */
+  readonly restartedMs: number | undefined
   /** The new file must run on another machine, and the old container still runs. */
   readonly isDisplaced: boolean
   /** The replica has one container, which serves and has no volume. So another machine could take it over. */
@@ -96,7 +96,8 @@ function replicasOfUnit(
       turn: hasTurn ? unit.turn : undefined,
       condition: conditionOf({ hash, ended, crash, copies: own, isOnLostMachine }),
       servesOn: own.find(({ state }) => state !== undefined && hasHealthyContainer(state))?.machine,
-      hasRestarted: own.some(({ state }) => state?.hash === hash && state.restarts > 0),
+      restartedMs: own.find(({ state }) => state?.hash === hash && state.restarts > 0)?.state
+        ?.sinceMs,
       isDisplaced: own.some((copy) => copy.placement?.displaced === true),
       mayMove: machine === undefined && own.length === 1 && own.every(servesWithoutVolume),
       isNamed: service.record?.kind !== 'counted',

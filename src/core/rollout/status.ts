@@ -36,16 +36,22 @@ export function statusOf(input: StatusInput): ServiceStatus {
   const stable = phase === 'ready' && revisions.size === 1 ? [...revisions][0] : previous?.stable
   const serving = launched.flatMap(({ servesOn }) => servesOn ?? [])
   const onlyMachine = serving.length > 1 && new Set(serving).size === 1 ? serving[0] : undefined
+  const completed = launched.filter(hasFinished).length
+  const [lastRestart] = launched
+    .flatMap(({ unit, restartedMs: atMs }) => (atMs === undefined ? [] : { unit: unit.name, atMs }))
+    .toSorted((a, b) => b.atMs - a.atMs)
   return {
     ...{ v: 1, service: name, observed, applied: input.applied, phase },
     counts: {
       wanted: launched.length,
       updated: launched.filter(({ change }) => change === undefined).length,
       ready: launched.filter(isUp).length,
+      ...(completed > 0 && { completed }),
     },
     ...(waitsFor && { waitsFor: { ...waitsFor, reason: cutText(waitsFor.reason, reasonMax) } }),
     ...(stable !== undefined && { stable }),
     ...(onlyMachine !== undefined && { onlyMachine }),
+    ...(lastRestart && { lastRestart }),
   }
 }
 

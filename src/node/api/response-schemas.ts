@@ -249,67 +249,6 @@ export const nodeResponseSchema = namedSchema(
 )
 export type NodeResponse = Shape<typeof nodeResponseSchema>
 
-/** At a given revision, every node returns the same status, except for `node` and `stale`. */
-const statusHeadSchema = Type.Object({
-  cluster: string('The id of the cluster.'),
-  node: Type.Object(
-    { ...nodeResponseSchema.properties, role: healthResponseSchema.properties.role },
-    { description: 'The node that served the request.' },
-  ),
-  leader: nullable(
-    Type.Object({ memberId: integer(), machineId: nullable(string()), name: nullable(string()) }),
-    { description: 'Null when this node knows no leader.' },
-  ),
-  term: integer('The term of the Raft group.'),
-  ...listing,
-})
-export type StatusHead = Shape<typeof statusHeadSchema>
-
-const storeStatusSchema = namedSchema('StoreStatus', 'How full the store is.', {
-  usedBytes: nullable(integer('Null when no member answers.')),
-  userQuotaBytes: nullable(integer('The quota without the part that is reserved for the system.')),
-  fullSinceMs: nullable(time('When the store began to refuse writes; null while it accepts them.')),
-})
-export type StoreStatus = Shape<typeof storeStatusSchema>
-
-export const statusReportSchema = namedSchema('StatusReport', 'The status of the cluster.', {
-  ...statusHeadSchema.properties,
-  store: storeStatusSchema,
-  members: list(memberRowSchema),
-  machines: list(machineRowSchema),
-  units: list(unitRowSchema),
-  events: list(publicEventSchema, 'The latest events, oldest first.'),
-  boots: list(bootRowSchema, 'The machines that are booting, or have booted, over the network.'),
-})
-export type StatusReport<Unit = UnitRow> = Omit<Shape<typeof statusReportSchema>, 'units'> & {
-  readonly units: readonly Unit[]
-}
-
-export const publicStatusSchema = namedSchema(
-  'PublicStatusReport',
-  'The status for anonymous callers and for the scope `monitor`. Its ' +
-    'units have only their public fields, without `message`.',
-  { ...statusReportSchema.properties, units: list(publicUnitRowSchema) },
-)
-
-export const statusCountsSchema = namedSchema(
-  'StatusCounts',
-  'The public status of a cluster with the setting `status=counts`.',
-  {
-    ...statusHeadSchema.properties,
-    counts: Type.Object({
-      members: integer('The number of members.'),
-      machines: Type.Object({ ready: integer(), off: integer(), lost: integer(), left: integer() }),
-      units: map(
-        integer(),
-        'The number of units in each active state. A global unit counts ' +
-          'once per machine. Job instances are not counted.',
-      ),
-    }),
-  },
-)
-export type StatusCounts = Shape<typeof statusCountsSchema>
-
 export const amountsSchema = namedSchema('Amounts', 'Memory and processors.', {
   memoryBytes: number(),
   cpus: number('CPU cores; may be a fraction.'),
@@ -831,7 +770,7 @@ export type ImageRow = Shape<typeof imageRowSchema>
 
 export const versionResponseSchema = namedSchema('VersionResponse', 'The release of this node.', {
   version: nodeResponseSchema.properties.version,
-  cluster: statusHeadSchema.properties.cluster,
+  cluster: string('The id of the cluster.'),
   settings: nullable(
     Type.Object(
       fieldsOf(clusterSettingsSchema, {

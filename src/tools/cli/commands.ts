@@ -54,6 +54,7 @@ import { exec } from './units/exec.ts'
 import { history } from './units/history.ts'
 import { logs } from './units/logs.ts'
 import { plan } from './units/plan.ts'
+import { ps } from './units/ps.ts'
 import { unitFiles } from './units/unit-files.ts'
 import { units } from './units/units.ts'
 import { verify } from './units/verify.ts'
@@ -65,7 +66,7 @@ import { upgrade } from './upgrade/upgrade.ts'
 export const commands: readonly CommandModule[] = [
   ...[start, stop, restart, submit, load, unload, destroy, rollback, verify, plan, exec],
   ...[compose, autoscale, job, run],
-  ...[units, unitFiles, cat, status, logs, top, why, history, volumes],
+  ...[ps, units, unitFiles, cat, status, logs, top, why, history, volumes],
   ...[machines, metadata, drain, undrain, leave, rebalance, connect, acceptHardware],
   ...[boots, power],
   ...[init, up, token, join, admit, user, ca],

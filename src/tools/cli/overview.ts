@@ -11,6 +11,7 @@ Run units
   job, run                  Run containers to completion, and collect results
 
 Inspect units
+  ps                        List services, their health and their addresses
   units, unit-files, cat    List units and print their files
   status, logs, top         Show the state, output and resource usage of units
   why, history              Explain where units may run; list earlier files

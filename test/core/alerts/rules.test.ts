@@ -17,7 +17,7 @@ import { rules } from '../../../src/core/alerts/rules.ts'
 import { unitFailing } from '../../../src/core/alerts/unit-rules.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import type { UserRecord } from '../../../src/core/records/schemas/trust.ts'
-import type { UnitStateRecord } from '../../../src/core/records/schemas/unit.ts'
+import type { ServiceStatus } from '../../../src/core/records/schemas/service.ts'
 
 const dayMs = 86_400_000
 const wallMs = 1000 * dayMs
@@ -33,8 +33,7 @@ const healthy: ClusterFacts = {
   schedules: [],
   unplacedUnits: [],
   unplacedInstances: [],
-  crashes: [],
-  unitStates: [],
+  services: [],
 }
 
 const problemsOf = (rule: AlertRule, facts: Partial<ClusterFacts>): Problem[] =>
@@ -121,29 +120,25 @@ t.test('a certificate is reported two weeks before it expires', async (t) => {
   )
 })
 
-t.test('a unit is reported as failing only if it restarted recently', async (t) => {
-  const descriptionOf = (changes: Partial<UnitStateRecord>): string | undefined => {
-    const state = {
-      unit: 'a.service',
-      load: 'loaded',
-      active: 'active',
-      restarts: 0,
-      sinceMs: wallMs,
-    }
-    const unitStates = [
-      { ...state, message: 'secret output', ...changes, machineName: 'n1' } as never,
-    ]
-    return problemsOf(unitFailing, { unitStates })[0]?.description
+t.test('a service is failing if its status says so, or if it restarted recently', async (t) => {
+  const problemOf = (changes: Partial<ServiceStatus>): Problem | undefined => {
+    const status = { service: 'a@.service', phase: 'ready', ...changes } as ServiceStatus
+    return problemsOf(unitFailing, { services: [status] })[0]
   }
-  t.equal(descriptionOf({}), undefined)
-  t.equal(descriptionOf({ restarts: 9, sinceMs: wallMs - 61_000 }), undefined)
-  t.match(descriptionOf({ restarts: 1 }), 'again and again')
-  t.match(descriptionOf({ health: 'unhealthy' }), 'health check')
-  t.match(descriptionOf({ sub: 'image-pull-backoff' }), 'cannot get its image')
-  t.match(
-    descriptionOf({ active: 'failed' }),
-    /^a.service has failed(?!.*secret).*jangada logs a.service/,
-  )
+  const unit = 'a@1.service'
+  const waitsFor = { unit, hash: 'h', kind: 'failure', reason: 'secret output' } as const
+  t.equal(problemOf({}), undefined)
+  t.equal(problemOf({ lastRestart: { unit, atMs: wallMs - 61_000 } }), undefined)
+  t.match(problemOf({ lastRestart: { unit, atMs: wallMs } })?.description, 'again and again')
+  t.equal(problemOf({ phase: 'progressing', waitsFor }), undefined)
+  t.equal(problemOf({ phase: 'blocked', waitsFor: { ...waitsFor, kind: 'dependency' } }), undefined)
+  for (const phase of ['paused', 'blocked'] as const) {
+    const problem = problemOf({ phase, waitsFor })
+    t.match(problem, { subject: 'a@.service', description: /has failed.*jangada ps a@.service/ })
+    t.notMatch(JSON.stringify(problem), /secret|isOutdated/)
+  }
+  const withoutMachine = problemOf({ phase: 'blocked', waitsFor: { ...waitsFor, kind: 'machine' } })
+  t.equal(withoutMachine?.isOutdated, true, 'a lost machine neither fires nor resolves the alert')
 })
 
 const job = (name: string, changes: Partial<JobFacts>): JobFacts =>

@@ -16,9 +16,9 @@ import type {
   MachinesResponse,
   PendingMachine,
   PublicUnitRow,
-  StatusReport,
   UnitsResponse,
 } from '../../../src/node/api/response-schemas.ts'
+import type { StatusReport } from '../../../src/node/api/status/response-schemas.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import { runCommand } from '../../../src/platform/commands.ts'
 import { digestOfFile } from '../../../src/platform/crypto/digest.ts'

@@ -4,7 +4,7 @@
  */
 import path from 'node:path'
 import t from 'tap'
-import type { StatusReport } from '../../../src/node/api/response-schemas.ts'
+import type { StatusReport } from '../../../src/node/api/status/response-schemas.ts'
 import {
   bringUpCluster,
   clusterStateDir,

@@ -171,7 +171,7 @@ t.test('job instances are not reported as problems, and are listed only with --a
   node.store.put(placement(failed, ids.n1), placement(finished, ids.n1))
   node.store.put(putUnitState(node, failed, ids.n1, { active: 'failed', image: 'value-of-a-row' }))
   const { out } = await jangada('status')
-  t.match(out, /units +0 of 0 running\njobs +load: 1 of 2 instances placed\n/)
+  t.match(out, /units +0 of 0 ready\njobs +load: 1 of 2 instances placed\n/)
   t.notMatch(out, 'problems:')
   t.match(await jangada('units --no-legend'), {
     out: /^$/,

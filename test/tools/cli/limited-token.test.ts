@@ -4,7 +4,7 @@ import { createToken } from '../../../src/node/enrol/tokens.ts'
 import type { HttpClient } from '../../../src/ports/network/http-client.ts'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import { unitFile } from '../../node/api/fixture.ts'
-import { makeTestCluster, simulateAgents, type TestCluster } from './fixture.ts'
+import { makeTestCluster, passTime, simulateAgents, type TestCluster } from './fixture.ts'
 
 /** Creates a token with these permissions. Returns an environment in which commands send that token. */
 async function withToken(
@@ -41,6 +41,8 @@ t.test('a team works with its own units as if there were no others', async (t) =
   t.match(await jangada('plan web-1.service', team), { code: 0, out: /web-1\.service +start/ })
   t.match(await jangada('start web-1.service', team), { code: 0 })
   for (const line of [
+    'ps',
+    'ps web-1',
     'units',
     'unit-files',
     'status',
@@ -87,6 +89,7 @@ t.test('with a monitor token, the status names a failed unit without its message
   simulateAgents(t, node, () => 'fails')
   files.set('web.service', unitFile())
   await jangada('start web.service')
+  await passTime(node, 2000)
   const { out } = await jangada('status', await withToken(cluster, { scope: 'monitor' }))
-  t.match(out, 'web.service is failed (failed)')
+  t.match(out, 'web.service is blocked, 0 of 1 ready: it has failed\n')
 })

@@ -6,6 +6,7 @@ import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { openHttpClient } from '../../../src/platform/http/client.ts'
 import { ids, unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, passTime, simulateAgents } from './fixture.ts'
+import { rollOut } from '../../node/api/rollouts.ts'
 
 t.test('`start` does not wait for a unit that has ended', async (t) => {
   const { node, files, jangada } = await makeTestCluster(t)
@@ -21,7 +22,7 @@ t.test('`start` does not wait for a unit that has ended', async (t) => {
   const { code, out } = await jangada('start once.service', clock)
   t.same({ code, out }, { code: 0, out: 'Unit once.service ran on n1 (10.77.0.1) and has ended\n' })
   const status = await jangada('status')
-  t.match(status.out, /units +0 of 1 running, 1 ended/)
+  t.match(status.out, /units +1 of 1 ready \(1 completed\)/)
   t.notMatch(status.out, /problems:/)
   t.match((await jangada('why once')).out, /placed +it is placed here: inactive \(dead\)/)
   t.ok(
@@ -41,7 +42,8 @@ t.test('a unit that has ended is started again, even if its machine is gone', as
   const record = units.read((await node.store.range(key, 'local')).items[0]!)!.value
   const ended = { active: 'inactive', message: 'exit code 0', atMs: 0, machine: ids.n1 } as const
   node.store.put(units.put({ ...record, ended }, 'once.service'))
-  t.match((await jangada('status')).out, /units +0 of 1 running, 1 ended/)
+  await rollOut(node)
+  t.match((await jangada('status')).out, /units +1 of 1 ready \(1 completed\)/)
   simulateAgents(t, node, () => 'ends')
   const secondStart = await jangada('start once.service')
   t.match(secondStart, { code: 0, err: 'once.service had ended and is started again\n' })

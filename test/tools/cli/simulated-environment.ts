@@ -13,7 +13,7 @@ export const simulatedEnvironment = (cluster: SimulatedCluster): Partial<CliEnvi
       const json = body?.kind === 'json' ? JSON.parse(JSON.stringify(body.value)) : undefined
       const { status, value } = await requestFrom(cluster, cluster.machines[0]!, method, url, json)
       async function* chunks() {
-        yield utf8(JSON.stringify(value ?? {}))
+        yield value instanceof Uint8Array ? value : utf8(JSON.stringify(value ?? {}))
       }
       return { status, chunks: chunks() }
     },

@@ -125,6 +125,7 @@ class Transcript {
     const code = await runCli(words, {
       ...testEnvironment(path.join(directory, 'socket'), new Map()),
       ...simulated,
+      wallMs: () => this.#cluster.machines[0]!.wallMs,
       ...{ stdout: print, stderr: print, stdoutBytes: printBytes, stderrBytes: printBytes },
       ...{ openNode, readBytes },
       readFile: async (name) => (await readBytes(name))?.toString(),
@@ -168,6 +169,8 @@ class Transcript {
     return realigned(
       text
         .replaceAll(this.#directory, '/shop')
+        // These parts of `status` depend on the timing.
+        .replaceAll(/^(?:cluster|node|leader|voters|store|revision) {2}.*\n|\nrecent events:\n[^]*/gm, '')
         .replaceAll(/\d{4}-\d\d-\d\d[ T]\d\d:\d\d(?::\d\d(?:\.\d+)?)?Z?/g, 'TIME')
         .replaceAll(/\b\d\w*(?: (?:ms|s|min))? ago\b/g, 'AGE ago')
         .replaceAll(/\b\d+(?:\.\d+)? (?:ms|s|min|seconds?|minutes?)\b/g, 'N s')

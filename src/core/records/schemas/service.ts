@@ -112,8 +112,13 @@ export const serviceStatusSchema = Type.Object({
   /** The last `request` that has reached all units. */
   applied: count,
   phase: Type.Enum(phases),
-  /** A global unit counts once for each machine. */
-  counts: Type.Object({ wanted: count, updated: count, ready: count }),
+  /** A global unit counts once for each machine. `ready` includes `completed`, which is absent instead of 0. */
+  counts: Type.Object({
+    wanted: count,
+    updated: count,
+    ready: count,
+    completed: Type.Optional(count),
+  }),
   /** The unit that keeps the service from being ready or stopped. */
   waitsFor: Type.Optional(
     Type.Object({
@@ -130,5 +135,7 @@ export const serviceStatusSchema = Type.Object({
   stable: Type.Optional(text),
   /** Several replicas serve, but all on this machine. */
   onlyMachine: Type.Optional(hexId),
+  /** The latest restart after a crash, on the clock of the unit's machine. A service may be ready between two crashes. */
+  lastRestart: Type.Optional(Type.Object({ unit: text, atMs: timeMs })),
 })
 export type ServiceStatus = Type.Static<typeof serviceStatusSchema>

@@ -4,20 +4,20 @@
  */
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { revision } from '../../../base/ids.ts'
-import { forEachYielding, runWithoutYielding } from '../../../base/concurrency/parts.ts'
 import * as keyspace from '../../../core/records/keyspace.ts'
 import type { RecordKind } from '../../../core/records/record.ts'
-import type { KeyValue } from '../../../core/store/types.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
-import { type KeyRange, type RangeCopy, startFollowing } from '../../cluster-state/follow.ts'
+import { ClusterModel, type ModelListener } from '../../cluster-state/cluster-model.ts'
+import { startFollowing } from '../../cluster-state/follow.ts'
 import { ChangeTrackingView, RecordView } from '../../cluster-state/record-view.ts'
 import type { PublicEvent } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { eventRow } from '../rows.ts'
-import { LiveUnits, type SharedRecords, type UnitRecordKind, unitKinds } from './live-units.ts'
+import { LiveUnits, type SharedRecords } from './live-units.ts'
 import { byName } from './names.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
-import { followedUnits } from '../../cluster-state/units.ts'
+
+const unitOfKey = (key: string): string => key.slice(key.lastIndexOf('/') + 1)
 
 export class LiveCluster {
   readonly #views: RecordView<unknown, readonly string[]>[] = []
@@ -28,7 +28,6 @@ export class LiveCluster {
   readonly #events = this.#follow(keyspace.events)
   readonly settings = this.#follow(keyspace.clusterSettings)
   readonly alerts = this.#follow(keyspace.alerts)
-  readonly projects = this.#follow(keyspace.projects)
   readonly admissions = this.#follow(keyspace.admissions)
   readonly jobs = this.#follow(keyspace.jobs)
   /**
@@ -37,9 +36,12 @@ export class LiveCluster {
    */
   readonly jobStatuses = this.#add(new RecordView(keyspace.jobStatuses, () => undefined))
   readonly jobHistories = this.#add(new RecordView(keyspace.jobHistories, () => undefined))
-  readonly units = new LiveUnits()
-  /** The record kinds that have been loaded completely into `units`. */
-  readonly #listedKinds = new Set<UnitRecordKind>()
+  readonly #leaving = this.#add(
+    new ChangeTrackingView(keyspace.leavingUnits, () => this.#update.request()),
+  )
+  /** The units and services. Complete once `progress` is `all`. */
+  readonly model = new ClusterModel()
+  readonly units = new LiveUnits(this.model)
   /** True if a record that belongs to no unit has changed since the last call of `onChange`. */
   #hasSharedChanged = true
 
@@ -61,19 +63,16 @@ export class LiveCluster {
     this.#slices = new TimeSlices(clock)
     this.#onChange = onChange
     const reader = { ...timeSlicedReader({ store, clock }), watch: store.watch.bind(store) }
-    const start = (range: KeyRange, copy: RangeCopy): Promise<void> =>
-      startFollowing({ store: reader, clock, log, range, copy, signal }).listed
-    // The units come last, because they take the longest, and most pages can be shown without them.
-    void Promise.all(this.#views.map((view) => start(view.kind.range, view))).then(() => {
+    const options = { store: reader, clock, log, signal }
+    const listed = this.#views.map(
+      (copy) => startFollowing({ ...options, range: copy.kind.range, copy }).listed,
+    )
+    this.model.onChange((...change) => this.#modelChanged(...change))
+    // The model comes last, because it takes the longest, and most pages can be shown without it.
+    void Promise.all(listed).then(() => {
       this.#progress = 'all-but-units'
       onChange()
-      for (const kind of Object.keys(unitKinds) as UnitRecordKind[]) {
-        const { range, copy } =
-          kind === 'units'
-            ? followedUnits((withFiles) => this.#copyForUnits(kind, withFiles))
-            : { ...unitKinds[kind], copy: this.#copyForUnits(kind, unitKinds[kind]) }
-        void start(range, copy)
-      }
+      void this.model.follow(options)
     })
   }
 
@@ -95,6 +94,7 @@ export class LiveCluster {
       ...{
         machines,
         members: this.#members.values,
+        leaving: this.#leaving.values,
         volumes: this.#shared?.volumes ?? this.volumes.values,
       },
       settings: this.settings.get('cluster')?.value,
@@ -136,35 +136,20 @@ export class LiveCluster {
     return view
   }
 
-  #copyForUnits(
-    kind: UnitRecordKind,
-    records: { read(item: KeyValue): Parameters<LiveUnits['set']>[2] },
-  ): RangeCopy {
-    const [units, listed, update] = [this.units, this.#listedKinds, this.#update]
-    const put = (item: KeyValue): void => units.set(kind, item.key, records.read(item))
-    function* resetYielding(items: readonly KeyValue[]): Generator<undefined> {
-      if (listed.delete(kind)) yield* units.clear(kind)
-      yield* forEachYielding(items, put)
-      listed.add(kind)
-      update.request()
-    }
-    return {
-      resetYielding,
-      reset: (items) => runWithoutYielding(resetYielding(items)),
-      change: (events) => {
-        for (const event of events) {
-          if (event.kind === 'put') put(event.item)
-          else units.set(kind, event.key, undefined)
-        }
-        update.request()
-      },
-    }
+  #modelChanged(...[view, key]: Parameters<ModelListener>): void {
+    const { units, crashes, placements, states, statuses, projects } = this.model
+    if (view === statuses || view === projects) return this.#sharedChanged()
+    if (view !== units && view !== crashes && view !== placements && view !== states) return
+    this.units.markChanged(unitOfKey(key))
+    this.#update.request()
   }
 
   async #applyChanges(): Promise<void> {
     // The records of one transaction arrive in the same event-loop turn. Wait for all, to show them together.
     await this.#slices.yieldToEventLoop()
-    if (this.#listedKinds.size < Object.keys(unitKinds).length) return
+    await this.model.reached(0)
+    if (this.model.revision === undefined) return
+    for (const key of this.#leaving.takeChangedKeys()) this.units.markChanged(unitOfKey(key))
     const [hasSharedChanged, { version }] = [this.#hasSharedChanged, this.units]
     this.#hasSharedChanged = false
     const machines = this.#machines
@@ -173,7 +158,7 @@ export class LiveCluster {
     if (machines.length + this.volumes.takeChangedKeys().length > 0) {
       this.#shared = undefined
       if (this.#progress === 'all')
-        await this.#slices.runToEnd(this.units.noteChanged(new Set(machines)))
+        await this.#slices.runToEnd(this.units.noteChanged(new Set(machines), this.shared))
     }
     await this.#slices.runToEnd(this.units.update(this.shared))
     this.#progress = 'all'

@@ -1,15 +1,12 @@
-/**
- * The records of each unit, and the table rows (`UnitRow`) derived from them. A change rebuilds only the rows of the
- * affected units.
- */
+/** The table rows (`UnitRow`) of the units in the cluster's model. A change rebuilds only the rows of its units. */
 import { jobNameOf } from '../../../base/units/jobs.ts'
+import { serviceOf } from '../../../base/units/services.ts'
 import {
   filterYielding,
   forEachYielding,
   mergeYielding,
   sortYielding,
 } from '../../../base/concurrency/parts.ts'
-import * as keyspace from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type {
   CrashRecord,
@@ -17,53 +14,28 @@ import type {
   PlacementRecord,
 } from '../../../core/records/schemas/unit.ts'
 import type { UnitRecord, UnitStateRecord } from '../../../core/records/schemas/unit.ts'
+import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 import { forgetUnitFile, unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { UnitRow } from '../response-schemas.ts'
 import { unitRows } from '../rows.ts'
 import { countHealths, healthOf, problemsFirst, worstOf } from './health.ts'
 import { JobInstances } from './job-instances.ts'
-import { byName, compareNames, serviceOf } from './names.ts'
+import { byName, compareNames } from './names.ts'
 import { type ListedUnit, UnitGroups } from './unit-groups.ts'
 import type { Health } from './views.ts'
 
 /** The number of units whose rows are built between two yields. */
 const unitsPerPart = 128
 
-/** The records whose keys end with the name of a unit. */
-interface Records {
-  readonly units: UnitRecord
-  readonly crashes: CrashRecord
-  readonly placements: PlacementRecord
-  readonly states: UnitStateRecord
-  readonly leaving: LeavingRecord
-}
-export type UnitRecordKind = keyof Records
+/** The records that do not come from the model. */
+export type SharedRecords = Omit<ClusterRecords, 'units' | 'crashes' | 'placements' | 'states'>
 
-export const unitKinds = {
-  units: keyspace.units,
-  crashes: keyspace.crashes,
-  placements: keyspace.placements,
-  states: keyspace.states,
-  leaving: keyspace.leavingUnits,
-}
-
-/** The records that belong to no unit. */
-export type SharedRecords = Omit<ClusterRecords, UnitRecordKind>
-
-type OwnRecords = { [Kind in UnitRecordKind]: readonly Stored<Records[Kind]>[] }
 const none: readonly never[] = []
 
 class LiveUnit implements ListedUnit {
   readonly name: string
   readonly service: string
-  readonly own: OwnRecords = {
-    units: none,
-    crashes: none,
-    placements: none,
-    states: none,
-    leaving: none,
-  }
   job: string | undefined
   record: UnitRecord | undefined
   rows: readonly UnitRow[] = none
@@ -83,11 +55,16 @@ export class LiveUnits {
   readonly jobInstances = new JobInstances()
   /** Increases when any unit other than a job instance changes. */
   version = 0
-  /** Every unit that has at least one record. */
+  /** The listed units, and the instances of jobs. */
   readonly #byName = new Map<string, LiveUnit>()
   /** Invariant: after `update`, these are the units with `isListed`. */
   #sorted: readonly LiveUnit[] = []
-  #changed = new Set<LiveUnit>()
+  #changed = new Set<string>()
+  readonly #model: ClusterModel
+
+  constructor(model: ClusterModel) {
+    this.#model = model
+  }
 
   /** Kept sorted by name, because sorting 50,000 names at each change would take too long. */
   get sorted(): readonly ListedUnit[] {
@@ -95,49 +72,23 @@ export class LiveUnits {
   }
 
   get(name: string): ListedUnit | undefined {
-    const unit = this.#byName.get(name)
-    return unit?.isListed === true || unit?.job !== undefined ? unit : undefined
+    return this.#byName.get(name)
   }
 
-  /** Stores a new or changed record. If `stored` is undefined, removes the record. */
-  set<Kind extends UnitRecordKind>(
-    kind: Kind,
-    key: string,
-    stored: Stored<Records[Kind]> | undefined,
-  ): void {
-    const name = key.slice(key.lastIndexOf('/') + 1)
-    let unit = this.#byName.get(name)
-    if (unit === undefined) this.#byName.set(name, (unit = new LiveUnit(name)))
-    const before: readonly Stored<Records[Kind]>[] = unit.own[kind]
-    const others = before.length === 0 ? before : before.filter((each) => each.key !== key)
-    unit.own[kind] = (stored === undefined ? others : others.concat([stored])) as OwnRecords[Kind]
-    this.#changed.add(unit)
-  }
-
-  *clear(kind: UnitRecordKind): Generator<undefined> {
-    yield* forEachYielding(this.#byName.values(), (unit) => {
-      unit.own[kind] = none
-      this.#changed.add(unit)
-    })
+  markChanged(name: string): void {
+    this.#changed.add(name)
   }
 
   /**
    * Marks the units on these machines as changed, because a unit's rows depend on its machine. Also marks all units
    * with a volume, because their rows may depend on any machine or volume.
    */
-  *noteChanged(machines: ReadonlySet<string>): Generator<undefined> {
-    const isOnChangedMachine = ({ value }: Stored<{ machine: string }>): boolean =>
-      machines.has(value.machine)
-    yield* forEachYielding(this.#byName.values(), (unit) => {
-      const { own, record } = unit
-      if (
-        [own.placements, own.states, own.leaving].some((records) =>
-          records.some(isOnChangedMachine),
-        ) ||
-        (record !== undefined && unitFileOf(record).needs.volumes !== undefined)
-      ) {
-        this.#changed.add(unit)
-      }
+  *noteChanged(machines: ReadonlySet<string>, { leaving }: SharedRecords): Generator<undefined> {
+    const mark = (name: string): void => this.markChanged(name)
+    for (const id of machines) yield* forEachYielding(this.#model.unitsOn(id), mark)
+    for (const { machine, unit } of leaving) if (machines.has(machine)) mark(unit)
+    yield* forEachYielding(this.#byName.values(), ({ name, record }) => {
+      if (record !== undefined && unitFileOf(record).needs.volumes !== undefined) mark(name)
     })
   }
 
@@ -145,12 +96,15 @@ export class LiveUnits {
   *update(shared: SharedRecords): Generator<undefined> {
     const changed = [...this.#changed]
     this.#changed = new Set()
+    const leaving = Map.groupBy(shared.leaving, ({ unit }) => unit)
     const added: LiveUnit[] = []
     let hasRemoved = false
     for (let at = 0; at < changed.length; at += unitsPerPart) {
       const part = changed.slice(at, at + unitsPerPart)
-      const rows = Map.groupBy(unitRows(recordsOf(part, shared)), ({ name }) => name)
-      for (const unit of part) {
+      const records = { ...shared, ...recordsOf(this.#model, part, leaving) }
+      const rows = Map.groupBy(unitRows(records), ({ name }) => name)
+      for (const name of part) {
+        const unit = this.#byName.get(name) ?? new LiveUnit(name)
         const { isListed: wasListed } = unit
         this.#setRows(unit, rows.get(unit.name) ?? none)
         if (unit.isListed && !wasListed) added.push(unit)
@@ -170,7 +124,7 @@ export class LiveUnits {
     const before = { job: unit.job, record: unit.record, rows: unit.rows }
     if (unit.isListed) this.groups.count(unit, -1)
     unit.job = rows[0]?.job
-    unit.record = unit.own.units[0]?.value
+    unit.record = this.#model.units.get(unit.name)?.value
     unit.rows = rows.length < 2 ? rows : problemsFirst(rows.toSorted(byMachineName), healthOf)
     // The image of a job instance is hidden, because it may come from the job's parameter table, which not every viewer
     // is allowed to read.
@@ -180,26 +134,40 @@ export class LiveUnits {
     if (unit.isListed) this.groups.count(unit, 1)
     this.jobInstances.update(before, unit)
     if (before.record !== undefined && unit.record === undefined) forgetUnitFile(unit.name)
-    const hasRecords = unit.isListed || Object.values(unit.own).some(({ length }) => length > 0)
-    // Keep a unit that has changed again in the meantime. The next update still needs its entry, and removes it.
-    if (!hasRecords && !this.#changed.has(unit)) this.#byName.delete(unit.name)
+    if (unit.isListed || unit.job !== undefined) this.#byName.set(unit.name, unit)
+    else this.#byName.delete(unit.name)
   }
 }
 
 const byMachineName = (a: UnitRow, b: UnitRow): number =>
   compareNames(a.machineName ?? '', b.machineName ?? '')
 
-function recordsOf(part: readonly LiveUnit[], shared: SharedRecords): ClusterRecords {
+function recordsOf(
+  model: ClusterModel,
+  names: readonly string[],
+  leaving: ReadonlyMap<string, readonly LeavingRecord[]>,
+) {
   const [units, crashes] = [new Map<string, UnitRecord>(), new Map<string, CrashRecord>()]
   const states = new Map<string, UnitStateRecord>()
-  const [placements, leaving]: [Stored<PlacementRecord>[], LeavingRecord[]] = [[], []]
-  for (const { name, own } of part) {
-    for (const { value } of own.units) units.set(name, value)
-    for (const { value } of own.crashes) crashes.set(name, value)
-    for (const { key, value } of own.states)
-      states.set(key.slice(keyspace.states.prefix.length), value)
-    for (const { value } of own.leaving) leaving.push(value)
-    for (const placement of own.placements) placements.push(placement)
+  const placements: Stored<PlacementRecord>[] = []
+  for (const name of names) {
+    const [unit, crash] = [model.units.get(name), model.crashes.get(name)]
+    if (unit !== undefined) units.set(name, unit.value)
+    if (crash !== undefined) crashes.set(name, crash.value)
+    for (const machine of model.machinesOf(name)) {
+      const [placement, state] = [
+        model.placements.get(machine, name),
+        model.states.get(machine, name),
+      ]
+      if (placement !== undefined) placements.push(placement)
+      if (state !== undefined) states.set(`${machine}/${name}`, state.value)
+    }
   }
-  return { ...shared, units, crashes, states, placements, leaving }
+  return {
+    units,
+    crashes,
+    states,
+    placements,
+    leaving: names.flatMap((name) => leaving.get(name) ?? []),
+  }
 }

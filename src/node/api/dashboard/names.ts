@@ -1,4 +1,4 @@
-/** The order and the grouping of names in the dashboard. */
+/** The order of names in the dashboard. */
 
 const isDigit = (code: number): boolean => code >= 48 && code <= 57
 
@@ -20,9 +20,3 @@ export function compareNames(a: string, b: string): number {
 
 export const byName = (a: { readonly name: string }, b: { readonly name: string }): number =>
   compareNames(a.name, b.name)
-
-/** `web@3.service` belongs to `web@.service`. Any other unit is a service of its own. */
-export function serviceOf(unit: string): string {
-  const at = unit.indexOf('@')
-  return at < 0 ? unit : `${unit.slice(0, at + 1)}${unit.slice(unit.lastIndexOf('.'))}`
-}

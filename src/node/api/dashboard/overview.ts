@@ -2,6 +2,7 @@
 import { runWithoutYielding } from '../../../base/concurrency/parts.ts'
 import type { JobRecord } from '../../../core/records/schemas/job.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
+import type { ServiceStatus } from '../../../core/records/schemas/service.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 import type { PublicEvent } from '../response-schemas.ts'
 import {
@@ -23,6 +24,8 @@ export interface Overview {
   /** True if the viewers may see only some units or machines. */
   readonly isLimited: boolean
   unit(name: string): ListedUnit | undefined
+  /** The leader's verdict on a service. */
+  readonly phaseOf: (service: string) => ServiceStatus['phase'] | undefined
   maySeeJob(job: JobRecord): boolean
   /** Newest first. */
   events(): readonly PublicEvent[]
@@ -52,6 +55,7 @@ export function overviewOf(live: LiveCluster, permissions: Permissions): Overvie
     machines: [...visible.machines.values()].filter(({ status }) => status !== 'left'),
     unitIndex: isLimited ? groupsOf(units) : live.units.groups,
     unit: (name) => [live.units.get(name)].find((unit) => unit !== undefined && maySee(unit)),
+    phaseOf: (service) => live.model.statuses.get(service)?.value.phase,
     maySeeJob: (job) => job.desired !== 'removed' && hasJobAccess(permissions, job.name, job),
     events: () => (events ??= visibleEvents(live.newestEvents)),
   }

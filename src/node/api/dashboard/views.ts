@@ -169,7 +169,7 @@ export interface ServiceItem {
   readonly name: string
   readonly image: string
   readonly counts: HealthCounts
-  /** `health` and `state` are taken from the worst instance. */
+  /** `health` follows the service's status. `state` describes the worst instance. */
   readonly health: Health
   readonly state: string
 }

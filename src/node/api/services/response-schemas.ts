@@ -1,8 +1,13 @@
 /** The response schemas of the routes for services and their histories. */
 import * as Type from 'typebox'
 import * as records from '../../../core/records/schemas/service.ts'
-import { boolean, fieldsOf, integer, list, namedSchema, oneOf, string } from '../fields.ts'
-import { listingSchema, unitChangeResponseSchema, unitNameField } from '../response-schemas.ts'
+import { boolean, fieldsOf, integer, list, namedSchema, oneOf, string, strings } from '../fields.ts'
+import {
+  listingSchema,
+  unitChangeResponseSchema,
+  unitNameField,
+  unitRowSchema,
+} from '../response-schemas.ts'
 import type { Shape } from '../responses.ts'
 
 export const serviceRowSchema = namedSchema('ServiceRow', 'A service, as the leader judges it.', {
@@ -16,23 +21,44 @@ export const serviceRowSchema = namedSchema('ServiceRow', 'A service, as the lea
   ),
   ...fieldsOf(records.serviceStatusSchema, {
     counts:
-      'The launched units; those that have their wanted version; and those that serve or have completed. ' +
+      'The launched units; those that have their wanted version; those that serve or have completed; and those that have completed. ' +
       'A global unit counts once for each machine.',
     waitsFor:
-      'The unit that keeps the service from being ready or stopped. `reason` is empty for callers with the scope `monitor`.',
+      'The unit that keeps the service from being ready or stopped. `reason` is empty for anonymous callers, and with the scope `monitor`.',
     onlyMachine: 'Set if several replicas serve, but all on the machine with this id.',
+    lastRestart: 'The unit that was last restarted after a crash, and when, in Unix milliseconds.',
   }),
 })
 export type ServiceRow = Shape<typeof serviceRowSchema>
+
+const serviceUnitSchema = namedSchema('ServiceUnit', 'A unit of a service, on one machine.', {
+  ...unitRowSchema.properties,
+  revision: Type.Optional(
+    integer(
+      "The number of the newest revision in the history that has the unit's file. Absent if none has it.",
+    ),
+  ),
+  addresses: strings(
+    'Where the unit answers while it serves, such as `10.0.0.2:8080` or `10.0.0.2:53/udp`: its first 16 fixed ' +
+      'published ports. Empty for callers with the scope `monitor`.',
+  ),
+})
+export type ServiceUnit = Shape<typeof serviceUnitSchema>
 
 export const servicesResponseSchema = namedSchema(
   'ServicesResponse',
   'The services of the cluster.',
   {
     ...listingSchema.properties,
-    services: list(serviceRowSchema),
+    services: list(
+      Type.Object({
+        ...serviceRowSchema.properties,
+        units: Type.Optional(list(serviceUnitSchema, 'Only with `units=true`.')),
+      }),
+    ),
   },
 )
+export type ServicesResponse = Shape<typeof servicesResponseSchema>
 
 export const historyRowSchema = namedSchema('HistoryRow', 'A revision in a history.', {
   ...fieldsOf(records.historyEntrySchema, {

@@ -1,4 +1,5 @@
 /** Turns the records of services into the rows of responses. */
+import type { Revision } from '../../../base/ids.ts'
 import { services, serviceStatuses } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type {
@@ -10,6 +11,7 @@ import type {
 import { listRecords } from '../../cluster-state/follow.ts'
 import type { RecordReader } from '../../cluster-state/record-access.ts'
 import type { HistoryRow, ServiceRow } from './response-schemas.ts'
+import type { VisibleRecords } from '../../workloads/permissions.ts'
 
 const noUnits = { wanted: 0, updated: 0, ready: 0 }
 
@@ -20,7 +22,7 @@ export function serviceRow(
   status: ServiceStatus | undefined,
 ): ServiceRow {
   const project = service?.value.kind === 'counted' && { project: service.value.project }
-  const { counts = noUnits, waitsFor, onlyMachine } = status ?? {}
+  const { counts = noUnits, waitsFor, onlyMachine, lastRestart } = status ?? {}
   if (status === undefined && !project) return { name, phase: 'stopped', counts }
   if (status?.observed !== (service?.modRevision ?? 0))
     return { name, ...project, phase: 'progressing', counts }
@@ -28,12 +30,36 @@ export function serviceRow(
     ...{ name, ...project, phase: status.phase, counts },
     ...(waitsFor && { waitsFor }),
     ...(onlyMachine !== undefined && { onlyMachine }),
+    ...(lastRestart && { lastRestart }),
   }
 }
 
+/** The row for anonymous callers, and for the scope `monitor`. A reason may quote the output of a container. */
+export const publicServiceRow = (row: ServiceRow): ServiceRow =>
+  row.waitsFor === undefined ? row : { ...row, waitsFor: { ...row.waitsFor, reason: '' } }
+
+/** The rows that a limited caller may see, without the names of other units. */
+export const visibleServiceRows = (
+  rows: readonly ServiceRow[],
+  { isVisible, redactOthers }: Pick<VisibleRecords, 'isVisible' | 'redactOthers'>,
+): ServiceRow[] =>
+  rows
+    .filter(({ name }) => isVisible(name))
+    .map(({ waitsFor, lastRestart, ...row }) => ({
+      ...row,
+      ...(waitsFor &&
+        isVisible(waitsFor.unit) && {
+          waitsFor: { ...waitsFor, reason: redactOthers(waitsFor.reason) },
+        }),
+      ...(lastRestart && isVisible(lastRestart.unit) && { lastRestart }),
+    }))
+
 /** Sorted by name. A template without instances has no row. */
-export async function readServiceRows(store: RecordReader): Promise<readonly ServiceRow[]> {
-  const { revision: at } = await store.range({ key: services.prefix }, 'local')
+export async function readServiceRows(
+  store: RecordReader,
+  revision?: Revision,
+): Promise<readonly ServiceRow[]> {
+  const at = revision ?? (await store.range({ key: services.prefix }, 'local')).revision
   const records = new Map(
     (await listRecords(store, services, 'local', { at })).map((each) => [each.value.name, each]),
   )

@@ -26,7 +26,8 @@ import {
   unitRevisionsResponseSchema,
 } from './response-schemas.ts'
 import { decideRollback, requireHistory } from '../../workloads/units/rollback.ts'
-import { historyRow, readServiceRows } from './rows.ts'
+import { historyRow, publicServiceRow, readServiceRows, visibleServiceRows } from './rows.ts'
+import { readServiceUnits } from './units.ts'
 
 export const serviceRoutes = (context: ApiContext): Route[] => [
   route({
@@ -39,14 +40,23 @@ export const serviceRoutes = (context: ApiContext): Route[] => [
       summary: 'Lists services with their status',
       querystring: Type.Object({
         project: Type.Optional(Type.String({ description: 'Only the services of this project.' })),
+        units: Type.Optional(
+          Type.Boolean({
+            description: 'Also list the units of each service. This reads all units.',
+          }),
+        ),
       }),
       responses: { 200: servicesResponseSchema },
     },
-    handler: async ({ query: { project }, caller }) => {
+    handler: async ({ query: { project, units }, caller }) => {
       const view = await readMemberView(context)
       const all = await readServiceRows(timeSlicedReader(context))
       const rows = all.filter((row) => (project ?? row.project) === row.project)
-      const services = await visibleRows(context, permissionsOf(caller), rows)
+      const visible = await visibleRows(context, permissionsOf(caller), rows)
+      const unitsOf = units && (await readServiceUnits(context, permissionsOf(caller)))
+      const services = unitsOf
+        ? visible.map((row) => ({ ...row, units: unitsOf(row.name) }))
+        : visible
       return { revision: view.revision, stale: stalenessOf(view), services }
     },
   }),
@@ -97,21 +107,18 @@ const rollbackRoute = (context: ApiContext): Route =>
       }),
   })
 
-/** A reason may quote the output of a container, and may name units that a limited caller must not see. */
 async function visibleRows(
   { store }: StoreContext,
   permissions: Permissions,
   rows: readonly ServiceRow[],
 ): Promise<ServiceRow[]> {
-  const names = rows.flatMap(({ name, waitsFor }) => [name, waitsFor?.unit ?? name])
-  const { isVisible, redactOthers } = await readUnitVisibility(store, permissions, names)
-  return rows
-    .filter(({ name }) => isVisible(name))
-    .map(({ waitsFor, ...row }) => {
-      if (waitsFor === undefined || !isVisible(waitsFor.unit)) return row
-      const reason = permissions.hasOnlyMonitorScope ? '' : redactOthers(waitsFor.reason)
-      return { ...row, waitsFor: { ...waitsFor, reason } }
-    })
+  const names = rows.flatMap(({ name, waitsFor, lastRestart }) => [
+    name,
+    waitsFor?.unit ?? name,
+    lastRestart?.unit ?? name,
+  ])
+  const visible = visibleServiceRows(rows, await readUnitVisibility(store, permissions, names))
+  return permissions.hasOnlyMonitorScope ? visible.map(publicServiceRow) : visible
 }
 
 async function listRevisions(

@@ -5,13 +5,8 @@
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { metricsContentType } from '../../../ports/metrics.ts'
-import {
-  type HealthResponse,
-  healthResponseSchema,
-  publicStatusSchema,
-  statusCountsSchema,
-  statusReportSchema,
-} from '../response-schemas.ts'
+import { type HealthResponse, healthResponseSchema } from '../response-schemas.ts'
+import { publicStatusSchema, statusCountsSchema, statusReportSchema } from './response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import {
   type ApiListener,
@@ -25,6 +20,7 @@ import { type Permissions, visibleTo } from '../../workloads/permissions.ts'
 import { type StatusSnapshot, StatusSource, readMemberView } from './status.ts'
 import { StatusText } from './status-text.ts'
 import { plainText } from '../responses.ts'
+import { visibleServiceRows } from '../services/rows.ts'
 
 const json = 'application/json; charset=utf-8'
 const noStore = { 'cache-control': 'no-store' }
@@ -150,8 +146,13 @@ function renderStatusFor(
 ): Promise<Uint8Array> {
   const audience = permissions.hasOnlyMonitorScope ? 'monitors' : 'readers'
   if (permissions.limits === undefined) return text.json(snapshot, audience)
-  const { visible, visibleEvents } = visibleTo(permissions, snapshot.records)
-  const filtered = { ...snapshot, records: visible, events: visibleEvents(snapshot.events) }
+  const visibility = visibleTo(permissions, snapshot.records)
+  const filtered = {
+    ...snapshot,
+    records: visibility.visible,
+    services: visibleServiceRows(snapshot.services, visibility),
+    events: visibility.visibleEvents(snapshot.events),
+  }
   return text.filteredJson(filtered, audience)
 }
 

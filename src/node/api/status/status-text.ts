@@ -17,11 +17,12 @@ import {
   publicUnitRow,
   unitRowsYielding,
 } from '../rows.ts'
+import { publicServiceRow } from '../services/rows.ts'
 import { countRows, statusHead, type StatusSnapshot, storeStatus } from './status.ts'
 
 /**
  * `monitors` are callers with only the scope `monitor`, and `readers` have at least the scope `read`. Only readers see
- * the messages of units, which can hold secrets from a command line.
+ * the messages of units and the reasons of services, which can hold secrets from a command line.
  */
 export type Audience = 'public' | 'monitors' | 'readers'
 
@@ -111,6 +112,10 @@ function* listsYielding(
   yield* forEachYielding(rows, (row) => {
     units.push(JSON.stringify(shouldRedactMessages ? publicUnitRow(row) : row))
   })
+  const services: string[] = []
+  yield* forEachYielding(snapshot.services, (row) => {
+    services.push(JSON.stringify(shouldRedactMessages ? publicServiceRow(row) : row))
+  })
   const machines = machineRows(records)
   yield undefined
   const otherFields = jsonWithoutBraces({
@@ -119,7 +124,7 @@ function* listsYielding(
       ? events.map((each) => publicEventRow(each, records.machines))
       : events,
   })
-  return `"units":[${units.join(',')}],${otherFields}`
+  return `"services":[${services.join(',')}],"units":[${units.join(',')}],${otherFields}`
 }
 
 /** Serializes `value` as JSON and strips the outer braces. `value` must have at least one field. */

@@ -8,22 +8,21 @@ import { revision } from '../../../base/ids.ts'
 import { statusOf } from '../../../base/machines/status.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { readEvents } from '../../cluster-state/events.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 import type { MemberView } from '../../replica/store-access.ts'
-import type {
-  PublicEvent,
-  StatusCounts,
-  StatusHead,
-  StoreStatus,
-  UnitRow,
-} from '../response-schemas.ts'
+import type { PublicEvent, UnitRow } from '../response-schemas.ts'
+import type { StatusCounts, StatusHead, StoreStatus } from './response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { eventRow, stalenessOf } from '../rows.ts'
+import type { ServiceRow } from '../services/response-schemas.ts'
+import { readServiceRows } from '../services/rows.ts'
 
 /** How many recent events `/status` shows; `/v1/events` returns more. */
 export const eventsInStatus = 50
 
 interface CachedStatus {
   readonly records: ClusterRecords
+  readonly services: readonly ServiceRow[]
   readonly events: readonly PublicEvent[]
   readonly view: MemberView
   /** When this state was last known to be current, on the monotonic clock. */
@@ -72,11 +71,12 @@ export class StatusSource {
     const { events } = await readEvents(this.#context.store, eventsInStatus, {
       at: records.revision,
     })
-    return { records, events: events.map(eventRow), view, atMs }
+    const services = await readServiceRows(timeSlicedReader(this.#context), records.revision)
+    return { records, services, events: events.map(eventRow), view, atMs }
   }
 
-  #toSnapshot({ records, events, view }: Omit<CachedStatus, 'atMs'>): StatusSnapshot {
-    return { records, events, view, setting: records.settings?.status ?? 'full' }
+  #toSnapshot({ records, services, events, view }: Omit<CachedStatus, 'atMs'>): StatusSnapshot {
+    return { records, services, events, view, setting: records.settings?.status ?? 'full' }
   }
 }
 

@@ -52,7 +52,7 @@ export class AlertController {
     this.#sources = sources
   }
 
-  /** Waits first: the facts include the states of all units, which must not slow down a new leader's first plans. */
+  /** Waits first: reading the facts must not slow down a new leader's first plans. */
   start(): void {
     const options = { pass: () => this.#evaluateAll(), everyMs: evaluateEveryMs }
     new Runner(this.#context, this.#leaderTerm, options).wakeAfter(evaluateEveryMs)

@@ -3,17 +3,15 @@
  * watches.
  */
 import type { ClusterFacts } from '../../../core/alerts/rule.ts'
-import { mayBeFailing } from '../../../core/alerts/unit-rules.ts'
 import { describeObstacleCounts } from '../../../core/placement/explain.ts'
 import {
-  generationOf,
   jobs,
   jobStatuses,
   members,
   quotaAlarm,
   schedules,
   scheduleStatuses,
-  states,
+  serviceStatuses,
   subnets,
   users,
 } from '../../../core/records/keyspace.ts'
@@ -21,18 +19,6 @@ import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
 import type { PlacementController } from '../placement/placement.ts'
 import type { QuorumReport } from '../voters/quorum-report.ts'
-
-/**
- * The unit state records, filtered to units that might be failing. Healthy states are not kept, because a cluster may
- * have 50,000 of them.
- */
-const suspectStates: typeof states = {
-  ...states,
-  read: (item) => {
-    const stored = states.read(item)
-    return stored !== undefined && mayBeFailing(stored.value) ? stored : undefined
-  },
-}
 
 /** `jangada run` writes this line into the job's unit file, unless the command runs detached. */
 const attachedLine = /^WaitForAttach=true$/m
@@ -54,7 +40,7 @@ export class FactSource {
     this.#context = context
     this.#sources = leader
     this.#views = {
-      states: watchRecords(context, suspectStates, leaderTerm, ignoreChange),
+      services: watchRecords(context, serviceStatuses, leaderTerm, ignoreChange),
       members: watchRecords(context, members, leaderTerm, ignoreChange),
       users: watchRecords(context, users, leaderTerm, ignoreChange),
       subnets: watchRecords(context, subnets, leaderTerm, ignoreChange),
@@ -96,8 +82,7 @@ export class FactSource {
       schedules: this.#schedules(),
       unplacedUnits: this.#unplaced().filter(({ job }) => job === ''),
       unplacedInstances: this.#unplaced().filter(({ job }) => job !== ''),
-      crashes: this.#crashes(),
-      unitStates: this.#unitStates(),
+      services: this.#views.services.values,
     }
   }
 
@@ -131,28 +116,6 @@ export class FactSource {
       // that only wait for the rate limit on replacements: they start without intervention.
       if (counts.crashPause ?? counts.startLimitHit ?? counts.rateLimited) continue
       yield { unit, job: this.#jobOf(unit), reason: describeObstacleCounts(counts) }
-    }
-  }
-
-  *#crashes(): ClusterFacts['crashes'] {
-    const { crashes, units } = this.#sources.placement.records
-    for (const { value: crash } of crashes.items.values()) {
-      const unit = units.get(crash.unit)?.value
-      const isCurrent = unit?.desired === 'launched' && unit.hash === crash.hash
-      if (isCurrent && this.#jobOf(crash.unit) === '') yield crash
-    }
-  }
-
-  *#unitStates(): ClusterFacts['unitStates'] {
-    const { placements, machines } = this.#sources.placement.records
-    for (const { value: state } of this.#views.states.items.values()) {
-      const placement = placements.get(state.machine, state.unit)
-      const machine = machines.get(state.machine)?.value
-      const isCurrent =
-        placement?.value.desired === 'launched' && generationOf(placement) === state.generation
-      if (!isCurrent || machine === undefined || machine.status === 'left') continue
-      if (this.#jobOf(state.unit) !== '') continue
-      yield { ...state, machineName: machine.name, isMachineLost: machine.status === 'lost' }
     }
   }
 }

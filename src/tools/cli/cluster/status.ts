@@ -1,7 +1,8 @@
 import { isJangadaError } from '../../../base/errors.ts'
 import { shellSafeMachineName } from '../../../base/machines/argument.ts'
 import { listNames } from '../../../base/text/text.ts'
-import type { PublicUnitRow, StatusReport, UnitRow } from '../../../node/api/response-schemas.ts'
+import type { PublicUnitRow, UnitRow } from '../../../node/api/response-schemas.ts'
+import type { StatusReport } from '../../../node/api/status/response-schemas.ts'
 import { defineCommand } from '../command.ts'
 import { agoText, sizeText } from '../format.ts'
 import { encryptionText } from '../network/encryption.ts'
@@ -9,6 +10,12 @@ import { type NodeClient, openNode } from '../node-client.ts'
 import { wholeNumber, optionalWords } from '../options.ts'
 import { formatColumns, printJson } from '../output.ts'
 import { printUnitStatus } from '../units/unit-status.ts'
+import {
+  serviceCounts,
+  serviceProblems,
+  servicesInProgress,
+  serviceWarnings,
+} from './service-lines.ts'
 
 const eventsShown = 5
 const linesMax = 10_000
@@ -69,17 +76,11 @@ function storeText({ store: { usedBytes, userQuotaBytes, fullSinceMs } }: Report
 }
 
 function clusterLines(report: Report, nowMs: number): string[] {
-  const { node, leader, members, machines, units, events } = report
+  const { node, leader, members, machines, services, units, events } = report
   const voters = members.filter(({ role }) => role === 'voter')
   const ready = machines.filter((machine) => machine.status === 'ready')
   const off = machines.filter((machine) => machine.status === 'off')
   const offText = off.length === 0 ? '' : `, ${off.length} off`
-  const wanted = units.filter(({ desired }) => desired === 'launched')
-  const launched = wanted.filter(({ job }) => job === undefined)
-  const running = launched.filter(({ active }) => active === 'active')
-  // With Restart=no or on-failure, a unit may end normally. That is not a problem.
-  const ended = launched.filter(({ active, sub }) => active === 'inactive' && sub === 'dead')
-  const endedText = ended.length === 0 ? '' : `, ${ended.length} ended`
   const quorum = report.stale === false ? 'quorum' : 'no quorum'
   const encryption = encryptionText(machines)
   const rows = [
@@ -88,31 +89,30 @@ function clusterLines(report: Report, nowMs: number): string[] {
     ['leader', leader === null ? 'unknown' : `${leader.name ?? leader.memberId}`],
     ['voters', `${voters.map(({ name }) => name).join(', ')} (${quorum}, term ${report.term})`],
     ['machines', `${ready.length} of ${machines.length} ready${offText}`],
-    ['units', `${running.length} of ${launched.length} running${endedText}`],
-    ...jobRows(wanted),
+    ...serviceCounts(services),
+    ...jobRows(units),
     ...(encryption === undefined ? [] : [['overlay', encryption]]),
     ['store', storeText(report)],
     ['revision', String(report.revision)],
   ]
-  const unitProblems = launched
-    .filter((unit) => !running.includes(unit) && !ended.includes(unit))
-    .map(({ name, active, sub, message = '' }) =>
-      message === '' ? `${name} is ${active} (${sub})` : `${name} is ${active}: ${message}`,
-    )
-  const problems = [...clusterProblems(report), ...unitProblems]
   const recentEvents = events
     .slice(-eventsShown)
-    .map(({ atMs, message }) => `  ${agoText(atMs, nowMs).padEnd(12)} ${message}`)
+    .map(({ atMs, message }) => `${agoText(atMs, nowMs).padEnd(12)} ${message}`)
   return [
     ...formatColumns(rows),
-    ...(problems.length === 0 ? [] : ['', 'problems:', ...problems.map((text) => `  ${text}`)]),
-    ...(recentEvents.length === 0 ? [] : ['', 'recent events:', ...recentEvents]),
+    ...section('problems', [...clusterProblems(report), ...serviceProblems(services)]),
+    ...section('in progress', servicesInProgress(services)),
+    ...section('warnings', serviceWarnings(services, machines, nowMs)),
+    ...section('recent events', recentEvents),
   ]
 }
 
+const section = (title: string, lines: readonly string[]): string[] =>
+  lines.length === 0 ? [] : ['', `${title}:`, ...lines.map((line) => `  ${line}`)]
+
 /** Waiting or failed job instances are not listed as problems, because their job handles them. */
 function jobRows(units: Report['units']): string[][] {
-  const instances = units.filter(({ job }) => job !== undefined)
+  const instances = units.filter(({ job, desired }) => job !== undefined && desired === 'launched')
   if (instances.length === 0) return []
   const names = [...new Set(instances.flatMap(({ job }) => job ?? []))]
   const placed = instances.filter(({ machine }) => machine !== null).length

@@ -2278,7 +2278,7 @@ export interface ProjectRow {
     project?: string
     /** `progressing`: units are starting, stopping or being updated. `ready`: all launched units are up to date, and serve or have completed. `paused`: an update waits for a unit that has failed or has no machine. `blocked`: a unit has failed, has no machine, or waits for a stopped dependency. `stopped`: no unit is launched or runs. */
     phase: 'progressing' | 'ready' | 'paused' | 'blocked' | 'stopped'
-    /** The launched units; those that have their wanted version; and those that serve or have completed. A global unit counts once for each machine. */
+    /** The launched units; those that have their wanted version; those that serve or have completed; and those that have completed. A global unit counts once for each machine. */
     counts: {
       /** @min 0 */
       wanted: number
@@ -2286,8 +2286,10 @@ export interface ProjectRow {
       updated: number
       /** @min 0 */
       ready: number
+      /** @min 0 */
+      completed?: number
     }
-    /** The unit that keeps the service from being ready or stopped. `reason` is empty for callers with the scope `monitor`. */
+    /** The unit that keeps the service from being ready or stopped. `reason` is empty for anonymous callers, and with the scope `monitor`. */
     waitsFor?: {
       /** @maxLength 1024 */
       unit: string
@@ -2304,6 +2306,13 @@ export interface ProjectRow {
      * @pattern ^[0-9a-f]{32}$
      */
     onlyMachine?: string
+    /** The unit that was last restarted after a crash, and when, in Unix milliseconds. */
+    lastRestart?: {
+      /** @maxLength 1024 */
+      unit: string
+      /** @min 0 */
+      atMs: number
+    }
     /** The name of the service. */
     service: string
     /**
@@ -2415,7 +2424,7 @@ export interface PublicEvent {
   } | null
 }
 
-/** The status for anonymous callers and for the scope `monitor`. Its units have only their public fields, without `message`. */
+/** The status for anonymous callers and for the scope `monitor`. Its units have only their public fields, without `message`, and its services have no reasons. */
 export interface PublicStatusReport {
   /** The id of the cluster. */
   cluster: string
@@ -2446,6 +2455,7 @@ export interface PublicStatusReport {
   store: StoreStatus
   members: readonly MemberRow[]
   machines: readonly MachineRow[]
+  services: readonly ServiceRow[]
   units: readonly PublicUnitRow[]
   /** The latest events, oldest first. */
   events: readonly PublicEvent[]
@@ -2944,7 +2954,7 @@ export interface ServiceRow {
   project?: string
   /** `progressing`: units are starting, stopping or being updated. `ready`: all launched units are up to date, and serve or have completed. `paused`: an update waits for a unit that has failed or has no machine. `blocked`: a unit has failed, has no machine, or waits for a stopped dependency. `stopped`: no unit is launched or runs. */
   phase: 'progressing' | 'ready' | 'paused' | 'blocked' | 'stopped'
-  /** The launched units; those that have their wanted version; and those that serve or have completed. A global unit counts once for each machine. */
+  /** The launched units; those that have their wanted version; those that serve or have completed; and those that have completed. A global unit counts once for each machine. */
   counts: {
     /** @min 0 */
     wanted: number
@@ -2952,8 +2962,10 @@ export interface ServiceRow {
     updated: number
     /** @min 0 */
     ready: number
+    /** @min 0 */
+    completed?: number
   }
-  /** The unit that keeps the service from being ready or stopped. `reason` is empty for callers with the scope `monitor`. */
+  /** The unit that keeps the service from being ready or stopped. `reason` is empty for anonymous callers, and with the scope `monitor`. */
   waitsFor?: {
     /** @maxLength 1024 */
     unit: string
@@ -2970,6 +2982,13 @@ export interface ServiceRow {
    * @pattern ^[0-9a-f]{32}$
    */
   onlyMachine?: string
+  /** The unit that was last restarted after a crash, and when, in Unix milliseconds. */
+  lastRestart?: {
+    /** @maxLength 1024 */
+    unit: string
+    /** @min 0 */
+    atMs: number
+  }
 }
 
 /** A service of a project. */
@@ -3016,13 +3035,109 @@ export interface ServiceSpec {
   }
 }
 
+/** A unit of a service, on one machine. */
+export interface ServiceUnit {
+  /** The name of the unit, such as `web@1.service`. */
+  name: string
+  /** `inactive`: only submitted. `loaded`: placed on a machine. `launched`: started. */
+  desired: DesiredState
+  /** The id of the machine; null while the unit is not placed. */
+  machine: string | null
+  /** The name of the machine. */
+  machineName: string | null
+  /** The IPv4 address of the machine. */
+  machineAddress: string | null
+  /** The active state, as in systemd. */
+  active: 'active' | 'activating' | 'deactivating' | 'inactive' | 'failed' | 'unknown'
+  /** The sub state as in systemd, or one of Jangada's own: `pulling`, `waiting`, `unplaced`, `crash-pause` (like CrashLoopBackOff), `start-limit-hit` (failed on several machines, and is no longer retried), `unknown`, or `lost` (the machine is lost). */
+  sub: string
+  /** The image of the container. It is not public for a job instance. */
+  image?: string
+  /** The name of the job, if the unit is a job instance. */
+  job?: string
+  /** The SHA-1 of the options of the unit file, as in fleet. It also changes with a secret of the unit. */
+  hash: string
+  /** How many times the machine has restarted the unit. */
+  restarts: number
+  /** The result of the container's health check; absent without a health check. */
+  health?: 'starting' | 'healthy' | 'unhealthy'
+  /** The unit ran out of memory in its last finished run. */
+  outOfMemory?: true
+  /** As in systemd; absent until the machine reports. */
+  load?: 'loaded' | 'not-found' | 'error'
+  /** The id of the image. The same tag can refer to different images on different machines. */
+  imageDigest?: string
+  /** The unit runs under the machine's systemd, not in a container. */
+  isHostUnit?: true
+  /** A client has asked for another file or for a restart, and the machine does not have it yet. */
+  isOutdated?: true
+  /** An update moves the unit to another machine. This row shows its old container. */
+  isDisplaced?: true
+  /** The id of the container, or systemd's invocation id for a host unit. */
+  containerId?: string
+  /** When the unit entered this state. In Unix milliseconds. */
+  sinceMs?: number
+  /** Why the unit does not run, or is not healthy. It may contain parts of a command line. */
+  message: string
+  /** The unit has ended. It runs again only when a user starts it. */
+  ended?: true
+  /** The number of the newest revision in the history that has the unit's file. Absent if none has it. */
+  revision?: number
+  /** Where the unit answers while it serves, such as `10.0.0.2:8080` or `10.0.0.2:53/udp`: its first 16 fixed published ports. Empty for callers with the scope `monitor`. */
+  addresses: readonly string[]
+}
+
 /** The services of the cluster. */
 export interface ServicesResponse {
   /** The revision of the store at which the data was read. */
   revision: number
   /** False when the response is current; otherwise its age. */
   stale: Staleness
-  services: readonly ServiceRow[]
+  services: readonly {
+    /** The name of the template, or of the unit if it has none. */
+    name: string
+    /** The project that the service belongs to. */
+    project?: string
+    /** `progressing`: units are starting, stopping or being updated. `ready`: all launched units are up to date, and serve or have completed. `paused`: an update waits for a unit that has failed or has no machine. `blocked`: a unit has failed, has no machine, or waits for a stopped dependency. `stopped`: no unit is launched or runs. */
+    phase: 'progressing' | 'ready' | 'paused' | 'blocked' | 'stopped'
+    /** The launched units; those that have their wanted version; those that serve or have completed; and those that have completed. A global unit counts once for each machine. */
+    counts: {
+      /** @min 0 */
+      wanted: number
+      /** @min 0 */
+      updated: number
+      /** @min 0 */
+      ready: number
+      /** @min 0 */
+      completed?: number
+    }
+    /** The unit that keeps the service from being ready or stopped. `reason` is empty for anonymous callers, and with the scope `monitor`. */
+    waitsFor?: {
+      /** @maxLength 1024 */
+      unit: string
+      /** @pattern ^[0-9a-f]{32}$ */
+      machine?: string
+      /** @maxLength 1024 */
+      hash: string
+      kind: 'start' | 'stop' | 'dependency' | 'machine' | 'failure'
+      /** @maxLength 1024 */
+      reason: string
+    }
+    /**
+     * Set if several replicas serve, but all on the machine with this id.
+     * @pattern ^[0-9a-f]{32}$
+     */
+    onlyMachine?: string
+    /** The unit that was last restarted after a crash, and when, in Unix milliseconds. */
+    lastRestart?: {
+      /** @maxLength 1024 */
+      unit: string
+      /** @min 0 */
+      atMs: number
+    }
+    /** Only with `units=true`. */
+    units?: readonly ServiceUnit[]
+  }[]
 }
 
 export interface SetQuotaRequest {
@@ -3205,6 +3320,7 @@ export interface StatusReport {
   store: StoreStatus
   members: readonly MemberRow[]
   machines: readonly MachineRow[]
+  services: readonly ServiceRow[]
   units: readonly UnitRow[]
   /** The latest events, oldest first. */
   events: readonly PublicEvent[]
@@ -4281,6 +4397,8 @@ export abstract class Operations {
     query?: Loose<{
       /** Only the services of this project. */
       project?: string
+      /** Also list the units of each service. This reads all units. */
+      units?: boolean
     }>,
   ): Promise<ServicesResponse> {
     return this.requestJson({ method: 'GET', path: `/v1/services`, query })

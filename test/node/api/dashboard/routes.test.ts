@@ -111,6 +111,15 @@ t.test('only the scope read shows the machines that a job excludes, and the erro
   t.equal((await visibleTo(withToken(await createTokenText(node, 'read')))).length, 2)
 })
 
+t.test('a service has the health that the leader has judged', async (t) => {
+  const node = await clusterFor(t)
+  const counts = { wanted: 1, updated: 0, ready: 1 }
+  const status = { v: 1, service: 'db.service', observed: 0, applied: 0, counts } as const
+  node.store.put(keyspace.serviceStatuses.put({ ...status, phase: 'paused' }, 'db.service'))
+  const { page } = (await open(node, '/units?filter=db.service', anonymous)).screen.view
+  t.has(page, { services: { items: [{ health: 'bad', state: 'paused: running' }] } })
+})
+
 t.test('the page of a job needs a name', async (t) => {
   const { status, screen } = await open(await clusterFor(t), '/job', anonymous)
   t.match([status, JSON.stringify(screen)], [404, 'lacks the name of a job'])

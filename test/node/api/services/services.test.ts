@@ -15,11 +15,38 @@ t.test('a monitor token sees no reasons, and a limited token no other services',
   }
   await rollOut(node)
   const listWith = async (token: Parameters<typeof newTokenOptions>[1]) =>
-    node.ask('GET', '/v1/services', undefined, await newTokenOptions(node, token))
+    node.ask('GET', '/v1/services?units=true', undefined, await newTokenOptions(node, token))
   const monitor = await listWith({ scope: 'monitor' })
   t.has(monitor.value.services, [{ name: 'db.service' }, { waitsFor: { kind: 'failure' } }])
   t.notMatch(monitor.text, 'hunter2')
   const limited = await listWith({ scope: 'read', units: ['web*'] })
   t.match(limited.value.services, [{ name: 'web.service', waitsFor: { reason: /hunter2/ } }])
   t.notMatch(limited.text, 'db.service')
+  const limits = await newTokenOptions(node, { scope: 'read', units: ['web*'] })
+  const status = await node.ask('GET', '/v1/status', undefined, limits)
+  t.match(status.value.services, [{ name: 'web.service' }])
+  t.notMatch(status.text, 'db.service')
+})
+
+t.test('a unit has addresses only while it serves, and not for a monitor token', async (t) => {
+  const node = await makeNode()
+  node.store.put(machine(ids.n2, 'n2'))
+  const file = unitFile('-p 80%i:80 -p 127.0.0.1:5%i:53/udp -p 9000-9099:9000-9099 busybox')
+  for (const [name, health] of [
+    ['web@1.service', 'healthy'],
+    ['web@2.service', 'unhealthy'],
+  ] as const) {
+    const { hash } = (await node.ask('PUT', `/v1/units/${name}`, { file, desired: 'launched' }))
+      .value
+    node.store.put(placement(name, ids.n2, { hash }))
+    node.store.put(putUnitState(node, name, ids.n2, { hash, health }))
+  }
+  await rollOut(node)
+  const path = '/v1/services?units=true'
+  const [serving, unhealthy] = (await node.ask('GET', path)).value.services[0].units
+  t.same(serving.addresses.slice(0, 3), ['10.77.0.2:801', '127.0.0.1:51/udp', '10.77.0.2:9000'])
+  t.equal(serving.addresses.length, 16)
+  t.same(unhealthy.addresses, [])
+  const monitor = await newTokenOptions(node, { scope: 'monitor' })
+  t.notMatch((await node.ask('GET', path, undefined, monitor)).text, ':801')
 })

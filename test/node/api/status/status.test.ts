@@ -6,7 +6,7 @@ import { parseMac } from '../../../../src/core/netboot/hardware.ts'
 import * as keyspace from '../../../../src/core/records/keyspace.ts'
 import { eventRecord } from '../../../../src/core/records/schemas/event.ts'
 import { approve, pendingRecord } from '../../../../src/core/trust/admission.ts'
-import type { StatusReport } from '../../../../src/node/api/response-schemas.ts'
+import type { StatusReport } from '../../../../src/node/api/status/response-schemas.ts'
 import { createApi } from '../../../../src/node/api/api.ts'
 import type { ApiContext } from '../../../../src/node/api/context.ts'
 import { pagePaths } from '../../../../src/node/api/dashboard/views.ts'
@@ -35,6 +35,18 @@ const diskPressure = {
   message: 'the disk at /var/lib/docker',
   sinceMs: 5,
 } as const
+
+/** The service has no record, as with instances that were submitted without their template. So the status is current. */
+const blockedStatus = (reason: string) =>
+  keyspace.serviceStatuses.put(
+    {
+      ...{ v: 1, service: 'b@.service', observed: 0, applied: 0, phase: 'blocked', stable: 'r' },
+      counts: { wanted: 1, updated: 1, ready: 0 },
+      waitsFor: { unit: 'b@1.service', hash: 'h', kind: 'failure', reason },
+      lastRestart: { unit: 'b@1.service', atMs: 1 },
+    },
+    'b@.service',
+  )
 
 async function populatedNode(changes: Partial<ApiContext> = {}): Promise<Node> {
   const node = await makeNode(changes)
@@ -174,7 +186,11 @@ t.test('the output of a failed unit is shown only to clients that may read logs'
       message: 'exit code 1: "password hunter2 is wrong"',
     }),
   )
+  node.store.put(blockedStatus('exit code 1: "password hunter2 is wrong"'))
   const publicStatus = await node.ask('GET', '/status', undefined, plain)
+  t.has(publicStatus.value.services, [{ name: 'b@.service', phase: 'blocked' }])
+  const { services } = (await node.ask('GET', '/v1/status')).value
+  t.match(services, [{ waitsFor: { reason: /hunter2/ } }])
   const startLimitHit = publicStatus.value.events.find(
     ({ kind }: { kind: string }) => kind === 'unit.start-limit-hit',
   )
@@ -317,6 +333,10 @@ const publicFields = [
   'machines.conditions.reason',
   'members.address',
   'units.hash',
+  'serviceStatuses.service',
+  'serviceStatuses.waitsFor.unit',
+  'serviceStatuses.waitsFor.hash',
+  'serviceStatuses.lastRestart.unit',
   'states.hash',
   'states.sub',
   'states.image',
@@ -335,6 +355,7 @@ t.test('public pages show only the record fields listed in publicFields', async 
   const mac = '52:54:00:00:00:09'
   const binding = { v: 1, mac, address: 'a', subnet: 's', boundMs: 1, seenMs: 1 }
   node.store.put(keyspace.bindingsByMachine.put(binding as never, mac, 's'))
+  node.store.put(blockedStatus('exit code 1'))
   // Fields with a pattern or a fixed set of values cannot hold a canary. Ids and names stay, because they
   // connect the records.
   const fixedKeys = new Set(
@@ -354,6 +375,7 @@ t.test('public pages show only the record fields listed in publicFields', async 
     const keep = new Set([...fixedKeys].map((field) => `${kind}.${field}`))
     keep.delete('machines.name')
     if (kind === 'units') keep.add('units.name')
+    if (kind === 'serviceStatuses') keep.add(`${kind}.phase`).add(`${kind}.waitsFor.kind`)
     if (kind === 'tokens') keep.add('tokens.id')
     for (const [, digest = ''] of JSON.stringify(value).matchAll(/"([0-9a-f]{64})"/g)) {
       digests.add(digest)
@@ -377,7 +399,9 @@ t.test('public pages show only the record fields listed in publicFields', async 
     [],
   )
   t.ok(
-    shownFields.has('machines.name') && shownFields.has('states.image'),
+    ['machines.name', 'states.image', 'serviceStatuses.waitsFor.unit'].every((field) =>
+      shownFields.has(field),
+    ),
     'the test can detect canaries',
   )
 })

@@ -4,7 +4,7 @@
  * pauses either dockerd or only containerd. In the second case, dockerd still answers a ping.
  */
 import t from 'tap'
-import type { StatusReport } from '../../../../src/node/api/response-schemas.ts'
+import type { StatusReport } from '../../../../src/node/api/status/response-schemas.ts'
 import { containerStarts } from '../../../../rack/demo/cluster-steps.ts'
 import { inspectContainerStart, listUnitContainers } from '../../../../rack/host/engine.ts'
 import { jangada, waitForStatus, votersOf } from '../../../../rack/demo/expected-state.ts'

@@ -2,17 +2,18 @@
 import { memoize } from '../../../../base/collections/memoize.ts'
 import { JangadaError } from '../../../../base/errors.ts'
 import { projectUnitsMax, unitsOfService } from '../../../../base/units/projects.ts'
+import { serviceOf } from '../../../../base/units/services.ts'
 import { isLimitedToOneReplica } from '../../../../core/compose/replicas.ts'
+import type { ServiceStatus } from '../../../../core/records/schemas/service.ts'
 import { unitFileOf } from '../../../cluster-state/unit-files.ts'
 import type { UnitRow, WhyResponse } from '../../response-schemas.ts'
 import type { RevisionResponse } from '../../projects/response-schemas.ts'
 import { isTemplate } from '../../rows.ts'
 import { countHealths, healthOf, problemsFirst, stateTextOf, worstOf } from '../health.ts'
-import { serviceOf } from '../names.ts'
 import type { Overview } from '../overview.ts'
 import type { ListedUnit } from '../unit-groups.ts'
 import type { HealthCounts, PlacementReason, ProjectService, ServiceItem } from '../views.ts'
-import type { UnitPage, UnitsPage } from '../views.ts'
+import type { Health, UnitPage, UnitsPage } from '../views.ts'
 import { graphsOf } from './graphs.ts'
 import { instancesOf, latestEvents, matches, mayRead, pageOf, type PageSource } from './source.ts'
 
@@ -29,40 +30,62 @@ interface Service {
   readonly name: string
   readonly units: readonly ListedUnit[]
   readonly counts: HealthCounts
+  /** Undefined for a single instance, and for a template without instances. */
+  readonly phase?: ServiceStatus['phase'] | undefined
 }
+
+const healthByPhase = {
+  ready: 'good',
+  progressing: 'waiting',
+  paused: 'bad',
+  blocked: 'bad',
+  stopped: 'off',
+} as const
+
+const healthOfService = ({ phase, counts }: Service): Health =>
+  phase === undefined ? worstOf(counts) : healthByPhase[phase]
 
 const imageOf = ({ units }: Service): string =>
   units.find(({ rows }) => rows[0]?.image !== undefined)?.rows[0]?.image ?? ''
 
 export function serviceItem(service: Service): ServiceItem {
-  const { name, units, counts } = service
-  const health = worstOf(counts)
-  const worst = units.find((unit) => unit.health === health && unit.rows.length > 0)
-  const row = worst?.rows.find((each) => healthOf(each) === health)
-  const state = row === undefined ? 'no instances' : stateTextOf(row)
-  return { name, health, counts, state, image: imageOf(service) }
+  const { name, units, counts, phase } = service
+  const worst = worstOf(counts)
+  const unit = units.find(({ health, rows }) => health === worst && rows.length > 0)
+  const row = unit?.rows.find((each) => healthOf(each) === worst)
+  const text = row === undefined ? 'no instances' : stateTextOf(row)
+  const state =
+    phase === undefined || phase === 'ready' || phase === 'stopped' ? text : `${phase}: ${text}`
+  return { name, health: healthOfService(service), counts, state, image: imageOf(service) }
 }
 
 /** Services with problems come first; otherwise sorted by name. All viewers share the result. */
-export const servicesOf = memoize(({ unitIndex }: Overview): readonly Service[] => {
+export const servicesOf = memoize(({ unitIndex, phaseOf }: Overview): readonly Service[] => {
   const all = Array.from(unitIndex.services, ([name, units]) => ({
     name,
     units,
     counts: unitIndex.ofService(name),
+    phase: phaseOf(name),
   }))
-  return problemsFirst(all, ({ counts }) => worstOf(counts))
+  return problemsFirst(all, healthOfService)
 })
 
 export function unitsPage({ overview, query }: PageSource): UnitsPage {
   const listed = servicesOf(overview).filter((service) =>
-    matches(query, worstOf(service.counts), () => [service.name, imageOf(service)]),
+    matches(query, healthOfService(service), () => [service.name, imageOf(service)]),
   )
   return { kind: 'units', services: pageOf(listed, query.page, serviceItem) }
 }
 
 function findService(overview: Overview, name: string): Service {
   const units = overview.unitIndex.services.get(name)
-  if (units !== undefined) return { name, units, counts: overview.unitIndex.ofService(name) }
+  if (units !== undefined)
+    return {
+      name,
+      units,
+      counts: overview.unitIndex.ofService(name),
+      phase: overview.phaseOf(name),
+    }
   const unit = overview.unit(name)
   if (unit !== undefined) return { name, units: [unit], counts: countHealths(unit.rows, healthOf) }
   throw new JangadaError('JGD_UNIT_UNKNOWN', `unit ${name} does not exist`, {
@@ -154,7 +177,7 @@ function groupReasons({ machines, isPlaced, unit }: WhyResponse): PlacementReaso
 
 /** The Compose service whose unit or template has this name. */
 function projectOf(source: PageSource, name: string): ProjectService | undefined {
-  for (const { name: project, history: revisions } of source.live.projects.values) {
+  for (const { name: project, history: revisions } of source.live.model.projects.values) {
     if (!name.startsWith(`${project}-`)) continue
     const { value: current } = source.getCached<RevisionResponse>({
       url: '/v1/projects/:name/revision',

@@ -1,0 +1,132 @@
+/** `jangada ps` lists the services of the whole cluster, or the units of some. The leader has judged each service. */
+import { JangadaError } from '../../../base/errors.ts'
+import { globMatches } from '../../../base/text/glob.ts'
+import { subStateText } from '../../../base/units/sub-state.ts'
+import type { ServicesResponse, ServiceUnit } from '../../../node/api/services/response-schemas.ts'
+import type { Colour } from '../colour.ts'
+import { defineCommand } from '../command.ts'
+import { countText } from '../format.ts'
+import { openNode } from '../node-client.ts'
+import { optionalWords, tableOptions } from '../options.ts'
+import { type Column, printJson, printTable } from '../output.ts'
+import { hasEnded, stateColour } from './unit-row.ts'
+
+type Service = ServicesResponse['services'][number]
+
+/** A cell lists this many machines or addresses, so that a line stays short with thousands of replicas. */
+const itemsMax = 3
+
+const phaseColours: Readonly<Partial<Record<Service['phase'], Colour>>> = {
+  progressing: 'yellow',
+  paused: 'red',
+  blocked: 'red',
+  stopped: 'dim',
+}
+
+/** `n1,n2,n3,+7` */
+function listText(all: readonly string[]): string {
+  const items = [...new Set(all)].toSorted((a, b) => a.localeCompare(b, 'en', { numeric: true }))
+  const more = items.length > itemsMax ? [`+${items.length - itemsMax}`] : []
+  return [...items.slice(0, itemsMax), ...more].join(',')
+}
+
+/** `other`: the unit has a file that is not in the history. */
+const revisionText = ({ revision }: ServiceUnit): string => String(revision ?? 'other')
+
+function phaseText({ phase, counts: { wanted, updated, completed } }: Service): string {
+  if (phase === 'ready' && completed === wanted) return 'completed'
+  return updated < wanted ? `${phase} (${updated} of ${wanted} updated)` : phase
+}
+
+const launchedUnits = ({ units = [] }: Service): readonly ServiceUnit[] =>
+  units.filter(({ desired }) => desired === 'launched')
+
+const serviceColumns: readonly Column<Service>[] = [
+  { name: 'service', cell: ({ name }) => name },
+  { name: 'project', isExtra: true, cell: ({ project = '' }) => project },
+  { name: 'status', cell: phaseText, colour: ({ phase }) => phaseColours[phase] },
+  { name: 'ready', cell: ({ counts }) => `${counts.ready}/${counts.wanted}` },
+  { name: 'revision', cell: (row) => listText(launchedUnits(row).map(revisionText)) },
+  {
+    name: 'machines',
+    cell: (row) => listText(launchedUnits(row).flatMap(({ machineName }) => machineName ?? [])),
+  },
+  {
+    name: 'addresses',
+    cell: ({ units = [] }) => listText(units.flatMap(({ addresses }) => addresses)),
+  },
+  {
+    name: 'reason',
+    isExtra: true,
+    cell: ({ waitsFor }) => [waitsFor?.unit, waitsFor?.reason].filter(Boolean).join(': '),
+  },
+]
+
+const unitColumns: readonly Column<ServiceUnit>[] = [
+  { name: 'unit', cell: ({ name }) => name },
+  {
+    name: 'status',
+    cell: (row) => (hasEnded(row) ? 'completed' : subStateText(row)),
+    colour: stateColour,
+  },
+  { name: 'revision', cell: revisionText },
+  { name: 'machine', cell: ({ machineName }) => machineName ?? '' },
+  { name: 'addresses', cell: ({ addresses }) => listText(addresses) },
+  { name: 'restarts', isExtra: true, cell: ({ restarts }) => String(restarts) },
+  { name: 'image', isExtra: true, cell: ({ image = '' }) => image },
+  { name: 'message', isExtra: true, cell: ({ message }) => message },
+]
+
+/** `shop-web@.service` is also called `shop-web@` and `shop-web`. Its project `shop` selects it too. */
+const isNamedBy = (word: string, { name, project = name }: Service): boolean =>
+  [name, name.replace(/\.service$/, ''), name.replace(/@?\.service$/, ''), project].some((each) =>
+    globMatches(word, each),
+  )
+
+/** Throws JGD_NOT_FOUND for a word that names no service. */
+function chooseServices(all: readonly Service[], words: readonly string[]): readonly Service[] {
+  const unknown = words.find((word) => !all.some((service) => isNamedBy(word, service)))
+  if (unknown === undefined)
+    return all.filter((service) => words.some((word) => isNamedBy(word, service)))
+  throw new JangadaError('JGD_NOT_FOUND', `no service or project matches ${unknown}`, {
+    hint: 'to list the services: jangada ps --all',
+  })
+}
+
+export const ps = defineCommand({
+  command: 'ps [names..]',
+  describe: 'List the services of the cluster, or the units of some',
+  builder: (yargs) =>
+    yargs
+      .positional('names', optionalWords('Services, projects or patterns whose units to list'))
+      .options({
+        ...tableOptions,
+        all: { alias: 'a', type: 'boolean', describe: 'Also list stopped services' },
+      })
+      .example([
+        ['$0 ps', 'One line for each service'],
+        ['$0 ps shop-web', 'One line for each unit of a service'],
+      ])
+      .epilogue(
+        'REVISION is the number in "jangada history" or "jangada compose history". ' +
+          'For jobs, see "jangada job ls".',
+      ),
+  handler: async (args) => {
+    const { environment, names, all = false } = args
+    const response = await openNode(args).listServices({ units: true })
+    const services =
+      names.length > 0
+        ? chooseServices(response.services, names)
+        : response.services.filter(({ phase }) => all || phase !== 'stopped')
+    if (args.json) return printJson(environment, { ...response, services })
+    if (names.length > 0) {
+      const units = services.flatMap((service) => service.units ?? [])
+      return printTable(args, unitColumns, units, 'these services have no units')
+    }
+    const emptyMessage = 'no service runs\nnext: jangada compose up, or jangada start FILE'
+    printTable(args, serviceColumns, services, emptyMessage)
+    const hidden = response.services.length - services.length
+    if (hidden > 0)
+      environment.stderr([`not listed: ${countText(hidden, 'stopped service')}; add --all`])
+  },
+})
