@@ -34,6 +34,11 @@ async function main(argv: readonly string[]): Promise<number> {
     await runDockerProxy(argv[1] ?? '', argv[2] ?? '')
     return 0
   }
+  // A hidden command. The node starts it for each Compose file that a client sends to the API.
+  if (argv.length === 1 && argv[0] === 'compose-reader') {
+    await (await import('./daemon/compose/process.ts')).runComposeReader()
+    return 0
+  }
   // Two hidden commands for upgrades: `release-info` shows that a binary works, and `upgrade-trial` watches the first
   // start of a new binary.
   if (argv.length === 1 && argv[0] === 'release-info') {

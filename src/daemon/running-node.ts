@@ -98,6 +98,8 @@ import { readSavedAddress, readSavedName, openStateDirectory } from './membershi
 import { bootOthersWhileAllowed, ownBootLink } from './boot/own-link.ts'
 import { keepCertificateValid } from './renewal.ts'
 import { shutDown } from './shutdown.ts'
+import { composeReader } from './compose/client.ts'
+import { isBinary } from '../platform/assets.ts'
 
 const roleCheckMs = 1000
 /**
@@ -716,6 +718,7 @@ export class RunningNode {
       connect: (host) => core.connect(host),
       quorum: () => core.quorum(),
       secretMatches: (request) => core.secretMatches(request),
+      readComposeFile: composeReader(isBinary() ? [] : process.argv.slice(1, 2)),
       logs: this.#logs,
       sendTestAlert: (name) => core.alerting.sendTestAlert(name),
       preparePowerOff: this.#power.prepare,

@@ -38,8 +38,8 @@ export interface Call {
   /** The values of the parameters in the path, in their order. */
   readonly path?: readonly string[]
   readonly query?: Readonly<Record<string, string | number | boolean | readonly string[]>>
-  /** Bytes, or a value that is sent as JSON. */
-  readonly body?: object
+  /** Bytes, a text that is sent as YAML, or a value that is sent as JSON. */
+  readonly body?: object | string
   readonly token?: string
   /** The status that the response must have. By default, any 2xx status. */
   readonly status?: number
@@ -131,8 +131,12 @@ const toStrict = (schema: JsonSchema): object =>
     return value?.type === 'object' ? { additionalProperties: false, ...value } : value
   })
 
-const mediaTypeOf = (body: object): string =>
-  body instanceof Uint8Array ? 'application/octet-stream' : 'application/json'
+const mediaTypeOf = (body: object | string): string =>
+  typeof body === 'string'
+    ? 'application/yaml'
+    : body instanceof Uint8Array
+      ? 'application/octet-stream'
+      : 'application/json'
 
 function requestOf({ method, path }: OperationWithRoute, call: Call): RawRequest {
   const { query = {}, body, token } = call
@@ -146,10 +150,10 @@ function requestOf({ method, path }: OperationWithRoute, call: Call): RawRequest
     method,
     url: search.size === 0 ? filledPath : `${filledPath}?${search.toString()}`,
     headers: {
-      ...(body && { 'content-type': mediaTypeOf(body) }),
+      ...(body !== undefined && { 'content-type': mediaTypeOf(body) }),
       ...(token !== undefined && { authorization: `Bearer ${token}` }),
     },
-    body: body instanceof Uint8Array ? body : JSON.stringify(body),
+    body: body instanceof Uint8Array || typeof body === 'string' ? body : JSON.stringify(body),
   }
 }
 

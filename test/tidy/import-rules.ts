@@ -37,7 +37,7 @@ export const importRules: Readonly<Record<string, Rule>> = {
   },
   'tools/cli': {
     folders: ['base', 'core/units', 'core/trust', 'core/compose', 'core/jobs'],
-    packages: ['yargs', 'csv-parse', 'csv-stringify'],
+    packages: ['yargs', 'csv-parse', 'csv-stringify', 'diff'],
     types: ['ports', 'node/api', 'daemon', 'tools/offline'],
   },
   platform: {

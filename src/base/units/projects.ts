@@ -43,11 +43,17 @@ export const serviceNameOf = (
 ): string =>
   replicas === 'global' ? `${project}-${name}.service` : templateOfService(project, name)
 
+/** The inverse of `serviceNameOf`: `web` for `shop-web@.service`. */
+export const nameInProject = (project: string, service: string): string =>
+  service.slice(project.length + 1).replace(/@?\.service$/, '')
+
 /** The computer on which a user deploys a project. Paths are absolute. */
 export interface LocalComputer {
   readonly variables: Readonly<Record<string, string | undefined>>
   readonly workingDirectory: string
   readonly homeDirectory: string
+  /** The client has sent only the Compose file, so nothing is known about the other files of its computer. */
+  readonly hasOnlyComposeFile?: true
   /** Undefined when there is no such file. Throws JGD_USAGE when it cannot be read. */
   read(path: string): Uint8Array | undefined
   /** Follows links. Undefined when nothing has this path. `other` is a socket, a device or a pipe. */

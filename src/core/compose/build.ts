@@ -1,6 +1,6 @@
 /** The keys `image` and `build` of a service. */
 import { isImageReference } from '../units/docker/run.ts'
-import { decodeFile, locationOfFile } from './load.ts'
+import { decodeFile, lacksFiles, locationOfFile } from './load.ts'
 import { resolvePath, resolveWithHome } from './paths.ts'
 import type { BuildPlan, ServiceContext } from './plan.ts'
 import { type Field, Report } from './values.ts'
@@ -51,6 +51,7 @@ function readBuild(
   build: Field,
 ): Omit<BuildPlan, 'imageName'> | undefined {
   const { computer, lookup } = project
+  if (lacksFiles(computer, build, 'Use an image from a registry')) return undefined
   const written = build.get('context').text() ?? '.'
   const { at, isSet } = build.get('context')
   const directory = isSet ? at.directory : (at.projectDirectory ?? at.directory)

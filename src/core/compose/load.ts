@@ -58,6 +58,8 @@ const depthMax = 32
 /** Without this limit, a short chain of files could cause millions of reads if each includes the next one twice. */
 const readsMax = 2000
 
+const mergeAdvice = 'Send the output of "jangada compose config"'
+
 interface Context {
   readonly computer: LocalComputer
   readonly report: Report
@@ -182,6 +184,15 @@ export const locationOfFile = (
   directory,
 })
 
+/** For a key that needs another file. Reports an error and returns true if the client has sent only the Compose file. */
+export function lacksFiles(computer: LocalComputer, field: Field, instead: string): boolean {
+  if (computer.hasOnlyComposeFile !== true) return false
+  field.error(
+    `this needs a file of your computer, but the request has only the Compose file. ${instead}, or deploy with "jangada compose up"`,
+  )
+  return true
+}
+
 /** The variables that are visible in the Compose file that contains `at`. */
 export const lookupAt = (project: LoadedProject, at: SourceLocation): Lookup =>
   at.lookup ?? project.lookup
@@ -251,7 +262,7 @@ function withIncludes(root: Mapping, context: Context): Mapping {
   let merged = without(root, 'include')
   for (const item of new Field(root, root.at, '', report).get('include').items()) {
     // Stop at the first error: a cycle with several includes in each file would take exponential time.
-    if (report.errors.length > 0) break
+    if (report.errors.length > 0 || lacksFiles(context.computer, item, mergeAdvice)) break
     const resolve = (path: string): string => resolvePath(item.at.directory, path)
     const paths = (item.isMapping ? item.get('path') : item).texts().map(resolve)
     const given = item.isMapping ? item.get('project_directory').text() : undefined
@@ -292,6 +303,8 @@ function extendService(service: Value, root: Mapping, context: Context): Value {
   const field = new Field(written, written.at, 'extends', context.report)
   const [name = '', file] = [field.get('service').text(), field.get('file').text()]
   field.rejectOtherKeys()
+  if (file !== undefined && lacksFiles(context.computer, field.get('file'), mergeAdvice))
+    return without(service, 'extends')
   const path = file === undefined ? undefined : resolvePath(written.at.directory, file)
   const deeper = {
     ...context,

@@ -12,7 +12,7 @@ import { interfacePath, isWithin, mayHoldData } from '../units/data-paths.ts'
 import { parseBytes } from '../units/docker-values.ts'
 import { declarationOf, declaredName } from './declarations.ts'
 import { isDockerSocket, useClusterSocket, wantsClusterSocket } from './docker-socket.ts'
-import { type LoadedProject, lookupAt } from './load.ts'
+import { lacksFiles, type LoadedProject, lookupAt } from './load.ts'
 import { relativePath, resolvePath, resolveWithHome } from './paths.ts'
 import { addFlag, taskSlotPlaceholder, joinFields, type ServiceContext } from './plan.ts'
 import type { Field } from './values.ts'
@@ -322,6 +322,8 @@ function addPath(context: ServiceContext, mount: Mount, base: string): void {
   const path = localPath(project, base, source)
   if (path === undefined) return addHostPath(context, mount)
   const { computer } = project
+  if (lacksFiles(computer, field, 'Use a named volume, or a config with "content"'))
+    return undefined
   const displayName = displayPathOf(project, path, source)
   const volume = `${project.name}_${slugOf(displayName)}`
   const kind = computer.kindOf(path)
@@ -460,6 +462,10 @@ function contentOf(
       : { kind: 'text', text: value }
   }
   if (file === undefined) return declared.error('expected file, environment, content or external')
+  if (
+    lacksFiles(project.computer, declared.get('file'), 'Use "content", "environment" or "external"')
+  )
+    return undefined
   const path = resolveWithHome(project.computer.homeDirectory, declared.at.directory, file)
   return project.computer.kindOf(path) === undefined
     ? declared.error(`the file ${file} does not exist`)

@@ -6,7 +6,7 @@ import {
   parseEnvironmentFile,
   parseKeyValueFile,
 } from '../units/syntax/environment.ts'
-import { decodeFile, lookupAt, locationOfFile } from './load.ts'
+import { decodeFile, lacksFiles, lookupAt, locationOfFile } from './load.ts'
 import { resolveWithHome } from './paths.ts'
 import { addFlag, type Flag, joinFields, type SecretPlan, type ServiceContext } from './plan.ts'
 import { readSecurityOptions } from './security-options.ts'
@@ -263,6 +263,7 @@ function readVariableFile(
   lookup: Lookup,
   variables: Map<string, string>,
 ): void {
+  if (lacksFiles(project.computer, item, 'Use "environment" or "secrets" with variables')) return
   const written = (item.isMapping ? item.get('path') : item).text() ?? ''
   const isRequired = !item.isMapping || item.get('required').boolean() !== false
   const isRaw = item.isMapping && item.get('format').choice(['raw']) === 'raw'

@@ -1,5 +1,6 @@
 /** `security_opt`. As in Docker Compose, the client reads a seccomp profile that belongs to the project. */
 import { fromUtf8 } from '../../base/encoding/bytes.ts'
+import { lacksFiles } from './load.ts'
 import { localPath } from './mounts.ts'
 import { addFlag, type ServiceContext } from './plan.ts'
 import type { Field } from './values.ts'
@@ -16,6 +17,7 @@ function withProfile({ project }: ServiceContext, item: Field, option: string): 
   const written = /^seccomp[=:](?!(?:unconfined|builtin)$)(.+)$/.exec(option)?.[1]
   const path = written && localPath(project, project.directory, written)
   if (!path) return option
+  if (lacksFiles(project.computer, item, 'Use the default profile')) return undefined
   const bytes = project.computer.read(path)
   if (bytes === undefined) return item.error(`the file ${written} does not exist`)
   const text = fromUtf8(bytes)

@@ -56,6 +56,9 @@ export interface Problem {
   readonly reason: string
 }
 
+export const problemText = ({ file, line, reason }: Problem): string =>
+  `${file}${line === 0 ? '' : `:${line}`}: ${reason}`
+
 /** Collects the problems of a project, so that its author sees them together. A repeated problem is kept once. */
 export class Report {
   readonly #errors = new Map<string, Problem>()

@@ -26,6 +26,7 @@ import { machineRoutes } from './machines/machines.ts'
 import { memberRoutes } from './members/members.ts'
 import { planRoutes } from './units/plan.ts'
 import { blobRoutes } from './projects/blobs.ts'
+import { composeFileRoutes } from './projects/compose-file.ts'
 import { projectRoutes } from './projects/projects.ts'
 import { powerRoutes } from './machines/power.ts'
 import { quorumRoutes } from './members/quorum.ts'
@@ -96,6 +97,7 @@ const mainRoutes = [
   serviceRoutes,
   planRoutes,
   projectRoutes,
+  composeFileRoutes,
   blobRoutes,
   jobRoutes,
   autoscalerRoutes,

@@ -4,6 +4,8 @@
  */
 import type { Author } from '../../base/author.ts'
 import type { ClusterId, MachineId } from '../../base/ids.ts'
+import type { BlobMountPlan } from '../../core/compose/plan.ts'
+import type { StandaloneFile, StandalonePlan } from '../../core/compose/standalone.ts'
 import type { WakeReport } from '../../core/power/stays-on.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -36,6 +38,11 @@ import type { SecretComparison } from '../secrets/secrets.ts'
 import type { LeaderAutoscalers } from '../leader/autoscalers/leader-calls.ts'
 import type { Renderer } from './dashboard/views.ts'
 import type { Forwarder } from './route.ts'
+
+export interface ComposeFileResult extends StandalonePlan {
+  /** The blob of each config whose content is in the file. */
+  readonly archives: ReadonlyMap<BlobMountPlan, Uint8Array>
+}
 
 export interface ApiContext {
   readonly clusterId: ClusterId
@@ -128,6 +135,8 @@ export interface ApiContext {
   readonly secretMatches: (request: SecretComparison) => Promise<boolean>
   /** The files and images of projects, and the tables and results of jobs. Absent only in tests. */
   readonly blobs?: Pick<Blobs, 'exists' | 'findOnlyOn' | 'receive' | 'replicate' | 'read'>
+  /** Plans a Compose file off the event loop. Rejects with JGD_TOO_LARGE or JGD_OVERLOADED. Absent only in tests. */
+  readonly readComposeFile?: (file: StandaloneFile) => Promise<ComposeFileResult>
   readonly builds?: Pick<Builds, 'run'>
   /** The binary of this machine; absent when the node runs from a checkout. */
   readonly program?: ProgramManager

@@ -239,7 +239,7 @@ const tooManyAnonymousRequestsError = (): JangadaError =>
 
 /** The headers that routes read. */
 function textHeaders(headers: ApiRequest['headers']): Readonly<Record<string, string>> {
-  const names = ['accept', 'content-type', 'last-event-id']
+  const names = ['accept', 'compose-variables', 'content-type', 'last-event-id']
   return Object.fromEntries(
     names.flatMap((name) => {
       const value = headers[name]

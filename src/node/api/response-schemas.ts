@@ -88,7 +88,7 @@ const conditionRowSchema = namedSchema('MachineConditionRow', 'A problem of a ma
 })
 export type MachineConditionRow = Shape<typeof conditionRowSchema>
 
-const overlayRowSchema = Type.Union(
+export const overlayRowSchema = Type.Union(
   [
     Type.Object({ isEncrypted: Type.Literal(true) }),
     Type.Object({ isEncrypted: Type.Literal(false), reason: oneOf([...plainReasons, 'unknown']) }),

@@ -86,7 +86,7 @@ t.test('no request fails during a canary, its rollback and a failed update', asy
   t.same(failures, [])
   const history = await run('jangada history web@')
   t.comment(history)
-  t.match(history, /\n5 .*current; same as revision 1; automatic rollback/)
+  t.match(history, /\n5 .* automatic rollback to \d .*current/)
 
   t.equal((await run('jangada history web@ --revision 2')).trim(), webFile('v2').trim())
   await run('jangada rollback web@ --to 2')

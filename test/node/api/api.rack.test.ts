@@ -182,11 +182,17 @@ await t.test('projects and builds', async (t) => {
   t.ok((await api.call('buildImage', { body: build })).at(-1).digest)
   t.ok((await api.call('buildImage', { body: { ...build, target: 'absent' } })).at(-1).error)
   const shop = { path: ['shop'] }
-  await api.call('addProjectSecret', { ...shop, body: { name: 'key', value: toBase64(utf8('x')) } })
+  const secrets = [{ name: 'key', value: toBase64(utf8('x')) }]
+  await api.call('addProjectSecrets', { ...shop, body: { secrets } })
   const services = [{ name: 'app', file: unitFile(''), replicas: 1, ports: [] }]
   await api.call('deployProject', { ...shop, body: { services, start: ['app'], basedOn: 0 } })
   await callUntil('listProjects', {}, ({ projects }) => projects[0].units.length === 1)
-  await api.call('getProjectRevision', shop)
+  for (const id of ['getProjectRevision', 'getProjectInputs', 'getProjectStatus'])
+    await api.call(id, shop)
+  await api.call('deployComposeFile', {
+    ...shop,
+    body: 'services: {app: {image: "busybox:jangada", init: true}}',
+  })
   for (const id of ['stopProject', 'startProject', 'restartProject'])
     await api.call(id, { ...shop, body: { services: ['app'] } })
   await api.call('rollBackProject', { ...shop, body: { to: 1 } })

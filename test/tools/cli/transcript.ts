@@ -5,7 +5,7 @@
  * |---|---|
  * | `$ jangada …` | runs the real command. Prints both of its outputs, and the exit code unless it is 0 |
  * | `> file NAME` | creates a file from the lines below it that begin with `|` |
- * | `> edit NAME OLD NEW` | replaces text in a file |
+ * | `> edit NAME OLD NEW` | replaces text in a file. `\n` in NEW is a new line |
  * | `> wait [SECONDS]` | lets time pass; by default until no service is progressing |
  * | `> crash MACHINE`, `> boot MACHINE` | cuts a machine's power, or starts it again |
  * | `> kill UNIT` | kills the containers of a unit |
@@ -35,7 +35,7 @@ const settleMsMax = 60_000
 const stepMs = 500
 
 export async function startTranscript(t: Test): Promise<LineRunner> {
-  const shape = { machines: 3, voters: 3 }
+  const shape = { machines: 3, voters: 3 } as const
   const cluster = new SimulatedCluster({ seed: 3, shape, invariants: clusterInvariants })
   if (!(await cluster.start())) throw new Error('the cluster did not start')
   const transcript = new Transcript(cluster, path.join(t.testdir({ shop: {} }), 'shop'))
@@ -82,7 +82,7 @@ class Transcript {
       case 'edit': {
         const text = readFileSync(file, 'utf8')
         if (!text.includes(old)) throw new Error(`${name} does not contain ${old}`)
-        return writeFileSync(file, text.replaceAll(old, replacement))
+        return writeFileSync(file, text.replaceAll(old, replacement.replaceAll('\\n', '\n')))
       }
       case 'wait':
         return name === '' ? this.#settle() : cluster.runFor(Number(name) * 1000)
@@ -170,7 +170,11 @@ class Transcript {
       text
         .replaceAll(this.#directory, '/shop')
         // These parts of `status` depend on the timing.
-        .replaceAll(/^(?:cluster|node|leader|voters|store|revision) {2}.*\n|\nrecent events:\n[^]*/gm, '')
+        .replaceAll(
+          /^(?:cluster|node|leader|voters|store|revision) {2}.*\n|\nrecent events:\n[^]*/gm,
+          '',
+        )
+        .replaceAll(/\bleader m\d/g, 'leader mN')
         .replaceAll(/\d{4}-\d\d-\d\d[ T]\d\d:\d\d(?::\d\d(?:\.\d+)?)?Z?/g, 'TIME')
         .replaceAll(/\b\d\w*(?: (?:ms|s|min))? ago\b/g, 'AGE ago')
         .replaceAll(/\b\d+(?:\.\d+)? (?:ms|s|min|seconds?|minutes?)\b/g, 'N s')

@@ -9,29 +9,22 @@ import {
   stopGraceMsMax,
   unitsOfService,
 } from '../../../base/units/projects.ts'
-import { members, projects, secrets } from '../../../core/records/keyspace.ts'
-import type { ProjectRecord } from '../../../core/records/schemas/project.ts'
+import { members, secrets } from '../../../core/records/keyspace.ts'
 import { secretBytesMax } from '../../../core/records/schemas/trust.ts'
-import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
-import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import { commitAndAwaitApplied, timeSlicedReader } from '../../cluster-state/record-access.ts'
-import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { commitAndAwaitApplied } from '../../cluster-state/record-access.ts'
 import { saveSecret } from '../../secrets/secrets.ts'
-import type { UnitRow } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import type { Permissions } from '../../workloads/permissions.ts'
 import { permissionsOf, type Route, route } from '../route.ts'
-import { stalenessOf, unitRows } from '../rows.ts'
-import { readMemberView } from '../status/status.ts'
 import type { DeploymentResponse, DeploymentWarning } from '../../workloads/types.ts'
 import {
   deploymentResponseSchema,
-  type ProjectRow,
-  type ProjectsResponse,
+  projectInputsSchema,
+  projectStatusSchema,
   projectsResponseSchema,
-  projectSecretSchema,
+  projectSecretsSchema,
   type RevisionResponse,
   revisionResponseSchema,
   serviceSchema,
@@ -44,7 +37,6 @@ import {
   type Deployment,
   referencedBlobsAndSecrets,
   type Request,
-  targetsOf,
 } from '../../workloads/projects/deployment.ts'
 import {
   findAutoscaled,
@@ -53,11 +45,9 @@ import {
   unknownProjectError,
 } from '../../workloads/projects/project-state.ts'
 import { decideSecretRemoval } from '../../workloads/projects/secrets.ts'
-import { readOutcome } from '../../workloads/history.ts'
-import { rollbackRequestSchema, type ServiceRow } from '../services/response-schemas.ts'
-import { historyRow, readServiceRows } from '../services/rows.ts'
-import { byInstance, serviceOf } from '../../../base/units/services.ts'
+import { rollbackRequestSchema } from '../services/response-schemas.ts'
 import { parseServiceFiles, type ServiceFile } from '../../workloads/projects/service-files.ts'
+import { listProjects, readInputs, readStatus, waitForStatus } from './reads.ts'
 
 const serviceNames = (description: string) =>
   Type.Array(Type.String({ maxLength: 128 }), { maxItems: projectServicesMax, description })
@@ -97,7 +87,25 @@ const secretSchema = Type.Object({
   value: Type.String({ maxLength: Math.ceil(secretBytesMax / 3) * 4, description: 'In base64.' }),
 })
 
-export const projectRoutes = (context: ApiContext): Route[] => [
+const statusQuery = Type.Object({
+  waitMs: Type.Optional(
+    Type.Integer({
+      minimum: 0,
+      maximum: 3_600_000,
+      description: 'Respond only when the verdict is no longer `progressing`, or after this time.',
+    }),
+  ),
+  service: Type.Optional(serviceNames('Judge only these services. The default is all.')),
+  number: Type.Optional(
+    Type.Integer({
+      minimum: 1,
+      description:
+        'The revision to which `rolled-back` refers. The default is the last one that a client has added.',
+    }),
+  ),
+})
+
+const readRoutes = (context: ApiContext): Route[] => [
   route({
     method: 'GET',
     url: '/v1/projects',
@@ -129,20 +137,58 @@ export const projectRoutes = (context: ApiContext): Route[] => [
     handler: ({ params: { name }, query: { number } }) => readRevision(context, name, number),
   }),
   route({
+    method: 'GET',
+    url: '/v1/projects/:name/status',
+    access: 'read',
+    schema: {
+      operationId: 'getProjectStatus',
+      summary: 'Says whether the services of a project are ready, and can wait for that',
+      querystring: statusQuery,
+      responses: { 200: projectStatusSchema },
+    },
+    handler: ({ params: { name }, query, caller, client }) =>
+      waitForStatus(
+        context,
+        permissionsOf(caller),
+        requireProjectName(name),
+        query,
+        client.disconnectSignal,
+      ),
+  }),
+]
+
+export const projectRoutes = (context: ApiContext): Route[] => [
+  ...readRoutes(context),
+  route({
+    method: 'GET',
+    url: '/v1/projects/:name/inputs',
+    access: 'deploy',
+    schema: {
+      operationId: 'getProjectInputs',
+      summary:
+        'Returns what a client must know to translate a Compose file, also for a new project',
+      responses: { 200: projectInputsSchema },
+    },
+    handler: ({ params: { name } }) => readInputs(context, requireProjectName(name)),
+  }),
+  route({
     method: 'PUT',
     url: '/v1/projects/:name',
     access: 'deploy',
     schema: {
       operationId: 'deployProject',
       summary: 'Creates a project, or changes its services',
+      description: 'If no service changes, the response has the `status` of the services `start`.',
       body: deploymentSchema,
       responses: { 200: deploymentResponseSchema },
     },
-    handler: ({ params, body, caller }) =>
-      deployProject(context, permissionsOf(caller), {
-        ...body,
-        project: requireProjectName(params.name),
-      }),
+    handler: async ({ params, body, caller }) => {
+      const [project, permissions] = [requireProjectName(params.name), permissionsOf(caller)]
+      const response = await deployProject(context, permissions, { ...body, project })
+      if (response.services.some(({ change }) => change !== 'none')) return response
+      const query = { service: body.start, number: response.number }
+      return { ...response, status: await readStatus(context, permissions, project, query) }
+    },
   }),
   ...changeRoutes(context),
   route({
@@ -150,14 +196,15 @@ export const projectRoutes = (context: ApiContext): Route[] => [
     url: '/v1/projects/:name/secrets',
     access: 'deploy',
     schema: {
-      operationId: 'addProjectSecret',
-      summary: 'Stores a secret for the next revision of a project',
-      body: secretSchema,
-      responses: { 200: projectSecretSchema },
+      operationId: 'addProjectSecrets',
+      summary: 'Stores secrets for the next revision of a project',
+      body: Type.Object({ secrets: Type.Array(secretSchema, { maxItems: projectServicesMax }) }),
+      responses: { 200: projectSecretsSchema },
     },
-    handler: async ({ params: { name }, body }) => ({
-      name: await storeSecret(context, requireProjectName(name), body),
-    }),
+    handler: async ({ params: { name: project }, body }) => {
+      const all = body.secrets.map(({ name, value }) => ({ name, value: fromBase64(value) }))
+      return { names: await storeSecrets(context, requireProjectName(project), all) }
+    },
   }),
 ]
 
@@ -263,7 +310,7 @@ async function replicateBlobs(
   })
 }
 
-function requireProjectName(name: string): string {
+export function requireProjectName(name: string): string {
   if (isProjectName(name)) return name
   throw badRequest(
     `"${name}" is not a name for a project`,
@@ -283,84 +330,15 @@ async function removeProject(
     (await commitAndAwaitApplied(store, () =>
       decideProjectRequest(context, project, 'removed', request),
     ))
+  // The rollout controller deletes the secrets when the last service has stopped.
+  if (records.size > 0) return response ?? { number: 0, services: [] }
   const removeSecrets = () =>
-    commitAndAwaitApplied(store, () =>
-      decideSecretRemoval(context, project, new Set(records.keys())),
-    )
+    commitAndAwaitApplied(store, () => decideSecretRemoval(context, project))
   // If the first deployment failed, the project has no record, but its secrets may remain.
   let count = await removeSecrets()
-  if (response === undefined && count + records.size === 0) throw unknownProjectError(project)
+  if (response === undefined && count === 0) throw unknownProjectError(project)
   while (count > 0) count = await removeSecrets()
   return response ?? { number: 0, services: [] }
-}
-
-async function listProjects(
-  context: ApiContext,
-  onlyName: string | undefined,
-): Promise<ProjectsResponse> {
-  const view = await readMemberView(context)
-  // The statuses are read first, so that the units and the history are at least as new as the verdict.
-  const services = Map.groupBy(
-    await readServiceRows(timeSlicedReader(context)),
-    ({ project }) => project,
-  )
-  const all = await listRecords(context.store, projects, 'local')
-  const records = await readClusterWithFiles(context)
-  const rowsByService = Map.groupBy(unitRows(records), ({ name }) => serviceOf(name))
-  const rows: ProjectRow[] = []
-  for (const { value } of all) {
-    if ((onlyName ?? value.name) === value.name)
-      rows.push(
-        await projectRow(context, value, services.get(value.name) ?? [], records, rowsByService),
-      )
-  }
-  return { revision: records.revision, stale: stalenessOf(view), projects: rows }
-}
-
-async function projectRow(
-  context: ApiContext,
-  { name, history }: ProjectRecord,
-  statuses: readonly ServiceRow[],
-  { units }: ClusterRecords,
-  rowsByService: ReadonlyMap<string, readonly UnitRow[]>,
-): Promise<ProjectRow> {
-  const outcome = await readOutcome(context, targetsOf(name, history.at(-1)?.services ?? []))
-  const services = statuses.map((row) => {
-    const service = row.name.slice(name.length + 1).replace(/@?\.service$/, '')
-    const {
-      ports = [],
-      builtImageName,
-      canary,
-    } = { ...history.at(-1)?.services.find((each) => each.name === service) }
-    return {
-      ...{ ...row, service, ports },
-      ...(builtImageName !== undefined && { builtImageName }),
-      ...(canary && { canaries: canary.replicas }),
-    }
-  })
-  const rows = services.flatMap(({ name: key, service }) =>
-    (rowsByService.get(key) ?? [])
-      .toSorted((a, b) => byInstance(a.name, b.name))
-      .map((row) => ({ ...row, service })),
-  )
-  return {
-    name,
-    number: history.at(-1)?.number ?? 0,
-    history: history.map((entry) => historyRow(entry, outcome)),
-    services,
-    networks: networksOf(rows.flatMap((row) => units.get(row.name) ?? [])),
-    units: rows,
-  }
-}
-
-function networksOf(units: readonly UnitRecord[]): ProjectRow['networks'] {
-  const uses = units
-    .map(unitFileOf)
-    .flatMap(({ networks = [], overlay }) => [
-      ...networks.map((name) => [name, false] as const),
-      ...(overlay?.networks ?? []).map(({ name }) => [name, true] as const),
-    ])
-  return [...new Map(uses)].map(([name, isSpread]) => ({ name, isSpread }))
 }
 
 async function readRevision(
@@ -385,25 +363,36 @@ async function readRevision(
 }
 
 /**
- * Stores a project secret and resolves with its name, `<project>_<secret>.<random>`. A stored secret never changes.
+ * Stores secrets of a project and resolves with their names, `<project>_<secret>.<random>`. A stored secret never changes.
  * A new value gets a new name, so that the units that use the secret restart and earlier revisions keep their values.
  * The name is not derived from the value: names appear in unit files, which are less protected than secrets.
  */
-async function storeSecret(
+export async function storeSecrets(
   context: ApiContext,
   project: string,
-  { name, value: text }: Type.Static<typeof secretSchema>,
-): Promise<string> {
-  const value = fromBase64(text)
-  if (value === undefined || value.length > secretBytesMax) {
-    throw badRequest(`a secret must be base64 of at most ${secretBytesMax} bytes`)
+  all: readonly { readonly name: string; readonly value: Uint8Array | undefined }[],
+): Promise<string[]> {
+  const checked = all.map(({ name, value }) => {
+    if (value !== undefined && value.length <= secretBytesMax) return { name, value }
+    throw badRequest(`the secret ${name} must have at most ${secretBytesMax} bytes, in base64`)
+  })
+  const { stored, records } = await readProject(context.store, project)
+  // The rollout controller is about to delete the secrets of a removed project, except those that were written since.
+  const isBeingRemoved = stored === undefined && records.size > 0
+  const known = (await listRecords(context.store, secrets, 'linearizable')).flatMap(({ value }) =>
+    value.project === project ? value.name : [],
+  )
+  const names: string[] = []
+  for (const { name, value } of checked) {
+    const prefix = `${project}_${name}.`
+    let found: string | undefined
+    for (const each of known.filter((other) => other.startsWith(prefix)))
+      if (found === undefined && (await context.secretMatches({ name: each, value }))) found = each
+    const chosen = found ?? `${prefix}${toHex(context.entropy.bytes(6))}`
+    if (found === undefined || isBeingRemoved)
+      await saveSecret(context, chosen, { value, units: [`${project}-*`], project })
+    if (found === undefined) known.push(chosen)
+    names.push(chosen)
   }
-  const prefix = `${project}_${name}.`
-  for (const { value: stored } of await listRecords(context.store, secrets, 'linearizable')) {
-    const isVersion = stored.project === project && stored.name.startsWith(prefix)
-    if (isVersion && (await context.secretMatches({ name: stored.name, value }))) return stored.name
-  }
-  const newName = `${prefix}${toHex(context.entropy.bytes(6))}`
-  await saveSecret(context, newName, { value, units: [`${project}-*`], project })
-  return newName
+  return names
 }

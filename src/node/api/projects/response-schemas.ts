@@ -1,13 +1,14 @@
 /** The response schemas of the routes for projects, blobs and builds. */
 import * as Type from 'typebox'
 import * as records from '../../../core/records/schemas/project.ts'
-import { listingSchema, unitRowSchema } from '../response-schemas.ts'
+import { listingSchema, overlayRowSchema, unitRowSchema } from '../response-schemas.ts'
 import { errorBodySchema } from '../error-responses.ts'
 import { boolean, namedSchema, fieldsOf, integer, list } from '../fields.ts'
 import { oneOf, string, strings } from '../fields.ts'
 import type { Shape } from '../responses.ts'
 import { unitText } from '../../../core/records/fields.ts'
 import { historyRowSchema, serviceRowSchema } from '../services/response-schemas.ts'
+import { verdicts } from '../../../core/rollout/verdict.ts'
 
 const serviceNameField = string('The name of the service.')
 const revisionNumberField = integer('The number of the revision. The first one is 1.')
@@ -78,12 +79,49 @@ export const projectsResponseSchema = namedSchema(
 )
 export type ProjectsResponse = Shape<typeof projectsResponseSchema>
 
+export const projectStatusSchema = namedSchema(
+  'ProjectStatus',
+  'How far the services of a project are.',
+  {
+    verdict: oneOf(
+      [...verdicts],
+      '`progressing`: ask again. `ready`: the services are up to date, and serve or have completed. `failed`: a ' +
+        'container has failed. `no-machine`: no machine can run a container. `blocked`: a service waits for a stopped ' +
+        'dependency. `stopped`: a service is stopped. `rolled-back`: the cluster has undone the revision, and the ' +
+        'earlier one is ready.',
+    ),
+    service: Type.Optional(string('The service that is not ready.')),
+    reason: Type.Optional(string('What that service waits for, or the cause of the rollback.')),
+    ...listingSchema.properties,
+    project: projectRowSchema,
+  },
+)
+export type ProjectStatus = Shape<typeof projectStatusSchema>
+
 export const revisionResponseSchema = namedSchema('RevisionResponse', 'A revision of a project.', {
   number: revisionNumberField,
   services: list(serviceSchema),
   autoscaled: strings('The services with an autoscaler. A deployment keeps their `replicas`.'),
 })
 export type RevisionResponse = Shape<typeof revisionResponseSchema>
+
+export const projectInputsSchema = namedSchema(
+  'ProjectInputs',
+  'What a client must know of the cluster to translate a Compose file.',
+  {
+    ...revisionResponseSchema.properties,
+    number: integer('The number of the current revision; 0 for a new project.'),
+    blobs: strings('The blobs of the current revision that the cluster still has.'),
+    volumes: strings('The names of all volumes.'),
+    otherNetworks: Type.With(projectRowSchema.properties.networks, {
+      description: 'The networks of the other projects.',
+    }),
+    machines: list(
+      Type.Object({ id: string(), name: string(), overlay: Type.Optional(overlayRowSchema) }),
+    ),
+  },
+)
+export type ProjectInputs = Shape<typeof projectInputsSchema>
 
 const serviceChangeSchema = namedSchema('ServiceChange', 'What a request has asked of a service.', {
   name: serviceNameField,
@@ -95,12 +133,12 @@ const serviceChangeSchema = namedSchema('ServiceChange', 'What a request has ask
 
 const deploymentWarningSchema = namedSchema(
   'DeploymentWarning',
-  'Healthy containers of a service stop outside the order of its rolling update, or only ' +
-    'one member has its files.',
+  'Healthy containers of a service stop outside the order of its rolling update, only one member ' +
+    'has its files, or a key of a Compose file means something else in a cluster.',
   {
-    service: serviceNameField,
-    file: string('A unit of the service.'),
-    line: integer("The line of the unit's new file that asks for the rolling update, or 0."),
+    service: string('The name of the service. Empty for a warning about a key.'),
+    file: string('The Compose file if the request had one, or else a unit of the service.'),
+    line: integer('The line in that file, or 0.'),
     reason: string('What happens, and why.'),
   },
 )
@@ -113,6 +151,7 @@ export const deploymentResponseSchema = namedSchema('DeploymentResponse', 'A cha
   ),
   restored: Type.Optional(integer('For a rollback: the number of the revision that was restored.')),
   warnings: Type.Optional(list(deploymentWarningSchema, 'Absent if there are none.')),
+  status: Type.Optional(projectStatusSchema),
 })
 export type DeploymentResponse = Shape<typeof deploymentResponseSchema>
 
@@ -126,8 +165,10 @@ export const buildLineSchema = Type.Union(
 )
 export type BuildLine = Shape<typeof buildLineSchema>
 
-export const projectSecretSchema = namedSchema('ProjectSecret', 'A stored secret of a project.', {
-  name: string('The name by which unit files refer to the secret. Each new value gets a new name.'),
+export const projectSecretsSchema = namedSchema('ProjectSecrets', 'Stored secrets of a project.', {
+  names: strings(
+    'The names by which unit files refer to the secrets, in the order of the request. Each new value gets a new name.',
+  ),
 })
 
 export const blobExistsSchema = namedSchema('BlobExists', 'Whether the cluster has a blob.', {

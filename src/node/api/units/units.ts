@@ -94,12 +94,18 @@ export const unitRoutes = (context: ApiContext): Route[] => [
       summary: 'Why a unit may or may not run on each machine',
       responses: { 200: whyResponseSchema },
     },
-    handler: async ({ params: { name }, caller }) => {
-      const { records, listing } = await readVisible(context, permissionsOf(caller), name)
-      return explainPlacement(context, records, listing, name)
-    },
+    handler: ({ params: { name }, caller }) => explainUnit(context, permissionsOf(caller), name),
   }),
 ]
+
+export async function explainUnit(
+  context: ApiContext,
+  permissions: Permissions,
+  name: string,
+): Promise<WhyResponse> {
+  const { records, listing } = await readVisible(context, permissions, name)
+  return explainPlacement(context, records, listing, name)
+}
 
 /** Reads the records that the permissions cover. Rejects like `requireAccess` if they do not cover `unit`. */
 async function readVisible(

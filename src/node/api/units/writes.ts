@@ -39,6 +39,12 @@ const submitSchema = Type.Object({
       description: 'If absent, the desired state does not change, and a new unit is `inactive`.',
     }),
   ),
+  replaceUpTo: Type.Optional(
+    Type.With(desiredSchema, {
+      description:
+        'With `replace`: refuse to replace a unit whose desired state is beyond this one.',
+    }),
+  ),
   replace: Type.Optional(
     Type.Boolean({
       description:

@@ -22,8 +22,10 @@ import type { ControllerContext, LeaderTerm } from '../context.ts'
 import { Runner } from '../runner.ts'
 import { readSiblings, readSituation, type ReadSituation } from './situations.ts'
 import { inTransactions, type Writes, writesOf } from './writes.ts'
+import { decideSecretRemoval } from '../../workloads/projects/secrets.ts'
+import type { Service } from '../../../core/records/schemas/service.ts'
 
-const rollbackRetryMs = 1000
+const retryMs = 1000
 /** After a pass, the controller pauses for the pass's computation time multiplied by this factor. */
 const pauseFactor = 2
 
@@ -138,6 +140,7 @@ export class RolloutController {
       const step = await slices.runToEnd(this.#stepOf(service))
       this.#remember(name, step)
       await this.#handleFailure(service, step.failure)
+      if (step.status === undefined && !(await this.#deleteSecrets(service))) return []
       return writesOf(this.#context, this.#model, service, step)
     } catch (error) {
       if (this.#leaderTerm.signal.aborted) throw error
@@ -193,8 +196,37 @@ export class RolloutController {
       // The other services must not wait for this one.
       if (!isJangadaError(error)) throw error
       this.#context.log.info('cannot roll back yet', { name, cause: describeError(error) })
-      this.#wakeAtMs.set(name, this.#context.clock.monotonicMs() + rollbackRetryMs)
+      this.#wakeAtMs.set(name, this.#context.clock.monotonicMs() + retryMs)
     }
+  }
+
+  /**
+   * The last service of a removed project deletes the project's secrets before its own record goes, because a container
+   * may restart until it is its turn to stop. Resolves with true if nothing is left to delete.
+   */
+  async #deleteSecrets({ name, record, observed }: ReadSituation): Promise<boolean> {
+    const model = this.#model
+    if (record?.kind !== 'counted') return true
+    const { project } = record
+    const hasUnits = (service: Service): boolean =>
+      service.kind === 'counted' &&
+      service.project === project &&
+      [...model.unitsOf(service.name)].some((unit) => model.units.get(unit) !== undefined)
+    const isLast =
+      model.projects.get(project) === undefined && !model.services.values.some(hasUnits)
+    if (!isLast || !model.secrets.values.some((each) => each.project === project)) return true
+    try {
+      const { compare, then } = await decideSecretRemoval(this.#context, project, observed)
+      if (then.length === 0) return true
+      await this.#commit([{ service: name, compare, then }])
+    } catch (error) {
+      if (!isJangadaError(error)) throw error
+      this.#context.log.info('cannot delete secrets yet', { name, cause: describeError(error) })
+      this.#wakeAtMs.set(name, this.#context.clock.monotonicMs() + retryMs)
+      return false
+    }
+    this.#request(name)
+    return false
   }
 
   /**

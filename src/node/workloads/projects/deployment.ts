@@ -6,7 +6,12 @@
 import { sumOf } from '../../../base/collections/sum.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import { JangadaError } from '../../../base/errors.ts'
-import { requireUnitCount, serviceNameOf } from '../../../base/units/projects.ts'
+import {
+  nameInProject,
+  projectServicesMax,
+  requireUnitCount,
+  serviceNameOf,
+} from '../../../base/units/projects.ts'
 import { replicaNames, serviceOf } from '../../../base/units/services.ts'
 import { keepAutoscaledReplicas, requireCanariesFit } from '../../../core/compose/replicas.ts'
 import { projects, services, serviceStatuses, units } from '../../../core/records/keyspace.ts'
@@ -141,12 +146,7 @@ export async function decideDeployment(
   ]
   const value = { ...response, number: entry.number }
   const kept = history.flatMap((each) => each.secrets)
-  const unused = await findUnusedSecrets(
-    context,
-    project,
-    kept,
-    new Set(removals.map(({ key }) => key)),
-  )
+  const unused = await findUnusedSecrets(context, project, kept)
   return withDeletions(combine(context, project, current, value, all, writes), unused)
 }
 
@@ -436,7 +436,7 @@ const desiredAfter = {
 function decideRequest(
   project: string,
   { records }: ProjectState,
-  service: DeployedService,
+  service: Pick<DeployedService, 'name' | 'replicas'>,
   change: Request,
   stopGraceMs?: number,
 ): ServiceDecision {
@@ -476,18 +476,24 @@ export async function decideProjectRequest(
     })
   }
   const decisions: ServiceDecision[] = []
-  for (const each of current.deployed.filter(
-    ({ name }) => names.length === 0 || names.includes(name),
-  )) {
+  const isRemoved = change === 'removed'
+  const chosen = current.deployed.filter(({ name }) => names.length === 0 || names.includes(name))
+  for (const each of [...chosen, ...(isRemoved ? droppedServices(project, current) : [])]) {
     const decision = decideRequest(project, current, each, change, stopGraceMs)
     const isDone = change === 'started' && (await isReady(context, decision.found))
     decisions.push(isDone ? { ...decision, change: 'none', record: undefined } : decision)
   }
-  const isRemoved = change === 'removed'
   const value = { number: isRemoved ? 0 : current.number, services: decisions.map(changeOf) }
   const writes = isRemoved ? [{ kind: 'delete', key: current.stored.key } as const] : []
   return combine(context, project, current, value, decisions, writes)
 }
+
+/** The services that an earlier deployment has dropped, and that have not stopped yet. */
+const droppedServices = (project: string, { records }: ProjectState) =>
+  [...records.values()]
+    .filter(({ value }) => value.desired === 'removed')
+    .slice(0, projectServicesMax)
+    .map(({ value: { name, replicas } }) => ({ name: nameInProject(project, name), replicas }))
 
 /** Merges the writes into one transaction, with its events. */
 function combine(

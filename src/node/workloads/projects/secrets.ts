@@ -1,7 +1,6 @@
 /** Deletes the secrets that a project no longer needs. */
 import { jobs, projects, schedules, secrets } from '../../../core/records/keyspace.ts'
 import { maxOperationsPerTransaction } from '../../../core/store/types.ts'
-import { serviceOf } from '../../../base/units/services.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
   type Decision,
@@ -13,25 +12,17 @@ import {
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { listUnits } from '../../cluster-state/units.ts'
 
-/**
- * The project's secrets that are not in `kept`, and that no job, schedule or unit uses. The units of the services
- * `removed` do not count.
- */
+/** The project's secrets that are not in `kept`, and that no job, schedule or unit uses. */
 export async function findUnusedSecrets(
   context: StoreContext,
   project: string,
   kept: readonly string[],
-  removed: ReadonlySet<string>,
 ) {
   const store = timeSlicedReader(context)
   const all = await listRecords(store, secrets, 'local')
   const found = all.filter(({ value }) => value.project === project && !kept.includes(value.name))
   if (found.length === 0) return []
-  const used = new Set(
-    (await listUnits(store))
-      .filter(({ value }) => !removed.has(serviceOf(value.name)))
-      .flatMap(({ value }) => unitFileOf(value).secrets),
-  )
+  const used = new Set((await listUnits(store)).flatMap(({ value }) => unitFileOf(value).secrets))
   // Jobs and schedules need their secrets even while they have no units, such as between two instances of a job, or
   // before a rerun.
   for (const { value } of [
@@ -60,14 +51,18 @@ export function withDeletions<T>(
   }
 }
 
-/** Deletes a removed project's secrets, as many as fit in one transaction. The decision's value is how many there were. */
+/**
+ * Deletes a removed project's secrets, as many as fit in one transaction. The decision's value is how many there were.
+ * A secret that was written after the store revision `removedAt` stays, because it belongs to the next deployment.
+ */
 export async function decideSecretRemoval(
   context: StoreContext,
   project: string,
-  removed: ReadonlySet<string>,
+  removedAt = Infinity,
 ): Promise<Decision<number>> {
   const exists = (await readRecord(context.store, projects, project)) !== undefined
-  const unused = exists ? [] : await findUnusedSecrets(context, project, [], removed)
+  const found = exists ? [] : await findUnusedSecrets(context, project, [])
+  const unused = found.filter(({ modRevision }) => modRevision < removedAt)
   const compare = [unchanged(projects.key(project), undefined)]
   return withDeletions({ value: unused.length, compare, then: [] }, unused)
 }

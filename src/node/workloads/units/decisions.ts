@@ -348,7 +348,12 @@ export async function decideSubmit(
   context: StoreContext,
   permissions: Permissions,
   name: ParsedUnitName,
-  submit: { readonly file?: string; readonly desired?: DesiredState; readonly replace?: boolean },
+  submit: {
+    readonly file?: string
+    readonly desired?: DesiredState
+    readonly replace?: boolean
+    readonly replaceUpTo?: DesiredState
+  },
 ): Promise<UnitDecision> {
   const found = await findUnit(context, permissions, name)
   if (submit.file === undefined && found !== undefined && submit.replace !== true) {
@@ -362,7 +367,22 @@ export async function decideSubmit(
   const desired = submit.desired ?? found.value.desired
   if (hasContent(found.value, hash)) return decideDesired(context, name, found, desired)
   if (submit.replace !== true) throw otherContentError(name.name, found.value.hash, hash)
+  requireReplaceable(found.value, submit.replaceUpTo ?? 'launched')
   return decideNew(context, permissions, name, found, source, desired)
+}
+
+/** As in fleetctl, `submit` replaces only inactive units, and `load` only those that are not launched. Throws JGD_CONFLICT. */
+function requireReplaceable({ name, desired }: UnitRecord, highest: DesiredState): void {
+  const order = ['inactive', 'loaded', 'launched']
+  if (order.indexOf(desired) <= order.indexOf(highest)) return
+  const rule =
+    highest === 'inactive'
+      ? '"submit --replace" replaces only inactive units'
+      : '"load --replace" replaces only units that are not launched'
+  const verb = desired === 'launched' ? 'start' : 'load'
+  throw new JangadaError('JGD_CONFLICT', `${name} is ${desired}, and ${rule}`, {
+    hint: `jangada ${verb} --replace ${name}, or first: jangada unload ${name}`,
+  })
 }
 
 /** The given file, or the template's file. Throws when there is neither. */

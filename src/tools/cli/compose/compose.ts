@@ -7,7 +7,7 @@ import { job } from './job.ts'
 import { exec, logs } from './logs.ts'
 import { projectOptions } from './project.ts'
 import { ls, ps } from './ps.ts'
-import { rollback } from './rollback.ts'
+import { history, rollback } from './rollback.ts'
 import { run } from './run.ts'
 import { scale } from './scale.ts'
 import { down, restart, start, stop } from './stop.ts'
@@ -33,7 +33,7 @@ export const compose: CommandModule = {
     yargs
       .options({ ...projectOptions, ...cosmeticOptions })
       .command([up, down, ps, logs, exec, run, job, stop, start, restart])
-      .command([scale, rollback, config, ls])
+      .command([scale, history, rollback, config, ls])
       .command(Object.entries(replacedCommands).map(unsupportedCommand))
       .demandCommand(1, '"compose" needs a subcommand'),
   handler: () => undefined,

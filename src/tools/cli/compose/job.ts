@@ -67,7 +67,7 @@ export const job = defineCommand({
     if (args.table !== undefined && args.table !== '-') await args.environment.openFile(args.table)
     const range = count > 1 ? ({ kind: 'range', first: 1, last: count } as const) : args.range
     // A deployment deletes the project's unused secrets, so it must come before the job's secrets are stored.
-    if (args.deps) await startDependencies(plan, service.name, current.number, prepare)
+    if (args.deps) await startDependencies(plan, service.name, prepare)
     const [prepared] = await prepareServices(plan, prepare, [instance])
     const source = { file: prepared?.file ?? '', fileName: `the service ${service.name}` }
     const body = await readNewJob({ ...args, range }, source)

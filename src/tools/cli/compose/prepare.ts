@@ -3,6 +3,8 @@ import { blobImageName, blobOfImage, type BlobSource } from '../../../base/units
 import { toBase64, toHex, utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { sha1 } from '../../../base/encoding/sha1.ts'
+import { machineResolver, specOf, storedSecretName } from '../../../core/compose/deployment.ts'
+import { projectServicesMax } from '../../../base/units/projects.ts'
 import { relativePath, resolvePath, resolveWithHome } from '../../../core/compose/paths.ts'
 import type {
   BlobMountPlan,
@@ -12,15 +14,19 @@ import type {
   ServicePlan,
 } from '../../../core/compose/plan.ts'
 import { isPrivilegedService } from '../../../core/compose/project.ts'
-import { placeholders, type Resolved, unitFileOf } from '../../../core/compose/unit-file.ts'
+import type { Resolved } from '../../../core/compose/unit-file.ts'
+import { problemText } from '../../../core/compose/values.ts'
 import { isWithin } from '../../../core/units/data-paths.ts'
-import type { BuildLine, ServiceSpec } from '../../../node/api/projects/response-schemas.ts'
+import type {
+  BuildLine,
+  ProjectInputs,
+  ServiceSpec,
+} from '../../../node/api/projects/response-schemas.ts'
 import type { PackedBlob, ProjectFiles } from '../../../ports/files/blobs.ts'
 import { usageError } from '../command.ts'
 import { sizeText } from '../format.ts'
 import type { NodeClient } from '../node-client.ts'
 import { jsonLines } from '../json-lines.ts'
-import { problemText } from './project.ts'
 
 /**
  * The size limit for uploading a mounted path. It does not apply to paths given with `--upload`. A larger directory is
@@ -29,12 +35,14 @@ import { problemText } from './project.ts'
 const uploadBytesMax = 16 * 2 ** 20
 /** The cluster enforces the same limit. */
 const secretBytesMax = 65_536
+/** In base64, these fit into the body of one request. */
+const secretBatchBytesMax = 8 * secretBytesMax
 
 export interface PrepareOptions {
   readonly node: NodeClient
   readonly files: ProjectFiles
-  /** The services of the current revision. Their images are reused if the build inputs are unchanged. */
-  readonly current: readonly ServiceSpec[]
+  /** The images of its services are reused if the build inputs are unchanged. */
+  readonly current: ProjectInputs
   /** Paths that are uploaded whatever their size, relative to the working directory. */
   readonly uploadPaths: readonly string[]
   readonly rebuilds: boolean
@@ -45,12 +53,6 @@ export interface PrepareOptions {
 
 type BuildRecord = NonNullable<ServiceSpec['build']>
 
-/** The service with placeholders for its files, secrets and image. Use it for checks, and never deploy it. */
-export function draftService(plan: ProjectPlan, service: ServicePlan): ServiceSpec {
-  const { name, replicas, ports } = service
-  return { name, replicas, ports, file: unitFileOf(plan, service, placeholders) }
-}
-
 /**
  * Uploads, builds and stores what the services need. Resolves with the service records to deploy. No unit changes yet.
  */
@@ -59,7 +61,7 @@ export async function prepareServices(
   options: PrepareOptions,
   services = plan.services,
 ): Promise<readonly ServiceSpec[]> {
-  const machineIdsOf = await createMachineResolver(plan, options.node)
+  const machineIdsOf = machineResolver(plan, options.current.machines)
   // Everything is checked before the first slow step.
   const packed = new Map<BlobMountPlan, PackedBlob>()
   for (const mount of services.flatMap(({ blobMounts }) => blobMounts))
@@ -74,23 +76,18 @@ export async function prepareServices(
     const reusable = reusableBuilds(plan, services, image, options)
     builds.set(image.service, await build(plan.name, image, reusable, options))
   }
-  const secretNames = new Map<SecretPlan, string>()
-  for (const secret of secrets)
-    secretNames.set(secret, await storeSecret(plan.name, secret, options.node))
+  const secretNames = await storeSecrets(plan.name, secrets, options.node)
   const resolved: Resolved = {
     digestOf: (mount) => digests.get(mount) ?? '',
-    secretNameOf: (secret) => secretNames.get(secret) ?? '',
+    secretNameOf: (secret) => secretNames[secrets.indexOf(secret)] ?? '',
     imageOf: ({ service }) => builds.get(service)?.image ?? '',
     machineIdsOf,
   }
   return services.map((service) => {
-    const { name, replicas, ports, image } = service
+    const { image } = service
     const built = typeof image === 'string' ? undefined : builds.get(image.service)
     return {
-      name,
-      replicas,
-      ports,
-      file: unitFileOf(plan, service, resolved),
+      ...specOf(plan, service, resolved),
       ...(built && { build: built }),
       ...(typeof image !== 'string' &&
         image.imageName !== '' && { builtImageName: image.imageName }),
@@ -130,24 +127,6 @@ export function requireFilesInside(
   )
 }
 
-async function createMachineResolver(
-  { services }: ProjectPlan,
-  node: NodeClient,
-): Promise<Resolved['machineIdsOf']> {
-  const named = services.flatMap(({ name, at, machine: only, excluded }) =>
-    [only ?? [], excluded.machines].flat().map((machine) => ({ name, at, machine })),
-  )
-  const { machines } = named.length === 0 ? { machines: [] } : await node.listMachines()
-  const idsOf = (wanted: string): readonly string[] =>
-    machines.flatMap(({ id, name }) => (name === wanted || id === wanted ? id : []))
-  const unknownMachine = named.find(({ machine }) => idsOf(machine).length === 0)
-  if (unknownMachine === undefined) return idsOf
-  const reason = `services.${unknownMachine.name}: the cluster has no machine ${unknownMachine.machine}`
-  throw new JangadaError('JGD_COMPOSE_INVALID', problemText({ ...unknownMachine.at, reason }), {
-    hint: 'jangada machines',
-  })
-}
-
 async function packMount(
   { source, displayName, at }: BlobMountPlan,
   { files, uploadPaths }: PrepareOptions,
@@ -183,28 +162,38 @@ function requireSecretFits(secret: SecretPlan): SecretPlan {
   )
 }
 
-const hasBlob = async (node: NodeClient, digest: string): Promise<boolean> =>
-  (await node.checkBlob(digest)).exists
+const hasBlob = async ({ node, current }: PrepareOptions, digest: string): Promise<boolean> =>
+  current.blobs.includes(digest) || (await node.checkBlob(digest)).exists
 
 async function upload(
   blob: PackedBlob,
   digest: string,
   displayName: string,
-  { node, progress }: PrepareOptions,
+  options: PrepareOptions,
 ): Promise<string> {
-  if (await hasBlob(node, digest)) return digest
+  const { node, progress } = options
+  if (await hasBlob(options, digest)) return digest
   progress(`Uploading ${displayName} (${sizeText(blob.bytes)})`)
   await node.putBlob(digest, blob.archive())
   return digest
 }
 
-async function storeSecret(
+/** Resolves with the names that the cluster has given the secrets. Uses as few requests as possible. */
+async function storeSecrets(
   project: string,
-  { name, value }: SecretPlan,
+  secrets: readonly SecretPlan[],
   node: NodeClient,
-): Promise<string> {
-  const body = { name: name.replaceAll(/[^\w.-]/g, '-').slice(-48), value: toBase64(value) }
-  return (await node.addProjectSecret(project, body)).name
+): Promise<readonly string[]> {
+  const names: string[] = []
+  while (names.length < secrets.length) {
+    let bytes = 0
+    const batch = secrets
+      .slice(names.length, names.length + projectServicesMax)
+      .filter(({ value }) => (bytes += value.length) <= secretBatchBytesMax)
+      .map(({ name, value }) => ({ name: storedSecretName(name), value: toBase64(value) }))
+    names.push(...(await node.addProjectSecrets(project, { secrets: batch })).names)
+  }
+  return names
 }
 
 /**
@@ -221,7 +210,7 @@ function reusableBuilds(
   const isPrivileged = services
     .filter(({ image }) => typeof image !== 'string' && image.service === service)
     .some((each) => isPrivilegedService(plan, each))
-  const recorded = current.flatMap((each) => each.build ?? [])
+  const recorded = current.services.flatMap((each) => each.build ?? [])
   return isPrivileged ? recorded.filter((each) => each.isUnprivileged !== true) : recorded
 }
 
@@ -234,7 +223,7 @@ async function build(
   const { node, files, progress } = options
   const { service, context: source, imageName: _imageName, ...settings } = plan
   if (!options.mayBuild) {
-    const deployed = options.current.find(({ name }) => name === service)?.build
+    const deployed = options.current.services.find(({ name }) => name === service)?.build
     if (deployed !== undefined && reusable.includes(deployed)) return deployed
     throw usageError(`--no-build: the cluster has no image for ${service}`, 'leave out --no-build')
   }
@@ -244,7 +233,7 @@ async function build(
     sha1(utf8(JSON.stringify([context, settings.args, settings.labels, settings.target]))),
   )
   const earlier = reusable.find((each) => each.inputs === inputs)
-  if (earlier !== undefined && (await hasBlob(node, blobOfImage(earlier.image) ?? '')))
+  if (earlier !== undefined && (await hasBlob(options, blobOfImage(earlier.image) ?? '')))
     return earlier
   await upload(blob, context, `the build context of ${service}`, options)
   progress(`Building ${service}`)

@@ -4,7 +4,7 @@ import { GrowingBytes } from '../../../base/encoding/bytes.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { type LoadedProject, loadProject } from '../../../core/compose/load.ts'
 import { resolvePath } from '../../../core/compose/paths.ts'
-import { type Problem, Report } from '../../../core/compose/values.ts'
+import { problemText, Report } from '../../../core/compose/values.ts'
 import type { ProjectRow, RevisionResponse } from '../../../node/api/projects/response-schemas.ts'
 import type { ProjectFiles } from '../../../ports/files/blobs.ts'
 import { type GlobalArguments, usageError } from '../command.ts'
@@ -115,9 +115,6 @@ export async function projectNameOf(args: ProjectArguments): Promise<string> {
     hint: 'correct this, or name the project with --project-name',
   })
 }
-
-export const problemText = ({ file, line, reason }: Problem): string =>
-  `${file}${line === 0 ? '' : `:${line}`}: ${reason}`
 
 /** Prints the warnings. Throws JGD_COMPOSE_INVALID with all errors. */
 export function requireValid({ stderr }: CommandOutput, { errors, warnings }: Report): void {

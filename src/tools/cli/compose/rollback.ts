@@ -1,8 +1,42 @@
+/** The commands for the revisions of a project: `history` and `rollback`. */
+import { describeService } from '../../../core/compose/describe.ts'
 import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'
-import { projectNameOf, withProjectOptions } from './project.ts'
+import { historyOptions, printHistory } from '../revisions.ts'
+import { projectNameOf, readRevision, readState, withProjectOptions } from './project.ts'
 import { finishDeployment, waitOptions } from './wait.ts'
+
+export const history = defineCommand({
+  command: 'history',
+  describe: 'List the revisions of a project, or compare two of them',
+  builder: (yargs) =>
+    withProjectOptions(yargs)
+      .options(historyOptions)
+      .example([
+        ['$0 compose history --diff 3', 'What revision 3 has changed'],
+        ['$0 compose history --diff 1..3', ''],
+      ])
+      .epilogue(
+        'A revision is shown as it was deployed, after its variables were replaced. A changed secret, env_file or ' +
+          'uploaded file appears as a new name or digest, without its content.',
+      ),
+  handler: async (args) => {
+    const [node, project] = [openNode(args), await projectNameOf(args)]
+    const { history: rows } = await readState(node, project)
+    await printHistory(args, {
+      ...{ what: `the project ${project}`, command: `jangada compose -p ${project} history` },
+      ...{ rows, json: { name: project, revisions: rows } },
+      read: async ({ number }) => {
+        const json = await readRevision(node, project, number)
+        const parts = json.services.map(
+          (each) => [each.name, `${describeService(each).join('\n')}\n`] as const,
+        )
+        return { parts: new Map(parts), json }
+      },
+    })
+  },
+})
 
 export const rollback = defineCommand({
   command: 'rollback',

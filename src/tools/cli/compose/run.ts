@@ -33,6 +33,7 @@ import { containerName, statusText } from './ps.ts'
 import { planForCluster, uploadOptions } from './up.ts'
 import { isStuck } from './wait.ts'
 import { serviceOf } from '../../../base/units/services.ts'
+import { byName } from '../../../core/compose/deployment.ts'
 
 /** How long to retry an unreachable node. The container keeps running while that node restarts. */
 const nodeRestartMsMax = 60_000
@@ -139,7 +140,7 @@ export const run = defineCommand({
       each.includes(':') ? 'mounts' : 'paths',
     )
     const planned = await planForCluster({ ...args, volume: paths }, [args.service])
-    const { plan, current, prepare } = planned
+    const { plan, prepare } = planned
     const hasTerminal =
       environment.terminal.isInputTty &&
       environment.isOutputTty &&
@@ -154,7 +155,7 @@ export const run = defineCommand({
     })
     const unit = `${plan.name}-${oneOff.name}@1.service`
     if (args.name !== undefined) await requireFreeName(args.name, unit, planned)
-    if (deps) await startDependencies(plan, args.service, current.number, prepare)
+    if (deps) await startDependencies(plan, args.service, prepare)
     const [{ file } = { file: '' }] = await prepareServices(plan, prepare, [oneOff])
     environment.whenOutputCloses('interrupt')
     let code: number | undefined
@@ -270,15 +271,15 @@ async function destroyOwnUnit(args: RunArguments, unit: string, file: string): P
 export async function startDependencies(
   plan: ProjectPlan,
   service: string,
-  basedOn: number,
   options: PrepareOptions,
 ): Promise<void> {
-  const { node, current } = options
+  const { node } = options
+  const { services: current, number: basedOn } = options.current
   const needed = plan.services.filter(({ name }) => name !== service)
   if (needed.length === 0) return
   const missing = needed.filter(({ name }) => !current.some((each) => each.name === name))
   const added = await prepareServices(plan, options, missing)
-  const services = [...current, ...added].toSorted((a, b) => (a.name < b.name ? -1 : 1))
+  const services = [...current, ...added].toSorted(byName)
   await node.deployProject(plan.name, { services, start: needed.map(({ name }) => name), basedOn })
 }
 

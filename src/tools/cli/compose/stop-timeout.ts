@@ -1,10 +1,7 @@
 /** Docker Compose's `--timeout`. It applies to the stops that a command requests, but not to those of an update. */
-import { isJangadaError } from '../../../base/errors.ts'
 import { stopGraceMsMax } from '../../../base/units/projects.ts'
 import { type GlobalArguments, usageError } from '../command.ts'
-import { openNode } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'
-import { readRevision } from './project.ts'
 
 export const timeoutOption = {
   timeout: {
@@ -17,17 +14,13 @@ export const timeoutOption = {
   },
 } as const
 
-/** For `up`. Warns if a service's grace period is longer than `--timeout`. Rejects with JGD_USAGE if it is shorter. */
-export async function checkStopTimeout(
+/** For `up`. Warns if a service's grace period is longer than `--timeout`. Throws JGD_USAGE if it is shorter. */
+export function checkStopTimeout(
   args: GlobalArguments & { readonly timeout: number | undefined; readonly services?: string[] },
-  project: string,
-): Promise<void> {
+  services: readonly { readonly name: string; readonly file: string }[],
+): void {
   const { timeout, services: names = [] } = args
   if (timeout === undefined) return
-  const { services } = await readRevision(openNode(args), project).catch((error: unknown) => {
-    if (isJangadaError(error, 'JGD_NOT_FOUND')) return { services: [] }
-    throw error
-  })
   for (const { name, file } of services) {
     // A period of 0 is written as `1ms`.
     const seconds = Number(/^TimeoutStopSec=(\d+)$/m.exec(file)?.[1] ?? 0)

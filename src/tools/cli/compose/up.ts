@@ -1,33 +1,29 @@
 import type { InferredOptionTypes } from 'yargs'
-import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { requireUnitCount } from '../../../base/units/projects.ts'
 import type { ProjectPlan } from '../../../core/compose/plan.ts'
 import { planProject } from '../../../core/compose/project.ts'
 import { keepAutoscaledReplicas, requireCanariesFit } from '../../../core/compose/replicas.ts'
-import { changesNetwork, isSpreadFile } from '../../../core/compose/unit-file.ts'
-import type {
-  DeploymentResponse,
-  RevisionResponse,
-} from '../../../node/api/projects/response-schemas.ts'
+import {
+  byName,
+  clusterOptionsOf,
+  declaredServices,
+  keptServices,
+  rethrowInFile,
+  specOf,
+  warningsInFile,
+} from '../../../core/compose/deployment.ts'
+import type { RevisionResponse } from '../../../node/api/projects/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
-import { encryptionWarning } from '../network/encryption.ts'
-import { type NodeClient, openNode } from '../node-client.ts'
+import { encryptionWarnings } from '../network/encryption.ts'
+import { openNode } from '../node-client.ts'
 import { completes, repeatableText, wholeNumber } from '../options.ts'
-import type { DeployProjectRequest } from '../generated/api.ts'
 import { flagWithoutEffect } from './flags.ts'
 import { pullOptions, withImageOptions } from './image-options.ts'
 import { logFormatOptions } from './logs.ts'
+import { type PrepareOptions, prepareServices, requireFilesInside } from './prepare.ts'
 import {
-  draftService,
-  type PrepareOptions,
-  prepareServices,
-  requireFilesInside,
-} from './prepare.ts'
-import {
-  problemText,
   type ProjectArguments,
   readProject,
-  readRevision,
   readState,
   requireValid,
   servicesPositional,
@@ -130,24 +126,37 @@ export const up = defineCommand({
       services: chosen.services.filter(({ name }) => args.recreate || isNew(name)),
     }
     const isAttached = waitsForExit(args, chosen)
-    await checkStopTimeout(args, plan.name)
+    checkStopTimeout(args, current.services)
     // Check the options with placeholders first, so that a mistake fails before anything is uploaded, built or stored.
-    const drafts = plan.services.map((service) => draftService(whole, service))
-    const others = keptServices(args, { plan, loaded, current }, drafts)
+    const drafts = plan.services.map((service) => specOf(whole, service))
+    const choice = {
+      declared: declaredServices(loaded),
+      removesOrphans: args['remove-orphans'] === true,
+    }
+    const { kept: others, orphans } = keptServices(plan, current.services, choice, drafts)
+    args.environment.stderr(orphans.map(orphanWarning))
     servicesToDeploy(args, [...drafts, ...others], current)
     const restart = await servicesToRecreate({ ...args, isAttached }, plan, current)
     const prepared = await prepareServices(whole, prepare, plan.services)
     const services = servicesToDeploy(args, [...prepared, ...others], current)
     const canaries = args.canary !== undefined && { canary: args.canary }
     const deployment = { services, start, restart, basedOn: current.number, ...canaries }
-    const result = { project: plan.name, response: await deployPlan(node, plan, deployment), start }
+    const response = await node
+      .deployProject(plan.name, deployment)
+      .catch((error: unknown) => rethrowInFile(plan, error))
+    const warnings = warningsInFile(plan, response.warnings)
+    const result = { project: plan.name, response: { ...response, warnings }, start }
     await (isAttached ? runUntilExit(args, chosen, result) : finishDeployment(args, node, result))
-    // The machines set up encryption between them only when the first project is spread over several machines. So check
-    // for unencrypted traffic after the deployment.
-    const warning = plan.isSpread ? await encryptionWarning(node) : undefined
-    if (warning !== undefined) args.environment.stderr(warning)
+    if (!plan.isSpread) return
+    // The machines set up encryption between them only when the first project is spread over several machines.
+    const isSetUp = current.machines.some(({ overlay }) => overlay !== undefined)
+    const { machines } = isSetUp ? current : await node.listMachines().catch(() => current)
+    args.environment.stderr(encryptionWarnings(machines))
   },
 })
+
+const orphanWarning = (name: string): string =>
+  `warning: the service ${name} is no longer in the file, and keeps running. To remove it: --remove-orphans`
 
 /** The services whose containers are replaced even if they have not changed. */
 async function servicesToRecreate(
@@ -175,30 +184,6 @@ async function servicesToRecreate(
   )
 }
 
-/** Deploys, and makes the node's refusal or warnings point at the Compose file instead of the unit file. */
-async function deployPlan(
-  node: NodeClient,
-  { name: project, services }: ProjectPlan,
-  deployment: DeployProjectRequest,
-): Promise<DeploymentResponse> {
-  const placeOf = (service: unknown) => {
-    const at = services.find(({ name }) => name === service)?.at
-    return at && { file: at.file, line: at.line }
-  }
-  try {
-    const response = await node.deployProject(project, deployment)
-    const warnings = response.warnings?.map((each) => ({ ...each, ...placeOf(each.service) }))
-    return { ...response, ...(warnings && { warnings }) }
-  } catch (error) {
-    if (!isJangadaError(error, 'JGD_CONFLICT')) throw error
-    const { code, hint, details } = error
-    const { service, reason } = (details ?? {}) as { service?: string; reason?: string }
-    const place = placeOf(service)
-    if (place === undefined || reason === undefined || hint === undefined) throw error
-    throw new JangadaError(code, problemText({ ...place, reason }), { hint, details })
-  }
-}
-
 /** Applies the autoscalers and `--scale`, and checks `--canary`. Throws JGD_USAGE, JGD_NOT_FOUND and JGD_TOO_MANY. */
 function servicesToDeploy(
   {
@@ -208,7 +193,7 @@ function servicesToDeploy(
   services: RevisionResponse['services'],
   current: RevisionResponse,
 ): RevisionResponse['services'] {
-  const sorted = services.toSorted((a, b) => (a.name < b.name ? -1 : 1))
+  const sorted = services.toSorted(byName)
   const scaled = withReplicas(
     { ...current, services: keepAutoscaledReplicas(sorted, current) },
     scale,
@@ -220,42 +205,6 @@ function servicesToDeploy(
       requireCanariesFit(name, old.canary?.otherFile ?? old.file, file)
   }
   return scaled
-}
-
-/** The services of the current revision that this deployment leaves as they are. Throws JGD_USAGE. */
-function keptServices(
-  args: ProjectArguments & { readonly 'remove-orphans': boolean | undefined },
-  {
-    plan,
-    loaded,
-    current,
-  }: Omit<Awaited<ReturnType<typeof planForCluster>>, 'prepare' | 'planOptions'>,
-  drafts: RevisionResponse['services'],
-): RevisionResponse['services'] {
-  const declared = loaded.root.entries.get('services')
-  const isOrphan = (name: string): boolean =>
-    declared?.kind === 'mapping' && !declared.entries.has(name)
-  const kept = current.services
-    .filter(({ name }) => !plan.services.some((each) => each.name === name))
-    .filter(({ name }) => !(args['remove-orphans'] && isOrphan(name)))
-  for (const { name } of kept.filter((each) => isOrphan(each.name))) {
-    args.environment.stderr(
-      `warning: the service ${name} is no longer in the file, and keeps running. To remove it: --remove-orphans\n`,
-    )
-  }
-  const blocking = kept.find(({ file }) => drafts.some((each) => changesNetwork(file, each.file)))
-  if (blocking !== undefined) {
-    throw usageError(
-      `${blocking.name} is not part of this deployment, and uses a network whose settings change`,
-      'deploy all services and profiles of the project, and add --remove-orphans',
-    )
-  }
-  const mismatchedSpread = kept.find(({ file }) => isSpreadFile(file) !== plan.isSpread)
-  if (mismatchedSpread === undefined) return kept
-  throw usageError(
-    `${mismatchedSpread.name} is not part of this deployment, and could no longer reach the other services`,
-    'deploy all services and profiles of the project with this option, and add --remove-orphans',
-  )
 }
 
 /** Plans the services with these names, or all of them, and prints the warnings. Throws JGD_COMPOSE_INVALID. */
@@ -271,17 +220,12 @@ export async function planForCluster(
   const node = openNode(args)
   const { loaded: written, files, report } = await readProject(args)
   if (report.errors.length > 0) requireValid(environment, report)
-  const current = await readCurrentRevision(node, written.name)
+  const current = await node.getProjectInputs(written.name)
   const loaded = withImageOptions(written, args, current.services)
-  const { volumes } = await node.listVolumes()
-  const existingVolumes = new Set(volumes.map(({ name }) => name))
-  const options = { profiles: args.profile ?? [], volumePaths: args.volume ?? [], existingVolumes }
-  const { projects } = await node.listProjects()
-  const otherNetworks = projects.flatMap(({ name, networks }) =>
-    name === loaded.name ? [] : networks,
-  )
-  const wasSpread = current.services[0] && isSpreadFile(current.services[0].file)
-  const planOptions = { ...options, otherNetworks, services, spread: args.spread ?? wasSpread }
+  const planOptions = {
+    ...{ ...clusterOptionsOf(current), ...(args.spread !== undefined && { spread: args.spread }) },
+    ...{ profiles: args.profile ?? [], volumePaths: args.volume ?? [], services },
+  }
   const readPaths: string[] = []
   const read: typeof files.read = (path) => {
     readPaths.push(path)
@@ -293,20 +237,11 @@ export async function planForCluster(
   const prepare: PrepareOptions = {
     node,
     files,
-    current: current.services,
+    current,
     uploadPaths: args.upload ?? [],
     rebuilds: args.build === true,
     mayBuild: args.build !== false,
     progress: (line) => (json ? undefined : environment.stderr(`${line}\n`)),
   }
   return { plan, planOptions, loaded, current, prepare }
-}
-
-async function readCurrentRevision(node: NodeClient, project: string): Promise<RevisionResponse> {
-  try {
-    return await readRevision(node, project)
-  } catch (error) {
-    if (isJangadaError(error, 'JGD_NOT_FOUND')) return { number: 0, services: [], autoscaled: [] }
-    throw error
-  }
 }

@@ -1,13 +1,18 @@
 /** Waits until the leader says that the services of a project are ready or stopped, and prints each step. */
 import { isJangadaError } from '../../../base/errors.ts'
-import type { DeploymentResponse, ProjectRow } from '../../../node/api/projects/response-schemas.ts'
+import type {
+  DeploymentResponse,
+  ProjectRow,
+  ProjectStatus,
+} from '../../../node/api/projects/response-schemas.ts'
 import type { ServiceRow } from '../../../node/api/services/response-schemas.ts'
 import { noMachineCode } from '../environment.ts'
 import type { NodeClient } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'
 import { printJson } from '../output.ts'
 import { pollMs } from '../unit-changes/options.ts'
-import { problemText, type ProjectArguments, readState } from './project.ts'
+import { problemText } from '../../../core/compose/values.ts'
+import { type ProjectArguments, readState } from './project.ts'
 import { containerName, printContainers, statusText } from './ps.ts'
 
 /** A larger service gets one line with its counts, in place of a line for each container. */
@@ -101,8 +106,10 @@ async function waitUntilReady(
   const { environment } = args
   let [progress, isRolledBack] = [new Progress(args), false]
   const changed = response.services.flatMap(({ name, change }) => (change === 'none' ? [] : name))
-  for (;;) {
-    const state = await readState(node, project)
+  const query = { service: [...start], number: response.number }
+  for (let known = response.status; ; known = undefined) {
+    const status = known ?? (await node.getProjectStatus(project, query))
+    const { project: state, verdict } = status
     const { rollbackCause, restores } =
       state.history.find(({ number }) => number === response.number + 1) ?? {}
     if (rollbackCause !== undefined && !isRolledBack) {
@@ -114,9 +121,12 @@ async function waitUntilReady(
     const shown = awaited.filter(
       ({ service, phase }) => phase !== 'ready' || changed.includes(service),
     )
-    progress.show(shown.flatMap((status) => progressLines(state, status)))
-    const code = await exitCodeOf(args, node, state, awaited, progress.isStalled())
-    if (code !== undefined) return { state, code: isRolledBack ? 1 : code }
+    progress.show(shown.flatMap((each) => progressLines(state, each)))
+    if (verdict !== 'progressing' || progress.isStalled()) {
+      environment.stderr(await failureLines(node, status))
+      const isUnplaced = verdict === 'no-machine' && !isRolledBack
+      return { state, code: verdict === 'ready' ? 0 : isUnplaced ? noMachineCode : 1 }
+    }
     await environment.sleep(pollMs)
     if (!environment.signal.aborted) continue
     environment.stderr('interrupted; the services still start\n')
@@ -138,80 +148,49 @@ function progressLines(
   })
 }
 
-/** Resolves with undefined while the wait goes on. Prints why it has failed. */
-async function exitCodeOf(
-  { environment }: WaitArguments,
+const failureTexts = {
+  failed: 'has failed',
+  blocked: 'cannot start',
+  progressing: 'is not ready in time',
+} as const
+
+/** Why the wait has ended, unless the services are ready. */
+async function failureLines(
   node: NodeClient,
-  state: ProjectRow,
-  awaited: readonly Status[],
-  isStalled: boolean,
-): Promise<number | undefined> {
-  const giveUp = ({ service, waitsFor }: Status, what: string): number => {
-    const { unit, machine, reason = 'unknown' } = { ...waitsFor }
-    const where = state.units.find((row) => row.machine === machine)?.machineName
-    const name =
-      unit === undefined ? service : containerName(state.name, unit) + (where ? ` on ${where}` : '')
-    const back = state.number > 1 ? '; to go back: jangada compose rollback' : ''
-    environment.stderr([
-      `${name} ${what}: ${reason}`,
-      `next: jangada compose logs ${service}${back}`,
-    ])
-    return 1
-  }
-  const stuckAt = (kind: string) =>
-    awaited.find((each) => isStuck(each) && each.waitsFor?.kind === kind)
-  const [failed, unplaced, held] = ['failure', 'machine', 'dependency'].map(stuckAt)
-  if (failed !== undefined) return giveUp(failed, 'has failed')
-  const progressing = awaited.filter(({ phase }) => phase === 'progressing')
-  // Another service may be about to free the capacity.
-  const mayFree = state.services.some(
-    ({ phase, waitsFor }) => phase === 'progressing' && waitsFor?.kind !== 'dependency',
-  )
-  if (
-    unplaced !== undefined &&
-    !mayFree &&
-    (await reportNoMachine(environment, node, state, unplaced))
-  )
-    return noMachineCode
-  if (held !== undefined) return giveUp(held, 'cannot start')
-  const open =
-    unplaced ??
-    progressing.find(({ waitsFor }) => waitsFor?.kind !== 'dependency') ??
-    progressing[0]
-  if (open !== undefined) return isStalled ? giveUp(open, 'is not ready in time') : undefined
-  const stopped = awaited.find(
-    ({ phase, service }) =>
-      phase === 'stopped' &&
-      state.units.some((row) => row.service === service && row.desired === 'loaded'),
-  )
-  if (stopped === undefined) return 0
-  environment.stderr(`${stopped.service}: another command has stopped it\n`)
-  return 1
+  { verdict, service = '', project: state }: ProjectStatus,
+): Promise<readonly string[]> {
+  if (verdict === 'ready' || verdict === 'rolled-back') return []
+  if (verdict === 'stopped') return [`${service}: another command has stopped it`]
+  const { waitsFor } = { ...state.services.find((each) => each.service === service) }
+  const { unit, machine, reason = 'unknown' } = { ...waitsFor }
+  if (verdict === 'no-machine') return noMachineLines(node, state, unit ?? '')
+  const where = state.units.find((row) => row.machine === machine)?.machineName
+  const name =
+    unit === undefined ? service : containerName(state.name, unit) + (where ? ` on ${where}` : '')
+  const back = state.number > 1 ? '; to go back: jangada compose rollback' : ''
+  return [
+    `${name} ${failureTexts[verdict]}: ${reason}`,
+    `next: jangada compose logs ${service}${back}`,
+  ]
 }
 
 export const isStuck = ({ phase }: ServiceRow): boolean => phase === 'paused' || phase === 'blocked'
 
-/** Resolves with true if it has printed why no machine may run the unit that the service waits for. */
-async function reportNoMachine(
-  environment: WaitArguments['environment'],
+async function noMachineLines(
   node: NodeClient,
   { name: project, units }: ProjectRow,
-  { waitsFor }: Status,
-): Promise<boolean> {
-  const { unit = '' } = { ...waitsFor }
+  unit: string,
+): Promise<readonly string[]> {
   const { machines } = await node.explainUnit(unit)
-  if (machines.some(({ verdict, isTemporary }) => verdict === 'possible' || isTemporary))
-    return false
   const keepsRunning = units.some(({ name, isDisplaced }) => name === unit && isDisplaced)
-  environment.stderr([
+  return [
     `no machine can run ${containerName(project, unit)} now. It starts as soon as one can.`,
     ...machines.slice(0, 5).map((machine) => `  ${machine.name}: ${machine.reason}`),
     ...(machines.length > 5 ? [`  for all machines: jangada why ${unit}`] : []),
     ...(keepsRunning
       ? ['its old container keeps running; to go back: jangada compose rollback']
       : []),
-  ])
-  return true
+  ]
 }
 
 /**

@@ -14,14 +14,17 @@ export type KvEncoding = 'utf8' | 'base64'
 /** `inactive`: only submitted. `loaded`: placed on a machine. `launched`: started. */
 export type DesiredState = 'inactive' | 'loaded' | 'launched'
 
-export interface AddProjectSecretRequest {
-  /** @pattern ^[\w.-]{1,48}$ */
-  name: string
-  /**
-   * In base64.
-   * @maxLength 87384
-   */
-  value: string
+export interface AddProjectSecretsRequest {
+  /** @maxItems 200 */
+  secrets: readonly {
+    /** @pattern ^[\w.-]{1,48}$ */
+    name: string
+    /**
+     * In base64.
+     * @maxLength 87384
+     */
+    value: string
+  }[]
 }
 
 export interface AddUserRequest {
@@ -564,6 +567,8 @@ export interface CreateTokenRequest {
   ttlMs?: number
 }
 
+export type DeployComposeFileRequest = string
+
 export interface DeployProjectRequest {
   /** @maxItems 200 */
   services: readonly ServiceSpec[]
@@ -599,15 +604,17 @@ export interface DeploymentResponse {
   restored?: number
   /** Absent if there are none. */
   warnings?: readonly DeploymentWarning[]
+  /** How far the services of a project are. */
+  status?: ProjectStatus
 }
 
-/** Healthy containers of a service stop outside the order of its rolling update, or only one member has its files. */
+/** Healthy containers of a service stop outside the order of its rolling update, only one member has its files, or a key of a Compose file means something else in a cluster. */
 export interface DeploymentWarning {
-  /** The name of the service. */
+  /** The name of the service. Empty for a warning about a key. */
   service: string
-  /** A unit of the service. */
+  /** The Compose file if the request had one, or else a unit of the service. */
   file: string
-  /** The line of the unit's new file that asks for the rolling update, or 0. */
+  /** The line in that file, or 0. */
   line: number
   /** What happens, and why. */
   reason: string
@@ -2262,6 +2269,31 @@ export interface ProfilesResponse {
   profiles: readonly ProfileRow[]
 }
 
+/** What a client must know of the cluster to translate a Compose file. */
+export interface ProjectInputs {
+  /** The number of the current revision; 0 for a new project. */
+  number: number
+  services: readonly ServiceSpec[]
+  /** The services with an autoscaler. A deployment keeps their `replicas`. */
+  autoscaled: readonly string[]
+  /** The blobs of the current revision that the cluster still has. */
+  blobs: readonly string[]
+  /** The names of all volumes. */
+  volumes: readonly string[]
+  /** The networks of the other projects. */
+  otherNetworks: readonly {
+    name: string
+    /** The project uses the overlay network across machines, not a bridge on one machine. */
+    isSpread: boolean
+  }[]
+  machines: readonly {
+    id: string
+    name: string
+    /** Traffic between two machines of the overlay is encrypted if both have WireGuard. */
+    overlay?: OverlayRow
+  }[]
+}
+
 /** A set of units that are deployed as one. */
 export interface ProjectRow {
   /** The name of the project. */
@@ -2385,10 +2417,26 @@ export interface ProjectRow {
   }[]
 }
 
-/** A stored secret of a project. */
-export interface ProjectSecret {
-  /** The name by which unit files refer to the secret. Each new value gets a new name. */
-  name: string
+/** Stored secrets of a project. */
+export interface ProjectSecrets {
+  /** The names by which unit files refer to the secrets, in the order of the request. Each new value gets a new name. */
+  names: readonly string[]
+}
+
+/** How far the services of a project are. */
+export interface ProjectStatus {
+  /** `progressing`: ask again. `ready`: the services are up to date, and serve or have completed. `failed`: a container has failed. `no-machine`: no machine can run a container. `blocked`: a service waits for a stopped dependency. `stopped`: a service is stopped. `rolled-back`: the cluster has undone the revision, and the earlier one is ready. */
+  verdict: 'progressing' | 'ready' | 'failed' | 'no-machine' | 'blocked' | 'stopped' | 'rolled-back'
+  /** The service that is not ready. */
+  service?: string
+  /** What that service waits for, or the cause of the rollback. */
+  reason?: string
+  /** The revision of the store at which the data was read. */
+  revision: number
+  /** False when the response is current; otherwise its age. */
+  stale: Staleness
+  /** A set of units that are deployed as one. */
+  project: ProjectRow
 }
 
 /** Projects with their units. */
@@ -3393,6 +3441,8 @@ export interface SubmitUnitRequest {
   file?: string
   /** If absent, the desired state does not change, and a new unit is `inactive`. */
   desired?: 'inactive' | 'loaded' | 'launched'
+  /** With `replace`: refuse to replace a unit whose desired state is beyond this one. */
+  replaceUpTo?: 'inactive' | 'loaded' | 'launched'
   /** Replaces the unit if its content differs. For an instance without `file`, its template's file is used. */
   replace?: boolean
 }
@@ -4454,6 +4504,43 @@ export abstract class Operations {
     })
   }
 
+  /** Says whether the services of a project are ready, and can wait for that. */
+  getProjectStatus(
+    name: string,
+    query?: Loose<{
+      /**
+       * Respond only when the verdict is no longer `progressing`, or after this time.
+       * @min 0
+       * @max 3600000
+       */
+      waitMs?: number
+      /**
+       * Judge only these services. The default is all.
+       * @maxItems 200
+       */
+      service?: readonly string[]
+      /**
+       * The revision to which `rolled-back` refers. The default is the last one that a client has added.
+       * @min 1
+       */
+      number?: number
+    }>,
+  ): Promise<ProjectStatus> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/projects/${encodeURIComponent(name)}/status`,
+      query,
+    })
+  }
+
+  /** Returns what a client must know to translate a Compose file, also for a new project. */
+  getProjectInputs(name: string): Promise<ProjectInputs> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/projects/${encodeURIComponent(name)}/inputs`,
+    })
+  }
+
   /** Creates a project, or changes its services. */
   deployProject(name: string, body: Loose<DeployProjectRequest>): Promise<DeploymentResponse> {
     return this.requestJson({
@@ -4518,12 +4605,36 @@ export abstract class Operations {
     })
   }
 
-  /** Stores a secret for the next revision of a project. */
-  addProjectSecret(name: string, body: Loose<AddProjectSecretRequest>): Promise<ProjectSecret> {
+  /** Stores secrets for the next revision of a project. */
+  addProjectSecrets(name: string, body: Loose<AddProjectSecretsRequest>): Promise<ProjectSecrets> {
     return this.requestJson({
       method: 'POST',
       path: `/v1/projects/${encodeURIComponent(name)}/secrets`,
       body,
+    })
+  }
+
+  /** Creates or updates a project from a Compose file that needs no other file. */
+  deployComposeFile(
+    name: string,
+    body: AsyncIterable<Uint8Array>,
+    query?: Loose<{
+      /**
+       * Also deploy the services of these profiles.
+       * @maxItems 64
+       */
+      profile?: readonly string[]
+      /** Remove the services that the file no longer has. */
+      removeOrphans?: boolean
+      /** Whether to spread the services over the machines. The choice is remembered. */
+      spread?: boolean
+    }>,
+  ): Promise<DeploymentResponse> {
+    return this.requestJson({
+      method: 'PUT',
+      path: `/v1/projects/${encodeURIComponent(name)}/compose`,
+      body,
+      query,
     })
   }
 

@@ -1,7 +1,6 @@
 /** Describes whether the overlay, the network between containers on different machines, is encrypted. */
 import type { PlainReason } from '../../../base/network/overlay.ts'
 import type { MachineRow } from '../../../node/api/response-schemas.ts'
-import type { NodeClient } from '../node-client.ts'
 
 type Machine = Pick<MachineRow, 'name' | 'overlay'>
 
@@ -38,10 +37,11 @@ export function machineEncryptionText({ overlay }: Machine): string {
   return overlay.isEncrypted ? 'encrypted' : `not encrypted (${reasonTexts[overlay.reason]})`
 }
 
-/** The warning to print after a deployment. Never rejects, because the deployment has already succeeded. */
-export async function encryptionWarning(node: NodeClient): Promise<string | undefined> {
-  const { machines } = await node.listMachines().catch(() => ({ machines: [] }))
+/** The warning to print after a deployment, if there is one. */
+export function encryptionWarnings(machines: readonly Machine[]): readonly string[] {
   const plain = machines.length > 1 ? plainTrafficText(machines) : undefined
-  if (plain === undefined) return undefined
-  return `warning: the traffic of containers is not encrypted ${plain}. See "jangada docs networks"\n`
+  if (plain === undefined) return []
+  return [
+    `warning: the traffic of containers is not encrypted ${plain}. See "jangada docs networks"`,
+  ]
 }

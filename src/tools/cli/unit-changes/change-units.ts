@@ -9,7 +9,6 @@ import { printJson } from '../output.ts'
 import { MonitoredUpdates } from './monitored-updates.ts'
 import type { WaitArguments } from './options.ts'
 import type { CheckOutcome } from './outcomes.ts'
-import { requireReplaceable } from './require-replaceable.ts'
 import type { UnitArgument } from '../units/unit-arguments.ts'
 import { UnplacedUnitWatch } from './unplaced-units.ts'
 import { waitForUnits } from './wait-for-units.ts'
@@ -78,15 +77,11 @@ export async function submitUnits(
     const hasRefusedFile =
       file === undefined && parsed.ok && refusedTemplates.has(parsed.name.templateName)
     const replaces = replace && !hasRefusedFile
-    // `start --replace` needs no check: the user wants the unit to run with the new file.
-    if (replaces && desired !== 'launched') {
-      await requireReplaceable(node, name, file, desired === 'loaded' ? 'load' : 'submit')
-    }
     try {
       return await node.submitUnit(name, {
         ...(file === undefined ? {} : { file }),
         ...(desired === undefined || (isTemplate && !isOnlyUnit) ? {} : { desired }),
-        ...(replaces ? { replace } : {}),
+        ...(replaces ? { replace, replaceUpTo: desired ?? 'inactive' } : {}),
       })
     } catch (error) {
       if (isTemplate) refusedTemplates.add(name)

@@ -15,7 +15,7 @@ export class MonitoredUpdates {
   readonly #revisions: ReadonlyMap<string, string | undefined>
   readonly #histories = new Map<string, UnitRevisionsResponse>()
   #statuses: readonly ServiceRow[] = []
-  /** By service: the reason of a pause that is older than the request. It does not count. */
+  /** By service: the container at which it had paused at the first poll. That pause may be older than the request. */
   #earlierPauses: ReadonlyMap<string, string | undefined> | undefined
 
   /** `changed`: the units that were replaced or restarted. */
@@ -52,7 +52,7 @@ export class MonitoredUpdates {
 
   /** Like `check`, but waits for the unit's turn, and for as long as a rollback is possible. */
   checkOutcome(check: CheckOutcome): CheckOutcome {
-    return (rows, unchangedMs, name) => {
+    return (rows, unchangedMs, name, all = []) => {
       if (!this.#revisions.has(name)) return check(rows, unchangedMs, name)
       const service = serviceOf(name)
       const { revisions = [], isWatched = false } = { ...this.#histories.get(service) }
@@ -62,9 +62,19 @@ export class MonitoredUpdates {
       const outcome =
         isWatched || rows.some((row) => row.isOutdated) ? undefined : check(rows, unchangedMs, name)
       const { waitsFor } = { ...this.#statuses.find((each) => each.name === service) }
-      const isNew =
-        waitsFor?.kind === 'failure' && waitsFor.hash !== this.#earlierPauses?.get(service)
-      if (outcome !== undefined || !isNew) return outcome
+      if (waitsFor?.kind !== 'failure') return outcome
+      const isCurrent =
+        waitsFor.hash !== this.#earlierPauses?.get(service) ||
+        all.some(
+          (row) =>
+            this.#revisions.has(row.name) &&
+            row.name === waitsFor.unit &&
+            row.hash === waitsFor.hash &&
+            !row.isOutdated,
+        )
+      // An unhealthy container runs, so `check` takes it for a success.
+      const isOverruled = outcome === undefined || (outcome.ok && waitsFor.unit === name)
+      if (!isCurrent || !isOverruled) return outcome
       return {
         ok: false,
         text: `Unit ${name} is not ready: the update has paused at ${waitsFor.unit}: ${waitsFor.reason}`,

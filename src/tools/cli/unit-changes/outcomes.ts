@@ -12,6 +12,7 @@ export type CheckOutcome = (
   rows: readonly UnitRow[],
   unchangedMs: number,
   name: string,
+  allRows?: readonly UnitRow[],
 ) => { readonly ok: boolean; readonly text: string } | undefined
 
 /** If a launched unit is still "dead" this long after its placement, it counts as ended. */

@@ -50,7 +50,7 @@ export async function waitForUnits(
     for (const name of [...remaining]) {
       const rows = units.filter((row) => row.name === name)
       const unchangedMs = nowMs - states.update(name, rows, nowMs)
-      const result = checkOutcome(rows, unchangedMs, name)
+      const result = checkOutcome(rows, unchangedMs, name, units)
       if (result === undefined) {
         const needsOperator = await unplacedUnitWatch.needsOperator(name, rows, unchangedMs)
         if (needsOperator && !waitsForMachine) {

@@ -10,7 +10,7 @@ import { readUnit } from '../../../../src/node/cluster-state/units.ts'
 import { createToken } from '../../../../src/node/enrol/tokens.ts'
 import { memoryBlobs } from '../../jobs/memory-blobs.ts'
 import { type TestResponse, makeNode, type Node, unitFile } from '../fixture.ts'
-import { startRollouts } from '../rollouts.ts'
+import { rollOut, startRollouts } from '../rollouts.ts'
 
 type Client = Pick<Node, 'ask'>
 
@@ -36,10 +36,9 @@ const deploy = (
 const storeSecret = async ({ ask }: Client, value: string, project = 'shop'): Promise<string> =>
   (
     await ask('POST', `/v1/projects/${project}/secrets`, {
-      name: 'key',
-      value: toBase64(utf8(value)),
+      secrets: [{ name: 'key', value: toBase64(utf8(value)) }],
     })
-  ).value.name
+  ).value.names[0]
 
 const unitNames = async ({ store }: Node): Promise<string[]> =>
   (await listRecords(store, units, 'local')).map(({ value }) => value.name)
@@ -189,12 +188,14 @@ t.test('projects, blobs and builds need an unlimited token with the right scope'
   const monitor = await clientWith(node, 'monitor')
   const reader = await clientWith(node, 'read')
   const limited = await clientWith(node, 'deploy', { units: ['shop*'] })
-  for (const path of ['/v1/projects', '/v1/projects/shop/revision']) {
+  for (const path of ['/v1/projects', '/v1/projects/shop/revision', '/v1/projects/shop/status']) {
     t.equal((await reader.ask('GET', path)).status, 200, path)
     for (const { ask } of [monitor, limited]) t.equal((await ask('GET', path)).status, 403, path)
   }
   for (const [method, path] of [
     ['PUT', '/v1/projects/shop'],
+    ['PUT', '/v1/projects/shop/compose'],
+    ['GET', '/v1/projects/shop/inputs'],
     ['DELETE', '/v1/projects/shop'],
     ['POST', '/v1/projects/shop/secrets'],
     ['POST', '/v1/projects/shop/start'],
@@ -261,6 +262,19 @@ t.test('a secret is kept while a retained revision or another unit uses it', asy
   t.equal((await node.ask('DELETE', '/v1/projects/shop')).status, 200, 'only the secret is left')
   t.same(await secretNames(node), [])
   t.equal(codeOf(await node.ask('DELETE', '/v1/projects/shop')), 'JGD_NOT_FOUND')
+})
+
+t.test('the secrets of a removed project stay until its units are gone', async (t) => {
+  const node = await makeNode()
+  const [one, two] = [await storeSecret(node, 'one'), await storeSecret(node, 'two')]
+  await deploy(node, 0, [service('db', withSecret(one)), service('web', withSecret(two))])
+  await rollOut(node)
+  await node.ask('DELETE', '/v1/projects/shop')
+  await node.ask('DELETE', '/v1/projects/shop')
+  t.same(await secretNames(node), [one, two].toSorted())
+  t.equal(await storeSecret(node, 'two'), two, 'the next deployment begins meanwhile')
+  await rollOut(node)
+  t.same([await unitNames(node), await secretNames(node)], [[], [two]])
 })
 
 t.test('a project of the maximum size with many secrets can be changed and removed', async (t) => {

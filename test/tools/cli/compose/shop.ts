@@ -15,7 +15,7 @@ export async function setUpShop(
   api: Partial<ApiContext> = {},
 ) {
   const commands: unknown[] = []
-  const { node, jangada } = await makeTestCluster(t, {
+  const { node, jangada, socket } = await makeTestCluster(t, {
     async *unitExec(_target, command) {
       commands.push(command)
       yield { kind: 'exit', code: 0 }
@@ -27,6 +27,7 @@ export async function setUpShop(
   let nowMs = 0
   return {
     node,
+    socket,
     commands,
     jangada,
     directory,

@@ -1,0 +1,125 @@
+/** Turns the plan of a project into a deployment. `compose up` and the API's route for Compose files both use it. */
+import { isJangadaError, JangadaError } from '../../base/errors.ts'
+import type { LoadedProject } from './load.ts'
+import type { PlanOptions, ProjectPlan, ServicePlan } from './plan.ts'
+import {
+  changesNetwork,
+  isSpreadFile,
+  placeholders,
+  type Resolved,
+  unitFileOf,
+} from './unit-file.ts'
+import { type Problem, problemText } from './values.ts'
+
+interface ServiceFile {
+  readonly name: string
+  readonly file: string
+}
+
+/** The options that come from the cluster. `services` are those that the project has now. */
+export const clusterOptionsOf = ({
+  services: [first],
+  volumes,
+  otherNetworks,
+}: {
+  readonly services: readonly ServiceFile[]
+  readonly volumes: readonly string[]
+  readonly otherNetworks: NonNullable<PlanOptions['otherNetworks']>
+}) => ({
+  existingVolumes: new Set(volumes),
+  otherNetworks,
+  spread: first && isSpreadFile(first.file),
+})
+
+/** The service as the API takes it. Without `resolved`, it has placeholders: use it for checks, and never deploy it. */
+export function specOf(plan: ProjectPlan, service: ServicePlan, resolved = placeholders) {
+  const { name, replicas, ports } = service
+  return { name, replicas, ports, file: unitFileOf(plan, service, resolved) }
+}
+
+/** The name under which a client stores a secret of the plan. */
+export const storedSecretName = (name: string): string =>
+  name.replaceAll(/[^\w.-]/g, '-').slice(-48)
+
+/** Throws JGD_COMPOSE_INVALID if a constraint names an unknown machine. */
+export function machineResolver(
+  { services }: ProjectPlan,
+  machines: readonly { readonly id: string; readonly name: string }[],
+): Resolved['machineIdsOf'] {
+  const named = services.flatMap(({ name, at, machine: only, excluded }) =>
+    [only ?? [], excluded.machines].flat().map((machine) => ({ name, at, machine })),
+  )
+  const ids = new Map<string, string[]>()
+  for (const { id, name } of machines)
+    for (const key of new Set([id, name])) ids.set(key, [...(ids.get(key) ?? []), id])
+  const unknown = named.find(({ machine }) => !ids.has(machine))
+  if (unknown === undefined) return (wanted) => ids.get(wanted) ?? []
+  const reason = `services.${unknown.name}: the cluster has no machine ${unknown.machine}`
+  throw new JangadaError('JGD_COMPOSE_INVALID', problemText({ ...unknown.at, reason }), {
+    hint: 'jangada machines',
+  })
+}
+
+/** The names of all services in the file, whatever their profiles. */
+export function declaredServices({ root }: LoadedProject): readonly string[] {
+  const services = root.entries.get('services')
+  return services?.kind === 'mapping' ? [...services.entries.keys()] : []
+}
+
+/**
+ * The `current` services that a deployment of `plan` leaves as they are, and those of them that the file no longer has.
+ * Throws JGD_USAGE.
+ */
+export function keptServices<Service extends ServiceFile>(
+  plan: ProjectPlan,
+  current: readonly Service[],
+  { declared, removesOrphans }: { declared: readonly string[]; removesOrphans: boolean },
+  drafts: readonly ServiceFile[],
+): { readonly kept: readonly Service[]; readonly orphans: readonly string[] } {
+  const kept = current
+    .filter(({ name }) => !plan.services.some((each) => each.name === name))
+    .filter(({ name }) => !removesOrphans || declared.includes(name))
+  const blocking = kept.find(({ file }) => drafts.some((each) => changesNetwork(file, each.file)))
+  if (blocking !== undefined) {
+    throw new JangadaError(
+      'JGD_USAGE',
+      `${blocking.name} is not part of this deployment, and uses a network whose settings change`,
+      { hint: 'deploy all services and profiles of the project, and add --remove-orphans' },
+    )
+  }
+  const apart = kept.find(({ file }) => isSpreadFile(file) !== plan.isSpread)
+  if (apart === undefined)
+    return { kept, orphans: kept.flatMap(({ name }) => (declared.includes(name) ? [] : name)) }
+  throw new JangadaError(
+    'JGD_USAGE',
+    `${apart.name} is not part of this deployment, and could no longer reach the other services`,
+    {
+      hint: 'deploy all services and profiles of the project with this option, and add --remove-orphans',
+    },
+  )
+}
+
+/** The order of a project's services. Another order would be another revision. */
+export const byName = (a: { readonly name: string }, b: { readonly name: string }): number =>
+  a.name < b.name ? -1 : 1
+
+function placeOf({ services }: ProjectPlan, service: unknown) {
+  const at = services.find(({ name }) => name === service)?.at
+  return at && { file: at.file, line: at.line }
+}
+
+/** Makes the warnings of a deployment point at the Compose file instead of the unit file. */
+export const warningsInFile = <Warning extends Problem & { readonly service: string }>(
+  plan: ProjectPlan,
+  warnings: readonly Warning[] = [],
+): Warning[] => warnings.map((each) => ({ ...each, ...placeOf(plan, each.service) }))
+
+/** The same for a refusal. Always throws. */
+export function rethrowInFile(plan: ProjectPlan, error: unknown): never {
+  if (!isJangadaError(error, 'JGD_CONFLICT')) throw error
+  const { code, hint, details } = error
+  const { service, reason } = (details ?? {}) as { service?: string; reason?: string }
+  const place = placeOf(plan, service)
+  if (place === undefined || reason === undefined || hint === undefined) throw error
+  throw new JangadaError(code, problemText({ ...place, reason }), { hint, details })
+}

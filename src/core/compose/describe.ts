@@ -1,0 +1,67 @@
+/** Describes a deployed service with the keys of Compose, one setting in each line, so that revisions can be compared. */
+
+/** For the flags of `docker run` and the keys of the unit file. Other flags only lose their dashes. */
+const composeKeys: Readonly<Record<string, string>> = {
+  env: 'environment',
+  label: 'labels',
+  publish: 'ports',
+  volume: 'volumes',
+  mount: 'volumes',
+  secret: 'secrets',
+  network: 'networks',
+  workdir: 'working_dir',
+  'add-host': 'extra_hosts',
+  pull: 'pull_policy',
+  'health-cmd': 'healthcheck.test',
+  Restart: 'restart',
+  RestartSec: 'deploy.restart_policy.delay',
+  TimeoutStopSec: 'stop_grace_period',
+  ExecStartPre: 'networks',
+  OverlayNetwork: 'networks',
+  ServicePort: 'ports',
+  DependsOn: 'depends_on',
+  MachineID: 'deploy.placement.constraints',
+  MachineMetadata: 'deploy.placement.constraints',
+  MaxPerMachine: 'deploy.placement.max_replicas_per_node',
+  Cpus: 'deploy.resources.reservations.cpus',
+  UpdateParallelism: 'deploy.update_config.parallelism',
+  UpdateDelay: 'deploy.update_config.delay',
+  UpdateMonitor: 'deploy.update_config.monitor',
+  UpdateOrder: 'deploy.update_config.order',
+  UpdateFailureAction: 'deploy.update_config.failure_action',
+}
+
+/** Lines that say nothing about the settings of a service. */
+const boilerplate =
+  /^(?:$|\[|(?:Description|Project|Service|KeepAnonymousVolumes)=|StartLimitIntervalSec=0|ExecStart=\S+ run \\$| {2}--(?:name |label com\.docker\.compose\.))/
+
+/** A secret appears with its stored name, which changes with its value. */
+export function describeService(service: {
+  readonly file: string
+  readonly replicas: number | 'global'
+  readonly canary?: { readonly replicas: number }
+}): readonly string[] {
+  const { file, replicas, canary } = service
+  const lines = file.split('\n').filter((line) => !boilerplate.test(line))
+  return [
+    replicas === 'global' ? 'deploy.mode: global' : `deploy.replicas: ${replicas}`,
+    ...(canary ? [`canaries: ${canary.replicas}`] : []),
+    ...lines.flatMap((line) => describeLine(line.replaceAll('%%', '%'))),
+  ]
+}
+
+const unescape = (_all: string, quoted: string): string => quoted.replaceAll(/\\(["\\])/g, '$1')
+
+/** `unitFileOf` writes each flag into a line of its own, and then a line with the image and the command. */
+function describeLine(line: string): readonly string[] {
+  const [, key, value = 'true'] =
+    /^ {2}--(\S+)(?: (.*))? \\$/.exec(line) ?? /^(\w+)=(.*)$/.exec(line) ?? []
+  if (key !== undefined) {
+    const name = Object.hasOwn(composeKeys, key) ? composeKeys[key] : undefined
+    const text = value.replace(/^\S+docker network create /, '').replace(/^"(.*)"$/, unescape)
+    return [`${name ?? key.replace(/^health-/, 'healthcheck.').replaceAll('-', '_')}: ${text}`]
+  }
+  const [, image, command] = /^ {2}(\S+)(?: (.*))?$/.exec(line) ?? []
+  if (image === undefined) return [line]
+  return [`image: ${image}`, ...(command === undefined ? [] : [`command: ${command}`])]
+}

@@ -1,0 +1,206 @@
+/** Reads projects for clients: their list, the verdict on one of them, and the inputs of its next deployment. */
+import { isJangadaError } from '../../../base/errors.ts'
+import { nameInProject } from '../../../base/units/projects.ts'
+import { byInstance, serviceOf } from '../../../base/units/services.ts'
+import { projects } from '../../../core/records/keyspace.ts'
+import type { ProjectRecord } from '../../../core/records/schemas/project.ts'
+import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
+import { unplacedUnitOf, verdictOf } from '../../../core/rollout/verdict.ts'
+import { sleep } from '../../../ports/clock.ts'
+import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import { readRecord, timeSlicedReader } from '../../cluster-state/record-access.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { readOutcome } from '../../workloads/history.ts'
+import type { Permissions } from '../../workloads/permissions.ts'
+import { targetsOf } from '../../workloads/projects/deployment.ts'
+import {
+  findAutoscaled,
+  readProject,
+  readSpecs,
+  unknownProjectError,
+} from '../../workloads/projects/project-state.ts'
+import type { ApiContext } from '../context.ts'
+import type { UnitRow } from '../response-schemas.ts'
+import { machineRows, stalenessOf, unitRows } from '../rows.ts'
+import type { ServiceRow } from '../services/response-schemas.ts'
+import { historyRow, readServiceRows } from '../services/rows.ts'
+import { readMemberView } from '../status/status.ts'
+import { explainUnit } from '../units/units.ts'
+import type {
+  ProjectInputs,
+  ProjectRow,
+  ProjectsResponse,
+  ProjectStatus,
+} from './response-schemas.ts'
+
+/** A waiting request reads the status again after this time, or after `pauseFactor` times the duration of a read. */
+const pollMs = 250
+const pauseFactor = 10
+
+export async function listProjects(
+  context: ApiContext,
+  onlyName: string | undefined,
+): Promise<ProjectsResponse> {
+  const view = await readMemberView(context)
+  // The statuses are read first, so that the units and the history are at least as new as the verdict.
+  const services = Map.groupBy(
+    await readServiceRows(timeSlicedReader(context)),
+    ({ project }) => project,
+  )
+  const all = await listRecords(context.store, projects, 'local')
+  const records = await readClusterWithFiles(context)
+  const rowsByService = Map.groupBy(unitRows(records), ({ name }) => serviceOf(name))
+  const rows: ProjectRow[] = []
+  for (const { value } of all) {
+    if ((onlyName ?? value.name) === value.name)
+      rows.push(
+        await projectRow(context, value, services.get(value.name) ?? [], records, rowsByService),
+      )
+  }
+  return { revision: records.revision, stale: stalenessOf(view), projects: rows }
+}
+
+async function projectRow(
+  context: ApiContext,
+  { name, history }: ProjectRecord,
+  statuses: readonly ServiceRow[],
+  { units }: ClusterRecords,
+  rowsByService: ReadonlyMap<string, readonly UnitRow[]>,
+): Promise<ProjectRow> {
+  const outcome = await readOutcome(context, targetsOf(name, history.at(-1)?.services ?? []))
+  const services = statuses.map((row) => {
+    const service = nameInProject(name, row.name)
+    const {
+      ports = [],
+      builtImageName,
+      canary,
+    } = { ...history.at(-1)?.services.find((each) => each.name === service) }
+    return {
+      ...{ ...row, service, ports },
+      ...(builtImageName !== undefined && { builtImageName }),
+      ...(canary && { canaries: canary.replicas }),
+    }
+  })
+  const rows = services.flatMap(({ name: key, service }) =>
+    (rowsByService.get(key) ?? [])
+      .toSorted((a, b) => byInstance(a.name, b.name))
+      .map((row) => ({ ...row, service })),
+  )
+  return {
+    name,
+    number: history.at(-1)?.number ?? 0,
+    history: history.map((entry) => historyRow(entry, outcome)),
+    services,
+    networks: networksOf(rows.flatMap((row) => units.get(row.name) ?? [])),
+    units: rows,
+  }
+}
+
+function networksOf(units: readonly UnitRecord[]): ProjectRow['networks'] {
+  const uses = units
+    .map(unitFileOf)
+    .flatMap(({ networks = [], overlay }) => [
+      ...networks.map((name) => [name, false] as const),
+      ...(overlay?.networks ?? []).map(({ name }) => [name, true] as const),
+    ])
+  return [...new Map(uses)].map(([name, isSpread]) => ({ name, isSpread }))
+}
+
+export interface StatusQuery {
+  readonly service?: readonly string[]
+  readonly number?: number
+}
+
+/** Rejects with JGD_NOT_FOUND. */
+export async function readStatus(
+  context: ApiContext,
+  permissions: Permissions,
+  name: string,
+  { service: names, number }: StatusQuery,
+): Promise<ProjectStatus> {
+  const {
+    projects: [project],
+    ...listing
+  } = await listProjects(context, name)
+  if (project === undefined) throw unknownProjectError(name)
+  const { services, history, units } = project
+  const next =
+    number === undefined ? history.at(-1) : history.find((each) => each.number === number + 1)
+  const input = { services, isAwaited: (service: string) => names?.includes(service) ?? true }
+  const unplaced = unplacedUnitOf(input)
+  const { verdict, service } = verdictOf({
+    ...input,
+    hasStoppedUnit: (each) => units.some((row) => row.service === each && row.desired === 'loaded'),
+    fitsNowhere: unplaced !== undefined && (await fitsNowhere(context, permissions, unplaced)),
+    isRolledBack: next?.rollbackCause !== undefined,
+  })
+  const { waitsFor } = { ...services.find((each) => each.service === service) }
+  const reason = waitsFor ? `${waitsFor.unit}: ${waitsFor.reason}` : next?.rollbackCause
+  return {
+    ...{ verdict, ...(service !== undefined && { service }) },
+    ...{ ...(reason !== undefined && { reason }), ...listing, project },
+  }
+}
+
+async function fitsNowhere(
+  context: ApiContext,
+  permissions: Permissions,
+  unit: string,
+): Promise<boolean> {
+  try {
+    const { machines } = await explainUnit(context, permissions, unit)
+    return !machines.some(({ verdict, isTemporary }) => verdict === 'possible' || isTemporary)
+  } catch (error) {
+    if (isJangadaError(error, 'JGD_UNIT_UNKNOWN')) return false
+    throw error
+  }
+}
+
+/** Resolves as soon as the verdict is not `progressing`, after `waitMs`, or when `signal` aborts. */
+export async function waitForStatus(
+  context: ApiContext,
+  permissions: Permissions,
+  name: string,
+  { waitMs = 0, ...query }: StatusQuery & { readonly waitMs?: number },
+  signal: AbortSignal,
+): Promise<ProjectStatus> {
+  const { clock, store } = context
+  const untilMs = clock.monotonicMs() + waitMs
+  // The client may have deployed through another node. This node's copy must not give the verdict on an earlier revision.
+  if (waitMs > 0) await readRecord(store, projects, name)
+  for (;;) {
+    const startMs = clock.monotonicMs()
+    const status = await readStatus(context, permissions, name, query)
+    const nowMs = clock.monotonicMs()
+    if (status.verdict !== 'progressing' || nowMs >= untilMs) return status
+    const pauseMs = Math.max(pollMs, (nowMs - startMs) * pauseFactor)
+    await sleep(clock, Math.ceil(Math.min(pauseMs, untilMs - nowMs)), signal)
+    if (signal.aborted) return status
+  }
+}
+
+export async function readInputs(context: ApiContext, name: string): Promise<ProjectInputs> {
+  const { store } = context
+  const { number, deployed, history } = await readProject(store, name)
+  const services = await readSpecs(store, name, deployed)
+  const blobs: string[] = []
+  for (const digest of history.at(-1)?.blobs ?? []) {
+    // The client asks again for a blob that is not listed, and then gets the error.
+    if ((await context.blobs?.exists(digest).catch(() => false)) === true) blobs.push(digest)
+  }
+  const records = await readClusterWithFiles(context)
+  const others = [...records.units.values()].filter((unit) => {
+    const service = records.services.get(serviceOf(unit.name))
+    return service?.kind === 'counted' && service.project !== name && service.desired !== 'removed'
+  })
+  return {
+    ...{ number, services, autoscaled: await findAutoscaled(store, name, services), blobs },
+    volumes: records.volumes.map((volume) => volume.name),
+    otherNetworks: networksOf(others),
+    machines: machineRows(records).map(({ id, name: machineName, overlay }) => ({
+      ...{ id, name: machineName },
+      ...(overlay && { overlay }),
+    })),
+  }
+}
