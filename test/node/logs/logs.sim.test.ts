@@ -327,6 +327,8 @@ for (const role of ['leader', 'follower'] as const) {
     await startOn(cluster, victim, web)
     await startOn(cluster, others[0]!, db)
     await allow(cluster, others[1]!, web)
+    // The leader writes that the services are ready a moment after their start.
+    await cluster.runFor(2000)
     const revision = cluster.leader!.store.member.store.revision
     // Print just after a copy was sent to other machines. This is the worst case: the next copy is furthest away.
     const readsBefore = engineReads(victim)
