@@ -6,6 +6,7 @@ import { sameJson } from '../../../base/encoding/same-json.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { unitName } from '../../../base/ids.ts'
 import { reasonsByMachine } from '../../../base/text/reasons.ts'
+import { serviceOf } from '../../../base/units/services.ts'
 import { hasHealthyContainer } from '../../../base/units/serving.ts'
 import { isRemoval } from '../../../core/placement/decisions.ts'
 import { describeUnplace, Explainer } from '../../../core/placement/explain.ts'
@@ -109,18 +110,21 @@ export async function findUpdateProblems(
 async function planUpdate(
   { clock }: StoreContext,
   records: ClusterRecords,
-  { services, removed = new Set() }: Update,
+  { services, removed }: Update,
   visibleMachines: ClusterRecords['machines'],
 ): Promise<(unit: UnitRecord, machine: string) => Effect | undefined> {
-  const units = new Map([...records.units].filter(([name]) => !removed.has(name)))
-  for (const unit of [...services.values()].flat()) units.set(unit.name, unit)
-  // Plan as if the destroyed units had already freed their ports and memory.
-  const placements = records.placements.filter(({ value }) => !removed.has(value.unit))
+  const updated = new Map([...services.values()].flat().map((unit) => [unit.name, unit]))
+  const remains = (unit: string): boolean => {
+    const service = records.services.get(serviceOf(unit))
+    const isRemoved = service?.kind === 'counted' && service.desired === 'removed'
+    return updated.has(unit) || !(isRemoved || removed?.has(unit) === true)
+  }
+  // Plan as if the removed units had already freed their ports and memory.
+  const units = new Map([...records.units, ...updated].filter(([name]) => remains(name)))
+  const placements = records.placements.filter(({ value }) => remains(value.unit))
   const snapshot = await snapshotOf({ ...records, units, placements }, clock)
   const conditions = new Map(
-    [...services.values()]
-      .flat()
-      .map((unit) => [unit.name, unitFileOf(unit).rollout.startConditions]),
+    updated.values().map((unit) => [unit.name, unitFileOf(unit).rollout.startConditions]),
   )
   const slices = new TimeSlices(clock)
   const { decisions, unplaced, after } = await slices.runToEnd(
