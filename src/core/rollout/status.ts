@@ -118,7 +118,9 @@ function isSettled(replica: Replica, { service, watch }: StatusInput): boolean {
     )
   if (wasReady(service)) return isReadyFor(replica, 0, watch)
   const isSteady = isReadyFor(replica, Math.max(steadyMs, turn?.monitorMs ?? 0), watch)
-  return isSteady && !replica.isDisplaced
+  if (condition.kind !== 'ready' || replica.isDisplaced) return false
+  // A state is deleted with its placement. Give the old machine time to report that its container still stops.
+  return watch.hasLasted(`moved ${unit.name}`, steadyMs) && isSteady
 }
 
 interface JudgedWait {

@@ -167,10 +167,7 @@ t.test(
     const tooLarge = { ...on('ssd'), resources: { reservations: { memory: '512G' } } }
     t.match(await up(web('v2', tooLarge)), { code: 1, text: /no machine could run web / })
 
-    // As after any start-first update, the last old container may still be in its grace period.
-    const stopsMs = 1500
     t.has(await up(web('v2', on('hdd'))), { code: 0 })
-    await cluster.runFor(stopsMs)
     t.same(
       [healthyVersions(), countsByMachine()],
       [
@@ -179,7 +176,6 @@ t.test(
       ],
     )
     t.has(await compose('rollback'), { code: 0 })
-    await cluster.runFor(stopsMs)
     t.same([healthyVersions(), countsByMachine()[1]], [['v1', 'v1', 'v1'], 0])
     t.equal(fewestHealthy(), 3)
   },
