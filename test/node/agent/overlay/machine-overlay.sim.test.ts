@@ -13,7 +13,7 @@ function delaySubnets(cluster: SimulatedCluster): void {
   const store = core!.memberStore!
   const transact = store.transact.bind(store)
   store.transact = async (request, ...rest) => {
-    if (request.then.some(({ key }) => key.startsWith(overlaySubnets.prefix)))
+    if (request.then.some((each) => 'key' in each && each.key.startsWith(overlaySubnets.prefix)))
       await sleep(clock, 500)
     return transact(request, ...rest)
   }
