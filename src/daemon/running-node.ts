@@ -263,7 +263,7 @@ export class RunningNode {
     await core.start()
     this.#startAgent(core, engine, key.keyHash, disk, metricsRegistry)
     this.#maintainContainerFirewall(core)
-    const context = this.#apiContext(core, nodeCalls, audit, nodeMetrics)
+    const context = this.#apiContext(core, nodeCalls, audit, nodeMetrics, engine)
     const assets = await openAssets(disk)
     const images = this.#startImageCopies(core, assets)
     const service = this.#bootServiceOptions(core, nodeCalls, disk, metricsRegistry)
@@ -688,6 +688,7 @@ export class RunningNode {
     nodeCalls: NodeCalls,
     audit: AuditLog,
     nodeMetrics: NodeMetrics,
+    { containers }: EngineAccess,
   ): ApiContext {
     const { machineId, clusterId } = this.#identityFiles
     return {
@@ -696,6 +697,7 @@ export class RunningNode {
       machineName: this.#name,
       version: version(),
       ...(this.#program && { program: this.#program }),
+      resolveImage: (...args) => containers.resolveImage(...args),
       store: core.store,
       crypto: this.#crypto,
       clock: this.#clock,

@@ -253,6 +253,8 @@ function refusesInvalidRequests(t: Test, tester: EngineTester): void {
     await tester.run(tester.engine.remove(withoutProgram))
     const pull = tester.engine.pull('registry.invalid/image:1', pullOptions({ totalMs: 1_000 }))
     await t.rejects(tester.run(pull), { code: 'JGD_IMAGE_PULL' })
+    const resolving = tester.engine.resolveImage('registry.invalid/image:1', 1_000)
+    await t.rejects(tester.run(resolving), { code: 'JGD_IMAGE_PULL' })
   })
 }
 

@@ -520,6 +520,7 @@ export class SimulatedProcess {
     const { machine, clock, entropy, crypto } = this.#options
     const images = this.#systemImageCopies
     return createApi({
+      resolveImage: (...args) => this.#options.containers.resolveImage(...args),
       secretMatches: (request) => core.secretMatches(request),
       clusterId: files.clusterId,
       machineId: files.machineId,

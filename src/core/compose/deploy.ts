@@ -262,7 +262,7 @@ export function readPullPolicy(context: ServiceContext): void {
   const isBuilt = typeof context.plan.image !== 'string'
   if ((text === 'always' || text === 'never') && !isBuilt) addFlag(context, policy, 'pull', text)
   else if (!/^(?:always|never|missing|if_not_present|build)$/.test(text)) {
-    policy.warnIfSet('an image is pulled if missing, or at each start if the policy is "always"')
+    policy.warnIfSet('an image is pulled if missing, or at each "up" if the policy is "always"')
   }
   const platform = context.service.get('platform')
   if (!/^linux\/(?:amd64|x86_64)$/.test(platform.text() ?? 'linux/amd64')) {

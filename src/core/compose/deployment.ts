@@ -123,3 +123,11 @@ export function rethrowInFile(plan: ProjectPlan, error: unknown): never {
   if (place === undefined || reason === undefined || hint === undefined) throw error
   throw new JangadaError(code, problemText({ ...place, reason }), { hint, details })
 }
+
+/** The services that get the newest image of their tag. As in Docker Compose, `pull_policy: always` means at each `up`. */
+export const servicesToPull = ({ services }: ProjectPlan, pull: string | undefined): string[] =>
+  services.flatMap(({ name, flags }) =>
+    pull === 'always' || flags.some((flag) => flag.name === 'pull' && flag.value === 'always')
+      ? name
+      : [],
+  )

@@ -6,6 +6,7 @@
  * nowhere else.
  */
 import type { PulledImage } from './pulled-images.ts'
+import { isCopyTag } from '../../base/units/image-digests.ts'
 
 /**
  * An image is kept for this long after its last use, as in the kubelet, because a container may soon be
@@ -118,7 +119,8 @@ function removableImages({
       if (pulledImage === undefined || image.isInUse) return []
       if (neededIds.has(image.id) || refusedIds.has(image.id)) return []
       // The image has a name that the agent did not pull, so a user has tagged it and may still need it.
-      if (image.names.some((name) => !pulledImage.names.includes(name))) return []
+      if (image.names.some((name) => !pulledImage.names.includes(name) && !isCopyTag(name)))
+        return []
       return [{ image, unusedMs: nowMs - pulledImage.lastUsedMs }]
     })
     .toSorted((a, b) => b.unusedMs - a.unusedMs || (a.image.id < b.image.id ? -1 : 1))

@@ -53,6 +53,9 @@ export const givenNameLabel = 'jangada.name'
 /** On the container of a job instance, this label holds the job's name. */
 export const jobLabel = 'jangada.job'
 
+/** The digest of the container's image in its registry. Empty unless the unit's revision can record it. */
+export const registryDigestLabel = 'jangada.registry-digest'
+
 /** Undefined for a container that is not a job instance. */
 export const jobOf = ({
   labels,

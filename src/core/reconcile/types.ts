@@ -273,6 +273,7 @@ export interface UnitState {
   readonly containerId: string
   readonly image: string
   readonly imageDigest: string
+  readonly registryDigest?: string
   readonly restarts: number
   /** Why the unit is not running or not healthy. */
   readonly message: string

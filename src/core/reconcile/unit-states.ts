@@ -6,6 +6,8 @@ import { resultLostSubState } from '../../base/units/jobs.ts'
 import { chooseCurrentContainer, type OwnedContainer, isRunning, type UnitView } from './history.ts'
 import { describeFailedCheck, describeRunResult, isFailedRun, isFailedPull } from './restart.ts'
 import type { DesiredUnit, FinalState, UnitState, UnitHistory, UnitRules } from './types.ts'
+import { isRegistryDigest } from '../../base/units/image-digests.ts'
+import { registryDigestLabel } from './labels.ts'
 
 /**
  * After this many failed pulls the update is reported as blocked. A registry that fails once or twice must not cause a
@@ -15,12 +17,19 @@ const blockedAfterTries = 5
 
 const noContainer = { containerId: '', image: '', imageDigest: '' }
 
-const containerFields = (
+function containerFields(
   container: OwnedContainer | undefined,
-): Pick<UnitState, 'containerId' | 'image' | 'imageDigest'> =>
-  container === undefined
-    ? noContainer
-    : { containerId: container.id, image: container.image, imageDigest: container.imageDigest }
+): Pick<UnitState, 'containerId' | 'image' | 'imageDigest' | 'registryDigest'> {
+  if (container === undefined) return noContainer
+  const { id: containerId, image, imageDigest, labels } = container
+  const registryDigest = labels[registryDigestLabel] ?? ''
+  return {
+    containerId,
+    image,
+    imageDigest,
+    ...(isRegistryDigest(registryDigest) && { registryDigest }),
+  }
+}
 
 /** The fields of the container that keeps running while its unit is updated. */
 function oldContainerFields(

@@ -2,6 +2,7 @@
 import * as Type from 'typebox'
 import { authorKinds } from '../../base/author.ts'
 import { macPattern } from '../../base/ids.ts'
+import { registryDigestPattern } from '../../base/units/image-digests.ts'
 
 export const version = Type.Literal(1)
 /** The longest text that most fields of records may hold, in characters. */
@@ -11,6 +12,7 @@ export const timeMs = Type.Number({ minimum: 0 })
 export const count = Type.Integer({ minimum: 0 })
 export const hexId = Type.String({ pattern: '^[0-9a-f]{32}$' })
 export const digest = Type.String({ pattern: '^[0-9a-f]{64}$' })
+export const registryDigest = Type.String({ pattern: registryDigestPattern })
 export const keyHash = digest
 export const mac = Type.String({ pattern: macPattern })
 export const labels = Type.Record(Type.String({ maxLength: 256 }), Type.String({ maxLength: 1024 }))

@@ -3,6 +3,7 @@ import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { sha1 } from '../../base/encoding/sha1.ts'
 import type { CountedService, Service } from '../records/schemas/service.ts'
 import type { Pointer, StoredUnit, Version } from '../records/schemas/unit.ts'
+import { fileHashOf } from '../../base/units/image-digests.ts'
 
 type MaybeVersion = Omit<Version, 'revision'> & { readonly revision?: string }
 
@@ -42,9 +43,10 @@ export function pointerTo(
     ...(restart === 0 ? [] : [`restart ${restart}`]),
     ...versions.map(([name, at]) => `${name}:${at}`),
   ]
+  const isFileOnly = lines.length === 1 && fileHashOf(version.revision) === version.revision
   return {
     ...versionOf(version),
-    hash: lines.length === 1 ? version.revision : toHex(sha1(utf8(lines.join('\n')))),
+    hash: isFileOnly ? version.revision : toHex(sha1(utf8(lines.join('\n')))),
     ...(restart > 0 && { restart }),
     ...(versions.length > 0 && { secrets: Object.fromEntries(versions) }),
   }

@@ -237,8 +237,10 @@ export function checkAtSubmit(unit: Omit<PlannedUnit, 'steps'>): SubmitCheck {
   const withDigitId = usesMachine ? checkFor(unit, specifiersOf(0)) : withLetterId
   if (!withDigitId.result.ok) return withDigitId
   if (!withLetterId.result.ok) return withLetterId
+  const { image } = withLetterId.result.run
   const run = {
     ...withLetterId.result.run,
+    image: image === withDigitId.result.run.image ? image : undefined,
     needs: needsOnEveryMachine(withLetterId.result.run.needs, withDigitId.result.run.needs),
     hasUnknownSecret:
       withLetterId.result.run.hasUnknownSecret || differInSecrets(withLetterId, withDigitId),

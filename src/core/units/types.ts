@@ -13,6 +13,7 @@ import type {
 } from '../../base/units/placement-rules.ts'
 import type { Needs } from '../../base/units/resources.ts'
 import type { SecretUse } from './secret-uses.ts'
+import type { PinnedImage } from '../../base/units/image-digests.ts'
 
 /** One `name=value` line. Continued lines are joined, with a space for each backslash and newline. */
 export interface UnitOption {
@@ -194,7 +195,7 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly runsAs: 'container'
   readonly description: string
   /**
-   * The image as written in the file, with variables not expanded. It is only for display. The engine gets
+   * The image as written in the file, with variables not expanded. The engine gets
    * `ContainerSpec.Image`.
    */
   readonly image: string
@@ -267,6 +268,8 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly secrets: readonly string[]
   /** The digests of the blobs that the unit uses as mounts or as its image. A blob is an archive in the cluster. */
   readonly blobs: readonly string[]
+  /** The image that the unit's revision has recorded. The agent sets this field. */
+  readonly pinnedImage?: PinnedImage
   /** Set if the unit is an instance of a job. */
   readonly job?: JobInstance
   /**

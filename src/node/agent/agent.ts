@@ -533,8 +533,7 @@ export class Agent {
       bootId,
       containers,
       pull: this.#imageGc.pull,
-      copyImage: (image, options) =>
-        this.#imageGc.fetchAndRemember(image, () => copyImage(image, options)),
+      copyImage: this.#imageGc.remembering(copyImage),
       attachments: this.#attachments,
       clock,
       host,

@@ -23,7 +23,8 @@ import { type RangeCopy, follow } from '../cluster-state/follow.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
 import type { StoreAccess } from '../replica/store-access.ts'
 import { requiredNetworks } from './resources/networks.ts'
-import { readUnit } from '../cluster-state/units.ts'
+import { readPinnedImage, readUnit } from '../cluster-state/units.ts'
+import { pinnableImageOf } from '../../core/units/pinnable-image.ts'
 
 /** Time between two reads of a unit that is missing in the store or differs from its placement. */
 const readAgainAfterMs = 200
@@ -253,8 +254,11 @@ export class PlacedUnits implements RangeCopy {
         const rules = hostDependencyRules(parsed.spec)
         return { hash, fileState: { kind: 'ready', rules }, spec: parsed.spec, unitRevision }
       }
+      const isPinnable = pinnableImageOf(parsed.spec) !== undefined
+      const pinnedImage = isPinnable ? await readPinnedImage(store, record) : undefined
       const spec: ContainerUnitSpec = {
         ...parsed.spec,
+        ...(pinnedImage?.name === parsed.spec.image && { pinnedImage }),
         ...(record.mayRunOnHost && { mayRunOnHost: true }),
         ...(record.isUnprivileged && { isUnprivileged: true }),
       }

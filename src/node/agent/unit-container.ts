@@ -6,7 +6,12 @@ import { blobOfImage } from '../../base/units/blobs.ts'
 import type { ContainerSpec } from '../../base/units/container-spec.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { ClusterId, MachineId } from '../../base/ids.ts'
-import { givenNameLabel, jobLabel, writeLabels } from '../../core/reconcile/labels.ts'
+import {
+  givenNameLabel,
+  jobLabel,
+  registryDigestLabel,
+  writeLabels,
+} from '../../core/reconcile/labels.ts'
 import type { Action } from '../../core/reconcile/types.ts'
 import { containerFor } from '../../core/units/container.ts'
 import { containerInMode } from '../../core/units/docker/setters.ts'
@@ -167,8 +172,9 @@ function withAgentValues(
     Labels: {
       ...container.Labels,
       ...labels,
-      // Set this label even if it is empty, to override a label of the same name in the image.
+      // Set these labels even if they are empty, to override labels of the same names in the image.
       [jobLabel]: spec.job?.job ?? '',
+      [registryDigestLabel]: '',
       // Scripts that run as root trust this label, so always overwrite any value from the unit file or the image.
       [givenNameLabel]: (spec.mayRunOnHost && spec.containerName) ?? '',
     },

@@ -38,6 +38,7 @@ import type { SecretComparison } from '../secrets/secrets.ts'
 import type { LeaderAutoscalers } from '../leader/autoscalers/leader-calls.ts'
 import type { Renderer } from './dashboard/views.ts'
 import type { Forwarder } from './route.ts'
+import type { Containers } from '../../ports/engine/containers.ts'
 
 export interface ComposeFileResult extends StandalonePlan {
   /** The blob of each config whose content is in the file. */
@@ -137,6 +138,8 @@ export interface ApiContext {
   readonly blobs?: Pick<Blobs, 'exists' | 'findOnlyOn' | 'receive' | 'replicate' | 'read'>
   /** Plans a Compose file off the event loop. Rejects with JGD_TOO_LARGE or JGD_OVERLOADED. Absent only in tests. */
   readonly readComposeFile?: (file: StandaloneFile) => Promise<ComposeFileResult>
+  /** Asks a registry through this machine's engine. */
+  readonly resolveImage: Containers['resolveImage']
   readonly builds?: Pick<Builds, 'run'>
   /** The binary of this machine; absent when the node runs from a checkout. */
   readonly program?: ProgramManager

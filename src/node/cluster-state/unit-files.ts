@@ -23,6 +23,7 @@ import { listUnits, readFile } from './units.ts'
 import { type RolloutRules } from '../../core/rollout/types.ts'
 import { toHex, utf8 } from '../../base/encoding/bytes.ts'
 import { sha1 } from '../../base/encoding/sha1.ts'
+import { pinnableImageOf } from '../../core/units/pinnable-image.ts'
 
 /** The facts in a unit's file that placement and the API need. */
 export interface UnitFile {
@@ -208,6 +209,12 @@ export function movesInTurn(unit: UnitRecord): boolean {
     unit.desired === 'launched' &&
     unit.ended === undefined
   )
+}
+
+/** See `pinnableImageOf`. The file is parsed under the name of its service, so the image does not depend on an instance. */
+export function pinnableImageIn(service: string, file: string): string | undefined {
+  const parsed = parseUnit(service, file)
+  return parsed.ok ? pinnableImageOf(parsed.spec) : undefined
 }
 
 export function forgetUnitFile(name: string): void {

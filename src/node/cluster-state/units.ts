@@ -11,6 +11,7 @@ import type { KeyValue } from '../../core/store/types.ts'
 import type { Consistency } from '../replica/store-access.ts'
 import { type KeyRange, listRecords, type RangeCopy } from './follow.ts'
 import { readLocalRecord, type RecordReader } from './record-access.ts'
+import type { PinnedImage } from '../../base/units/image-digests.ts'
 
 export type UnitKind = RecordKind<UnitRecord, [name: string]>
 
@@ -71,6 +72,15 @@ export const readFile = async (
   revision === undefined
     ? undefined
     : (await readLocalRecord(store, revisions, serviceOf(unit), revision))?.value.file
+
+/** The image that a revision of the service of `name` has recorded. */
+export const readPinnedImage = async (
+  store: RecordReader,
+  { name, revision }: Pick<StoredUnit, 'name' | 'revision'>,
+): Promise<PinnedImage | undefined> =>
+  revision === undefined
+    ? undefined
+    : (await readLocalRecord(store, revisions, serviceOf(name), revision))?.value.image
 
 /** The keys of a service's units. For a template, the range also has units of other types, such as timers. */
 export function rangeOfService(service: string): KeyRange {

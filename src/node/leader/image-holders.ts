@@ -4,6 +4,7 @@
  */
 import { normalizeImageName } from '../../core/image-gc/image-names.ts'
 import type { UnitReport } from '../replica/heartbeat-messages.ts'
+import { digestName } from '../../base/units/image-digests.ts'
 
 /**
  * How long an image stays listed after its last report. An image outlasts its container, for example while a unit
@@ -19,10 +20,11 @@ export interface ImageSource {
   readonly machine: string
   /** The id of the image on that machine. */
   readonly id: string
+  /** Its digest in the registry, if the machine has reported one. */
+  readonly digest?: string
 }
 
-interface HeldImage {
-  readonly id: string
+interface HeldImage extends Omit<ImageSource, 'machine'> {
   /** When a container began to run with this image, on the machine's wall clock. */
   readonly sinceMs: number
   /** On the leader's monotonic clock. */
@@ -36,20 +38,23 @@ export class ImageHolders {
   receive(machine: string, reports: readonly UnitReport[], nowMs: number): void {
     for (const report of reports) {
       if (report.kind !== 'state') continue
-      const { image, imageDigest: id, active } = report.state
+      const { image, imageDigest: id, registryDigest: digest, active } = report.state
       // The image of an inactive container gets the time 0, so that it never replaces the image of an active one.
       const sinceMs = active === 'active' ? report.state.sinceMs : 0
       if (id === '' || image.length + id.length > textLengthMax) continue
       const images = this.#machines.get(machine) ?? new Map<string, HeldImage>()
       this.#machines.set(machine, images)
-      const name = normalizeImageName(image)
-      const known = images.get(name)
-      // Keep the image of the newer container. An old container may still run after a pull has moved the tag to a new
-      // image.
-      const newest = known !== undefined && known.sinceMs > sinceMs ? known : { id, sinceMs }
-      images.delete(name)
-      images.set(name, { ...newest, reportedMs: nowMs })
-      if (images.size > imagesPerMachineMax) images.delete(images.keys().next().value ?? '')
+      const names = digest === undefined ? [image] : [image, digestName({ name: image, digest })]
+      const held = { id, sinceMs, ...(digest !== undefined && { digest }) }
+      for (const name of names.map(normalizeImageName)) {
+        const known = images.get(name)
+        // Keep the image of the newer container. An old container may still run after a pull has moved the tag to a new
+        // image.
+        const newest = known !== undefined && known.sinceMs > sinceMs ? known : held
+        images.delete(name)
+        images.set(name, { ...newest, reportedMs: nowMs })
+        if (images.size > imagesPerMachineMax) images.delete(images.keys().next().value ?? '')
+      }
     }
   }
 
@@ -69,6 +74,8 @@ export class ImageHolders {
         holders.push({ ...image, machine })
     }
     const [newest] = holders.toSorted((a, b) => b.sinceMs - a.sinceMs)
-    return holders.flatMap(({ id, machine }) => (id === newest?.id ? { machine, id } : []))
+    return holders.flatMap(({ id, machine, digest }) =>
+      id === newest?.id ? { machine, id, ...(digest !== undefined && { digest }) } : [],
+    )
   }
 }

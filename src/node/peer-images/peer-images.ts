@@ -27,6 +27,9 @@ import { checker } from '../replica/wire-schemas.ts'
 import type { CallMethods } from '../wire/calls.ts'
 import type { Forwarder } from '../wire/forwarder.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
+import { copyTag, digestInName, digestName } from '../../base/units/image-digests.ts'
+import { registryDigest } from '../../core/records/fields.ts'
+import { readPinnedImage } from '../cluster-state/units.ts'
 
 /** The number of machines that are asked for an image in one round. */
 const sourcesMax = 3
@@ -56,7 +59,14 @@ const checkRead = checker(
   Type.Object({ name: imageName, id: Type.String(), architecture: Type.String() }),
 )
 const checkSources = checker(
-  Type.Array(Type.Object({ machine: Type.String(), id: Type.String() }), { maxItems: sourcesMax }),
+  Type.Array(
+    Type.Object({
+      machine: Type.String(),
+      id: Type.String(),
+      digest: Type.Optional(registryDigest),
+    }),
+    { maxItems: sourcesMax },
+  ),
 )
 
 /** The parts of `ClusterCore` that the copies need. */
@@ -101,23 +111,28 @@ export class PeerImages {
   async copy(reference: string, options: CopyOptions): Promise<boolean> {
     const { images, clock, log } = this.#options
     const name = normalizeImageName(reference)
-    // Do not copy an image that is referenced by digest: `docker load` drops the registry digest, so the engine would
-    // not find the copy. Images built by the cluster are not copied either, because they come from the members' blob
+    // Do not copy an image that a file names by its digest: only a pull proves that digest, because `docker load` drops
+    // it. Images built by the cluster are not copied either, because they come from the members' blob
     // storage.
     if (/@|^sha256:/.test(name) || blobOfImage(reference) !== undefined) return false
+    const pin = options.digest === undefined ? undefined : { name, digest: options.digest }
+    const wanted = pin === undefined ? name : digestName(pin)
     return this.#copies.run(name, async () => {
       if (options.signal.aborted) return false
       try {
-        if ((await images.imageId(name)) !== undefined) return true
-        return !this.#recentFailures.has(name) && (await this.#copyFromAny(name, options))
+        if ((await this.#idOf(wanted)) !== undefined) return true
+        if (this.#recentFailures.has(wanted)) return false
+        // A copy gets the tag only if the tag is free here, and the source has the image under it.
+        const hasTag = pin !== undefined && (await images.imageId(name)) !== undefined
+        return await this.#copyFromAny(wanted, new Set(hasTag ? [wanted] : [name, wanted]), options)
       } catch (error) {
         if (options.signal.aborted) return false
         log.info('cannot copy an image from another machine; pulling it instead', {
-          image: name,
+          image: wanted,
           cause: describeError(error),
         })
-        this.#recentFailures.add(name)
-        clock.after(pauseAfterFailureMs, () => this.#recentFailures.delete(name))
+        this.#recentFailures.add(wanted)
+        clock.after(pauseAfterFailureMs, () => this.#recentFailures.delete(wanted))
         return false
       }
     })
@@ -134,21 +149,42 @@ export class PeerImages {
     }
   }
 
-  /** Resolves with false if no machine has the image. Rejects with the error of the last source. */
-  async #copyFromAny(name: string, options: CopyOptions): Promise<boolean> {
+  /** The id of the image with this tag or `digestName` on this machine. */
+  async #idOf(name: string): Promise<string | undefined> {
+    const { images } = this.#options
+    const [id, digest] = [await images.imageId(name), digestInName(name)]
+    return id ?? (digest === undefined ? undefined : images.imageId(copyTag({ name, digest })))
+  }
+
+  /**
+   * Asks each machine that has the image `wanted` for each of `names`. Resolves with false if no machine has the image.
+   * Rejects with the error of the last source.
+   */
+  async #copyFromAny(
+    wanted: string,
+    names: ReadonlySet<string>,
+    options: CopyOptions,
+  ): Promise<boolean> {
     const { clock, log } = this.#options
     const { signal, onProgress } = options
     const deadlineMs = clock.monotonicMs() + busyMsMax
     for (;;) {
       const errors: unknown[] = []
-      for (const source of await this.#askLeader(name)) {
+      const failed = new Set<ImageSource>()
+      const sources = await this.#askLeader(wanted)
+      for (const { source, name } of [...names].flatMap((name) =>
+        sources.map((source) => ({ source, name })),
+      )) {
         signal.throwIfAborted()
+        if (failed.has(source)) continue
         try {
           await this.#copyFrom(source, name, options)
           log.info('copied an image from another machine', { image: name, machine: source.machine })
           return true
         } catch (error) {
           errors.push(error)
+          // A source that has failed in another way would fail for the next name too.
+          if (!isJangadaError(error, 'JGD_NOT_FOUND')) failed.add(source)
         }
       }
       if (errors.length === 0) return false
@@ -164,7 +200,11 @@ export class PeerImages {
     return checkSources(await forwarder.callLeader('image.locate', { name }, locateTimeoutMs))
   }
 
-  async #copyFrom({ machine, id }: ImageSource, name: string, options: CopyOptions): Promise<void> {
+  async #copyFrom(
+    { machine, id, digest }: ImageSource,
+    name: string,
+    options: CopyOptions,
+  ): Promise<void> {
     const { core, archives, architecture, clock } = this.#options
     const sourceName = core().machine(machine)?.name ?? machine
     const timeout = new AbortController()
@@ -189,7 +229,8 @@ export class PeerImages {
       signal.throwIfAborted()
     }
     try {
-      await archives.load(archive(), name, signal)
+      const alias = digest === undefined ? name : copyTag({ name, digest })
+      await archives.load(archive(), name.includes('@') ? alias : name, signal, alias)
     } finally {
       for (const timer of [total, silence]) timer.cancel()
       calls.close()
@@ -237,6 +278,8 @@ export class PeerImages {
     if (machine !== undefined && !this.#isRestricted(machine)) return
     for await (const unit of startableUnits(core.store, machineId)) {
       if (normalizeImageName(unitFileOf(unit).image) === name) return
+      const pin = name.includes('@') ? await readPinnedImage(core.store, unit) : undefined
+      if (pin !== undefined && normalizeImageName(digestName(pin)) === name) return
     }
     throw new JangadaError('JGD_FORBIDDEN', `no unit on this machine names the image ${name}`)
   }
@@ -262,7 +305,10 @@ export class PeerImages {
     readonly id: string
   }): AsyncGenerator<Uint8Array> {
     const { images, archives, clock } = this.#options
-    const image = (await images.images()).find(({ names }) => names.includes(name))
+    const pinnedId = name.includes('@') ? await this.#idOf(name) : undefined
+    const image = (await images.images()).find(
+      (each) => each.id === pinnedId || each.names.includes(name),
+    )
     if (image?.id !== id)
       throw new JangadaError(
         'JGD_NOT_FOUND',

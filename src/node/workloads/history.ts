@@ -6,6 +6,7 @@ import {
   historyLength,
   type NamedService,
   type Outcome,
+  type RevisionRecord,
 } from '../../core/records/schemas/service.ts'
 import type { UnitRecord, Version } from '../../core/records/schemas/unit.ts'
 import { mostCommon, outcomeOf, withEntry } from '../../core/rollout/history.ts'
@@ -25,8 +26,6 @@ export type NamedEntry = NamedService['history'][number]
 export interface Restoration {
   readonly number: number
   readonly failure?: HistoryEntry['failure']
-  /** For a template: what becomes of its instances. */
-  readonly instances?: NamedService['rollback']
 }
 
 /** The fields of the entry that follows `history`, for a project or any other service. */
@@ -63,6 +62,8 @@ interface NewEntry {
   readonly version: Version
   readonly rules: RolloutRules
   readonly restores: Restoration | undefined
+  /** For a template: what becomes of its instances. */
+  readonly instances: NamedService['rollback']
 }
 
 /** The write that adds an entry to the history of the service `name`. */
@@ -71,9 +72,9 @@ export async function putEntry(
   permissions: Permissions,
   name: string,
   found: Stored<NamedService> | undefined,
-  { version, rules, restores }: NewEntry,
+  { version, rules, restores, instances = found?.value.rollback }: NewEntry,
 ): Promise<Operation> {
-  const { history: before = [], rollback } = { ...found?.value }
+  const { history: before = [] } = { ...found?.value }
   const base = rules.update?.rollsBack && (await findBase(context, name, before))
   const entry = {
     ...nextEntry(context, permissions, before, restores),
@@ -82,7 +83,6 @@ export async function putEntry(
   }
   const outcome = await readOutcome(context, [[name, before.at(-1)?.version.revision ?? '']])
   const history = withEntry(before, entry, outcome, historyLength)
-  const instances = restores?.instances ?? rollback
   return services.put(
     { v: 1, kind: 'named', name, history, ...(instances && { rollback: instances }) },
     name,
@@ -102,19 +102,19 @@ async function findBase(
   return mostCommon(numbers.toSorted((a, b) => a - b))
 }
 
-/** The entries that the caller may see, with their files. A caller who is limited to some machines sees no file for others. */
+/** The entries that the caller may see, with their revisions. A caller who is limited to some machines sees no file for others. */
 export async function readVisibleEntries(
   { store }: StoreContext,
   permissions: Permissions,
   unit: UnitRecord,
   { history }: NamedService,
-): Promise<readonly (NamedEntry & { readonly file: string })[]> {
+): Promise<readonly (NamedEntry & { readonly stored: RevisionRecord })[]> {
   const visible = []
   for (const entry of history) {
     const { revision } = entry.version
-    const file = (await readLocalRecord(store, revisions, unit.name, revision))?.value.file
-    if (file !== undefined && hasAccess(permissions, unit.name, { ...unit, revision, file }))
-      visible.push({ ...entry, file })
+    const stored = (await readLocalRecord(store, revisions, unit.name, revision))?.value
+    if (stored && hasAccess(permissions, unit.name, { ...unit, revision, file: stored.file }))
+      visible.push({ ...entry, stored })
   }
   return visible
 }

@@ -13,11 +13,14 @@ export interface UnitChangeResponse {
   readonly isGlobal: boolean
 }
 
-export interface RollbackResponse {
+export interface SwitchResponse {
   readonly number: number
-  readonly restored: number
   readonly units: readonly UnitChangeResponse[]
   readonly otherInstances: number
+}
+
+export interface RollbackResponse extends SwitchResponse {
+  readonly restored: number
 }
 
 /** A service of a project, with its files in place of revisions. */

@@ -26,7 +26,7 @@ export function dockerArchives(connection: DockerConnection): ImageArchives {
       const request = { method: 'GET', path: `/images/${id}/get`, abortSignal: signal }
       yield* await connection.call((docker) => openStream(docker, request))
     },
-    load: async (archive, name, signal) => {
+    load: async (archive, name, signal, alias = name) => {
       let id: string | undefined
       const request = { path: '/images/load?', options: { quiet: true }, signal }
       for await (const { stream = '', error } of upload(
@@ -41,9 +41,11 @@ export function dockerArchives(connection: DockerConnection): ImageArchives {
       const loaded = id
       if (loaded === undefined)
         throw new JangadaError('JGD_IMAGE_PULL', `the archive of ${name} has no image`)
-      const colon = name.lastIndexOf(':')
-      const parts = { repo: name.slice(0, colon), tag: name.slice(colon + 1) }
-      await connection.change((docker) => docker.getImage(loaded).tag(parts))
+      for (const each of new Set([alias, name])) {
+        const colon = each.lastIndexOf(':')
+        const parts = { repo: each.slice(0, colon), tag: each.slice(colon + 1) }
+        await connection.change((docker) => docker.getImage(loaded).tag(parts))
+      }
     },
   }
 }

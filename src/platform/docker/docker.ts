@@ -435,6 +435,10 @@ class DockerEngine implements Containers {
     return this.#images.imageNames(reference)
   }
 
+  resolveImage(reference: string, limitMs: number): Promise<string> {
+    return this.#images.resolve(reference, limitMs)
+  }
+
   pull(reference: string, options: PullOptions): Promise<void> {
     return this.#images.pull(reference, options)
   }

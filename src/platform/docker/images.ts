@@ -11,6 +11,7 @@ import { engineError, isNotFoundError } from './errors.ts'
 import { jsonLines } from './streams.ts'
 import { readDiskSpace } from '../host/limits.ts'
 import { PullTimeouts, type PullReport } from './pull-timeouts.ts'
+import { isRegistryDigest } from '../../base/units/image-digests.ts'
 
 /** Removing an image deletes thousands of files, possibly on a slow disk that other containers use too. */
 const removeTimeoutMs = 600_000
@@ -64,15 +65,27 @@ export class DockerImages {
     } catch (error) {
       const { reason } = timeouts
       if (isJangadaError(error, 'JGD_ENGINE_DOWN') && reason === undefined) throw error
-      const message = reason ?? reasonOf(error)
-      const login = mayNeedLogin(message)
-        ? `; if the registry needs a login: jangada registry login ${registryOfImage(reference)}`
-        : ''
-      throw new JangadaError('JGD_IMAGE_PULL', `cannot pull ${reference}: ${message}${login}`, {
-        hint: 'check the name, and whether this machine can reach the registry',
-      })
+      throw pullError(reference, reason ?? reasonOf(error))
     } finally {
       timeouts.end()
+    }
+  }
+
+  async resolve(reference: string, limitMs: number): Promise<string> {
+    try {
+      const { Descriptor } = await this.#connection.change(async (docker, abortSignal) => {
+        const authconfig = await this.#authFor(reference, abortSignal)
+        return inspectInRegistry(docker, reference, {
+          abortSignal,
+          ...(authconfig && { authconfig }),
+        })
+      }, limitMs)
+      if (isRegistryDigest(Descriptor.digest)) return Descriptor.digest
+      throw new Error('its digest is not a SHA-256')
+    } catch (error) {
+      // The engine is silent for as long as it waits for the registry.
+      const isLate = /no response within/.test(reasonOf(error))
+      throw pullError(reference, isLate ? `no answer within ${limitMs / 1000} s` : reasonOf(error))
     }
   }
 
@@ -191,6 +204,33 @@ export class DockerImages {
     )
     return new Set(containers.map(({ ImageID }) => ImageID))
   }
+}
+
+/** Sends a raw request, because dockerode's own method cannot be aborted. */
+const inspectInRegistry = (
+  docker: Docker,
+  reference: string,
+  options: { readonly abortSignal: AbortSignal; readonly authconfig?: object },
+): Promise<{ readonly Descriptor: { readonly digest: string } }> =>
+  new Promise((resolve, reject) => {
+    const request = {
+      method: 'GET',
+      path: `/distribution/${reference}/json`,
+      statusCodes: { 200: true },
+    }
+    docker.modem.dial({ ...request, ...options }, (error, response) => {
+      if (error) reject(error)
+      else resolve(response as { Descriptor: { digest: string } })
+    })
+  })
+
+function pullError(reference: string, message: string): JangadaError {
+  const login = mayNeedLogin(message)
+    ? `; if the registry needs a login: jangada registry login ${registryOfImage(reference)}`
+    : ''
+  return new JangadaError('JGD_IMAGE_PULL', `cannot pull ${reference}: ${message}${login}`, {
+    hint: 'check the name, and whether this machine can reach the registry',
+  })
 }
 
 const reasonOf = (error: unknown): string =>

@@ -85,6 +85,11 @@ export interface Containers extends Images {
    * an image by its id, or by the start of its id. Undefined when the image is absent.
    */
   imageNames(reference: string): Promise<readonly string[] | undefined>
+  /**
+   * Asks the registry for the digest that `reference` has now, with the credentials of a pull. Downloads no image. Rejects
+   * with `JGD_IMAGE_PULL`.
+   */
+  resolveImage(reference: string, limitMs: number): Promise<string>
   /** Inspects a volume of any driver. Resolves even if the volume does not exist. */
   volume(name: string): Promise<VolumeFacts>
   /** The resource usage of these containers. Containers that are not running are left out. Does not need the engine. */

@@ -26,11 +26,11 @@ export interface Images {
 
 /**
  * Copies a missing image from another machine. Resolves with true if this machine has the image afterwards. Never
- * rejects.
+ * rejects. With `digest`, it copies only the image with that digest, and tags it with its `copyTag`.
  */
 export type CopyImage = (
   reference: string,
-  options: Omit<PullOptions, 'limits'>,
+  options: Omit<PullOptions, 'limits'> & { readonly digest?: string },
 ) => Promise<boolean>
 
 export interface PullOptions {

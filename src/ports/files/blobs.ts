@@ -36,8 +36,13 @@ export interface ImageArchives {
   ): AsyncGenerator<string, string>
   /** The archive of `docker save`. */
   save(id: string, signal: AbortSignal): AsyncIterable<Uint8Array>
-  /** Loads an archive that `save` has produced, and tags the image as `name`. */
-  load(archive: AsyncIterable<Uint8Array>, name: string, signal: AbortSignal): Promise<void>
+  /** Loads an archive that `save` has produced, and tags the image as `name` and as `alias`. */
+  load(
+    archive: AsyncIterable<Uint8Array>,
+    name: string,
+    signal: AbortSignal,
+    alias?: string,
+  ): Promise<void>
 }
 
 export interface BuildOptions {

@@ -44,6 +44,7 @@ import { snapshot } from './snapshots/snapshot.ts'
 import { destroy } from './unit-changes/destroy.ts'
 import { load } from './unit-changes/load.ts'
 import { restart } from './unit-changes/restart.ts'
+import { pull } from './unit-changes/pull.ts'
 import { rollback } from './unit-changes/rollback.ts'
 import { start } from './unit-changes/start.ts'
 import { stop } from './unit-changes/stop.ts'
@@ -64,7 +65,7 @@ import { why } from './units/why.ts'
 import { upgrade } from './upgrade/upgrade.ts'
 
 export const commands: readonly CommandModule[] = [
-  ...[start, stop, restart, submit, load, unload, destroy, rollback, verify, plan, exec],
+  ...[start, stop, restart, submit, load, unload, destroy, pull, rollback, verify, plan, exec],
   ...[compose, autoscale, job, run],
   ...[ps, units, unitFiles, cat, status, logs, top, why, history, volumes],
   ...[machines, metadata, drain, undrain, leave, rebalance, connect, acceptHardware],

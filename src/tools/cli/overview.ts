@@ -4,7 +4,7 @@ export const overview = `Usage: jangada COMMAND [OPTIONS]
 Run units
   start, stop, restart      Start and stop units
   submit, load, unload      Store unit files, and assign units to machines
-  destroy, rollback         Stop and delete units, or restore an earlier file
+  destroy, pull, rollback   Delete units, take a newer image, or undo an update
   verify, plan              Check unit files, and preview what a start changes
   exec                      Run a command in the container of a unit
   compose, autoscale        Run Compose files, and scale with the load

@@ -104,6 +104,21 @@ await t.test('units', async (t) => {
   await api.call('getUnit', { path: ['absent.service'], status: 404 })
 })
 
+await t.test('the newest image of a tag', async (t) => {
+  const registry = path.join(import.meta.dirname, '../../support/registry.ts')
+  await rack.startService('n1', 'registry', [process.execPath, registry, '5000'])
+  await waitFor(rack, 'the registry listens', async () => {
+    return (await rack.exec('n1', ['grep', ' 0100007F:1388 ', '/proc/net/tcp'])).code === 0
+  })
+  const app = { path: ['app.service'] }
+  const file = unitFile('', { flags: '', image: '127.0.0.1:5000/whole/app' })
+  await api.call('submitUnit', { ...app, body: { file }, status: 201 })
+  const { registryDigest } = await api.call('pullUnitImage', app)
+  t.same((await api.call('pullUnitImage', app)).units, [])
+  t.match((await api.call('listUnitRevisions', app)).revisions.at(-1), { registryDigest })
+  await api.call('destroyUnit', app)
+})
+
 await t.test('volumes', async (t) => {
   const db = { path: ['store.service'] }
   const file = unitFile('', { flags: '--pull never --volume data:/data' })

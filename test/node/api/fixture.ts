@@ -142,6 +142,7 @@ export async function makeNode(
     },
     renew: async (peer) => ({ certificatePem: `for ${peer.machineId}` }),
     issueUserCertificate: (request) => issueForUser(store, init, request),
+    resolveImage: async () => `sha256:${'1'.repeat(64)}`,
     secretMatches: (request) => compareSecretAsVoter(store, init, request),
     transferLeader: async () => undefined,
     quorum: async () => {

@@ -107,6 +107,36 @@ t.test('a restricted worker cannot read an image that none of its units uses', a
   t.equal(await cluster.time.runUntilSettled(outcome, timeoutMs), 'JGD_FORBIDDEN')
 })
 
+t.test('a restricted worker copies the image that its unit has pinned, and no other', async (t) => {
+  const { cluster, voters, workers } = await start()
+  const { imageStore } = workers[0].engine
+  await setMetadata(cluster, voters[0], { app: 'yes' })
+  await startUnit(
+    cluster,
+    'app.service',
+    unitFile('Global=true\nMachineMetadata=app=yes', { image }),
+  )
+  await cluster.runFor(10_000)
+  const [id, pinned] = [voters[0].engine.imageStore.find(image), imageStore.resolve(image)]
+  const newer = imageStore.publish(image)
+  imageStore.pull(image)
+  const tagged = imageStore.find(image)
+  await setMetadata(cluster, workers[0], { app: 'yes' })
+  await cluster.runUntil(() => workers[0].engine.running.length === 1, timeoutMs)
+  t.equal(workers[0].engine.running[0]?.imageDigest, id)
+  t.equal(imageStore.find(image), tagged, 'the tag stays')
+  const locate = (digest?: string) => {
+    const { forwarder } = workers[0].process!.core!
+    const call = forwarder.callLeader('image.locate', { name: `team/app@${digest}` }, 2000)
+    return cluster.time.runUntilSettled(
+      call.catch((error: JangadaError) => error.code),
+      timeoutMs,
+    )
+  }
+  t.match(await locate(pinned), [{ machine: voters[0].id }])
+  t.equal(await locate(newer), 'JGD_FORBIDDEN')
+})
+
 t.test('the image is pulled from the registry if the source machine', async (t) => {
   await t.test('loses power during the copy', async (t) => {
     const { cluster, voters, workers, submit, waitFor, runOn } = await start()

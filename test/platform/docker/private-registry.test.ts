@@ -8,6 +8,7 @@ import { engineSocket } from '../../../rack/host/engine.ts'
 import { rackDown, rackUp } from '../../../rack/lifecycle/lifecycle.ts'
 import { until } from '../../../rack/until.ts'
 import { rackDependencies } from '../../rack/dependencies.ts'
+import { digestName } from '../../../src/base/units/image-digests.ts'
 
 t.setTimeout(120_000)
 const deps = rackDependencies()
@@ -53,14 +54,15 @@ await t.test('an image is pulled with the credentials of its registry', async (t
   await rack.sh('n1', ['docker', '--config', '/tmp/login', 'push', image])
   await rack.sh('n1', ['docker', 'rmi', image])
 
-  const pull = (password: string | undefined): Promise<void> => {
-    const engine = dockerContainers({
+  const engineWith = (password: string | undefined) =>
+    dockerContainers({
       socketPath: engineSocket(initPid ?? 0),
       credentials: async (requestedRegistry) => {
         t.equal(requestedRegistry, 'n1:5443')
         return password === undefined ? undefined : { username: 'ci', password }
       },
     })
+  const pull = (password: string | undefined): Promise<void> => {
     const limits = {
       totalMs: 60_000,
       registryResponseMs: 30_000,
@@ -68,11 +70,25 @@ await t.test('an image is pulled with the credentials of its registry', async (t
       stallMs: 30_000,
     }
     const { signal } = new AbortController()
-    return engine.pull(image, { limits, signal, onProgress: () => undefined })
+    return engineWith(password).pull(image, { limits, signal, onProgress: () => undefined })
   }
   const refused = { code: 'JGD_IMAGE_PULL', message: /jangada registry login n1:5443/ }
   await t.rejects(pull(undefined), refused)
   await t.rejects(pull('wrong'), refused)
+  await t.rejects(engineWith(undefined).resolveImage(image, 30_000), refused)
+  const engine = engineWith('open sesame')
+  const digest = await engine.resolveImage(image, 30_000)
+  t.equal(await engine.imageId(image), undefined, 'resolving a tag downloads nothing')
   await pull('open sesame')
+  const pinned = digestName({ name: image, digest })
+  t.same(await engine.imageNames(image), [image, pinned])
+  const id = await engine.imageId(image)
+  await rack.sh('n1', [
+    'docker',
+    'commit',
+    (await rack.sh('n1', ['docker', 'create', image, 'true'])).trim(),
+    image,
+  ])
+  t.equal(await engine.imageId(pinned), id, 'the digest stays when the tag moves')
   t.match(await rack.sh('n1', ['docker', 'image', 'ls']), /n1:5443\/team\/app/)
 })

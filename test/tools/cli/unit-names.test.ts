@@ -20,6 +20,7 @@ t.test('the list has every command that takes unit names', async (t) => {
     'load',
     'logs',
     'plan',
+    'pull',
     'restart',
     'rollback',
     'start',
@@ -31,7 +32,7 @@ t.test('the list has every command that takes unit names', async (t) => {
 const all = ['web-1.service', 'web-2.service', 'web-3.service', 'other.service']
 /** These commands leave the units as they are, so one cluster is enough for all their test cases. */
 const readOnlyCommands = new Set(['cat', 'exec', 'history', 'logs', 'plan', 'status', 'why'])
-const singleUnitCommands = new Set(['exec', 'history', 'rollback'])
+const singleUnitCommands = new Set(['exec', 'history', 'pull', 'rollback'])
 
 async function clusterWithUnits(t: Test): Promise<TestCluster> {
   const cluster = await makeTestCluster(t, {

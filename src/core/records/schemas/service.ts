@@ -1,20 +1,24 @@
 /** The records of services: what clients want, the files, and how far the cluster is. See `docs/services.md`. */
 import * as Type from 'typebox'
-import { author, count, hexId, text, timeMs, unitText, version } from '../fields.ts'
+import { author, count, hexId, registryDigest, text, timeMs, unitText, version } from '../fields.ts'
 import { callerPermissionsSchema } from './autoscale.ts'
 import { versionSchema } from './unit.ts'
 
 /**
- * `/jangada/unit-revisions/SERVICE/ID`: a unit file of a service. It never changes. The rollout controller deletes it
- * when no unit and no history points to it.
+ * `/jangada/unit-revisions/SERVICE/ID`: a unit file of a service. It never changes, except that it can get its `image`
+ * later. The rollout controller deletes it when no unit and no history points to it.
  */
 export const revisionSchema = Type.Object({
   v: version,
   service: text,
-  /** SHA-1 of the file's options in fleet's serialization, in hex. */
+  /** SHA-1 of the file's options in fleet's serialization, in hex. See also `revisionWithDigest`. */
   id: text,
   /** The unit file as it was first submitted. */
   file: unitText,
+  /** A `PinnedImage`: the image that new containers of this revision run. */
+  image: Type.Optional(
+    Type.Object({ name: text, digest: registryDigest, id: Type.Optional(text) }),
+  ),
 })
 export type RevisionRecord = Type.Static<typeof revisionSchema>
 
@@ -62,7 +66,7 @@ const namedServiceSchema = Type.Object({
     { minItems: 1 },
   ),
   /**
-   * A template was rolled back. The rollout controller sets `next` to `to` in those `units` that want one of the
+   * A template was rolled back, or has got a newer image. The rollout controller sets `next` to `to` in those `units` that want one of the
    * revisions `from`, and then deletes this field. Only these units have passed the checks for the file of `to`.
    */
   rollback: Type.Optional(
@@ -133,6 +137,8 @@ export const serviceStatusSchema = Type.Object({
   ),
   /** The last revision with which all units were ready. */
   stable: Type.Optional(text),
+  /** The digest that the service's current revision has recorded. */
+  registryDigest: Type.Optional(registryDigest),
   /** Several replicas serve, but all on this machine. */
   onlyMachine: Type.Optional(hexId),
   /** The latest restart after a crash, on the clock of the unit's machine. A service may be ready between two crashes. */

@@ -1,7 +1,7 @@
 /** The records of units, and of their placements, volumes, states and crashes. */
 import * as Type from 'typebox'
 import { callerPermissionsSchema } from './autoscale.ts'
-import { count, hexId, text, timeMs, unitText, version } from '../fields.ts'
+import { count, hexId, registryDigest, text, timeMs, unitText, version } from '../fields.ts'
 import { containerAddressesSchema } from './overlay.ts'
 
 /** The final state of a unit: `Restart=` does not start it again, only an operator can. */
@@ -38,7 +38,7 @@ export type Version = Type.Static<typeof versionSchema>
 /** Everything that decides which container a unit runs. */
 const pointerSchema = Type.Object({
   ...versionSchema.properties,
-  /** Identifies the container: `revision`, combined with `restart` and `secrets` if they are present. */
+  /** Identifies the container: the hash of the file, or a hash of `revision`, `restart` and `secrets`. */
   hash: text,
   /** The number of restart requests that the container includes. */
   restart: Type.Optional(count),
@@ -224,7 +224,10 @@ export const unitStateSchema = Type.Object({
   /** Identifies the latest run; empty before the first run. For a host unit, this is systemd's invocation id. */
   containerId: text,
   image: text,
+  /** The id of the image. */
   imageDigest: text,
+  /** The image's digest in its registry. Only for a unit whose revision can record it. */
+  registryDigest: Type.Optional(registryDigest),
   restarts: count,
   sinceMs: timeMs,
   /** Why the unit is not running or not healthy; may be empty. */

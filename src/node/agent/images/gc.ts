@@ -19,7 +19,7 @@ import { imageGcCeilingPercentMin, imageGcBounds } from '../../../core/records/s
 import { sleep, type Clock } from '../../../ports/clock.ts'
 import type { ContainerFacts, Containers } from '../../../ports/engine/containers.ts'
 import type { Disk } from '../../../ports/files/disk.ts'
-import type { DiskSpace, Images } from '../../../ports/engine/images.ts'
+import type { CopyImage, DiskSpace, Images } from '../../../ports/engine/images.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { Metrics } from '../../../ports/metrics.ts'
 import type { NewEvent } from '../../cluster-state/events.ts'
@@ -28,6 +28,7 @@ import type { StoreAccess } from '../../replica/store-access.ts'
 import { neededImages, type PlacedUnitsView, placementsKey } from './needed-images.ts'
 import { PulledImageTracker } from './pulled-image-tracker.ts'
 import type { ContainerContext } from '../unit-container.ts'
+import { copyTag } from '../../../base/units/image-digests.ts'
 
 /**
  * Time between two checks of the disk. A check makes one request to the kernel. Only a pull can fill a disk
@@ -120,12 +121,21 @@ export class ImageGc {
     if (this.#options.clock.monotonicMs() >= this.#nextCheckMs) this.#checkTask.request()
   }
 
+  /** Returns a `copyImage` that also remembers the copied image. */
+  remembering(copyImage: CopyImage): CopyImage {
+    return (name, options) => {
+      const { digest } = options
+      const copy = () => this.#fetchAndRemember(name, () => copyImage(name, options))
+      return digest === undefined ? copy() : this.#fetchAndRemember(copyTag({ name, digest }), copy)
+    }
+  }
+
   /** Like `Containers.pull`. Also remembers the pulled image. */
   readonly pull: Containers['pull'] = (reference, options) =>
-    this.fetchAndRemember(reference, () => this.#options.containers.pull(reference, options))
+    this.#fetchAndRemember(reference, () => this.#options.containers.pull(reference, options))
 
   /** Runs `fetch`, and records the fetched image as if it had been pulled. */
-  async fetchAndRemember<T>(reference: string, fetch: () => Promise<T>): Promise<T> {
+  async #fetchAndRemember<T>(reference: string, fetch: () => Promise<T>): Promise<T> {
     try {
       return await this.#pulledImages.fetchAndRemember(reference, fetch)
     } finally {

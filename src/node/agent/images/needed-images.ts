@@ -2,11 +2,12 @@
 import { isJangadaError } from '../../../base/errors.ts'
 import type { PlacedUnits } from '../placed-units.ts'
 import { type ContainerContext, resolveContainer } from '../unit-container.ts'
+import { copyTag, digestName } from '../../../base/units/image-digests.ts'
 
 export type PlacedUnitsView = Pick<PlacedUnits, 'desired' | 'specOf'>
 
 /**
- * Returns the image references as written in the unit files. Undefined while they are not known: the placements have
+ * Returns the names of the images in the unit files and their revisions. Undefined while they are not known: the placements have
  * not been listed, or the file of a unit is still being read.
  */
 export async function neededImages(
@@ -23,6 +24,8 @@ export async function neededImages(
     try {
       const { container, pulls } = await resolveContainer(context, spec)
       references.add(container.Image)
+      if (spec.pinnedImage)
+        references.add(digestName(spec.pinnedImage)).add(copyTag(spec.pinnedImage))
       for (const { image } of pulls) references.add(image)
     } catch (error) {
       // The unit cannot start on this machine, so its image is not known.

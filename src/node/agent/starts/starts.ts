@@ -8,6 +8,7 @@ import {
   engineInstanceLabel,
   leftoverName,
   nameWithHash,
+  registryDigestLabel,
   unitContainerLabel,
 } from '../../../core/reconcile/labels.ts'
 import { recordFailedStart, clearStoppedOnPurpose } from '../../../core/reconcile/history.ts'
@@ -31,6 +32,7 @@ import type { JobInstances } from '../job-instances.ts'
 import type { KeptVolumes } from '../volumes/kept-volumes.ts'
 import type { ClusterSocket } from '../overlay/cluster-socket.ts'
 import type { UnitAddresses } from '../overlay/unit-addresses.ts'
+import { type LocalImage, PinnedImages } from '../images/pinned-images.ts'
 import { PullQueue } from '../images/pull-queue.ts'
 import { StartTimeout } from './timeout.ts'
 import { AdaptiveStartLimit } from './adaptive-limit.ts'
@@ -153,11 +155,13 @@ export class Starts {
   readonly #options: StartsOptions
   readonly #startLimit: AdaptiveStartLimit
   readonly #pullQueue: PullQueue
+  readonly #pins: PinnedImages
 
   constructor(options: StartsOptions) {
     this.#options = options
     this.#startLimit = new AdaptiveStartLimit(options.clock)
     this.#pullQueue = new PullQueue(options.clock)
+    this.#pins = new PinnedImages(options.containers)
   }
 
   /** Pulls the images that a start would pull. Never rejects. `signal` cancels the pulls. */
@@ -183,7 +187,9 @@ export class Starts {
       if (problem !== undefined) return { kind: 'failed', message: problem }
       await this.#pullBeforeStart({ container, ...ready }, context)
       const image = container.Image
-      if ((await containers.imageId(image)) !== undefined) return { kind: 'pulled' }
+      const local = await this.#pins.find(spec, image)
+      if (local && (await containers.imageId(local.reference)) !== undefined)
+        return { kind: 'pulled' }
       if (ready.pullPolicy === 'never') {
         throw new JangadaError(
           'JGD_IMAGE_MISSING',
@@ -413,8 +419,8 @@ export class Starts {
   }
 
   /**
-   * Runs the pulls that precede a start: the unit's `docker pull` commands and, if `--pull=always` is set, the pull of
-   * the container's image.
+   * Runs the pulls that precede a start: the unit's `docker pull` commands and, if `--pull=always` is set and the image
+   * is not pinned, the pull of the container's image.
    */
   async #pullBeforeStart(ready: ReadyContainer, attempt: PullContext): Promise<void> {
     for (const { image, ignoreFailure } of ready.pulls) {
@@ -426,23 +432,28 @@ export class Starts {
       }
     }
     attempt.timeout.restart()
-    if (ready.pullPolicy === 'always') await this.#pull(ready.container.Image, attempt)
+    if (ready.pullPolicy === 'always' && this.#pins.pinOf(attempt.spec) === undefined)
+      await this.#pull(ready.container.Image, attempt)
   }
 
   /** Copies an image from another machine, or else pulls it. */
   async #fetchMissing(image: string, attempt: PullContext): Promise<void> {
-    const { signal, timeout, report } = attempt
+    const { spec, signal, timeout, report } = attempt
     const shown = readableImageName(image)
     const onProgress = (text: string): void => report('pulling', `${shown}: ${text}`)
+    const pin = this.#pins.pinOf(spec)
+    const options = { signal, onProgress, ...(pin && { digest: pin.digest }) }
+    const copy = () => rejectOnAbort(this.#options.copyImage(image, options), signal)
+    const pull = (reference: string): Promise<void> => {
+      signal.throwIfAborted()
+      return this.#pull(reference, attempt)
+    }
     report('pulling', shown)
     // The copy may be slower than a pull, and must not use up the unit's start timeout. It has its own timeouts.
     timeout.pause()
-    const isCopied = await rejectOnAbort(
-      this.#options.copyImage(image, { signal, onProgress }),
-      signal,
-    )
+    if (pin !== undefined) await rejectOnAbort(this.#pins.fetch(pin, copy, pull), signal)
+    else if (!(await copy())) await pull(image)
     timeout.resume()
-    if (!isCopied) await this.#pull(image, attempt)
   }
 
   /**
@@ -480,6 +491,7 @@ export class Starts {
         isPresent ? pullNow() : this.#pullQueue.run(image, signal, pullNow),
         signal,
       )
+      await rejectOnAbort(this.#pins.recordPull(image), signal)
     } finally {
       timeout.resume()
     }
@@ -518,11 +530,14 @@ export class Starts {
       const container = attempt.spec.keepsAnonymousVolumes
         ? await this.#options.keptVolumes.addToContainer(ready.container, action.unit)
         : ready.container
-      const spec = await this.#withEngineLabel(container)
+      const image = await this.#pins.find(attempt.spec, container.Image)
+      if (image === undefined) return false
+      const spec = await this.#withEngineLabel(withImage(container, image))
       const permit = await this.#permit(attempt)
       let id: string
       try {
-        if (attempt.spec.isUnprivileged) await privilegedObjects.requireMayCreate(ready.requested)
+        if (attempt.spec.isUnprivileged)
+          await privilegedObjects.requireMayCreate(withImage(ready.requested, image))
         const name = containerName(action.unit, action.generation)
         const startsFirst = attempt.spec.update?.startsFirst === true
         id = await this.#create(startsFirst ? nameWithHash(name, action.hash) : name, spec)
@@ -539,6 +554,7 @@ export class Starts {
         signal.throwIfAborted()
         const start = (): Promise<void> => containers.start(id)
         await (client === undefined ? start() : client.attachAndStart(id, start))
+        this.#pins.recordStart(attempt.spec, image)
         return true
       } catch (error) {
         await containers.remove(id).catch(() => undefined)
@@ -553,6 +569,12 @@ export class Starts {
 
 /** Whether an error from removing a stopped container means that the container is stuck. */
 export const isStuck = (error: unknown): boolean => isJangadaError(error, 'JGD_BAD_REQUEST')
+
+const withImage = (container: ContainerSpec, { reference, pin }: LocalImage): ContainerSpec => ({
+  ...container,
+  Image: reference,
+  Labels: { ...container.Labels, ...(pin && { [registryDigestLabel]: pin.digest }) },
+})
 
 const missingAfterPullError = (image: string): JangadaError =>
   new JangadaError('JGD_IMAGE_MISSING', `image ${image} is missing after it was pulled`)

@@ -8,6 +8,7 @@ import {
   keptServices,
   machineResolver,
   rethrowInFile,
+  servicesToPull,
   specOf,
   storedSecretName,
   warningsInFile,
@@ -30,6 +31,11 @@ const querySchema = Type.Object({
     Type.Array(Type.String({ maxLength: 128 }), {
       maxItems: 64,
       description: 'Also deploy the services of these profiles.',
+    }),
+  ),
+  pull: Type.Optional(
+    Type.Enum(['always'], {
+      description: 'Update the services whose tags have another image in the registry.',
     }),
   ),
   removeOrphans: Type.Optional(
@@ -107,7 +113,7 @@ async function deployFile(
     readonly text: string
     readonly variables: Record<string, string>
   },
-  { profile = [], removeOrphans = false, spread }: Type.Static<typeof querySchema>,
+  { profile = [], pull, removeOrphans = false, spread }: Type.Static<typeof querySchema>,
 ): Promise<DeploymentResponse> {
   const { project } = file
   if (context.readComposeFile === undefined)
@@ -130,6 +136,7 @@ async function deployFile(
   const response = await deployProject(context, permissions, {
     ...{ project, services: services.toSorted(byName), basedOn: current.number },
     start: plan.services.map(({ name }) => name),
+    pull: servicesToPull(plan, pull),
   }).catch((error: unknown) => rethrowInFile(plan, error))
   const warnings = [
     ...result.warnings.map((problem) => ({ service: '', ...problem })),

@@ -6,6 +6,7 @@ import { listNames } from '../../../base/text/text.ts'
 import {
   isProjectName,
   projectServicesMax,
+  serviceNameOf,
   stopGraceMsMax,
   unitsOfService,
 } from '../../../base/units/projects.ts'
@@ -48,6 +49,7 @@ import { decideSecretRemoval } from '../../workloads/projects/secrets.ts'
 import { rollbackRequestSchema } from '../services/response-schemas.ts'
 import { parseServiceFiles, type ServiceFile } from '../../workloads/projects/service-files.ts'
 import { listProjects, readInputs, readStatus, waitForStatus } from './reads.ts'
+import { findNewestImages } from '../../workloads/revisions.ts'
 
 const serviceNames = (description: string) =>
   Type.Array(Type.String({ maxLength: 128 }), { maxItems: projectServicesMax, description })
@@ -57,6 +59,11 @@ const deploymentSchema = Type.Object({
   start: serviceNames('The services that must run afterwards.'),
   restart: Type.Optional(
     serviceNames('The services that get new containers even if they have not changed.'),
+  ),
+  pull: Type.Optional(
+    serviceNames(
+      'The services that get the image that their tag has in the registry now. Others keep the image that they have run.',
+    ),
   ),
   canary: Type.Optional(
     Type.Integer({
@@ -271,13 +278,20 @@ const changeRoutes = (context: ApiContext): Route[] => [
 export async function deployProject(
   context: ApiContext,
   permissions: Permissions,
-  deployment: Deployment,
+  { pull = [], ...deployment }: Deployment & { readonly pull?: readonly string[] },
 ): Promise<DeploymentResponse> {
   const { project, services } = deployment
   const files = await parseServiceFiles(context.clock, project, services)
+  const unknown = pull.find((name) => !services.some((each) => each.name === name))
+  if (unknown !== undefined) throw badRequest(`"pull" names ${unknown}, which is not in "services"`)
+  const pulled = services.filter(({ name }) => pull.includes(name))
+  const newest = await findNewestImages(
+    context,
+    new Map(pulled.map((each) => [serviceNameOf(project, each), each.file])),
+  )
   const copyWarnings = await replicateBlobs(context, project, files)
   const response = await commitAndAwaitApplied(context.store, () =>
-    decideDeployment({ ...context, permissions }, deployment, files),
+    decideDeployment({ ...context, permissions }, { ...deployment, newest }, files),
   )
   const warnings = [...(response.warnings ?? []), ...copyWarnings]
   return { ...response, ...(warnings.length > 0 && { warnings }) }

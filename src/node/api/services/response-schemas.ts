@@ -25,6 +25,7 @@ export const serviceRowSchema = namedSchema('ServiceRow', 'A service, as the lea
       'A global unit counts once for each machine.',
     waitsFor:
       'The unit that keeps the service from being ready or stopped. `reason` is empty for anonymous callers, and with the scope `monitor`.',
+    registryDigest: 'The digest of the image of the current revision, once it has recorded one.',
     onlyMachine: 'Set if several replicas serve, but all on the machine with this id.',
     lastRestart: 'The unit that was last restarted after a crash, and when, in Unix milliseconds.',
   }),
@@ -77,7 +78,12 @@ export type HistoryRow = Shape<typeof historyRowSchema>
 
 const unitRevisionSchema = namedSchema('UnitRevision', 'A file that a unit has, or has had.', {
   ...historyRowSchema.properties,
-  hash: string("The hash of the file's content."),
+  hash: string(
+    "The hash of the file's content. It has a suffix if the same file has run with another image.",
+  ),
+  registryDigest: Type.Optional(
+    string('The digest of the image that the revision runs, if it has recorded one.'),
+  ),
   file: string('The unit file.'),
   instances: Type.Optional(
     integer(
@@ -120,4 +126,11 @@ export const rollbackResponseSchema = namedSchema('RollbackResponse', 'The resul
   restored: integer('The number of the revision whose file was restored.'),
   units: list(unitChangeResponseSchema, 'The units that get the file, each in its turn.'),
   otherInstances: integer('The number of instances that keep a different file.'),
+})
+
+export const pullResponseSchema = namedSchema('PullResponse', 'The result of a pull.', {
+  number: integer('The number of the current revision, after the pull.'),
+  registryDigest: string('The digest that the tag has in the registry.'),
+  units: list(unitChangeResponseSchema, 'The units that get the image, each in its turn.'),
+  otherInstances: rollbackResponseSchema.properties.otherInstances,
 })

@@ -22,20 +22,21 @@ export function serviceRow(
   status: ServiceStatus | undefined,
 ): ServiceRow {
   const project = service?.value.kind === 'counted' && { project: service.value.project }
-  const { counts = noUnits, waitsFor, onlyMachine, lastRestart } = status ?? {}
+  const { counts = noUnits, waitsFor, onlyMachine, lastRestart, registryDigest } = status ?? {}
   if (status === undefined && !project) return { name, phase: 'stopped', counts }
   if (status?.observed !== (service?.modRevision ?? 0))
     return { name, ...project, phase: 'progressing', counts }
   return {
     ...{ name, ...project, phase: status.phase, counts },
     ...(waitsFor && { waitsFor }),
+    ...(registryDigest !== undefined && { registryDigest }),
     ...(onlyMachine !== undefined && { onlyMachine }),
     ...(lastRestart && { lastRestart }),
   }
 }
 
 /** The row for anonymous callers, and for the scope `monitor`. A reason may quote the output of a container. */
-export const publicServiceRow = (row: ServiceRow): ServiceRow =>
+export const publicServiceRow = ({ registryDigest: _digest, ...row }: ServiceRow): ServiceRow =>
   row.waitsFor === undefined ? row : { ...row, waitsFor: { ...row.waitsFor, reason: '' } }
 
 /** The rows that a limited caller may see, without the names of other units. */

@@ -1,4 +1,4 @@
-/** Lists services, and the revisions of a template or a single unit. Rolls back to one of those revisions. */
+/** Lists services, and the revisions of a template or a single unit. Rolls back to one, or takes a newer image. */
 import * as Type from 'typebox'
 import type { ParsedUnitName } from '../../../core/units/types.ts'
 import { putEvent } from '../../cluster-state/events.ts'
@@ -18,6 +18,7 @@ import { requireName } from '../../workloads/units/decisions.ts'
 import { readOutcome } from '../../workloads/history.ts'
 import {
   type HistoryRow,
+  pullResponseSchema,
   rollbackRequestSchema,
   rollbackResponseSchema,
   type ServiceRow,
@@ -25,9 +26,11 @@ import {
   type UnitRevisionsResponse,
   unitRevisionsResponseSchema,
 } from './response-schemas.ts'
-import { decideRollback, requireHistory } from '../../workloads/units/rollback.ts'
+import { decidePull, decideRollback, requireHistory } from '../../workloads/units/rollback.ts'
 import { historyRow, publicServiceRow, readServiceRows, visibleServiceRows } from './rows.ts'
 import { readServiceUnits } from './units.ts'
+import { findNewestImages } from '../../workloads/revisions.ts'
+import { JangadaError } from '../../../base/errors.ts'
 
 export const serviceRoutes = (context: ApiContext): Route[] => [
   route({
@@ -74,6 +77,7 @@ export const serviceRoutes = (context: ApiContext): Route[] => [
       listRevisions(context, permissionsOf(caller), requireName(params.name)),
   }),
   rollbackRoute(context),
+  pullRoute(context),
 ]
 
 const rollbackRoute = (context: ApiContext): Route =>
@@ -105,6 +109,36 @@ const rollbackRoute = (context: ApiContext): Route =>
         } as const
         return { ...decision, then: [...decision.then, putEvent(context, event)] }
       }),
+  })
+
+const pullRoute = (context: ApiContext): Route =>
+  route({
+    method: 'POST',
+    url: '/v1/units/:name/pull',
+    access: 'deploy',
+    allowsLimitedTokens: true,
+    schema: {
+      operationId: 'pullUnitImage',
+      summary:
+        'Updates a single unit, or a template and its instances, to the newest image of its tag',
+      description: 'Adds a revision only if the digest in the registry has changed.',
+      responses: { 200: pullResponseSchema },
+    },
+    handler: async ({ params, caller }) => {
+      const [name, permissions] = [requireName(params.name), permissionsOf(caller)]
+      const { entries } = await requireHistory(context, permissions, name)
+      const file = entries.at(-1)?.stored.file ?? ''
+      const newest = (await findNewestImages(context, new Map([[name.name, file]]))).get(name.name)
+      if (newest === undefined) {
+        throw new JangadaError('JGD_CONFLICT', `the revisions of ${name.name} record no image`, {
+          hint: 'a unit that pulls at each start needs only "jangada restart". For any other, change the image in its file',
+        })
+      }
+      const response = await commitAndAwaitApplied(context.store, () =>
+        decidePull(context, permissions, name, { file, newest }),
+      )
+      return { ...response, registryDigest: newest.digest }
+    },
   })
 
 async function visibleRows(
@@ -145,7 +179,8 @@ async function listRevisions(
       ...(permissions.limits === undefined
         ? row
         : withoutReasons(row, isVisible ? entry.failure?.unit : undefined)),
-      ...{ hash: entry.version.revision, file: entry.file },
+      ...{ hash: entry.version.revision, file: entry.stored.file },
+      ...(entry.stored.image && { registryDigest: entry.stored.image.digest }),
       ...(name.kind === 'template' && { instances: instances.get(entry)?.length ?? 0 }),
     }
   })

@@ -7,6 +7,7 @@ import type { Compare, Operation } from '../../../core/store/types.ts'
 import type { ClusterModel } from '../../cluster-state/cluster-model.ts'
 import { type EventWriter, putEvent } from '../../cluster-state/events.ts'
 import { unchanged } from '../../cluster-state/record-access.ts'
+import { withDigest, withFirstImages } from './first-images.ts'
 import { projectsOf, type ReadSituation, unusedRevisions } from './situations.ts'
 
 export interface Writes {
@@ -27,7 +28,7 @@ const hasRevision = (key: string, to: number): Compare => ({
   to,
 })
 
-/** The status comes last, because it says that the writes before it were made. */
+/** Images come first, so that a unit whose turn begins finds them. The status comes last, because it says that the writes before it were made. */
 export function writesOf(
   writer: EventWriter,
   model: ClusterModel,
@@ -47,13 +48,17 @@ export function writesOf(
       ...(forgetsCrashes ? [remove(keyspace.crashes.key(unit))] : []),
     ),
   )
-  const last = statusOperations(writer, service, status)
+  const images = withFirstImages(model, service).flatMap((each) =>
+    guarded([unchanged(each.key, each)], keyspace.revisions.put(each.value, name, each.value.id)),
+  )
+  const last = statusOperations(writer, service, status && withDigest(model, service, status))
   if (status === undefined && record?.kind === 'counted') last.push(remove(serviceKey))
   if (record?.kind === 'named' && record.rollback !== undefined) {
     const { rollback: _rollback, ...rest } = record
     last.push(keyspace.services.put(rest, name))
   }
-  if (ofUnits.length + last.length > 0) return [...ofUnits, ...guarded([], ...last)]
+  const all = [...images, ...ofUnits, ...guarded([], ...last)]
+  if (all.length > 0) return all
   // A client that makes a unit point to a revision outside the history writes that revision again, which fails this guard.
   const projects = projectsOf(model, name).map((each) => unchanged(each.key, each))
   return unusedRevisions(model, name).flatMap((id) => {

@@ -14,13 +14,20 @@ import {
 } from '../../../base/units/projects.ts'
 import { replicaNames, serviceOf } from '../../../base/units/services.ts'
 import { keepAutoscaledReplicas, requireCanariesFit } from '../../../core/compose/replicas.ts'
-import { projects, services, serviceStatuses, units } from '../../../core/records/keyspace.ts'
+import {
+  projects,
+  revisions,
+  services,
+  serviceStatuses,
+  units,
+} from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { DeployedService, ProjectEntry } from '../../../core/records/schemas/project.ts'
 import {
   type CountedService,
   type HistoryEntry,
   historyLength,
+  type RevisionRecord,
 } from '../../../core/records/schemas/service.ts'
 import type { Version } from '../../../core/records/schemas/unit.ts'
 import {
@@ -46,7 +53,7 @@ import {
 import { listUnits, rangeOfService } from '../../cluster-state/units.ts'
 import type { Permissions } from '../permissions.ts'
 import { nextEntry, readOutcome, type Restoration } from '../history.ts'
-import { checkFile, putRevision, requireName } from '../units/decisions.ts'
+import { checkFile, requireName } from '../units/decisions.ts'
 import { requireNoClash } from './clashes.ts'
 import { checkInterruptions } from './interruptions.ts'
 import {
@@ -61,6 +68,8 @@ import type { DeploymentResponse, ServiceChange, ServiceSpec } from '../types.ts
 import { findUnusedSecrets, withDeletions } from './secrets.ts'
 import { parseServiceFiles, type ServiceFile } from './service-files.ts'
 import { requireSpaceForReplicas } from '../store-space.ts'
+import { fileHashOf } from '../../../base/units/image-digests.ts'
+import { chooseRevision, type NewestImage, type RevisionRequest } from '../revisions.ts'
 
 export interface Deployment {
   readonly project: string
@@ -70,6 +79,8 @@ export interface Deployment {
   readonly start: readonly string[]
   /** The services that get new containers even if they have not changed. */
   readonly restart?: readonly string[]
+  /** By the name of a service's record: the image that the service gets in place of the one that it has. */
+  readonly newest?: ReadonlyMap<string, NewestImage>
   /** Only this many units of each changed service get its new file. */
   readonly canary?: number
   /** The number of the revision that the client has seen; 0 for a new project. */
@@ -86,6 +97,11 @@ interface ServiceDecision extends ServiceChange {
   readonly key: string
   readonly found: Stored<CountedService> | undefined
   readonly record: CountedService | undefined
+}
+
+/** A service with the revisions of `file` and of `canary.otherFile`. */
+interface ChosenService extends ServiceSpec {
+  readonly chosen: readonly [target: RevisionRecord, other?: RevisionRecord]
 }
 
 /** The blobs and secrets that the services use. */
@@ -141,7 +157,7 @@ export async function decideDeployment(
   const outcome = await readOutcome(context, targetsOf(project, current.deployed))
   const history = withEntry(current.history, entry, outcome, historyLength)
   const writes = [
-    ...(await putRevisions(context, project, current, files)),
+    ...putRevisions(project, current, specs),
     projects.put({ v: 1, name: project, history }, project),
   ]
   const value = { ...response, number: entry.number }
@@ -163,16 +179,18 @@ const addedReplicas = ({ found, record = found?.value }: ServiceDecision): numbe
   unitCountOf(record) - unitCountOf(found?.value)
 
 const changeOf = ({ name, change }: ServiceChange): ServiceChange => ({ name, change })
-const revisionOf = (file: string): string => unitHash(parseOptions(file).options)
+const hashOf = (file: string): string => unitHash(parseOptions(file).options)
 
-/** Applies the autoscalers and `canary`, and marks the builds of an unprivileged caller. */
+/** Chooses the revisions, applies the autoscalers and `canary`, and marks the builds of an unprivileged caller. */
 async function completeSpecs(
   context: ProjectContext,
-  { project, services: requested, canary }: Deployment,
-  { deployed }: ProjectState,
-): Promise<readonly ServiceSpec[]> {
+  deployment: Deployment,
+  { deployed, history }: ProjectState,
+): Promise<readonly ChosenService[]> {
+  const { project, services: requested, canary, restores } = deployment
+  const earlier = history.find(({ number }) => number === restores?.number)?.services ?? deployed
   const autoscaled = await findAutoscaled(context.store, project, deployed)
-  const specs: ServiceSpec[] = []
+  const specs: ChosenService[] = []
   for (const spec of keepAutoscaledReplicas(requested, { services: deployed, autoscaled })) {
     const { build } = spec
     // Such a caller cannot build, but can upload any image and record it as a build's result. So `compose up` must never
@@ -182,19 +200,38 @@ async function completeSpecs(
       !context.permissions.isPrivileged &&
       !deployed.some((each) => sameJson(each.build, build))
     const marked = isSuspect ? { ...spec, build: { ...build, isUnprivileged: true } } : spec
-    specs.push(canary === undefined ? marked : await withCanaries(context, project, marked, canary))
+    const chosen = await withRevisions(context, deployment, marked, earlier)
+    specs.push(canary === undefined ? chosen : await withCanaries(context, project, chosen, canary))
   }
   requireUnitCount(specs)
   return specs
 }
 
-/** The other units keep the file that most of them have. A service that is new or global gets no canaries. */
+/** `earlier` has the services that the deployment follows, or that it restores. */
+async function withRevisions(
+  context: StoreContext,
+  { project, newest }: Deployment,
+  spec: ServiceSpec,
+  earlier: readonly DeployedService[],
+): Promise<ChosenService> {
+  const service = serviceNameOf(project, spec)
+  const old = earlier.find(({ name }) => name === spec.name)
+  const bases = [old?.target.revision, old?.canary?.other.revision]
+  const choose = (file: string, more: Pick<RevisionRequest, 'bases' | 'newest'>) =>
+    chooseRevision(context, { service, file, hash: hashOf(file), ...more })
+  const target = await choose(spec.file, { bases, newest: newest?.get(service) })
+  const other = spec.canary && (await choose(spec.canary.otherFile, { bases: bases.toReversed() }))
+  return { ...spec, chosen: other ? [target, other] : [target] }
+}
+
+/** The other units keep the revision that most of them have. A service that is new or global gets no canaries. */
 async function withCanaries(
   context: StoreContext,
   project: string,
-  { canary: _canary, ...spec }: ServiceSpec,
+  { canary: _canary, chosen: [target], ...rest }: ChosenService,
   count: number,
-): Promise<ServiceSpec> {
+): Promise<ChosenService> {
+  const spec: ChosenService = { ...rest, chosen: [target] }
   const { name, file, replicas } = spec
   if (replicas === 'global' || replicas <= count) return spec
   const service = serviceNameOf(project, spec)
@@ -203,10 +240,12 @@ async function withCanaries(
   )
   const canaries = new Set(replicaNames(service, count))
   const others = existing.filter((unit) => !canaries.has(unit.name))
-  const otherFile = mostCommon((others.length > 0 ? others : existing).map((unit) => unit.file))
-  if (otherFile === undefined || revisionOf(otherFile) === revisionOf(file)) return spec
-  requireCanariesFit(name, otherFile, file)
-  return { ...spec, canary: { replicas: count, otherFile } }
+  const id = mostCommon((others.length > 0 ? others : existing).map((unit) => unit.revision))
+  if (id === undefined || id === target.id) return spec
+  const other = (await readLocalRecord(context.store, revisions, service, id))?.value
+  if (other === undefined) throw changedMeanwhileError(project)
+  requireCanariesFit(name, other.file, file)
+  return { ...spec, chosen: [target, other], canary: { replicas: count, otherFile: other.file } }
 }
 
 /**
@@ -216,26 +255,27 @@ async function withCanaries(
 function toDeployed(
   { permissions }: ProjectContext,
   { history, deployed }: ProjectState,
-  { file, canary, ...spec }: ServiceSpec,
+  { file: _file, canary, chosen: [target, other = target], ...spec }: ChosenService,
 ): DeployedService {
-  const versionsIn = (all: readonly DeployedService[], revision: string): readonly Version[] =>
+  const versionsIn = (all: readonly DeployedService[]): readonly Version[] =>
     all
       .filter(({ name }) => name === spec.name)
       .flatMap((each) => [each.target, ...(each.canary ? [each.canary.other] : [])])
-      .filter((version) => version.revision === revision)
-  const versionOf = (text: string): Version => {
-    const revision = revisionOf(text)
+  const versionOf = ({ id: revision }: RevisionRecord): Version => {
     const isUnprivileged =
-      history.some((entry) =>
-        versionsIn(entry.services, revision).some((each) => each.isUnprivileged),
-      ) ||
-      (!permissions.isPrivileged && versionsIn(deployed, revision).length === 0)
+      history
+        .flatMap((entry) => versionsIn(entry.services))
+        .some(
+          (each) => each.isUnprivileged && fileHashOf(each.revision) === fileHashOf(revision),
+        ) ||
+      (!permissions.isPrivileged &&
+        !versionsIn(deployed).some((each) => each.revision === revision))
     return isUnprivileged ? { revision, isUnprivileged, submitter: unprivileged } : { revision }
   }
   const others = canary && {
-    canary: { replicas: canary.replicas, other: versionOf(canary.otherFile) },
+    canary: { replicas: canary.replicas, other: versionOf(other) },
   }
-  return { ...spec, ports: [...spec.ports], target: versionOf(file), ...others }
+  return { ...spec, ports: [...spec.ports], target: versionOf(target), ...others }
 }
 
 const unprivileged = { isPrivileged: false, mayUseHostUnits: false } as const
@@ -373,12 +413,11 @@ function entryOf(
 }
 
 /** The writes of the revisions that the project's history does not have yet. */
-async function putRevisions(
-  context: StoreContext,
+function putRevisions(
   project: string,
   { history }: ProjectState,
-  files: readonly ServiceFile[],
-): Promise<readonly Operation[]> {
+  specs: readonly ChosenService[],
+): readonly Operation[] {
   const stored = new Set(
     history
       .flatMap((entry) => entry.services)
@@ -388,14 +427,11 @@ async function putRevisions(
         ),
       ),
   )
-  const writes: Operation[] = []
-  for (const { service, revision } of files) {
-    const name = serviceNameOf(project, service)
-    if (!stored.has(`${name}/${revision}`))
-      writes.push(await putRevision(context, name, revision, service.file))
-    stored.add(`${name}/${revision}`)
-  }
-  return writes
+  const all = specs.flatMap(({ chosen }) => chosen.filter((each) => each !== undefined))
+  const byKey = new Map(all.map((each) => [`${each.service}/${each.id}`, each]))
+  return [...byKey].flatMap(([key, each]) =>
+    stored.has(key) ? [] : revisions.put(each, each.service, each.id),
+  )
 }
 
 /** Deploys an earlier revision again. Only a client's rollback starts stopped services. Rejects like `chooseEntry`. */

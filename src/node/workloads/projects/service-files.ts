@@ -1,7 +1,6 @@
 /** Parses the unit files of a deployment: each once, in time slices, and within the limits for one request. */
 import { requireUnitCount, unitsOfService } from '../../../base/units/projects.ts'
 import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
-import { unitHash } from '../../../core/units/syntax/options.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import type { Clock } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
@@ -13,7 +12,6 @@ import type { ServiceSpec } from '../types.ts'
 
 /** One version of a service (a service with canaries has two), parsed under the name of its first unit. */
 export interface ServiceFile extends ParsedFile {
-  readonly revision: string
   readonly service: ServiceSpec
   readonly spec: ContainerUnitSpec
 }
@@ -53,7 +51,7 @@ export async function parseServiceFiles(
         `a project has only containers, but ${describeHostUnit(spec, unit)}`,
       )
     budget.spendParsed(spec.needs, spec.placement, copies)
-    files.push({ revision: unitHash(options), service, spec, options })
+    files.push({ service, spec, options })
     if (slices.isSliceOver) await slices.yieldToEventLoop()
   }
   return files

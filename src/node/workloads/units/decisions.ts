@@ -54,12 +54,14 @@ import {
 } from '../permissions.ts'
 import { readUnit } from '../../cluster-state/units.ts'
 import { serviceOf } from '../../../base/units/services.ts'
-import { type NamedService } from '../../../core/records/schemas/service.ts'
+import { type NamedService, type RevisionRecord } from '../../../core/records/schemas/service.ts'
 import { pointerTo, withPointer } from '../../../core/rollout/pointer.ts'
 import { firstTurn } from '../../../core/rollout/turns.ts'
 import { type RolloutRules } from '../../../core/rollout/types.ts'
 import { putEntry, type Restoration } from '../history.ts'
 import { requireStartFirstHolds } from './update-check.ts'
+import { fileHashOf } from '../../../base/units/image-digests.ts'
+import { chooseRevision } from '../revisions.ts'
 
 type UnitDecision = Decision<UnitChangeResponse>
 
@@ -154,7 +156,11 @@ export interface UnitFileSource {
    */
   readonly record?: { readonly submitter: CallerPermissions | undefined }
   /** Set if the file comes from the service's history. */
-  readonly restores?: Restoration
+  readonly restores?: Restoration | undefined
+  /** Set if the caller has chosen the revision of `text`. */
+  readonly revision?: RevisionRecord
+  /** For a template: what becomes of its instances. */
+  readonly instances?: NamedService['rollback']
 }
 
 export const sourceOfTemplate = ({ name, file, submitter }: UnitRecord): UnitFileSource => ({
@@ -190,9 +196,9 @@ export function parseNewFile(
   throw unitFileError(name, [{ ...problem, code: 'JGD_UNIT_UNSUPPORTED' }])
 }
 
-/** Whether the unit has this revision, or waits for its turn to get it. */
-export const hasContent = (unit: StoredUnit, revision: string): boolean =>
-  (unit.next ?? unit).revision === revision
+/** Whether the unit has the file with this hash, or waits for its turn to get it. */
+export const hasContent = (unit: StoredUnit, hash: string): boolean =>
+  fileHashOf((unit.next ?? unit).revision ?? '') === hash
 
 export function unitFileError(name: string, problems: readonly UnitProblem[]): JangadaError {
   const [first] = problems
@@ -252,18 +258,23 @@ export async function checkFile(
   return { version, spec }
 }
 
-/**
- * The write that stores a revision. An existing one is written again unchanged, so that the rollout controller does not
- * delete it at the same time.
- */
-export async function putRevision(
-  { store }: StoreContext,
-  service: string,
-  id: string,
-  file: string,
-): Promise<Operation> {
-  const found = await readLocalRecord(store, revisions, service, id)
-  return revisions.put(found?.value ?? { v: 1, service, id, file }, service, id)
+/** Like `checkFile`, but the version has the revision that the unit gets, which depends on its image too. */
+export async function checkRevision(
+  context: StoreContext,
+  permissions: Permissions,
+  name: ParsedUnitName,
+  source: UnitFileSource,
+  bases: readonly (string | undefined)[] = [],
+): Promise<CheckedFile & { readonly revision: RevisionRecord }> {
+  const { version, spec } = await checkFile(context, permissions, name, source)
+  const request = {
+    service: serviceOf(name.name),
+    file: source.text,
+    hash: version.revision,
+    bases,
+  }
+  const revision = source.revision ?? (await chooseRevision(context, request))
+  return { version: { ...version, revision: revision.id }, spec, revision }
 }
 
 /** Reads the record of the unit's service. Rejects with JGD_CONFLICT if the service belongs to a project. */
@@ -307,9 +318,11 @@ export async function decideNew(
   desired: DesiredState,
 ): Promise<UnitDecision> {
   const { name, kind } = parsedName
-  const checked = await checkFile(context, permissions, parsedName, source)
-  if (kind === 'template' && desired !== 'inactive') throw templateCannotRunError(name)
   const service = await readNamedService(context, name)
+  const bases = [service?.value.history.at(-1)?.version, found?.value.next, found?.value]
+  const ids = bases.map((each) => each?.revision)
+  const checked = await checkRevision(context, permissions, parsedName, source, ids)
+  if (kind === 'template' && desired !== 'inactive') throw templateCannotRunError(name)
   const pointer = await readPointer(context, checked, found?.value)
   const unit = { ...found?.value, name, desired, submittedMs: context.clock.wallMs() }
   const moved = { ...withPointer(unit, pointer), file: source.text }
@@ -328,14 +341,14 @@ export async function decideNew(
   const isKept = service?.value.history.some(({ version }) => version.revision === pointer.revision)
   const verb = found === undefined ? 'submitted' : 'replaced'
   const message = `${name} was ${verb}${stateAfterSubmit[desired]}`
-  const entry = { version: checked.version, rules, restores: source.restores }
+  const { restores, instances } = source
+  const entry = { version: checked.version, rules, restores, instances }
   return {
     value: toResponse(moved, kind, found === undefined ? 'created' : 'replaced'),
     compare: [unchanged(units.key(name), found), unchanged(services.key(serviceOf(name)), service)],
     then: [
-      ...(isKept
-        ? []
-        : [await putRevision(context, serviceOf(name), pointer.revision, source.text)]),
+      // An existing revision is written again, so that the rollout controller does not delete it at the same time.
+      ...(isKept ? [] : [revisions.put(checked.revision, serviceOf(name), pointer.revision)]),
       units.put(record, name),
       ...(kind === 'instance' ? [] : [await putEntry(context, permissions, name, service, entry)]),
       ...(waits ? [] : [forgetCrashes(name)]),

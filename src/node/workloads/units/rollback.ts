@@ -1,9 +1,13 @@
-/** Decides the rollback of a template or a single unit, for a client or for the rollout controller. */
+/** Gives a template with its instances, or a single unit, another revision: an earlier one, or one with a newer image. */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { services } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import type { CallerPermissions } from '../../../core/records/schemas/autoscale.ts'
-import type { HistoryEntry, NamedService } from '../../../core/records/schemas/service.ts'
+import type {
+  HistoryEntry,
+  NamedService,
+  RevisionRecord,
+} from '../../../core/records/schemas/service.ts'
 import type { UnitRecord, Version } from '../../../core/records/schemas/unit.ts'
 import { chooseEntry, type RollbackRequest } from '../../../core/rollout/history.ts'
 import { withPointer } from '../../../core/rollout/pointer.ts'
@@ -18,7 +22,7 @@ import {
 import { listUnits } from '../../cluster-state/units.ts'
 import { hasAccess, type Permissions, storablePermissions } from '../permissions.ts'
 import {
-  checkFile,
+  checkRevision,
   decideNew,
   findUnit,
   hasContent,
@@ -30,8 +34,10 @@ import {
   unknownUnitError,
 } from './decisions.ts'
 import { type FileChange, requireStartFirstHolds } from './update-check.ts'
-import { readVisibleEntries } from '../history.ts'
-import type { RollbackResponse } from '../types.ts'
+import { readVisibleEntries, type Restoration } from '../history.ts'
+import { chooseRevision, type NewestImage } from '../revisions.ts'
+import type { RollbackResponse, SwitchResponse } from '../types.ts'
+import { fileHashOf } from '../../../base/units/image-digests.ts'
 
 /** Rejects like `findUnit`. Also rejects with JGD_UNIT_UNKNOWN for a missing unit, and JGD_CONFLICT for an instance. */
 export async function requireHistory(
@@ -64,37 +70,106 @@ export async function decideRollback(
   const { found, service, entries } = await requireHistory(context, permissions, name)
   const command = (verb: string): string => `jangada ${verb} ${name.name}`
   const target = chooseEntry(entries, request, { what: name.name, command })
-  const { revision, submitter } = target.version
   // Without `to`, only the last update is undone. Instances that the update did not reach may have an even older file.
   const undone = request.to === undefined || request.failure ? entries.slice(-1) : entries
-  const from = undone.map(({ version }) => version.revision).filter((each) => each !== revision)
+  const decision = await decideSwitch(
+    context,
+    permissions,
+    name,
+    { found, service },
+    {
+      revision: target.stored,
+      submitter: target.version.submitter,
+      from: undone.map(({ version }) => version.revision),
+      restores: { number: target.number, failure: request.failure },
+    },
+  )
+  return { ...decision, value: { ...decision.value, restored: target.number } }
+}
+
+/**
+ * Gives the current file the image `newest`, also in the instances that have this file. `file` is the one for which that image
+ * was found. Rejects like `decideNew`.
+ */
+export async function decidePull(
+  context: StoreContext,
+  permissions: Permissions,
+  name: ParsedUnitName,
+  { file, newest }: { readonly file: string; readonly newest: NewestImage },
+): Promise<Decision<SwitchResponse>> {
+  const { found, service, entries } = await requireHistory(context, permissions, name)
+  const current = entries.at(-1)
+  if (current?.stored.file !== file) {
+    throw new JangadaError('JGD_CONFLICT', `somebody else has changed ${name.name} meanwhile`, {
+      hint: 'run the command again',
+    })
+  }
+  const { revision: base, submitter } = current.version
+  const hash = fileHashOf(base)
+  const revision = await chooseRevision(context, {
+    service: name.name,
+    file,
+    hash,
+    bases: [base],
+    newest,
+  })
+  const units = await listUnits(timeSlicedReader(context), { service: name.name })
+  const from = units.flatMap(({ value }) => (hasContent(value, hash) ? wantedBy(value) : []))
+  return decideSwitch(
+    context,
+    permissions,
+    name,
+    { found, service },
+    { revision, submitter, from: [...new Set(from)] },
+  )
+}
+
+const wantedBy = (unit: UnitRecord): string => (unit.next ?? unit).revision ?? ''
+
+interface Switch {
+  readonly revision: RevisionRecord
+  readonly submitter: CallerPermissions | undefined
+  /** The instances that want one of these revisions change too. */
+  readonly from: readonly string[]
+  readonly restores?: Restoration
+}
+
+async function decideSwitch(
+  context: StoreContext,
+  permissions: Permissions,
+  name: ParsedUnitName,
+  {
+    found,
+    service,
+  }: { readonly found: Stored<UnitRecord>; readonly service: Stored<NamedService> },
+  { revision, submitter, restores, ...rest }: Switch,
+): Promise<Decision<SwitchResponse>> {
+  const from = rest.from.filter((each) => each !== revision.id)
   const narrowed = submitter && narrowSubmitter(submitter, storablePermissions(permissions))
-  const source = { text: target.file, fileName: name.name, record: { submitter: narrowed } }
+  const source = {
+    text: revision.file,
+    fileName: name.name,
+    record: { submitter: narrowed },
+    revision,
+  }
   const { changes, to, allowed, others } =
     name.kind === 'template'
-      ? await checkInstances(context, permissions, service, { source, from, revision })
+      ? await checkInstances(context, permissions, service, { source, from, revision: revision.id })
       : { changes: [], to: undefined, allowed: [], others: 0 }
   // A refusal would leave the failed revision in place.
-  if (!request.failure) await requireStartFirstHolds(context, permissions, name.name, changes)
+  if (!restores?.failure) await requireStartFirstHolds(context, permissions, name.name, changes)
   const instances = to && { from, to, units: allowed }
   const units = changes.map(({ next }) => toResponse(next, 'instance', 'replaced'))
   const current = service.value.history.at(-1)?.number ?? 0
-  const value = { number: current, restored: target.number, units, otherInstances: others }
-  if (hasContent(found.value, revision)) {
+  const value = { number: current, units, otherInstances: others }
+  if (wantedBy(found.value) === revision.id) {
     const then = instances
       ? [services.put({ ...service.value, rollback: instances }, name.name)]
       : []
     return { value, compare: [unchanged(service.key, service)], then }
   }
-  const restores = { number: target.number, failure: request.failure, instances }
-  const decision = await decideNew(
-    context,
-    permissions,
-    name,
-    found,
-    { ...source, restores },
-    found.value.desired,
-  )
+  const entry = { ...source, restores, instances }
+  const decision = await decideNew(context, permissions, name, found, entry, found.value.desired)
   return {
     ...decision,
     value: { ...value, number: current + 1, units: [decision.value, ...units] },
@@ -129,9 +204,9 @@ async function checkInstances(
   for (const { value: unit } of await listUnits(timeSlicedReader(context), { service })) {
     if (slices.isSliceOver) await slices.yieldToEventLoop()
     if (unit.name === service || !hasAccess(permissions, unit.name, unit)) continue
-    const isUndone = from.some((each) => hasContent(unit, each))
-    if (!isUndone && !hasContent(unit, revision)) others += 1
-    const checked = await checkFile(context, permissions, requireName(unit.name), source).catch(
+    const isUndone = from.includes(wantedBy(unit))
+    if (!isUndone && wantedBy(unit) !== revision) others += 1
+    const checked = await checkRevision(context, permissions, requireName(unit.name), source).catch(
       (error: unknown) => {
         if (isUndone || !isRollbackRefusal(error)) throw error
       },

@@ -16,7 +16,7 @@ import { up } from './up.ts'
 /** Commands of Docker Compose that have no meaning here, and what to do instead. */
 const replacedCommands = {
   build: 'jangada compose up --build',
-  pull: 'set "pull_policy: always", then: jangada compose up --force-recreate',
+  pull: 'jangada compose up --pull always',
   push: 'the machines get built images from each other; use: jangada compose up',
 }
 

@@ -9,6 +9,7 @@ import {
   declaredServices,
   keptServices,
   rethrowInFile,
+  servicesToPull,
   specOf,
   warningsInFile,
 } from '../../../core/compose/deployment.ts'
@@ -112,7 +113,9 @@ export const up = defineCommand({
   handler: async (args) => {
     if (args['force-recreate'] && !args.recreate)
       throw usageError('--force-recreate and --no-recreate exclude each other')
-    const { plan: whole, loaded, current, prepare } = await planForCluster(args, args.services)
+    // `always` concerns only this deployment, so it must not change the files.
+    const planArgs = { ...args, pull: args.pull === 'always' ? undefined : args.pull }
+    const { plan: whole, loaded, current, prepare } = await planForCluster(planArgs, args.services)
     const { node } = prepare
     const takesAll = args.deps || args.services.length === 0
     const chosen = {
@@ -140,7 +143,8 @@ export const up = defineCommand({
     const prepared = await prepareServices(whole, prepare, plan.services)
     const services = servicesToDeploy(args, [...prepared, ...others], current)
     const canaries = args.canary !== undefined && { canary: args.canary }
-    const deployment = { services, start, restart, basedOn: current.number, ...canaries }
+    const pull = servicesToPull(plan, args.pull)
+    const deployment = { services, start, restart, pull, basedOn: current.number, ...canaries }
     const response = await node
       .deployProject(plan.name, deployment)
       .catch((error: unknown) => rethrowInFile(plan, error))
@@ -162,7 +166,6 @@ const orphanWarning = (name: string): string =>
 async function servicesToRecreate(
   args: ProjectArguments & {
     readonly 'force-recreate': boolean | undefined
-    readonly pull: string | undefined
     readonly isAttached: boolean
   },
   plan: ProjectPlan,
@@ -176,12 +179,7 @@ async function servicesToRecreate(
       (row) =>
         row.service === name && (row.desired !== 'launched' || exitCodeOf(row) !== undefined),
     )
-  // A machine pulls an image only for a new container.
-  const isPulled = (image: unknown): boolean =>
-    args.pull === 'always' && typeof image === 'string' && !image.includes('@')
-  return plan.services.flatMap(({ name, image }) =>
-    args['force-recreate'] || isIdle(name) || isPulled(image) ? name : [],
-  )
+  return plan.services.flatMap(({ name }) => (args['force-recreate'] || isIdle(name) ? name : []))
 }
 
 /** Applies the autoscalers and `--scale`, and checks `--canary`. Throws JGD_USAGE, JGD_NOT_FOUND and JGD_TOO_MANY. */

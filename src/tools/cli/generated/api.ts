@@ -583,6 +583,11 @@ export interface DeployProjectRequest {
    */
   restart?: readonly string[]
   /**
+   * The services that get the image that their tag has in the registry now. Others keep the image that they have run.
+   * @maxItems 200
+   */
+  pull?: readonly string[]
+  /**
    * Only this many instances of each changed service get its new file.
    * @min 1
    */
@@ -2334,6 +2339,11 @@ export interface ProjectRow {
       reason: string
     }
     /**
+     * The digest of the image of the current revision, once it has recorded one.
+     * @pattern ^sha256:[0-9a-f]{64}$
+     */
+    registryDigest?: string
+    /**
      * Set if several replicas serve, but all on the machine with this id.
      * @pattern ^[0-9a-f]{32}$
      */
@@ -2539,6 +2549,18 @@ export interface PublicUnitRow {
   health?: 'starting' | 'healthy' | 'unhealthy'
   /** The unit ran out of memory in its last finished run. */
   outOfMemory?: true
+}
+
+/** The result of a pull. */
+export interface PullResponse {
+  /** The number of the current revision, after the pull. */
+  number: number
+  /** The digest that the tag has in the registry. */
+  registryDigest: string
+  /** The units that get the image, each in its turn. */
+  units: readonly UnitChangeResponse[]
+  /** The number of instances that keep a different file. */
+  otherInstances: number
 }
 
 export interface PutKeyRequest {
@@ -3026,6 +3048,11 @@ export interface ServiceRow {
     reason: string
   }
   /**
+   * The digest of the image of the current revision, once it has recorded one.
+   * @pattern ^sha256:[0-9a-f]{64}$
+   */
+  registryDigest?: string
+  /**
    * Set if several replicas serve, but all on the machine with this id.
    * @pattern ^[0-9a-f]{32}$
    */
@@ -3171,6 +3198,11 @@ export interface ServicesResponse {
       /** @maxLength 1024 */
       reason: string
     }
+    /**
+     * The digest of the image of the current revision, once it has recorded one.
+     * @pattern ^sha256:[0-9a-f]{64}$
+     */
+    registryDigest?: string
     /**
      * Set if several replicas serve, but all on the machine with this id.
      * @pattern ^[0-9a-f]{32}$
@@ -3659,8 +3691,10 @@ export interface UnitRevision {
     /** @maxLength 1024 */
     reason?: string
   }
-  /** The hash of the file's content. */
+  /** The hash of the file's content. It has a suffix if the same file has run with another image. */
   hash: string
+  /** The digest of the image that the revision runs, if it has recorded one. */
+  registryDigest?: string
   /** The unit file. */
   file: string
   /** Only for a template: the number of instances with this content. They count for the newest such revision. */
@@ -4471,6 +4505,14 @@ export abstract class Operations {
     })
   }
 
+  /** Updates a single unit, or a template and its instances, to the newest image of its tag. */
+  pullUnitImage(name: string): Promise<PullResponse> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/units/${encodeURIComponent(name)}/pull`,
+    })
+  }
+
   /** Shows what the unit files would change, without applying them. */
   planUnits(body: Loose<PlanUnitsRequest>): Promise<PlanResponse> {
     return this.requestJson({ method: 'POST', path: `/v1/plan`, body })
@@ -4624,6 +4666,8 @@ export abstract class Operations {
        * @maxItems 64
        */
       profile?: readonly string[]
+      /** Update the services whose tags have another image in the registry. */
+      pull?: 'always'
       /** Remove the services that the file no longer has. */
       removeOrphans?: boolean
       /** Whether to spread the services over the machines. The choice is remembered. */

@@ -1,12 +1,13 @@
 import { defineCommand } from '../command.ts'
 import { countText } from '../format.ts'
-import { openNode } from '../node-client.ts'
+import { type NodeClient, openNode } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'
 import { unitOrTemplate } from '../units/history.ts'
 import { resolveUnit } from '../units/unit-names.ts'
 import { finishChange } from './change-units.ts'
 import { placementWaitOptions } from './options.ts'
 import { launchOutcome } from './outcomes.ts'
+import type { RollbackResponse } from '../generated/api.ts'
 
 export const rollback = defineCommand({
   command: 'rollback <unit>',
@@ -32,10 +33,11 @@ export const rollback = defineCommand({
     const node = openNode(args)
     const { name, revisions } = await node.listUnitRevisions(await resolveUnit(node, args.unit))
     const basedOn = revisions.at(-1)?.number ?? 1
-    const { restored, units, otherInstances } = await node.rollBackUnit(name, {
+    const response = await node.rollBackUnit(name, {
       basedOn,
       ...(to !== undefined && { to }),
     })
+    const { restored, units } = response
     if (!json) {
       environment.printLines(
         units.length === 0
@@ -43,12 +45,22 @@ export const rollback = defineCommand({
           : `Unit ${name} goes back from revision ${basedOn} to the file of revision ${restored}\n`,
       )
     }
-    if (otherInstances > 0) {
-      environment.stderr(
-        `not changed: ${countText(otherInstances, 'instance')} with another file. To give an instance the file of ${name}: jangada start --replace INSTANCE\n`,
-      )
-    }
-    const done = units.filter(({ desired }) => desired === 'launched')
-    await finishChange(args, node, { done, failed: [] }, launchOutcome)
+    await finishSwitch(args, node, name, response)
   },
 })
+
+/** Waits for the units that get another revision of the service `name`. */
+export async function finishSwitch(
+  args: Parameters<typeof finishChange>[0],
+  node: NodeClient,
+  name: string,
+  { units, otherInstances }: Pick<RollbackResponse, 'units' | 'otherInstances'>,
+): Promise<void> {
+  if (otherInstances > 0) {
+    args.environment.stderr(
+      `not changed: ${countText(otherInstances, 'instance')} with another file. To give an instance the file of ${name}: jangada start --replace INSTANCE\n`,
+    )
+  }
+  const done = units.filter(({ desired }) => desired === 'launched')
+  await finishChange(args, node, { done, failed: [] }, launchOutcome)
+}

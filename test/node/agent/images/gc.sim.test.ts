@@ -8,6 +8,7 @@ import {
   machinesRunning,
   startUnit,
   request,
+  setMetadata,
   unitFile,
 } from '../../../sim/helpers/unit-helpers.ts'
 import type { SimulatedCluster } from '../../../sim/cluster.ts'
@@ -106,6 +107,35 @@ t.test('old images are removed while a machine runs many versions of a unit', as
   t.ok(events.length >= 1, `images were removed ${events.length} times`)
   t.same(await eventMessages(cluster, 'images.no-space'), [])
 })
+
+t.test(
+  'a pinned image stays while its unit is placed, and its copies are removed later',
+  async (t) => {
+    const cluster = await startCluster(3)
+    const [first, ...others] = cluster.machines as [SimulatedMachine, ...SimulatedMachine[]]
+    const image = 'registry:5000/app:1'
+    first.engine.publish(image, 900 * mebibyte)
+    for (const { engine } of others) engine.imageStore.totalBytes = 1000 * mebibyte
+    // This machine has its own image under the tag, so its copy has only the tag with the digest.
+    others[0]!.engine.imageStore.add(image)
+    await setMetadata(cluster, first, { app: 'yes' })
+    await startUnit(
+      cluster,
+      'app.service',
+      unitFile('Global=true\nMachineMetadata=app=yes', { image }),
+    )
+    await cluster.runFor(versionMs)
+    for (const each of others) await setMetadata(cluster, each, { app: 'yes' })
+    await cluster.runFor(versionMs)
+    const id = first.engine.imageStore.find(image)!
+    const copies = () => others.filter(({ engine }) => engine.imageStore.find(id)).length
+    await request(cluster, 'PUT', '/v1/units/app.service', { desired: 'loaded' })
+    await cluster.runFor(collectionMs)
+    t.equal(copies(), others.length)
+    await destroyUnit(cluster, 'app.service')
+    t.ok(await cluster.runUntil(() => copies() === 0, collectionMs))
+  },
+)
 
 t.test('the base images of builds are removed like those of units', async (t) => {
   const cluster = await startCluster(3)

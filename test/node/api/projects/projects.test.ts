@@ -2,8 +2,8 @@ import t from 'tap'
 import { toBase64, utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
 import { projectServicesMax, projectUnitsMax } from '../../../../src/base/units/projects.ts'
-import { secrets, units } from '../../../../src/core/records/keyspace.ts'
 import { quotaBytesMin } from '../../../../src/core/store/quota.ts'
+import { projects, secrets, units } from '../../../../src/core/records/keyspace.ts'
 import type { ServiceSpec } from '../../../../src/node/workloads/types.ts'
 import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
 import { readUnit } from '../../../../src/node/cluster-state/units.ts'
@@ -181,6 +181,24 @@ t.test('an unprivileged token has no way to deploy a privileged file', async (t)
   )
   t.equal(codeOf(await client.ask('POST', '/v1/projects/shop/rollback', {})), 'JGD_FORBIDDEN')
 })
+
+t.test(
+  'a newer image needs the permissions for its file, and gives the file no privilege',
+  async (t) => {
+    const node = await makeNode()
+    const client = await clientWith(node, 'deploy')
+    const services = [service('agent', withHostMount), service('web')]
+    const pull = ({ ask }: Client, name: string) =>
+      ask('PUT', '/v1/projects/shop', { services, basedOn: 2, start: [], pull: [name] })
+    await deploy(node, 0, services.slice(0, 1))
+    await deploy(client, 1, services)
+    t.equal(codeOf(await pull(client, 'agent')), 'JGD_FORBIDDEN')
+    t.equal(codeOf(await pull(node, 'wbe')), 'JGD_BAD_REQUEST')
+    t.match((await pull(node, 'web')).value.services, [{ change: 'none' }, { change: 'updated' }])
+    const [project] = await listRecords(node.store, projects, 'local')
+    t.equal(project?.value.history.at(-1)?.services[1]?.target.isUnprivileged, true)
+  },
+)
 
 t.test('projects, blobs and builds need an unlimited token with the right scope', async (t) => {
   const node = await makeNode()

@@ -66,6 +66,7 @@ export function connectEngine({ engine, untilRunning, onStop }: ConnectionOption
     usage: (ids) => call(engine.usage(ids)),
     imageId: (reference) => call(engine.imageId(reference)),
     imageNames: (reference) => call(engine.imageNames(reference)),
+    resolveImage: (reference) => call(engine.resolveImage(reference)),
     pull: (reference, options) => call(engine.pull(reference, options)),
     images: () => call(engine.images()),
     removeImage: (id, names) => call(engine.removeImage(id, names)),

@@ -1,10 +1,12 @@
 /** A simulated engine's images, its registry, and the disk that holds the images. */
+import { hash } from 'node:crypto'
 import { assert } from '../../../../src/base/assert.ts'
 import { JangadaError } from '../../../../src/base/errors.ts'
 import type { SeededRandom } from '../../../../src/base/random.ts'
 import type { ImageArchives } from '../../../../src/ports/files/blobs.ts'
 import { type Clock, sleep } from '../../../../src/ports/clock.ts'
 import type { DiskSpace, ImageFacts } from '../../../../src/ports/engine/images.ts'
+import { digestName } from '../../../../src/base/units/image-digests.ts'
 
 const mebibyte = 2 ** 20
 /** The image size, unless a test sets one. */
@@ -18,14 +20,26 @@ export const inodesPerImage = 1000
 interface Image {
   readonly id: string
   readonly names: Set<string>
+  /** Each is `repository@digest`. Only a pull adds one. */
+  readonly digestNames: Set<string>
+  readonly sizeBytes: number
+}
+
+interface Published {
+  /** An image gets its id at its first pull. So it has another id on each machine, as with different architectures. */
+  id: string | undefined
+  readonly digest: string
   readonly sizeBytes: number
 }
 
 export class SimulatedImages {
   readonly #random: SeededRandom
   readonly #images = new Map<string, Image>()
-  /** The registry: for each name, the image that a pull returns. An image gets its id at its first pull. */
-  readonly #registry = new Map<string, { id: string | undefined; readonly sizeBytes: number }>()
+  /** The registry: for each tag and each `repository@digest`, the image that a pull returns. */
+  readonly #registry = new Map<string, Published>()
+  readonly #publishCounts = new Map<string, number>()
+  /** True while the registry refuses every request. */
+  isRegistryDown = false
   totalBytes = diskBytes
   /** Disk space used by anything other than images. */
   otherBytes = 0
@@ -56,16 +70,35 @@ export class SimulatedImages {
     for (const name of registry) this.publish(name)
   }
 
-  /** Publishes a new image in the registry. From now on a pull of `name` returns it. */
-  publish(name: string, sizeBytes = defaultBytes): void {
-    this.#registry.set(withTag(name), { id: undefined, sizeBytes })
+  /**
+   * Publishes a new image in the registry. From now on a pull of `name` returns it. Returns its digest, which is the same in
+   * each registry that has published the name equally often.
+   */
+  publish(name: string, sizeBytes = defaultBytes): string {
+    const tag = withTag(name)
+    const count = (this.#publishCounts.get(tag) ?? 0) + 1
+    this.#publishCounts.set(tag, count)
+    const digest = `sha256:${hash('sha256', `${tag} ${count}`)}`
+    const published = { id: undefined, digest, sizeBytes }
+    this.#registry.set(digestName({ name, digest }), published).set(tag, published)
+    return digest
+  }
+
+  /** The digest that the registry has for `name`. */
+  resolve(name: string): string | undefined {
+    return this.isRegistryDown ? undefined : this.#registry.get(withTag(name))?.digest
   }
 
   /** Same as `docker load`. */
   add(name: string, sizeBytes = defaultBytes, id = this.#newId()): string {
     for (const image of this.#images.values()) image.names.delete(withTag(name))
-    const image = this.#images.get(id) ?? { id, names: new Set(), sizeBytes }
-    image.names.add(withTag(name))
+    const image = this.#images.get(id) ?? {
+      id,
+      names: new Set(),
+      digestNames: new Set(),
+      sizeBytes,
+    }
+    if (!name.includes('@')) image.names.add(withTag(name))
     this.#images.set(id, image)
     return id
   }
@@ -82,13 +115,13 @@ export class SimulatedImages {
           await sleep(clock, 100, signal)
         }
       },
-      load: async (archive, name) => {
+      load: async (archive, name, _signal, alias = name) => {
         const parts: string[] = []
         for await (const chunk of archive) parts.push(Buffer.from(chunk).toString())
         const [id, size] = parts
         if (size === undefined)
           throw new JangadaError('JGD_IMAGE_PULL', 'the archive is incomplete')
-        this.add(name, Number(size), id)
+        for (const each of [name, alias]) this.add(each, Number(size), id)
       },
     }
   }
@@ -113,10 +146,11 @@ export class SimulatedImages {
   /** Returns false when the registry does not have the image. */
   pull(name: string, nowMs = 0): boolean {
     const found = this.#registry.get(withTag(name))
-    if (found === undefined) return false
+    if (found === undefined || this.isRegistryDown) return false
     found.id ??= this.#newId()
     this.#lastPullMs.set(withTag(name), nowMs)
     this.add(name, found.sizeBytes, found.id)
+    this.#images.get(found.id)?.digestNames.add(digestName({ name, digest: found.digest }))
     return true
   }
 
@@ -124,12 +158,14 @@ export class SimulatedImages {
   find(reference: string): string | undefined {
     if (this.#images.has(reference)) return reference
     const name = withTag(reference)
-    return [...this.#images.values()].find(({ names }) => names.has(name))?.id
+    return [...this.#images.values()].find(
+      ({ names, digestNames }) => names.has(name) || digestNames.has(name),
+    )?.id
   }
 
   namesOf(reference: string): readonly string[] | undefined {
     const image = this.#images.get(this.find(reference) ?? '')
-    return image && [...image.names]
+    return image && [...image.names, ...image.digestNames]
   }
 
   list(used: ReadonlySet<string>): ImageFacts[] {

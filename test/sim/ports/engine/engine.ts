@@ -512,6 +512,14 @@ export class SimulatedEngine implements Containers {
     return this.#execute(1, 3, () => this.imageStore.namesOf(reference))
   }
 
+  resolveImage(reference: string): Promise<string> {
+    return this.#execute(20, 200, () => {
+      const digest = this.imageStore.resolve(reference)
+      if (digest !== undefined) return digest
+      throw new JangadaError('JGD_IMAGE_PULL', `cannot pull ${reference}: the registry refuses`)
+    })
+  }
+
   volume(name: string): Promise<VolumeFacts> {
     return this.#execute(1, 3, () => {
       return { exists: this.#volumesOnDisk.has(name) }

@@ -402,8 +402,14 @@ t.test('"up" obeys --no-recreate, --pull and --no-build', async (t) => {
   write(web, db.replace('db:1', 'db:2'))
   t.match((await compose('up --no-recreate')).err, /db: started\nweb: created/)
   await compose('up --pull always')
-  t.match((await compose('up --pull always db')).err, 'db: restarted', 'every "up" pulls')
-  t.match((await jangada('cat shop-db@1')).out, '--pull always')
+  t.notMatch(
+    (await compose('up --pull always db')).err,
+    /updated|restarted/,
+    'the image is the same',
+  )
+  t.notMatch((await jangada('cat shop-db@1')).out, '--pull')
+  await compose('up --pull never')
+  t.match((await jangada('cat shop-db@1')).out, '--pull never')
   write('app: {image: "app:7", build: ./missing}')
   t.match(await compose('up --no-build'), { code: 0 })
   t.match((await jangada('cat shop-app@1')).out, 'app:7')
