@@ -28,7 +28,7 @@ function leaving(where: readonly number[], options: Options = {}): number[] {
   t.same(checkPlan(snapshot, decisions), [])
   const displaced = decisions.filter(({ kind }) => kind === 'displace')
   t.equal(decisions.length, 2 * displaced.length, 'each of them gets another machine')
-  return displaced.map((each) => Number.parseInt(each.machine, 16)).toSorted()
+  return displaced.map((each) => Number.parseInt(each.machine, 16)).toSorted((a, b) => a - b)
 }
 
 t.test('a replica leaves a crowded machine only in its turn', async (t) => {

@@ -12,10 +12,12 @@ function delaySubnets(cluster: SimulatedCluster): void {
   const { core, clock } = cluster.leader!.machine.process!
   const store = core!.memberStore!
   const transact = store.transact.bind(store)
-  store.transact = async (request, ...rest) => {
-    if (request.then.some((each) => 'key' in each && each.key.startsWith(overlaySubnets.prefix)))
+  store.transact = async (transaction, ...rest) => {
+    if (
+      transaction.then.some((each) => 'key' in each && each.key.startsWith(overlaySubnets.prefix))
+    )
       await sleep(clock, 500)
-    return transact(request, ...rest)
+    return transact(transaction, ...rest)
   }
 }
 
