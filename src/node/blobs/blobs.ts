@@ -28,7 +28,7 @@ import type { StoreAccess } from '../replica/store-access.ts'
 import { checker } from '../replica/wire-schemas.ts'
 import type { CallContext, CallMethods } from '../wire/calls.ts'
 import { BlobFiles } from './blob-files.ts'
-import { listUnits } from '../cluster-state/units.ts'
+import { listUnits, withAllFiles } from '../cluster-state/units.ts'
 import type { Transfers } from './transfers.ts'
 import { verified } from './verify.ts'
 
@@ -298,10 +298,15 @@ export class Blobs {
     if (expired.length === 0) return
     // Confirm with a linearizable read, because the local records may be stale. Units are read only here, because
     // there are too many to read at every check.
+    const ofProjects = await readUsedBlobs(store(), 'linearizable')
+    const units = await withAllFiles(
+      store(),
+      (await listUnits(store())).map(({ value }) => value),
+    )
     const needed = new Set([
-      ...(await readUsedBlobs(store(), 'linearizable')),
+      ...ofProjects,
       ...(await readJobOfEachPack(store())).keys(),
-      ...(await listUnits(store())).flatMap(({ value }) => unitFileOf(value).blobs),
+      ...units.flatMap((unit) => unitFileOf(unit).blobs),
     ])
     await this.#remove(expired, needed)
   }

@@ -11,7 +11,7 @@ import { prefixEnd, type RecordKind } from '../../core/records/record.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
 import { follow, type FollowOptions, type RangeCopy } from './follow.ts'
 import { RecordView } from './record-view.ts'
-import { withFile } from './units.ts'
+import { unitOn, withFile } from './units.ts'
 import { type UnitRecord } from '../../core/records/schemas/unit.ts'
 
 type AnyView = RecordView<unknown, readonly string[]>
@@ -70,6 +70,14 @@ export class ClusterModel implements RangeCopy {
   unitsOn = (machine: string): Iterable<string> => this.#machineUnits.secondsOf(machine)
   machinesOf = (unit: string): Iterable<string> => this.#machineUnits.firstsOf(unit)
   revisionsOf = (service: string): Iterable<string> => this.#serviceRevisions.secondsOf(service)
+
+  /** The unit with the pointer and the file that apply on `machine`. */
+  unitOn(name: string, machine: string): UnitRecord | undefined {
+    const found = this.units.get(name)
+    if (found?.value.behind === undefined) return found?.value
+    const stored = { ...found, value: unitOn(found.value, machine) }
+    return withFile(stored, (key) => this.revisions.items.get(key)?.value.file)?.value
+  }
 
   reset(items: readonly KeyValue[], at: Revision): void {
     runWithoutYielding(this.resetYielding(items, at))

@@ -16,7 +16,7 @@ export async function* startableUnits(
 ): AsyncGenerator<UnitRecord> {
   const placed = await listRecords(store, placements, 'linearizable', { under: [machine] })
   for (const { value } of placed.filter((each) => grantsAccess(each.value))) {
-    const unit = await readUnit(store, value.unit)
+    const unit = await readUnit(store, value.unit, { machine })
     if (unit !== undefined) yield unit.value
   }
 }

@@ -58,7 +58,8 @@ export async function readUnit(
   })
 }
 
-function unitOn(unit: StoredUnit, machine: string): StoredUnit {
+/** The unit with the pointer that applies on `machine`. */
+export function unitOn(unit: StoredUnit, machine: string): StoredUnit {
   const pointer = pointerOn(unit, machine)
   return pointer === unit ? unit : withPointer(unit, pointerOf(pointer))
 }
@@ -81,6 +82,25 @@ export const readPinnedImage = async (
   revision === undefined
     ? undefined
     : (await readLocalRecord(store, revisions, serviceOf(name), revision))?.value.image
+
+/**
+ * Returns the units, and each of them again with every other file that it needs: the one that waits for its turn, and those
+ * that a global unit still runs on some machines.
+ */
+export async function withAllFiles(
+  store: RecordReader,
+  all: Iterable<UnitRecord>,
+): Promise<UnitRecord[]> {
+  const found: UnitRecord[] = []
+  for (const unit of all) {
+    found.push(unit)
+    for (const { revision } of [unit.next ?? [], unit.behind ?? []].flat()) {
+      const file = await readFile(store, unit.name, revision)
+      if (file !== undefined) found.push({ ...unit, revision, file })
+    }
+  }
+  return found
+}
 
 /** The keys of a service's units. For a template, the range also has units of other types, such as timers. */
 export function rangeOfService(service: string): KeyRange {

@@ -8,7 +8,7 @@ import { parseUnitPattern } from '../../../core/trust/token-limits.ts'
 import { isSecretName } from '../../../core/units/secret-uses.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import { readRecord } from '../../cluster-state/record-access.ts'
+import { readRecord, timeSlicedReader } from '../../cluster-state/record-access.ts'
 import { secretConsumersOf } from '../../cluster-state/secret-consumers.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { deleteSecret, saveSecret } from '../../secrets/secrets.ts'
@@ -17,6 +17,7 @@ import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { type Route, route } from '../route.ts'
 import { removedSchema, secretsResponseSchema } from '../operation-response-schemas.ts'
+import { withAllFiles } from '../../cluster-state/units.ts'
 
 /**
  * The length of the largest secret in base64, which encodes three bytes as four characters. A longer text is refused
@@ -185,7 +186,10 @@ async function readSecretConsumers(
   const { store } = context
   const { units } = records ?? (await readClusterWithFiles(context, 'linearizable'))
   const unitsOf = consumersBySecret(
-    [...units.values()].map((unit) => [unit.name, unitFileOf(unit).secrets]),
+    (await withAllFiles(timeSlicedReader(context), units.values())).map((unit) => [
+      unit.name,
+      unitFileOf(unit).secrets,
+    ]),
   )
   const keptFor = consumersBySecret([
     ...(await listRecords(store, projects, 'local')).map(({ value }): Use => [
@@ -207,9 +211,9 @@ async function readSecretConsumers(
 type Use = readonly [user: string, secrets: readonly string[]]
 
 function consumersBySecret(uses: readonly Use[]): (secret: string) => readonly string[] {
-  const pairs = uses.flatMap(([user, names]) => [...new Set(names)].map((name) => ({ name, user })))
+  const pairs = uses.flatMap(([user, names]) => names.map((name) => ({ name, user })))
   const byName = Map.groupBy(pairs, ({ name }) => name)
-  return (secret) => byName.get(secret)?.map(({ user }) => user) ?? []
+  return (secret) => [...new Set(byName.get(secret)?.map(({ user }) => user) ?? [])]
 }
 
 const rowOf = ({ name, changedMs, units }: SecretRecord, usersOf: ConsumersOf): SecretRow => ({

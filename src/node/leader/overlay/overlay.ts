@@ -72,7 +72,8 @@ export class OverlayController {
     const inputs: readonly unknown[] = [units, placements, states, machines, settings]
     model.onChange((view, key) => {
       const unit = view === units ? units.items.get(key)?.value : undefined
-      if (unit !== undefined && needsOverlay(unit)) this.#members.set(key, unit)
+      if (unit !== undefined && this.#versionsOf(unit).some(needsOverlay))
+        this.#members.set(key, unit)
       else if (view === units) this.#members.delete(key)
       if ((this.#isInUse || this.#members.size > 0) && inputs.includes(view)) this.#runner.wake()
     })
@@ -148,7 +149,7 @@ export class OverlayController {
   }
 
   #decideEndpoints(
-    { units, machines, states }: ClusterModel,
+    { machines, states }: ClusterModel,
     subnets: ReadonlyMap<string, string>,
   ): readonly EndpointRecord[] {
     const names = new Set([
@@ -156,11 +157,13 @@ export class OverlayController {
       ...this.#endpoints.values.map(({ unit }) => unit),
     ])
     const owners = portOwners(
-      [...this.#members.values()].filter(({ name }) => !name.includes('@.')).map(claimsOf),
+      [...this.#members.values()]
+        .filter(({ name }) => !name.includes('@.'))
+        .flatMap((unit) => this.#versionsOf(unit).map(claimsOf)),
     )
     const placed = [...names].flatMap((name) => this.#placementsOf(name))
     return placed.flatMap(({ unit, machine: id }) => {
-      const [record, machine] = [units.get(unit)?.value, machines.get(id)?.value]
+      const [record, machine] = [this.#model.unitOn(unit, id), machines.get(id)?.value]
       if (record === undefined || machine === undefined) return []
       const place = { machine, subnet: subnets.get(id), state: states.get(id, unit)?.value }
       return endpointsOf({ ...claimsOf(record), ...place }, owners, (address) =>
@@ -186,6 +189,14 @@ export class OverlayController {
       yield undefined
     }
     return all
+  }
+
+  /** During its update, a global unit has different files on different machines. */
+  #versionsOf(unit: UnitRecord): readonly UnitRecord[] {
+    const others = unit.behind?.flatMap(
+      ({ machines: [id = ''] }) => this.#model.unitOn(unit.name, id) ?? [],
+    )
+    return [unit, ...(others ?? [])]
   }
 
   #placementsOf(unit: string): readonly PlacementRecord[] {

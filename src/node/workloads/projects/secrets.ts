@@ -10,7 +10,7 @@ import {
   type StoreContext,
 } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import { listUnits } from '../../cluster-state/units.ts'
+import { listUnits, withAllFiles } from '../../cluster-state/units.ts'
 
 /** The project's secrets that are not in `kept`, and that no job, schedule or unit uses. */
 export async function findUnusedSecrets(
@@ -22,7 +22,11 @@ export async function findUnusedSecrets(
   const all = await listRecords(store, secrets, 'local')
   const found = all.filter(({ value }) => value.project === project && !kept.includes(value.name))
   if (found.length === 0) return []
-  const used = new Set((await listUnits(store)).flatMap(({ value }) => unitFileOf(value).secrets))
+  const units = await withAllFiles(
+    store,
+    (await listUnits(store)).map(({ value }) => value),
+  )
+  const used = new Set(units.flatMap((unit) => unitFileOf(unit).secrets))
   // Jobs and schedules need their secrets even while they have no units, such as between two instances of a job, or
   // before a rerun.
   for (const { value } of [
