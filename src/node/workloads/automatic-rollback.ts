@@ -2,7 +2,7 @@
  * `UpdateFailureAction=rollback`: undoes the entry of the history that has brought a failed revision. The rollback has the
  * permissions of the caller who added that entry. A rollback of this kind is never rolled back itself.
  */
-import { describeError } from '../../base/errors.ts'
+import { describeError, JangadaError } from '../../base/errors.ts'
 import { cutText } from '../../base/text/text.ts'
 import { serviceNameOf } from '../../base/units/projects.ts'
 import { textMax } from '../../core/records/fields.ts'
@@ -110,14 +110,19 @@ async function findProjectUndo(
   const [previous, entry] = [history.at(-2), history.at(-1)]
   const deployedIn = (each: ProjectEntry | undefined) =>
     each?.services.find((deployed) => serviceNameOf(project, deployed) === service)
-  const before = deployedIn(previous)
-  const isNew = before?.target.revision !== revision || before.canary !== undefined
-  if (entry === undefined || previous === undefined || !isNew) return undefined
-  if (deployedIn(entry)?.target.revision !== revision) return undefined
+  const [before, after] = [deployedIn(previous), deployedIn(entry)]
+  if (entry === undefined || previous === undefined || after?.target.revision !== revision)
+    return undefined
+  const isNew =
+    before?.target.revision !== revision ||
+    (before.canary !== undefined && before.canary.replicas !== after.canary?.replicas)
   return {
     ...{ what: `the project ${project}`, command: `jangada compose -p ${project} rollback` },
     ...{ kind: 'project.rolled-back', entry, to: previous.number },
-    decide: (permissions, request) =>
-      decideProjectRollback({ ...context, permissions }, project, request),
+    decide: async (permissions, request) => {
+      if (isNew) return decideProjectRollback({ ...context, permissions }, project, request)
+      const message = `a rollback would also undo revision ${entry.number}, which was deployed later`
+      throw new JangadaError('JGD_CONFLICT', message)
+    },
   }
 }

@@ -11,6 +11,7 @@ import { projectFiles } from '../../../src/platform/files/project-files.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { runCli } from '../../../src/tools/cli/main.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
+import { eventMessages } from '../../sim/helpers/cluster-helpers.ts'
 import { request, runningContainers } from '../../sim/helpers/unit-helpers.ts'
 import { clusterInvariants } from '../../sim/invariants/all.ts'
 import { testEnvironment } from './fixture.ts'
@@ -651,3 +652,33 @@ t.test('a port is forwarded while the engine hangs, until the container exits', 
   engine.killContainer(id)
   t.notOk(await isForwardedAfter(10_000))
 })
+
+t.test(
+  'a failed update is not rolled back over a later deployment, and raises an alarm',
+  async (t) => {
+    const { cluster, up, compose, healthyVersions } = await startShop(t, rollsBack)
+    await up(web('unhealthy', rollsBack), '--no-wait')
+    await compose('scale web=4 --no-wait')
+    await cluster.runFor(20_000)
+    t.same(healthyVersions(), ['v1', 'v1', 'v1', 'v1'])
+    t.match(await compose('history'), { text: /^3 /m })
+    t.equal((await eventMessages(cluster, 'unit.rollback-failed')).length, 1)
+  },
+)
+
+t.test(
+  'a global service keeps its port on the machines that a paused update has not reached',
+  async (t) => {
+    const deploy = { ...pauses, mode: 'global', replicas: undefined }
+    const { cluster, up } = await startShop(t, deploy)
+    await up(web('v1', deploy, { ports: ['8080:80'] }))
+    t.has(await up(web('unhealthy', deploy, { ports: ['9090:80'] })), { code: 1 })
+    const served = cluster.machines[0]!.overlay.tables?.ports.filter(
+      ({ backends }) => backends.length > 0,
+    )
+    t.same(
+      served?.map(({ port, backends }) => [port, backends.length]),
+      [[8080, 2]],
+    )
+  },
+)
