@@ -1,5 +1,5 @@
 /** Reads projects for clients: their list, the verdict on one of them, and the inputs of its next deployment. */
-import { isJangadaError } from '../../../base/errors.ts'
+import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { nameInProject } from '../../../base/units/projects.ts'
 import { byInstance, serviceOf } from '../../../base/units/services.ts'
 import { projects } from '../../../core/records/keyspace.ts'
@@ -125,6 +125,11 @@ export async function readStatus(
   } = await listProjects(context, name)
   if (project === undefined) throw unknownProjectError(name)
   const { services, history, units } = project
+  await requireServices(
+    context,
+    name,
+    names?.filter((each) => services.every(({ service }) => service !== each)),
+  )
   const next =
     number === undefined ? history.at(-1) : history.find((each) => each.number === number + 1)
   const input = { services, isAwaited: (service: string) => names?.includes(service) ?? true }
@@ -141,6 +146,21 @@ export async function readStatus(
     ...{ verdict, ...(service !== undefined && { service }) },
     ...{ ...(reason !== undefined && { reason }), ...listing, project },
   }
+}
+
+/** A rollback may have removed a service that a client waits for, so those of earlier revisions count too. */
+async function requireServices(
+  { store }: ApiContext,
+  project: string,
+  names: readonly string[] = [],
+): Promise<void> {
+  if (names.length === 0) return
+  const known = (await readProject(store, project)).history.flatMap(({ services }) => services)
+  const unknown = names.find((name) => known.every((each) => each.name !== name))
+  if (unknown === undefined) return
+  throw new JangadaError('JGD_NOT_FOUND', `the project ${project} has no service ${unknown}`, {
+    hint: 'use the name that the service has in the Compose file',
+  })
 }
 
 async function fitsNowhere(

@@ -90,6 +90,7 @@ t.test('the wait ends at its limit', async (t) => {
   const { curl, deploy } = await setUp(t, () => 'waits')
   await deploy('services: {db: {image: "db:1"}}')
   t.has(await curl('/status?waitMs=300'), { verdict: 'progressing', service: 'db' })
+  t.has(await curl('/status?service=typo'), { error: { code: 'JGD_NOT_FOUND' } })
   t.has(await curl('/status?waitMs=3600001'), { error: { code: 'JGD_BAD_REQUEST' } })
 })
 
