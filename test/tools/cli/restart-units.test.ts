@@ -133,33 +133,29 @@ t.test('"restart" checks all units before the first restart', async (t) => {
   t.equal(node.store.store.revision, before)
 })
 
-t.test(
-  'after Ctrl-C, the instances of a template go on restarting, but no other unit begins',
-  async (t) => {
-    const { node, files, jangada } = await makeTestCluster(t)
-    simulateAgents(t, node)
-    for (const name of ['hello@', 'web']) files.set(`${name}.service`, unitFile())
-    await jangada('start hello@.service web.service hello@1 hello@2')
-    const read = () =>
-      Promise.all(
-        ['hello@1', 'hello@2', 'web'].map(
-          async (name) => (await node.ask('GET', `/v1/units/${name}.service`)).value,
-        ),
-      )
-    const before = await read()
-    const stop = new AbortController()
-    const sleep = async (): Promise<void> => stop.abort()
-    t.match(await jangada('restart hello@1 hello@2 web', { signal: stop.signal, sleep }), {
-      code: 130,
-      err: /not restarted: web\.service/,
-    })
-    await passTime(node, 10_000)
-    t.same(
-      (await read()).map(({ desired, hash }, at) => [desired, hash !== before[at].hash]),
-      [true, true, false].map((isRestarted) => ['launched', isRestarted]),
+t.test('after Ctrl-C, the restart goes on', async (t) => {
+  const { node, files, jangada } = await makeTestCluster(t)
+  simulateAgents(t, node)
+  for (const name of ['hello@', 'web']) files.set(`${name}.service`, unitFile())
+  await jangada('start hello@.service web.service hello@1 hello@2')
+  const read = () =>
+    Promise.all(
+      ['hello@1', 'hello@2', 'web'].map(
+        async (name) => (await node.ask('GET', `/v1/units/${name}.service`)).value,
+      ),
     )
-  },
-)
+  const before = await read()
+  const stop = new AbortController()
+  const sleep = async (): Promise<void> => stop.abort()
+  t.match(await jangada('restart hello@1 hello@2 web', { signal: stop.signal, sleep }), {
+    code: 130,
+  })
+  await passTime(node, 10_000)
+  t.same(
+    (await read()).map(({ desired, hash }, at) => [desired, hash !== before[at].hash]),
+    before.map(() => ['launched', true]),
+  )
+})
 
 t.test('a restart whose request gets no response leaves the unit running', async (t) => {
   const { node, files, jangada } = await makeTestCluster(t)

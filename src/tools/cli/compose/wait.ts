@@ -108,6 +108,7 @@ async function waitUntilReady(
   const changed = response.services.flatMap(({ name, change }) => (change === 'none' ? [] : name))
   const query = { service: [...start], number: response.number }
   for (let known = response.status; ; known = undefined) {
+    const askedMs = environment.monotonicMs()
     const status = known ?? (await node.getProjectStatus(project, query))
     const { project: state, verdict } = status
     const { rollbackCause, restores } =
@@ -127,7 +128,8 @@ async function waitUntilReady(
       const isUnplaced = verdict === 'no-machine' && !isRolledBack
       return { state, code: verdict === 'ready' ? 0 : isUnplaced ? noMachineCode : 1 }
     }
-    await environment.sleep(pollMs)
+    // The status of a large project is expensive for the node.
+    await environment.sleep(Math.max(pollMs, 3 * (environment.monotonicMs() - askedMs)))
     if (!environment.signal.aborted) continue
     environment.stderr('interrupted; the services still start\n')
     return { state, code: 1 }
