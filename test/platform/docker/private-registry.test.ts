@@ -81,7 +81,7 @@ await t.test('an image is pulled with the credentials of its registry', async (t
   t.equal(await engine.imageId(image), undefined, 'resolving a tag downloads nothing')
   await pull('open sesame')
   const pinned = digestName({ name: image, digest })
-  t.same(await engine.imageNames(image), [image, pinned])
+  t.same(await engine.imageNames(image), ['busybox:jangada', image, pinned])
   const id = await engine.imageId(image)
   await rack.sh('n1', [
     'docker',
