@@ -1,4 +1,4 @@
-/** Judges one replica from its placements and from what their agents report. This is the only such judgement. */
+/** Judges one replica from its placements and from what their agents report. */
 import type { CrashRecord, FinalStateRecord, UnitStateRecord } from '../records/schemas/unit.ts'
 import type { Copy } from './types.ts'
 

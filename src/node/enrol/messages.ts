@@ -107,7 +107,6 @@ const errorBodySchema = Type.Object({
     hint: Type.Optional(Type.String()),
   }),
 })
-export type RemoteError = Type.Static<typeof errorBodySchema>
 
 export const isEnrolRequest = schemaGuard(enrolRequestSchema)
 export const isEnrolResponse = schemaGuard(enrolResponseSchema)

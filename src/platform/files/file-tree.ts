@@ -96,8 +96,6 @@ export async function readTextIfExists(file: string): Promise<string | undefined
 export const fileExists = async (name: string): Promise<boolean> =>
   (await lstat(name).catch(() => undefined)) !== undefined
 
-export const sizeOfFile = async (name: string): Promise<number> => (await lstat(name)).size
-
 /** Creates `directory` and its parents with `mode`. Existing directories keep their mode. */
 export async function makeDirectories(directory: string, mode = 0o755): Promise<void> {
   await mkdir(directory, { recursive: true, mode })

@@ -78,7 +78,6 @@ export const cloudConfigSchema = Type.Object({
   profile: text,
   sealed: Type.String({ maxLength: 65_536 }),
 })
-export type CloudConfigRecord = Type.Static<typeof cloudConfigSchema>
 
 /**
  * `/jangada/bindings/by-machine/MAC/SUBNET` and `/jangada/bindings/by-address/ADDRESS`: the address of a network card

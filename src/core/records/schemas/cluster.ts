@@ -96,7 +96,6 @@ export type ClusterSettingsRecord = Type.Static<typeof clusterSettingsSchema>
  * `/jangada/quota/limit`: how many bytes the store's live keys may use. Without a record the default applies.
  */
 export const quotaLimitSchema = Type.Object({ v: version, bytes: count, setMs: timeMs })
-export type QuotaLimitRecord = Type.Static<typeof quotaLimitSchema>
 
 /** `/jangada/quota/alarm`: exists while the store is full. Contains the usage when the alarm began. */
 export const quotaAlarmSchema = Type.Object({
