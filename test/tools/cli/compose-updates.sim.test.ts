@@ -671,8 +671,15 @@ t.test(
   async (t) => {
     const deploy = { ...pauses, mode: 'global', replicas: undefined }
     const { cluster, up } = await startShop(t, deploy)
-    await up(web('v1', deploy, { ports: ['8080:80'] }))
+    await up(web('v1', deploy, { ports: ['8080:80'], restart: 'always' }))
     t.has(await up(web('unhealthy', deploy, { ports: ['9090:80'] })), { code: 1 })
+    const waiting = cluster.machines.find(
+      ({ engine }) => engine.running[0]?.labels['version'] === 'v1',
+    )!
+    waiting.losePower()
+    await cluster.runFor(5000)
+    waiting.restorePower()
+    await cluster.runFor(15_000)
     const served = cluster.machines[0]!.overlay.tables?.ports.filter(
       ({ backends }) => backends.length > 0,
     )
