@@ -126,7 +126,8 @@ for (const order of ['stop-first', 'start-first']) {
       for (const { id, labels } of cluster.machines.flatMap(({ engine }) => engine.running))
         if (labels['version'] === 'unhealthy') containers.add(id)
       const { projects } = await request<ProjectsResponse>(cluster, 'GET', '/v1/projects')
-      statuses.add(JSON.stringify(projects[0]?.services))
+      const rows = projects[0]?.services.map((row) => ({ ...row, lastRestart: undefined }))
+      statuses.add(JSON.stringify(rows))
     }
     t.equal(containers.size, 3)
     t.match([...statuses], [/"paused"/])
