@@ -111,7 +111,10 @@ await t.test('a migration runs once, after its database is healthy', async (t) =
   )
   const migrations = async () =>
     (await shop.run('jangada compose logs db')).match(/url:\/migration/g)?.length ?? 0
-  t.match(await shop.shell('jangada compose up'), { code: 1, stderr: /db-1 has failed.*unhealthy/ })
+  t.match(await shop.shell('jangada compose up'), {
+    code: 1,
+    stderr: /db-1 has failed.*health check/,
+  })
   t.match(
     await shop.run('jangada compose ps'),
     /app-1 .*waiting until \S*migrate[^]*migrate-1 .*waiting until \S*db\S* is healthy/,
