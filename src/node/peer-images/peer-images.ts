@@ -172,9 +172,8 @@ export class PeerImages {
       const errors: unknown[] = []
       const failed = new Set<ImageSource>()
       const sources = await this.#askLeader(wanted)
-      for (const { source, name } of [...names].flatMap((name) =>
-        sources.map((source) => ({ source, name })),
-      )) {
+      const tries = [...names].flatMap((name) => sources.map((source) => ({ source, name })))
+      for (const { source, name } of tries) {
         signal.throwIfAborted()
         if (failed.has(source)) continue
         try {

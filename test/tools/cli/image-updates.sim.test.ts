@@ -59,7 +59,7 @@ async function start(t: Test) {
         ),
       )
       .map((at) => at + 1)
-      .toSorted()
+      .toSorted((a, b) => a - b)
   const ids = () => running().map(({ id }) => id)
   const setRegistryDown = (isDown: boolean) =>
     engines.forEach(({ imageStore }) => (imageStore.isRegistryDown = isDown))
