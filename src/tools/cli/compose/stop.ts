@@ -71,23 +71,15 @@ export const down = defineCommand({
       )
     }
     const [node, project] = [openNode(args), await projectNameOf(args)]
+    const hasRemovedOneOffs = await removeOrReportOneOffs(args, node, project)
     // A unit on a machine that is already lost leaves the list as soon as it is deleted.
     const lost = await unitsOnLostMachines(node)
-    const response = await node.deleteProject(project, graceOf(args)).then(
-      async (deleted) => {
-        await removeOrReportOneOffs(args, node, project)
-        return deleted
-      },
-      async (error: unknown) => {
-        // `compose run` works without a deployed project, so "not found" is fine if one-off containers are removed.
-        if (
-          isJangadaError(error, 'JGD_NOT_FOUND') &&
-          (await removeOrReportOneOffs(args, node, project))
-        )
-          return { number: 0, services: [] }
-        throw error
-      },
-    )
+    const response = await node.deleteProject(project, graceOf(args)).catch((error: unknown) => {
+      // `compose run` works without a deployed project, so "not found" is fine if one-off containers were removed.
+      if (hasRemovedOneOffs && isJangadaError(error, 'JGD_NOT_FOUND'))
+        return { number: 0, services: [] }
+      throw error
+    })
     if (args.wait && !(await waitUntilStopped(args, node, project, namesOf(response)))) return
     if (args.wait) lost.push(...(await unitsOnLostMachines(node)))
     reportLost(args, project, namesOf(response), lost)
