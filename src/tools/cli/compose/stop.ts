@@ -71,15 +71,17 @@ export const down = defineCommand({
       )
     }
     const [node, project] = [openNode(args), await projectNameOf(args)]
-    const hasRemovedOneOffs = await removeOrReportOneOffs(args, node, project)
     // A unit on a machine that is already lost leaves the list as soon as it is deleted.
     const lost = await unitsOnLostMachines(node)
+    const { unitFiles } = await node.listUnitFiles()
+    const hasOneOffs = unitFiles.some((each) => each.description === oneOffDescription(project))
     const response = await node.deleteProject(project, graceOf(args)).catch((error: unknown) => {
-      // `compose run` works without a deployed project, so "not found" is fine if one-off containers were removed.
-      if (hasRemovedOneOffs && isJangadaError(error, 'JGD_NOT_FOUND'))
+      // `compose run` works without a deployed project, so "not found" is fine if there are one-off containers to remove.
+      if (hasOneOffs && args['remove-orphans'] && isJangadaError(error, 'JGD_NOT_FOUND'))
         return { number: 0, services: [] }
       throw error
     })
+    await removeOrReportOneOffs(args, node, project, unitFiles)
     if (args.wait && !(await waitUntilStopped(args, node, project, namesOf(response)))) return
     if (args.wait) lost.push(...(await unitsOnLostMachines(node)))
     reportLost(args, project, namesOf(response), lost)
@@ -93,15 +95,15 @@ export const down = defineCommand({
 
 /**
  * `compose run` leaves its container behind if the client is killed. But a one-off container may also be running
- * another user's command, so only `--remove-orphans` removes it. Resolves with true if any container was removed.
+ * another user's command, so only `--remove-orphans` removes it.
  */
 async function removeOrReportOneOffs(
   args: StopArguments & { readonly 'remove-orphans': boolean | undefined },
   node: NodeClient,
   project: string,
-): Promise<boolean> {
+  unitFiles: Awaited<ReturnType<NodeClient['listUnitFiles']>>['unitFiles'],
+): Promise<void> {
   const { environment, 'remove-orphans': removeOrphans } = args
-  const { unitFiles } = await node.listUnitFiles()
   const oneOffs = unitFiles.filter(({ description }) => description === oneOffDescription(project))
   if (removeOrphans && args.timeout !== undefined) {
     const names = oneOffs.map(({ name }) => name)
@@ -130,7 +132,6 @@ async function removeOrReportOneOffs(
   for (const job of new Set(instances.map(({ name }) => jobNameOf(name)))) {
     environment.stderr(`the job ${job} keeps running. To stop it: jangada job stop ${job}\n`)
   }
-  return removeOrphans === true && oneOffs.length > 0
 }
 
 export async function stopServices(
