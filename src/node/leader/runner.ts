@@ -4,7 +4,7 @@
  */
 import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { describeError, isJangadaError } from '../../base/errors.ts'
-import { sleep, type Timer } from '../../ports/clock.ts'
+import { type Clock, sleep, type Timer } from '../../ports/clock.ts'
 import type { ControllerContext, LeaderTerm } from './context.ts'
 
 export interface RunnerOptions {
@@ -91,6 +91,22 @@ export class Runner {
     await sleep(clock, pauseMs, this.#signal)
     this.wake()
   }
+}
+
+/** Roughly twice the time that a controller needs for a hundred units. */
+const pauseMsPerHundredUnits = 5
+
+/**
+ * The pause after a pass that has gone over `units` units, so that the next pass handles many changes at once. Without
+ * it, a change of each unit would cost a pass over all of them. The pause is longer if the pass was slow.
+ */
+export async function pauseAfterPass(
+  clock: Clock,
+  { units, computedMs }: { readonly units: number; readonly computedMs: number },
+  signal: AbortSignal,
+): Promise<void> {
+  const pauseMs = Math.max(Math.floor(units / 100) * pauseMsPerHundredUnits, computedMs * 2)
+  if (pauseMs >= 2) await sleep(clock, pauseMs, signal)
 }
 
 /** A runner that pauses for `everyMs` after each pass, also after one that has failed with `message`. */

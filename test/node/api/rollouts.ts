@@ -4,18 +4,29 @@ import type { Test } from 'tap'
 import { ClusterModel } from '../../../src/node/cluster-state/cluster-model.ts'
 import type { ControllerContext } from '../../../src/node/leader/context.ts'
 import { RolloutController } from '../../../src/node/leader/rollout/rollout.ts'
+import type { Clock } from '../../../src/ports/clock.ts'
 import { clock, type Node, silentLog } from './fixture.ts'
 
 /** The controller has nothing left to do if the store does not change for this many turns of the event loop. */
 const quietTurns = 20
+
+/** It stands still, and ends the controller's pauses between its passes, which are shorter than a second, at once. */
+const clockWithoutPauses: Clock = {
+  ...clock,
+  monotonicMs: () => 0,
+  after(ms, fire) {
+    if (ms >= 1000) return clock.after(ms, fire)
+    const immediate = globalThis.setImmediate(fire)
+    return { cancel: () => clearImmediate(immediate) }
+  },
+}
 
 /** Returns a function that resolves when the controller has nothing left to do. */
 function startController({ context, store }: Node, signal: AbortSignal): () => Promise<void> {
   const errors: unknown[] = []
   const controllerContext = {
     ...context,
-    // With a clock that stands still, the controller never pauses between its passes.
-    clock: { ...clock, monotonicMs: () => 0 },
+    clock: clockWithoutPauses,
     log: { ...silentLog, error: (...line: unknown[]) => void errors.push(line) },
   } as unknown as ControllerContext
   const leaderTerm = { term: store.leadership.term, electedMs: 0, signal }

@@ -2,9 +2,19 @@
  * A unit with `Fencing=stop` never has two running containers, on one machine or on two, whatever the fault.
  * This is checked whenever a container has started.
  */
+import { memoize } from '../../../src/base/collections/memoize.ts'
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
+import type { ContainerFacts } from '../../../src/ports/engine/containers.ts'
 import type { SimulatedCluster } from '../cluster.ts'
 import { assertHolds, type Invariant } from './invariant.ts'
+
+/** An engine returns the same list until one of its containers changes. */
+const withFencing = memoize((running: readonly ContainerFacts[]) =>
+  running.flatMap(({ labels, id }) => {
+    const owner = readLabels(labels)
+    return owner?.fenceGraceMs === undefined ? [] : { owner, id }
+  }),
+)
 
 export function neverTwice({ machines }: SimulatedCluster): Invariant {
   const name = 'never twice'
@@ -18,9 +28,7 @@ export function neverTwice({ machines }: SimulatedCluster): Invariant {
       checkedStarts = starts
       const locations = new Map<string, string>()
       for (const machine of machines) {
-        for (const { labels, id } of machine.engine.running) {
-          const owner = readLabels(labels)
-          if (owner?.fenceGraceMs === undefined) continue
+        for (const { owner, id } of withFencing(machine.engine.running)) {
           const location = `${machine.name} (${id.slice(0, 6)}, generation ${owner.generation})`
           const other = locations.get(owner.unit)
           assertHolds(

@@ -14,17 +14,13 @@ import type {
 } from '../../../core/records/schemas/overlay.ts'
 import { defaults } from '../../../core/records/settings.ts'
 import { serviceOf } from '../../../base/units/services.ts'
-import { sleep } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { type ControllerContext, type LeaderTerm } from '../context.ts'
-import { Runner } from '../runner.ts'
+import { pauseAfterPass, Runner } from '../runner.ts'
 import { describeContainer } from './descriptions.ts'
 import { OwnedRecords } from './owned-records.ts'
 import { type ClusterModel } from '../../cluster-state/cluster-model.ts'
-
-/** After a pass, the controller pauses for the pass's computation time multiplied by this factor. */
-const pauseFactor = 3
 
 const needsOverlay = (unit: UnitRecord): boolean =>
   (unitFileOf(unit).overlay ?? unitFileOf(unit).forwardedPorts) !== undefined
@@ -112,7 +108,7 @@ export class OverlayController {
     // Write the descriptions first, because agents read the description of a container when they see its endpoint.
     await this.#descriptions.write(descriptions)
     await this.#endpoints.write(endpoints)
-    await sleep(clock, computedMs * pauseFactor, signal)
+    await pauseAfterPass(clock, { units: this.#members.size, computedMs }, signal)
   }
 
   /** Machines get subnets when the first unit joins the overlay, and keep them. */

@@ -14,20 +14,17 @@ import { Dependencies } from '../../../core/rollout/dependencies.ts'
 import { nextStep, type Step, type UpdateFailure } from '../../../core/rollout/next-step.ts'
 import { type Replica, replicasOf } from '../../../core/rollout/replicas.ts'
 import type { Observations } from '../../../core/rollout/types.ts'
-import { sleep } from '../../../ports/clock.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import type { ClusterModel, ModelListener } from '../../cluster-state/cluster-model.ts'
 import { decideAutomaticRollback } from '../../workloads/automatic-rollback.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
-import { Runner } from '../runner.ts'
+import { pauseAfterPass, Runner } from '../runner.ts'
 import { readSiblings, readSituation, type ReadSituation } from './situations.ts'
 import { inTransactions, type Writes, writesOf } from './writes.ts'
 import { decideSecretRemoval } from '../../workloads/projects/secrets.ts'
 import type { Service } from '../../../core/records/schemas/service.ts'
 
 const retryMs = 1000
-/** After a pass, the controller pauses for the pass's computation time multiplied by this factor. */
-const pauseFactor = 2
 
 export class RolloutController {
   readonly #context: ControllerContext
@@ -125,7 +122,8 @@ export class RolloutController {
       for (const service of services) writes.push(...(await this.#decide(service, slices)))
       const computedMs = clock.monotonicMs() - startMs
       await this.#commit(writes)
-      if (computedMs >= 1) await sleep(clock, computedMs * pauseFactor, signal)
+      const units = [...services].flatMap((each) => [...this.#model.unitsOf(each)]).length
+      await pauseAfterPass(clock, { units, computedMs }, signal)
     } catch (error) {
       for (const service of services) this.#markDirty(service)
       throw error
