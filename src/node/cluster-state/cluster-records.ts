@@ -1,4 +1,5 @@
 /** The cluster's records, all as of one revision. */
+import { forEachYielding } from '../../base/concurrency/parts.ts'
 import { isJangadaError } from '../../base/errors.ts'
 import type { Revision } from '../../base/ids.ts'
 import type { Snapshot } from '../../core/placement/types.ts'
@@ -25,7 +26,7 @@ import type { Consistency } from '../replica/store-access.ts'
 import { listAll, listRecords } from './follow.ts'
 import { type RecordReader, timeSlicedReader } from './record-access.ts'
 import { snapshotYielding } from './scheduler-input.ts'
-import { parseUnitFiles } from './unit-files.ts'
+import { parseUnitFiles, unitFileOf } from './unit-files.ts'
 import { listUnits } from './units.ts'
 import { type Service } from '../../core/records/schemas/service.ts'
 
@@ -61,14 +62,15 @@ export interface ClusterRecords {
  */
 const attemptsMax = 3
 
-/** Rejects as `StoreAccess.range` does. */
+/** Leaves out the services and units whose names do not begin with `prefix`. Rejects as `StoreAccess.range` does. */
 export async function readCluster(
   store: RecordReader,
   consistency: Consistency = 'local',
+  prefix = '',
 ): Promise<ClusterRecords> {
   for (let attempt = 1; ; attempt += 1) {
     try {
-      return await readOnce(store, consistency)
+      return await readOnce(store, consistency, prefix)
     } catch (error) {
       if (!isJangadaError(error, 'JGD_COMPACTED') || attempt === attemptsMax) throw error
     }
@@ -82,13 +84,20 @@ export async function readCluster(
 export async function readClusterWithFiles(
   { store, clock }: { readonly store: RecordReader; readonly clock: Clock },
   consistency: Consistency = 'local',
+  prefix = '',
 ): Promise<ClusterRecords> {
-  const records = await readCluster(timeSlicedReader({ store, clock }), consistency)
-  await parseUnitFiles(records.units, clock)
+  const records = await readCluster(timeSlicedReader({ store, clock }), consistency, prefix)
+  // `parseUnitFiles` would forget the files of all other units.
+  if (prefix === '') await parseUnitFiles(records.units, clock)
+  else await new TimeSlices(clock).runToEnd(forEachYielding(records.units.values(), unitFileOf))
   return records
 }
 
-async function readOnce(store: RecordReader, consistency: Consistency): Promise<ClusterRecords> {
+async function readOnce(
+  store: RecordReader,
+  consistency: Consistency,
+  prefix: string,
+): Promise<ClusterRecords> {
   const settingsKey = { key: keyspace.clusterSettings.key('cluster') }
   const first = await store.range(settingsKey, consistency)
   const at = first.revision
@@ -97,12 +106,19 @@ async function readOnce(store: RecordReader, consistency: Consistency): Promise<
     listRecords(store, kind, 'local', { at })
   const machines = await read<MachineRecord>(keyspace.machines)
   const members = await read<MemberRecord>(keyspace.members)
-  const units = await listUnits(store, { at })
-  const services = await read<Service>(keyspace.services)
-  const placements = await read<PlacementRecord>(keyspace.placements)
-  const states = await read<UnitStateRecord>(keyspace.states)
-  const crashes = await read<CrashRecord>(keyspace.crashes)
-  const leaving = await read<LeavingRecord>(keyspace.leavingUnits)
+  const readByMachine = async <T>(kind: RecordKind<T, readonly string[]>) => {
+    if (prefix === '') return read(kind)
+    const found: (readonly Stored<T>[])[] = []
+    for (const { value } of machines)
+      found.push(await listRecords(store, kind, 'local', { at, under: [value.id], prefix }))
+    return found.flat()
+  }
+  const units = await listUnits(store, { at, prefix })
+  const services = await listRecords<Service>(store, keyspace.services, 'local', { at, prefix })
+  const placements = await readByMachine<PlacementRecord>(keyspace.placements)
+  const states = await readByMachine<UnitStateRecord>(keyspace.states)
+  const crashes = await listRecords<CrashRecord>(store, keyspace.crashes, 'local', { at, prefix })
+  const leaving = await readByMachine<LeavingRecord>(keyspace.leavingUnits)
   const volumes = await read<VolumeRecord>(keyspace.volumes)
   const subnets = await read<OverlaySubnetRecord>(keyspace.overlaySubnets)
   const [alarm] = await read<QuotaAlarmRecord>(keyspace.quotaAlarm)

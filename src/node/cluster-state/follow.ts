@@ -4,7 +4,7 @@
  */
 import { describeError } from '../../base/errors.ts'
 import { type Revision, revision } from '../../base/ids.ts'
-import type { RecordKind, Stored } from '../../core/records/record.ts'
+import { prefixEnd, type RecordKind, type Stored } from '../../core/records/record.ts'
 import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
 import { sleep, type Clock } from '../../ports/clock.ts'
 import type { Log } from '../../ports/log.ts'
@@ -156,16 +156,26 @@ async function readPages(
   }
 }
 
-/** Lists the records of one kind, optionally only those whose keys begin with `under`. */
+interface ListOptions {
+  readonly under?: readonly string[]
+  /** The beginning of the part of the key that follows `under`. */
+  readonly prefix?: string
+  readonly at?: Revision
+}
+
+/** Lists the records of one kind, optionally only those whose keys begin with `under` and `prefix`. */
 export async function listRecords<T>(
   store: Pick<StoreAccess, 'range'>,
   kind: Pick<RecordKind<T, readonly string[]>, 'range' | 'read' | 'under'>,
   consistency: Consistency,
-  { under = [], at }: { readonly under?: readonly string[]; readonly at?: Revision } = {},
+  { under = [], prefix = '', at }: ListOptions = {},
 ): Promise<readonly Stored<T>[]> {
+  const whole = kind.under(...under)
+  const key = whole.key + prefix
+  const range = prefix === '' ? whole : { key, rangeEnd: prefixEnd(key) }
   const records: Stored<T>[] = []
   const options = { at, keysOnly: false }
-  await readPages(store, kind.under(...under), consistency, options, (page) => {
+  await readPages(store, range, consistency, options, (page) => {
     records.push(...page.flatMap((item) => kind.read(item) ?? []))
   })
   return records

@@ -110,12 +110,20 @@ export function rangeOfService(service: string): KeyRange {
   return { key, rangeEnd: prefixEnd(key) }
 }
 
-/** Lists all units, or those of one service including its template, from this node's copy of the store. */
+interface UnitQuery {
+  /** Only the units of this service, including its template. */
+  readonly service?: string
+  /** Only the units whose names begin with this text, which has no `@`. Not together with `service`. */
+  readonly prefix?: string
+  readonly at?: Revision
+}
+
+/** Lists units from this node's copy of the store. */
 export async function listUnits(
   store: RecordReader,
-  { service, at }: { readonly service?: string; readonly at?: Revision } = {},
+  { service, prefix = '', at }: UnitQuery = {},
 ): Promise<readonly Stored<UnitRecord>[]> {
-  const options = { at: at ?? (await store.range({ key: units.prefix }, 'local')).revision }
+  const options = { prefix, at: at ?? (await store.range({ key: units.prefix }, 'local')).revision }
   const under = service === undefined ? [] : [service]
   const stored = await listRecords(store, revisions, 'local', { ...options, under })
   const files = new Map(stored.map(({ key, value }) => [key, value.file]))

@@ -1,6 +1,6 @@
 /** Reads projects for clients: their list, the verdict on one of them, and the inputs of its next deployment. */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
-import { nameInProject } from '../../../base/units/projects.ts'
+import { isProjectName, nameInProject } from '../../../base/units/projects.ts'
 import { byInstance, serviceOf } from '../../../base/units/services.ts'
 import { projects } from '../../../core/records/keyspace.ts'
 import type { ProjectRecord } from '../../../core/records/schemas/project.ts'
@@ -49,7 +49,8 @@ export async function listProjects(
     ({ project }) => project,
   )
   const all = await listRecords(context.store, projects, 'local')
-  const records = await readClusterWithFiles(context)
+  const prefix = isProjectName(onlyName ?? '') ? `${onlyName}-` : ''
+  const records = await readClusterWithFiles(context, 'local', prefix)
   const rowsByService = Map.groupBy(unitRows(records), ({ name }) => serviceOf(name))
   const rows: ProjectRow[] = []
   for (const { value } of all) {

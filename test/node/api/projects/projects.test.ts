@@ -9,7 +9,16 @@ import { listRecords } from '../../../../src/node/cluster-state/follow.ts'
 import { readUnit } from '../../../../src/node/cluster-state/units.ts'
 import { createToken } from '../../../../src/node/enrol/tokens.ts'
 import { memoryBlobs } from '../../jobs/memory-blobs.ts'
-import { type TestResponse, makeNode, type Node, unitFile } from '../fixture.ts'
+import {
+  ids,
+  machine,
+  makeNode,
+  type Node,
+  placement,
+  putUnitState,
+  type TestResponse,
+  unitFile,
+} from '../fixture.ts'
 import { rollOut, startRollouts } from '../rollouts.ts'
 
 type Client = Pick<Node, 'ask'>
@@ -90,6 +99,29 @@ t.test(
     t.same((await node.ask('GET', '/v1/projects')).value.projects, [])
   },
 )
+
+t.test('the status of a project reads no records of other units', async (t) => {
+  const node = startRollouts(t, await makeNode())
+  node.store.put(machine(ids.n2, 'n2'))
+  for (const project of ['blog', 'shop', 'shops']) {
+    await deploy(node, 0, [service('web')], project)
+    const unit = `${project}-web@1.service`
+    node.store.put(placement(unit, ids.n2))
+    node.store.put(putUnitState(node, unit, ids.n2, { active: 'active' }))
+  }
+  await node.ask('GET', '/v1/projects')
+  const keys: string[] = []
+  const range = node.store.range.bind(node.store)
+  node.store.range = async (...request) => {
+    const result = await range(...request)
+    keys.push(...result.items.map(({ key }) => key).filter((key) => key.endsWith('@1.service')))
+    return result
+  }
+  t.match((await node.ask('GET', '/v1/projects/shop/status')).value.project.units, [
+    { name: 'shop-web@1.service', machineName: 'n2', active: 'active' },
+  ])
+  t.same([...new Set(keys.map((key) => key.split('/').at(-1)))], ['shop-web@1.service'])
+})
 
 t.test('a refused deployment changes nothing', async (t) => {
   const missing = (): Promise<never> => Promise.reject(new JangadaError('JGD_NOT_FOUND', 'no blob'))
