@@ -144,6 +144,11 @@ async function decideSwitch(
   }: { readonly found: Stored<UnitRecord>; readonly service: Stored<NamedService> },
   { revision, submitter, restores, ...rest }: Switch,
 ): Promise<Decision<SwitchResponse>> {
+  // Until the rollout controller has applied the earlier switch, the instances do not show which file they want.
+  if (service.value.rollback !== undefined) {
+    const message = `the last change of ${name.name} has not reached all its instances yet`
+    throw new JangadaError('JGD_OVERLOADED', message, { hint: 'try again in a moment' })
+  }
   const from = rest.from.filter((each) => each !== revision.id)
   const narrowed = submitter && narrowSubmitter(submitter, storablePermissions(permissions))
   const source = {

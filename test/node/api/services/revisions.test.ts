@@ -152,6 +152,21 @@ t.test('a rollback of many instances resumes after an interruption', async (t) =
   t.notOk('rollback' in (await readRecord(node.store, services, 'web@.service'))!.value)
 })
 
+t.test('a second rollback is refused until the first has reached all instances', async (t) => {
+  const { submit, rollBack, fileOf, finishRollback } = await start()
+  for (const number of [1, 2]) await submit('web@', version(number))
+  await submit('web@1')
+  await rollBack('web@')
+  await submit('web@', version(3))
+  await submit('web@2')
+  t.has((await rollBack('web@')).value, { error: { code: 'JGD_OVERLOADED' } })
+  await finishRollback()
+  t.equal(await fileOf('web@1'), version(1), 'the first rollback is not lost')
+  await rollBack('web@')
+  await finishRollback()
+  t.equal(await fileOf('web@2'), version(1))
+})
+
 t.test('a token cannot restore a file that it could not submit', async (t) => {
   const { node, submit, rollBack } = await start()
   const token = await newTokenOptions(node, { scope: 'deploy' })
