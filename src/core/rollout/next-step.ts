@@ -285,12 +285,8 @@ function withHold(input: StepInput, own: readonly Replica[], next: StoredUnit): 
 }
 
 /** Ignores the order of fields, and the file that `unit` may have been read with. */
-function isSameUnit(a: StoredUnit, b: StoredUnit): boolean {
-  const keys = new Set([...Object.keys(a), ...Object.keys(b)] as (keyof StoredUnit)[])
-  return keys
-    .values()
-    .every((key) => key === 'file' || a[key] === b[key] || sameJson(a[key], b[key]))
-}
+const isSameUnit = (a: StoredUnit, b: StoredUnit): boolean =>
+  sameJson({ ...a, file: undefined }, { ...b, file: undefined })
 
 /** As in Swarm, a single failure of a new container fails the update, unless the service has been ready with it. */
 function findFailure(
@@ -302,6 +298,7 @@ function findFailure(
     const isUpdated = turn?.from !== undefined && turn.from !== pointer.revision && !change
     if (
       !isUpdated ||
+      turn.hasNewSecret === true ||
       pointer.revision === stable ||
       !isLaunched(replica) ||
       rules.update?.rollsBack !== true

@@ -160,5 +160,10 @@ function turnOf(
     !isAwaited()
   const from = turn?.from ?? pointer.revision
   const move = mayMove && rules.task === undefined && { mayMove }
-  return { from, ...(isLongRunning && { mustRun: true }), ...move, delayMs, monitorMs }
+  const hasNewSecret = change === 'secret' || (change === 'restart' && turn?.hasNewSecret === true)
+  return {
+    ...{ from, delayMs, monitorMs, ...move },
+    ...(isLongRunning && { mustRun: true }),
+    ...(hasNewSecret && { hasNewSecret }),
+  }
 }

@@ -15,7 +15,7 @@ export interface RolloutRules {
   /** `OrderScope=cluster`. */
   readonly isOrderedAcrossMachines: boolean
   readonly isGlobal: boolean
-  /** The container runs to its end once: a one-off container, or a replica of a Compose service in a job mode. */
+  /** The container runs to its end once: a one-off container, or a unit with `hasJobMode`. */
   readonly task: 'one-off' | 'job-mode' | undefined
   readonly secrets: readonly string[]
   /** The settings of each network that the unit creates, by name. Only their equality matters. */

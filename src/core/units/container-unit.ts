@@ -254,7 +254,9 @@ function readSettings(
   diagnostics: Diagnostics,
 ) {
   const report = diagnostics.error
-  service.checkType(options, diagnostics)
+  const isOneshot = service.readType(options, diagnostics) === 'oneshot'
+  const remainsAfterExit = service.readRemainAfterExit(options, report)
+  const hasJobMode = options.some(isJobMode) || (isOneshot && !remainsAfterExit)
   readChoice(options, 'RunAs', ['container', 'host'], report)
   const environment = service.readEnvironment(options, name, diagnostics)
   const environmentFiles = service.readEnvironmentFiles(options, name, diagnostics)
@@ -273,7 +275,7 @@ function readSettings(
     timeoutCoversPulls: service.valuesOfKey(options, 'Service', 'TimeoutStartSec').length > 0,
     timeoutStopMs,
     killMode: service.readKillMode(options, diagnostics),
-    remainsAfterExit: service.readRemainAfterExit(options, report),
+    remainsAfterExit,
     dependencies: service.readDependencies(options, name, diagnostics),
     startConditions: readStartConditions(options, name, report),
     update: readUpdateRule(options, report),
@@ -281,7 +283,7 @@ function readSettings(
     keepsAnonymousVolumes: readSwitch(options, 'KeepAnonymousVolumes', report),
     restartsUnhealthy: readSwitch(options, 'RestartUnhealthy', report),
     ...readOneOff(options, rules.global || job !== undefined, report),
-    ...(options.some(isJobMode) && { hasJobMode: true as const }),
+    ...(hasJobMode && { hasJobMode }),
     clusterSocket: readClusterSocket(options, report),
     overlay: readOverlay(options, name, report),
     environment,

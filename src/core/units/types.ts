@@ -249,7 +249,7 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly waitsForAttach: boolean
   /** `AutoRemove=`: the leader destroys the unit when it has ended permanently. */
   readonly autoRemoves?: true
-  /** `Mode=job`: the unit is a replica of a Compose service with `mode: replicated-job` or `global-job`. */
+  /** The container runs to its end: `Type=oneshot` without `RemainAfterExit=`, or `Mode=job` of a Compose service. */
   readonly hasJobMode?: true
   /** Undefined for a unit without `OverlayNetwork=`. */
   readonly overlay: OverlaySettings | undefined

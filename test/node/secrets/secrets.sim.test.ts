@@ -333,6 +333,29 @@ t.test('a changed secret skips an instance that has finished since the last rest
   t.notOk(events.some(({ kind }) => kind === 'service.paused'))
 })
 
+t.test('a changed secret lets the tasks of a template run to their end', async (t) => {
+  const cluster = await startCluster(3)
+  await setPassword(cluster, 'one')
+  const names = [1, 2, 3].map((n) => `task@${n}.service`)
+  const file = unitFile('', { flags: '--secret password', service: 'Type=oneshot\nRestart=no' })
+  for (const name of names) await startUnit(cluster, name, file)
+  await waitUntilUnitsRunExactlyOnce(cluster, ...names)
+  await cluster.runFor(2000)
+  const tasks = () => containersByService(cluster).get('task@.service') ?? []
+  const before = tasks().map(({ id }) => id)
+  t.same((await setPassword(cluster, 'two')).restarting, [])
+  await cluster.runFor(3000)
+  t.same(
+    tasks().map(({ id }) => id),
+    before,
+  )
+  for (const { engine, id } of tasks()) engine.killContainer(id, 0)
+  await cluster.runFor(10_000)
+  t.has(await request(cluster, 'GET', '/v1/services'), {
+    services: [{ phase: 'ready', counts: { completed: 3 } }],
+  })
+})
+
 t.test(
   'a unit whose update waits for a missing secret keeps its hash when the secret is created',
   async (t) => {

@@ -53,6 +53,8 @@ const turnSchema = Type.Object({
   from: Type.Optional(text),
   /** The old container was serving, so even an exit with 0 is a failure. */
   mustRun: Type.Optional(Type.Literal(true)),
+  /** A secret has changed during the turn, so a failure may not be the fault of the file. */
+  hasNewSecret: Type.Optional(Type.Literal(true)),
   /** The old container was ready and had no volume, so the scheduler may move the unit to spread its service. */
   mayMove: Type.Optional(Type.Literal(true)),
   /** The next unit gets its turn when the new container has been ready for this long. */

@@ -204,10 +204,10 @@ export function readKillMode(
  */
 const types: readonly string[] = ['simple', 'exec', 'idle', 'notify', 'forking', 'oneshot']
 
-export function checkType(
+export function readType(
   options: readonly LocatedOption[],
   { error, warn }: Pick<Diagnostics, 'error' | 'warn'>,
-): void {
+): string {
   const type = readChoice(options, 'Type', types, 'simple', error)
   const line = valuesOfKey(options, 'Service', 'Type').at(-1)?.line ?? 0
   if (type === 'oneshot') {
@@ -216,6 +216,7 @@ export function checkType(
   if (type === 'notify' || type === 'forking') {
     warn(line, `Type=${type}: the unit counts as started as soon as its container runs`)
   }
+  return type
 }
 
 export function readRemainAfterExit(options: readonly LocatedOption[], report: Report): boolean {

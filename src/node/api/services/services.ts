@@ -188,6 +188,7 @@ async function listRevisions(
     (unit) =>
       unit.desired === 'launched' &&
       unit.turn?.from !== undefined &&
+      unit.turn.hasNewSecret === undefined &&
       unit.revision === current?.version.revision &&
       current?.cause !== 'automatic-rollback' &&
       unitFileOf(unit).update?.rollsBack === true,
