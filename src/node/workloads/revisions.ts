@@ -73,6 +73,8 @@ export interface RevisionRequest {
   readonly hash: string
   /** The revisions that the new one follows, the most important first. */
   readonly bases: readonly (string | undefined)[]
+  /** Older revisions of the service, the newest first. They give the image of a tag that no base names. */
+  readonly older?: readonly string[]
   readonly newest?: NewestImage | undefined
 }
 
@@ -82,7 +84,7 @@ export interface RevisionRequest {
  */
 export async function chooseRevision(
   { store }: Pick<StoreContext, 'store'>,
-  { service, file, hash, bases, newest }: RevisionRequest,
+  { service, file, hash, bases, older = [], newest }: RevisionRequest,
 ): Promise<RevisionRecord> {
   const read = async (id: string | undefined): Promise<RevisionRecord | undefined> =>
     id === undefined ? undefined : (await readLocalRecord(store, revisions, service, id))?.value
@@ -94,7 +96,7 @@ export async function chooseRevision(
   const same = await read(bases.find((id) => id !== undefined && fileHashOf(id) === hash))
   if (same !== undefined && fits(same)) return same
   const pins = []
-  for (const id of new Set(bases)) pins.push((await read(id))?.image ?? [])
+  for (const id of new Set([...bases, ...older])) pins.push((await read(id))?.image ?? [])
   const name = newest !== undefined || pins.flat()[0] ? pinnableImageIn(service, file) : undefined
   const image =
     name !== undefined && newest !== undefined

@@ -173,6 +173,27 @@ t.test(
   },
 )
 
+t.test('a tag or a service that comes back does not get an older image', async (t) => {
+  const { publish, succeeds, write, versions } = await start(t)
+  const one = { deploy: { replicas: 1 } }
+  write(one)
+  await succeeds('compose up --spread')
+  publish()
+  await succeeds('compose up --pull always')
+  write({ ...one, image: 'busybox:jangada' })
+  await succeeds('compose up')
+  write(one)
+  await succeeds('compose up')
+  t.same(versions(), [2])
+  publish()
+  await succeeds('compose up --pull always')
+  write({}, { web: undefined, other: { image: 'busybox:jangada', init: true } })
+  await succeeds('compose up --remove-orphans')
+  write(one)
+  await succeeds('compose up --remove-orphans')
+  t.same(versions(), [3])
+})
+
 t.test('canaries get a newer image, and the next "up" gives it to the others', async (t) => {
   const { publish, succeeds, versions } = await start(t)
   await succeeds('compose up --spread')

@@ -185,8 +185,9 @@ const hashOf = (file: string): string => unitHash(parseOptions(file).options)
 async function completeSpecs(
   context: ProjectContext,
   deployment: Deployment,
-  { deployed, history }: ProjectState,
+  current: ProjectState,
 ): Promise<readonly ChosenService[]> {
+  const { deployed, history } = current
   const { project, services: requested, canary, restores } = deployment
   const earlier = history.find(({ number }) => number === restores?.number)?.services ?? deployed
   const autoscaled = await findAutoscaled(context.store, project, deployed)
@@ -200,7 +201,7 @@ async function completeSpecs(
       !context.permissions.isPrivileged &&
       !deployed.some((each) => sameJson(each.build, build))
     const marked = isSuspect ? { ...spec, build: { ...build, isUnprivileged: true } } : spec
-    const chosen = await withRevisions(context, deployment, marked, earlier)
+    const chosen = await withRevisions(context, deployment, current, marked, earlier)
     specs.push(canary === undefined ? chosen : await withCanaries(context, project, chosen, canary))
   }
   requireUnitCount(specs)
@@ -211,14 +212,20 @@ async function completeSpecs(
 async function withRevisions(
   context: StoreContext,
   { project, newest }: Deployment,
+  { history, records }: ProjectState,
   spec: ServiceSpec,
   earlier: readonly DeployedService[],
 ): Promise<ChosenService> {
   const service = serviceNameOf(project, spec)
   const old = earlier.find(({ name }) => name === spec.name)
   const bases = [old?.target.revision, old?.canary?.other.revision]
+  // The record of a service outlives the history while `down` is under way.
+  const older = [
+    ...history.flatMap(({ services: all }) => all.filter(({ name }) => name === spec.name)),
+    ...[records.get(service)?.value ?? []].flat(),
+  ].map(({ target }) => target.revision)
   const choose = (file: string, more: Pick<RevisionRequest, 'bases' | 'newest'>) =>
-    chooseRevision(context, { service, file, hash: hashOf(file), ...more })
+    chooseRevision(context, { service, file, hash: hashOf(file), older: older.toReversed(), ...more })
   const target = await choose(spec.file, { bases, newest: newest?.get(service) })
   const other = spec.canary && (await choose(spec.canary.otherFile, { bases: bases.toReversed() }))
   return { ...spec, chosen: other ? [target, other] : [target] }

@@ -61,7 +61,7 @@ import { type RolloutRules } from '../../../core/rollout/types.ts'
 import { putEntry, type Restoration } from '../history.ts'
 import { requireStartFirstHolds } from './update-check.ts'
 import { fileHashOf } from '../../../base/units/image-digests.ts'
-import { chooseRevision } from '../revisions.ts'
+import { chooseRevision, type RevisionRequest } from '../revisions.ts'
 
 type UnitDecision = Decision<UnitChangeResponse>
 
@@ -264,14 +264,14 @@ export async function checkRevision(
   permissions: Permissions,
   name: ParsedUnitName,
   source: UnitFileSource,
-  bases: readonly (string | undefined)[] = [],
+  earlier: Pick<RevisionRequest, 'bases' | 'older'> = { bases: [] },
 ): Promise<CheckedFile & { readonly revision: RevisionRecord }> {
   const { version, spec } = await checkFile(context, permissions, name, source)
   const request = {
     service: serviceOf(name.name),
     file: source.text,
     hash: version.revision,
-    bases,
+    ...earlier,
   }
   const revision = source.revision ?? (await chooseRevision(context, request))
   return { version: { ...version, revision: revision.id }, spec, revision }
@@ -319,9 +319,9 @@ export async function decideNew(
 ): Promise<UnitDecision> {
   const { name, kind } = parsedName
   const service = await readNamedService(context, name)
-  const bases = [service?.value.history.at(-1)?.version, found?.value.next, found?.value]
-  const ids = bases.map((each) => each?.revision)
-  const checked = await checkRevision(context, permissions, parsedName, source, ids)
+  const older = service?.value.history.map(({ version }) => version.revision).toReversed() ?? []
+  const bases = [older[0], found?.value.next?.revision, found?.value.revision]
+  const checked = await checkRevision(context, permissions, parsedName, source, { bases, older })
   if (kind === 'template' && desired !== 'inactive') throw templateCannotRunError(name)
   const pointer = await readPointer(context, checked, found?.value)
   const unit = { ...found?.value, name, desired, submittedMs: context.clock.wallMs() }
@@ -338,7 +338,7 @@ export async function decideNew(
   const record = waits
     ? { ...found.value, submittedMs: unit.submittedMs, next: checked.version }
     : { ...withHold(moved), ...(turn && { turn }) }
-  const isKept = service?.value.history.some(({ version }) => version.revision === pointer.revision)
+  const isKept = older.includes(pointer.revision)
   const verb = found === undefined ? 'submitted' : 'replaced'
   const message = `${name} was ${verb}${stateAfterSubmit[desired]}`
   const { restores, instances } = source
