@@ -6,7 +6,7 @@ import type { UsageGoal } from '../../core/autoscale/formula.ts'
 import type { Bound } from '../../core/autoscale/scaler.ts'
 import { isLimitedToOneReplica } from '../../core/compose/replicas.ts'
 import type { AutoscalerRecord } from '../../core/records/schemas/autoscale.ts'
-import { services } from '../../core/records/keyspace.ts'
+import { services, serviceStatuses } from '../../core/records/keyspace.ts'
 import type { CountedService } from '../../core/records/schemas/service.ts'
 import { byInstance, replicaNames } from '../../base/units/services.ts'
 import { type Stored } from '../../core/records/record.ts'
@@ -71,7 +71,9 @@ export async function readScaleTarget(context: StoreContext, name: string): Prom
   const found = await findService(context, name)
   if (found !== undefined) return serviceTarget(context, found, existing)
   const template = await readUnit(context.store, name)
-  if (template !== undefined) return templateTarget(context, template, existing)
+  const status = (await readLocalRecord(context.store, serviceStatuses, name))?.value
+  const hasFailed = status?.phase === 'paused' && status.waitsFor?.kind === 'failure'
+  if (template !== undefined) return templateTarget(context, template, existing, hasFailed)
   throw new JangadaError('JGD_NOT_FOUND', `there is no template or service ${name}`, {
     hint: `submit the template first, with "jangada submit ${name}", or deploy the project`,
   })
@@ -108,10 +110,12 @@ const keepLastLoadedBound: Bound = {
   reason: 'the last instance stays until the unloaded ones are destroyed',
 }
 
+/** `hasFailed`: an update has paused at a failure. New instances would get its file. */
 function templateTarget(
   context: StoreContext,
   template: Stored<UnitRecord>,
   existing: readonly UnitRecord[],
+  hasFailed: boolean,
 ): ScaleTarget {
   const { name, file } = template.value
   // An instance is unloaded if its desired state is `inactive`. The autoscaler ignores unloaded instances, but does not
@@ -133,10 +137,11 @@ function templateTarget(
     needs,
     instances: counted.map((record) => record.name),
     whyPaused: findStopped(counted),
-    bounds:
-      loaded.length > 0 && loaded.length < existing.length
-        ? [stepBound, keepLastLoadedBound]
-        : [stepBound],
+    bounds: [
+      stepBound,
+      ...(loaded.length > 0 && loaded.length < existing.length ? [keepLastLoadedBound] : []),
+      ...(hasFailed ? [{ max: counted.length, reason: 'an update has paused at a failure' }] : []),
+    ],
     requireMayScale: async (permissions) =>
       void (await decideCreation(permissions, instanceName(name, 1))),
     async decideCount(permissions, count) {

@@ -118,6 +118,29 @@ t.test('a template scales with its memory use', async (t) => {
   )
 })
 
+t.test('a template gets no new instances while its update is paused at a failure', async (t) => {
+  const cluster = await startCluster()
+  const fileOf = (check: string) =>
+    unitFile('UpdateDelay=1s', { flags: `--health-cmd "sleep 0.2; ${check}"` })
+  const scaleTo = (min: number) =>
+    request(cluster, 'PUT', '/v1/autoscalers/web@.service', {
+      ...{ min, max: min },
+      cpu: { value: 1, unit: 'absolute' },
+    })
+  await submitUnit(cluster, 'web@.service', fileOf('true'))
+  await scaleTo(2)
+  await waitForCount(cluster, 2)
+  await cluster.runFor(3000)
+  for (const name of ['web@.service', 'web@1.service', 'web@2.service'])
+    await request(cluster, 'PUT', `/v1/units/${name}`, { file: fileOf('false'), replace: true })
+  await cluster.runFor(5000)
+  await scaleTo(4)
+  await cluster.runFor(3000)
+  t.match(await lastRound(cluster), { from: 2, to: 2, reason: /update has paused/ })
+  await request(cluster, 'POST', '/v1/units/web@.service/rollback', {})
+  await waitForCount(cluster, 4)
+})
+
 t.test('a URL metric scales to zero and back, and a failing URL removes no instance', async (t) => {
   const cluster = await startCluster()
   await submitUnit(cluster, 'worker@.service', unitFile(''))
