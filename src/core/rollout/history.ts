@@ -20,7 +20,10 @@ export function outcomeOf(services: readonly Progress[]): Outcome {
   return { kind: isIdle && open.length < services.length ? 'succeeded' : 'unfinished' }
 }
 
-/** Returns the history with `entry` at its end, and with the outcome of the entry before it. */
+/**
+ * Returns the history with `entry` at its end, and with the outcome of the entry before it. The newest entry that has
+ * succeeded stays, so that failed attempts cannot displace the one to go back to.
+ */
 export function withEntry<Entry extends HistoryEntry>(
   history: readonly Entry[],
   entry: Entry,
@@ -32,7 +35,9 @@ export function withEntry<Entry extends HistoryEntry>(
     ? { kind: 'failed', reason: `${failure.unit}: ${failure.reason}`.slice(0, 1024) }
     : previousOutcome
   const earlier = history.map((each) => (each === history.at(-1) ? { ...each, outcome } : each))
-  return [...earlier, entry].slice(-length)
+  const working = earlier.findLast((each) => each.outcome?.kind === 'succeeded')
+  const dropped = earlier.length < length ? undefined : earlier.find((each) => each !== working)
+  return [...earlier.filter((each) => each !== dropped), entry]
 }
 
 export interface RollbackRequest {

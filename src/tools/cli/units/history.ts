@@ -24,7 +24,7 @@ export const history = defineCommand({
         ['$0 history web --diff 1..3', ''],
       ])
       .epilogue(
-        'Each file that replaces another is a new revision. The cluster keeps the last five, until the unit is ' +
+        'Each file that replaces another is a new revision. The cluster keeps five, until the unit is ' +
           'destroyed. INSTANCES is the number of instances that have the file. Some may still wait for their update.',
       ),
   handler: async (args) => {
