@@ -172,7 +172,7 @@ const dependencyWait = (
     ? dependencies.waitOf(rules, purpose)
     : undefined
 
-/** While a new version has not proved itself, a new replica gets the version of one that serves. */
+/** While a new version has not proved itself, a new replica gets the version of one that works. */
 function* createUnits(
   input: StepInput,
   counted: CountedService,
@@ -181,9 +181,11 @@ function* createUnits(
   const { desired, restartRequests } = counted
   if (desired === 'removed') return []
   const existing = new Set(replicas.map(({ unit }) => unit.name))
-  const proven = isTrialOpen(replicas)
-    ? replicas.find(({ change, servesOn }) => change === 'file' && servesOn !== undefined)
-    : undefined
+  const { stable, waitsFor } = { ...service.status }
+  const works = ({ change, servesOn, pointer }: Replica): boolean =>
+    change === 'file' && (servesOn !== undefined || pointer.revision === stable)
+  const isHeldUp = waitsFor?.kind === 'dependency' || isTrialOpen(replicas, service)
+  const proven = isHeldUp ? replicas.find(works) : undefined
   const writes: UnitWrite[] = []
   for (const name of replicaNames(service.name, counted.replicas)) {
     if (existing.has(name)) continue
@@ -208,7 +210,9 @@ function withTurns(
   moves: ReadonlyMap<Replica, Turn | undefined>,
   watch: Stopwatch,
 ): StoredUnit {
-  const [{ unit, wanted }] = own as [Replica]
+  const [{ unit, wanted, machine: first, change }] = own as [Replica]
+  // A global unit that is placed nowhere keeps the pointers of its machines.
+  if (first === undefined && change === undefined && unit.behind !== undefined) return unit
   const moved = own.filter((each) => moves.has(each))
   const waiting = own.filter((each) => each.change !== undefined && !moves.has(each))
   const isSameVersion = unit.revision === wanted.revision && unit.restart === wanted.restart
@@ -225,10 +229,7 @@ function withTurns(
   const isOpen = waiting.length + inTurn.length > 0
   const behind = groupByPointer(base.hash, [
     ...own.flatMap((each) => (each.machine === undefined || moves.has(each) ? [] : each)),
-    ...(isOpen && own[0]?.machine !== undefined ? lostMachines : []).map((machine) => ({
-      machine,
-      pointer: pointerOf(pointerOn(unit, machine)),
-    })),
+    ...(isOpen && first !== undefined ? onAbsentMachines(unit, own, lostMachines) : []),
   ])
   const isRestarting = own.some((each) => each.change ?? each.condition.kind === 'starting')
   const isAsked = !isMoved && unit.revision !== wanted.revision && own[0]?.isNamed === true
@@ -244,6 +245,13 @@ function withTurns(
 }
 
 const noTurn: Turn = { delayMs: 0, monitorMs: 0 }
+
+/** The pointers of a global unit on the machines that are lost, or that it has left while they waited for their turn. */
+function onAbsentMachines(unit: StoredUnit, own: readonly Replica[], lost: readonly string[]) {
+  const all = new Set([...lost, ...(unit.behind ?? []).flatMap(({ machines }) => machines)])
+  for (const { machine = '' } of own) all.delete(machine)
+  return Array.from(all, (machine) => ({ machine, pointer: pointerOf(pointerOn(unit, machine)) }))
+}
 
 /** Leaves out the machines whose pointers have `hash`. */
 function groupByPointer(
@@ -293,9 +301,13 @@ function findFailure(
   replicas: readonly Replica[],
   stable: string | undefined,
 ): UpdateFailure | undefined {
+  // A replica that the update adds has no earlier revision, but the others wait for it.
+  const awaited = replicas.find(({ change }) => change === 'file')?.wanted.revision
   for (const replica of replicas) {
     const { unit, turn, pointer, change, rules, condition, restartedMs } = replica
-    const isUpdated = turn?.from !== undefined && turn.from !== pointer.revision && !change
+    const isNew =
+      turn?.from === undefined ? pointer.revision === awaited : turn.from !== pointer.revision
+    const isUpdated = turn !== undefined && isNew && !change
     if (
       !isUpdated ||
       turn.hasNewSecret === true ||

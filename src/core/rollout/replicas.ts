@@ -104,9 +104,15 @@ function replicasOfUnit(
     }
   }
   const isGlobal = rules.isGlobal && service.rulesOf(unit.name, unit.revision ?? '').isGlobal
-  return isGlobal && placed.length > 0
-    ? placed.map((copy) => replicaOn(copy.machine, [copy]))
-    : [replicaOn(undefined, placed)]
+  if (!isGlobal || placed.length === 0) return [replicaOn(undefined, placed)]
+  const present = placed.map((copy) => replicaOn(copy.machine, [copy]))
+  const isUntried =
+    present.some(({ change }) => change === 'file') && !present.some(hasProvedItself)
+  // A lost machine keeps its turn until another one has proved the new revision, which may have caused the loss.
+  const lost = lostMachines
+    .filter((machine) => isUntried && unit.turn?.machines?.includes(machine))
+    .map((machine) => replicaOn(machine, []))
+  return [...present, ...lost.filter(({ change }) => change !== 'file')]
 }
 
 /** Only the state `running` says whether the container has a volume. */
@@ -134,6 +140,10 @@ export const isLaunched = ({ unit }: Replica): boolean => unit.desired === 'laun
 /** Whether the container has exited with 0, and was allowed to. */
 export const hasFinished = ({ condition, turn }: Replica): boolean =>
   (condition.kind === 'completed' || condition.kind === 'exited') && turn?.mustRun !== true
+
+/** Whether the replica has the file that it should have, has ended its turn, and does its job. */
+export const hasProvedItself = (replica: Replica): boolean =>
+  replica.change !== 'file' && replica.turn === undefined && isUp(replica)
 
 /** Whether the replica does its job: it serves, or has finished its work. */
 export const isUp = (replica: Replica): boolean =>

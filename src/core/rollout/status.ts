@@ -5,7 +5,7 @@ import { mayRun } from './condition.ts'
 import type { DependencyWait } from './dependencies.ts'
 import { hasFinished, isLaunched, isUp, type Replica } from './replicas.ts'
 import type { Stopwatch } from './stopwatch.ts'
-import { isReadyFor, steadyMs } from './turns.ts'
+import { findSetbacks, isReadyFor, steadyMs } from './turns.ts'
 import type { ServiceSituation, UnitSituation } from './types.ts'
 
 type Wait = NonNullable<ServiceStatus['waitsFor']>
@@ -83,10 +83,23 @@ function judge(input: StatusInput, launched: readonly Replica[]): Judgement {
       isChanging,
       'ready',
     )
-  if (!first.isProblem) return { phase: 'progressing', waitsFor: first.wait }
+  if (!first.isProblem)
+    return stoppedInTurn(input, launched) ?? { phase: 'progressing', waitsFor: first.wait }
   const isUpdating =
     first.replica.turn?.from !== undefined || launched.some(({ change }) => change !== undefined)
   return { phase: isUpdating ? 'paused' : 'blocked', waitsFor: first.wait }
+}
+
+/** The pause of an update whose only turn belongs to a stopped unit. */
+function stoppedInTurn(
+  { replicas, service, isChanging }: StatusInput,
+  launched: readonly Replica[],
+): Judgement | undefined {
+  if (isChanging || launched.some(({ turn }) => turn !== undefined)) return undefined
+  const unit = findSetbacks(replicas, service).find((each) => !isLaunched(each))?.unit.name
+  if (unit === undefined) return undefined
+  const reason = 'it was stopped before its new version had proved itself'
+  return { phase: 'paused', waitsFor: { unit, hash: '', kind: 'failure', reason } }
 }
 
 /** The service reaches `phase` when `unit` has stopped. */

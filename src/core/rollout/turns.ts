@@ -7,7 +7,7 @@
  */
 import { defaultUpdateRule, type UpdateRule } from '../../base/units/placement-rules.ts'
 import type { Turn } from '../records/schemas/unit.ts'
-import { hasFinished, isLaunched, isUp, type Replica } from './replicas.ts'
+import { hasFinished, hasProvedItself, isLaunched, isUp, type Replica } from './replicas.ts'
 import type { Stopwatch } from './stopwatch.ts'
 import type { RolloutRules, ServiceSituation } from './types.ts'
 
@@ -31,15 +31,44 @@ function holdsTurn(replica: Replica, watch: Stopwatch): boolean {
   return !isReadyFor(replica, hasWaited ? 0 : turn.delayMs, watch)
 }
 
-/** Whether a replica has the version that it should have, and has not become ready with it. */
-export const isTrialOpen = (replicas: readonly Replica[]): boolean =>
+/**
+ * The replicas that speak against a revision for which others wait, although no turn of theirs is under way: they have
+ * failed since their turn, or were stopped in it before any replica had proved that revision. Each counts as a turn.
+ */
+export function findSetbacks(
+  replicas: readonly Replica[],
+  { status }: ServiceSituation,
+): readonly Replica[] {
+  const awaited = new Set<string>()
+  for (const { change, wanted } of replicas)
+    if (change === 'file' && wanted.revision !== status?.stable) awaited.add(wanted.revision)
+  if (awaited.size === 0) return []
+  const updated = replicas.filter(
+    ({ change, pointer }) => change !== 'file' && awaited.has(pointer.revision),
+  )
+  const isProven = updated.some(hasProvedItself)
+  return updated.filter((each) =>
+    isLaunched(each) ? isFailing(each) : each.turn?.mustRun === true && !isProven,
+  )
+}
+
+const isFailing = ({ condition: { kind }, restartedMs }: Replica): boolean =>
+  kind === 'failed' || kind === 'crashing' || (kind === 'starting' && restartedMs !== undefined)
+
+/**
+ * Whether a replica has the file that it should have, and is not ready with it. A container that crashes again and again
+ * is ready now and then, so its failure stands for as long as the status reports it.
+ */
+export const isTrialOpen = (replicas: readonly Replica[], service: ServiceSituation): boolean =>
+  (service.status?.phase === 'paused' && service.status.waitsFor?.kind === 'failure') ||
   replicas.some(
     (each) =>
       each.turn !== undefined &&
-      each.change === undefined &&
+      each.change !== 'file' &&
       each.condition.kind !== 'ready' &&
       !hasFinished(each),
-  )
+  ) ||
+  findSetbacks(replicas, service).length > 0
 
 /** The turn of a unit that replaces no container. It delays nothing but the update of other units. */
 export const firstTurn = ({ update }: RolloutRules): Turn | undefined =>
@@ -77,15 +106,18 @@ export function chooseMoves(input: TurnInput): ReadonlyMap<Replica, Turn | undef
   const launched = replicas.filter(isLaunched)
   const inTurn = new Set(launched.filter((each) => holdsTurn(each, watch)))
   const unavailable = new Set(launched.filter((each) => inTurn.has(each) || !isUp(each)))
-  const isOpen = isTrialOpen(replicas)
+  const setbacks = findSetbacks(replicas, service).filter((each) => !inTurn.has(each)).length
+  const isOpen = isTrialOpen(replicas, service)
+  const mayRegroup = !replicas.some(({ change, turn }) => change !== 'file' && turn?.mustRun)
   for (const replica of outdated.toSorted((a, b) => rankOf(a) - rankOf(b))) {
     const rule = ruleOf(replica, service, launched.length)
-    const isIdle = (!isLaunched(replica) || hasFinished(replica)) && (!isOpen || rule === undefined)
+    const isRisky = isOpen && rule !== undefined && replica.change === 'file'
+    const isIdle = (!isLaunched(replica) || hasFinished(replica)) && !isRisky
     if (!isLaunched(replica)) {
       if (isIdle) moves.set(replica, freeTurn(replica))
       continue
     }
-    const isForced = cannotWait(replica, service)
+    const isForced = cannotWait(replica, service, mayRegroup)
     if (!isForced && input.waitsForDependency(replica)) continue
     const isServing = replica.servesOn !== undefined
     if (rule === undefined || isIdle || (replica.change === 'restart' && !isServing)) {
@@ -93,7 +125,7 @@ export function chooseMoves(input: TurnInput): ReadonlyMap<Replica, Turn | undef
       continue
     }
     const mayStop = !isServing || rule.startsFirst || unavailable.size + created < rule.parallelism
-    const hasRoom = inTurn.size + created < rule.parallelism && mayStop
+    const hasRoom = inTurn.size + setbacks + created < rule.parallelism && mayStop
     if (!isForced && !inTurn.has(replica) && !hasRoom) continue
     moves.set(replica, turnOf(replica, rule, input))
     inTurn.add(replica)
@@ -132,11 +164,13 @@ function ruleOf(
 
 /**
  * Whether the new file can run only after other units have theirs. The engine recreates a network only when no container
- * uses it. And a group may have no machine for as long as its units have different placement rules.
+ * uses it. And a group may have no machine for as long as its units have different placement rules. `mayRegroup`
+ * is false if the update has begun on a group that served, which has then lost its machine for another reason.
  */
 function cannotWait(
   { unit, pointer, rules, condition }: Replica,
   service: ServiceSituation,
+  mayRegroup: boolean,
 ): boolean {
   const old = service.rulesOf(unit.name, pointer.revision)
   const hasOtherNetwork = Object.entries(rules.networks).some(
@@ -144,7 +178,7 @@ function cannotWait(
   )
   return (
     hasOtherNetwork ||
-    (condition.kind === 'unplaced' && old.groupPlacement !== rules.groupPlacement)
+    (mayRegroup && condition.kind === 'unplaced' && old.groupPlacement !== rules.groupPlacement)
   )
 }
 

@@ -4,11 +4,13 @@
  *
  * | command | effect |
  * |---|---|
- * | `file NAME [parallelism=N] [start-first] [rollback] [global] [after=SERVICE:KIND] [secret] [network=X]` | defines a revision. Its delay is 5 s |
+ * | `file NAME [parallelism=N] [start-first] [rollback] [global] [after=SERVICE:KIND] [secret] [network=X] [group=X]` | defines a revision. Its delay is 5 s |
  * | `deploy SERVICE=FILE[*REPLICAS]… [canary=N]` | changes and starts services together |
  * | `start`, `restart`, `stop`, `remove SERVICE…` | a client's request |
  * | `ready`, `crash`, `fail`, `exit`, `gone REPLICA…` | the agent's report on `web@1`, `agent/m1`, or all of `web` |
- * | `lose MACHINE`, `secret`, `wait SECONDS`, `elect` | a lost machine, a new value, time, a new leader |
+ * | `unit-stop`, `unit-start UNIT` | a client's request for one unit |
+ * | `lose`, `off`, `back MACHINE…` | a machine is lost, has no placements any more, or is ready again |
+ * | `secret`, `wait SECONDS`, `elect` | a new value, time, a new leader |
  */
 import { assertPresent } from '../../../src/base/assert.ts'
 import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
@@ -57,7 +59,7 @@ function rulesFrom(words: readonly string[]): RolloutRules {
       ? [{ unit: `${dependency}@.service`, kind: kind as StartCondition['kind'] }]
       : [],
     ...{ isOrderedAcrossMachines: true, isGlobal: words.includes('global') },
-    ...{ task: undefined, groupPlacement: undefined },
+    ...{ task: undefined, groupPlacement: valueOf('group') },
     secrets: words.includes('secret') ? ['key'] : [],
     networks: network === undefined ? {} : { default: network },
   }
@@ -71,7 +73,7 @@ export class World {
   /** By unit, then by machine. */
   readonly #states = new Map<string, Map<string, UnitStateRecord>>()
   readonly #observations = new Map<string, Observations>()
-  readonly #lost = new Set<string>()
+  readonly #machines = new Map<string, string>()
   readonly #printed = new Map<string, string>()
   #secretVersion: number | undefined
   #nowMs = 0
@@ -83,7 +85,9 @@ export class World {
     if (command === 'file') this.#files.set(words[0] ?? '', rulesFrom(words))
     else if (command === 'deploy') this.#deploy(words)
     else if (command === 'wait') this.#nowMs += Number(words[0]) * 1000
-    else if (command === 'lose') this.#lost.add(words[0] ?? '')
+    else if (['lose', 'off', 'back'].includes(command))
+      for (const each of words) this.#machines.set(each, command)
+    else if (command.startsWith('unit-')) this.#requestUnit(command, `${words[0]}.service`)
     else if (command === 'secret') this.#secretVersion = this.#counter += 1
     else if (command === 'elect') this.#observations.clear()
     else if (command in reports)
@@ -132,6 +136,11 @@ export class World {
     })
   }
 
+  #requestUnit(command: string, name: string): void {
+    const desired = command === 'unit-stop' ? 'loaded' : 'launched'
+    this.#units.set(name, { ...assertPresent(this.#units.get(name), name), desired })
+  }
+
   #put(record: CountedService): void {
     this.#services.set(record.name, { record, observed: (this.#counter += 1) })
   }
@@ -166,7 +175,7 @@ export class World {
   #unitSituation(name: string): UnitSituation {
     const record = this.#units.get(name)
     const copies = machinesOf(name)
-      .filter((machine) => !this.#lost.has(machine))
+      .filter((machine) => (this.#machines.get(machine) ?? 'back') === 'back')
       .map((machine) => ({
         machine,
         state: this.#states.get(name)?.get(machine),
@@ -176,7 +185,9 @@ export class World {
           desired: record.desired === 'launched' ? record.desired : ('loaded' as const),
         },
       }))
-    const lostMachines = machinesOf(name).filter((machine) => this.#lost.has(machine))
+    const lostMachines = machinesOf(name).filter(
+      (machine) => this.#machines.get(machine) === 'lose',
+    )
     return { name, record, copies, lostMachines, crash: undefined }
   }
 

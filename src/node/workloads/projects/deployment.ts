@@ -225,7 +225,13 @@ async function withRevisions(
     ...[records.get(service)?.value ?? []].flat(),
   ].map(({ target }) => target.revision)
   const choose = (file: string, more: Pick<RevisionRequest, 'bases' | 'newest'>) =>
-    chooseRevision(context, { service, file, hash: hashOf(file), older: older.toReversed(), ...more })
+    chooseRevision(context, {
+      service,
+      file,
+      hash: hashOf(file),
+      older: older.toReversed(),
+      ...more,
+    })
   const target = await choose(spec.file, { bases, newest: newest?.get(service) })
   const other = spec.canary && (await choose(spec.canary.otherFile, { bases: bases.toReversed() }))
   return { ...spec, chosen: other ? [target, other] : [target] }
