@@ -190,6 +190,18 @@ t.test('every rule fires once and is resolved once', async (t) => {
   )
 })
 
+t.test(
+  'a crash loop stays one alert, although each container runs for most of a minute',
+  async (t) => {
+    const cluster = await startCluster(3)
+    await addWebhook(cluster, 'ops')
+    await startUnit(cluster, 'bad.service', unitFile('', { command: 'sh -c "sleep 58;exit 3"' }))
+    await cluster.runFor(900_000)
+    t.ok((await eventMessages(cluster, 'unit.crash-loop')).length > 1, 'the unit has moved twice')
+    t.same(acceptedBy(cluster, 'ops'), ['firing JangadaUnitFailing: bad.service is failing'])
+  },
+)
+
 t.test('a new leader continues the retries, even after a CA rotation', async (t) => {
   const cluster = await startCluster(3)
   for (const name of ['down', 'up']) await addWebhook(cluster, name)
