@@ -10,7 +10,9 @@ const [name = '', ...rest] = process.argv.slice(2)
 const file = longTests.get(name)
 if (file !== undefined) {
   await runScript('build.mjs')
-  const { status } = spawnSync(process.execPath, [...process.execArgv, file, ...rest], {
+  // This test holds twenty busy nodes in one process. The young generation of a single node is too small for them.
+  const flags = name === 'large-service' ? ['--max-semi-space-size=128'] : []
+  const { status } = spawnSync(process.execPath, [...process.execArgv, ...flags, file, ...rest], {
     stdio: 'inherit',
   })
   process.exitCode = status ?? 1

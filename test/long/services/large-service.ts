@@ -1,15 +1,14 @@
 /**
  * `npm run test:long -- large-service [REPLICAS]` deploys, updates and rolls back one service of 2,000 replicas on 20
- * simulated machines. `npm run bench -- rollout` does the same with 250 real containers.
+ * simulated machines. `npm run bench -- rollout` does the same with 250 real containers. It does not use tap, whose tracking of
+ * promises slows the simulation down.
  */
-import t from 'tap'
+import assert from 'node:assert/strict'
 import type { ServiceRow } from '../../../src/node/api/services/response-schemas.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
 import { request, unitFile } from '../../sim/helpers/unit-helpers.ts'
 import { clusterInvariants } from '../../sim/invariants/all.ts'
 import { assertHolds } from '../../sim/invariants/invariant.ts'
-
-t.setTimeout(1_800_000)
 
 const [replicas = 2000] = process.argv.slice(2).map(Number)
 const parallelism = replicas / 10
@@ -42,18 +41,21 @@ async function countWhenReady(version: string): Promise<number> {
     await cluster.runFor(1000)
     const [service] = (await request<{ services: ServiceRow[] }>(cluster, 'GET', '/v1/services'))
       .services
-    if (seconds % 5 === 0) t.comment(`${seconds} s: ${JSON.stringify(service?.counts)}`)
-    if (service?.phase === 'ready') break
+    const cpuSeconds = Math.round(process.cpuUsage().user / 1e6)
+    const line = `${version} after ${seconds} s: ${JSON.stringify(service?.counts)}`
+    process.stdout.write(`${line}, ${cpuSeconds} s of CPU so far\n`)
+    if (service?.phase !== 'ready') continue
+    const running = cluster.machines.flatMap(({ engine }) => engine.running)
+    return running.filter(({ labels }) => labels['version'] === version).length
   }
-  const running = cluster.machines.flatMap(({ engine }) => engine.running)
-  return running.filter(({ labels }) => labels['version'] === version).length
+  return assert.fail(`the service has not become ready with ${version}`)
 }
 
-t.ok(await cluster.start(), 'the cluster starts')
+assert.ok(await cluster.start(), 'the cluster starts')
 await deploy('v1', 0)
-t.equal(await countWhenReady('v1'), replicas, 'the service is deployed')
+assert.equal(await countWhenReady('v1'), replicas, 'the service is deployed')
 runningMin = replicas - parallelism
 await deploy('v2', 1)
-t.equal(await countWhenReady('v2'), replicas, 'the service is updated')
+assert.equal(await countWhenReady('v2'), replicas, 'the service is updated')
 await request(cluster, 'POST', `${project}/rollback`, {})
-t.equal(await countWhenReady('v1'), replicas, 'the service is rolled back')
+assert.equal(await countWhenReady('v1'), replicas, 'the service is rolled back')
