@@ -20,27 +20,28 @@ const requestsMax = 16
 /** `args` come between the path of this executable and the command: the script, if the node runs from a checkout. */
 export function composeReader(
   args: readonly string[],
-): (file: StandaloneFile) => Promise<ComposeFileResult> {
+): (file: StandaloneFile, signal: AbortSignal) => Promise<ComposeFileResult> {
   const limit = new ConcurrencyLimit(1)
   let requests = 0
-  return async (file) => {
+  return async (file, signal) => {
     if (requests >= requestsMax)
       throw new JangadaError('JGD_OVERLOADED', 'this node reads too many Compose files at once')
     requests += 1
-    return limit.run(() => readInProcess(args, file)).finally(() => (requests -= 1))
+    return limit.run(() => readInProcess(args, file, signal)).finally(() => (requests -= 1))
   }
 }
 
-function readInProcess(args: readonly string[], file: StandaloneFile): Promise<ComposeFileResult> {
+function readInProcess(args: readonly string[], file: StandaloneFile, signal: AbortSignal): Promise<ComposeFileResult> {
+  signal.throwIfAborted()
   const { promise, resolve, reject } = Promise.withResolvers<Buffer>()
   const options = {
     ...{ cwd: '/', env: { NODE_OPTIONS: `--max-old-space-size=${heapMegabytesMax}` } },
-    ...{ timeout: timeoutMs, maxBuffer: planBytesMax },
+    ...{ timeout: timeoutMs, maxBuffer: planBytesMax, signal },
     killSignal: 'SIGKILL',
     encoding: 'buffer',
   } as const
   const child = execFile(process.execPath, [...args, 'compose-reader'], options, (error, output) =>
-    error === null ? resolve(output) : reject(failureOf(error)),
+    error === null ? resolve(output) : reject(signal.aborted ? signal.reason : failureOf(error)),
   )
   // A process that ends early closes its input. The callback reports why it has ended.
   child.stdin?.on('error', () => undefined).end(serialize(file))

@@ -136,8 +136,8 @@ export interface ApiContext {
   readonly secretMatches: (request: SecretComparison) => Promise<boolean>
   /** The files and images of projects, and the tables and results of jobs. Absent only in tests. */
   readonly blobs?: Pick<Blobs, 'exists' | 'findOnlyOn' | 'receive' | 'replicate' | 'read'>
-  /** Plans a Compose file off the event loop. Rejects with JGD_TOO_LARGE or JGD_OVERLOADED. Absent only in tests. */
-  readonly readComposeFile?: (file: StandaloneFile) => Promise<ComposeFileResult>
+  /** Plans a Compose file off the event loop. Rejects with JGD_TOO_LARGE or JGD_OVERLOADED, and when `signal` aborts. Absent only in tests. */
+  readonly readComposeFile?: (file: StandaloneFile, signal: AbortSignal) => Promise<ComposeFileResult>
   /** Asks a registry through this machine's engine. */
   readonly resolveImage: Containers['resolveImage']
   readonly builds?: Pick<Builds, 'run'>

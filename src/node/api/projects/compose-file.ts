@@ -74,12 +74,13 @@ export const composeFileRoutes = (context: ApiContext): Route[] => [
       }),
       responses: { 200: deploymentResponseSchema },
     },
-    handler: ({ params, query, headers, body, caller }) => {
+    handler: ({ params, query, headers, body, caller, client }) => {
       const project = requireProjectName(params.name)
       if (typeof body !== 'string' || body === '')
         throw badRequest('the body must be a Compose file', 'with curl: --upload-file compose.yaml')
       const variables = parseVariables(String(headers['compose-variables'] ?? ''))
-      return deployFile(context, permissionsOf(caller), { project, text: body, variables }, query)
+      const file = { project, text: body, variables }
+      return deployFile(context, permissionsOf(caller), file, query, client.disconnectSignal)
     },
   }),
 ]
@@ -114,6 +115,7 @@ async function deployFile(
     readonly variables: Record<string, string>
   },
   { profile = [], pull, removeOrphans = false, spread }: Type.Static<typeof querySchema>,
+  signal: AbortSignal,
 ): Promise<DeploymentResponse> {
   const { project } = file
   if (context.readComposeFile === undefined)
@@ -124,7 +126,7 @@ async function deployFile(
     profiles: profile,
     ...(spread !== undefined && { spread }),
   }
-  const result = await context.readComposeFile({ ...file, options })
+  const result = await context.readComposeFile({ ...file, options }, signal)
   const plan = requirePlan(result)
   const machineIdsOf = machineResolver(plan, current.machines)
   const drafts = plan.services.map((service) => specOf(plan, service))

@@ -125,3 +125,12 @@ t.test('an unprivileged token cannot deploy a privileged service', async (t) => 
   })
   t.has(value, { error: { code: 'JGD_FORBIDDEN' } })
 })
+
+t.test('the reader gives up the files of clients that have disconnected', async (t) => {
+  const read = composeReader(['--eval', 'setInterval(() => {}, 1000)'])
+  const client = new AbortController()
+  const file = {} as Parameters<typeof read>[0]
+  const [running, queued] = [read(file, client.signal), read(file, client.signal)]
+  client.abort(new Error('gone'))
+  await Promise.all([running, queued].map((each) => t.rejects(each, { message: 'gone' })))
+})
