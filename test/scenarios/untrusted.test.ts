@@ -99,7 +99,6 @@ await t.test(
     const asAdmin = (words: readonly string[], input?: string) =>
       onWorker([...words, '--token-file', '/tmp/token'], input)
     t.match(await asAdmin(['start', 'everywhere']), { code: 0 })
-    // `jangada start` does not wait for a global unit.
     await waitForStatus(rack, 'n1', 'the unit runs on both machines', ({ units }) => {
       return units.filter(({ active }) => active === 'active').length === 2
     })

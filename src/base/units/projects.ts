@@ -11,15 +11,6 @@ export const projectUnitsMax = 5000
 /** Compose's rule for project names, with a limit that leaves space for the names of units, volumes and secrets. */
 export const isProjectName = (text: string): boolean => /^[a-z0-9][a-z0-9_-]{0,62}$/.test(text)
 
-/** `shop-web@1.service`, `shop-web@2.service`, …; for a global service, `shop-web.service`. */
-export function unitsOfService(
-  project: string,
-  { name, replicas }: { readonly name: string; readonly replicas: number | 'global' },
-): readonly string[] {
-  if (replicas === 'global') return [`${project}-${name}.service`]
-  return Array.from({ length: replicas }, (_, at) => `${project}-${name}@${at + 1}.service`)
-}
-
 /** Throws JGD_TOO_MANY if the services have more than `projectUnitsMax` units. */
 export function requireUnitCount(
   services: readonly { readonly replicas: number | 'global' }[],
@@ -42,6 +33,10 @@ export const serviceNameOf = (
   { name, replicas }: { readonly name: string; readonly replicas: number | 'global' },
 ): string =>
   replicas === 'global' ? `${project}-${name}.service` : templateOfService(project, name)
+
+/** The first unit of a service, even if it has no replica: `shop-web@1.service`, or `shop-web.service` if it is global. */
+export const firstUnitOf = (...service: Parameters<typeof serviceNameOf>): string =>
+  serviceNameOf(...service).replace('@', '@1')
 
 /** The inverse of `serviceNameOf`: `web` for `shop-web@.service`. */
 export const nameInProject = (project: string, service: string): string =>

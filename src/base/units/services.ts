@@ -1,4 +1,4 @@
-/** The names of services, and the versions of their units. */
+/** The names and phases of services, and the versions of their units. */
 
 /** The instances of a template form one service, which has the template's name. Any other unit is its own service. */
 export const serviceOf = (unit: string): string => unit.replace(/@.*\./s, '@.')
@@ -18,3 +18,7 @@ export const pointerOn = <Unit, Behind extends { readonly machines: readonly str
   unit: Unit & { readonly behind?: readonly Behind[] },
   machine: string,
 ): Unit | Behind => unit.behind?.find(({ machines }) => machines.includes(machine)) ?? unit
+
+/** Whether a service waits for something that is not expected to end by itself. */
+export const isStuck = ({ phase }: { readonly phase: string }): boolean =>
+  phase === 'paused' || phase === 'blocked'

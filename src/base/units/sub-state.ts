@@ -1,5 +1,5 @@
 /**
- * Describes a unit's sub-state as text. It adds two facts for which systemd has no word: health and lack of
+ * Interprets a unit's sub-state, and describes it as text. The text adds two facts for which systemd has no word: health and lack of
  * memory.
  */
 
@@ -23,3 +23,17 @@ export function subStateText({ active, sub, health, outOfMemory }: SubState): st
     ...(isOutOfMemory ? ['out-of-memory'] : []),
   ].join(',')
 }
+
+/**
+ * Whether the unit ran and ended without a failure. A container id shows that the unit ran: the container is kept
+ * until the next start, unless a user removes it.
+ */
+export const hasEnded = (row: {
+  readonly active: string
+  readonly sub: string
+  readonly containerId?: string
+  readonly ended?: true
+}): boolean =>
+  row.active === 'inactive' &&
+  row.sub === 'dead' &&
+  (row.containerId !== undefined || row.ended === true)

@@ -1,4 +1,4 @@
-/** The messages of a unit that cannot start until an operator provides or starts another unit. */
+/** The messages of a unit that cannot start until an operator provides a volume, or provides or starts another unit. */
 
 export const missingServiceMessage = (service: string): string =>
   `needs ${service} on this machine: load it, and place both together with MachineOf=`
@@ -16,7 +16,17 @@ export const stoppedRequirementMessage = (unit: string): string =>
 export const isStoppedRequirementMessage = (message: string): boolean =>
   message.startsWith('needs ') && message.includes(stoppedRequirementMarker)
 
+export const missingVolumeMessage = (volume: string, machine: string): string =>
+  `volume ${volume} is missing on ${machine}: it was removed, or the container engine has started without its disk. ` +
+  `Next: restore the volume, or mount the disk and restart the engine. To start with an empty volume: ` +
+  `jangada volumes forget ${volume} --machine ${machine}`
+
+export const otherVolumeOptionsMessage = (volume: string, machine: string): string =>
+  `volume ${volume} exists on ${machine} with other driver options, which the engine cannot change. Next: ` +
+  'write the earlier options, or give the volume a new name'
+
 /** Whether an agent has reported one of these messages. */
 export const waitsForOperator = (message: string): boolean =>
   isStoppedRequirementMessage(message) ||
+  /^volume \S+ (?:is missing on|exists on \S+ with other driver options,) /.test(message) ||
   /^(?:needs \S+ on this machine|cannot activate the container unit \S+): /.test(message)

@@ -1,4 +1,5 @@
 /** The alert rules about units. Their texts never quote the reason in a status, which may contain a unit's output. */
+import { isStuck } from '../../base/units/services.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
 import type { Problem, AlertRule } from './rule.ts'
 
@@ -23,7 +24,7 @@ function problemOf(
   { service, phase, waitsFor, lastRestart }: ServiceStatus,
   wallMs: number,
 ): Problem | undefined {
-  const cause = phase === 'paused' || phase === 'blocked' ? waitsFor?.kind : undefined
+  const cause = isStuck({ phase }) ? waitsFor?.kind : undefined
   if (cause === 'failure') return failure(service, `is ${phase}, because a unit has failed`)
   if (lastRestart !== undefined && Math.abs(wallMs - lastRestart.atMs) < recentMs)
     return failure(service, 'has a container that starts and ends again and again')

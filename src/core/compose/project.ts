@@ -4,7 +4,7 @@
  * The services of a plain Compose file run on one machine, as one group, on Docker networks of their own. The services
  * of a Swarm stack file are spread over the machines (`spread.ts`). `docs/compose.md` describes what each key means.
  */
-import { unitsOfService } from '../../base/units/projects.ts'
+import { firstUnitOf } from '../../base/units/projects.ts'
 import { parseContainerUnit } from '../units/container-unit.ts'
 import { isPrivilegedUnit } from '../units/privileged-settings.ts'
 import { readImage } from './build.ts'
@@ -347,8 +347,7 @@ function singleMachineGroupOf(
 }
 
 function parseDraft(project: ProjectPlan, service: ServicePlan) {
-  const replicas = service.replicas === 'global' ? 'global' : 1
-  const [unit = ''] = unitsOfService(project.name, { name: service.name, replicas })
+  const unit = firstUnitOf(project.name, service)
   return parseContainerUnit(unit, unitFileOf(project, service, placeholders), { isNew: true })
 }
 

@@ -1,22 +1,33 @@
 /** The histories of projects and of other services. A rollback adds an entry that points to earlier revisions. */
+import { isStuck } from '../../base/units/services.ts'
 import { JangadaError } from '../../base/errors.ts'
-import type { HistoryEntry, Outcome, ServiceStatus } from '../records/schemas/service.ts'
+import type { HistoryEntry, Outcome, Service, ServiceStatus } from '../records/schemas/service.ts'
 
-/** A service's status, and the revision that an entry gave the service. */
+/** A service, and the revision that an entry gave it. */
 export interface Progress {
   readonly revision: string
+  readonly record: Service | undefined
+  /** The store revision of `record`. */
+  readonly observed: number
   readonly status: ServiceStatus | undefined
 }
 
-/** The outcome of the current entry. A revision with which its service has once been ready has succeeded for good. */
+/** Grows with each entry of the history that changes the service. */
+export const deploymentOf = (service: Service | undefined): number =>
+  (service?.kind === 'named' ? service.history.at(-1)?.number : service?.deployments) ?? 0
+
+/** The outcome of the current entry. Once a service has been ready with the entry, it has succeeded for good. */
 export function outcomeOf(services: readonly Progress[]): Outcome {
-  const open = services.filter(({ revision, status }) => status?.stable !== revision)
-  const failed = open.find(
-    ({ status }) => status?.phase === 'paused' || status?.phase === 'blocked',
-  )
-  const { unit, reason } = failed?.status?.waitsFor ?? {}
+  const open = services
+    .filter(
+      ({ revision, record, status }) =>
+        status?.stable !== revision || status.finished !== deploymentOf(record),
+    )
+    .map(({ status, observed }) => (status?.observed === observed ? status : undefined))
+  const failed = open.find((status) => status !== undefined && isStuck(status))
+  const { unit, reason } = failed?.waitsFor ?? {}
   if (failed !== undefined) return { kind: 'failed', reason: `${unit}: ${reason}`.slice(0, 1024) }
-  const isIdle = open.every(({ status }) => status?.phase === 'stopped')
+  const isIdle = open.every((status) => status?.phase === 'stopped')
   return { kind: isIdle && open.length < services.length ? 'succeeded' : 'unfinished' }
 }
 

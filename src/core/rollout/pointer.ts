@@ -4,6 +4,7 @@ import { sha1 } from '../../base/encoding/sha1.ts'
 import type { CountedService, Service } from '../records/schemas/service.ts'
 import type { Pointer, StoredUnit, Version } from '../records/schemas/unit.ts'
 import { fileHashOf } from '../../base/units/image-digests.ts'
+import { pointerOn } from '../../base/units/services.ts'
 
 type MaybeVersion = Omit<Version, 'revision'> & { readonly revision?: string }
 
@@ -80,3 +81,15 @@ export function wantedVersion(service: Service | undefined, unit: StoredUnit): V
 /** The number of restart requests that a unit's container should include. */
 export const wantedRestart = (service: Service | undefined, unit: StoredUnit): number =>
   (unit.restartRequests ?? 0) + (service?.kind === 'counted' ? service.restartRequests : 0)
+
+/** Whether a client has asked for another file or for a restart, and the pointer on `machine` has not moved yet. */
+export function waitsForTurn(
+  service: Service | undefined,
+  unit: StoredUnit,
+  machine: string,
+): boolean {
+  const { revision, restart = 0 } = pointerOn(unit, machine)
+  return (
+    revision !== wantedVersion(service, unit).revision || restart !== wantedRestart(service, unit)
+  )
+}

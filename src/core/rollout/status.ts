@@ -1,8 +1,10 @@
 /** Judges how far a service is. The command line, the dashboard and the alerts show this status, and judge nothing. */
 import { cutText } from '../../base/text/text.ts'
+import { waitsForOperator } from '../../base/units/waiting-messages.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
 import { mayRun } from './condition.ts'
 import type { DependencyWait } from './dependencies.ts'
+import { deploymentOf } from './history.ts'
 import { hasFinished, isLaunched, isUp, type Replica } from './replicas.ts'
 import type { Stopwatch } from './stopwatch.ts'
 import { findSetbacks, isReadyFor, steadyMs } from './turns.ts'
@@ -11,7 +13,7 @@ import type { ServiceSituation, UnitSituation } from './types.ts'
 type Wait = NonNullable<ServiceStatus['waitsFor']>
 
 /** How long a problem must last before the status reports it. The scheduler places a unit within milliseconds. */
-const problemMs = { failure: steadyMs, machine: 2000, dependency: 2000 } as const
+const problemMs = { failure: steadyMs, machine: 2000, dependency: 2000, operator: 2000 } as const
 /** The store does not record the end of every unit, for example of a host unit. An exit counts after this time anyway. */
 const exitMs = 5000
 const reasonMax = 1024
@@ -34,6 +36,8 @@ export function statusOf(input: StatusInput): ServiceStatus {
   const { phase, waitsFor } = judge(input, launched)
   const revisions = new Set(launched.map(({ pointer }) => pointer.revision))
   const stable = phase === 'ready' && revisions.size === 1 ? [...revisions][0] : previous?.stable
+  const isAtRest = phase === 'ready' || phase === 'stopped'
+  const finished = isAtRest ? deploymentOf(input.service.record) : previous?.finished
   const serving = launched.flatMap(({ servesOn }) => servesOn ?? [])
   const onlyMachine = serving.length > 1 && new Set(serving).size === 1 ? serving[0] : undefined
   const completed = launched.filter(hasFinished).length
@@ -50,6 +54,7 @@ export function statusOf(input: StatusInput): ServiceStatus {
     },
     ...(waitsFor && { waitsFor: { ...waitsFor, reason: cutText(waitsFor.reason, reasonMax) } }),
     ...(stable !== undefined && { stable }),
+    ...(finished !== undefined && { finished }),
     ...(onlyMachine !== undefined && { onlyMachine }),
     ...(lastRestart && { lastRestart }),
   }
@@ -142,7 +147,7 @@ interface JudgedWait {
   readonly isProblem: boolean
 }
 
-const kindsByRank = ['failure', 'machine', 'start', 'dependency']
+const kindsByRank = ['failure', 'machine', 'operator', 'start', 'dependency']
 
 /** The cause comes before its effects: a failure before a replica that only waits for its turn. */
 const rankOf = ({ wait, isProblem, replica }: JudgedWait & { readonly replica: Replica }): number =>
@@ -186,6 +191,8 @@ function causeOf(
   const dependencyWait = dependencyWaitOf(replica)
   if (dependencyWait !== undefined) return { kind: 'dependency', ...dependencyWait }
   const own = 'reason' in condition ? condition.reason : 'it has only just started'
+  if (change === undefined && waitsForOperator(own))
+    return { kind: 'operator', reason: own, needsUser: true }
   return { kind: 'start', reason: change ? 'it waits for its turn' : own, needsUser: false }
 }
 

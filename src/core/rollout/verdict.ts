@@ -1,4 +1,5 @@
 /** Sums up the statuses of a project's services, so that a client that waits for them judges nothing itself. */
+import { isStuck } from '../../base/units/services.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
 
 export const verdicts = [
@@ -38,10 +39,7 @@ const stuckAt = (
   { services, isAwaited }: Pick<VerdictInput, 'services' | 'isAwaited'>,
   kind: string,
 ) =>
-  services.find(
-    ({ service, phase, waitsFor }) =>
-      isAwaited(service) && (phase === 'paused' || phase === 'blocked') && waitsFor?.kind === kind,
-  )
+  services.find((each) => isAwaited(each.service) && isStuck(each) && each.waitsFor?.kind === kind)
 
 const isMoving = ({ phase, waitsFor }: Status): boolean =>
   phase === 'progressing' && waitsFor?.kind !== 'dependency'
@@ -59,7 +57,7 @@ export function verdictOf(input: VerdictInput): Verdict {
   const candidates = [
     ['failed', stuckAt(input, 'failure')],
     ['no-machine', input.fitsNowhere ? unplaced : undefined],
-    ['blocked', stuckAt(input, 'dependency')],
+    ['blocked', stuckAt(input, 'operator') ?? stuckAt(input, 'dependency')],
     ['progressing', unplaced ?? awaited.find(isMoving)],
     ['progressing', awaited.find(({ phase }) => phase === 'progressing')],
     [

@@ -31,7 +31,11 @@ export function composeReader(
   }
 }
 
-function readInProcess(args: readonly string[], file: StandaloneFile, signal: AbortSignal): Promise<ComposeFileResult> {
+function readInProcess(
+  args: readonly string[],
+  file: StandaloneFile,
+  signal: AbortSignal,
+): Promise<ComposeFileResult> {
   signal.throwIfAborted()
   const { promise, resolve, reject } = Promise.withResolvers<Buffer>()
   const options = {

@@ -18,6 +18,7 @@ import {
   Starts,
   type StartsOptions,
 } from './starts/starts.ts'
+import { waitsForOperator } from '../../base/units/waiting-messages.ts'
 
 /** Pause before the next request to an engine that has failed. */
 const engineDownPauseMs = 500
@@ -136,7 +137,15 @@ export class ActionRunner {
     const areImagesPulled = this.#pulledHashes.get(unit) === hash
     this.#pulledHashes.delete(unit)
     const progress = { report: this.#progressReporter(hash, inFlight), areImagesPulled }
-    const outcome = await this.#starts.start(action, spec, inFlight.abort.signal, progress)
+    const start = () => this.#starts.start(action, spec, inFlight.abort.signal, progress)
+    const needsOperator = ({ work }: InFlight) =>
+      work.kind === 'start' && waitsForOperator(work.message)
+    let outcome = await start()
+    // A new action would clear the unit's message, and the leader would never see that the wait lasts.
+    while (outcome.kind === 'waiting' && needsOperator(inFlight)) {
+      await sleep(clock, engineDownPauseMs, inFlight.abort.signal)
+      outcome = await start()
+    }
     const tookMs = Math.round(clock.monotonicMs() - startedMs)
     if (outcome.kind === 'started') log.info('unit started', { unit, tookMs })
     else if (outcome.kind === 'failed')

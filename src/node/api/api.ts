@@ -45,6 +45,7 @@ import { usageRoutes } from './units/usage.ts'
 import { unitRoutes } from './units/units.ts'
 import { volumeRoutes } from './units/volumes.ts'
 import { serviceRoutes } from './services/services.ts'
+import { manyUnitsRoutes } from './units/many.ts'
 import { unitWriteRoutes } from './units/writes.ts'
 import { auditedGroup, currentAuthor, recordingRevisions } from './audited.ts'
 import { authorize } from './auth.ts'
@@ -94,6 +95,7 @@ const mainRoutes = [
   metricsRoutes,
   unitRoutes,
   unitWriteRoutes,
+  manyUnitsRoutes,
   serviceRoutes,
   planRoutes,
   projectRoutes,

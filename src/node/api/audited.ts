@@ -20,6 +20,8 @@ const nameLengthMax = 512
 interface RequestWrites {
   readonly caller: Caller
   revision: number | undefined
+  /** The handler has written the request's entries. */
+  isRecorded?: true
 }
 
 /** Tracks the store writes of the current request. */
@@ -118,7 +120,7 @@ export async function runAudited<T>(
   const writes: RequestWrites = { caller: request.caller, revision: undefined }
   try {
     const value = await currentWrites.run(writes, work)
-    await record(context, request, resultOfValue(value), writes.revision)
+    if (!writes.isRecorded) await record(context, request, resultOfValue(value), writes.revision)
     return value
   } catch (error) {
     void record(context, request, resultOf(error), writes.revision)
@@ -133,6 +135,21 @@ export const auditOutcome = (
   result: 'ok' | ErrorCode,
 ): Promise<void> =>
   context.audit.record({ ...entryOf(context, request, result), ...callerFieldsOf(request) })
+
+/** For a request that changes several units: records one entry for each, in place of the request's own. Never rejects. */
+export async function auditEachUnit(
+  context: AuditContext,
+  { method, url, client, caller }: AuditedRequest,
+  results: readonly { readonly name: string; readonly error?: unknown }[],
+): Promise<void> {
+  const writes = currentWrites.getStore()
+  if (writes !== undefined) writes.isRecorded = true
+  for (const { name: unit, error } of results) {
+    const request = { method, url, client, caller, unit }
+    if (error === undefined) await record(context, request, 'ok', writes?.revision)
+    else await record(context, request, resultOf(error), undefined)
+  }
+}
 
 function noteUse(audit: ApiContext['audit'], caller: Caller): void {
   if (caller.kind === 'token' || caller.kind === 'user') audit.noteUse(caller.id)

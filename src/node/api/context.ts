@@ -137,7 +137,10 @@ export interface ApiContext {
   /** The files and images of projects, and the tables and results of jobs. Absent only in tests. */
   readonly blobs?: Pick<Blobs, 'exists' | 'findOnlyOn' | 'receive' | 'replicate' | 'read'>
   /** Plans a Compose file off the event loop. Rejects with JGD_TOO_LARGE or JGD_OVERLOADED, and when `signal` aborts. Absent only in tests. */
-  readonly readComposeFile?: (file: StandaloneFile, signal: AbortSignal) => Promise<ComposeFileResult>
+  readonly readComposeFile?: (
+    file: StandaloneFile,
+    signal: AbortSignal,
+  ) => Promise<ComposeFileResult>
   /** Asks a registry through this machine's engine. */
   readonly resolveImage: Containers['resolveImage']
   readonly builds?: Pick<Builds, 'run'>

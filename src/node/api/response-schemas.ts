@@ -13,6 +13,7 @@ import { unitStateSchema } from '../../core/records/schemas/unit.ts'
 import { boolean, namedSchema, fieldsOf, flag, integer, list, map } from './fields.ts'
 import { number, oneOf, string, strings, time } from './fields.ts'
 import { withDescription, nullable, type Shape } from './responses.ts'
+import { unitVerdicts } from '../../core/rollout/unit-verdict.ts'
 
 export const machineIdField = string('The id of the machine: 32 hex digits.')
 export const machineNameField = string('The name of the machine.')
@@ -139,6 +140,33 @@ export const publicUnitRowSchema = namedSchema('PublicUnitRow', 'The public fiel
 })
 export type PublicUnitRow = Shape<typeof publicUnitRowSchema>
 
+const unitVerdictSchema = namedSchema(
+  'UnitVerdict',
+  'How far the start or the update of a unit is. Only with `verdicts=true`: in one row of each unit, and for a global ' +
+    'unit in each row on a reachable machine.',
+  {
+    kind: oneOf(
+      [...unitVerdicts],
+      '`blocked`: the unit cannot start until an operator acts. `paused`: its update waits for a unit that has failed.',
+    ),
+    reason: string('May be empty.'),
+    afterMs: Type.Optional(
+      integer(
+        'The verdict counts only once the row has not changed for this long since your request.',
+      ),
+    ),
+    undone: Type.Optional(
+      Type.Object(
+        { revision: string(), cause: string() },
+        {
+          description:
+            'The cluster has rolled this revision back. Compare it with the one that you asked for.',
+        },
+      ),
+    ),
+  },
+)
+
 export const unitRowSchema = namedSchema(
   'UnitRow',
   'The state of a unit on one machine. A unit without a machine has one row with `machine: null`. ' +
@@ -169,6 +197,7 @@ export const unitRowSchema = namedSchema(
       'Why the unit does not run, or is not healthy. It may contain parts of a command line.',
     ),
     ended: flag('The unit has ended. It runs again only when a user starts it.'),
+    verdict: Type.Optional(unitVerdictSchema),
   },
 )
 export type UnitRow = Shape<typeof unitRowSchema>

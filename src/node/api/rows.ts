@@ -42,7 +42,7 @@ import type {
   UnitRow,
 } from './response-schemas.ts'
 import { pointerOn, serviceOf } from '../../base/units/services.ts'
-import { wantedRestart, wantedVersion } from '../../core/rollout/pointer.ts'
+import { waitsForTurn } from '../../core/rollout/pointer.ts'
 
 export const stalenessOf = (view: MemberView): Staleness =>
   view.hasQuorum ? false : { forMs: Math.round(view.staleForMs) }
@@ -253,12 +253,10 @@ export function* unitRowsYielding(
 /** Whether a client has asked for a new container that the row does not show yet. */
 function isOutdated({ services }: ClusterRecords, unit: UnitRecord, row: UnitRow): boolean {
   if (unit.revision === undefined || unit.desired !== 'launched') return false
-  const service = services.get(serviceOf(unit.name))
-  const { revision, restart = 0, hash } = pointerOn(unit, row.machine ?? '')
+  const machine = row.machine ?? ''
   return (
-    row.hash !== hash ||
-    revision !== wantedVersion(service, unit).revision ||
-    restart !== wantedRestart(service, unit)
+    row.hash !== pointerOn(unit, machine).hash ||
+    waitsForTurn(services.get(serviceOf(unit.name)), unit, machine)
   )
 }
 

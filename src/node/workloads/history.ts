@@ -53,8 +53,11 @@ export async function readOutcome(
   targets: readonly (readonly [service: string, revision: string])[],
 ): Promise<Outcome> {
   const all = []
-  for (const [service, revision] of targets)
-    all.push({ revision, status: (await readLocalRecord(store, serviceStatuses, service))?.value })
+  for (const [service, revision] of targets) {
+    const found = await readLocalRecord(store, services, service)
+    const status = (await readLocalRecord(store, serviceStatuses, service))?.value
+    all.push({ revision, record: found?.value, observed: found?.modRevision ?? 0, status })
+  }
   return outcomeOf(all)
 }
 

@@ -28,6 +28,10 @@ export interface History<Row extends HistoryRow> {
   readonly read: (row: Row) => Promise<{ readonly parts: Parts; readonly json: object }>
 }
 
+/** The last line of a revision that has recorded its image. In a unit file, it is a comment. */
+export const digestLine = (digest: string | undefined): string =>
+  digest === undefined ? '' : `# image digest: ${digest}\n`
+
 type Parts = ReadonlyMap<string, string>
 
 export async function printHistory<Row extends HistoryRow>(

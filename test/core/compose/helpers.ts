@@ -2,7 +2,7 @@
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
 import type { ContainerSpec } from '../../../src/base/units/container-spec.ts'
 import type { MachineId } from '../../../src/base/ids.ts'
-import { unitsOfService } from '../../../src/base/units/projects.ts'
+import { firstUnitOf } from '../../../src/base/units/projects.ts'
 import type { LocalComputer } from '../../../src/base/units/projects.ts'
 import { type LoadOptions, loadProject } from '../../../src/core/compose/load.ts'
 import { resolvePath } from '../../../src/core/compose/paths.ts'
@@ -105,8 +105,7 @@ export function compose(text: string, setup: Setup = {}): Outcome {
         .flags.filter((each) => each.name === flag)
         .map(({ value }) => value),
     unitFile,
-    container: (name) =>
-      containerOf(unitsOfService(plan.name, service(name))[0] ?? '', unitFile(name)),
+    container: (name) => containerOf(firstUnitOf(plan.name, service(name)), unitFile(name)),
   }
 }
 

@@ -97,6 +97,9 @@ await t.test('units', async (t) => {
   t.match(await api.call('execInUnit', { ...web, body: concat(frames) }), 'hi')
   await api.call('planRebalance')
   await api.call('moveUnit', web)
+  const changes = { units: [{ name: 'nowhere.service' }, { name: 'absent.service' }] }
+  await api.call('changeUnits', { query: { action: 'submit' }, body: changes })
+  await api.call('listUnits', { query: { verdicts: true } })
   await api.call('restartUnits', { body: { units: ['nowhere.service'] } })
   await callUntil('listServices', {}, ({ services }) =>
     services.some((each: Value) => each.waitsFor),

@@ -4,6 +4,7 @@
  */
 import t from 'tap'
 import type { VolumesResponse } from '../../../src/node/api/response-schemas.ts'
+import type { ServicesResponse } from '../../../src/node/api/services/response-schemas.ts'
 import { startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
 import {
   machinesRunning,
@@ -34,6 +35,13 @@ t.test('a unit whose volume is gone waits, until the volume is forgotten', async
   await cluster.runFor(10_000)
   t.same(machinesRunning(cluster, db), [])
   t.match((await unitRows(cluster, db))[0]?.message, 'jangada volumes forget data')
+  const phases = new Set<string | undefined>()
+  for (let step = 0; step < 50; step += 1) {
+    await cluster.runFor(70)
+    const { services } = await request<ServicesResponse>(cluster, 'GET', '/v1/services')
+    phases.add(services[0]?.phase)
+  }
+  t.same([...phases], ['blocked'], 'the status stands while the agent tries again')
 
   await request(cluster, 'DELETE', '/v1/volumes/data')
   await waitUntilUnitsRunExactlyOnce(cluster, db)

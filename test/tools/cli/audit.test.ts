@@ -10,7 +10,7 @@ t.test('jangada audit lists changes, and filters them by time, token and unit', 
   await jangada('kv put a 1')
   const { out, code } = await jangada('audit --since 1h')
   t.match(out, /^WHEN +CALLER +ADDRESS +NODE +REQUEST +RESULT +REVISION\n/)
-  t.match(out, /root +- +n1 +PUT \/v1\/units\/web\.service +ok +\d+\n/)
+  t.match(out, /root +- +n1 +POST \/v1\/unit-changes\?action=submit web\.service +ok +\d+\n/)
   t.match(out, /PUT \/v1\/kv\?key=a +ok/)
   t.equal(code, 0)
   t.notMatch((await jangada('audit --unit web')).out, /kv/)
@@ -19,6 +19,9 @@ t.test('jangada audit lists changes, and filters them by time, token and unit', 
   t.match(await jangada('audit --since yesterday'), { code: 2, err: /neither a time nor/ })
   const json = JSON.parse((await jangada('audit --json -n 1')).out) as { entries: unknown[] }
   t.equal(json.entries.length, 1)
+  await jangada('destroy web absent')
+  t.match((await jangada('audit --unit web')).out, /action=destroy web\.service +ok +\d+\n$/)
+  t.match((await jangada('audit --unit absent')).out, /absent\.service +JGD_UNIT_UNKNOWN/)
 })
 
 t.test('jangada audit --follow prints each entry once', async (t) => {

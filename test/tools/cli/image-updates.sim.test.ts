@@ -74,7 +74,7 @@ for (const [how, service, flag] of [
   ['pull_policy: always', { pull_policy: 'always' }, ''],
 ] as const) {
   t.test(`a rollback runs the earlier image of a tag that has moved (${how})`, async (t) => {
-    const { publish, succeeds, write, versions, ids } = await start(t)
+    const { digests, publish, succeeds, write, versions, ids } = await start(t)
     write(service)
     await succeeds('compose up --spread')
     const first = ids()
@@ -83,6 +83,8 @@ for (const [how, service, flag] of [
     publish()
     await succeeds(`compose up ${flag}`)
     t.same(versions(), [2, 2])
+    const diff = `-# image digest: ${digests[0]}\n+# image digest: ${digests[1]}\n`
+    t.match(await succeeds('compose history --diff 2'), diff)
     const second = ids()
     await succeeds('compose up')
     t.same(ids(), second, 'a plain "up" changes nothing')
@@ -254,6 +256,7 @@ t.test('"jangada pull" updates a template and its instances', async (t) => {
   t.match(await request(cluster, 'GET', '/v1/units/app@.service/revisions'), {
     revisions: digests.map((registryDigest) => ({ registryDigest })),
   })
+  t.match(await succeeds('history app@ --diff 2'), `+# image digest: ${digests[1]}\n`)
   await succeeds('rollback app@')
   t.same(versions(), [1, 1, 1, 1])
 })

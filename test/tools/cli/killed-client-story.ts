@@ -1,18 +1,19 @@
 /**
- * Runs the real commands of `jangada compose` against a simulated cluster, kills each of them at a random moment, and
+ * Runs the real commands for a project or a template against a simulated cluster, kills each of them at a random moment, and
  * injects a fault. A command that has written anything must finish without its client. Any other must change nothing.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
 import type { SeededRandom } from '../../../src/base/random.ts'
+import { oneOffDescription } from '../../../src/core/compose/unit-file.ts'
 import { readLabels } from '../../../src/core/reconcile/labels.ts'
 import type { ServiceRow } from '../../../src/node/api/services/response-schemas.ts'
 import { projectFiles } from '../../../src/platform/files/project-files.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import { runCli } from '../../../src/tools/cli/main.ts'
 import { SimulatedCluster } from '../../sim/cluster.ts'
-import { request } from '../../sim/helpers/unit-helpers.ts'
+import { request, setMetadata, unitFile } from '../../sim/helpers/unit-helpers.ts'
 import { clusterInvariants } from '../../sim/invariants/all.ts'
 import { assertHolds } from '../../sim/invariants/invariant.ts'
 import { testEnvironment } from './fixture.ts'
@@ -37,6 +38,15 @@ const fileOf = (version: string, order: string) => {
   return JSON.stringify({ name: 'shop', services: { db: container, web } })
 }
 
+/** Each instance keeps its machine. A failover during a partition would cost availability, whatever the update does. */
+const templateOf = (version: string, order: string): string =>
+  unitFile(
+    `MachineMetadata=hostname=m%i\nUpdateOrder=${order}\nUpdateDelay=1s\nUpdateFailureAction=rollback`,
+    {
+      flags: `--label version=${version} --health-cmd "sleep 1; ${version !== 'unhealthy'}"`,
+    },
+  )
+
 class Shop {
   readonly cluster: SimulatedCluster
   readonly #directory: string
@@ -46,8 +56,12 @@ class Shop {
   readonly #broken = new Set<string>()
   /** At least this many replicas must be healthy at all times. */
   #healthyMin = 0
+  /** The versions of the containers that run beside those of `web`. */
+  readonly #others: string[]
+  readonly #unitFiles = new Map<string, string>()
 
-  constructor(seed: number, directory: string) {
+  constructor(seed: number, directory: string, others: readonly string[]) {
+    this.#others = [...others]
     const invariants = [...clusterInvariants, () => ({ name: 'shop', always: () => this.#check() })]
     this.cluster = new SimulatedCluster({ seed, shape: { machines: 3, voters: 3 }, invariants })
     this.#directory = directory
@@ -72,11 +86,24 @@ class Shop {
   /** Updates `web`, and returns whether the cluster has accepted the update. `ends` is the version that must then run. */
   async update(words: string, version: string, ends: string, before: string): Promise<boolean> {
     writeFileSync(path.join(this.#directory, 'compose.yaml'), fileOf(version, this.#order))
+    this.#unitFiles.set('./web@.service', templateOf(version, this.#order))
     this.#healthyMin = before === '' ? 0 : replicas - (this.#order === 'start-first' ? 0 : 1)
     const hasWritten = await this.#runAndKill(words)
     await this.#settle(`${words} to ${version}`, hasWritten ? ends : before)
     this.#healthyMin = 0
     return hasWritten
+  }
+
+  /** Leaves a container behind, as `compose run --detach` does. */
+  async addOneOff(version: string): Promise<void> {
+    const service = unitFile('', { flags: '--label version=one-off' })
+    const file = `${service}\n[Unit]\nDescription=${oneOffDescription('shop')}\n`
+    await request(this.cluster, 'PUT', '/v1/units/shop-run@1.service', {
+      file,
+      desired: 'launched',
+    })
+    this.#others.push('one-off')
+    await this.#settle('run', version)
   }
 
   /** Repeats the command until the cluster has accepted it. */
@@ -90,25 +117,26 @@ class Shop {
     assertHolds(kept.length === 0, 'clients', `${words} has left out ${kept.length} containers`)
   }
 
-  /** Kills the command after a random number of requests. Resolves with whether it has changed the project. */
+  /** Kills the command after a random number of requests, or after its first write. Resolves with whether it has written. */
   async #runAndKill(words: string): Promise<boolean> {
     const simulated = simulatedEnvironment(this.cluster) as CliEnvironment
     const killed = Promise.withResolvers<void>()
     let [requestsLeft, hasWritten] = [this.#random.integer(1, 8), false]
+    const diesAtFirstWrite = this.#random.chance(0.5)
     const openNode: CliEnvironment['openNode'] = (...options) => ({
       request: async (sent) => {
         const response = await simulated.openNode(...options).request(sent)
-        const isWrite = sent.method !== 'GET' && sent.path.startsWith('/v1/projects/shop')
+        const isWrite = sent.method !== 'GET' && /^\/v1\/(?:projects\/shop|unit)/.test(sent.path)
         hasWritten ||= isWrite && response.status < 300
-        if ((requestsLeft -= 1) > 0) return response
+        if ((requestsLeft -= 1) > 0 && !(hasWritten && diesAtFirstWrite)) return response
         killed.resolve()
         return new Promise<never>(() => undefined)
       },
     })
     let output = ''
     const print = (text: string): void => void (output += text)
-    const exited = runCli(['compose', ...words.split(' ')], {
-      ...testEnvironment(path.join(this.#directory, 'socket'), new Map()),
+    const exited = runCli(words.split(' '), {
+      ...testEnvironment(path.join(this.#directory, 'socket'), this.#unitFiles),
       ...{ ...simulated, openNode, stdout: print, stderr: print },
       projectFiles: async () => ({ ...projectFiles(this.#directory), variables: {} }),
     })
@@ -136,7 +164,7 @@ class Shop {
   /** Waits until the containers and the statuses agree with `version`. The empty version means that nothing runs. */
   async #settle(what: string, version: string): Promise<void> {
     const { cluster } = this
-    const wanted = version === '' ? [] : ['db', ...Array<string>(replicas).fill(version)]
+    const wanted = version === '' ? [] : [...this.#others, ...Array<string>(replicas).fill(version)]
     let found = ''
     for (const endMs = cluster.time.nowMs + settleMs; cluster.time.nowMs < endMs;) {
       await cluster.runFor(1500)
@@ -154,21 +182,27 @@ class Shop {
 export async function runKilledClientStory(seed: number): Promise<void> {
   const directory = mkdtempSync(path.join(tmpdir(), 'jangada-story-'))
   try {
-    const shop = new Shop(seed, directory)
+    const isTemplate = seed % 4 === 3
+    const shop = new Shop(seed, directory, isTemplate ? [] : ['db'])
     const update = async (...[words, version, ends, before]: Parameters<Shop['update']>) => {
       while (!(await shop.update(words, version, ends, before)));
     }
     if (!(await shop.cluster.start())) throw new Error('the cluster does not start')
-    await update('up', 'v1', 'v1', '')
-    await update('up', 'v2', 'v2', 'v1')
+    for (const machine of isTemplate ? shop.cluster.machines : [])
+      await setMetadata(shop.cluster, machine, { hostname: machine.name })
+    const up = isTemplate ? `start --replace ./web@{1..${replicas}}.service` : 'compose up'
+    await update(up, 'v1', 'v1', '')
+    await update(up, 'v2', 'v2', 'v1')
     if (seed % 2 === 0) {
-      await update('rollback', 'v2', 'v1', 'v2')
-      await shop.repeat('restart', 'v1', 'v1')
-      await shop.repeat('down', '', 'v1')
+      await update('compose rollback', 'v2', 'v1', 'v2')
+      await shop.repeat('compose restart', 'v1', 'v1')
+      await shop.addOneOff('v1')
+      await shop.repeat('compose down --remove-orphans', '', 'v1')
     } else {
-      await update('up', 'unhealthy', 'v2', 'v2')
-      await shop.repeat('stop', '', 'v2')
-      await shop.repeat('start', 'v2', '')
+      await update(up, 'unhealthy', 'v2', 'v2')
+      await shop.repeat(isTemplate ? 'stop web@*' : 'compose stop', '', 'v2')
+      await shop.repeat(isTemplate ? 'start web@*' : 'compose start', 'v2', '')
+      if (isTemplate) await shop.repeat('destroy web@*', '', 'v2')
     }
   } finally {
     rmSync(directory, { recursive: true })

@@ -9,3 +9,7 @@ t.test('an update, a rollback, a restart and "down" finish although their client
 t.test('an automatic rollback, a stop and a start finish although their client is killed', (t) =>
   t.resolves(runKilledClientStory(1)),
 )
+
+t.test('changes of several instances finish although their client is killed', (t) =>
+  t.resolves(runKilledClientStory(3)),
+)

@@ -7,6 +7,7 @@ import { openHttpClient } from '../../../src/platform/http/client.ts'
 import { ids, unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster, passTime, simulateAgents } from './fixture.ts'
 import { rollOut } from '../../node/api/rollouts.ts'
+import { listUnits } from '../../../src/node/cluster-state/units.ts'
 
 t.test('`start` does not wait for a unit that has ended', async (t) => {
   const { node, files, jangada } = await makeTestCluster(t)
@@ -176,4 +177,21 @@ t.test('a restart whose request gets no response leaves the unit running', async
   const restarted = await jangada('restart web', { openNode })
   t.match(restarted, { code: 1, err: /JGD_OUTCOME_UNKNOWN/ })
   t.equal((await node.ask('GET', '/v1/units/web.service')).value.desired, 'launched')
+})
+
+t.test('more instances than fit into one transaction are started and restarted', async (t) => {
+  const { node, files, jangada } = await makeTestCluster(t)
+  files.set('./web@.service', unitFile())
+  const restartCounts = async () =>
+    (await listUnits(node.store)).flatMap(({ value }) =>
+      value.desired === 'launched' ? (value.restartRequests ?? 0) : [],
+    )
+  const before = node.store.store.revision
+  t.has(await jangada('start --no-block ./web@{1..3}.service'), { code: 0 })
+  t.equal(node.store.store.revision, before + 1, 'a template and a few instances are one write')
+  t.has(await jangada('start --no-block web@{1..600}'), { code: 0 })
+  t.has(await jangada('restart --no-block web@{1..600} absent'), { code: 1 })
+  t.same(await restartCounts(), Array(600).fill(0), 'a refused restart changes nothing')
+  t.has(await jangada(['restart', '--no-block', 'web@*']), { code: 0 })
+  t.same(await restartCounts(), Array(600).fill(1))
 })

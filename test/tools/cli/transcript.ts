@@ -9,6 +9,7 @@
  * | `> wait [SECONDS]` | lets time pass; by default until no service is progressing |
  * | `> crash MACHINE`, `> boot MACHINE` | cuts a machine's power, or starts it again |
  * | `> kill UNIT` | kills the containers of a unit |
+ * | `> remove-volume NAME` | deletes a volume from the engines |
  * | `> containers` | prints what the engines run, with the label `version`. `new`: not there the last time |
  * | `> requests` | prints the requests of the last command |
  *
@@ -94,6 +95,8 @@ class Transcript {
         for (const { unit, engine, id } of this.#running())
           if (unit === name) engine.killContainer(id)
         return undefined
+      case 'remove-volume':
+        return cluster.machines.forEach(({ engine }) => engine.removeVolume(name))
       case 'containers':
         return this.#containers()
       case 'requests':

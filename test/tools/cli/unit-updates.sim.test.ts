@@ -60,9 +60,13 @@ async function startWeb(units: string, rules = '') {
 const rollsBack = 'UpdateFailureAction=rollback'
 
 t.test('a failure after a finished update causes no rollback', async (t) => {
-  const { jangada, update } = await startWeb(instances, `${rollsBack}\nUpdateOrder=start-first`)
+  const { cluster, update } = await startWeb(instances, `${rollsBack}\nUpdateOrder=start-first`)
   t.has(await update('v2'), { code: 0 })
-  t.equal(JSON.parse((await jangada('history web@ --json')).text).isWatched, false)
+  t.same(
+    cluster.records.units.values.flatMap(({ turn }) => turn ?? []),
+    [],
+    'no turn is open',
+  )
 })
 
 t.test('a new leader rolls back the failed update of a single unit', async (t) => {

@@ -182,21 +182,13 @@ t.test('templates do not start, and unknown units are refused', async (t) => {
   t.match(await jangada(['destroy', 'no*']), { code: 1, err: /no unit matches no\* / })
 })
 
-t.test('start launches a global unit without waiting for it', async (t) => {
+t.test('start says why no machine can run a global unit', async (t) => {
   const { files, jangada } = await makeTestCluster(t)
-  files.set('everywhere.service', unitFile('busybox true', '[X-Fleet]\nGlobal=true\n'))
-  const { code, out } = await jangada('start everywhere.service')
-  t.same(
-    { code, out },
-    { code: 0, out: 'Desired state of global unit everywhere.service is now launched\n' },
-  )
-
   const rule = 'Global=true\nMachineMetadata=disk=tape'
   files.set('tapes.service', unitFile('busybox true', `[X-Fleet]\n${rule}\n`))
   t.match(await jangada('start tapes.service'), {
-    code: 0,
-    out: 'Desired state of global unit tapes.service is now launched\n',
-    err: /tapes\.service runs on no machine: n1: MachineMetadata requires disk=tape; .*n2: /,
+    code: 3,
+    err: /tapes\.service has no machine: n1: MachineMetadata requires disk=tape; .*n2: /,
   })
 })
 

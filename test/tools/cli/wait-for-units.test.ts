@@ -167,6 +167,8 @@ t.test('an instance of a refused template is not reported as unknown', async (t)
 t.test('a waiting command shows what a slow unit is doing', async (t) => {
   const { node, files, jangada } = await makeTestCluster(t)
   files.set('slow.service', unitFile())
+  await jangada('submit slow.service')
+  const { hash } = (await node.ask('GET', '/v1/units/slow.service')).value
   node.store.put(placement('slow.service', ids.n1))
   let nowMs = 0
   const sleep = async (ms: number): Promise<void> => {
@@ -177,9 +179,11 @@ t.test('a waiting command shows what a slow unit is doing', async (t) => {
         sub: 'pulling',
         message: 'busybox: 3 of 9 MB',
       } as const
-      node.store.put(putUnitState(node, 'slow.service', ids.n1, { ...unitState, containerId: '' }))
+      node.store.put(
+        putUnitState(node, 'slow.service', ids.n1, { ...unitState, hash, containerId: '' }),
+      )
     }
-    if (nowMs === 8000) node.store.put(putUnitState(node, 'slow.service', ids.n1))
+    if (nowMs === 8000) node.store.put(putUnitState(node, 'slow.service', ids.n1, { hash }))
   }
   const { code, err } = await jangada('start slow.service', { sleep, monotonicMs: () => nowMs })
   t.equal(code, 0)
@@ -191,14 +195,16 @@ t.test('a start does not wait for a timer whose service is missing', async (t) =
   await jangada('settings host-units=on')
   files.set('backup.timer', '[Timer]\nOnCalendar=daily\n')
   await jangada('start backup.timer --no-block')
+  const { hash } = (await node.ask('GET', '/v1/units/backup.timer')).value
   node.store.put(placement('backup.timer', ids.n1))
   const start = (message: string, activeAfterMs = Infinity) => {
-    const waiting = { active: 'activating', sub: 'waiting', message } as const
+    const waiting = { active: 'activating', sub: 'waiting', message, hash } as const
     node.store.put(putUnitState(node, 'backup.timer', ids.n1, waiting))
     let nowMs = 0
     const sleep = async (ms: number): Promise<void> => {
       nowMs += ms
-      if (nowMs === activeAfterMs) node.store.put(putUnitState(node, 'backup.timer', ids.n1))
+      if (nowMs === activeAfterMs)
+        node.store.put(putUnitState(node, 'backup.timer', ids.n1, { hash }))
     }
     return jangada('start backup.timer', { monotonicMs: () => nowMs, sleep })
   }

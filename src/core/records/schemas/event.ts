@@ -4,6 +4,7 @@ import { cutText } from '../../../base/text/text.ts'
 import { author, text, timeMs, version } from '../fields.ts'
 
 const eventMessageMax = 4096
+export const eventUnitsMax = 512
 
 /** `/jangada/events/TIME-RANDOM`: an event that operators can read. Old events are deleted by key range. */
 export const eventSchema = Type.Object({
@@ -18,7 +19,7 @@ export const eventSchema = Type.Object({
   /** The machine from which the unit moves to `machine`. */
   fromMachine: Type.Optional(text),
   /** The units that a deployment of a project has changed. */
-  units: Type.Optional(Type.Array(text, { maxItems: 512 })),
+  units: Type.Optional(Type.Array(text, { maxItems: eventUnitsMax })),
   /** Absent if the caller was not authenticated. */
   author: Type.Optional(author),
 })

@@ -93,6 +93,8 @@ const countedServiceSchema = Type.Object({
   request: count,
   /** Counts the restarts that clients have requested. */
   restartRequests: count,
+  /** Counts the entries of the project's history that have changed this service. Absent means 0. */
+  deployments: Type.Optional(count),
   /** Replaces the grace period of the containers for the last stop or restart. */
   stopGraceMs: Type.Optional(count),
 })
@@ -130,13 +132,15 @@ export const serviceStatusSchema = Type.Object({
       /** Only for a global unit. */
       machine: Type.Optional(hexId),
       hash: text,
-      kind: Type.Enum(['start', 'stop', 'dependency', 'machine', 'failure']),
+      kind: Type.Enum(['start', 'stop', 'dependency', 'operator', 'machine', 'failure']),
       /** It may quote a command line or the output of a container. */
       reason: text,
     }),
   ),
   /** The last revision with which all units were ready. */
   stable: Type.Optional(text),
+  /** The last `deploymentOf` the service's record with which the service was ready or stopped. */
+  finished: Type.Optional(count),
   /** The digest that the service's current revision has recorded. */
   registryDigest: Type.Optional(registryDigest),
   /** Several replicas serve, but all on this machine. */

@@ -11,6 +11,10 @@ import { sameJson } from '../../../base/encoding/same-json.ts'
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import type { MachineId, UnitName } from '../../../base/ids.ts'
 import { isHostPathsVolume } from '../../../base/units/resources.ts'
+import {
+  missingVolumeMessage,
+  otherVolumeOptionsMessage,
+} from '../../../base/units/waiting-messages.ts'
 import { ownerOf } from '../../../core/reconcile/labels.ts'
 import { volumes } from '../../../core/records/keyspace.ts'
 import type { EventRecord } from '../../../core/records/schemas/event.ts'
@@ -71,7 +75,7 @@ export class VolumeGuard {
     const { containers, facts, machineId: machine, onEvent } = this.#options
     for (const name of facts.durable ? localVolumesOf(HostConfig) : []) {
       if (!(await containers.volume(name)).exists && (await this.#hasExisted(name)))
-        throw new StartNotAllowed(this.#missingMessage(name))
+        throw new StartNotAllowed(missingVolumeMessage(name, facts.name))
     }
     // The engine applies options and labels only when it creates a volume, and ignores them silently afterwards.
     for (const { Source: name, VolumeOptions: wanted } of HostConfig.Mounts ?? []) {
@@ -79,10 +83,7 @@ export class VolumeGuard {
       const { exists, options = {}, labels = {} } = await containers.volume(name)
       if (!exists) continue
       if (!sameJson(options, wanted.DriverConfig?.Options ?? options)) {
-        throw new StartNotAllowed(
-          `volume ${name} exists on ${facts.name} with other driver options, which the engine cannot change. Next: ` +
-            'write the earlier options, or give the volume a new name',
-        )
+        throw new StartNotAllowed(otherVolumeOptionsMessage(name, facts.name))
       }
       if (sameJson(labels, { ...labels, ...wanted.Labels }) || this.#reportedLabels.has(name))
         continue
@@ -107,15 +108,6 @@ export class VolumeGuard {
         `the unit waits until the agent can read the record of the volume ${name}`,
       )
     }
-  }
-
-  #missingMessage(volume: string): string {
-    const { name } = this.#options.facts
-    return (
-      `volume ${volume} is missing on ${name}: it was removed, or the container engine has started without its disk. ` +
-      `Next: restore the volume, or mount the disk and restart the engine. To start with an empty volume: ` +
-      `jangada volumes forget ${volume} --machine ${name}`
-    )
   }
 
   async #checkAndRepeat(): Promise<void> {
@@ -181,7 +173,7 @@ export class VolumeGuard {
       otherwise: [],
     })
     if (!succeeded || exists) return
-    const message = this.#missingMessage(name)
+    const message = missingVolumeMessage(name, facts.name)
     onEvent({ kind: 'volume.missing', severity: 'alarm', message, unit, machine })
   }
 }

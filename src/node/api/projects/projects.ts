@@ -4,16 +4,18 @@ import { fromBase64, toHex } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { listNames } from '../../../base/text/text.ts'
 import {
+  firstUnitOf,
   isProjectName,
   projectServicesMax,
   serviceNameOf,
   stopGraceMsMax,
-  unitsOfService,
 } from '../../../base/units/projects.ts'
 import { members, secrets } from '../../../core/records/keyspace.ts'
 import { secretBytesMax } from '../../../core/records/schemas/trust.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import { commitAndAwaitApplied } from '../../cluster-state/record-access.ts'
+import { commitTogether } from '../../cluster-state/batches.ts'
+import { commitAndAwaitApplied, type StoreContext } from '../../cluster-state/record-access.ts'
+import { readPinnedImage } from '../../cluster-state/units.ts'
 import { saveSecret } from '../../secrets/secrets.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
@@ -45,6 +47,7 @@ import {
   readSpecs,
   unknownProjectError,
 } from '../../workloads/projects/project-state.ts'
+import { oneOffRemovals } from '../../workloads/projects/one-offs.ts'
 import { decideSecretRemoval } from '../../workloads/projects/secrets.ts'
 import { rollbackRequestSchema } from '../services/response-schemas.ts'
 import { parseServiceFiles, type ServiceFile } from '../../workloads/projects/service-files.ts'
@@ -258,6 +261,10 @@ const changeRoutes = (context: ApiContext): Route[] => [
         ),
       ),
   }),
+  removalRoute(context),
+]
+
+const removalRoute = (context: ApiContext): Route =>
   route({
     method: 'DELETE',
     url: '/v1/projects/:name',
@@ -267,13 +274,17 @@ const changeRoutes = (context: ApiContext): Route[] => [
       summary: 'Removes the services of a project, and deletes its revisions and secrets',
       description:
         'The services stop in the reverse order of their dependencies. `/v1/services` lists them until then.',
-      querystring: Type.Object({ stopGraceMs: stopGraceField }),
+      querystring: Type.Object({
+        stopGraceMs: stopGraceField,
+        removeOrphans: Type.Optional(
+          Type.Boolean({ description: 'Also remove the containers of `compose run`.' }),
+        ),
+      }),
       responses: { 200: deploymentResponseSchema },
     },
     handler: ({ params: { name }, query }) =>
       removeProject(context, requireProjectName(name), query),
-  }),
-]
+  })
 
 export async function deployProject(
   context: ApiContext,
@@ -318,10 +329,9 @@ async function replicateBlobs(
     `only one member has the files or built images of ${listNames([...new Set(affected.map(({ name }) => name))])}: the others did not ` +
     'take a copy, and will try again. If that member is lost first, run "jangada compose up" again. ' +
     'Next: check the members and their disks with "jangada status"'
-  return affected.slice(0, 1).map((service) => {
-    const [file = service.name] = unitsOfService(project, service)
-    return { service: service.name, file, line: 0, reason }
-  })
+  return affected
+    .slice(0, 1)
+    .map((each) => ({ service: each.name, file: firstUnitOf(project, each), line: 0, reason }))
 }
 
 export function requireProjectName(name: string): string {
@@ -335,24 +345,33 @@ export function requireProjectName(name: string): string {
 async function removeProject(
   context: ApiContext,
   project: string,
-  request: { readonly stopGraceMs?: number },
+  {
+    removeOrphans,
+    ...request
+  }: { readonly stopGraceMs?: number; readonly removeOrphans?: boolean },
 ): Promise<DeploymentResponse> {
   const { store } = context
   const { stored, records } = await readProject(store, project)
-  const response =
-    stored &&
-    (await commitAndAwaitApplied(store, () =>
-      decideProjectRequest(context, project, 'removed', request),
-    ))
+  // `compose run` works without a deployed project.
+  const removals = await commitTogether(context, [
+    ...(removeOrphans ? await oneOffRemovals(context, project, request.stopGraceMs) : []),
+    ...(stored
+      ? [(each: StoreContext) => decideProjectRequest(each, project, 'removed', request)]
+      : []),
+  ])
+  const services = new Map(
+    removals.flatMap((each) => each.services).map((each) => [each.name, each]),
+  )
+  const response = { number: 0, services: [...services.values()] }
   // The rollout controller deletes the secrets when the last service has stopped.
-  if (records.size > 0) return response ?? { number: 0, services: [] }
+  if (records.size + services.size > 0) return response
   const removeSecrets = () =>
     commitAndAwaitApplied(store, () => decideSecretRemoval(context, project))
   // If the first deployment failed, the project has no record, but its secrets may remain.
   let count = await removeSecrets()
-  if (response === undefined && count === 0) throw unknownProjectError(project)
+  if (removals.length === 0 && count === 0) throw unknownProjectError(project)
   while (count > 0) count = await removeSecrets()
-  return response ?? { number: 0, services: [] }
+  return response
 }
 
 async function readRevision(
@@ -369,7 +388,15 @@ async function readRevision(
       : current.history.find((entry) => entry.number === number)?.services
   if (deployed !== undefined) {
     const services = await readSpecs(store, name, deployed)
-    return { number, services, autoscaled: await findAutoscaled(store, name, services) }
+    const images = []
+    for (const each of deployed) {
+      const image = await readPinnedImage(store, {
+        ...each.target,
+        name: serviceNameOf(name, each),
+      })
+      if (image !== undefined) images.push({ service: each.name, digest: image.digest })
+    }
+    return { number, services, images, autoscaled: await findAutoscaled(store, name, services) }
   }
   throw new JangadaError('JGD_NOT_FOUND', `the project ${name} has no revision ${number}`, {
     hint: `the kept revisions are ${current.history.map((entry) => entry.number).join(', ')}`,

@@ -98,10 +98,18 @@ export const projectStatusSchema = namedSchema(
 )
 export type ProjectStatus = Shape<typeof projectStatusSchema>
 
-export const revisionResponseSchema = namedSchema('RevisionResponse', 'A revision of a project.', {
+const revisionFields = {
   number: revisionNumberField,
   services: list(serviceSchema),
   autoscaled: strings('The services with an autoscaler. A deployment keeps their `replicas`.'),
+}
+
+export const revisionResponseSchema = namedSchema('RevisionResponse', 'A revision of a project.', {
+  ...revisionFields,
+  images: list(
+    Type.Object({ service: string(), digest: string() }),
+    'The digests of the images that the services have recorded.',
+  ),
 })
 export type RevisionResponse = Shape<typeof revisionResponseSchema>
 
@@ -109,7 +117,7 @@ export const projectInputsSchema = namedSchema(
   'ProjectInputs',
   'What a client must know of the cluster to translate a Compose file.',
   {
-    ...revisionResponseSchema.properties,
+    ...revisionFields,
     number: integer('The number of the current revision; 0 for a new project.'),
     blobs: strings('The blobs of the current revision that the cluster still has.'),
     volumes: strings('The names of all volumes.'),

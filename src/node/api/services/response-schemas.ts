@@ -1,7 +1,7 @@
 /** The response schemas of the routes for services and their histories. */
 import * as Type from 'typebox'
 import * as records from '../../../core/records/schemas/service.ts'
-import { boolean, fieldsOf, integer, list, namedSchema, oneOf, string, strings } from '../fields.ts'
+import { fieldsOf, integer, list, namedSchema, oneOf, string, strings } from '../fields.ts'
 import {
   listingSchema,
   unitChangeResponseSchema,
@@ -17,7 +17,7 @@ export const serviceRowSchema = namedSchema('ServiceRow', 'A service, as the lea
     [...records.phases],
     '`progressing`: units are starting, stopping or being updated. `ready`: all launched units are up to date, and ' +
       'serve or have completed. `paused`: an update waits for a unit that has failed or has no machine. `blocked`: ' +
-      'a unit has failed, has no machine, or waits for a stopped dependency. `stopped`: no unit is launched or runs.',
+      'a unit has failed, has no machine, or waits for a stopped dependency or a missing volume. `stopped`: no unit is launched or runs.',
   ),
   ...fieldsOf(records.serviceStatusSchema, {
     counts:
@@ -99,9 +99,6 @@ export const unitRevisionsResponseSchema = namedSchema(
   {
     name: unitNameField,
     revisions: list(unitRevisionSchema, 'The stored revisions. The current one comes last.'),
-    isWatched: boolean(
-      'The leader rolls the current revision back if a unit fails in its turn, and a turn is open.',
-    ),
   },
 )
 export type UnitRevisionsResponse = Shape<typeof unitRevisionsResponseSchema>

@@ -7,7 +7,6 @@ import {
   timeSlicedReader,
   type StoreContext,
 } from '../../cluster-state/record-access.ts'
-import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { listUnits } from '../../cluster-state/units.ts'
 import type { ApiContext } from '../context.ts'
 import { hasAccess, type Permissions, readUnitVisibility } from '../../workloads/permissions.ts'
@@ -160,7 +159,6 @@ async function listRevisions(
   permissions: Permissions,
   name: ParsedUnitName,
 ): Promise<UnitRevisionsResponse> {
-  // Read the units first. A rollback is in the history before a turn ends, so the client always sees one of the two.
   const all = (await listUnits(timeSlicedReader(context), { service: name.name })).map(
     ({ value }) => value,
   )
@@ -184,16 +182,7 @@ async function listRevisions(
       ...(name.kind === 'template' && { instances: instances.get(entry)?.length ?? 0 }),
     }
   })
-  const isWatched = units.some(
-    (unit) =>
-      unit.desired === 'launched' &&
-      unit.turn?.from !== undefined &&
-      unit.turn.hasNewSecret === undefined &&
-      unit.revision === current?.version.revision &&
-      current?.cause !== 'automatic-rollback' &&
-      unitFileOf(unit).update?.rollsBack === true,
-  )
-  return { name: name.name, revisions, isWatched }
+  return { name: name.name, revisions }
 }
 
 /** For a limited caller. A reason may name other units, or quote the output of a container. */

@@ -1,4 +1,5 @@
 /** The routes that list units, read a single unit, and explain why a unit is or is not on a machine. */
+import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { countsForMassLoss, hadMassLoss } from '../../../core/liveness/mass-loss.ts'
 import type { Stored } from '../../../core/records/record.ts'
@@ -37,10 +38,11 @@ import { permissionsOf, type Route, route } from '../route.ts'
 import { isTemplate, monitorUnitRow, fleetCurrentStateOf, stalenessOf, unitRows } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import { templateCannotRunError, unknownUnitError } from '../../workloads/units/decisions.ts'
+import { withVerdicts } from './verdicts.ts'
 
 const filteredRead = { method: 'GET', access: 'read', allowsLimitedTokens: true } as const
 
-export const unitRoutes = (context: ApiContext): Route[] => [
+const listRoute = (context: ApiContext): Route =>
   route({
     ...filteredRead,
     url: '/v1/units',
@@ -48,18 +50,29 @@ export const unitRoutes = (context: ApiContext): Route[] => [
     schema: {
       operationId: 'listUnits',
       summary: 'Lists units with their machines and states',
+      querystring: Type.Object({
+        verdicts: Type.Optional(
+          Type.Boolean({
+            description: 'Also say how far the start or the update of each unit is.',
+          }),
+        ),
+      }),
       responses: { 200: unitsResponseSchema },
     },
-    handler: async ({ caller }) => {
+    handler: async ({ caller, query }) => {
       const permissions = permissionsOf(caller)
       const { records, listing } = await readVisible(context, permissions)
-      const units = unitRows(records.visible)
+      const rows = unitRows(records.visible)
+      const units = query.verdicts ? await withVerdicts(context, records, rows) : rows
       return {
         ...listing,
         units: permissions.hasOnlyMonitorScope ? units.map(monitorUnitRow) : units,
       }
     },
-  }),
+  })
+
+export const unitRoutes = (context: ApiContext): Route[] => [
+  listRoute(context),
   route({
     ...filteredRead,
     url: '/v1/unit-files',

@@ -5,9 +5,8 @@ import { stopGraceMsMax } from '../../../base/units/projects.ts'
 import type { DesiredState, UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { parseContainerUnit } from '../../../core/units/container-unit.ts'
 import { unitTextBytesMax } from '../../../core/units/syntax/options.ts'
-import { commitAndAwaitApplied, type Decision } from '../../cluster-state/record-access.ts'
+import { commitAndAwaitApplied } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
-import type { UnitChangeResponse } from '../../workloads/types.ts'
 import { unitChangeResponseSchema } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
@@ -16,17 +15,14 @@ import { requireAccess } from '../../workloads/permissions.ts'
 import {
   decideDesired,
   decideDestroy,
-  decideRestart,
   decideSubmit,
   findUnit,
   requireName,
   unknownUnitError,
 } from '../../workloads/units/decisions.ts'
-import { listNames } from '../../../base/text/text.ts'
-import { putEvent } from '../../cluster-state/events.ts'
 
 const desiredSchema = Type.Enum(['inactive', 'loaded', 'launched'])
-const submitSchema = Type.Object({
+export const submitSchema = Type.Object({
   file: Type.Optional(
     Type.String({
       maxLength: unitTextBytesMax,
@@ -49,6 +45,11 @@ const submitSchema = Type.Object({
     Type.Boolean({
       description:
         "Replaces the unit if its content differs. For an instance without `file`, its template's file is used.",
+    }),
+  ),
+  restart: Type.Optional(
+    Type.Boolean({
+      description: 'Restarts a launched unit that is not global, if nothing else about it changes.',
     }),
   ),
 })
@@ -126,46 +127,7 @@ export const unitWriteRoutes = (context: ApiContext): Route[] => [
       )
     },
   }),
-  restartRoute(context),
 ]
-
-/** Keeps the request within one transaction. */
-const restartsMax = 500
-
-const restartRoute = (context: ApiContext): Route =>
-  route({
-    method: 'POST',
-    url: '/v1/restarts',
-    access: 'deploy',
-    allowsLimitedTokens: true,
-    schema: {
-      operationId: 'restartUnits',
-      summary: 'Gives launched units new containers',
-      description:
-        'The serving units of one service take turns, as in a rolling update. The restart needs no further request.',
-      body: Type.Object({
-        units: Type.Array(Type.String({ maxLength: 256 }), { minItems: 1, maxItems: restartsMax }),
-      }),
-      responses: { 200: Type.Object({ units: Type.Array(unitChangeResponseSchema) }) },
-    },
-    handler: ({ body, caller }) =>
-      commitAndAwaitApplied(context.store, async () => {
-        const all: Decision<UnitChangeResponse>[] = []
-        for (const name of new Set(body.units))
-          all.push(await decideRestart(context, permissionsOf(caller), requireName(name)))
-        const units = all.map(({ value }) => value.name)
-        const message = `a restart was requested for ${listNames(units)}`
-        const event = { kind: 'unit.restarted', severity: 'info', message, units } as const
-        return {
-          value: { units: all.map(({ value }) => value) },
-          compare: all.flatMap(({ compare }) => compare),
-          then: [
-            ...all.flatMap(({ then }) => then),
-            putEvent(context, { ...event, unit: units[0] ?? '' }),
-          ],
-        }
-      }),
-  })
 
 /** Throws a bad request if `stopGraceMs` would have no effect. */
 function requireStopGraceSupport(unit: UnitRecord, desired: DesiredState): void {
@@ -177,7 +139,11 @@ function requireStopGraceSupport(unit: UnitRecord, desired: DesiredState): void 
  * Copies the unit's blobs to the members if this node is a worker. `compose run` may have uploaded or built the blobs
  * here, but machines read blobs only from members. A missing blob is not an error here: the unit reports it.
  */
-async function handOverBlobs(context: ApiContext, name: string, file: string): Promise<void> {
+export async function handOverBlobs(
+  context: ApiContext,
+  name: string,
+  file: string,
+): Promise<void> {
   // Avoids parsing most files twice. Both a blob mount and a blob image contain this word.
   if (!file.includes('blob')) return
   const parsed = parseContainerUnit(name, file)

@@ -1,4 +1,5 @@
 /** Refuses a deployment whose ports or networks would silently conflict with another project. */
+import { firstUnitOf } from '../../../base/units/projects.ts'
 import { JangadaError } from '../../../base/errors.ts'
 import { portKey } from '../../../base/network/overlay.ts'
 import { projects } from '../../../core/records/keyspace.ts'
@@ -8,7 +9,7 @@ import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import type { StoreContext } from '../../cluster-state/record-access.ts'
-import { firstUnitOf, type ServiceFile, versionsOf } from './service-files.ts'
+import { type ServiceFile, versionsOf } from './service-files.ts'
 import { readSpecs } from './project-state.ts'
 
 interface UsedPortsAndNetworks {

@@ -307,22 +307,25 @@ async function decideService(
   const {
     request = 0,
     restartRequests = 0,
+    deployments = 0,
     desired = 'launched',
     stopGraceMs,
   } = { ...found?.value, desired: old?.desired }
   const isStarted = old === undefined || (start.includes(name) && !(await isReady(context, found)))
   // A new file replaces the containers anyway. Its rollback must not restart those that it has not reached.
   const isRestarted = old?.target.revision === target.revision && restart.includes(name)
+  const isUpdated = !sameJson([target.revision, canary], [old?.target.revision, old?.canary])
   const record: CountedService = {
     ...{ v: 1, kind: 'counted', name: key, project, replicas, target, ...(canary && { canary }) },
     ...(isStarted ? { desired: 'launched', request: request + 1 } : { desired, request }),
     restartRequests: restartRequests + Number(isRestarted),
+    deployments: deployments + Number(isUpdated || replicas !== old?.replicas),
     ...(!isStarted && stopGraceMs !== undefined && { stopGraceMs }),
   }
   await checkUnits(context, record, old, spec)
   const changes = {
     created: old === undefined,
-    updated: !sameJson([target.revision, canary], [old?.target.revision, old?.canary]),
+    updated: isUpdated,
     restarted: isRestarted,
     scaled: replicas !== old?.replicas,
     started: isStarted,

@@ -1,5 +1,5 @@
 /** Parses the unit files of a deployment: each once, in time slices, and within the limits for one request. */
-import { requireUnitCount, unitsOfService } from '../../../base/units/projects.ts'
+import { firstUnitOf, requireUnitCount } from '../../../base/units/projects.ts'
 import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import type { Clock } from '../../../ports/clock.ts'
@@ -19,12 +19,6 @@ export interface ServiceFile extends ParsedFile {
 /** Returns a service for each of its unit files. A service with canaries has two. */
 export const versionsOf = ({ canary, ...service }: ServiceSpec): readonly ServiceSpec[] =>
   canary === undefined ? [service] : [service, { ...service, file: canary.otherFile }]
-
-export const firstUnitOf = (
-  project: string,
-  { name, replicas }: Pick<ServiceSpec, 'name' | 'replicas'>,
-): string =>
-  unitsOfService(project, { name, replicas: replicas === 'global' ? replicas : 1 })[0] ?? ''
 
 /** Rejects if a file is invalid, and with JGD_TOO_MANY or JGD_TOO_LARGE if the project exceeds a limit. */
 export async function parseServiceFiles(

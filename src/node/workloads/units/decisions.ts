@@ -62,6 +62,8 @@ import { putEntry, type Restoration } from '../history.ts'
 import { requireStartFirstHolds } from './update-check.ts'
 import { fileHashOf } from '../../../base/units/image-digests.ts'
 import { chooseRevision, type RevisionRequest } from '../revisions.ts'
+import { listNames } from '../../../base/text/text.ts'
+import { eventUnitsMax } from '../../../core/records/schemas/event.ts'
 
 type UnitDecision = Decision<UnitChangeResponse>
 
@@ -366,19 +368,24 @@ export async function decideSubmit(
     readonly desired?: DesiredState
     readonly replace?: boolean
     readonly replaceUpTo?: DesiredState
+    readonly restart?: boolean
   },
 ): Promise<UnitDecision> {
   const found = await findUnit(context, permissions, name)
-  if (submit.file === undefined && found !== undefined && submit.replace !== true) {
-    return decideDesired(context, name, found, submit.desired ?? found.value.desired)
+  const desired = submit.desired ?? found?.value.desired ?? 'inactive'
+  const keepFile = async (kept: Stored<UnitRecord>): Promise<UnitDecision> => {
+    const staysLaunched = desired === 'launched' && kept.value.desired === 'launched'
+    if (submit.restart !== true || !staysLaunched || unitFileOf(kept.value).isGlobal)
+      return decideDesired(context, name, kept, desired)
+    const decision = await decideRestart(context, permissions, name)
+    return { ...decision, then: [...decision.then, restartEvent(context, [name.name])] }
   }
+  if (submit.file === undefined && found !== undefined && submit.replace !== true)
+    return keepFile(found)
   const source = await sourceOf(context, permissions, name, submit.file, found !== undefined)
-  if (found === undefined) {
-    return decideNew(context, permissions, name, undefined, source, submit.desired ?? 'inactive')
-  }
+  if (found === undefined) return decideNew(context, permissions, name, undefined, source, desired)
   const hash = hashOf(name.name, source)
-  const desired = submit.desired ?? found.value.desired
-  if (hasContent(found.value, hash)) return decideDesired(context, name, found, desired)
+  if (hasContent(found.value, hash)) return keepFile(found)
   if (submit.replace !== true) throw otherContentError(name.name, found.value.hash, hash)
   requireReplaceable(found.value, submit.replaceUpTo ?? 'launched')
   return decideNew(context, permissions, name, found, source, desired)
@@ -571,6 +578,12 @@ export async function decideRestart(
     compare: [unchanged(found.key, found)],
     then: [units.put({ ...found.value, restartRequests: restartRequests + 1 }, name)],
   }
+}
+
+export function restartEvent(context: StoreContext, names: readonly string[]): Operation {
+  const message = `a restart was requested for ${listNames(names)}`
+  const about = { unit: names[0] ?? '', units: names.slice(0, eventUnitsMax) }
+  return putEvent(context, { kind: 'unit.restarted', severity: 'info', message, ...about })
 }
 
 const forgetCrashes = (name: string): Operation => ({ kind: 'delete', key: crashes.key(name) })

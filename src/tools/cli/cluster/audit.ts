@@ -39,7 +39,11 @@ const columns = (nowMs: number): readonly Column<AuditRow>[] => [
   },
   { name: 'address', cell: ({ address }) => address },
   { name: 'node', cell: ({ node }) => node },
-  { name: 'request', cell: ({ method, url }) => `${method} ${url}` },
+  {
+    name: 'request',
+    cell: ({ method, url, unit }) =>
+      `${method} ${url}${unit === undefined || url.includes('/units/') ? '' : ` ${unit}`}`,
+  },
   {
     name: 'result',
     cell: ({ result, repeated }) =>

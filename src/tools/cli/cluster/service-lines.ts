@@ -1,4 +1,5 @@
 /** What `jangada status` says about services. It only words the leader's status of each service. */
+import { isStuck } from '../../../base/units/services.ts'
 import { sumOf } from '../../../base/collections/sum.ts'
 import { listNames } from '../../../base/text/text.ts'
 import type { MachineRow } from '../../../node/api/response-schemas.ts'
@@ -26,7 +27,7 @@ export function serviceCounts(services: readonly ServiceRow[]): string[][] {
 
 export const serviceProblems = (services: readonly ServiceRow[]): string[] =>
   services
-    .filter(({ phase }) => phase === 'paused' || phase === 'blocked')
+    .filter(isStuck)
     .flatMap((service) => [stateText(service), `  next: ${nextStepOf(service)}`])
 
 export const servicesInProgress = (services: readonly ServiceRow[]): string[] =>
@@ -36,6 +37,7 @@ const waitTexts = {
   start: 'is not ready yet',
   stop: 'has not stopped yet',
   dependency: 'waits for a dependency',
+  operator: 'cannot start',
   machine: 'cannot run',
   failure: 'has failed',
 } as const

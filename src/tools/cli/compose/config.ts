@@ -1,4 +1,4 @@
-import { unitsOfService } from '../../../base/units/projects.ts'
+import { serviceNameOf } from '../../../base/units/projects.ts'
 import { planProject } from '../../../core/compose/project.ts'
 import { asSingleFile } from '../../../core/compose/single-file.ts'
 import { placeholders, unitFileOf } from '../../../core/compose/unit-file.ts'
@@ -9,6 +9,7 @@ import { choice } from '../options.ts'
 import { printJson } from '../output.ts'
 import { readProject, requireValid, servicesPositional, withProjectOptions } from './project.ts'
 import { spreadOption } from './up.ts'
+import { replicaNames } from '../../../base/units/services.ts'
 
 /** As in Docker Compose, only the volumes and networks that the chosen services use are listed. */
 function listsOf(root: Field, project: string, services: readonly string[]) {
@@ -83,7 +84,7 @@ export const config = defineCommand({
     else if (args.units) {
       const files = plan.services.map(
         (each) =>
-          `# ${unitsOfService(plan.name, each).join(', ')}\n${unitFileOf(plan, each, placeholders)}`,
+          `# ${replicaNames(serviceNameOf(plan.name, each), each.replicas).join(', ')}\n${unitFileOf(plan, each, placeholders)}`,
       )
       environment.printText(files.join('\n'))
     } else if (args.json || args.format === 'json') printJson(environment, document)

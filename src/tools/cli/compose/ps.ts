@@ -1,3 +1,4 @@
+import { hasEnded } from '../../../base/units/sub-state.ts'
 import { blobOfImage, readableImageName } from '../../../base/units/blobs.ts'
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type { ProjectRow } from '../../../node/api/projects/response-schemas.ts'
@@ -6,7 +7,7 @@ import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { repeatableText, tableOptions, text } from '../options.ts'
 import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
-import { hasEnded, stateColour } from '../units/unit-row.ts'
+import { stateColour } from '../units/unit-row.ts'
 import { flagWithoutEffect } from './flags.ts'
 import {
   chooseServices,

@@ -3,7 +3,7 @@ import { describeService } from '../../../core/compose/describe.ts'
 import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'
-import { historyOptions, printHistory } from '../revisions.ts'
+import { digestLine, historyOptions, printHistory } from '../revisions.ts'
 import { projectNameOf, readRevision, readState, withProjectOptions } from './project.ts'
 import { finishDeployment, waitOptions } from './wait.ts'
 
@@ -29,9 +29,10 @@ export const history = defineCommand({
       ...{ rows, json: { name: project, revisions: rows } },
       read: async ({ number }) => {
         const json = await readRevision(node, project, number)
-        const parts = json.services.map(
-          (each) => [each.name, `${describeService(each).join('\n')}\n`] as const,
-        )
+        const parts = json.services.map((each) => {
+          const { digest } = { ...json.images.find(({ service }) => service === each.name) }
+          return [each.name, `${describeService(each).join('\n')}\n${digestLine(digest)}`] as const
+        })
         return { parts: new Map(parts), json }
       },
     })

@@ -2,6 +2,7 @@
  * `compose run`. Its one-off container runs as a unit of the project, but is not part of any revision (deployed
  * version) of the project.
  */
+import { hasEnded } from '../../../base/units/sub-state.ts'
 import type { InferredOptionTypes } from 'yargs'
 import { assertPresent } from '../../../base/assert.ts'
 import { withExtraMounts } from '../../../core/compose/extra-mounts.ts'
@@ -19,7 +20,6 @@ import { text, repeatableText } from '../options.ts'
 import { printJson } from '../output.ts'
 import { pollMs } from '../unit-changes/options.ts'
 import { runInContainer } from '../units/exec.ts'
-import { hasEnded } from '../units/unit-row.ts'
 import { terminalOptions } from './flags.ts'
 import { pullOptions } from './image-options.ts'
 import { type PrepareOptions, prepareServices } from './prepare.ts'
@@ -31,8 +31,7 @@ import {
 } from './project.ts'
 import { containerName, statusText } from './ps.ts'
 import { planForCluster, uploadOptions } from './up.ts'
-import { isStuck } from './wait.ts'
-import { serviceOf } from '../../../base/units/services.ts'
+import { isStuck, serviceOf } from '../../../base/units/services.ts'
 import { byName } from '../../../core/compose/deployment.ts'
 
 /** How long to retry an unreachable node. The container keeps running while that node restarts. */
@@ -260,7 +259,8 @@ async function destroyOwnUnit(args: RunArguments, unit: string, file: string): P
       await node.destroyUnit(unit)
   } catch (error) {
     // If the cluster refused the unit, there is nothing to destroy. This error must not hide the refusal.
-    ignoreUnknownUnit(error)
+    // A conflict means that `down --remove-orphans` is removing the unit.
+    if (!isJangadaError(error, 'JGD_CONFLICT')) ignoreUnknownUnit(error)
   }
 }
 

@@ -8,7 +8,7 @@ import { finishDeployment, waitOptions } from './wait.ts'
 
 /** Applies arguments of the form `web=3`. Throws JGD_NOT_FOUND or JGD_USAGE. An autoscaled service is refused. */
 export function withReplicas(
-  { services, autoscaled }: Omit<RevisionResponse, 'number'>,
+  { services, autoscaled }: Pick<RevisionResponse, 'services' | 'autoscaled'>,
   assignments: readonly string[],
 ): readonly ServiceSpec[] {
   const counts = new Map<string, number>()

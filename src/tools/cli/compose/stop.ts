@@ -1,20 +1,12 @@
 /** The commands that stop the containers of a project, or start them again: `down`, `stop`, `start` and `restart`. */
-import { isJangadaError } from '../../../base/errors.ts'
 import { jobNameOf } from '../../../base/units/jobs.ts'
 import { jobDescription, oneOffDescription } from '../../../core/compose/unit-file.ts'
 import type { DeploymentResponse } from '../../../node/api/projects/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { type NodeClient, openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
-import { stopOutcome } from '../unit-changes/outcomes.ts'
-import { waitForUnits } from '../unit-changes/wait-for-units.ts'
 import { flagWithoutEffect } from './flags.ts'
-import {
-  ignoreUnknownUnit,
-  projectNameOf,
-  servicesPositional,
-  withProjectOptions,
-} from './project.ts'
+import { projectNameOf, servicesPositional, withProjectOptions } from './project.ts'
 import { containerName } from './ps.ts'
 import { timeoutOption } from './stop-timeout.ts'
 import { finishDeployment, type WaitArguments, waitOptions, waitUntilStopped } from './wait.ts'
@@ -74,14 +66,9 @@ export const down = defineCommand({
     // A unit on a machine that is already lost leaves the list as soon as it is deleted.
     const lost = await unitsOnLostMachines(node)
     const { unitFiles } = await node.listUnitFiles()
-    const hasOneOffs = unitFiles.some((each) => each.description === oneOffDescription(project))
-    const response = await node.deleteProject(project, graceOf(args)).catch((error: unknown) => {
-      // `compose run` works without a deployed project, so "not found" is fine if there are one-off containers to remove.
-      if (hasOneOffs && args['remove-orphans'] && isJangadaError(error, 'JGD_NOT_FOUND'))
-        return { number: 0, services: [] }
-      throw error
-    })
-    await removeOrReportOneOffs(args, node, project, unitFiles)
+    const removeOrphans = args['remove-orphans'] === true
+    const response = await node.deleteProject(project, { ...graceOf(args), removeOrphans })
+    reportOthers(args, project, unitFiles, removeOrphans)
     if (args.wait && !(await waitUntilStopped(args, node, project, namesOf(response)))) return
     if (args.wait) lost.push(...(await unitsOnLostMachines(node)))
     reportLost(args, project, namesOf(response), lost)
@@ -97,32 +84,14 @@ export const down = defineCommand({
  * `compose run` leaves its container behind if the client is killed. But a one-off container may also be running
  * another user's command, so only `--remove-orphans` removes it.
  */
-async function removeOrReportOneOffs(
-  args: StopArguments & { readonly 'remove-orphans': boolean | undefined },
-  node: NodeClient,
+function reportOthers(
+  { environment }: StopArguments,
   project: string,
   unitFiles: Awaited<ReturnType<NodeClient['listUnitFiles']>>['unitFiles'],
-): Promise<void> {
-  const { environment, 'remove-orphans': removeOrphans } = args
-  const oneOffs = unitFiles.filter(({ description }) => description === oneOffDescription(project))
-  if (removeOrphans && args.timeout !== undefined) {
-    const names = oneOffs.map(({ name }) => name)
-    // A destroyed unit has no record that could hold the timeout.
-    for (const name of names)
-      await node
-        .setUnitState(name, { desired: 'loaded', ...graceOf(args) })
-        .catch(ignoreUnknownUnit)
-    const wait = {
-      ...args,
-      block: true,
-      'block-attempts': undefined,
-      timeout: args.timeout + args['wait-timeout'],
-      json: true,
-    }
-    await waitForUnits(wait, node, { names, checkOutcome: stopOutcome })
-  }
-  for (const { name } of oneOffs) {
-    if (removeOrphans) await node.destroyUnit(name).catch(ignoreUnknownUnit)
+  removeOrphans: boolean,
+): void {
+  for (const { name, description } of unitFiles) {
+    if (description !== oneOffDescription(project)) continue
     const text = removeOrphans
       ? 'removed'
       : 'this container of "compose run" stays. To remove it: --remove-orphans'

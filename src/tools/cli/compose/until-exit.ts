@@ -11,7 +11,8 @@ import { readState } from './project.ts'
 import { containerName, exitCodeOf } from './ps.ts'
 import { type StopArguments, stopServices } from './stop.ts'
 import { finishDeployment, type Rollout } from './wait.ts'
-import { unitsOfService } from '../../../base/units/projects.ts'
+import { serviceNameOf } from '../../../base/units/projects.ts'
+import { replicaNames } from '../../../base/units/services.ts'
 
 /** How long to wait for the containers' last output lines. */
 const lastLinesMs = 1000
@@ -63,7 +64,10 @@ export async function runUntilExit(
   const state = await readState(openNode(args), plan.name)
   // The leader may not have created the units yet.
   const units = plan.services.flatMap((service) =>
-    unitsOfService(plan.name, service).map((name) => ({ name, service: service.name })),
+    replicaNames(serviceNameOf(plan.name, service), service.replicas).map((name) => ({
+      name,
+      service: service.name,
+    })),
   )
   const stopLogs = new AbortController()
   // This time comes from the cluster, so the clock of this computer does not matter.

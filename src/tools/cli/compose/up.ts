@@ -169,7 +169,7 @@ async function servicesToRecreate(
     readonly isAttached: boolean
   },
   plan: ProjectPlan,
-  current: RevisionResponse,
+  current: Omit<RevisionResponse, 'images'>,
 ): Promise<readonly string[]> {
   // A container that has completed would not run again, and its old exit code would be mistaken for the result.
   const rows =
@@ -189,7 +189,7 @@ function servicesToDeploy(
     canary = Infinity,
   }: { readonly scale: string[] | undefined; readonly canary: number | undefined },
   services: RevisionResponse['services'],
-  current: RevisionResponse,
+  current: Omit<RevisionResponse, 'images'>,
 ): RevisionResponse['services'] {
   const sorted = services.toSorted(byName)
   const scaled = withReplicas(

@@ -5,7 +5,6 @@ import type {
   ProjectRow,
   ProjectStatus,
 } from '../../../node/api/projects/response-schemas.ts'
-import type { ServiceRow } from '../../../node/api/services/response-schemas.ts'
 import { noMachineCode } from '../environment.ts'
 import type { NodeClient } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'
@@ -175,8 +174,6 @@ async function failureLines(
     `next: jangada compose logs ${service}${back}`,
   ]
 }
-
-export const isStuck = ({ phase }: ServiceRow): boolean => phase === 'paused' || phase === 'blocked'
 
 async function noMachineLines(
   node: NodeClient,

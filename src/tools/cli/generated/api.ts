@@ -503,6 +503,30 @@ export interface ChangeSubnetRequest {
   settings: Record<string, string>
 }
 
+export interface ChangeUnitsRequest {
+  /**
+   * @maxItems 20000
+   * @minItems 1
+   */
+  units: readonly {
+    /** @maxLength 1024 */
+    name: string
+    /**
+     * Absent when the unit exists already, or when it is an instance and its template exists.
+     * @maxLength 262144
+     */
+    file?: string
+    /** If absent, the desired state does not change, and a new unit is `inactive`. */
+    desired?: 'inactive' | 'loaded' | 'launched'
+    /** With `replace`: refuse to replace a unit whose desired state is beyond this one. */
+    replaceUpTo?: 'inactive' | 'loaded' | 'launched'
+    /** Replaces the unit if its content differs. For an instance without `file`, its template's file is used. */
+    replace?: boolean
+    /** Restarts a launched unit that is not global, if nothing else about it changes. */
+    restart?: boolean
+  }[]
+}
+
 export interface CompactHistoryRequest {
   /**
    * @min 1
@@ -2313,7 +2337,7 @@ export interface ProjectRow {
     name: string
     /** The project that the service belongs to. */
     project?: string
-    /** `progressing`: units are starting, stopping or being updated. `ready`: all launched units are up to date, and serve or have completed. `paused`: an update waits for a unit that has failed or has no machine. `blocked`: a unit has failed, has no machine, or waits for a stopped dependency. `stopped`: no unit is launched or runs. */
+    /** `progressing`: units are starting, stopping or being updated. `ready`: all launched units are up to date, and serve or have completed. `paused`: an update waits for a unit that has failed or has no machine. `blocked`: a unit has failed, has no machine, or waits for a stopped dependency or a missing volume. `stopped`: no unit is launched or runs. */
     phase: 'progressing' | 'ready' | 'paused' | 'blocked' | 'stopped'
     /** The launched units; those that have their wanted version; those that serve or have completed; and those that have completed. A global unit counts once for each machine. */
     counts: {
@@ -2334,7 +2358,7 @@ export interface ProjectRow {
       machine?: string
       /** @maxLength 1024 */
       hash: string
-      kind: 'start' | 'stop' | 'dependency' | 'machine' | 'failure'
+      kind: 'start' | 'stop' | 'dependency' | 'operator' | 'machine' | 'failure'
       /** @maxLength 1024 */
       reason: string
     }
@@ -2422,6 +2446,8 @@ export interface ProjectRow {
     message: string
     /** The unit has ended. It runs again only when a user starts it. */
     ended?: true
+    /** How far the start or the update of a unit is. Only with `verdicts=true`: in one row of each unit, and for a global unit in each row on a reachable machine. */
+    verdict?: UnitVerdict
     /** The name of the service. */
     service: string
   }[]
@@ -2808,7 +2834,7 @@ export interface RestartProjectRequest {
 
 export interface RestartUnitsRequest {
   /**
-   * @maxItems 500
+   * @maxItems 20000
    * @minItems 1
    */
   units: readonly string[]
@@ -2821,6 +2847,11 @@ export interface RevisionResponse {
   services: readonly ServiceSpec[]
   /** The services with an autoscaler. A deployment keeps their `replicas`. */
   autoscaled: readonly string[]
+  /** The digests of the images that the services have recorded. */
+  images: readonly {
+    service: string
+    digest: string
+  }[]
 }
 
 export interface RollBackProjectRequest {
@@ -3022,7 +3053,7 @@ export interface ServiceRow {
   name: string
   /** The project that the service belongs to. */
   project?: string
-  /** `progressing`: units are starting, stopping or being updated. `ready`: all launched units are up to date, and serve or have completed. `paused`: an update waits for a unit that has failed or has no machine. `blocked`: a unit has failed, has no machine, or waits for a stopped dependency. `stopped`: no unit is launched or runs. */
+  /** `progressing`: units are starting, stopping or being updated. `ready`: all launched units are up to date, and serve or have completed. `paused`: an update waits for a unit that has failed or has no machine. `blocked`: a unit has failed, has no machine, or waits for a stopped dependency or a missing volume. `stopped`: no unit is launched or runs. */
   phase: 'progressing' | 'ready' | 'paused' | 'blocked' | 'stopped'
   /** The launched units; those that have their wanted version; those that serve or have completed; and those that have completed. A global unit counts once for each machine. */
   counts: {
@@ -3043,7 +3074,7 @@ export interface ServiceRow {
     machine?: string
     /** @maxLength 1024 */
     hash: string
-    kind: 'start' | 'stop' | 'dependency' | 'machine' | 'failure'
+    kind: 'start' | 'stop' | 'dependency' | 'operator' | 'machine' | 'failure'
     /** @maxLength 1024 */
     reason: string
   }
@@ -3156,6 +3187,8 @@ export interface ServiceUnit {
   message: string
   /** The unit has ended. It runs again only when a user starts it. */
   ended?: true
+  /** How far the start or the update of a unit is. Only with `verdicts=true`: in one row of each unit, and for a global unit in each row on a reachable machine. */
+  verdict?: UnitVerdict
   /** The number of the newest revision in the history that has the unit's file. Absent if none has it. */
   revision?: number
   /** Where the unit answers while it serves, such as `10.0.0.2:8080` or `10.0.0.2:53/udp`: its first 16 fixed published ports. Empty for callers with the scope `monitor`. */
@@ -3173,7 +3206,7 @@ export interface ServicesResponse {
     name: string
     /** The project that the service belongs to. */
     project?: string
-    /** `progressing`: units are starting, stopping or being updated. `ready`: all launched units are up to date, and serve or have completed. `paused`: an update waits for a unit that has failed or has no machine. `blocked`: a unit has failed, has no machine, or waits for a stopped dependency. `stopped`: no unit is launched or runs. */
+    /** `progressing`: units are starting, stopping or being updated. `ready`: all launched units are up to date, and serve or have completed. `paused`: an update waits for a unit that has failed or has no machine. `blocked`: a unit has failed, has no machine, or waits for a stopped dependency or a missing volume. `stopped`: no unit is launched or runs. */
     phase: 'progressing' | 'ready' | 'paused' | 'blocked' | 'stopped'
     /** The launched units; those that have their wanted version; those that serve or have completed; and those that have completed. A global unit counts once for each machine. */
     counts: {
@@ -3194,7 +3227,7 @@ export interface ServicesResponse {
       machine?: string
       /** @maxLength 1024 */
       hash: string
-      kind: 'start' | 'stop' | 'dependency' | 'machine' | 'failure'
+      kind: 'start' | 'stop' | 'dependency' | 'operator' | 'machine' | 'failure'
       /** @maxLength 1024 */
       reason: string
     }
@@ -3477,6 +3510,8 @@ export interface SubmitUnitRequest {
   replaceUpTo?: 'inactive' | 'loaded' | 'launched'
   /** Replaces the unit if its content differs. For an instance without `file`, its template's file is used. */
   replace?: boolean
+  /** Restarts a launched unit that is not global, if nothing else about it changes. */
+  restart?: boolean
 }
 
 /** A subnet with its DHCP settings. */
@@ -3707,8 +3742,6 @@ export interface UnitRevisionsResponse {
   name: string
   /** The stored revisions. The current one comes last. */
   revisions: readonly UnitRevision[]
-  /** The leader rolls the current revision back if a unit fails in its turn, and a turn is open. */
-  isWatched: boolean
 }
 
 /** The state of a unit on one machine. A unit without a machine has one row with `machine: null`. The state that a machine last reported is used only while the machine is alive, and only for the current placement. */
@@ -3757,6 +3790,8 @@ export interface UnitRow {
   message: string
   /** The unit has ended. It runs again only when a user starts it. */
   ended?: true
+  /** How far the start or the update of a unit is. Only with `verdicts=true`: in one row of each unit, and for a global unit in each row on a reachable machine. */
+  verdict?: UnitVerdict
 }
 
 /** The main settings of a unit file. */
@@ -3777,6 +3812,21 @@ export interface UnitSummary {
   needs: Needs
   /** The `[X-Fleet]` section of a unit. */
   rules: PlacementRules
+}
+
+/** How far the start or the update of a unit is. Only with `verdicts=true`: in one row of each unit, and for a global unit in each row on a reachable machine. */
+export interface UnitVerdict {
+  /** `blocked`: the unit cannot start until an operator acts. `paused`: its update waits for a unit that has failed. */
+  kind: 'progressing' | 'launched' | 'ended' | 'failed' | 'blocked' | 'paused'
+  /** May be empty. */
+  reason: string
+  /** The verdict counts only once the row has not changed for this long since your request. */
+  afterMs?: number
+  /** The cluster has rolled this revision back. Compare it with the one that you asked for. */
+  undone?: {
+    revision: string
+    cause: string
+  }
 }
 
 /** The states of all units. */
@@ -4418,8 +4468,13 @@ export abstract class Operations {
   }
 
   /** Lists units with their machines and states. */
-  listUnits(): Promise<UnitsResponse> {
-    return this.requestJson({ method: 'GET', path: `/v1/units` })
+  listUnits(
+    query?: Loose<{
+      /** Also say how far the start or the update of each unit is. */
+      verdicts?: boolean
+    }>,
+  ): Promise<UnitsResponse> {
+    return this.requestJson({ method: 'GET', path: `/v1/units`, query })
   }
 
   /** Lists unit files. */
@@ -4466,6 +4521,29 @@ export abstract class Operations {
       method: 'POST',
       path: `/v1/units/${encodeURIComponent(name)}/state`,
       body,
+    })
+  }
+
+  /** Submits, stops, unloads or destroys several units. */
+  changeUnits(
+    body: Loose<ChangeUnitsRequest>,
+    query: Loose<{
+      /** Only `submit` uses more than the `name` of each unit. */
+      action: 'submit' | 'stop' | 'unload' | 'destroy'
+    }>,
+  ): Promise<{
+    units: readonly UnitChangeResponse[]
+    failed: readonly {
+      name: string
+      /** An error, with a hint on how to fix it. */
+      error: ErrorBody
+    }[]
+  }> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/unit-changes`,
+      body,
+      query,
     })
   }
 
@@ -4602,6 +4680,8 @@ export abstract class Operations {
        * @max 86400000
        */
       stopGraceMs?: number
+      /** Also remove the containers of `compose run`. */
+      removeOrphans?: boolean
     }>,
   ): Promise<DeploymentResponse> {
     return this.requestJson({

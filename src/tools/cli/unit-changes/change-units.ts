@@ -1,58 +1,40 @@
 /** Requests unit changes, and prints the results. */
-import { isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { type ErrorBody, JangadaError } from '../../../base/errors.ts'
 import { parseUnitName } from '../../../core/units/names.ts'
 import type { UnitChangeResponse } from '../../../node/api/response-schemas.ts'
 import { noMachineCode } from '../environment.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 import type { NodeClient } from '../node-client.ts'
 import { printJson } from '../output.ts'
-import { MonitoredUpdates } from './monitored-updates.ts'
 import type { WaitArguments } from './options.ts'
 import type { CheckOutcome } from './outcomes.ts'
 import type { UnitArgument } from '../units/unit-arguments.ts'
-import { UnplacedUnitWatch } from './unplaced-units.ts'
 import { waitForUnits } from './wait-for-units.ts'
-
-/**
- * The maximum number of global units that `reportUnplacedGlobals` checks. Each one costs a request that examines the
- * whole cluster.
- */
-const globalUnitsMax = 20
 
 export interface ChangedUnits {
   readonly done: readonly UnitChangeResponse[]
   readonly failed: readonly { readonly name: string; readonly error: JangadaError }[]
-  /** The units in `done` that get a new container with the same file. */
-  readonly restarted?: ReadonlySet<string>
 }
 
 /**
- * Changes each unit, and continues after an error, so that one bad file does not block the rest. If there is
- * only one unit, its error is thrown.
+ * Changes all units with one request, so that the change is complete even if this command is killed. One bad file does
+ * not block the rest. If there is only one unit, its error is thrown. `explain` may improve an error.
  */
-export async function changeEach<T extends { readonly name: string }>(
-  units: readonly T[],
-  change: (unit: T) => Promise<UnitChangeResponse>,
-): Promise<ChangedUnits> {
-  const done: UnitChangeResponse[] = []
-  const failed: { name: string; error: JangadaError }[] = []
-  for (const unit of units) {
-    try {
-      done.push(await change(unit))
-    } catch (error) {
-      if (!isJangadaError(error) || error.code === 'JGD_UNREACHABLE') throw error
-      if (units.length === 1) throw error
-      failed.push({ name: unit.name, error })
-    }
-  }
-  return { done, failed }
-}
-
-export const requestState = (
+export async function changeUnits(
   node: NodeClient,
-  name: string,
-  desired: UnitChangeResponse['desired'],
-): Promise<UnitChangeResponse> => node.setUnitState(name, { desired })
+  action: Parameters<NodeClient['changeUnits']>[1]['action'],
+  units: Parameters<NodeClient['changeUnits']>[0]['units'],
+  explain: (error: JangadaError, name: string) => JangadaError = (error) => error,
+): Promise<ChangedUnits> {
+  if (units.length === 0) return { done: [], failed: [] }
+  const response = await node.changeUnits({ units }, { action })
+  const failed = response.failed.map(({ name, error }) => ({
+    name,
+    error: explain(JangadaError.fromBody(error as ErrorBody), name),
+  }))
+  if (units.length === 1 && failed[0] !== undefined) throw failed[0].error
+  return { done: response.units, failed }
+}
 
 /**
  * Submits unit files and requests `desired` for each unit. A template that is submitted together with its instances is
@@ -64,29 +46,28 @@ export async function submitUnits(
   {
     desired,
     replace = false,
-  }: { desired?: UnitChangeResponse['desired']; replace?: boolean | undefined },
+    ended,
+  }: {
+    desired?: UnitChangeResponse['desired']
+    replace?: boolean | undefined
+    /** These units are restarted unless they get a new file. */
+    ended?: ReadonlySet<string>
+  },
 ): Promise<ChangedUnits> {
-  const isOnlyUnit = units.length === 1
-  const refusedTemplates = new Set<string | undefined>()
-  const changed = await changeEach(units, async (unit) => {
-    const { name, file } = unit
+  const changes = units.map(({ name, file }) => {
     const parsed = parseUnitName(name)
     const isTemplate = parsed.ok && parsed.name.kind === 'template'
-    // If the new template was refused, do not replace its instances: they would get the stored template's file, which
-    // may be left over from a canary update.
-    const hasRefusedFile =
-      file === undefined && parsed.ok && refusedTemplates.has(parsed.name.templateName)
-    const replaces = replace && !hasRefusedFile
-    try {
-      return await node.submitUnit(name, {
-        ...(file === undefined ? {} : { file }),
-        ...(desired === undefined || (isTemplate && !isOnlyUnit) ? {} : { desired }),
-        ...(replaces ? { replace, replaceUpTo: desired ?? 'inactive' } : {}),
-      })
-    } catch (error) {
-      if (isTemplate) refusedTemplates.add(name)
-      throw isJangadaError(error, 'JGD_UNIT_UNKNOWN') ? withFileHint(error, unit) : error
+    return {
+      name,
+      ...(file === undefined ? {} : { file }),
+      ...(desired === undefined || (isTemplate && units.length > 1) ? {} : { desired }),
+      ...(replace && { replace, replaceUpTo: desired ?? 'inactive' }),
+      ...(ended?.has(name) === true && { restart: true }),
     }
+  })
+  const changed = await changeUnits(node, 'submit', changes, (error, name) => {
+    const unit = units.find((each) => each.name === name)
+    return error.code === 'JGD_UNIT_UNKNOWN' && unit ? withFileHint(error, unit) : error
   })
   return { ...changed, failed: withoutInstanceErrors(changed.failed) }
 }
@@ -140,26 +121,11 @@ export async function finishChange(
   nextCommand?: string,
 ): Promise<void> {
   const { environment, block, json, setExitCode } = args
-  // Global units and templates have no single machine to wait for.
-  const names = changed.done
-    .filter(({ isTemplate, isGlobal }) => !isTemplate && !isGlobal)
-    .map(({ name }) => name)
-  if (!json) {
-    printRequested(args, changed)
-    if (block) await reportUnplacedGlobals(environment, node, changed)
-  }
-  const updates = new MonitoredUpdates(
-    node,
-    changed.done.filter(({ name, replaced }) => replaced || changed.restarted?.has(name)),
-  )
+  const awaited = block ? changed.done.filter(({ isTemplate }) => !isTemplate) : []
+  if (!json) printRequested(args, changed)
   const result =
-    block && names.length > 0
-      ? await waitForUnits(args, node, {
-          names,
-          checkOutcome: updates.checkOutcome(checkOutcome),
-          beforeEachPoll: () => updates.refresh(),
-          nextCommand,
-        })
+    awaited.length > 0
+      ? await waitForUnits(args, node, { units: awaited, checkOutcome, nextCommand })
       : 'succeeded'
   if (json) {
     const { units } = await node.listUnits()
@@ -175,25 +141,8 @@ export async function finishChange(
 
 /** Prints a line for each unit that the command does not wait for. */
 function printRequested({ environment, block }: WaitArguments, { done }: ChangedUnits): void {
-  for (const { name, isTemplate, isGlobal, desired } of done) {
+  for (const { name, isTemplate, desired } of done) {
     if (isTemplate) environment.printLines(`Unit ${name} submitted\n`)
-    else if (isGlobal)
-      environment.printLines(`Desired state of global unit ${name} is now ${desired}\n`)
     else if (!block) environment.printLines(`Desired state of ${name} is now ${desired}\n`)
-  }
-}
-
-/**
- * Reports global units that fit no machine. The command does not wait for global units, so the user would otherwise
- * assume that they run.
- */
-async function reportUnplacedGlobals(
-  environment: CommandEnvironment,
-  node: NodeClient,
-  { done }: ChangedUnits,
-): Promise<void> {
-  const reporter = new UnplacedUnitWatch(environment, node)
-  for (const { name, isGlobal, isTemplate, desired } of done.slice(0, globalUnitsMax)) {
-    if (isGlobal && !isTemplate && desired !== 'inactive') await reporter.reportGlobalUnit(name)
   }
 }

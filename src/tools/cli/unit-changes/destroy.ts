@@ -3,7 +3,7 @@ import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 import { resolveUnits, unitsPositional } from '../units/unit-names.ts'
-import { changeEach, errorBodies, printErrors } from './change-units.ts'
+import { changeUnits, errorBodies, printErrors } from './change-units.ts'
 import { waitOptions } from './options.ts'
 import { destroyOutcome, failIfLost, rowsOnLostMachines } from './outcomes.ts'
 import { waitForUnits } from './wait-for-units.ts'
@@ -20,7 +20,7 @@ export const destroy = defineCommand({
         ["$0 destroy 'hello@*'", 'The template and all instances'],
       ])
       .epilogue(
-        'Waits until the machines have removed the containers, but does not wait for global units. The ' +
+        'Waits until the machines have removed the containers. The ' +
           'instances of a destroyed template keep running.',
       ),
   handler: async (args) => {
@@ -28,21 +28,21 @@ export const destroy = defineCommand({
     const node = openNode(args)
     const names = await resolveUnits(node, args.units, { templates: true })
     const lostRows = await rowsOnLostMachines(node, names)
-    const changed = await changeEach(
+    const changed = await changeUnits(
+      node,
+      'destroy',
       names.map((name) => ({ name })),
-      ({ name }) => node.destroyUnit(name),
     )
-    const isAwaited = ({ isTemplate, isGlobal }: UnitChangeResponse): boolean =>
-      block && !isTemplate && !isGlobal
+    const isAwaited = ({ isTemplate }: UnitChangeResponse): boolean => block && !isTemplate
     for (const unit of changed.done) {
       if (!json && !isAwaited(unit)) environment.printLines(`Unit ${unit.name} destroyed\n`)
     }
-    const awaited = changed.done.filter(isAwaited).map(({ name }) => name)
+    const awaited = changed.done.filter(isAwaited)
     const checkOutcome = failIfLost(lostRows, destroyOutcome)
     const hasSucceeded =
       awaited.length === 0 ||
       (await waitForUnits(args, node, {
-        names: awaited,
+        units: awaited,
         checkOutcome,
         nextCommand: 'jangada units',
       })) === 'succeeded'

@@ -1,8 +1,8 @@
-/** Decides when a unit has reached the state that a command waits for. */
-import { waitsForOperator } from '../../../base/units/waiting-messages.ts'
-import type { UnitRow } from '../../../node/api/response-schemas.ts'
+/** Words the outcome of a command for each unit. The node judges starts and updates. */
+import { listNames } from '../../../base/text/text.ts'
+import type { UnitChangeResponse, UnitRow } from '../../../node/api/response-schemas.ts'
 import type { NodeClient } from '../node-client.ts'
-import { hasEnded, machineOf } from '../units/unit-row.ts'
+import { machineOf } from '../units/unit-row.ts'
 
 /**
  * The result of waiting for a unit, or undefined while the wait continues. `rows` are the unit's entries in the unit
@@ -12,16 +12,8 @@ export type CheckOutcome = (
   rows: readonly UnitRow[],
   unchangedMs: number,
   name: string,
-  allRows?: readonly UnitRow[],
 ) => { readonly ok: boolean; readonly text: string } | undefined
 
-/** If a launched unit is still "dead" this long after its placement, it counts as ended. */
-const endedAfterMs = 5000
-/**
- * A timer cannot start without its service. If both are loaded together, the service reaches the machine within this
- * time, so "cannot start yet" is reported only afterwards.
- */
-const serviceArrivesMs = 5000
 /** A machine that was unreachable for only a moment sends heartbeats again within this time. */
 const lostForMs = 10_000
 /** An agent begins a requested stop within this time. */
@@ -31,40 +23,53 @@ const mayHaveContainer: ReadonlySet<string> = new Set(['active', 'activating', '
 
 const destroyedText = (name: string): string => `Unit ${name} was destroyed`
 
-export const launchOutcome: CheckOutcome = (rows, unchangedMs, name) => {
-  const row = rows.find(({ active }) => active === 'active') ?? rows[0]
-  if (row === undefined) return { ok: false, text: destroyedText(name) }
-  const machine = machineOf(row)
-  if (row.active === 'active') return { ok: true, text: `Unit ${name} launched on ${machine}` }
-  const reason = row.message === '' ? '' : `: ${row.message}`
-  if (row.active === 'failed') {
-    return { ok: false, text: `Unit ${name} failed on ${machine}${reason}` }
+/** A global unit has several machines. */
+const machinesOf = (rows: readonly UnitRow[]): string =>
+  listNames([...new Set(rows.map(machineOf))])
+
+const launchTexts = {
+  launched: (machines: string) => `launched on ${machines}`,
+  ended: (machines: string) => `ran on ${machines} and has ended`,
+  failed: (machines: string) => `failed on ${machines}`,
+  blocked: (machines: string) => `cannot start yet on ${machines}`,
+  paused: () => 'is not ready',
+} as const
+
+/** `requested` has the revisions that the units were asked to get. For a global unit, the worst verdict counts. */
+export function launchOutcome(requested: readonly UnitChangeResponse[]): CheckOutcome {
+  const revisions = new Map(requested.map(({ name, revision }) => [name, revision]))
+  return (rows, unchangedMs, name) => {
+    if (rows.length === 0) return { ok: false, text: destroyedText(name) }
+    const undone = rows.find(({ verdict }) => verdict?.undone)?.verdict?.undone
+    if (undone !== undefined && undone.revision === revisions.get(name))
+      return { ok: false, text: `Unit ${name} is rolled back, because ${undone.cause}` }
+    const byKind = Map.groupBy(rows, ({ verdict }) =>
+      (verdict?.afterMs ?? 0) > unchangedMs ? 'progressing' : verdict?.kind,
+    )
+    const worstFirst = ['failed', 'blocked', 'paused', 'progressing', 'launched', 'ended'] as const
+    const kind = worstFirst.find((each) => byKind.has(each)) ?? 'progressing'
+    if (kind === 'progressing') return undefined
+    const own = byKind.get(kind) ?? []
+    const parts = [`Unit ${name} ${launchTexts[kind](machinesOf(own))}`, own[0]?.verdict?.reason]
+    return { ok: kind === 'launched' || kind === 'ended', text: parts.filter(Boolean).join(': ') }
   }
-  if (waitsForOperator(row.message) && unchangedMs >= serviceArrivesMs) {
-    return { ok: false, text: `Unit ${name} cannot start yet on ${machine}${reason}` }
-  }
-  const isPlaced = row.machine !== null || row.ended === true
-  const isDead = isPlaced && row.active === 'inactive' && row.sub === 'dead'
-  return isDead && (hasEnded(row) || unchangedMs >= endedAfterMs)
-    ? { ok: true, text: `Unit ${name} ran on ${machine} and has ended${reason}` }
-    : undefined
 }
 
-export const loadOutcome: CheckOutcome = ([row], _unchangedMs, name) => {
+export const loadOutcome: CheckOutcome = (rows, _unchangedMs, name) => {
+  const [row] = rows
   if (row === undefined) return { ok: false, text: destroyedText(name) }
   return row.machine === null
     ? undefined
-    : { ok: true, text: `Unit ${name} loaded on ${machineOf(row)}` }
+    : { ok: true, text: `Unit ${name} loaded on ${machinesOf(rows)}` }
 }
 
 export const stopOutcome: CheckOutcome = (rows, unchangedMs, name) => {
-  const [row] = rows
-  if (row === undefined) return { ok: true, text: destroyedText(name) }
+  if (rows.length === 0) return { ok: true, text: destroyedText(name) }
   if (rows.some(({ active }) => mayHaveContainer.has(active))) return undefined
   const unknown = rows.filter(({ active }) => active === 'unknown')
   return unknown.length > 0
     ? failureIfLost(unknown, unchangedMs, name)
-    : { ok: true, text: `Unit ${name} stopped on ${machineOf(row)}` }
+    : { ok: true, text: `Unit ${name} stopped on ${machinesOf(rows)}` }
 }
 
 /**
@@ -84,7 +89,6 @@ export const alreadyLoadedOutcome: CheckOutcome = (rows, unchangedMs, name) => {
 }
 
 export const unloadOutcome: CheckOutcome = (rows, unchangedMs, name) => {
-  if (rows.length === 0) return { ok: true, text: destroyedText(name) }
   const placed = rows.filter(({ machine }) => machine !== null)
   return placed.length > 0
     ? failureIfLost(placed, unchangedMs, name)
@@ -96,7 +100,7 @@ export const destroyOutcome: CheckOutcome = (rows, unchangedMs, name) =>
     ? failureIfLost(rows, unchangedMs, name)
     : { ok: true, text: `Unit ${name} destroyed` }
 
-const isLost = ({ sub, active }: UnitRow): boolean => active === 'unknown' && sub === 'lost'
+export const isLost = ({ sub, active }: UnitRow): boolean => active === 'unknown' && sub === 'lost'
 
 /**
  * Returns a failure if all rows have been on lost machines for at least `lostForMs`, otherwise undefined. Only a lost
@@ -117,7 +121,8 @@ function lostText(name: string, rows: readonly UnitRow[]): string {
 /**
  * For each unit in `names`, its rows on lost machines. Call this before you unload or destroy the units, because
  * afterwards their rows disappear from the unit list at once, as if the units had stopped. Units with
- * `Fencing=stop` are not in the result, because their rows stay until the stop is certain.
+ * `Fencing=stop` are not in the result, because their rows stay until the stop is certain. Nor are global
+ * units, which are expected on machines that are switched off.
  */
 export async function rowsOnLostMachines(
   node: NodeClient,
@@ -127,14 +132,10 @@ export async function rowsOnLostMachines(
   const lostRows = units.filter((row) => names.includes(row.name) && isLost(row))
   const byName = new Map<string, readonly UnitRow[]>()
   for (const [name, rows] of Map.groupBy(lostRows, (row) => row.name)) {
-    if (!(await usesFencing(node, name))) byName.set(name, rows)
+    const { summary, isGlobal } = await node.getUnit(name)
+    if (summary?.rules.fencing !== 'stop' && !isGlobal) byName.set(name, rows)
   }
   return byName
-}
-
-async function usesFencing(node: NodeClient, name: string): Promise<boolean> {
-  const { summary } = await node.getUnit(name)
-  return summary?.rules.fencing === 'stop'
 }
 
 /**

@@ -24,6 +24,6 @@ export const restart = defineCommand({
     const node = openNode(args)
     const units = await resolveUnits(node, args.units)
     const { units: done } = await node.restartUnits({ units })
-    await finishChange(args, node, { done, failed: [], restarted: new Set(units) }, launchOutcome)
+    await finishChange(args, node, { done, failed: [] }, launchOutcome(done))
   },
 })

@@ -62,5 +62,5 @@ export async function finishSwitch(
     )
   }
   const done = units.filter(({ desired }) => desired === 'launched')
-  await finishChange(args, node, { done, failed: [] }, launchOutcome)
+  await finishChange(args, node, { done, failed: [] }, launchOutcome(done))
 }

@@ -1,3 +1,4 @@
+import { hasEnded } from '../../../base/units/sub-state.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'
@@ -6,7 +7,6 @@ import { canaryLines, chooseCanaries } from './canary.ts'
 import { finishChange, submitUnits } from './change-units.ts'
 import { placementWaitOptions } from './options.ts'
 import { launchOutcome } from './outcomes.ts'
-import { hasEnded } from '../units/unit-row.ts'
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import { readUnitArguments, replaceOption, unitsOrFiles } from '../units/unit-arguments.ts'
 
@@ -35,7 +35,7 @@ export const start = defineCommand({
       .epilogue(
         'Submits unit files, chooses a machine for each unit by its rules, and starts its container there. ' +
           'Units that have failed or ended are started again. The command waits until all units run, or ' +
-          'says which unit does not run and why. It does not wait for global units. If no machine can run a ' +
+          'says which unit does not run and why. If no machine can run a ' +
           'unit now, the exit code is 3, and the unit starts as soon as a machine can run it.',
       ),
   handler: async (args) => {
@@ -48,16 +48,19 @@ export const start = defineCommand({
     const groups = canary === undefined ? [] : chooseCanaries(named, rows, canary)
     const skipped = new Set(groups.flatMap(({ others }) => others))
     const units = named.filter(({ name }) => !skipped.has(name))
-    const changed = await submitUnits(node, units, { desired: 'launched', replace })
-    if (!args.json) for (const line of canaryLines(groups, changed)) environment.stderr(`${line}\n`)
-    const rowsOf = Map.groupBy(rows, ({ name }) => name)
-    const ended = changed.done
-      .filter(({ created, replaced, isGlobal }) => !created && !replaced && !isGlobal)
-      .flatMap(({ name }) => (rowsOf.get(name)?.every(needsManualStart) === true ? name : []))
-    for (const name of ended) {
-      if (!args.json) environment.stderr(`${name} had ended and is started again\n`)
-      await node.restartUnits({ units: [name] })
+    const ended = new Set(
+      [...Map.groupBy(rows, ({ name }) => name)].flatMap(([name, own]) =>
+        own.every(needsManualStart) ? name : [],
+      ),
+    )
+    const changed = await submitUnits(node, units, { desired: 'launched', replace, ended })
+    const restarted = changed.done.filter(
+      ({ name, replaced, isGlobal }) => ended.has(name) && !replaced && !isGlobal,
+    )
+    if (!args.json) {
+      environment.stderr(canaryLines(groups, changed))
+      environment.stderr(restarted.map(({ name }) => `${name} had ended and is started again`))
     }
-    await finishChange(args, node, { ...changed, restarted: new Set(ended) }, launchOutcome)
+    await finishChange(args, node, changed, launchOutcome(changed.done))
   },
 })

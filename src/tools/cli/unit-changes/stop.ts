@@ -1,8 +1,7 @@
-import { JangadaError } from '../../../base/errors.ts'
 import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { resolveUnits, unitsPositional } from '../units/unit-names.ts'
-import { changeEach, finishChange, requestState } from './change-units.ts'
+import { changeUnits, finishChange } from './change-units.ts'
 import { waitOptions } from './options.ts'
 import { alreadyLoadedOutcome, type CheckOutcome, stopOutcome } from './outcomes.ts'
 
@@ -21,17 +20,14 @@ export const stop = defineCommand({
   handler: async (args) => {
     const node = openNode(args)
     const names = await resolveUnits(node, args.units)
-    const alreadyLoaded = new Set<string>()
-    const changed = await changeEach(
+    const { units } = await node.listUnits()
+    const alreadyLoaded = new Set(
+      units.flatMap((row) => (row.desired === 'loaded' ? row.name : [])),
+    )
+    const changed = await changeUnits(
+      node,
+      'stop',
       names.map((name) => ({ name })),
-      async ({ name }) => {
-        const { desired } = await node.getUnit(name)
-        if (desired === 'loaded') alreadyLoaded.add(name)
-        if (desired !== 'inactive') return requestState(node, name, 'loaded')
-        throw new JangadaError('JGD_CONFLICT', `${name} is already inactive`, {
-          hint: 'jangada units lists the units that can be stopped',
-        })
-      },
     )
     const outcome: CheckOutcome = (rows, unchangedMs, name) =>
       (alreadyLoaded.has(name) ? alreadyLoadedOutcome : stopOutcome)(rows, unchangedMs, name)

@@ -1,7 +1,7 @@
 import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { resolveUnits, unitsPositional } from '../units/unit-names.ts'
-import { changeEach, finishChange, requestState } from './change-units.ts'
+import { changeUnits, finishChange } from './change-units.ts'
 import { waitOptions } from './options.ts'
 import { failIfLost, rowsOnLostMachines, unloadOutcome } from './outcomes.ts'
 
@@ -18,9 +18,10 @@ export const unload = defineCommand({
     const node = openNode(args)
     const names = await resolveUnits(node, args.units)
     const lostRows = await rowsOnLostMachines(node, names)
-    const changed = await changeEach(
+    const changed = await changeUnits(
+      node,
+      'unload',
       names.map((name) => ({ name })),
-      ({ name }) => requestState(node, name, 'inactive'),
     )
     await finishChange(args, node, changed, failIfLost(lostRows, unloadOutcome), 'jangada units')
   },

@@ -53,7 +53,7 @@ export class UnplacedUnitWatch {
   constructor(
     environment: CommandEnvironment,
     node: NodeClient,
-    options: UnplacedUnitWatchOptions = {},
+    options: UnplacedUnitWatchOptions,
   ) {
     this.#environment = environment
     this.#node = node
@@ -105,17 +105,6 @@ export class UnplacedUnitWatch {
       stderr(`waiting${limit}. Ctrl-C stops waiting; the units still start\n`)
     }
     if (this.#reasonsLeft === 0) stderr('further reasons are not shown\n')
-  }
-
-  /**
-   * Prints the reason if no machine can run a global unit. `needsOperator` never sees global units, because commands do
-   * not wait for them.
-   */
-  async reportGlobalUnit(name: string): Promise<void> {
-    const refusal = await this.#requestRefusal(name, 0)
-    if (refusal === undefined) return
-    this.#environment.stderr(`${name} runs on no machine: ${refusal.reason}\n`)
-    this.#environment.stderr(refusal.remedies)
   }
 
   /** Undefined when a machine can run the unit, which will then be placed soon. */

@@ -1,18 +1,16 @@
 /** Waits until units have reached a state, and prints what happens meanwhile. */
-import type { UnitRow } from '../../../node/api/response-schemas.ts'
+import type { UnitChangeResponse, UnitRow } from '../../../node/api/response-schemas.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 import type { NodeClient } from '../node-client.ts'
 import { unitStateText } from '../units/unit-row.ts'
 import { pollMs, timeoutMsOf, type WaitArguments } from './options.ts'
-import type { CheckOutcome } from './outcomes.ts'
+import { type CheckOutcome, isLost } from './outcomes.ts'
 import { SlowUnitReporter } from './slow-units.ts'
 import { UnplacedUnitWatch } from './unplaced-units.ts'
 
 export interface UnitWait {
-  readonly names: readonly string[]
+  readonly units: readonly UnitChangeResponse[]
   readonly checkOutcome: CheckOutcome
-  /** Fetches any data that `checkOutcome` needs in addition to the unit list. */
-  readonly beforeEachPoll?: () => Promise<void>
   /** The command to suggest when the time is up. The default is `status` or `why` for the first remaining unit. */
   readonly nextCommand?: string | undefined
 }
@@ -27,12 +25,12 @@ export type WaitResult = 'succeeded' | 'failed' | 'noMachine'
 export async function waitForUnits(
   args: WaitArguments,
   node: NodeClient,
-  { names, checkOutcome, beforeEachPoll, nextCommand }: UnitWait,
+  { units, checkOutcome, nextCommand }: UnitWait,
 ): Promise<WaitResult> {
   const { environment, json } = args
   const timeoutMs = timeoutMsOf(args)
   const startedMs = environment.monotonicMs()
-  const remaining = new Set(names)
+  const remaining = new Map(units.map((unit) => [unit.name, unit]))
   const waitsForMachine = args['wait-for-machine'] === true
   const unplacedUnitWatch = new UnplacedUnitWatch(environment, node, {
     isQuiet: json === true,
@@ -45,12 +43,11 @@ export async function waitForUnits(
   let hasSucceeded = true
   for (;;) {
     const nowMs = environment.monotonicMs()
-    await beforeEachPoll?.()
-    const { units } = await node.listUnits()
-    for (const name of [...remaining]) {
-      const rows = units.filter((row) => row.name === name)
+    const listed = Map.groupBy((await node.listUnits({ verdicts: true })).units, ({ name }) => name)
+    for (const [name, unit] of [...remaining]) {
+      const rows = awaitedRows(listed.get(name) ?? [], unit)
       const unchangedMs = nowMs - states.update(name, rows, nowMs)
-      const result = checkOutcome(rows, unchangedMs, name, units)
+      const result = checkOutcome(rows, unchangedMs, name)
       if (result === undefined) {
         const needsOperator = await unplacedUnitWatch.needsOperator(name, rows, unchangedMs)
         if (needsOperator && !waitsForMachine) {
@@ -72,14 +69,33 @@ export async function waitForUnits(
   if (remaining.size === 0) {
     return !hasSucceeded ? 'failed' : withoutMachine.length > 0 ? 'noMachine' : 'succeeded'
   }
-  const reason = environment.signal.aborted ? 'interrupted' : 'the time is up'
-  environment.stderr(`${reason} while waiting for ${[...remaining].join(', ')}\n`)
-  for (const name of remaining) environment.stderr(`${name}: ${states.textOf(name)}\n`)
-  const [first = ''] = remaining
+  printUnfinished(environment, [...remaining.keys()], states, nextCommand)
+  return 'failed'
+}
+
+/** The command does not wait for a global unit on a lost machine, unless the unit should stay and has no other. */
+function awaitedRows(
+  rows: readonly UnitRow[],
+  { isGlobal, desired }: UnitChangeResponse,
+): readonly UnitRow[] {
+  const reachable = isGlobal ? rows.filter((row) => !isLost(row)) : rows
+  return reachable.length > 0 || desired === 'inactive' ? reachable : rows
+}
+
+function printUnfinished(
+  { stderr, signal }: CommandEnvironment,
+  names: readonly string[],
+  states: UnitStates,
+  nextCommand: string | undefined,
+): void {
+  stderr(
+    `${signal.aborted ? 'interrupted' : 'the time is up'} while waiting for ${names.join(', ')}\n`,
+  )
+  for (const name of names) stderr(`${name}: ${states.textOf(name)}\n`)
+  const [first = ''] = names
   // `why` explains why a unit has no machine. For a unit with a machine, `status` helps more.
   const defaultCommand = `jangada ${states.isPlaced(first) ? 'status' : 'why'} ${first}`
-  environment.stderr(`next: ${nextCommand ?? defaultCommand}\n`)
-  return 'failed'
+  stderr(`next: ${nextCommand ?? defaultCommand}\n`)
 }
 
 /** The maximum number of unit names in a suggested command. */

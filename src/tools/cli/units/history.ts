@@ -1,7 +1,7 @@
 import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { completes } from '../options.ts'
-import { historyOptions, printHistory } from '../revisions.ts'
+import { digestLine, historyOptions, printHistory } from '../revisions.ts'
 import { resolveUnit } from './unit-names.ts'
 
 export const unitOrTemplate = {
@@ -35,6 +35,7 @@ export const history = defineCommand({
       ...{ what: name, command: `jangada history ${name}`, rows, json },
       columns: [
         { name: 'hash', cell: ({ hash }, full) => (full ? hash : hash.slice(0, 7)), isExtra: true },
+        { name: 'digest', cell: ({ registryDigest = '' }) => registryDigest, isExtra: true },
         { name: 'instances', cell: ({ instances }) => String(instances ?? '') },
       ],
       noteOf: ({ number, hash, restores }) => {
@@ -43,7 +44,10 @@ export const history = defineCommand({
           ? `same as revision ${original.number}`
           : undefined
       },
-      read: async (row) => ({ parts: new Map([['', row.file.replace(/\n?$/, '\n')]]), json: row }),
+      read: async (row) => {
+        const text = row.file.replace(/\n?$/, '\n') + digestLine(row.registryDigest)
+        return { parts: new Map([['', text]]), json: row }
+      },
     })
   },
 })

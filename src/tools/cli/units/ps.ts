@@ -1,7 +1,7 @@
 /** `jangada ps` lists the services of the whole cluster, or the units of some. The leader has judged each service. */
 import { JangadaError } from '../../../base/errors.ts'
 import { globMatches } from '../../../base/text/glob.ts'
-import { subStateText } from '../../../base/units/sub-state.ts'
+import { hasEnded, subStateText } from '../../../base/units/sub-state.ts'
 import type { ServicesResponse, ServiceUnit } from '../../../node/api/services/response-schemas.ts'
 import type { Colour } from '../colour.ts'
 import { defineCommand } from '../command.ts'
@@ -9,7 +9,7 @@ import { countText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { optionalWords, tableOptions } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
-import { hasEnded, stateColour } from './unit-row.ts'
+import { stateColour } from './unit-row.ts'
 
 type Service = ServicesResponse['services'][number]
 

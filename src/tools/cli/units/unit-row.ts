@@ -3,18 +3,6 @@ import { subStateText } from '../../../base/units/sub-state.ts'
 import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type { Colour } from '../colour.ts'
 
-/**
- * Whether the unit ran and ended without a failure. A container id shows that the unit ran: the container is kept
- * until the next start, unless a user removes it.
- */
-export const hasEnded = ({
-  active,
-  sub,
-  containerId,
-  ended,
-}: Pick<UnitRow, 'active' | 'sub' | 'containerId' | 'ended'>): boolean =>
-  active === 'inactive' && sub === 'dead' && (containerId !== undefined || ended === true)
-
 /** `activating (pulling) on n1 (10.77.0.1): busybox: 3 of 9 MB` */
 export const unitStateText = (row: UnitRow): string => {
   const reason = row.message === '' ? '' : `: ${row.message}`

@@ -129,8 +129,8 @@ t.test('an unprivileged token cannot deploy a privileged service', async (t) => 
 t.test('the reader gives up the files of clients that have disconnected', async (t) => {
   const read = composeReader(['--eval', 'setInterval(() => {}, 1000)'])
   const client = new AbortController()
-  const file = {} as Parameters<typeof read>[0]
-  const [running, queued] = [read(file, client.signal), read(file, client.signal)]
+  const empty = {} as Parameters<typeof read>[0]
+  const [running, queued] = [read(empty, client.signal), read(empty, client.signal)]
   client.abort(new Error('gone'))
   await Promise.all([running, queued].map((each) => t.rejects(each, { message: 'gone' })))
 })

@@ -194,7 +194,6 @@ await t.test(
       ...units,
       path.join(examplesDirectory, 'node-agent.service'),
     )
-    // The command does not wait for a global unit.
     await waitFor(rack, 'the global unit runs on every host', async () => {
       const running = await Promise.all(hosts.map((host) => unitsOn(rack, host)))
       return running.every((names) => names.includes('node-agent.service'))

@@ -2,9 +2,9 @@
 import { writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
+import { revision } from '../../../../src/base/ids.ts'
 import { oneOffDescription } from '../../../../src/core/compose/unit-file.ts'
 import { units } from '../../../../src/core/records/keyspace.ts'
-import { readLocalRecord } from '../../../../src/node/cluster-state/record-access.ts'
 import { openHttpClient } from '../../../../src/platform/http/client.ts'
 import type { CliEnvironment } from '../../../../src/tools/cli/environment.ts'
 import { ids, machine } from '../../../node/api/fixture.ts'
@@ -47,9 +47,9 @@ t.test('"down" removes the container of a killed "run" only with --remove-orphan
   await compose('up')
   const { out: file } = await jangada('cat shop-web@1')
   const orphan = file.replace(/(?<=Description=).*/, oneOffDescription('shop'))
-  await node.ask('PUT', '/v1/units/shop-orphan.service', { file: orphan })
-  t.match((await compose('down')).err, 'orphan: this container of "compose run" stays')
-  t.match(await compose('down --remove-orphans'), { code: 0, err: 'orphan: removed' })
+  await node.ask('PUT', '/v1/units/shop-orphan@1.service', { file: orphan })
+  t.match((await compose('down')).err, 'orphan-1: this container of "compose run" stays')
+  t.match(await compose('down --remove-orphans'), { code: 0, err: 'orphan-1: removed' })
   t.notMatch((await jangada('unit-files')).out, 'orphan')
 })
 
@@ -143,12 +143,15 @@ t.test('"down --remove-orphans" stops the containers of "run" with --timeout', a
   for (const name of ['n1', 'n2', 'n3'] as const) node.store.put(machine(ids[name], name))
   write(db)
   await compose('run -d --name debug db')
-  let record: unknown
-  const readUnit = async () =>
-    (record = (await readLocalRecord(node.context.store, units, 'shop-debug@1.service'))?.value)
-  const beforeRemoval = beforeRequest('DELETE', '/v1/units/shop-debug%401.service', readUnit)
-  t.has(await compose('down -t 2 --remove-orphans', beforeRemoval), { code: 0 })
-  t.has(record, { desired: 'loaded', stopGraceMs: 2000 })
+  const fromRevision = revision(node.store.store.revision + 1)
+  t.has(await compose('down -t 2 --remove-orphans'), { code: 0 })
+  const watch = node.store.watch({ ...units.range, fromRevision }, new AbortController().signal)
+  for await (const { events } of watch) {
+    if (events[0] === undefined) continue
+    const record = events[0].kind === 'put' && units.read(events[0].item)?.value
+    t.has(record, { name: 'shop-debug@1.service', desired: 'loaded', stopGraceMs: 2000 })
+    break
+  }
 })
 
 t.test('"down --remove-orphans" goes on if a container of "run" has removed itself', async (t) => {
@@ -156,9 +159,10 @@ t.test('"down --remove-orphans" goes on if a container of "run" has removed itse
   for (const name of ['n1', 'n2', 'n3'] as const) node.store.put(machine(ids[name], name))
   write(db)
   t.has(await compose('run -d --rm --name once db'), { code: 0 })
+  await compose('up --no-wait')
   const openNode: CliEnvironment['openNode'] = (target) => ({
     request: async (request) => {
-      if (request.method === 'DELETE') await node.ask('DELETE', request.path)
+      if (request.method === 'DELETE') await node.ask('DELETE', '/v1/units/shop-once@1.service')
       return openHttpClient(target).request(request)
     },
   })

@@ -461,3 +461,27 @@ t.test('a command with a mistake in its options stores no secret', async (t) => 
   t.match((await compose('up --spread app')).err, /web is not part of this deployment/)
   t.strictSame(await secrets(), deployed, 'the new value is not stored')
 })
+
+t.test(
+  'the history shows a rollback or a scaling as succeeded only when it has finished',
+  async (t) => {
+    let outcome: 'runs' | 'waits' = 'runs'
+    const { write, compose } = await setUpShop(t, () => outcome)
+    const current = async () => JSON.parse((await compose('history --json')).out).revisions.at(-1)
+    write(db)
+    await compose('up')
+    outcome = 'waits'
+    write(db.replace('db:1', 'db:2'))
+    await compose('up --no-wait')
+    await compose('rollback --no-wait')
+    t.has(await current(), { cause: 'rollback', outcome: { kind: 'unfinished' } })
+    outcome = 'runs'
+    await compose('restart')
+    t.has(await current(), { cause: 'rollback', outcome: { kind: 'succeeded' } })
+    outcome = 'waits'
+    await compose('restart --no-wait')
+    t.has(await current(), { outcome: { kind: 'succeeded' } }, 'a success is final')
+    await compose('scale --no-wait db=2')
+    t.has(await current(), { cause: 'scale', outcome: { kind: 'unfinished' } })
+  },
+)

@@ -1,7 +1,7 @@
 /** The pages about units: the list, and one unit or template. */
 import { memoize } from '../../../../base/collections/memoize.ts'
 import { JangadaError } from '../../../../base/errors.ts'
-import { projectUnitsMax, unitsOfService } from '../../../../base/units/projects.ts'
+import { projectUnitsMax, serviceNameOf } from '../../../../base/units/projects.ts'
 import { serviceOf } from '../../../../base/units/services.ts'
 import { isLimitedToOneReplica } from '../../../../core/compose/replicas.ts'
 import type { ServiceStatus } from '../../../../core/records/schemas/service.ts'
@@ -185,10 +185,7 @@ function projectOf(source: PageSource, name: string): ProjectService | undefined
       maxAgeMs: 30_000,
       dependsOn: revisions.at(-1)?.number,
     })
-    const service = current?.services.find((each) => {
-      const replicas = each.replicas === 'global' ? each.replicas : 1
-      return unitsOfService(project, { ...each, replicas }).map(serviceOf)[0] === name
-    })
+    const service = current?.services.find((each) => serviceNameOf(project, each) === name)
     if (service === undefined) continue
     return {
       project,

@@ -1,0 +1,95 @@
+/** Commits the many decisions of one request together. */
+import { revision } from '../../base/ids.ts'
+import { clusterSettings } from '../../core/records/keyspace.ts'
+import { faultOfTransaction } from '../../core/store/check.ts'
+import type { Compare, Operation } from '../../core/store/types.ts'
+import { TimeSlices } from '../../ports/time-slices.ts'
+import type { StoreAccess } from '../replica/store-access.ts'
+import { commitAndAwaitApplied, type Decision, type StoreContext } from './record-access.ts'
+
+/** It must read through `context`, and write nothing itself. It may be called several times. */
+export type Decide<T> = (context: StoreContext) => Promise<Decision<T>>
+
+/** A large transaction can lose every race against a controller. After this many, each decision gets its own. */
+const lostRacesMax = 3
+
+/**
+ * Commits the decisions in their order, in one transaction if they fit, and otherwise in as few as possible. Rejects if a
+ * decision does, and like `commitAndAwaitApplied`. Earlier transactions then stay.
+ */
+export async function commitTogether<T>(
+  context: StoreContext,
+  all: readonly Decide<T>[],
+): Promise<T[]> {
+  const values: T[] = []
+  for (let [attempts, commits] = [0, 0]; values.length < all.length; commits += 1) {
+    const committed = await commitAndAwaitApplied(context.store, () => {
+      const end = attempts - commits < lostRacesMax ? all.length : values.length + 1
+      attempts += 1
+      return decideTogether(context, all.slice(values.length, end))
+    })
+    values.push(...committed)
+  }
+  return values
+}
+
+/** Rejects if one of the decisions does. Writes nothing. */
+export async function checkAll(
+  context: StoreContext,
+  all: readonly Decide<unknown>[],
+): Promise<void> {
+  const slices = new TimeSlices(context.clock)
+  const reading = await withPendingWrites(context, new Map())
+  for (const decide of all) {
+    await decide(reading)
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
+  }
+}
+
+/** Merges as many decisions as fit into one transaction, and at least one. */
+async function decideTogether<T>(
+  context: StoreContext,
+  all: readonly Decide<T>[],
+): Promise<Decision<T[]>> {
+  const slices = new TimeSlices(context.clock)
+  const [compares, writes] = [new Map<string, Compare>(), new Map<string, Operation>()]
+  const reading = await withPendingWrites(context, writes)
+  const value: T[] = []
+  let transaction = { compare: [] as Compare[], then: [] as Operation[] }
+  for (const decide of all) {
+    const decision = await decide(reading)
+    if (slices.isSliceOver) await slices.yieldToEventLoop()
+    if (decision.then.length > 0) {
+      for (const each of decision.compare)
+        if (!compares.has(each.key) && !writes.has(each.key)) compares.set(each.key, each)
+      for (const each of decision.then)
+        writes.set(each.kind === 'range' ? each.range.key : each.key, each)
+      const next = { compare: [...compares.values()], then: [...writes.values()] }
+      if (value.length > 0 && faultOfTransaction({ ...next, otherwise: [] }) !== undefined) break
+      transaction = next
+    }
+    value.push(decision.value)
+  }
+  return { ...transaction, value }
+}
+
+/**
+ * A context in which the read of a single key sees `writes`, so that an instance finds the template that comes before it.
+ * One linearizable read makes this node's copy new enough for all decisions.
+ */
+async function withPendingWrites(
+  context: StoreContext,
+  writes: ReadonlyMap<string, Operation>,
+): Promise<StoreContext> {
+  const { store } = context
+  await store.range({ key: clusterSettings.key('cluster') }, 'linearizable')
+  const range: StoreAccess['range'] = async (request, _consistency) => {
+    const result = await store.range(request, 'local')
+    const write = request.rangeEnd === undefined ? writes.get(request.key) : undefined
+    if (write?.kind !== 'put') return write === undefined ? result : { ...result, items: [] }
+    const [{ key, value }, at] = [write, revision(result.revision + 1)]
+    const item = { key, value, createRevision: at, modRevision: at, version: 1, lease: undefined }
+    return { ...result, items: [item] }
+  }
+  return { ...context, store: { ...store, range } }
+}
