@@ -59,6 +59,27 @@ export function benchJobRows(
   })
 }
 
+/** Compares this build with another one, at the first of `parallelisms`. Each build gets a new rack. */
+export async function benchJobRowsAgainst(
+  { rows, parallelisms: [parallel = 1], trialRows }: JobRowsOptions,
+  baseline: string,
+  progress: (line: string) => void,
+): Promise<Figure[]> {
+  const measure = (name: string, build: { readonly binary?: string }) =>
+    withRack({ hosts: 3, ...build }, async (rack): Promise<Figure> => {
+      await jangadaJobs(rack)(trialRows, parallel)
+      const startMs = rack.clock.monotonicMs()
+      await jangadaJobs(rack)(rows, parallel)
+      const value = (rack.clock.monotonicMs() - startMs) / 1000
+      progress(`${name}: ${rows} rows in ${value.toFixed(1)} s`)
+      return { name: `${rows} rows: ${name}`, unit: 's', value, goal: Infinity, samples: [value] }
+    })
+  const own = await measure('this build', {})
+  const other = await measure('baseline', { binary: baseline })
+  const value = own.value / other.value
+  return [own, other, { name: 'ratio of the times', unit: 'x', value, goal: 1, samples: [value] }]
+}
+
 /** `jangada job start` returns when the result of every row is stored on two machines. */
 function jangadaJobs(rack: Rack): Runner {
   const input = `[Container]\nImage=${busyboxImage}\nExec=true\n`

@@ -176,8 +176,11 @@ const jobs = defineBenchmark({
     speedUp: { full: 1, smoke: 12 },
   },
   choices: { only: ['rows', 'people'] },
-  async run({ only, ...options }, progress) {
-    const { benchJobRows } = await import('./jobs.ts')
+  paths: { baseline: 'BINARY' },
+  async run({ only, baseline, ...options }, progress) {
+    const { benchJobRows, benchJobRowsAgainst } = await import('./jobs.ts')
+    if (baseline !== undefined)
+      return resultFromFigures(await benchJobRowsAgainst(options, baseline, progress))
     const { benchPeople } = await import('./jobs-people.ts')
     return resultFromFigures([
       ...(only.includes('rows') ? await benchJobRows(options, progress) : []),
