@@ -13,7 +13,7 @@ export const clusterStateDir = '/var/lib/jangada'
 /** The path of the `jangada` binary on every host. */
 export const jangadaPath = '/usr/local/bin/jangada'
 const socket = '/run/jangada/jangada.sock'
-/** The port of the API, to which `jangada join` connects (ARCHITECTURE 9). */
+/** The port of the API, to which `jangada join` connects. */
 const apiPort = 7381
 const nodeTimeoutMs = 30_000
 const tokenPattern = /J1\.\S+/

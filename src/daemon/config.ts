@@ -3,7 +3,7 @@
  */
 
 /**
- * The ports of ARCHITECTURE 9: `plain` is for HTTP without TLS, `api` for the API with TLS, and `peer` for
+ * The ports of a node: `plain` is for HTTP without TLS, `api` for the API with TLS, and `peer` for
  * the other machines of the cluster. Tests override the defaults. All machines of a cluster use the same peer port.
  */
 export interface Ports {

@@ -1,7 +1,7 @@
 /**
  * Keeps this machine's certificate valid for clients such as browsers and curl: renews it before it expires,
  * when it no longer contains the machine's address, and after a rotation of the CA. Connections between machines do not
- * depend on renewal, because they identify a machine by its key (ARCHITECTURE 8).
+ * depend on renewal, because they identify a machine by its key.
  */
 import { describeError } from '../base/errors.ts'
 import { caCertificate, caRange } from '../core/records/keyspace.ts'

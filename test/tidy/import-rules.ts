@@ -1,4 +1,4 @@
-/** The import rules: which folder may import which others. ARCHITECTURE.md has the reasons. */
+/** The import rules: which folder may import which others. ARCHITECTURE.md describes the folders. */
 
 export interface Rule {
   /** Folders, matched as a path prefix: `core` includes every folder below it. */

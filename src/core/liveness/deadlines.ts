@@ -1,5 +1,5 @@
 /**
- * The deadlines of heartbeats, fencing and replacement (ARCHITECTURE 7). All times are in milliseconds.
+ * The deadlines of heartbeats, fencing and replacement. All times are in milliseconds.
  *
  * A `Fencing=stop` unit never runs twice. This guarantee rests on three durations, F, K and R, which are defined below:
  * - The fencer (a watchdog process on the unit's machine) stops the unit at most F + K after the agent *sent* its last

@@ -85,7 +85,7 @@ export interface LogPosition {
   readonly index: Index
 }
 
-/** All commands of the log (ARCHITECTURE 5). */
+/** All commands of the log. */
 export type Command = TransactionCommand | LeaseGrantCommand | LeaseRevokeCommand | CompactCommand
 
 export interface TransactionCommand {

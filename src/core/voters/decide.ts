@@ -1,6 +1,6 @@
 /**
  * Decides which members vote. Returns the next single step from the current voters to the desired ones, or
- * none. Pure: the leader calls it again after each step, and whenever something changes (ARCHITECTURE 4).
+ * none. Pure: the leader calls it again after each step, and whenever something changes.
  *
  * The order of the steps matters:
  * - delete records of members that no longer exist, and remove learners that cannot catch up

@@ -1,6 +1,6 @@
 /**
  * The leader's controller for the store's leases: accepts keep-alives and revokes expired leases. A new leader gives
- * every lease its full TTL again, because it does not know of earlier keep-alives (ARCHITECTURE 5).
+ * every lease its full TTL again, because it does not know of earlier keep-alives.
  */
 import { describeError } from '../../base/errors.ts'
 import { LeaseDeadlines } from '../../core/store/lease-deadlines.ts'

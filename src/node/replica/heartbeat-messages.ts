@@ -15,7 +15,7 @@ export const maxReportBytesPerHeartbeat = 262_144
 /** The maximum size of one report. The longest state that an agent writes is about half of this. */
 const reportBytesMax = 16_384
 export const maxHeartbeatsPerRelay = 4096
-/** The longest silence that an agent may announce, for example before it restarts (ARCHITECTURE 7). */
+/** The longest silence that an agent may announce, for example before it restarts. */
 export const silentForMsMax = 60_000
 
 const unitReportSchema = Type.Union([

@@ -49,7 +49,8 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
     page('kv', 'Keys and values', 'Keys and values for programs'),
     page('etcd', "etcd's APIs", "Use etcd's clients"),
     page('glossary', 'Glossary', 'Terms, and their names in other systems'),
-    page('known-limits', 'Known limits', 'What Jangada does not do yet'),
+    page('known-limits', 'Known limits', 'What to know before you choose or design a cluster'),
+    page('open-bugs', 'Open bugs', 'Defects that are not fixed yet'),
   ],
   'The project': [
     page('releases', 'Releases', 'Make, verify and reproduce a release'),

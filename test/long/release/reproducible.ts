@@ -62,9 +62,11 @@ const builders: readonly [Builder, Builder] = [
 
 const copiedEntries = [
   'ARCHITECTURE.md',
+  'CHANGELOG.md',
   'CONTRIBUTING.md',
   'LICENSE',
   'README.md',
+  'SECURITY.md',
   'cloud-config',
   'docs',
   'examples',

@@ -13,7 +13,7 @@ import type { Clock } from '../../../ports/clock.ts'
 import type { Committed } from './proposals.ts'
 import type { WatchHub } from './watch-hub.ts'
 
-/** A slice ends after this time, so that it does not block the event loop for long (ARCHITECTURE 3). */
+/** A slice ends after this time, so that it does not block the event loop for long. */
 const sliceMs = 3
 /** The applier checks the time after this many entries. */
 const entriesPerTimeCheck = 32

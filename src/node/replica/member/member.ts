@@ -213,7 +213,7 @@ export class Member {
   /**
    * Adapts the timeouts to the current delays. Call this every second with the 99.9th percentile of
    * this process's event loop delay. If this process or its peers are slow, silence is weaker evidence of a
-   * failure (ARCHITECTURE 4).
+   * failure.
    */
   setLoopDelay(loopDelayMs: number): void {
     this.#delayMs = Math.max(loopDelayMs, this.#messageDelays.endWindow())

@@ -1,4 +1,4 @@
-/** The production settings of the Raft core (ARCHITECTURE 4). */
+/** The production settings of the Raft core. */
 import type { MemberId } from '../../../base/ids.ts'
 import type { RaftConfig } from '../../../core/raft/types.ts'
 
