@@ -78,7 +78,7 @@ export function serviceWarnings(
     last === undefined || nowMs - last.atMs > recentRestartMs
       ? []
       : [
-          `${last.unit} has crashed, and was restarted ${agoText(last.atMs, nowMs)}`,
+          `${last.unit} has failed, and was restarted ${agoText(last.atMs, nowMs)}`,
           `  next: jangada logs --previous ${last.unit}`,
         ],
   )

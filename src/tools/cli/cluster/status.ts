@@ -119,10 +119,13 @@ function jobRows(units: Report['units']): string[][] {
   return [['jobs', `${listNames(names)}: ${placed} of ${instances.length} instances placed`]]
 }
 
-function clusterProblems({ store, machines }: Report): string[] {
+function clusterProblems({ stale, store, machines }: Report): string[] {
   const lost = machines.filter((machine) => machine.status === 'lost')
   const ready = machines.filter((machine) => machine.status === 'ready')
   return [
+    ...(stale === false
+      ? []
+      : ['this node reaches no quorum, so nothing can change or move; see jangada quorum']),
     ...(store.fullSinceMs === null
       ? []
       : ['the store is full or almost full, and refuses writes; see jangada kv quota']),

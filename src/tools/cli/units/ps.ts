@@ -62,13 +62,14 @@ const serviceColumns: readonly Column<Service>[] = [
   },
 ]
 
+function unitStatusText(row: ServiceUnit): string {
+  if (hasEnded(row)) return 'completed'
+  return row.sub === 'running' && row.health === 'starting' ? 'running,starting' : subStateText(row)
+}
+
 const unitColumns: readonly Column<ServiceUnit>[] = [
   { name: 'unit', cell: ({ name }) => name },
-  {
-    name: 'status',
-    cell: (row) => (hasEnded(row) ? 'completed' : subStateText(row)),
-    colour: stateColour,
-  },
+  { name: 'status', cell: unitStatusText, colour: stateColour },
   { name: 'revision', cell: revisionText },
   { name: 'machine', cell: ({ machineName }) => machineName ?? '' },
   { name: 'addresses', cell: ({ addresses }) => listText(addresses) },
