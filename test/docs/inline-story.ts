@@ -53,7 +53,11 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
   steps: {
     'jangada compose': withComposeFile,
     'jangada compose rollback': { before: 'jangada compose scale store=2' },
-    'jangada compose rollback --to': { replace: { ' N': ' 2' } },
+    'jangada compose rollback --to': {
+      before: 'jangada compose scale store=2',
+      replace: { ' N': ' 1' },
+    },
+    'jangada ps NAME': { replace: { NAME: "'web*'" } },
     'jangada rollback web@': {
       before: `sed -i '/^Description=/s/$/ again/' web@.service; jangada submit --replace web@.service`,
       after: 'cp worker@.service web@.service',
