@@ -1,6 +1,6 @@
 /**
- * Interprets a unit's sub-state, and describes it as text. The text adds two facts for which systemd has no word: health and lack of
- * memory.
+ * Interprets a unit's sub-state, and describes it as text. The text adds two facts for which systemd has no word:
+ * health and lack of memory.
  */
 
 export interface SubState {
