@@ -4,7 +4,7 @@
 #   BINARY_URL     the URL of the jangada binary on your web server
 #   BINARY_SHA256  the SHA-256 of the binary. It is checked, so the URL may use plain HTTP
 #   NODE           the address of any machine of the cluster
-#   TOKEN          a join token from `jangada token create`. It is secret, works once and expires soon
+#   TOKEN          a join token from `jangada token add`. It is secret, works once and expires soon
 packages:
   - ca-certificates
   - curl
@@ -33,7 +33,7 @@ write_files:
 
       [Service]
       EnvironmentFile=-/etc/default/jangada
-      ExecStart=/usr/local/bin/jangada up --state-dir /var/lib/jangada $JANGADA_OPTIONS
+      ExecStart=/usr/local/bin/jangada daemon --state-dir /var/lib/jangada $JANGADA_OPTIONS
       StateDirectory=jangada
       StateDirectoryMode=0700
       RuntimeDirectory=jangada
@@ -70,7 +70,7 @@ write_files:
       ReadWritePaths=-/proc/sys/net/ipv4/ip_local_reserved_ports
       # The node sets route_localnet and rp_filter on the devices of the overlay network.
       ReadWritePaths=-/proc/sys/net/ipv4/conf
-      # "jangada upgrade" replaces the binary.
+      # "jangada cluster upgrade" replaces the binary.
       ReadWritePaths=-/usr/local/bin
       LockPersonality=yes
       RestrictNamespaces=yes

@@ -39,7 +39,7 @@ export interface ClusterOptions {
 }
 
 /**
- * Runs `jangada init` on the first host, `jangada join` with a fresh token on the others, and `jangada up` as
+ * Runs `jangada init` on the first host, `jangada join` with a fresh token on the others, and `jangada daemon` as
  * a service on all. Resolves when every node answers `jangada status`. A node starts again after each exit,
  * and whenever its host is switched on.
  *
@@ -83,15 +83,15 @@ export async function joinToken(
   options: readonly string[],
   uses: number,
 ): Promise<string> {
-  const command = [jangadaPath, 'token', ...options, '--uses', String(Math.max(1, uses))]
+  const command = [jangadaPath, 'token', 'add', ...options, '--uses', String(Math.max(1, uses))]
   const output = await rack.sh(host, command)
   const token = tokenPattern.exec(output)?.[0]
   if (token === undefined)
-    throw rackError(`\`jangada token\` on ${host} printed no token: ${output}`)
+    throw rackError(`\`jangada token add\` on ${host} printed no token: ${output}`)
   return token
 }
 
-/** Starts `jangada up` as a service on a host that has joined the cluster. Resolves when the node answers. */
+/** Starts `jangada daemon` as a service on a host that has joined the cluster. Resolves when the node answers. */
 export async function startNode(
   rack: Rack,
   host: string,
@@ -105,7 +105,16 @@ export async function startNode(
     '--metadata',
     `${key}=${value}`,
   ])
-  const up = [jangadaPath, 'up', '--state-dir', clusterStateDir, '--name', host, ...link, ...labels]
+  const up = [
+    jangadaPath,
+    'daemon',
+    '--state-dir',
+    clusterStateDir,
+    '--name',
+    host,
+    ...link,
+    ...labels,
+  ]
   const command = withRackClock(rack.spec.slowClock, rack.clock.wallMs(), up)
   await rack.startService(host, nodeService, command)
   await waitForNode(rack, host)

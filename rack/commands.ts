@@ -123,7 +123,7 @@ export function nextSteps(args: RackUpArguments): string[] {
   return [
     'the blank machines wait for a system image, which "npm run build:image" builds. To import it:',
     `  ${onHost} image import dist/jangada-image.tar.zst --sha256 $(cut -c 1-64 dist/jangada-image.tar.zst.sha256)`,
-    'they then join as workers, without "jangada admit". To admit them yourself, run this before the import:',
+    'they then join as workers, without "jangada machine admit". To admit them yourself, run this before the import:',
     `  ${onHost} settings admission=sticky`,
     list,
   ]

@@ -1,7 +1,7 @@
 /**
  * `node scripts/run.mjs [--machine|--build] [--as-binary] FILE ARGS…`: sets up the project and runs one of its
  * files on the pinned Node. `--machine` also installs the Debian packages, and `--build` only those that the
- * builds need. `--as-binary` uses the V8 flags with which the binary runs `jangada up`.
+ * builds need. `--as-binary` uses the V8 flags with which the binary runs `jangada daemon`.
  */
 import { UserError, pinnedNode, run, runMain } from './lib/project.mjs'
 import { daemonV8Flags, v8Flags } from './lib/binary.mjs'

@@ -15,14 +15,14 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: 'The member on {{ $labels.instance }} knows no leader. See "jangada quorum".'
+          summary: 'The member on {{ $labels.instance }} knows no leader. See "jangada cluster quorum".'
       - alert: JangadaVoterDown
         expr: max by (job) (jangada_raft_voters) > sum by (job) (jangada_raft_is_voter * jangada_raft_has_leader)
         for: 5m
         labels:
           severity: critical
         annotations:
-          summary: 'A voter is down or has no contact to the leader. See "jangada quorum".'
+          summary: 'A voter is down or has no contact to the leader. See "jangada cluster quorum".'
       - alert: JangadaFrequentElections
         expr: max by (job) (increase(jangada_raft_leader_changes_total[15m])) > 4
         for: 5m
@@ -43,14 +43,14 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Writes to the store fail on {{ $labels.instance }}. See "jangada quorum".'
+          summary: 'Writes to the store fail on {{ $labels.instance }}. See "jangada cluster quorum".'
       - alert: JangadaFollowerBehind
         expr: jangada_raft_follower_lag_entries > 10000
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: 'Member {{ $labels.member }} does not keep up with the leader. See "jangada members".'
+          summary: 'Member {{ $labels.member }} does not keep up with the leader. See "jangada cluster members".'
       - alert: JangadaEventLoopSlow
         expr: jangada_event_loop_delay_seconds > 0.15
         for: 10m
@@ -136,7 +136,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.unit }} uses more than 90 % of its memory limit. See "jangada top".'
+          summary: '{{ $labels.unit }} uses more than 90 % of its memory limit. See "jangada machine top".'
       - alert: JangadaJobFailed
         expr: max by (job) (jangada_alerts_firing{rule="JangadaJobFailed"}) > 0
         for: 1m

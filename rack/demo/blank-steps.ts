@@ -22,7 +22,7 @@ const pollMs = 500
 /** Imports the system image on `host`. The host then boots blank machines with this image. */
 export async function importImage(rack: Rack, host: string, file = imageFile): Promise<void> {
   const { sha256 } = await digestOfFile(file)
-  await retryJangada(rack, host, 'image', 'import', file, '--sha256', sha256)
+  await retryJangada(rack, host, 'boot', 'image', 'import', file, '--sha256', sha256)
 }
 
 /** Switches on the machine named `blank`. When the machine is ready, resolves with its cluster status entry. */

@@ -136,7 +136,7 @@ export async function makeLeader(rack: Rack, host: string, observer: string): Pr
   await until(rack.clock, wait, async () => {
     const { leader } = await statusOf(rack, observer)
     if (leader?.name === host) return true
-    await rack.exec(observer, [jangadaPath, 'leader', 'transfer', host])
+    await rack.exec(observer, [jangadaPath, 'cluster', 'leader', 'transfer', host])
     return undefined
   })
 }

@@ -53,7 +53,7 @@ const warmUpCommands = {
   'main.cache': ['units', '--endpoint', 'unix:///dev/null'],
   // This command loads the modules of a node, and with "=" also the CLI. Other commands would start more slowly with its
   // larger cache.
-  'up.cache': ['up', '--state-dir=/dev/null'],
+  'up.cache': ['daemon', '--state-dir=/dev/null'],
 }
 
 const output = inRoot('dist/jangada')

@@ -23,4 +23,4 @@ function loadBundle(name, cache = name) {
 
 if (process.argv.length === 3 && process.argv[2] === '--version') {
   process.stdout.write('JANGADA_VERSION\n')
-} else loadBundle('main', process.argv[2] === 'up' ? 'up' : 'main')
+} else loadBundle('main', process.argv[2] === 'daemon' ? 'up' : 'main')

@@ -1,5 +1,5 @@
 /**
- * The configuration of `jangada up`, `init` and `join`, which the CLI reads from the command line. Paths are absolute.
+ * The configuration of `jangada daemon`, `init` and `join`, which the CLI reads from the command line. Paths are absolute.
  */
 
 /**
@@ -64,12 +64,12 @@ export interface UpConfig extends MachineConfig {
 }
 
 /**
- * Returns the configuration if `argv` is `up --state-dir /PATH`, the command line of jangada.service without further
+ * Returns the configuration if `argv` is `daemon --state-dir /PATH`, the command line of jangada.service without further
  * options. Such a node needs none of the CLI, which would take a tenth of its start.
  */
 export function plainUpConfig(argv: readonly string[]): UpConfig | undefined {
   const [command, option, stateDirectory = ''] = argv
-  const isPlain = argv.length === 3 && command === 'up' && option === '--state-dir'
+  const isPlain = argv.length === 3 && command === 'daemon' && option === '--state-dir'
   if (!isPlain || !/^(?:\/[\w-]+)+$/.test(stateDirectory)) return undefined
   return {
     stateDirectory,

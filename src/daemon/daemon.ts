@@ -1,5 +1,5 @@
 /**
- * `jangada up`: runs the node of this machine. If the machine has no identity (certificate and key) yet, the node waits
+ * `jangada daemon`: runs the node of this machine. If the machine has no identity (certificate and key) yet, the node waits
  * for one. It never creates a cluster by itself.
  */
 import { describeError, isJangadaError, JangadaError } from '../base/errors.ts'
@@ -198,7 +198,7 @@ export async function pollForIdentity(
 }
 
 const logPending = (log: Log, machineId: string): void =>
-  log.info('waiting to be admitted', { machineId, next: `jangada admit ${machineId}` })
+  log.info('waiting to be admitted', { machineId, next: `jangada machine admit ${machineId}` })
 
 /** Waits for an IPv4 address, because the link may still be waiting for its DHCP lease. */
 async function waitForAddress(

@@ -183,7 +183,7 @@ export async function joinWithBootArguments(
         machineId,
         // `jangada machines --pending` shows the same hash, so that the operator can compare the two.
         keyHash: key.keyHash,
-        next: `jangada admit ${machineId}`,
+        next: `jangada machine admit ${machineId}`,
       }),
     onRetry: (reason: JangadaError) => logJoinRetry(log, reason),
   }
@@ -238,7 +238,7 @@ export async function spendBootNonce(
     const facts = await machineFacts(config, addresses[0]?.host)
     const onPending = (machineId: string): void =>
       log.info('the cluster has another key for this machine; waiting to be admitted again', {
-        next: `jangada admit ${machineId}`,
+        next: `jangada machine admit ${machineId}`,
       })
     const input = { addresses, key, facts, signal, onPending }
     const { isNew, outcome } = await confirmMembership(deps, boot, input, files.machineId)
@@ -307,7 +307,7 @@ async function requireNoIdentity(disk: Disk, config: MachineConfig): Promise<voi
   throw new JangadaError(
     'JGD_ALREADY_INITIALIZED',
     `${config.stateDirectory} already belongs to cluster ${existing.clusterId}`,
-    { hint: 'run "jangada up"; to leave that cluster, empty the directory first' },
+    { hint: 'run "jangada daemon"; to leave that cluster, empty the directory first' },
   )
 }
 

@@ -178,7 +178,7 @@ export class NodeCalls {
         'JGD_FORBIDDEN',
         'a machine that was admitted as a worker may not boot others',
         {
-          hint: 'start boot nodes on machines that may vote: jangada token --voter',
+          hint: 'start boot nodes on machines that may vote: jangada token add --voter',
         },
       )
     }

@@ -1,4 +1,4 @@
-/** Assembles everything that `jangada up` runs on one machine, with the real network, disk and engine. */
+/** Assembles everything that `jangada daemon` runs on one machine, with the real network, disk and engine. */
 import path from 'node:path'
 import { assertPresent } from '../base/assert.ts'
 import { describeError, type ErrorCode, isJangadaError, JangadaError } from '../base/errors.ts'

@@ -130,7 +130,9 @@ export function scaleService(
     run: async (api) => {
       const current = await api<Revision>('GET', `${projectPath(project)}/revision`)
       if (current.autoscaled.includes(service)) {
-        throw new Error(`An autoscaler sets the number of ${service}. See "jangada autoscale".`)
+        throw new Error(
+          `An autoscaler sets the number of ${service}. See "jangada service autoscale ls".`,
+        )
       }
       const services = current.services.map((each) =>
         each.name === service ? { ...each, replicas } : each,

@@ -56,7 +56,7 @@ export async function benchFootprint(
     const isSettled = (status: StatusReport): boolean =>
       votersOf(status).length === 3 && status.machines.length === hosts.length
     const voters = votersOf(await waitForStatus(rack, 'n1', 'three voters and a worker', isSettled))
-    await jangada(rack, 'n1', 'metadata', worker, 'role=worker')
+    await jangada(rack, 'n1', 'machine', 'label', worker, 'role=worker')
     const expected: ExpectedUnits = { rack, units: new Map() }
     const file = path.join(rack.spec.stateDir, 'footprint@.service')
     await writeFile(file, unitFile)

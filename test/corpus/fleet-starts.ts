@@ -236,7 +236,7 @@ async function systemdSide(rack: Rack): Promise<Side> {
 async function clusterSide(rack: Rack): Promise<Side> {
   await bringUpCluster(rack)
   const run = (...words: readonly string[]): Promise<string> => jangada(rack, host, ...words)
-  await waitFor(rack, 'host units are on', () => run('settings', 'host-units=on'))
+  await waitFor(rack, 'host units are on', () => run('cluster', 'set', 'host-units=on'))
   const machineId = await waitFor(
     rack,
     'the machine is listed',
@@ -258,7 +258,7 @@ async function clusterSide(rack: Rack): Promise<Side> {
         writeFileCommands(fileOf(name), text.replaceAll(/(?<=MachineID=)\w+/g, machineId)),
       )
       await rack.sh(host, ['sh', '-e'], { input: files.join('\n') })
-      if (given.labels.length > 0) await run('metadata', host, ...new Set(given.labels))
+      if (given.labels.length > 0) await run('machine', 'label', host, ...new Set(given.labels))
     },
     start: (names) => run('start', '--no-block', ...names.map(fileOf)),
     stop: (name) => run('stop', '--no-block', name),

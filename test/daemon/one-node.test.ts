@@ -26,14 +26,14 @@ ip link add eth0 up type veth peer cable
 ip address add 192.0.2.1/24 dev eth0
 ip link set cable up
 export JANGADA_ENDPOINT=unix://$PWD/run/api.sock
-up='jangada up --state-dir state --socket run/api.sock --docker-socket none'
+up='jangada daemon --state-dir state --socket run/api.sock --docker-socket none'
 wait_for_node() { until jangada kv put ready yes &>/dev/null; do kill -0 $node || exit 0; sleep 0.1; done; }
 jangada init --state-dir state --address 192.0.2.1 >/dev/null
 $up $options >log & node=$!
 wait_for_node
 `
 
-/** Resolves with the output of both streams. All processes end with the script. `options` are for `jangada up`. */
+/** Resolves with the output of both streams. All processes end with the script. `options` are for `jangada daemon`. */
 async function runBesideNode(script: string, options = ''): Promise<string> {
   const namespaces = ['--net', '--mount', '--pid', '--fork', '--kill-child', '--mount-proc']
   const { stdout } = await promisify(execFile)(
@@ -52,7 +52,7 @@ t.test(
   'a second node cannot use the state directory, even from another network namespace',
   async (t) => {
     const output = await runBesideNode(
-      `unshare --net jangada up --state-dir state --socket other/api.sock; echo code $?
+      `unshare --net jangada daemon --state-dir state --socket other/api.sock; echo code $?
     kill -KILL $node; wait $node 2>/dev/null
     $up >log & node=$!
     wait_for_node; echo the lock ends with its process`,
@@ -75,9 +75,9 @@ t.test('a node whose log cannot be written keeps running, and can be stopped', a
 
 t.test('a command finishes its changes although nobody reads its output', async (t) => {
   const output = await runBesideNode(
-    `for name in ann bob eve joe; do jangada user add $name >/dev/null; done
-    jangada user rm ann bob eve | true
-    echo users: $(jangada user ls --no-legend --fields name)
+    `for name in ann bob eve joe; do jangada cluster user add $name >/dev/null; done
+    jangada cluster user rm ann bob eve | true
+    echo users: $(jangada cluster user ls --no-legend --fields name)
     jangada status >/dev/full; echo code $?`,
   )
   t.match(output, /^users: joe\njangada: cannot write the output: ENOSPC.*\ncode 1\n$/)
@@ -99,16 +99,16 @@ t.test('a Compose project is restarted although nobody reads the progress', asyn
     `echo 'services: {web: {image: busybox}}' >compose.yaml
     jangada compose -p shop up --no-wait &>/dev/null
     jangada compose -p shop restart --no-wait 2>&1 | true; echo code \${PIPESTATUS[0]}
-    jangada unit-files --no-legend --fields dstate`,
+    jangada unit files --no-legend --fields dstate`,
   )
   t.match(output, /^code 0\n[^]*launched/)
 })
 
 t.test('a user keeps the old certificate if the disk has no space for the new one', async (t) => {
   const output = await runBesideNode(
-    `jangada user add ann >/dev/null
+    `jangada cluster user add ann >/dev/null
     mkdir full; mount -t tmpfs -o size=4k tmpfs full; echo >full/other
-    jangada user add ann --replace --out full/ann.pem
+    jangada cluster user add ann --replace --out full/ann.pem
     ls full
     jangada kv get ready --endpoint https://192.0.2.1 --cert-file ann.pem`,
   )
@@ -119,9 +119,9 @@ t.test(
   'a node has only the documented ports, and limits the certificates of clients',
   async (t) => {
     const output = await runBesideNode(
-      `jangada settings etcd=tls &>/dev/null
+      `jangada cluster set etcd=tls &>/dev/null
     until [ $(ss -Hlntu '( sport = 4001 or sport = 69 )' | wc -l) = 2 ]; do sleep 0.1; done
-    jangada user add ann &>/dev/null
+    jangada cluster user add ann &>/dev/null
     (cat ann.pem; for _ in {1..30}; do cat state/ca.pem; done) >padded.pem
     for file in ann padded; do
       curl -so /dev/null -w '%{http_code} ' --cert $file.pem --cacert ann.pem https://192.0.2.1:7381/v1/units
@@ -138,8 +138,8 @@ t.test(
 
 t.test('errors about an unusable directory suggest a next step', async (t) => {
   const output = await runBesideNode(
-    `touch file; jangada recover --state-dir file
-    jangada up --state-dir $PWD/state; echo code $?
+    `touch file; jangada cluster recover --state-dir file
+    jangada daemon --state-dir $PWD/state; echo code $?
     mkdir gone; cd gone; rmdir ../gone; jangada status; true`,
   )
   t.match(output, /ENOTDIR \(JGD_STATE_DIR\)\nnext: give a directory/)
@@ -172,8 +172,8 @@ ip link add switch up arp off type bridge; ip link set cable master switch
 echo '${JSON.stringify(manifest)}' >manifest.json
 for name in ${imageFileNames.join(' ')}; do printf $name >$name; done
 tar --zstd -cf image manifest.json ${imageFileNames.join(' ')}
-jangada image import image --sha256 $(sha256sum <image | cut -c-64) &>/dev/null
-jangada subnets set 192.0.2.0/24 dhcp=full &>/dev/null
+jangada boot image import image --sha256 $(sha256sum <image | cut -c-64) &>/dev/null
+jangada boot subnet set 192.0.2.0/24 dhcp=full &>/dev/null
 `
 
 /**
@@ -181,7 +181,7 @@ jangada subnets set 192.0.2.0/24 dhcp=full &>/dev/null
  * `$n2` and `$n3`.
  */
 const joinWorkers = `${prepareBoot}
-jangada token --uses 2 | grep -om1 'J1[.][0-9a-f.]*' >token
+jangada token add --uses 2 | grep -om1 'J1[.][0-9a-f.]*' >token
 echo jangada.sha256=$(printf %064d) jangada.image=$(printf %032d) jangada.binary=http://192.0.2.1/ >cmdline
 for n in 2 3; do
   ip netns add n$n; mkdir n$n
@@ -222,19 +222,19 @@ t.test('running workers are voters and boot nodes while they have the right to v
     echo at the start: $(loaded n2) $(loaded n3)
     curl -s 192.0.2.2:7380/health >/dev/null; eventually 'loaded n2'; echo after a request: $(loaded n2)
     eventually 'grep "network boot is not ready" n2/log'; grep -ho '"next":"[^"]*' n?/log | grep admit
-    jangada members promote n2 |& grep next
+    jangada cluster member promote n2 |& grep next
 
-    jangada admit n2 --voter >/dev/null
+    jangada machine admit n2 --voter >/dev/null
     eventually 'loaded n2 | grep socket'; echo as a voter: $(loaded n2)
     eventually 'grep "network boot is ready" n2/log'; boot_from 192.0.2.2
 
     serves_dhcp() { ip netns exec n2 ss -Hlun sport 67 | grep -q .; }
-    serves_dhcp && jangada admit n2 --no-voter >/dev/null
+    serves_dhcp && jangada machine admit n2 --no-voter >/dev/null
     eventually '! serves_dhcp'; curl -s 192.0.2.2:7380/boot/script.ipxe | grep -o 'does not serve network boot'
-    jangada admit n2 --voter >/dev/null; eventually serves_dhcp
+    jangada machine admit n2 --voter >/dev/null; eventually serves_dhcp
 
-    jangada admit n3 --voter >/dev/null
-    eventually 'jangada quorum | grep "3 voters"'
+    jangada machine admit n3 --voter >/dev/null
+    eventually 'jangada cluster quorum | grep "3 voters"'
     eventually 'grep "network boot is ready" n3/log'
     kill $n2; wait $n2; eventually 'jangada kv put without n2'; boot_from 192.0.2.3`,
   )
@@ -246,8 +246,8 @@ t.test('running workers are voters and boot nodes while they have the right to v
   t.same(output.trimEnd().split('\n'), [
     'at the start:',
     'after a request: plain',
-    '"next":"allow it to vote: jangada admit 6a616e676164616d6163525400000002 --voter',
-    'next: allow it to vote: jangada admit 6a616e676164616d6163525400000002 --voter',
+    '"next":"allow it to vote: jangada machine admit 6a616e676164616d6163525400000002 --voter',
+    'next: allow it to vote: jangada machine admit 6a616e676164616d6163525400000002 --voter',
     'as a voter: plain tls socket',
     ...bootFrom('192.0.2.2'),
     'does not serve network boot',
@@ -257,7 +257,7 @@ t.test('running workers are voters and boot nodes while they have the right to v
 
 t.test('a netbooted machine leaves no usable nonce to its containers', async (t) => {
   const output = await runBesideNode(
-    `jangada settings admission=auto >/dev/null
+    `jangada cluster set admission=auto >/dev/null
     ${prepareBoot}${blankMachine}
     start() {
       mkdir -p $1; : >$1/log

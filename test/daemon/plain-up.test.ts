@@ -20,7 +20,7 @@ registerHooks({
 
 t.test('the command line of jangada.service needs no CLI, and its errors name a remedy', (t) => {
   const preload = `data:text/javascript,${encodeURIComponent(hooks)}`
-  const args = ['--import', preload, main, 'up', '--state-dir', '/var/lib/jangada']
+  const args = ['--import', preload, main, 'daemon', '--state-dir', '/var/lib/jangada']
   t.match(spawnSync(process.execPath, args, { encoding: 'utf8' }), {
     status: 1,
     stderr: /^jangada: \/var\/lib\/jangada \(JGD_STATE_DIR\)\nnext: .+\n$/,

@@ -29,7 +29,7 @@ async function makeCa(crypto: Crypto, store: LocalAccess) {
   let record: CaCertificateRecord = { v: 1, certificatePem: first.certificatePem, createdMs: 1 }
   const ca = {
     current: first,
-    /** Simulates `jangada recover` from a voter that missed the last rotation. */
+    /** Simulates `jangada cluster recover` from a voter that missed the last rotation. */
     forgetRotation: async (): Promise<void> => {
       record = { v: 1, certificatePem: first.certificatePem, createdMs: 1 }
       ca.current = first

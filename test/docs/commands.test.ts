@@ -146,8 +146,8 @@ t.test('the parser finds mistakes, even in a command without its arguments', asy
     'conjure',
     'kv conjure',
     'why --conjure',
-    'token --scope root',
-    'user add --conjure',
+    'token add --scope root',
+    'cluster user add --conjure',
   ]) {
     t.type((await parseJangada(`jangada ${words}`)).refusal, 'string', words)
   }

@@ -11,8 +11,8 @@ import type { Story } from './story.ts'
  * `situation-stories.ts` tests them.
  */
 const needsSpecialMachineState = new RegExp(
-  '^dist/|^jangada-rack |wal\\.aside|^jangada (init|up|join|leave|recover|accept-hardware|admit|power|upgrade|' +
-    'image (build|import)|snapshot restore|volumes forget)\\b',
+  '^dist/|^jangada-rack |wal\\.aside|^jangada (init|daemon|join|machine (leave|rm|accept-hardware|admit|power)|' +
+    'cluster (recover|upgrade|snapshot restore)|boot image (build|import)|volume forget)\\b',
 )
 
 /** All distinct inline commands. Omits mere mentions, such as `jangada why` without a unit. */
@@ -34,7 +34,7 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
   page: 'docs/README.md',
   commands: commands.filter(({ text }) => !needsSpecialMachineState.test(text)),
   prepare: `cp examples/web.service .; cp examples/hello@.service worker@.service; cp worker@.service web@.service
-    jangada submit web@.service; jangada user add alice`,
+    jangada submit web@.service; jangada cluster user add alice`,
   replace: {
     'FILE…': 'web.service',
     FILE: 'web.service',
@@ -58,36 +58,39 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
       replace: { ' N': ' 1' },
     },
     'jangada ps NAME': { replace: { NAME: "'web*'" } },
-    'jangada rollback web@': {
+    'jangada service rollback web@': {
       before: `sed -i '/^Description=/s/$/ again/' web@.service; jangada submit --replace web@.service`,
       after: 'cp worker@.service web@.service',
     },
     'jangada compose job': { replace: { SERVICE: 'web -- true' }, prints: /1 of 1 done|succeeded/ },
-    'jangada autoscale set shop/web': {
+    'jangada service autoscale set shop/web': {
       before: `echo 'services: { web: { image: "busybox:jangada", command: sleep 1d, init: true,
         deploy: { resources: { reservations: { cpus: "0.1" } } } } }' >shop.yaml
         jangada compose -f shop.yaml -p shop up --spread`,
-      after: 'jangada autoscale rm shop/web; jangada compose -f shop.yaml -p shop down',
+      after: 'jangada service autoscale rm shop/web; jangada compose -f shop.yaml -p shop down',
     },
-    'jangada registry login': { answers: { 'User name': 'ada', Password: 'secret' } },
+    'jangada secret registry login': { answers: { 'User name': 'ada', Password: 'secret' } },
     // `answers` is keyed by prompt. This command prompts with the name of the secret, here `alice`.
     'jangada secret set': { answers: { alice: 'secret' } },
     'jangada secret allow db-password': { before: 'echo secret | jangada secret set db-password' },
-    'jangada snapshot': { replace: { FILE: 'cluster.snapshot' } },
-    'jangada user add': { before: 'rm -f alice.pem' },
-    'jangada members demote NAME': { replace: { NAME: 'n2' }, retriesUntilSuccess: true },
-    'jangada members promote': { before: 'jangada quorum --voters 3' },
-    'jangada members demote n3': {
-      before: 'jangada members pin n2 --off',
+    'jangada cluster snapshot': { replace: { FILE: 'cluster.snapshot' } },
+    'jangada cluster user add': { before: 'rm -f alice.pem' },
+    'jangada cluster member demote NAME': { replace: { NAME: 'n2' }, retriesUntilSuccess: true },
+    'jangada cluster member promote': { before: 'jangada cluster quorum --voters 3' },
+    'jangada cluster member demote n3': {
+      before: 'jangada cluster member pin n2 --off',
       retriesUntilSuccess: true,
     },
     'jangada context use NAME': { replace: { NAME: 'local' } },
-    'jangada leader transfer': { before: 'jangada members promote n2', retriesUntilSuccess: true },
-    'jangada alerts receivers test': {
+    'jangada cluster leader transfer': {
+      before: 'jangada cluster member promote n2',
+      retriesUntilSuccess: true,
+    },
+    'jangada alert receiver test': {
       before: `mkdir -p www/cgi-bin
         printf '%s\\n' '#!/bin/sh' 'printf "Content-Length: 0\\r\\n\\r\\n"' >www/cgi-bin/hook
         chmod +x www/cgi-bin/hook; busybox httpd -p 9093 -h www
-        echo http://10.77.0.1:9093/cgi-bin/hook | jangada alerts receivers add alice --type webhook`,
+        echo http://10.77.0.1:9093/cgi-bin/hook | jangada alert receiver add alice --type webhook`,
     },
     'jangada events -f': { interruptsAfterOutput: true },
     'jangada logs -f': { interruptsAfterOutput: true },
@@ -97,6 +100,8 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
     },
     'jangada why d': withRunningUnit('d'),
     'jangada logs postgres@1': withRunningUnit('postgres@1'),
-    'jangada drain n2': { before: 'jangada destroy fast-disk db-a db-b; jangada compose down' },
+    'jangada machine drain n2': {
+      before: 'jangada destroy fast-disk db-a db-b; jangada compose down',
+    },
   },
 })

@@ -59,7 +59,7 @@ const release: readonly Story[] = [
 ]
 
 const isAdmission = beginsWith(/^jangada (machines --pending|admit)/)
-const waitForNode = 'eventually jangada quorum'
+const waitForNode = 'eventually jangada cluster quorum'
 
 /** Three hosts without Jangada become a cluster, which is then upgraded. */
 const installation: readonly Story[] = [
@@ -71,7 +71,7 @@ const installation: readonly Story[] = [
       !/new machine/.test(command.text),
     steps: {
       systemctl: { after: waitForNode },
-      'jangada token': { saves: 'token' },
+      'jangada token add': { saves: 'token' },
     },
   },
   ...['n2', 'n3'].map((on) => ({
@@ -90,10 +90,12 @@ const installation: readonly Story[] = [
     page: 'docs/operations.md',
     selects: inSections('Upgrades'),
     // Appending bytes to the binary gives a different build with the same behaviour.
-    prepare: `eventually sh -c 'jangada quorum | grep "3 voters"'
+    prepare: `eventually sh -c 'jangada cluster quorum | grep "3 voters"'
       mkdir -p release; cp dist/jangada release; echo next >>release/jangada
       (cd release; sha256sum jangada >SHA256SUMS)`,
-    steps: { 'jangada upgrade status': { after: 'cmp release/jangada /usr/local/bin/jangada' } },
+    steps: {
+      'jangada cluster upgrade status': { after: 'cmp release/jangada /usr/local/bin/jangada' },
+    },
   },
 ]
 
@@ -111,7 +113,7 @@ const blankMachine: readonly Story[] = [
       'jangada boots': { prints: /52:54:00:12:34:56|jangada-123456/ },
       'jangada boots --follow': { interruptsAfterOutput: true },
       // These are alternatives to the first `admit`. The machine is no longer pending, so `admit` needs its full id.
-      'jangada admit 68908c56 --': { replace: { '68908c56': blankId, HASH: '$key' } },
+      'jangada machine admit 68908c56 --': { replace: { '68908c56': blankId, HASH: '$key' } },
       e2fsck: {
         before: loopDisk(`mkfs.ext4 -q -L JANGADA $disk
           mkdir -p /dev/disk/by-label; ln -s $disk /dev/disk/by-label/JANGADA; ln -s $disk /dev/DISK`),
@@ -123,7 +125,7 @@ const blankMachine: readonly Story[] = [
   {
     page: 'README.md',
     selects: isAdmission,
-    steps: { 'jangada admit': { replace: { ID: blankId } } },
+    steps: { 'jangada machine admit': { replace: { ID: blankId } } },
     cleanUp: `until jangada machines | grep '68908c56.* ready'; do sleep 2; done`,
   },
   { page: 'docs/operations.md', selects: inSections('Upgrading the system image') },
@@ -137,9 +139,9 @@ const images: readonly Story[] = [
     selects: inSections('Images'),
     steps: {
       // The hosts of a rack cannot reach the Debian mirrors.
-      'jangada image build': { on: 'computer', before: 'PATH=$PWD/dist:$PATH' },
-      'jangada image import image': { replace: hashOf('image.tar.zst') },
-      'jangada image import debian': { replace: hashOf('debian.tar.zst') },
+      'jangada boot image build': { on: 'computer', before: 'PATH=$PWD/dist:$PATH' },
+      'jangada boot image import image': { replace: hashOf('image.tar.zst') },
+      'jangada boot image import debian': { replace: hashOf('debian.tar.zst') },
       // Fake Debian's live ISO with a file system that holds our own image's kernel and root image.
       mount: {
         before: `mkdir -p iso/live; tar -x -C iso/live -f image.tar.zst
@@ -201,7 +203,7 @@ const jobs: readonly Story[] = [
     steps: {
       'jangada run busybox': { prints: /^hello\n$/ },
       'echo one two': { prints: /^2\n$/ },
-      'jangada job status': { prints: /row 2 \(NAME=Lee, Bo AGE=17\) failed on n\d: exit code 1/ },
+      'jangada job show': { prints: /row 2 \(NAME=Lee, Bo AGE=17\) failed on n\d: exit code 1/ },
       'jangada job results greet': { prints: /^2,"Lee, Bo",17,failed,1,n\d,.*"Hello, Lee, Bo"/m },
       'jangada job results greet >': { after: 'grep -q Cy results.csv' },
       'jangada job results greet --format': { prints: /"text":"Hello, Cy\\n"/ },
@@ -232,7 +234,7 @@ const kernelLimits: readonly Story[] = [
     page: 'docs/load-testing.md',
     selects: inSections('Limits of one machine'),
     // The system image has these limits already, so first restore the kernel's defaults.
-    prepare: `jangada settings host-units=on; ${sudoOnBlank}
+    prepare: `jangada cluster set host-units=on; ${sudoOnBlank}
       sudo "echo '$(cat 60-load-test.conf)' >60-load-test.conf; rm /etc/sysctl.d/50-jangada.conf
         sysctl fs.inotify.max_user_instances=128 kernel.pid_max=32768
         sysctl net.ipv4.neigh.default.gc_thresh2=512 net.ipv4.neigh.default.gc_thresh3=1024"`,

@@ -24,12 +24,13 @@ function argumentsOf(text: string): string[] {
 
 async function refusalOf(args: readonly string[], isRack: boolean): Promise<string | undefined> {
   const accepted = new Error('the parser has accepted the command')
-  const parser = isRack ? createRackParser() : createParser({ version: '0.1.0' }, args[0])
+  const words = isRack ? [...args] : normalizeArguments(args)
+  const parser = isRack ? createRackParser() : createParser({ version: '0.1.0' }, words[0])
   parser.middleware(() => {
     throw accepted
   })
   try {
-    await parser.parseAsync(normalizeArguments(args), {}, () => undefined)
+    await parser.parseAsync(words, {}, () => undefined)
     return undefined
   } catch (error) {
     if (error === accepted) return undefined

@@ -36,7 +36,7 @@ const inspection: Story = {
     'ss -lunp': { prints: /:7382 .*jangada/ },
     'systemctl status': { prints: /active \(running\)/ },
     'systemctl cat': {
-      before: `jangada settings host-units=on; ${writeUnit('idle', '/bin/sleep 1d')}; jangada start ./idle.service`,
+      before: `jangada cluster set host-units=on; ${writeUnit('idle', '/bin/sleep 1d')}; jangada start ./idle.service`,
       replace: { UNIT: 'idle.service' },
       prints: /^ExecStart=\/bin\/sleep 1d$/m,
     },
@@ -70,15 +70,15 @@ const certificates: Story = {
   ),
   steps: {
     'openssl pkcs12': {
-      before: 'jangada user add carol --out alice.pem',
+      before: 'jangada cluster user add carol --out alice.pem',
       answers: { 'Enter Export': 'secret', Verifying: 'secret' },
       after: "openssl pkcs12 -in alice.p12 -passin pass:secret -noenc | grep 'PRIVATE KEY'",
     },
     'openssl x509': {
-      before: 'jangada ca show >server.pem',
+      before: 'jangada cluster ca show >server.pem',
       saves: 'fingerprint',
-      after: `jangada settings "syslog=tls://127.0.0.1?sha256=$(cut -d = -f 2 fingerprint)"
-        jangada settings syslog=off`,
+      after: `jangada cluster set "syslog=tls://127.0.0.1?sha256=$(cut -d = -f 2 fingerprint)"
+        jangada cluster set syslog=off`,
     },
   },
 }
@@ -164,7 +164,7 @@ const services: Story = {
       before: `${setLiveRestore(false)}; systemctl reload docker; ${hasLiveRestore(false)}; ${setLiveRestore(true)}`,
       after: hasLiveRestore(true),
     },
-    'systemctl restart jangada': { after: 'eventually jangada quorum' },
+    'systemctl restart jangada': { after: 'eventually jangada cluster quorum' },
     'systemctl stop': { after: '! systemctl is-active jangada' },
     'apt-get': {
       // Skip the recommended packages, which include a kernel.
@@ -192,7 +192,7 @@ const onBlank: readonly Story[] = [
       'timedatectl set-ntp true',
       'wg show',
     ),
-    prepare: `jangada settings host-units=on; ${sudoOnBlank}; ${startOverlay}
+    prepare: `jangada cluster set host-units=on; ${sudoOnBlank}; ${startOverlay}
       journalctl() { sudo journalctl "$@"; }; timedatectl() { sudo timedatectl "$@"; }; wg() { sudo wg "$@"; }`,
     steps: {
       journalctl: { prints: /: 42$/m, retriesUntilSuccess: true },

@@ -15,7 +15,7 @@ const readme: Story = {
   page: 'README.md',
   selects: (command) => command.section === 'Every day' && isJangadaCommand(command),
   // The units of this story keep running for the later stories.
-  prepare: `jangada metadata n1 disk=hdd; jangada metadata n2 disk=ssd
+  prepare: `jangada machine label n1 disk=hdd; jangada machine label n2 disk=ssd
     jangada start examples/{fast-disk,db-a,node-agent}.service`,
   cleanUp: 'jangada destroy --no-block hello@{3..6} fast-disk',
 }
@@ -36,9 +36,11 @@ const boot: Story = {
     'Containers',
   ),
   steps: {
-    'jangada leases free': { before: 'jangada leases reserve 52:54:00:00:00:01 10.77.0.150' },
-    'jangada profiles show': {
-      before: 'jangada metadata n3 gpu=yes',
+    'jangada boot lease free': {
+      before: 'jangada boot lease reserve 52:54:00:00:00:01 10.77.0.150',
+    },
+    'jangada boot profile show': {
+      before: 'jangada machine label n3 gpu=yes',
       replace: { n7: 'n3' },
       prints: /boots with the profile gpu/,
     },
@@ -65,7 +67,7 @@ const etcd: Story = {
     'etcdctl put': { retriesUntilSuccess: true },
     'etcdctl get': { prints: /hello/ },
     'export ETCDCTL_API=2': {
-      before: `jangada settings etcd=local; unset ETCDCTL_{ENDPOINTS,CACERT,USER}
+      before: `jangada cluster set etcd=local; unset ETCDCTL_{ENDPOINTS,CACERT,USER}
         eventually curl -sf 127.0.0.1:2379/version`,
     },
     'curl http': { prints: /aGVsbG8=/ },
@@ -81,7 +83,7 @@ const fleet: Story = {
   page: 'docs/fleet.md',
   selects: ({ text }) => !/^(ssh|fleetctl) /.test(text),
   steps: { curl: { prints: /"primaryIP":"10\.77\.0\.2"/ } },
-  cleanUp: 'jangada user rm alice',
+  cleanUp: 'jangada cluster user rm alice',
 }
 
 const hostUnits: Story = {
@@ -92,7 +94,7 @@ const hostUnits: Story = {
 
 const kv: Story = {
   page: 'docs/kv.md',
-  steps: { 'jangada kv watch': { outputTrigger: 'jangada kv put app/x 1', prints: /app\/x/ } },
+  steps: { 'jangada kv watch': { outputTrigger: 'jangada kv set app/x 1', prints: /app\/x/ } },
 }
 
 const operations: Story = {
@@ -100,10 +102,12 @@ const operations: Story = {
   selects: outsideSections('Upgrades', 'Upgrading the system image'),
   prepare: 'echo secret >token.txt',
   steps: {
-    'jangada audit --follow': { outputTrigger: 'jangada kv put x 1' },
+    'jangada cluster audit --follow': { outputTrigger: 'jangada kv set x 1' },
     'jangada exec web': { answers: { '/ #': 'expr 40 + 2; exit' }, prints: /42/ },
     'jangada exec db-a': { after: 'tar -t -f db.tar' },
-    'jangada registry login registry': { answers: { 'User name': 'ada', Password: 'secret' } },
+    'jangada secret registry login registry': {
+      answers: { 'User name': 'ada', Password: 'secret' },
+    },
   },
 }
 
@@ -112,7 +116,7 @@ const security: Story = {
   steps: {
     'jangada token rm': { replace: { ID: '$(jangada token ls --json | jq -r .tokens[-1].id)' } },
     curl: { prints: /"units":\[/ },
-    'jangada metadata': { replace: { '68908c56': '$(cut -c 1-8 /etc/machine-id)' } },
+    'jangada machine label': { replace: { '68908c56': '$(cut -c 1-8 /etc/machine-id)' } },
   },
 }
 

@@ -53,18 +53,18 @@ const firstMachine: Story = {
     'jangada init --voters 5',
     'jangada init --admission POLICY',
     'jangada init',
-    'jangada accept-hardware',
-    'jangada up',
-    'jangada up --link eth0',
+    'jangada machine accept-hardware',
+    'jangada daemon',
+    'jangada daemon --link eth0',
   ),
   prepare: install,
   replace: { POLICY: 'sticky' },
   steps: {
     'jangada init': { before: wipeStateDirectory, prints: apiTokenPattern },
-    'jangada up': inForeground,
+    'jangada daemon': inForeground,
   },
-  cleanUp: `systemctl start jangada; eventually jangada quorum
-    jangada token --voter --uses 9 | grep -om1 '${joinTokenPattern}' >token`,
+  cleanUp: `systemctl start jangada; eventually jangada cluster quorum
+    jangada token add --voter --uses 9 | grep -om1 '${joinTokenPattern}' >token`,
 }
 
 /** A script that joins a host to the cluster as a new machine. */
@@ -72,66 +72,68 @@ const join = `systemctl stop jangada || true; ${wipeStateDirectory}; ${install};
   jangada join 10.77.0.1 --token-file token; systemctl start jangada
   eventually sh -c 'jangada machines | grep "$(hostname).* ready"'`
 
-const waitForThreeVoters = `eventually sh -c 'jangada quorum | grep "3 voters"'`
+const waitForThreeVoters = `eventually sh -c 'jangada cluster quorum | grep "3 voters"'`
 
 const onNewMachine = { on: 'n2', before: `${join}; cp /etc/machine-id n2.id` }
 
 const secondMachine: Story = {
   page,
   commands: findDocumentedCommands(
-    'jangada power on MACHINE',
-    'jangada leave n2',
-    'jangada admit ID',
-    'jangada leave n2 --force',
-    'jangada admit MACHINE',
-    'jangada admit MACHINE --voter',
+    'jangada machine power on MACHINE',
+    'jangada machine rm n2',
+    'jangada machine admit ID',
+    'jangada machine rm n2 --force',
+    'jangada machine admit MACHINE',
+    'jangada machine admit MACHINE --voter',
   ),
   // Here the machine is already powered on and admitted. `long-stories.ts` tests admitting a pending machine.
   replace: { ID: '$(cat n2.id)', MACHINE: '$(cat n2.id)' },
   steps: {
-    'jangada power': { ...onNewMachine, prints: /is on/ },
-    'jangada admit': onNewMachine,
-    'jangada admit MACHINE --voter': { on: 'n2', prints: /admitted, and may vote/ },
-    'jangada leave': { prints: /n2 has left/ },
+    'jangada machine power': { ...onNewMachine, prints: /is on/ },
+    'jangada machine admit': onNewMachine,
+    'jangada machine admit MACHINE --voter': { on: 'n2', prints: /admitted, and may vote/ },
+    'jangada machine leave': { prints: /n2 has left/ },
   },
 }
 
 const upgrade: Story = {
   page,
   commands: findDocumentedCommands(
-    'jangada upgrade FILE',
-    'jangada upgrade pause',
-    'jangada upgrade status',
-    'jangada upgrade resume',
-    'jangada upgrade back',
-    'jangada upgrade accept',
+    'jangada cluster upgrade FILE',
+    'jangada cluster upgrade pause',
+    'jangada cluster upgrade status',
+    'jangada cluster upgrade resume',
+    'jangada cluster upgrade back',
+    'jangada cluster upgrade accept',
   ),
   // Appending bytes to the binary gives a different build with the same behaviour.
   prepare: `mkdir -p release; cp dist/jangada release; echo next >>release/jangada
     (cd release; sha256sum jangada >SHA256SUMS)`,
   steps: {
-    'jangada upgrade FILE': {
+    'jangada cluster upgrade FILE': {
       on: 'n3',
       before: `${join}; ${waitForThreeVoters}`,
       replace: { FILE: 'release/jangada' },
     },
-    'jangada upgrade pause': {
-      before: 'jangada upgrade release/jangada --yes --no-block --interval 1s',
+    'jangada cluster upgrade pause': {
+      before: 'jangada cluster upgrade release/jangada --yes --no-block --interval 1s',
       retriesUntilSuccess: true,
     },
-    'jangada upgrade status': { prints: /paused/, retriesUntilSuccess: true },
-    'jangada upgrade resume': { after: 'cmp release/jangada /usr/local/bin/jangada' },
-    'jangada upgrade back': { after: 'cmp dist/jangada /usr/local/bin/jangada' },
-    'jangada upgrade accept': { before: 'jangada upgrade release/jangada --yes --interval 1s' },
+    'jangada cluster upgrade status': { prints: /paused/, retriesUntilSuccess: true },
+    'jangada cluster upgrade resume': { after: 'cmp release/jangada /usr/local/bin/jangada' },
+    'jangada cluster upgrade back': { after: 'cmp dist/jangada /usr/local/bin/jangada' },
+    'jangada cluster upgrade accept': {
+      before: 'jangada cluster upgrade release/jangada --yes --interval 1s',
+    },
   },
 }
 
 const imagesAndVolumes: Story = {
   page,
   commands: findDocumentedCommands(
-    'jangada image import FILE --sha256 HASH',
-    'jangada volumes forget NAME',
-    'jangada volumes forget postgres-1',
+    'jangada boot image import FILE --sha256 HASH',
+    'jangada volume forget NAME',
+    'jangada volume forget postgres-1',
   ),
   prepare: `for name in data postgres-1; do
       printf '%s\\n' '[Service]' "ExecStart=/usr/bin/docker run --init -v $name:/data busybox:jangada sleep 1d" >$name.service
@@ -144,9 +146,9 @@ const imagesAndVolumes: Story = {
   },
   steps: {
     // The image is never booted, so any file in the format of a kernel will do, such as ipxe.lkrn.
-    'jangada image': {
+    'jangada boot images': {
       before:
-        'jangada image pack --name rescue --kernel /usr/lib/ipxe/ipxe.lkrn --initramfs /bin/true',
+        'jangada boot image pack --name rescue --kernel /usr/lib/ipxe/ipxe.lkrn --initramfs /bin/true',
     },
   },
 }
@@ -154,18 +156,18 @@ const imagesAndVolumes: Story = {
 const disasters: Story = {
   page,
   commands: findDocumentedCommands(
-    'jangada recover',
-    'jangada recover --yes',
-    'jangada snapshot verify /var/lib/jangada/wal.aside-TIME/snapshots/….snapshot',
-    'jangada snapshot restore FILE',
+    'jangada cluster recover',
+    'jangada cluster recover --yes',
+    'jangada cluster snapshot verify /var/lib/jangada/wal.aside-TIME/snapshots/….snapshot',
+    'jangada cluster snapshot restore FILE',
   ),
-  prepare: 'jangada kv put saved yes; jangada snapshot save cluster.snapshot',
+  prepare: 'jangada kv set saved yes; jangada cluster snapshot save cluster.snapshot',
   replace: { FILE: 'cluster.snapshot' },
   steps: {
-    'jangada recover': { before: 'systemctl stop jangada' },
+    'jangada cluster recover': { before: 'systemctl stop jangada' },
     // There is no damaged log here, so verify the snapshot of the recovered log instead.
-    'jangada snapshot verify': { replace: { '.aside-TIME': '', '…': '*' } },
-    'jangada snapshot restore': {
+    'jangada cluster snapshot verify': { replace: { '.aside-TIME': '', '…': '*' } },
+    'jangada cluster snapshot restore': {
       before: wipeStateDirectory,
       after: 'systemctl start jangada; eventually jangada kv get saved',
     },
@@ -205,9 +207,9 @@ const power: readonly Story[] = [
     page,
     commands: findDocumentedCommands(
       'jangada-rack wake-on-lan',
-      'jangada power off n4',
-      'jangada power on n4',
-      'jangada power off n4 --force',
+      'jangada machine power off n4',
+      'jangada machine power on n4',
+      'jangada machine power off n4 --force',
     ),
     steps: {
       // The command runs in the background, and ends with the rack.
@@ -217,17 +219,17 @@ const power: readonly Story[] = [
         replace: { 'wake-on-lan': 'wake-on-lan >woken &' },
         after: 'eventually grep -q Ctrl-C woken',
       },
-      'jangada power off': { prints: /n4 is off/ },
-      'jangada power on': {
+      'jangada machine power off': { prints: /n4 is off/ },
+      'jangada machine power on': {
         prints: /n4 started booting/,
         after: `eventually grep -q 'n4 was woken' woken`,
       },
       // A machine that cannot enable Wake-on-LAN needs `--force`.
-      'jangada power off n4 --force': {
+      'jangada machine power off n4 --force': {
         on: 'computer',
         before: `jangada-rack exec n4 -- ln -sf /bin/false /usr/local/sbin/ethtool
           jangada() { dist/jangada-rack exec n1 -- jangada "$@"; }
-          (jangada power off n4 2>&1 || true) | grep 'switch it off anyway'`,
+          (jangada machine power off n4 2>&1 || true) | grep 'switch it off anyway'`,
         prints: /n4 is off/,
       },
     },
@@ -242,18 +244,22 @@ const leave: readonly Story[] = [
   {
     page,
     commands: findDocumentedCommands(
-      'jangada leave',
+      'jangada machine leave',
       'systemctl disable --now jangada',
-      'jangada leave --force',
+      'jangada machine leave --force',
     ),
     prepare: `${waitForThreeVoters}; jangada start examples/hello@.service hello@{1..4}`,
     steps: {
-      'jangada leave': { on: 'n2', prints: /n2 has left/ },
+      'jangada machine leave': { on: 'n2', prints: /n2 has left/ },
       systemctl: {
         on: 'n2',
         after: '! systemctl is-active jangada && ! systemctl is-enabled jangada',
       },
-      'jangada leave --force': { on: 'n3', before: waitForThreeVoters, prints: /n3 has left/ },
+      'jangada machine leave --force': {
+        on: 'n3',
+        before: waitForThreeVoters,
+        prints: /n3 has left/,
+      },
     },
   },
 ]
@@ -262,11 +268,11 @@ const leave: readonly Story[] = [
 const systemImage: readonly Story[] = [
   {
     page,
-    commands: findDocumentedCommands('jangada image build'),
+    commands: findDocumentedCommands('jangada boot image build'),
     // Runs outside the rack, because its hosts cannot reach the Debian mirrors.
     steps: { jangada: { on: 'computer', before: 'PATH=$PWD/dist:$PATH' } },
     cleanUp:
-      'jangada image import jangada-image.tar.zst --sha256 $(cut -c 1-64 jangada-image.tar.zst.sha256)',
+      'jangada boot image import jangada-image.tar.zst --sha256 $(cut -c 1-64 jangada-image.tar.zst.sha256)',
   },
 ]
 
@@ -277,7 +283,7 @@ const waitForPendingMachineWithDisk = (disk: string): string =>
 const foreignDisk: readonly Story[] = [
   {
     page,
-    commands: findDocumentedCommands('jangada admit ID --erase-disk DISK'),
+    commands: findDocumentedCommands('jangada machine admit ID --erase-disk DISK'),
     prepare: waitForPendingMachineWithDisk('another cluster'),
     replace: {
       ID: blankId,
@@ -293,10 +299,10 @@ const foreignDisk: readonly Story[] = [
 const emptyDisk: readonly Story[] = [
   {
     page,
-    commands: findDocumentedCommands('jangada admit ID --disk'),
+    commands: findDocumentedCommands('jangada machine admit ID --disk'),
     // The machine applies the cloud-config when it joins. `program-stories.ts` reads the `runcmd` output.
     prepare: `printf '%s\\n' '#cloud-config' 'runcmd: [expr 40 + 2]' >site.yaml
-      jangada profiles set default --cloud-config site.yaml; ${waitForPendingMachineWithDisk('empty')}`,
+      jangada boot profile set default --cloud-config site.yaml; ${waitForPendingMachineWithDisk('empty')}`,
     replace: { ID: blankId },
     steps: {
       jangada: {

@@ -65,7 +65,11 @@ t.test('the binary prints its documentation without a checkout', (t) => {
 
 t.test('the state directory may be relative to the working directory', (t) => {
   const cwd = t.testdir()
-  for (const command of [['init', '--address', '192.0.2.1'], ['accept-hardware'], ['recover']]) {
+  for (const command of [
+    ['init', '--address', '192.0.2.1'],
+    ['machine', 'accept-hardware'],
+    ['cluster', 'recover'],
+  ]) {
     const args = [...command, '--state-dir', 'state']
     t.match(spawnSync(binary, args, { cwd, encoding: 'utf8' }), { status: 0 }, args.join(' '))
   }
@@ -75,7 +79,7 @@ t.test('the state directory may be relative to the working directory', (t) => {
 
 t.test('a file that cannot be read is a usage error, not an internal one', (t) => {
   const cwd = t.testdir({ directory: {} })
-  for (const command of ['verify', 'units --token-file', 'upgrade --sha256 00']) {
+  for (const command of ['unit verify', 'units --token-file', 'cluster upgrade --sha256 00']) {
     const args = [...command.split(' '), 'directory']
     const result = spawnSync(binary, args, { cwd, encoding: 'utf8' })
     t.match(result, { status: 2, stderr: /cannot read directory: .*JGD_USAGE/ }, command)

@@ -62,7 +62,7 @@ t.test("etcdctl lists the machines under fleet's keys, and cannot change them", 
 t.test('etcdctl shows why a call is not supported', async (t) => {
   const reasons = {
     'member remove 1': 'the cluster chooses its members itself',
-    'snapshot save saved.db': 'to save a snapshot, use "jangada snapshot save"',
+    'snapshot save saved.db': 'to save a snapshot, use "jangada cluster snapshot save"',
     defrag: 'the store needs no defragmentation',
     'user list': 'users and roles are managed with',
   }
@@ -197,7 +197,7 @@ t.test(
     await setEtcd(hosts, 'tls')
     await localWatch.exited
     const { token, id } = await n1.api<TokenCreated>('POST', '/v1/tokens', { role: 'deploy' })
-    await n1.jangada('user add alice --scope read')
+    await n1.jangada('cluster user add alice --scope read')
     const via = ({ address }: NodeHost): string =>
       `etcdctl --endpoints https://${address}:2379 --cacert state/ca.pem`
     const [asToken, asAlice] = [`--user any:${token}`, '--cert alice.pem --key alice.pem']
@@ -219,7 +219,7 @@ t.test(
       urls?.toSorted(),
       voters.map(({ address }) => `https://${address}:2379`),
     )
-    t.match(await n1.jangada('audit --json'), /via 10.77.0.4[^}]*\/v3\/kv\/put\?key=tls/)
+    t.match(await n1.jangada('cluster audit --json'), /via 10.77.0.4[^}]*\/v3\/kv\/put\?key=tls/)
     const watches = [`${via(worker)} ${asToken}`, `${via(n1)} ${asAlice}`].map((client) =>
       n1.start(...client.split(' '), 'watch', 'revoked'),
     )

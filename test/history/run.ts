@@ -71,7 +71,7 @@ export async function runHistory(rack: Rack, options: RunOptions): Promise<Run> 
 /** Waits until all five machines are voters. Resolves with the sockets of their APIs. */
 async function waitForFiveVoters(rack: Rack): Promise<string[]> {
   const [first = ''] = rack.spec.hosts.map(({ name }) => name)
-  await retryJangada(rack, first, 'quorum', '--voters', String(hostCount))
+  await retryJangada(rack, first, 'cluster', 'quorum', '--voters', String(hostCount))
   await waitForStatus(rack, first, 'five voters', (status) => votersOf(status).length === hostCount)
   return Promise.all(
     rack.spec.hosts.map(async ({ name }) => {

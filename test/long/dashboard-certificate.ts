@@ -28,14 +28,14 @@ const unit = 'hello@1.service'
 await jangada(rack, 'n1', 'submit', path.join(examplesDirectory, 'hello@.service'))
 await jangada(rack, 'n1', 'start', unit)
 const authority = path.join(directory, 'ca.pem')
-await writeFile(authority, await jangada(rack, 'n1', 'ca', 'show'))
+await writeFile(authority, await jangada(rack, 'n1', 'cluster', 'ca', 'show'))
 
 const password = 'only for the import'
 
 /** Adds a user, and resolves with the user's PKCS#12 file. */
 async function addUser(name: string, scope: string): Promise<string> {
   const onHost = `/root/${name}.pem`
-  await jangada(rack, 'n1', 'user', 'add', name, '--scope', scope, '--out', onHost)
+  await jangada(rack, 'n1', 'cluster', 'user', 'add', name, '--scope', scope, '--out', onHost)
   const [pem, p12] = [path.join(directory, `${name}.pem`), path.join(directory, `${name}.p12`)]
   await writeFile(pem, await readHostFile(rack, 'n1', onHost))
   const convert = ['openssl', 'pkcs12', '-export', '-in', pem, '-out', p12]
@@ -88,19 +88,19 @@ await t.test('a user with deploy scope can stop a unit, until the user is remove
   await confirm(page, `Stop ${unit}?`)
   await waitFor(rack, 'the container has stopped', async () => !(await isRunning()))
   await seeText(page, '1 stopped')
-  const audit = await jangada(rack, 'n1', 'audit', '--user', 'alice')
+  const audit = await jangada(rack, 'n1', 'cluster', 'audit', '--user', 'alice')
   t.match(audit, `POST /v1/units/${encodeURIComponent(unit)}/state`)
   t.same(problems, [])
   t.equal(await requestStop(page), 200)
 
-  await jangada(rack, 'n1', 'user', 'rm', 'alice')
+  await jangada(rack, 'n1', 'cluster', 'user', 'rm', 'alice')
   await seeText(page, 'This page is not up to date')
   t.equal(await requestStop(page), 403)
 })
 
 await t.test('the old user certificate and CA certificate work after a CA rotation', async (t) => {
   const file = await addUser('carol', 'deploy')
-  await jangada(rack, 'n1', 'ca', 'rotate')
+  await jangada(rack, 'n1', 'cluster', 'ca', 'rotate')
   const { page, problems } = await openWith(t, file)
   await press(page, 'Start')
   await waitFor(rack, 'the container runs', isRunning)

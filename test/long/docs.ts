@@ -85,7 +85,7 @@ async function machines(t: Test): Promise<void> {
   await runStories(t, longStories.installation, rack)
 
   const kernelArguments = `kernel-arguments=${emulationArguments.join(' ')}`
-  await rack.sh('n1', ['jangada', 'profiles', 'set', 'default', kernelArguments])
+  await rack.sh('n1', ['jangada', 'boot', 'profile', 'set', 'default', kernelArguments])
   await rack.powerOnBlank('b1')
   const release = path.join(prepareDirectory('docs/operations.md'), 'release')
   mkdirSync(release, { recursive: true })

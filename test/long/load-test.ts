@@ -107,7 +107,7 @@ interface PowerCut {
 }
 
 async function readJob(rack: Rack, host: string): Promise<JobSummary> {
-  const status = await jangada(rack, host, 'job', 'status', 'people', '--json')
+  const status = await jangada(rack, host, 'job', 'show', 'people', '--json')
   return (JSON.parse(status) as { job: JobSummary }).job
 }
 

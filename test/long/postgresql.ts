@@ -30,8 +30,9 @@ async function setUp(rack: Rack, debian: string): Promise<void> {
   await Promise.all(
     [...servers, clientHost].map((host) => rack.sh(host, ['sh', '-ec', build], long)),
   )
-  await jangada(rack, clientHost, 'settings', 'etcd=local')
-  for (const host of servers) await jangada(rack, clientHost, 'metadata', host, 'postgres=true')
+  await jangada(rack, clientHost, 'cluster', 'set', 'etcd=local')
+  for (const host of servers)
+    await jangada(rack, clientHost, 'machine', 'label', host, 'postgres=true')
   const passwords = ['SUPERUSER', 'REPLICATION', 'RESTAPI'].map(
     (role) => `PATRONI_${role}_PASSWORD=${password}\n`,
   )
@@ -117,7 +118,7 @@ async function failOver(t: Test, debian: string, primaryIsRaftLeader: boolean): 
   )
   const leader = primaryIsRaftLeader ? primary : clientHost
   if ((await waitForLeader(rack, clientHost)) !== leader) {
-    await jangada(rack, clientHost, 'leader', 'transfer', leader)
+    await jangada(rack, clientHost, 'cluster', 'leader', 'transfer', leader)
   }
   await inClient(rack, startWriters)
   await waitForCommits(rack, primary)

@@ -25,7 +25,7 @@ await t.test('an idle worker is switched off, and woken for a unit that waits', 
   const woken: string[] = []
   t.teardown(await listenForWakeOnLan(rack, (host) => woken.push(host)))
   const setIdleSeconds = (value: string): Promise<string> =>
-    jangada(rack, 'n1', 'settings', `power-off-idle-seconds=${value}`)
+    jangada(rack, 'n1', 'cluster', 'set', `power-off-idle-seconds=${value}`)
   await setIdleSeconds('1')
   await waitFor(rack, `${worker} has shut down`, async () => !(await rack.isOn(worker)))
   await setIdleSeconds('off')

@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import t from 'tap'
 
-/** Asks two questions, as `jangada registry login` does. */
+/** Asks two questions, as `jangada secret registry login` does. */
 const program = `
 import { systemTerminal } from '${new URL('../../src/platform/terminal.ts', import.meta.url).href}'
 for (const question of ['name', 'password']) {

@@ -25,7 +25,7 @@ tests:
         exp_alerts:
           - exp_labels: { job: jangada, severity: critical, instance: n1 }
             exp_annotations:
-              summary: 'The member on n1 knows no leader. See "jangada quorum".'
+              summary: 'The member on n1 knows no leader. See "jangada cluster quorum".'
   - interval: 1m
     input_series:
       - series: 'jangada_raft_voters{job="jangada",instance="n1"}'
@@ -45,7 +45,7 @@ tests:
         exp_alerts:
           - exp_labels: { job: jangada, severity: critical }
             exp_annotations:
-              summary: 'A voter is down or has no contact to the leader. See "jangada quorum".'
+              summary: 'A voter is down or has no contact to the leader. See "jangada cluster quorum".'
   - interval: 1m
     input_series:
       - series: 'jangada_raft_leader_changes_total{job="jangada",instance="n1"}'
@@ -85,7 +85,7 @@ tests:
         exp_alerts:
           - exp_labels: { job: jangada, severity: warning, instance: n1 }
             exp_annotations:
-              summary: 'Writes to the store fail on n1. See "jangada quorum".'
+              summary: 'Writes to the store fail on n1. See "jangada cluster quorum".'
   - interval: 1m
     input_series:
       - series: 'jangada_raft_follower_lag_entries{job="jangada",instance="n1",member="2"}'
@@ -97,7 +97,7 @@ tests:
         exp_alerts:
           - exp_labels: { job: jangada, severity: warning, instance: n1, member: '2' }
             exp_annotations:
-              summary: 'Member 2 does not keep up with the leader. See "jangada members".'
+              summary: 'Member 2 does not keep up with the leader. See "jangada cluster members".'
   - interval: 1m
     input_series:
       - series: 'jangada_event_loop_delay_seconds{job="jangada",instance="n1"}'
@@ -253,7 +253,7 @@ tests:
         exp_alerts:
           - exp_labels: { job: jangada, severity: warning, instance: n1, unit: web.service }
             exp_annotations:
-              summary: 'web.service uses more than 90 % of its memory limit. See "jangada top".'
+              summary: 'web.service uses more than 90 % of its memory limit. See "jangada machine top".'
   - interval: 1m
     input_series:
       - series: 'jangada_boot_failures_total{job="jangada",instance="n1",reason="no-offer"}'

@@ -194,7 +194,7 @@ await t.test('the status table has a line for each machine', async (t) => {
 t.test('"jangada-rack up" tells the user that blank machines need a system image', async (t) => {
   const text = (blanks: number, bare = false): string =>
     nextSteps({ name: 'a', hosts: 1, blanks, bare }).join('\n')
-  t.match(text(1), /rack exec --name a n1 -- jangada image import [^]*admission=sticky/)
+  t.match(text(1), /rack exec --name a n1 -- jangada boot image import [^]*admission=sticky/)
   t.match(text(0), /^next: jangada-rack ls --name a;/)
   t.equal(text(1, true), text(0))
 })

@@ -47,7 +47,7 @@ t.test('tables tell the machines of one vendor apart', async (t) => {
     await jangada(`submit ${unit}`)
     node.store.put(machine(id, `m${at}`), placement(unit, id))
   }
-  for (const [command, field] of [['machines'], ['units'], ['unit-files', 'target']] as const) {
+  for (const [command, field] of [['machines'], ['units'], ['unit files', 'target']] as const) {
     const shown = (await column(command, field)).map((cell) => cell.split('/')[0])
     t.same(
       shown.filter((id) => id?.startsWith('3738')),
@@ -70,8 +70,8 @@ t.test('suggested commands work while a similar machine waits too', async (t) =>
     const { out, err } = await jangada(command)
     return jangada(/jangada (admit [^"\n]*)/.exec(out + err)?.[1] ?? 'no advice')
   }
-  t.match((await jangada('boots')).out, /d1, d2\n.*\n.*"jangada admit MACHINE"/)
-  const erased = await followAdvice(`admit ${dell(1)} --erase-disk 7750fc98`)
+  t.match((await jangada('boots')).out, /d1, d2\n.*\n.*"jangada machine admit MACHINE"/)
+  const erased = await followAdvice(`machine admit ${dell(1)} --erase-disk 7750fc98`)
   t.match(erased, { code: 0, out: /Machine d1 / })
   t.match(await followAdvice('boots d2'), { code: 0, out: /Machine d2 / })
   t.equal(shellSafeMachineName({ id: dell(1), name: '$(reboot)' }), dell(1))
@@ -80,8 +80,11 @@ t.test('suggested commands work while a similar machine waits too', async (t) =>
 t.test('the short id of a worker does not give the vote to a similar machine', async (t) => {
   const worker = approve(pending(dell(1), 'd1'), 'sticky', 'worker', 2)
   const { jangada } = await clusterWith(t, worker, pending(dell(2), 'd2'))
-  t.match(await jangada('admit 4c4c4544 --voter'), { code: 1, err: /more than one machine/ })
-  t.match(await jangada(`admit ${dell(2).slice(0, 22)}`), { code: 0, out: /Machine d2 / })
+  t.match(await jangada('machine admit 4c4c4544 --voter'), {
+    code: 1,
+    err: /more than one machine/,
+  })
+  t.match(await jangada(`machine admit ${dell(2).slice(0, 22)}`), { code: 0, out: /Machine d2 / })
 })
 
 t.test('a short id does not remove the volume of a similar machine', async (t) => {

@@ -20,10 +20,10 @@ require('node:net').createServer().listen(7380, '0.0.0.0', () => {
 const namespaceOptions = ['--net', '--pid', '--fork', '--kill-child']
 
 /**
- * If a port or socket could not be opened, `jangada up` reported the error but did not exit, because the
+ * If a port or socket could not be opened, `jangada daemon` reported the error but did not exit, because the
  * member and the agent were already running. The node voted and started containers, but could not be queried.
  */
-t.test('`jangada up` exits with an error if a port is in use', { timeout: 2 * waitMs }, (t) => {
+t.test('`jangada daemon` exits with an error if a port is in use', { timeout: 2 * waitMs }, (t) => {
   const directory = t.testdir()
   const state = ['--state-dir', path.join(directory, 'state')]
   const init = spawnSync(binary, ['init', ...state, '--address', '127.0.0.1'])

@@ -59,12 +59,12 @@ const bootHost = 'n2'
 await bringUpCluster(rack, {
   bootLink: 'eth0',
   bootHosts: [bootHost],
-  // A new machine waits for `jangada admit` once. Its later boots are admitted automatically.
+  // A new machine waits for `jangada machine admit` once. Its later boots are admitted automatically.
   admission: 'sticky',
   kernelArguments: emulationArguments,
 })
 await importImage(rack, bootHost)
-const apiToken = (await jangada(rack, 'n1', 'token', '--scope', 'admin')).trim()
+const apiToken = (await jangada(rack, 'n1', 'token', 'add', '--scope', 'admin')).trim()
 const endpoint = `https://${nodeAddress}:7381`
 // Sends the admin token from n2 to n1, so that the recording would contain the token if it were sent unencrypted.
 const units = [jangadaPath, 'units', '--endpoint', endpoint, '--token-file', '-']
@@ -97,7 +97,7 @@ await t.test(
       { what: 'the blank machine waits', ...boot },
       async () => /waiting to be admitted/.test(await consoleOf(blank.name)) || undefined,
     )
-    t.match(await consoleOf(blank.name), new RegExp(`jangada admit ${blankId}`))
+    t.match(await consoleOf(blank.name), new RegExp(`jangada machine admit ${blankId}`))
     const listed = await jangada(rack, 'n1', 'machines', '--pending', '--json')
     const { machines } = JSON.parse(listed) as { machines: readonly PendingMachine[] }
     t.match(machines, [{ id: blankId, macs: [blank.mac] }], 'its id is the UUID of its firmware')
@@ -113,7 +113,7 @@ await t.test(
 )
 
 await t.test('after its admission the machine gets units, and is not a voter', async (t) => {
-  await jangada(rack, 'n1', 'admit', blankId)
+  await jangada(rack, 'n1', 'machine', 'admit', blankId)
   // The unit cannot start, because there is no registry to pull its image from. So wait for the failed attempt.
   const { members } = await until(
     rack.clock,
@@ -265,8 +265,8 @@ await t.test('a machine boots by ProxyDHCP, with an address from dnsmasq', async
   const [command = '', ...words] = [...inNetwork(switchPid), ...dnsmasqCommand(leaseFile)]
   const dnsmasq = spawn(command, words, { stdio: 'ignore' })
   t.teardown(() => void dnsmasq.kill())
-  await jangada(rack, 'n1', 'subnets', 'set', '10.77.0.0/24', 'dhcp=proxy')
+  await jangada(rack, 'n1', 'boot', 'subnet', 'set', '10.77.0.0/24', 'dhcp=proxy')
   t.match(await bootUntilPending(blankBesideDnsmasq), 'waits for admission')
   t.match(await readFile(leaseFile, 'utf8'), blankBesideDnsmasq.mac)
-  t.notMatch(await jangada(rack, 'n1', 'leases', 'ls'), blankBesideDnsmasq.mac)
+  t.notMatch(await jangada(rack, 'n1', 'boot', 'lease', 'ls'), blankBesideDnsmasq.mac)
 })

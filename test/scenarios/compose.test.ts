@@ -36,8 +36,8 @@ const logsWith = ({ run }: Project, service: string, text: string): Promise<stri
 
 // A node answers before its machine has registered. Until then, the cluster does not know the machine's name.
 await waitForStatus(rack, 'n1', 'three machines', (status) => readyMachines(status).length === 3)
-await jangada('metadata', 'n2', 'zone=far')
-await jangada('metadata', 'n3', 'zone=far')
+await jangada('machine', 'label', 'n2', 'zone=far')
+await jangada('machine', 'label', 'n3', 'zone=far')
 /** Keeps a service off n1, which runs the commands. */
 const notOnN1 = 'deploy: {placement: {constraints: [node.labels.zone == far]}}'
 
@@ -104,7 +104,7 @@ volumes: {log: }`,
     code: 130,
     stderr: 'ENOSPC',
   })
-  t.notMatch(await jangada('unit-files'), 'web-run', 'the one-off container is removed')
+  t.notMatch(await jangada('unit', 'files'), 'web-run', 'the one-off container is removed')
   await shop.run('jangada compose down')
   t.match(await jangada('volumes'), /shop_log/, 'the volumes stay')
 })
@@ -129,7 +129,7 @@ secrets: {pin: {file: ./pin.txt}}`,
   )
   t.match(await site.run('jangada compose up --no-spread'), /Building app\n[^]*RUN --mount/)
   const originalHost = await site.host()
-  await jangada('drain', originalHost)
+  await jangada('machine', 'drain', originalHost)
   const host = await site.host()
   t.same(new Set((await site.containers()).map(({ machineName }) => machineName)), new Set([host]))
   t.not(host, originalHost)
@@ -142,7 +142,7 @@ secrets: {pin: {file: ./pin.txt}}`,
   )
   t.notMatch(await jangada('cat', 'site-site@1'), /canary|hello/)
   t.match(await logsWith(site, 'app', 'app-1 |'), 'app-1 | first\n')
-  await jangada('undrain', originalHost)
+  await jangada('machine', 'undrain', originalHost)
 
   await site.write('www/index.html', 'second page\n')
   const update = await site.run('jangada compose up --no-spread')

@@ -234,12 +234,12 @@ await t.test(
     t.match(await client.why(waiting), Array(3).fill(/uses port 8080.* of the host/))
     await client.destroy(...ports)
 
-    await jangada(rack, 'n1', 'metadata', 'n1', 'disk=nvme')
+    await jangada(rack, 'n1', 'machine', 'label', 'n1', 'disk=nvme')
     await client.start('fast.service', unitFile('MachineMetadata=disk=nvme'))
     t.equal((await client.waitUntilUnitsRunExactlyOnce(['fast.service']))('fast.service'), 'n1')
     const before = await containerStarts(rack, hosts)
-    await jangada(rack, 'n1', 'metadata', 'n2', 'disk=nvme')
-    await jangada(rack, 'n1', 'metadata', 'n1', 'disk=')
+    await jangada(rack, 'n1', 'machine', 'label', 'n2', 'disk=nvme')
+    await jangada(rack, 'n1', 'machine', 'label', 'n1', 'disk=')
     await client.waitForHosts('the unit moves', (placed) => placed('fast.service') === 'n2')
     const after = await containerStarts(rack, hosts)
     const stopped = [...before]
@@ -253,7 +253,7 @@ await t.test(
 await t.test(
   'a machine with the id of a running machine is refused, and the error names that machine',
   async (t) => {
-    const token = (await jangada(rack, 'n1', 'token')).trim()
+    const token = (await jangada(rack, 'n1', 'token', 'add')).trim()
     const nodeAddress = rack.host('n1').address
     const join = [
       jangadaPath,

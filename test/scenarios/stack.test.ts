@@ -248,7 +248,7 @@ await t.test(
     deploy: {replicas: 2, placement: {constraints: ["node.labels.zone == \${ZONE:-a}"], max_replicas_per_node: 3},
       update_config: {parallelism: 1, order: start-first, monitor: 1s, failure_action: rollback}}}`,
     )
-    for (const host of ['n2', 'n3']) await jangada('metadata', host, 'zone=a')
+    for (const host of ['n2', 'n3']) await jangada('machine', 'label', host, 'zone=a')
     await api.run('WORD=old jangada compose up')
     t.same(await machinesOf(api, 'api'), ['n2', 'n3'])
     for (const host of hosts) await page(host, 8083, /^old/)
@@ -262,9 +262,9 @@ await t.test(
         t.match(failed.stderr, /api-api@[12].service has failed: exit code 1[^]*revision 2/)
         t.match((await api.shell('jangada compose rollback')).stderr, 'has already rolled it back')
         await api.run('jangada compose scale api=3')
-        await jangada('drain', 'n3')
+        await jangada('machine', 'drain', 'n3')
         t.same(await machinesOf(api, 'api'), ['n2', 'n2', 'n2'])
-        await jangada('metadata', 'n1', 'zone=b')
+        await jangada('machine', 'label', 'n1', 'zone=b')
         await api.run('WORD=new ZONE=b jangada compose up')
         t.same(await machinesOf(api, 'api'), ['n1', 'n1'], 'a new constraint moves all replicas')
         await api.run('jangada compose scale api=1')
@@ -274,7 +274,7 @@ await t.test(
     const versions = Object.keys(responses).map((response) => response.replace(/-.*/, ''))
     t.same(new Set(versions), new Set(['old', 'new']))
     t.equal(versions.filter((each) => each === 'old').length, 2, 'both replicas have answered')
-    await jangada('undrain', 'n3')
+    await jangada('machine', 'undrain', 'n3')
     await api.run('jangada compose down')
   },
 )
@@ -291,9 +291,9 @@ await t.test('containers reach a service again after its machine loses power', a
   agent: {${serviceDefaults}, hostname: "{{.Node.Hostname}}", deploy: {mode: global},
     command: "sh -c 'hostname >/tmp/index.html; exec httpd -fp 9100 -h /tmp'", ports: [{target: 9100, published: 9100, mode: host}]}`,
   )
-  await jangada('drain', 'n2')
+  await jangada('machine', 'drain', 'n2')
   await grid.run('jangada compose up hub')
-  await jangada('undrain', 'n2')
+  await jangada('machine', 'undrain', 'n2')
   await grid.run('jangada compose up')
   t.same(await machinesOf(grid, 'hub'), ['n3'])
   for (const host of hosts) t.equal(await page(host, 9100, /\w/), `${host}\n`)

@@ -22,7 +22,7 @@ const rack = await startRack(t, {
   cluster: { clusterHosts: ['n1', 'n3'], workers: ['n3'] },
 })
 const nodeAddress = rack.host('n1').address
-const token = (await jangada(rack, 'n1', 'token')).trim()
+const token = (await jangada(rack, 'n1', 'token', 'add')).trim()
 
 /** Runs `jangada join` on n2 with an empty state directory, and therefore with a new key. */
 const join = (directory: string, tokenText: string) =>
@@ -52,7 +52,7 @@ await t.test("a token is not sent if it pins another cluster's CA", async (t) =>
 })
 
 await t.test('a used-up token is refused', async (t) => {
-  const usedToken = (await jangada(rack, 'n1', 'token')).trim()
+  const usedToken = (await jangada(rack, 'n1', 'token', 'add')).trim()
   t.match(await join('first', usedToken), { code: 0 })
   const { code, stderr } = await join('second', usedToken)
   t.equal(code, 1)
@@ -94,7 +94,7 @@ await t.test(
     })
     await new UnitClient(rack, 'n1').start('everywhere.service', unit)
     await rack.exec('n3', ['sh', '-c', 'umask 77; cat >/tmp/token'], {
-      input: await jangada(rack, 'n1', 'token', '--scope', 'admin'),
+      input: await jangada(rack, 'n1', 'token', 'add', '--scope', 'admin'),
     })
     const asAdmin = (words: readonly string[], input?: string) =>
       onWorker([...words, '--token-file', '/tmp/token'], input)
@@ -181,7 +181,7 @@ await t.test('metrics are public and valid, and include unit names with status=f
   for (const text of [workerMetrics, leaderMetrics]) {
     t.equal(await promtoolComplaints(['check', 'metrics'], text), '')
   }
-  await jangada(rack, 'n1', 'settings', 'status=counts')
+  await jangada(rack, 'n1', 'cluster', 'set', 'status=counts')
   await waitFor(rack, 'n3 names no unit', async () => !(await scrape('n3')).includes('everywhere'))
   t.match(await requestNode(rack, 'n1', 'GET', '/v1/machines/n3/metrics'), /unit="everywhere/)
   await waitFor(rack, 'the history has the usage of the worker', async () => {

@@ -69,7 +69,7 @@ await t.test(
       client
         .waitForHosts('the deadline passes', (hostsOf) => hostsOf('pinned.service') === '')
         .then(() => rack.clock.monotonicMs()),
-      jangada(rack, leader, 'drain', follower, '--deadline', '5s'),
+      jangada(rack, leader, 'machine', 'drain', follower, '--deadline', '5s'),
     ])
     t.ok(goneMs - drainStartMs > 5000, 'the unit is not stopped before the deadline')
 
@@ -80,20 +80,23 @@ await t.test(
       follower,
       'a drained host gets no units, even after its agent restarts',
     )
-    await jangada(rack, leader, 'undrain', follower)
+    await jangada(rack, leader, 'machine', 'undrain', follower)
     await client.waitUntilUnitsRunExactlyOnce(['pinned.service'])
     await client.destroy('pinned.service', 'late.service')
   },
 )
 
-await t.test('`jangada rebalance --apply` moves units back after `undrain`', async (t) => {
+await t.test('`jangada unit rebalance --apply` moves units back after `undrain`', async (t) => {
   t.same(await unitsOn(rack, follower), [], 'no unit returns automatically')
-  t.match(await jangada(rack, leader, 'rebalance'), /2 units would move/)
+  t.match(await jangada(rack, leader, 'unit', 'rebalance'), /2 units would move/)
   t.same(await unitsOn(rack, follower), [], 'without --apply nothing changes')
-  t.match(await jangada(rack, leader, 'rebalance', '--apply'), new RegExp(`to ${follower}`))
+  t.match(await jangada(rack, leader, 'unit', 'rebalance', '--apply'), new RegExp(`to ${follower}`))
   await client.waitUntilUnitsRunExactlyOnce(web)
   t.equal((await unitsOn(rack, follower)).length, 2)
-  t.match(await jangada(rack, leader, 'rebalance'), /no unit fits better on another machine/)
+  t.match(
+    await jangada(rack, leader, 'unit', 'rebalance'),
+    /no unit fits better on another machine/,
+  )
   await client.destroy(...web)
 })
 

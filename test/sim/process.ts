@@ -1,5 +1,5 @@
 /**
- * Simulates one process of `jangada up` on a machine: the cluster core, the agent and the API, wired together as
+ * Simulates one process of `jangada daemon` on a machine: the cluster core, the agent and the API, wired together as
  * in the daemon. After `kill`, none of the process's code runs.
  */
 import { assert } from '../../src/base/assert.ts'

@@ -114,7 +114,7 @@ export class NodeHost extends Host {
     this.address = `10.77.0.${number}`
   }
 
-  /** The process of `jangada up`. Its output is the node's log. */
+  /** The process of `jangada daemon`. Its output is the node's log. */
   get node(): Program {
     if (this.#node === undefined) throw new Error(`${this.name} has not started`)
     return this.#node
@@ -127,7 +127,7 @@ export class NodeHost extends Host {
   /** Starts the node, and resolves when its socket answers. */
   async up(...options: readonly string[]): Promise<void> {
     const sockets = ['--socket', this.#socketPath, '--docker-socket', '/nonexistent']
-    this.#node = this.start(binaryFile, 'up', ...this.machineOptions, ...sockets, ...options)
+    this.#node = this.start(binaryFile, 'daemon', ...this.machineOptions, ...sockets, ...options)
     await this.#node.waitFor(/"message":"up"/)
   }
 

@@ -97,7 +97,7 @@ docker ps --quiet $web >/out/container-after-crash
 cp /usr/local/bin/jangada /tmp/next
 echo next >>/tmp/next
 next=$(sha256sum /tmp/next | cut -c 1-64)
-jangada upgrade /tmp/next --sha256 $next --interval 0s --yes >/out/upgrade
+jangada cluster upgrade /tmp/next --sha256 $next --interval 0s --yes >/out/upgrade
 sha256sum /tmp/next "/proc/$(systemctl show --property MainPID --value jangada)/exe" >/out/binaries
 docker ps --quiet $web >/out/container-after-upgrade
 # The fencer of the old process kills once.service if the node restarts too late. Then the unit starts again.

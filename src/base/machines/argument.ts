@@ -16,4 +16,5 @@ export const shellSafeMachineName = ({
  * The command that confirms that a removed machine is off, so that its units can start elsewhere. It uses the id,
  * because a new machine may reuse the name.
  */
-export const confirmOffCommand = (id: string): string => `jangada leave ${id} --force --confirm-off`
+export const confirmOffCommand = (id: string): string =>
+  `jangada machine rm ${id} --force --confirm-off`

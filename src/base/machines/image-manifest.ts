@@ -195,7 +195,7 @@ function parseFile(value: unknown): ImageFile {
 
 function invalidManifestError(problem: string, cause?: unknown): JangadaError {
   return new JangadaError('JGD_IMAGE_FORMAT', `the manifest of the image is invalid: ${problem}`, {
-    hint: 'import an image that was built with "jangada image build" of this version or an older one',
+    hint: 'import an image that was built with "jangada boot image build" of this version or an older one',
     ...(cause === undefined ? {} : { cause }),
   })
 }

@@ -22,4 +22,4 @@ export const staysToFinishText = 'it stays here until it has finished'
 
 /** The reason that `jangada why` shows for a job instance that has ended. */
 export const staysForResultText =
-  'it has ended, and stays on its machine until its result is stored ("jangada job status" says what its job waits for)'
+  'it has ended, and stays on its machine until its result is stored ("jangada job show" says what its job waits for)'

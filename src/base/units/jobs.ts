@@ -121,5 +121,5 @@ export const resultLostSubState = 'result-lost'
 
 export const jobReplacedError = (name: string): JangadaError =>
   new JangadaError('JGD_NOT_FOUND', `the job ${name} was removed, and another job has its name`, {
-    hint: `jangada job status ${name}`,
+    hint: `jangada job show ${name}`,
   })

@@ -19,7 +19,7 @@ export const isStoppedRequirementMessage = (message: string): boolean =>
 export const missingVolumeMessage = (volume: string, machine: string): string =>
   `volume ${volume} is missing on ${machine}: it was removed, or the container engine has started without its disk. ` +
   `Next: restore the volume, or mount the disk and restart the engine. To start with an empty volume: ` +
-  `jangada volumes forget ${volume} --machine ${machine}`
+  `jangada volume forget ${volume} --machine ${machine}`
 
 export const otherVolumeOptionsMessage = (volume: string, machine: string): string =>
   `volume ${volume} exists on ${machine} with other driver options, which the engine cannot change. Next: ` +

@@ -4,7 +4,7 @@ import type { LocalAddress } from '../../base/network/local-address.ts'
 
 export interface AddressInput {
   /**
-   * The address that the operator set, if any. It is used without any check here. If `jangada up --address` is set,
+   * The address that the operator set, if any. It is used without any check here. If `jangada daemon --address` is set,
    * the caller always passes that value. Otherwise it passes the value of `jangada join --address`, but only while
    * an interface has that address.
    */

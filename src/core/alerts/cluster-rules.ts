@@ -14,7 +14,7 @@ export const quorumAtRisk: AlertRule = {
   severity: 'critical',
   forMs: 30_000,
   plural: 'quorums are at risk',
-  command: 'jangada quorum',
+  command: 'jangada cluster quorum',
   *problems({ voters }) {
     const silent = voters.filter(({ isReachable }) => !isReachable).map(({ name }) => name)
     const answering = voters.length - silent.length
@@ -26,7 +26,7 @@ export const quorumAtRisk: AlertRule = {
       description:
         `Only ${answering} of ${voters.length} voters answer; ${listNames(silent)} ${silent.length === 1 ? 'does' : 'do'} not. ` +
         'If another voter fails, the cluster accepts no changes and moves no units. Next: bring the silent voters ' +
-        'back, or join another machine that may vote: jangada token --voter',
+        'back, or join another machine that may vote: jangada token add --voter',
     }
   },
 }
@@ -48,7 +48,7 @@ export const quorumLostOn = (machine: Pick<MachineRecord, 'id' | 'name'>): Probl
   description:
     `The voter ${machine.name} cannot reach a majority of the voters. Either it is cut off, or the cluster has lost its ` +
     'quorum: then containers keep running, except those with Fencing=stop, but the cluster accepts no changes, moves no ' +
-    'units and sends no other alerts. Next: bring the other voters back. If they are gone permanently, see "jangada recover --help"',
+    'units and sends no other alerts. Next: bring the other voters back. If they are gone permanently, see "jangada cluster recover --help"',
 })
 
 const dayMs = 86_400_000
@@ -66,7 +66,7 @@ export const certificateExpiring: AlertRule = {
   // This gives the leader enough time to notice that its own clock is wrong, which prevents a false alert.
   forMs: 120_000,
   plural: 'certificates expire soon',
-  command: 'jangada user ls',
+  command: 'jangada cluster user ls',
   *problems({ machines, users, commonWallMs }) {
     const isNear = (expiresMs: number): boolean => expiresMs - commonWallMs < expiryWarningMs
     for (const machine of machines) {
@@ -102,5 +102,5 @@ const userCertificate = ({ name, expiresMs }: UserRecord): Problem => ({
   summary: 'the certificate of a user expires soon',
   description:
     `The certificate of the user ${name} is valid until ${dayOf(expiresMs)}. ` +
-    `Next: run "jangada user add ${name} --replace", or remove the user: jangada user rm ${name}`,
+    `Next: run "jangada cluster user add ${name} --replace", or remove the user: jangada cluster user rm ${name}`,
 })

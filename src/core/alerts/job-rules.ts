@@ -29,7 +29,7 @@ export const jobFailed: AlertRule = {
     }
     for (const [subject, { name, state, message, wasAttached }] of newest) {
       if (state !== 'failed' || wasAttached) continue
-      const next = `see "jangada job status ${name}", then rerun or remove the job`
+      const next = `see "jangada job show ${name}", then rerun or remove the job`
       yield {
         ...jobProblem(name, 'has failed', `has failed, because ${message}. Next: ${next}`),
         subject,
@@ -47,7 +47,7 @@ export const jobBlocked: AlertRule = {
   *problems({ jobs }) {
     for (const { name, isBlocked, message } of jobs) {
       if (isBlocked === undefined) continue
-      const next = message.includes('Next: ') ? '' : `. Next: jangada job status ${name}`
+      const next = message.includes('Next: ') ? '' : `. Next: jangada job show ${name}`
       yield jobProblem(name, 'is blocked', `starts no more rows, because ${message}${next}`)
     }
   },

@@ -27,7 +27,7 @@ const lossOf = (machine: MachineRecord): Problem => ({
   description:
     `${machine.name} (${machine.address}) sends no heartbeats. Its units start on other machines, where their rules ` +
     'allow it. Next: check its power and its network, and run "journalctl -u jangada" there. If it does not come ' +
-    `back: jangada leave ${shellSafeMachineName(machine)}`,
+    `back: jangada machine rm ${shellSafeMachineName(machine)}`,
   ...(machine.drain !== undefined && { forMs: maintenanceMs }),
 })
 
@@ -118,7 +118,7 @@ export const subnetSettingsIgnored: AlertRule = {
   severity: 'warning',
   forMs: 30_000,
   plural: 'subnets have DHCP settings that a boot node ignores',
-  command: 'jangada subnets ls',
+  command: 'jangada boot subnet ls',
   *problems({ machines, subnets }) {
     const links = subnets.length === 0 ? [] : bootLinksOf(machines)
     for (const record of subnets) {
@@ -156,8 +156,8 @@ const ignoredSettingsOf = (subnet: string, { machine, served }: BootLink): Probl
   description:
     `${machine.name} serves ${formatSubnet(served)}, so it uses the default range, router, name servers and DHCP mode ` +
     `instead of the settings of ${subnet}. Next: correct the prefix length of its link, or move the settings: read them ` +
-    `with "jangada subnets ls --full", then run "jangada subnets unset ${subnet}" and ` +
-    `"jangada subnets set ${formatSubnet(served)} NAME=VALUE…"`,
+    `with "jangada boot subnet ls --full", then run "jangada boot subnet unset ${subnet}" and ` +
+    `"jangada boot subnet set ${formatSubnet(served)} NAME=VALUE…"`,
   isOutdated: statusOf(machine) === 'lost',
 })
 

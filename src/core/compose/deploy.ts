@@ -156,7 +156,9 @@ function readConstraint({ plan }: ServiceContext, field: Field): void {
   else if (label !== undefined && operator === '!=') plan.excluded.labels.push([label, value])
   else if (label !== undefined) plan.labels.set(label, value)
   else
-    field.error(`${key} is not supported: use node.labels.NAME, and set it with "jangada metadata"`)
+    field.error(
+      `${key} is not supported: use node.labels.NAME, and set it with "jangada machine label"`,
+    )
 }
 
 /**

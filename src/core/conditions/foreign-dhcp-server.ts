@@ -20,5 +20,5 @@ export const foreignServerCondition = (
   reason: 'OtherServerAnswers',
   message:
     `the DHCP server ${server} answers on ${subnet}, where ${name} assigned the addresses, so machines may get wrong ` +
-    `addresses or fail to boot. Next: switch that server off, or leave the addresses to it: jangada subnets set ${subnet} dhcp=proxy`,
+    `addresses or fail to boot. Next: switch that server off, or leave the addresses to it: jangada boot subnet set ${subnet} dhcp=proxy`,
 })

@@ -81,6 +81,6 @@ function lowMemory(
   return {
     type: 'MemoryPressure',
     reason: isUsedUp ? 'LowMemory' : 'MemoryStalls',
-    message: `${measurement}. Next: run "jangada top" to see which units use it; limit a unit with --memory in its file`,
+    message: `${measurement}. Next: run "jangada machine top" to see which units use it; limit a unit with --memory in its file`,
   }
 }

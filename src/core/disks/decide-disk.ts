@@ -198,10 +198,10 @@ export function adviseOnDisks(disks: readonly DiskRecord[], machineId: string): 
 }
 
 export const eraseCommand = (machineId: string, diskId: string): string =>
-  `jangada admit ${machineId} --erase-disk ${diskId.slice(0, 8)}`
+  `jangada machine admit ${machineId} --erase-disk ${diskId.slice(0, 8)}`
 
 /**
- * The permission that an operator gives with `jangada admit --disk` or `--erase-disk`. `eraseDiskId` may be a prefix
+ * The permission that an operator gives with `jangada machine admit --disk` or `--erase-disk`. `eraseDiskId` may be a prefix
  * of the id. If the machine has no suitable disk, returns the reason as a string.
  */
 export function permissionFor(

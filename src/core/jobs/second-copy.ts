@@ -39,6 +39,6 @@ function whyUnable(machine: Machine): string {
   const { name, power } = machine
   const argument = shellSafeMachineName(machine)
   if (power?.state === 'waking') return `${name} is being woken. Next: wait until it is ready`
-  if (power !== undefined) return `${name} is off. Next: run "jangada power on ${argument}"`
-  return `${name} is lost. Next: start it or, if it is off permanently, run "jangada leave ${argument} --force"`
+  if (power !== undefined) return `${name} is off. Next: run "jangada machine power on ${argument}"`
+  return `${name} is lost. Next: start it or, if it is off permanently, run "jangada machine rm ${argument} --force"`
 }

@@ -1,5 +1,5 @@
 /**
- * The texts of `jangada why` and `jangada plan`: why each machine accepts or refuses a unit, and why a unit leaves
+ * The texts of `jangada why` and `jangada unit plan`: why each machine accepts or refuses a unit, and why a unit leaves
  * its machine or is not placed.
  */
 import { assertNever } from '../../base/assert.ts'

@@ -1,7 +1,7 @@
 /**
  * Finds units for which another machine ranks higher than their current one. This happens when machines join,
  * or come back empty. Running units never move for this reason by themselves: an operator lists the moves
- * with `jangada rebalance`, and starts them with `--apply`.
+ * with `jangada unit rebalance`, and starts them with `--apply`.
  */
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import type { Capacity } from '../../base/units/resources.ts'

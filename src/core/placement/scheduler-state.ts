@@ -450,7 +450,7 @@ export class SchedulerState implements SchedulerView {
   /**
    * Adds the placement to the counts of template instances and volume users, or removes it from them.
    * Units on a lost machine are not counted. So a volume stays tied to a lost machine only by its volume record, which
-   * an operator can remove (`jangada volumes forget`).
+   * an operator can remove (`jangada volume forget`).
    */
   #updateTemplateAndVolumeCounts(
     { unit, template }: UnitState,

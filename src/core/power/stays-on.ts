@@ -53,7 +53,7 @@ export interface Reason {
 export function whyClusterNeedsMachine(facts: PowerFacts): Reason | undefined {
   const { machine, isMember, job, upgrade, isUpgraded } = facts
   if (isMember) {
-    const hint = `run "jangada members demote ${shellSafeMachineName(machine)}" first`
+    const hint = `run "jangada cluster member demote ${shellSafeMachineName(machine)}" first`
     return { text: 'it runs a member of the Raft group', hint }
   }
   if (job !== undefined) {
@@ -66,7 +66,10 @@ export function whyClusterNeedsMachine(facts: PowerFacts): Reason | undefined {
   const isCatchingUp =
     upgrade?.state === 'done' && machine.status === 'ready' && (wasAbsent || hasMissedBinary)
   if (upgrade?.state !== 'running' && !isCatchingUp) return undefined
-  return { text: 'an upgrade is running', hint: 'wait until it ends: jangada upgrade status' }
+  return {
+    text: 'an upgrade is running',
+    hint: 'wait until it ends: jangada cluster upgrade status',
+  }
 }
 
 /** Why the machine would lose data, or would not come back by itself. */

@@ -39,7 +39,7 @@ export interface Setting {
   readonly name: string
   /** Describes the allowed values. */
   readonly values: string
-  /** One line for `jangada settings`. */
+  /** One line for `jangada cluster settings`. */
   readonly description: string
   readonly read: (settings: ClusterSettingsRecord) => string
   /** Undefined when `text` is not an allowed value. An empty string sets the default. */

@@ -143,7 +143,7 @@ function decideKnownKey(known: AdmissionRecord, proof: Proof): AdmissionDecision
 const refusedByOperator = refuse(
   'JGD_FORBIDDEN',
   'an operator refused this machine',
-  'to admit it anyway: jangada admit ID',
+  'to admit it anyway: jangada machine admit ID',
 )
 
 export const isApproved = (admission: AdmissionRecord): boolean =>

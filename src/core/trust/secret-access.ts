@@ -33,7 +33,7 @@ export function checkLimitedTokenMayUseSecret(
     'JGD_FORBIDDEN',
     `${unit} may not use the secret ${name}: a token that is limited only to machines may use only secrets that are allowed for '*'`,
     {
-      hint: 'create a token that is also limited to unit names: jangada token create --scope deploy --units PATTERN',
+      hint: 'create a token that is also limited to unit names: jangada token add --scope deploy --units PATTERN',
     },
   )
 }

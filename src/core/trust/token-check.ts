@@ -32,7 +32,7 @@ export function checkApiToken(facts: TokenFacts, needed: ApiScope): TokenCheck {
   const { scope } = check.record
   if (scope === 'machine' || !includesScope(scope, needed)) {
     const message = `the token has the scope "${scope}", and this request needs "${needed}"`
-    return refuse('JGD_FORBIDDEN', message, `create one: jangada token create --scope ${needed}`)
+    return refuse('JGD_FORBIDDEN', message, `create one: jangada token add --scope ${needed}`)
   }
   return check
 }
@@ -58,7 +58,7 @@ export function checkJoinToken(facts: TokenFacts): TokenCheck {
 export const isGenuine = (facts: TokenFacts): boolean =>
   facts.record !== undefined && facts.secretMatches
 
-const newTokenHint = 'create a new one on any machine of the cluster: jangada token create'
+const newTokenHint = 'create a new one on any machine of the cluster: jangada token add'
 
 function checkSecretAndDate({ record, secretMatches, nowMs }: TokenFacts): TokenCheck {
   // An unknown id and a wrong secret get the same error, so as not to reveal which ids exist.

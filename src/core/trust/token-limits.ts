@@ -160,7 +160,7 @@ export const coversResourceName = (limits: TokenLimits, volume: string): boolean
 
 const ownNamesHint = ({ units }: TokenLimits): string =>
   units === undefined
-    ? 'create a token that is also limited to unit names: jangada token create --scope deploy --units PATTERN'
+    ? 'create a token that is also limited to unit names: jangada token add --scope deploy --units PATTERN'
     : `use only names that match ${units.join(' or ')}`
 
 const requiredLabels = ({ machines = {} }: TokenLimits): string =>

@@ -21,15 +21,15 @@ export function checkUser(
   // An unknown name and a replaced key get the same error, so as not to reveal which names exist.
   if (record === undefined || record.keyHash !== keyHash) {
     const message = `this certificate of ${name} is not valid: it was removed or replaced, or is from another cluster`
-    return refuse('JGD_KEY_UNKNOWN', message, `create a new one: jangada user add ${name}`)
+    return refuse('JGD_KEY_UNKNOWN', message, `create a new one: jangada cluster user add ${name}`)
   }
   if (nowMs >= record.expiresMs) {
-    const hint = `create a new one: jangada user add ${name} --replace`
+    const hint = `create a new one: jangada cluster user add ${name} --replace`
     return refuse('JGD_CERTIFICATE_EXPIRED', `the certificate of ${name} has expired`, hint)
   }
   if (!includesScope(record.scope, needed)) {
     const message = `${name} has the scope "${record.scope}", and this request needs "${needed}"`
-    const hint = `give ${name} a new certificate: jangada user add ${name} --replace --scope ${needed}`
+    const hint = `give ${name} a new certificate: jangada cluster user add ${name} --replace --scope ${needed}`
     return refuse('JGD_FORBIDDEN', message, hint)
   }
   return { kind: 'accepted', record }

@@ -285,7 +285,7 @@ function readStep(phase: Step['phase'], command: HostCommand, context: StepConte
   }
   if (subcommand === 'login') {
     return ignoreCommand(
-      'docker login: this line has no effect. Run "jangada registry login" once for all machines, and remove this line: ' +
+      'docker login: this line has no effect. Run "jangada secret registry login" once for all machines, and remove this line: ' +
         'everybody who may read unit files can see the password',
     )
   }

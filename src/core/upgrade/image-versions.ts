@@ -53,7 +53,7 @@ export function toRelease(manifest: ImageManifest): Release {
     throw new JangadaError(
       'JGD_IMAGE_FORMAT',
       `the image ${manifest.name} is another system, whose machines do not join the cluster`,
-      { hint: 'replace it with "jangada image import", and reboot its machines' },
+      { hint: 'replace it with "jangada boot image import", and reboot its machines' },
     )
   }
   const size = manifest.files.reduce((sum, file) => sum + file.size, 0)
@@ -125,7 +125,7 @@ export function renamesForRollback(
       'JGD_NOT_FOUND',
       `the cluster no longer has the image ${reverted.to.version}`,
       {
-        hint: 'upgrade to the file with this image: jangada upgrade FILE',
+        hint: 'upgrade to the file with this image: jangada cluster upgrade FILE',
       },
     )
   }

@@ -68,7 +68,7 @@ export function requireMayStart(
       'JGD_CONFLICT',
       `the upgrade to ${describeTarget(current)} is in progress`,
       {
-        hint: 'follow it with "jangada upgrade status", or stop it with "jangada upgrade pause"',
+        hint: 'follow it with "jangada cluster upgrade status", or stop it with "jangada cluster upgrade pause"',
       },
     )
   }
@@ -88,8 +88,8 @@ export function requireMayStart(
  */
 export const describeNextCommands = ({ isBack }: UpgradeRecord): string =>
   isBack === true
-    ? '"jangada upgrade resume"'
-    : '"jangada upgrade resume", or return to the earlier release with "jangada upgrade back"'
+    ? '"jangada cluster upgrade resume"'
+    : '"jangada cluster upgrade resume", or return to the earlier release with "jangada cluster upgrade back"'
 
 /** For example `release 0.2.0`, or `image jangada 0.2.0+6.1.0`. */
 export const describeTarget = ({ image, to }: Pick<UpgradeRecord, 'image' | 'to'>): string =>
@@ -209,7 +209,7 @@ export function acceptUpgrade(current: UpgradeRecord | undefined): UpgradeRecord
   throw new JangadaError(
     'JGD_CONFLICT',
     `the upgrade to ${describeTarget(upgrade)} is not complete`,
-    { hint: 'jangada upgrade status' },
+    { hint: 'jangada cluster upgrade status' },
   )
 }
 
@@ -227,7 +227,7 @@ export const holdsFeatureLevelForRollback = (
 function requireUpgrade(upgrade: UpgradeRecord | undefined): UpgradeRecord {
   if (upgrade !== undefined) return upgrade
   throw new JangadaError('JGD_NOT_FOUND', 'this cluster has not been upgraded yet', {
-    hint: 'jangada upgrade FILE --sha256 HASH',
+    hint: 'jangada cluster upgrade FILE --sha256 HASH',
   })
 }
 

@@ -249,7 +249,7 @@ function adjustStandbyCount(states: MemberStates): VotersStep | undefined {
   }
   return voters.length < desiredVoterCount
     ? none(
-        `the cluster should have ${countText(desiredVoterCount)}, but too few machines may vote. Next: join another machine with a token from "jangada token --voter", or admit a blank machine with "jangada admit MACHINE --disk"`,
+        `the cluster should have ${countText(desiredVoterCount)}, but too few machines may vote. Next: join another machine with a token from "jangada token add --voter", or admit a blank machine with "jangada machine admit MACHINE --disk"`,
       )
     : undefined
 }

@@ -1,4 +1,4 @@
-/** Describes the state of the quorum as text, as `jangada quorum` prints it. */
+/** Describes the state of the quorum as text, as `jangada cluster quorum` prints it. */
 import { majorityOf } from './view.ts'
 
 export interface QuorumMember {

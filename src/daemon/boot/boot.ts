@@ -173,7 +173,7 @@ const dhcpEvents = (
   onProbeFailure: ({ link, subnet, mode, error }) => {
     const effect =
       mode === 'proxy'
-        ? `assigns no addresses there. If there is no other DHCP server: jangada subnets set ${formatSubnet(subnet)} dhcp=full`
+        ? `assigns no addresses there. If there is no other DHCP server: jangada boot subnet set ${formatSubnet(subnet)} dhcp=full`
         : 'continues to assign addresses there'
     const cause = describeError(error)
     const message = `this machine cannot look for other DHCP servers on ${link} (${cause}), and ${effect}`
@@ -194,7 +194,7 @@ function unknownRelayEvent({
 }: Parameters<OnUnknownRelay>[0]): Parameters<typeof putEvent>[1] {
   const relays = [...new Set([...(subnet?.relays ?? []), clientAddress, address])]
   const name = subnet === undefined ? `${formatIpv4(clientAddress)}/24` : formatSubnet(subnet)
-  const command = `jangada subnets set ${name} relay=${relays.map(formatIpv4).join(',')}`
+  const command = `jangada boot subnet set ${name} relay=${relays.map(formatIpv4).join(',')}`
   const note = subnet === undefined ? ' (with the prefix length of the subnet)' : ''
   const message =
     `requests of the DHCP relay ${formatIpv4(address)} are refused, because no subnet names it. ` +
@@ -262,7 +262,7 @@ export const workerMayNotBootOthers = (machineId: string): JangadaError =>
   new JangadaError(
     'JGD_FORBIDDEN',
     'this machine was admitted as a worker, so it may not boot others',
-    { hint: `allow it to vote: jangada admit ${machineId} --voter` },
+    { hint: `allow it to vote: jangada machine admit ${machineId} --voter` },
   )
 
 /** Imports system images through this machine, for the API. */

@@ -141,7 +141,7 @@ function createReport(input: DiskInput, used: string | undefined, isNew: boolean
   const mayPrepare = permission !== undefined && !permission.ownDiskOnly
   const problems = (mayPrepare ? disks : labelled).map(({ name, reason }) => `${name} ${reason}`)
   if (permission?.ownDiskOnly && !disks.some(({ isOwn }) => isOwn)) {
-    const command = `jangada admit ${machineIds[0]} --disk`
+    const command = `jangada machine admit ${machineIds[0]} --disk`
     problems.push(
       `the disk with its data is missing. Connect it and restart the machine, or use an empty disk instead: ${command}`,
     )

@@ -94,7 +94,7 @@ async function nodePids(binary: Binary): Promise<readonly number[]> {
       try {
         const { dev, ino } = await stat(`/proc/${pid}/exe`)
         const [, command] = (await readFile(`/proc/${pid}/cmdline`, 'latin1')).split('\0')
-        return dev === binary.dev && ino === binary.ino && command === 'up' ? [pid] : []
+        return dev === binary.dev && ino === binary.ino && command === 'daemon' ? [pid] : []
       } catch {
         // The process has ended, or is a kernel thread.
         return []

@@ -64,7 +64,7 @@ export function KeysList({ keys, hasMore, selected }: KeysPage): Markup {
     div(
       { class: 'card' },
       keys.length === 0
-        ? empty(join('No keys. Write one with ', code('jangada kv put KEY VALUE'), '.'))
+        ? empty(join('No keys. Write one with ', code('jangada kv set KEY VALUE'), '.'))
         : listTable(keys, ({ key }) => key, [
             {
               title: 'Key',
@@ -81,7 +81,7 @@ export function KeysList({ keys, hasMore, selected }: KeysPage): Markup {
 
 export const settingsPage = ({ settings }: SettingsPage): Markup =>
   join(
-    heading('Settings', join('Change one with ', code('jangada settings NAME=VALUE'))),
+    heading('Settings', join('Change one with ', code('jangada cluster set NAME=VALUE'))),
     div(
       { class: 'card' },
       listTable(settings, ({ name }) => name, [

@@ -81,7 +81,7 @@ export async function saveReceiver(
         'JGD_TOO_MANY',
         `a cluster can have at most ${receiversMax} receivers`,
         {
-          hint: 'remove one: jangada alerts receivers rm NAME',
+          hint: 'remove one: jangada alert receiver rm NAME',
         },
       )
     }
@@ -166,7 +166,7 @@ export async function requireReceiver(
     'JGD_NOT_FOUND',
     `there is no receiver ${isName ? name : 'with this name'}`,
     {
-      hint: 'jangada alerts receivers ls',
+      hint: 'jangada alert receiver ls',
     },
   )
 }

@@ -105,7 +105,7 @@ const noPermissionsOnWorkerError = (access: ApiScope): JangadaError =>
     'JGD_UNAUTHENTICATED',
     'this machine was admitted as a worker, so even root has no permissions in the cluster here',
     {
-      hint: `run the command on a voter, or set JANGADA_TOKEN to a token: jangada token create --scope ${access}`,
+      hint: `run the command on a voter, or set JANGADA_TOKEN to a token: jangada token add --scope ${access}`,
     },
   )
 
@@ -130,7 +130,7 @@ function missingCredentialsError(
   access: ApiScope,
 ): JangadaError {
   if (certificateError !== undefined) return errorOf(certificateError)
-  const hint = `create a certificate for yourself with "jangada user add NAME --scope ${access}", or a token with "jangada token create --scope ${access}"`
+  const hint = `create a certificate for yourself with "jangada cluster user add NAME --scope ${access}", or a token with "jangada token add --scope ${access}"`
   return machine === undefined
     ? new JangadaError('JGD_UNAUTHENTICATED', 'this request needs a token or a certificate', {
         hint,

@@ -405,7 +405,7 @@ function placedRow(
     const volumeNote =
       volume === undefined
         ? ''
-        : `; the unit waits for its ${describeVolume(volume.name)}, which is on that machine. To start without it: jangada volumes forget ${volume.name}`
+        : `; the unit waits for its ${describeVolume(volume.name)}, which is on that machine. To start without it: jangada volume forget ${volume.name}`
     const message = `${lostMessage}${volumeNote}`
     return { ...common, active: 'unknown', sub: 'lost', restarts: 0, message }
   }

@@ -180,7 +180,7 @@ export class Assets {
     const stream = await this.files.open(sha256, range, this.#sharedChunks)
     if (stream !== undefined) return stream
     throw new JangadaError('JGD_ASSET_MISSING', `this node has no file with sha256 ${sha256}`, {
-      hint: '"jangada image ls" shows which nodes have which image',
+      hint: '"jangada boot image ls" shows which nodes have which image',
     })
   }
 
@@ -239,7 +239,7 @@ export class Assets {
     const names = (await this.images()).map((image) => image.manifest.name)
     if (names.includes(name) || names.length < imagesMax) return
     throw new JangadaError('JGD_TOO_MANY', `this node has ${imagesMax} images already`, {
-      hint: 'remove an unused image: jangada image rm NAME',
+      hint: 'remove an unused image: jangada boot image rm NAME',
     })
   }
 }

@@ -169,7 +169,7 @@ export class BlobFiles {
       'JGD_DISK_FULL',
       `the disk of the state directory must keep ${mebibytes(reservedBytes)} free; it has ${mebibytes(freeBytes)}${needed}`,
       {
-        hint: 'free space on that disk, or remove projects or system images: jangada compose ls; jangada image ls',
+        hint: 'free space on that disk, or remove projects or system images: jangada compose ls; jangada boot image ls',
       },
     )
   }

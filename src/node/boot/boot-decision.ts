@@ -109,7 +109,7 @@ export async function decideBoot(
   const manifest = await readManifestIfComplete(options, imageName)
   if (manifest === undefined) {
     return wait(
-      `this node has no system image named "${imageName}": see "jangada image ls"`,
+      `this node has no system image named "${imageName}": see "jangada boot image ls"`,
       fallback,
     )
   }

@@ -484,7 +484,7 @@ export class StoreBindings implements Bindings {
     throw this.#reportPoolFull(
       subnet,
       `DHCP has no free address on ${name}`,
-      'widen the range (jangada subnets set), or free addresses (jangada leases ls)',
+      'widen the range (jangada boot subnet set), or free addresses (jangada boot lease ls)',
     )
   }
 
@@ -496,7 +496,7 @@ export class StoreBindings implements Bindings {
     throw this.#reportPoolFull(
       subnet,
       `${count.all} machines that are not admitted hold addresses of ${formatSubnet(subnet)}`,
-      'admit them (jangada machines --pending), or widen the range (jangada subnets set)',
+      'admit them (jangada machines --pending), or widen the range (jangada boot subnet set)',
     )
   }
 

@@ -49,7 +49,7 @@ export async function decryptCloudConfig(
   const opened = plain && checkDecrypted(JSON.parse(fromUtf8(plain)))
   if (owner === undefined || opened?.profile === owner.name) return opened?.text
   // The machine joins without its cloud-config, so that an operator can repair the profile.
-  const message = `the cloud-config of the profile ${owner.name} cannot be decrypted. Store it again: jangada profiles set ${owner.name} --cloud-config FILE`
+  const message = `the cloud-config of the profile ${owner.name} cannot be decrypted. Store it again: jangada boot profile set ${owner.name} --cloud-config FILE`
   const event = putEvent(context, { kind: 'profile.unreadable', severity: 'warning', message })
   await context.store.transact({ compare: [], then: [event], otherwise: [] })
   return undefined

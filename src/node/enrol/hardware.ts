@@ -54,7 +54,7 @@ export async function checkHardware(
       'JGD_OTHER_HARDWARE',
       `this state directory belongs to machine ${machineId} and was created on other hardware: ${describe(expected)}. This machine has ${describe(current)}`,
       {
-        hint: 'if the directory is a copy, empty it and join this machine again. If the disk was moved and the other machine stays off, or if the mainboard was replaced: jangada accept-hardware',
+        hint: 'if the directory is a copy, empty it and join this machine again. If the disk was moved and the other machine stays off, or if the mainboard was replaced: jangada machine accept-hardware',
       },
     )
   }

@@ -99,7 +99,7 @@ export function joinWithToken(
   if (token === undefined || token.use !== 'join') {
     return Promise.reject(
       new JangadaError('JGD_USAGE', 'this is not a join token', {
-        hint: 'a join token begins with "J1."; create one on any machine of the cluster: jangada token create',
+        hint: 'a join token begins with "J1."; create one on any machine of the cluster: jangada token add',
       }),
     )
   }

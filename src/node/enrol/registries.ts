@@ -65,7 +65,7 @@ export async function deleteRegistry(context: Context, registry: string): Promis
   const found = await readRecord(context.store, registries, registry)
   if (found === undefined) {
     throw new JangadaError('JGD_NOT_FOUND', `the cluster has no credentials for ${registry}`, {
-      hint: 'jangada registry ls',
+      hint: 'jangada secret registry ls',
     })
   }
   const message = `credentials for the registry ${registry} were removed`
@@ -103,6 +103,6 @@ export async function decryptRegistryLogin(
   const opened = plain === undefined ? undefined : checkSealed(JSON.parse(fromUtf8(plain)))
   if (opened?.registry === registry) return { username: opened.username, password: opened.password }
   throw new JangadaError('JGD_NOT_FOUND', `the credentials for ${registry} cannot be decrypted`, {
-    hint: `jangada registry login ${registry}`,
+    hint: `jangada secret registry login ${registry}`,
   })
 }

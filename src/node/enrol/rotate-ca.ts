@@ -57,7 +57,7 @@ export const checkRotation = checker(outcomeSchema)
 export const checkRotationRequest = checker(requestSchema)
 
 /**
- * `jangada ca rotate`. One transaction replaces the CA certificate, the CA key and the nonce key.
+ * `jangada cluster ca rotate`. One transaction replaces the CA certificate, the CA key and the nonce key.
  * The transaction is retried if the set of machines that hold these keys changes concurrently. `force` starts a
  * rotation even if machines still lack a certificate of the current CA. Rejects with JGD_NOT_LEADER when this
  * machine does not hold the CA's key, and with JGD_CONFLICT when a forced rotation would lose secrets or no machine is
@@ -145,7 +145,7 @@ async function sealForHolders(
 
 const missingCaKeyError = (): JangadaError =>
   new JangadaError('JGD_CONFLICT', 'no voter of the cluster may have the key of the new CA', {
-    hint: 'every voter is admitted only as a worker; change that for one: jangada admit --voter MACHINE',
+    hint: 'every voter is admitted only as a worker; change that for one: jangada machine admit --voter MACHINE',
   })
 
 /**

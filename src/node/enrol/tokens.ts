@@ -64,7 +64,7 @@ export function mintToken(
 }
 
 /**
- * `jangada token create`. Rejects with JGD_BAD_REQUEST if `uses` or `lifetimeMs` is out of bounds. The
+ * `jangada token add`. Rejects with JGD_BAD_REQUEST if `uses` or `lifetimeMs` is out of bounds. The
  * token's text is returned once and stored nowhere.
  */
 export async function createToken(
@@ -175,7 +175,7 @@ export async function authorizeBearer(
   const token = parseBearer(bearer)
   if (token === undefined) {
     throw new JangadaError('JGD_UNAUTHENTICATED', 'the Authorization header has no API token', {
-      hint: 'send "Authorization: Bearer A1.…"; create a token with "jangada token create"',
+      hint: 'send "Authorization: Bearer A1.…"; create a token with "jangada token add"',
     })
   }
   const tokenFacts = await lookUpBearer(context, bearer, token)

@@ -46,7 +46,7 @@ export const checkUserCertificateRequest = checker(certificateRequestSchema)
 type UserContext = Pick<EnrolContext, 'store' | 'crypto' | 'clock' | 'entropy'>
 
 /**
- * `jangada user add`. `issue` requests the certificate from a machine that has the CA's key. Rejects with
+ * `jangada cluster user add`. `issue` requests the certificate from a machine that has the CA's key. Rejects with
  * JGD_BAD_REQUEST or JGD_CONFLICT. A conflict means that the user exists and `replace` is false, or that the user would
  * keep the same key.
  */
@@ -118,7 +118,7 @@ export async function deleteUser(
     const found = isUserName(name) ? await readRecord(context.store, users, name) : undefined
     if (found === undefined) {
       throw new JangadaError('JGD_NOT_FOUND', `there is no user ${name}`, {
-        hint: 'jangada user ls',
+        hint: 'jangada cluster user ls',
       })
     }
     const message = `user ${name} was removed`
@@ -177,7 +177,7 @@ const invalidNameError = (name: string): JangadaError =>
 
 const userExistsError = (name: string): JangadaError =>
   new JangadaError('JGD_CONFLICT', `the user ${name} exists`, {
-    hint: `to replace the certificate, which makes the old one invalid at once: jangada user add ${name} --replace`,
+    hint: `to replace the certificate, which makes the old one invalid at once: jangada cluster user add ${name} --replace`,
   })
 
 const sameKeyError = (name: string): JangadaError =>

@@ -29,7 +29,7 @@ export function eventsBetween(
   if (state === 'succeeded') return event(state, 'info', `has succeeded: ${counts}`)
   if (state === 'stopped') return event(state, 'info', `has stopped: ${counts}`)
   if (state === 'failed') {
-    const next = `For the reasons, run "jangada job status ${name}"`
+    const next = `For the reasons, run "jangada job show ${name}"`
     return event(state, 'warning', `has failed, because ${message}: ${counts}. ${next}`)
   }
   if (after.isBlocked === before.isBlocked) return []

@@ -96,7 +96,7 @@ export async function* readResults(
 
 const missingResultError = (job: string, row: number): JangadaError =>
   new JangadaError('JGD_NOT_FOUND', `no member has the result of row ${row} of the job ${job}`, {
-    hint: 'bring back the members that are down: see "jangada members". A snapshot contains no results',
+    hint: 'bring back the members that are down: see "jangada cluster members". A snapshot contains no results',
   })
 
 /** Caches decoded packs. Rows finish roughly in order, so reading them in order needs only a few packs at a time. */

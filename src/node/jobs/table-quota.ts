@@ -87,6 +87,6 @@ async function readQuotaUsage(context: TableQuotaContext) {
 const quotaError = (quotaMib: number): JangadaError =>
   new JangadaError('JGD_TOO_MANY', `the tables of all jobs fill their quota of ${quotaMib} MiB`, {
     hint:
-      'raise it with "jangada settings tables-quota-mib=N", or remove jobs with "jangada job rm". ' +
+      'raise it with "jangada cluster set tables-quota-mib=N", or remove jobs with "jangada job rm". ' +
       'A table counts for at least an hour after its upload',
   })

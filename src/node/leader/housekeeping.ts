@@ -101,7 +101,7 @@ export class Housekeeping {
   }
 
   /**
-   * Revokes the keys of machines that have left. Waits one round first, so that `jangada leave` on the leaving machine
+   * Revokes the keys of machines that have left. Waits one round first, so that `jangada machine leave` on the leaving machine
    * can revoke the key itself: once the key is revoked, the command can send no more requests.
    */
   async #finishRemovals(): Promise<void> {

@@ -250,7 +250,7 @@ export class LocalReplica {
 
   /**
    * Returns true when the member here follows a live leader on a machine other than `caller`. Two old voters that
-   * return together after `jangada recover` may form a cluster of their own. The recovered cluster must not replace
+   * return together after `jangada cluster recover` may form a cluster of their own. The recovered cluster must not replace
    * these two members, because that would delete the writes that they acknowledged.
    */
   #followsOtherLeader(caller: string): boolean {

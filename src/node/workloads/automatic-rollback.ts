@@ -89,7 +89,7 @@ function findUndo(
   return {
     ...{
       what: name,
-      command: `jangada rollback ${name}`,
+      command: `jangada service rollback ${name}`,
       kind: 'unit.rolled-back',
       entry,
       to: entry.base,

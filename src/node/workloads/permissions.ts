@@ -152,7 +152,7 @@ function requireMaySubmitHostUnit(
   if (!permissions.mayUseHostUnits) {
     throw forbiddenError({
       message: `you may not submit host units, and ${describeHostUnit(spec, fileName)}`,
-      hint: 'make the unit a container, or use a token that may: jangada token create --scope deploy --host-units',
+      hint: 'make the unit a container, or use a token that may: jangada token add --scope deploy --host-units',
     })
   }
   const { name, placement: rules, dependencies } = spec
@@ -177,7 +177,7 @@ function requireMaySubmitContainer(
   if (first !== undefined) {
     const others = more.length === 0 ? '' : ` (and ${more.length} more)`
     const message = `${describeSetting(fileName, first)}${others}: you may not submit privileged units`
-    const hint = `${first.instead}, or use a token that may: jangada token create --scope deploy --privileged`
+    const hint = `${first.instead}, or use a token that may: jangada token add --scope deploy --privileged`
     throw forbiddenError({ message, hint }, { settings: [first, ...more] })
   }
   if (permissions.limits === undefined) return
@@ -225,7 +225,7 @@ export function requireMayExec(permissions: Permissions, { name, file }: UnitRec
   const why = first === undefined ? `this node cannot read ${name}` : describeSetting(name, first)
   throw forbiddenError({
     message: `${why}: you may not run commands in privileged units`,
-    hint: 'use a token that may: jangada token create --scope deploy --privileged',
+    hint: 'use a token that may: jangada token add --scope deploy --privileged',
   })
 }
 

@@ -91,7 +91,10 @@ async function readNumberedInstances(context: StoreContext, template: string) {
 function needsOf(template: string, file: string): Needs {
   const parsed = parseUnit(instanceName(template, 1), file)
   if (!parsed.ok) {
-    throw cannotScale(`this node cannot read ${template}`, `check it: jangada verify ${template}`)
+    throw cannotScale(
+      `this node cannot read ${template}`,
+      `check it: jangada unit verify ${template}`,
+    )
   }
   if (parsed.spec.placement.global) throw globalError(template)
   return parsed.spec.needs

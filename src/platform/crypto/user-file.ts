@@ -1,5 +1,5 @@
 /**
- * Reads the file that `jangada user add` writes: a private key, its certificate and the certificates of the cluster's
+ * Reads the file that `jangada cluster user add` writes: a private key, its certificate and the certificates of the cluster's
  * CA, all as PEM. curl and fleetctl read the same file.
  */
 import { createPrivateKey, type X509Certificate } from 'node:crypto'
@@ -33,5 +33,5 @@ function hasKeyOf(pem: string, certificate: X509Certificate): boolean {
 
 const unreadableFileError = (why: string): JangadaError =>
   new JangadaError('JGD_USAGE', `cannot use the certificate file: ${why}`, {
-    hint: 'create a file on a machine of the cluster: jangada user add NAME. After --csr, put your private key into it',
+    hint: 'create a file on a machine of the cluster: jangada cluster user add NAME. After --csr, put your private key into it',
   })

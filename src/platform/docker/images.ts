@@ -226,7 +226,7 @@ const inspectInRegistry = (
 
 function pullError(reference: string, message: string): JangadaError {
   const login = mayNeedLogin(message)
-    ? `; if the registry needs a login: jangada registry login ${registryOfImage(reference)}`
+    ? `; if the registry needs a login: jangada secret registry login ${registryOfImage(reference)}`
     : ''
   return new JangadaError('JGD_IMAGE_PULL', `cannot pull ${reference}: ${message}${login}`, {
     hint: 'check the name, and whether this machine can reach the registry',

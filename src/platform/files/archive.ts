@@ -65,7 +65,7 @@ function invalidArchiveError(problem: string, cause?: unknown): JangadaError {
     'JGD_IMAGE_FORMAT',
     `the file is not an archive of regular files: ${problem}`,
     {
-      hint: 'use the .tar.zst file that "jangada image build" creates',
+      hint: 'use the .tar.zst file that "jangada boot image build" creates',
       ...(cause === undefined ? {} : { cause }),
     },
   )

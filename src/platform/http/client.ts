@@ -134,7 +134,7 @@ function unreachableError(target: Target, error: unknown): JangadaError {
       ? 'check the address, and that a node runs there'
       : code === 'EACCES'
         ? 'only root may use the socket: use sudo'
-        : 'start the node: "systemctl start jangada" or "jangada up"; a new machine needs "jangada init" or ' +
+        : 'start the node: "systemctl start jangada" or "jangada daemon"; a new machine needs "jangada init" or ' +
           '"jangada join" first. To use the node of another machine: --endpoint'
   return new JangadaError(
     'JGD_UNREACHABLE',

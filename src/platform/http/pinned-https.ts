@@ -155,6 +155,6 @@ const pinMismatchError = ({ host, port }: PinnedTarget): JangadaError =>
     {
       hint:
         'no secret was sent; check the address. If the CA has just been rotated, try again in a minute: the node may ' +
-        'not have its new certificate yet. Replace a token from before the last four rotations: jangada token',
+        'not have its new certificate yet. Replace a token from before the last four rotations: jangada token add',
     },
   )

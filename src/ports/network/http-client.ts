@@ -35,7 +35,7 @@ export type NodeTarget =
       readonly host: string
       readonly port: number
       /**
-       * The text of the file that `jangada user add` writes: the user's private key and certificate, and the
+       * The text of the file that `jangada cluster user add` writes: the user's private key and certificate, and the
        * certificate of the cluster's CA.
        */
       readonly pem: string

@@ -1,20 +1,20 @@
 /** All commands, in the order of `overview.ts`. */
 import type { CommandModule } from 'yargs'
-import { alerts } from './alerts/alerts.ts'
+import { alert } from './alerts/alerts.ts'
 import { acceptHardware } from './cluster/accept-hardware.ts'
 import { audit } from './cluster/audit.ts'
 import { ca } from './cluster/ca.ts'
 import { events } from './cluster/events.ts'
 import { init } from './cluster/init.ts'
 import { join } from './cluster/join.ts'
-import { registry } from './cluster/registry.ts'
 import { secret } from './cluster/secret.ts'
-import { settings } from './cluster/settings.ts'
+import { set, settings } from './cluster/settings.ts'
 import { status } from './cluster/status.ts'
 import { token } from './cluster/token.ts'
-import { up } from './cluster/up.ts'
+import { daemon } from './cluster/daemon.ts'
 import { user } from './cluster/user.ts'
 import { version } from './cluster/version.ts'
+import { defineGroup } from './command.ts'
 import { completion } from './completion/completion.ts'
 import { compose } from './compose/compose.ts'
 import { context } from './contexts/context.ts'
@@ -27,15 +27,15 @@ import { admit } from './machines/admit.ts'
 import { boots } from './machines/boots.ts'
 import { connect } from './machines/connect.ts'
 import { drain, undrain } from './machines/drain.ts'
-import { leave } from './machines/leave.ts'
-import { machines } from './machines/machines.ts'
+import { leave, rm } from './machines/leave.ts'
+import { machines, show } from './machines/machines.ts'
 import { metadata } from './machines/metadata.ts'
 import { power } from './machines/power.ts'
 import { profiles } from './machines/profiles.ts'
 import { rebalance } from './machines/rebalance.ts'
 import { top } from './machines/top.ts'
 import { leader } from './members/leader.ts'
-import { members } from './members/members.ts'
+import { member } from './members/members.ts'
 import { quorum } from './members/quorum.ts'
 import { leases } from './network/leases.ts'
 import { subnets } from './network/subnets.ts'
@@ -55,23 +55,53 @@ import { exec } from './units/exec.ts'
 import { history } from './units/history.ts'
 import { logs } from './units/logs.ts'
 import { plan } from './units/plan.ts'
-import { ps } from './units/ps.ts'
+import { ps, serviceLs } from './units/ps.ts'
 import { unitFiles } from './units/unit-files.ts'
 import { units } from './units/units.ts'
 import { verify } from './units/verify.ts'
 import { autoscale } from './autoscale/autoscale.ts'
-import { volumes } from './units/volumes.ts'
+import { volume } from './units/volumes.ts'
 import { why } from './units/why.ts'
 import { upgrade } from './upgrade/upgrade.ts'
 
+const service = defineGroup('service', 'List services, and manage their revisions and their size', [
+  serviceLs,
+  history,
+  rollback,
+  pull,
+  autoscale,
+])
+
+const unit = defineGroup('unit', 'List units, check their files, and plan where they run', [
+  units,
+  unitFiles,
+  verify,
+  plan,
+  rebalance,
+])
+
+const machine = defineGroup('machine', 'List, admit, drain and remove machines', [
+  ...[machines, show, top, metadata, admit, drain, undrain, rm, power],
+  ...[leave, connect, acceptHardware],
+])
+
+const boot = defineGroup('boot', 'Boot blank machines over the network', [
+  boots,
+  image,
+  profiles,
+  subnets,
+  leases,
+])
+
+const cluster = defineGroup('cluster', 'Configure, upgrade and repair the cluster', [
+  ...[settings, set, events, audit, version, upgrade],
+  ...[quorum, member, leader, snapshot, recover, user, ca],
+])
+
 export const commands: readonly CommandModule[] = [
-  ...[start, stop, restart, submit, load, unload, destroy, pull, rollback, verify, plan, exec],
-  ...[compose, autoscale, job, run],
-  ...[ps, units, unitFiles, cat, status, logs, top, why, history, volumes],
-  ...[machines, metadata, drain, undrain, leave, rebalance, connect, acceptHardware],
-  ...[boots, power],
-  ...[init, up, token, join, admit, user, ca],
-  ...[image, profiles, subnets, leases, secret, registry],
-  ...[events, alerts, audit, settings, upgrade, quorum, members, leader, snapshot, recover, kv],
-  ...[context, completion, docs, version],
+  ...[compose, ps, status, logs, exec, why, run],
+  ...[start, stop, restart, submit, load, unload, destroy, cat],
+  ...[service, unit, job, volume, secret, alert],
+  ...[init, join, daemon, machine, boot, token, cluster, kv],
+  ...[context, completion, docs],
 ]

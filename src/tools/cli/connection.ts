@@ -161,7 +161,7 @@ export function targetOf(
 ): NodeTarget {
   const path = endpoint === undefined ? socketPath : /^unix:\/\/(\/.+)$/.exec(endpoint)?.[1]
   const accessHint =
-    'on a machine of the cluster: jangada user add NAME, or jangada token --scope read'
+    'on a machine of the cluster: jangada cluster user add NAME, or jangada token add --scope read'
   const parsed = token === undefined ? undefined : parseToken(token)
   if (token !== undefined && parsed?.use !== 'api') {
     throw usageError(

@@ -11,6 +11,7 @@ import { filterOutput } from './output-filter.ts'
 import { overview } from './overview.ts'
 import { strictParser } from './parser.ts'
 import { reportError } from './report-error.ts'
+import { refuseForeignWord, translateSynonyms } from './synonyms.ts'
 
 /** The first line of yargs's own help for the program, which `overview` replaces. */
 const programUsage = 'jangada COMMAND'
@@ -35,9 +36,9 @@ export const createParser = (
     .group(Object.keys(globalOptions), 'Global options:')
     .command(commandsFor(firstWord))
 
-/** Rewrites the forms of Docker's command lines that yargs cannot parse. */
+/** Translates synonyms, and rewrites the forms of Docker's command lines that yargs cannot parse. */
 export const normalizeArguments = (argv: readonly string[]): string[] => [
-  ...normalizeRunArguments(normalizeComposeArguments(argv)),
+  ...normalizeRunArguments(normalizeComposeArguments(translateSynonyms(commands, argv))),
 ]
 
 /**
@@ -68,19 +69,16 @@ export async function runCli(
   }
   let output = ''
   let command = 'jangada'
-  const parser = createParser(environment, isHelp ? rest[0] : first).middleware(({ _: words }) => {
-    command = ['jangada', ...words].join(' ')
-  })
   try {
-    if (first === 'rack') throw usageError('the rack is a separate program', 'jangada-rack --help')
     refuseComposeFlags(argv)
-    await parser.parseAsync(
-      isHelp ? [...rest, '--help'] : normalizeArguments(argv),
-      context,
-      (_error: unknown, _args: unknown, text: string) => {
-        output = text
-      },
-    )
+    const words = normalizeArguments(isHelp ? [...rest, '--help'] : argv)
+    refuseForeignWord(commands, words)
+    const parser = createParser(environment, words[0]).middleware(({ _: path }) => {
+      command = ['jangada', ...path].join(' ')
+    })
+    await parser.parseAsync(words, context, (_error: unknown, _args: unknown, text: string) => {
+      output = text
+    })
     if (output.startsWith(programUsage)) {
       throw usageError('the command is missing or unknown', 'jangada --help')
     }

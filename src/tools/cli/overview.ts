@@ -1,49 +1,41 @@
 /** The text of `jangada --help`. It groups the commands by task, whereas yargs would print one long list. */
 export const overview = `Usage: jangada COMMAND [OPTIONS]
 
-Run units
-  start, stop, restart      Start and stop units
-  submit, load, unload      Store unit files, and assign units to machines
-  destroy, pull, rollback   Delete units, take a newer image, or undo an update
-  verify, plan              Check unit files, and preview what a start changes
-  exec                      Run a command in the container of a unit
-  compose, autoscale        Run Compose files, and scale with the load
-  job, run                  Run containers to completion, and collect results
+Every day
+  compose      Deploy and manage the application of a Compose file
+  ps           List services, their health and their addresses
+  status       Show the state of the cluster, or of units
+  logs         Print the output of containers
+  exec         Run a command in a container
+  why          Explain where a unit runs, or why it does not
+  run          Run a container once, on any machine
 
-Inspect units
-  ps                        List services, their health and their addresses
-  units, unit-files, cat    List units and print their files
-  status, logs, top         Show the state, output and resource usage of units
-  why, history              Explain where units may run; list earlier files
-  volumes                   List named volumes and their machines
+Unit files, as with fleetctl
+  start, stop, restart, submit, load, unload, destroy, cat
 
-Manage machines
-  machines, metadata        List machines and set their labels
-  drain, undrain, leave     Move all units off a machine, or remove the machine
-  rebalance                 Move units that fit better on another machine
-  connect, accept-hardware  Reconnect a machine with a new address or hardware
-  boots, power              Follow machines that boot; switch them on and off
+Applications: jangada NOUN VERB
+  service      ls, history, rollback, pull, autoscale
+  unit         ls, files, verify, plan, rebalance
+  job          ls, show, start, wait, stop, results, rm, schedule, ...
+  volume       ls, forget
+  secret       ls, set, allow, rm, registry
+  alert        ls, receiver
 
-Set up a cluster
-  init, up                  Create a cluster and run its node
-  token, join, admit        Let machines join
-  user, ca                  Manage the certificates of users, and the CA
-  image, profiles           Manage system images, and how machines boot them
-  subnets, leases           Manage DHCP settings, addresses and reservations
-  secret, registry          Manage secrets, and credentials for registries
+Machines and the cluster
+  init, join   Create a cluster on this machine, or join one
+  daemon       Run the node of this machine; jangada.service does this
+  machine      ls, show, top, label, admit, drain, undrain, rm, power, ...
+  boot         ls, image, profile, subnet, lease: for blank machines
+  token        ls, add, rm
+  cluster      settings, set, events, upgrade, quorum, snapshot, user, ...
+  kv           ls, get, set, rm, watch, ...: the keys of the store
 
-Operate the cluster
-  status, events, alerts    Show the status, recent events and alerts
-  audit                     Show who changed what, and who was refused
-  settings, upgrade         Change settings, and upgrade all machines
-  quorum, members, leader   Show and change the voters and the leader
-  snapshot, recover         Save, restore and recover the state
-  kv                        Read and write keys of the cluster store
+This computer
+  context      ls, show, add, use, rm: which cluster commands go to
+  completion   Set up the Tab key
+  docs         Print the documentation
 
-Other
-  context, completion       Switch between clusters, and set up the Tab key
-  docs, version             Print the documentation, or the versions
-
+A plural lists: "jangada machines" is "jangada machine ls".
 "jangada COMMAND --help" explains a command. Commands ask the node on this
 machine, or that of a context or --endpoint. Every command has --json.
 Exit codes: 0 success, 1 failure, 2 wrong usage, 3 no machine, 130 interrupted.

@@ -46,7 +46,7 @@ export const strictParser = (program: string, version: string): Argv =>
     .recommendCommands()
     .strict()
     .fail((message, error, parser) => {
-      // The help begins with the usage: `jangada kv put <key> [value]`.
+      // The help begins with the usage: `jangada kv set <key> [value]`.
       const command = /^[a-z -]*[a-z]/.exec(String(parser.help()))?.[0] ?? program
       const reason = (message || error.message).replace(/\s+/g, ' ')
       throw usageError(reason, `${command} --help`)

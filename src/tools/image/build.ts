@@ -1,5 +1,5 @@
 /**
- * `jangada image build` builds a bootable system from Debian's packages, as one file. The image does not
+ * `jangada boot image build` builds a bootable system from Debian's packages, as one file. The image does not
  * contain the `jangada` binary: a machine downloads it from its boot node, the node that serves its network boot. So a
  * new version of Jangada needs no new image, and a machine always runs the version of its boot node.
  */

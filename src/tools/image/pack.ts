@@ -1,5 +1,5 @@
 /**
- * `jangada image pack` packs any Linux system, such as a live system, into an image. Machines can boot the image, but
+ * `jangada boot image pack` packs any Linux system, such as a live system, into an image. Machines can boot the image, but
  * do not join the cluster.
  */
 import path from 'node:path'

@@ -25,7 +25,7 @@ export async function readImageManifest(file: string): Promise<ImageManifest | u
     return parseImageManifest(fromUtf8(concat(parts)))
   }
   throw new JangadaError('JGD_IMAGE_FORMAT', `${file} does not start with manifest.json`, {
-    hint: 'use the .tar.zst file that "jangada image build" creates',
+    hint: 'use the .tar.zst file that "jangada boot image build" creates',
   })
 }
 

@@ -31,7 +31,7 @@ export const rootPackages = [
   // A machine uses these tools to partition and format its own disk.
   'gdisk',
   'e2fsprogs',
-  // A machine's boot settings (`jangada profiles`) can include a cloud-config. The remaining packages apply it.
+  // A machine's boot settings (`jangada boot profiles`) can include a cloud-config. The remaining packages apply it.
   'cloud-init',
   'openssh-server',
   'tzdata',

@@ -1,5 +1,5 @@
 /**
- * `jangada recover` rebuilds a cluster from the state of one voter when a majority of the voters is permanently
+ * `jangada cluster recover` rebuilds a cluster from the state of one voter when a majority of the voters is permanently
  * lost. It works offline, on the directory of a stopped member, and in two steps: `planRecovery` reports what
  * would be kept and lost, and writes nothing. `recover` writes the new log.
  */

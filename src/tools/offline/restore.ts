@@ -1,5 +1,5 @@
 /**
- * `jangada snapshot restore` creates a new cluster that begins with a saved state. The new cluster has its
+ * `jangada cluster snapshot restore` creates a new cluster that begins with a saved state. The new cluster has its
  * own id, CA and keys, so no machine mistakes it for the old cluster. The old cluster's machine
  * records, tokens, users and secrets are left out. Everything else is restored,
  * such as units and settings. The labels of a machine apply again when a machine with the same id joins. Projects are

@@ -65,14 +65,14 @@ export async function readSnapshotFile(path: string): Promise<LoadedSnapshot> {
     if (!(error instanceof DiskError)) throw error
     const code = error.reason === 'ENOENT' ? 'JGD_NOT_FOUND' : 'JGD_DISK_FAILED'
     const hint =
-      'check that the path names a file from "jangada snapshot save", and that you may read it'
+      'check that the path names a file from "jangada cluster snapshot save", and that you may read it'
     throw new JangadaError(code, `cannot read ${path}: ${error.reason}`, { hint, cause: error })
   }
 }
 
 const unreadableSnapshotError = (path: string, why: string): JangadaError =>
   new JangadaError('JGD_WAL_DAMAGED', `${path} is not a complete snapshot: ${why}`, {
-    hint: 'use another copy, or create a new one with "jangada snapshot save"',
+    hint: 'use another copy, or create a new one with "jangada cluster snapshot save"',
   })
 
 export async function verifySnapshot(path: string): Promise<SnapshotReport> {

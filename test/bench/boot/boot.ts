@@ -82,7 +82,7 @@ export async function benchBoot(
       debian: await connectClients(rack, 'debian', [debianHost]),
     }
     const settings = ['dhcp=full', `range=${range.first}-${range.last}`]
-    await retryJangada(rack, 'n1', 'subnets', 'set', subnet, ...settings)
+    await retryJangada(rack, 'n1', 'boot', 'subnet', 'set', subnet, ...settings)
     const files = await prepareFiles(rack)
     const loader = readBootLoaders().get(loaderName) ?? new Uint8Array()
     const loaderFile = path.join(rack.spec.stateDir, loaderName)
@@ -173,7 +173,7 @@ async function prepareFiles(
   const small = new Uint8Array(1)
   const contents = { vmlinuz: small, 'initrd.img': small, [fileName]: bytes }
   const image = await smallImage(rack.spec.stateDir, contents)
-  await retryJangada(rack, 'n1', 'image', 'import', image.file, '--sha256', image.sha256)
+  await retryJangada(rack, 'n1', 'boot', 'image', 'import', image.file, '--sha256', image.sha256)
   const { sha256 = '' } = image.manifest.files.find(({ name }) => name === fileName) ?? {}
   return { path: file, sha256 }
 }

@@ -106,7 +106,7 @@ function findBuild(name: string, directory: string): Build {
 async function prepareBootFiles(rack: Rack, image: string): Promise<void> {
   const { sha256 } = await digestOfFile(image)
   for (const host of hostNames(rack))
-    await retryJangada(rack, host, 'image', 'import', image, '--sha256', sha256)
+    await retryJangada(rack, host, 'boot', 'image', 'import', image, '--sha256', sha256)
   for (const host of hostNames(rack)) {
     await until(rack.clock, { what: `${host} has compressed its binary`, ...wait }, async () => {
       const unfinished = await rack.sh(host, ['find', clusterStateDir, '-name', '*.zst.part'])

@@ -55,7 +55,7 @@ export const startStore = (rack: Rack, name: StoreName, security: Security) =>
 async function startJangada(rack: Rack, security: Security): Promise<RunningStore> {
   const nodeCommand = (name: string) => [
     jangadaPath,
-    'up',
+    'daemon',
     '--state-dir',
     clusterStateDir,
     '--name',
@@ -69,7 +69,7 @@ async function startJangada(rack: Rack, security: Security): Promise<RunningStor
     await sleep(rack.clock, settleMs)
   }
   await start()
-  const output = await rack.sh('n1', [jangadaPath, 'token', '--scope', 'admin', '--json'])
+  const output = await rack.sh('n1', [jangadaPath, 'token', 'add', '--scope', 'admin', '--json'])
   const token = parseToken((JSON.parse(output) as { token: string }).token)
   const bearer = token === undefined || security === 'plain' ? {} : { bearer: formatBearer(token) }
   const endpoints = await endpointsOf(rack, security, '/run/jangada/jangada.sock', apiPort)

@@ -55,7 +55,7 @@ t.test(
       problemsOf(machineLost, { machines: [machine(changes)] })[0]
     t.equal(lossOf({ status: 'left' }), undefined)
     t.match(lossOf({ status: 'lost', drain: { sinceMs: 1 } }), { forMs: 900_000 })
-    t.match(lossOf({ status: 'lost', name: '$(reboot)' })?.description, /jangada leave a{32}$/)
+    t.match(lossOf({ status: 'lost', name: '$(reboot)' })?.description, /jangada machine rm a{32}$/)
   },
 )
 
@@ -109,7 +109,7 @@ t.test('a certificate is reported two weeks before it expires', async (t) => {
   }
   const [first, second, third] = problemsOf(certificateExpiring, facts)
   t.equal(first?.summary, 'the certificate of n13 expires soon')
-  t.match(second?.description, 'jangada user add alice --replace')
+  t.match(second?.description, 'jangada cluster user add alice --replace')
   t.notMatch(second?.summary, 'alice', 'the summary is public, so it omits the user name')
   t.equal(third, undefined, 'a short-lived certificate is meant to expire')
   const aYearAhead = { ...facts, wallMs: wallMs + 365 * dayMs }

@@ -171,7 +171,7 @@ t.test(
     t.ok((reports[1]?.reason.length ?? 0) < 1024, 'the reason is truncated')
     t.match(adviseOnDisks(reports, machineId), /^keep sdb: .*e2fsck -f/)
     t.notMatch(adviseOnDisks(reports, machineId), /erase/)
-    const erase = `jangada admit ${'a1'.repeat(16)} --erase-disk f0f0f0f0`
+    const erase = `jangada machine admit ${'a1'.repeat(16)} --erase-disk f0f0f0f0`
     t.match(
       adviseOnDisks(reports.slice(0, 1), machineId),
       `if nobody needs the data on sda: ${erase}`,

@@ -173,10 +173,13 @@ t.test("the boot node's other links never make the command line too long", (t) =
 })
 
 t.test('a machine that must wait prints the reason and asks again', (t) => {
-  const script = ipxe.wait('see "jangada image ls"', 'retry')
-  t.match(script, 'echo Jangada: see "jangada image ls"\n')
+  const script = ipxe.wait('see "jangada boot image ls"', 'retry')
+  t.match(script, 'echo Jangada: see "jangada boot image ls"\n')
   t.match(script, /dhcp netX \|\| goto retry\nchain .+ --replace \$\{filename\} \|\| goto retry\n/)
-  t.match(grub.wait('see "jangada image ls"', 'retry'), `echo 'Jangada: see "jangada image ls"'\n`)
+  t.match(
+    grub.wait('see "jangada boot image ls"', 'retry'),
+    `echo 'Jangada: see "jangada boot image ls"'\n`,
+  )
   t.match(grub.wait('', 'new-boot'), "set next='failed'\n", 'GRUB makes no DHCP request')
   for (const writer of [ipxe, grub]) t.throws(() => writer.wait('a\nchain evil', 'retry'))
   t.throws(() => ipxe.wait('${net0/mac}', 'retry'))

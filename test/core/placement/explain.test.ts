@@ -14,10 +14,13 @@ t.test('a remedy is suggested when a machine refuses a unit', async (t) => {
     return placementReasons({ machines, units: [target], placements: [] }, target, nameOf)[0]
       ?.remedy
   }
-  t.equal(remedyOf({}, { drain: 'replacing' }), 'jangada undrain n0')
+  t.equal(remedyOf({}, { drain: 'replacing' }), 'jangada machine undrain n0')
   t.equal(remedyOf({}, { status: 'lost' }), 'start n0 again')
-  t.equal(remedyOf({ metadata: { disk: ['ssd'] } }), 'jangada metadata n0 disk=ssd')
-  t.match(remedyOf({ metadata: { 'restricted.zone': ['a'] } }), /^jangada metadata [0-9a-f]{32} /)
+  t.equal(remedyOf({ metadata: { disk: ['ssd'] } }), 'jangada machine label n0 disk=ssd')
+  t.match(
+    remedyOf({ metadata: { 'restricted.zone': ['a'] } }),
+    /^jangada machine label [0-9a-f]{32} /,
+  )
   t.match(
     remedyOf({ metadata: { disk: ['$(reboot)'] } }),
     /^add a machine/,

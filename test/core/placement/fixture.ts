@@ -76,6 +76,6 @@ export const placementReasons = (
 ): MachineReason[] =>
   runWithoutYielding(Explainer.fromSnapshotYielding(snapshot)).why(target, nameOf)
 
-/** The result of `jangada rebalance`, computed without yielding. */
+/** The result of `jangada unit rebalance`, computed without yielding. */
 export const rebalance = (snapshot: Snapshot, max: number): Move[] =>
   runWithoutYielding(planRebalanceYielding(snapshot, max))

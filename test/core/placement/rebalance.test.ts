@@ -1,4 +1,4 @@
-/** `jangada rebalance` moves units that would fit better on another machine. */
+/** `jangada unit rebalance` moves units that would fit better on another machine. */
 import t from 'tap'
 import { plan } from '../../../src/core/placement/plan.ts'
 import { gib, id, machine, applyPlan, threeMachines, unit, rebalance } from './fixture.ts'

@@ -233,7 +233,7 @@ t.test(
     machine.cutPower()
     await machine.join(member)
     const { problem } = await machine.useOwnDisk()
-    t.match(problem, /the disk with its data is missing.*jangada admit \w{32} --disk$/)
+    t.match(problem, /the disk with its data is missing.*jangada machine admit \w{32} --disk$/)
     t.same((await machine.devices.list())[0]?.signatures, [], 'the empty disk stays empty')
 
     machine.cutPower()

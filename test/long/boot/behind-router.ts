@@ -68,7 +68,7 @@ const say = (what: string): void =>
   t.comment(`${((rack.clock.monotonicMs() - startedMs) / 1000).toFixed(0)} s: ${what}`)
 
 await t.test('an event shows how to accept the relay', async (t) => {
-  await jangada(rack, 'n1', 'subnets', 'set', subnet, 'relay=10.5.0.1')
+  await jangada(rack, 'n1', 'boot', 'subnet', 'set', subnet, 'relay=10.5.0.1')
   const laptop = connectClient(t, router, 'laptop')
   onRouter('link', 'set', 'laptop', 'master', 'lan5')
   const client = ['busybox', 'udhcpc', '-i', 'eth0', '-f', '-s', '/bin/true']
@@ -80,7 +80,7 @@ await t.test('an event shows how to accept the relay', async (t) => {
   })
   t.comment(event.message)
   const shown = /jangada (subnets set .* relay=[\d.,]+)/.exec(event.message)?.[1] ?? ''
-  t.equal(shown, `subnets set ${subnet} relay=10.5.0.1,${gatewayAddress}`)
+  t.equal(shown, `boot subnet set ${subnet} relay=10.5.0.1,${gatewayAddress}`)
   await jangada(rack, 'n1', ...shown.split(' '))
 })
 
@@ -97,7 +97,7 @@ await t.test('the machine boots behind the router, and joins', async (t) => {
   )
   say('the machine asks for admission')
   t.match(pending, { id, address: /^10\.5\.0\./ })
-  await jangada(rack, 'n1', 'admit', id)
+  await jangada(rack, 'n1', 'machine', 'admit', id)
   await until(rack.clock, { what: 'the machine is ready', ...wait }, async () => {
     const response = await jangada(rack, 'n1', 'machines', '--json')
     const { machines } = JSON.parse(response) as MachinesResponse
@@ -105,8 +105,8 @@ await t.test('the machine boots behind the router, and joins', async (t) => {
   })
   say('the machine is ready')
   for (const args of [
-    ['subnets', 'ls'],
-    ['leases', 'ls'],
+    ['boot', 'subnet', 'ls'],
+    ['boot', 'lease', 'ls'],
     ['boots', blank.mac],
   ]) {
     const output = await jangada(rack, 'n2', ...args)

@@ -50,6 +50,10 @@ for (const { name, mac, uuid, firmware } of rack.spec.blanks) {
     })
     t.comment(await jangada(rack, 'n1', 'boots', mac))
     t.match(await readFile(leaseFile, 'utf8'), `${mac} ${address} `, 'the address is from dnsmasq')
-    t.notMatch(await jangada(rack, 'n1', 'leases', 'ls'), mac, 'the cluster assigned no address')
+    t.notMatch(
+      await jangada(rack, 'n1', 'boot', 'lease', 'ls'),
+      mac,
+      'the cluster assigned no address',
+    )
   })
 }

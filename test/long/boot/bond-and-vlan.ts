@@ -62,7 +62,7 @@ async function waitUntil<T>(what: string, check: () => Promise<T | undefined>): 
 async function restartNode(links: readonly string[]): Promise<void> {
   await rack.stopService('n1', nodeService)
   await rack.startService('n1', nodeService, [
-    ...[jangadaPath, 'up', '--state-dir', clusterStateDir, '--name', 'n1'],
+    ...[jangadaPath, 'daemon', '--state-dir', clusterStateDir, '--name', 'n1'],
     ...['--address', rack.host('n1').address, ...links.flatMap((link) => ['--link', link])],
   ])
   await waitForNode(rack, 'n1')
@@ -75,7 +75,7 @@ async function admit(blank: BlankSpec, ...options: string[]): Promise<PendingMac
     const { machines } = JSON.parse(response) as { machines: readonly PendingMachine[] }
     return machines.find(({ id }) => id === idOf(blank))
   })
-  await onNode('admit', idOf(blank), ...options)
+  await onNode('machine', 'admit', idOf(blank), ...options)
   return request
 }
 
@@ -111,7 +111,7 @@ const linkArguments = [
   ...[`ifname=lan0:${bonded.mac}`, `ifname=lan1:${secondMac}`],
   ...['bond=bond0:lan0,lan1:mode=active-backup', 'vlan=vlan5:bond0'],
 ]
-await onNode('profiles', 'set', 'default', `kernel-arguments=${kernelArguments.join(' ')}`)
+await onNode('boot', 'profile', 'set', 'default', `kernel-arguments=${kernelArguments.join(' ')}`)
 await onNode(
   ...['profiles', 'set', 'bonded', `match-mac=${bonded.mac}`],
   `kernel-arguments=${[...kernelArguments, ...linkArguments].join(' ')}`,

@@ -36,7 +36,7 @@ await t.test('all boot nodes copy the image from the node that imported it', asy
   await importImage(rack, 'n1')
   say('n1 has the image')
   const nodes = await until(rack.clock, { what: 'n2 and n3 have the image', ...wait }, async () => {
-    const response = await retryJangada(rack, 'n2', 'image', 'ls', '--json')
+    const response = await retryJangada(rack, 'n2', 'boot', 'image', 'ls', '--json')
     const [row] = (JSON.parse(response) as { images: readonly ImageRow[] }).images
     const complete = row?.nodes.filter(({ bytes }) => bytes === row.bytes) ?? []
     return complete.length === 3 ? complete : undefined

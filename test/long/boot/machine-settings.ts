@@ -27,7 +27,7 @@ const subnet = '10.77.0.0/24'
 
 const dist = path.join(import.meta.dirname, '../../../dist')
 const image = path.join(dist, 'image-with-firmware.tar.zst')
-const build = ['image', 'build', '--firmware', 'firmware-bnx2', '--output', image]
+const build = ['boot', 'image', 'build', '--firmware', 'firmware-bnx2', '--output', image]
 execFileSync(path.join(dist, 'jangada'), build, { stdio: ['ignore', 2, 2] })
 
 const rack = await startRack(t, { hosts: 1, blanks: [{ firmware, memoryMb: 1536 }] })
@@ -35,10 +35,10 @@ const blank = assertPresent(rack.spec.blanks[0], 'the blank machine')
 const onNode = (...args: string[]): Promise<string> => jangada(rack, 'n1', ...args)
 await bringUpCluster(rack, { bootLink: 'eth0', kernelArguments })
 await importImage(rack, 'n1', image)
-await onNode('subnets', 'set', subnet, 'name-servers=10.77.0.53', 'lease-time=1m')
+await onNode('boot', 'subnet', 'set', subnet, 'name-servers=10.77.0.53', 'lease-time=1m')
 const serial = serialNumberOf(blank)
-await onNode('profiles', 'set', 'other', `match-serial=${serial}0`, 'labels=profile=other')
-await onNode('profiles', 'set', 'mine', `match-serial=${serial}`, 'labels=profile=mine')
+await onNode('boot', 'profile', 'set', 'other', `match-serial=${serial}0`, 'labels=profile=other')
+await onNode('boot', 'profile', 'set', 'mine', `match-serial=${serial}`, 'labels=profile=mine')
 const busybox = await serveRegistry(rack, 'n1')
 
 /** Runs a container on the netbooted machine, and resolves with its output. */
@@ -65,7 +65,7 @@ await t.test('the machine has the firmware files', async (t) => {
 await t.test('new containers get new name servers without a reboot', async (t) => {
   const readNameServers = (): Promise<string> => runOnMachine([], 'cat', '/etc/resolv.conf')
   t.match(await readNameServers(), 'nameserver 10.77.0.53')
-  await onNode('subnets', 'set', subnet, 'name-servers=10.77.0.54', 'search-domain=lab.test')
+  await onNode('boot', 'subnet', 'set', subnet, 'name-servers=10.77.0.54', 'search-domain=lab.test')
   const changedMs = rack.clock.monotonicMs()
   const text = await until(rack.clock, { what: 'the name server changes', ...wait }, async () => {
     const now = await readNameServers()

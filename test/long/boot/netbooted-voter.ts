@@ -55,7 +55,7 @@ await t.test('an operator sees the disk, and admits the machine with it', async 
   )
   say('the machine asks for admission')
   t.match(pending, { id, disks: [{ name: 'vda', bytes: 8 * 2 ** 30, status: 'empty' }] })
-  await jangada(rack, 'n1', 'admit', id, '--disk')
+  await jangada(rack, 'n1', 'machine', 'admit', id, '--disk')
 })
 
 let memberId = 0

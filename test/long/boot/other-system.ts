@@ -73,9 +73,9 @@ await t.test('a machine boots a live system, as its profile says', async (t) => 
     kernelArguments: 'boot=live fetch={{filesystem.squashfs}}',
     output,
   })
-  await retryJangada(rack, 'n1', 'image', 'import', output, '--sha256', sha256)
+  await retryJangada(rack, 'n1', 'boot', 'image', 'import', output, '--sha256', sha256)
   const settings = [`match-mac=${blank.mac}`, 'image=debian']
-  await retryJangada(rack, 'n1', 'profiles', 'set', 'workstation', ...settings)
+  await retryJangada(rack, 'n1', 'boot', 'profile', 'set', 'workstation', ...settings)
   say('the image and the profile are ready')
 
   await rack.powerOnBlank(blank.name)

@@ -69,7 +69,7 @@ await t.test('a machine with a disk stores the system that it runs', async (t) =
     const response = await jangada(rack, 'n1', 'machines', '--pending', '--json')
     return (JSON.parse(response) as { machines: readonly PendingMachine[] }).machines[0]
   })
-  await jangada(rack, 'n1', 'admit', id, '--disk')
+  await jangada(rack, 'n1', 'machine', 'admit', id, '--disk')
   say('the machine is admitted with its disk')
   await waitForConsole('the machine stores its system', /this machine can start from its disk/)
   say('the machine can start from its disk')

@@ -105,7 +105,8 @@ await t.test('three blank machines join with their disks, and run a unit', async
     return machines.length === firstThree.length ? true : undefined
   })
   say('three machines ask to join')
-  for (const machine of firstThree) await jangada(rack, laptop, 'admit', idOf(machine), '--disk')
+  for (const machine of firstThree)
+    await jangada(rack, laptop, 'machine', 'admit', idOf(machine), '--disk')
   const registryImage = await serveRegistry(rack, laptop)
   const file = path.join(rack.spec.stateDir, 'everywhere.service')
   const options = '--init -v starts:/data --device /dev/ttyS0'
@@ -121,7 +122,7 @@ await t.test('three blank machines join with their disks, and run a unit', async
   addresses = firstThree.map(
     (machine) => machines.find(({ id }) => id === idOf(machine))?.address ?? '',
   )
-  await jangada(rack, laptop, 'settings', 'admission=auto')
+  await jangada(rack, laptop, 'cluster', 'set', 'admission=auto')
   for (const { name } of firstThree) {
     await until(rack.clock, { what: `${name} can start from its disk`, ...wait }, async () => {
       const text = await readFile(serialLog(rack.spec, name), 'utf8')

@@ -147,7 +147,8 @@ const callApi = (url: string, ...options: readonly string[]): Promise<string> =>
 
 const setSubnet = (vlan: number, settings: Readonly<Record<string, string>>): Promise<string> =>
   callApi(
-    'subnets',
+    'boot',
+    'subnet',
     '-X',
     'PATCH',
     '--json',

@@ -52,7 +52,7 @@ timezone: Europe/Berlin
 ntp: {servers: [${rack.host('n1').address}]}
 `
   await writeFile(file, text)
-  await retryJangada(rack, 'n1', 'profiles', 'set', 'default', '--cloud-config', file)
+  await retryJangada(rack, 'n1', 'boot', 'profile', 'set', 'default', '--cloud-config', file)
   await rack.powerOnBlank(blank.name)
   const machine = await until(rack.clock, { what: 'the machine is ready', ...wait }, async () => {
     const { machines } = await statusOf(rack, 'n1')

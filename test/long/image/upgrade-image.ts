@@ -1,5 +1,5 @@
 /**
- * A netbooted machine gets a new system image with `jangada upgrade`, and the earlier one with `jangada upgrade back`.
+ * A netbooted machine gets a new system image with `jangada cluster upgrade`, and the earlier one with `jangada cluster upgrade back`.
  * With `--disk`, the machine is a worker that starts the new image from its disk. With `--voter`, it is one of three
  * voters, and keeps its Raft log on its disk. With `--same-root`, the new image has the same root image, and differs in
  * its kernel, its initramfs and its kernel arguments.
@@ -60,7 +60,7 @@ await bringUpCluster(rack, {
 })
 await importImage(rack, 'n1')
 if (options.disk)
-  await jangada(rack, 'n1', 'profiles', 'set', 'default', 'disk=yes', 'boot-from=disk')
+  await jangada(rack, 'n1', 'boot', 'profile', 'set', 'default', 'disk=yes', 'boot-from=disk')
 
 const startedMs = rack.clock.monotonicMs()
 const say = (what: string): void =>
@@ -88,7 +88,13 @@ const untilUnitRunsOn = (expected: ImageManifest): Promise<string> =>
 function followUpgrade(): Promise<string> {
   let lastReason = ''
   return until(rack.clock, { what: 'the upgrade ends', ...wait }, async () => {
-    const { stdout } = await rack.exec('n1', [jangadaPath, 'upgrade', 'status', '--json'])
+    const { stdout } = await rack.exec('n1', [
+      jangadaPath,
+      'cluster',
+      'upgrade',
+      'status',
+      '--json',
+    ])
     const { state = 'running', reason = '' } = (JSON.parse(stdout) as UpgradeResponse).upgrade ?? {}
     if (reason !== lastReason && reason !== '') say(reason)
     lastReason = reason
@@ -119,7 +125,7 @@ await t.test('a blank machine joins, and runs a unit that cannot move', async (t
     const response = await jangada(rack, 'n1', 'machines', '--pending', '--json')
     return (JSON.parse(response) as { machines: readonly PendingMachine[] }).machines[0]
   })
-  await jangada(rack, 'n1', 'admit', id, ...(options.voter ? ['--disk'] : []))
+  await jangada(rack, 'n1', 'machine', 'admit', id, ...(options.voter ? ['--disk'] : []))
   await retryJangada(rack, 'n1', 'start', '--no-block', file)
   await until(
     rack.clock,
@@ -136,10 +142,20 @@ await t.test('a blank machine joins, and runs a unit that cannot move', async (t
 })
 
 await t.test('the machine is drained, and reboots with the new image', async (t) => {
-  const plan = await jangada(rack, 'n1', 'upgrade', secondImage)
+  const plan = await jangada(rack, 'n1', 'cluster', 'upgrade', secondImage)
   t.match(plan, /drain, reboot; cannot move: pinned\.service\n1 machine would reboot/)
   say('the upgrade begins')
-  await jangada(rack, 'n1', 'upgrade', secondImage, '--yes', '--no-block', '--interval', '0s')
+  await jangada(
+    rack,
+    'n1',
+    'cluster',
+    'upgrade',
+    secondImage,
+    '--yes',
+    '--no-block',
+    '--interval',
+    '0s',
+  )
   t.equal(await followUpgrade(), 'done')
   say('the upgrade is complete')
   t.match(await readMachine(), { ...imageIdentityOf(second), drain: undefined })
@@ -148,13 +164,16 @@ await t.test('the machine is drained, and reboots with the new image', async (t)
     t.match(commandLine, secondArgument)
     t.match(await readConsole(), secondInitramfsLine)
   }
-  t.match(await jangada(rack, 'n1', 'image', 'ls'), /\njangada +second .*\njangada\.previous /)
+  t.match(
+    await jangada(rack, 'n1', 'boot', 'image', 'ls'),
+    /\njangada +second .*\njangada\.previous /,
+  )
   if (options.disk) t.match(await readConsole(), /starting slot b of this machine's disk/)
   if (options.voter) t.equal(await untilVoting(), memberId, 'the member id is unchanged')
 })
 
 await t.test('the machine goes back to the earlier image', async (t) => {
-  await jangada(rack, 'n1', 'upgrade', 'back', '--no-block')
+  await jangada(rack, 'n1', 'cluster', 'upgrade', 'back', '--no-block')
   t.equal(await followUpgrade(), 'done')
   say('the machine runs the earlier image')
   t.match(await readMachine(), { ...imageIdentityOf(manifest), drain: undefined })

@@ -112,7 +112,7 @@ async function json<T>(command: string): Promise<T> {
 const startNode = (options: string): Promise<string> =>
   host.runOrThrow(
     'systemd-run --quiet --collect --unit jangada --property KillMode=process ' +
-      `--property Restart=always jangada up ${options}`,
+      `--property Restart=always jangada daemon ${options}`,
   )
 
 const readJournal = (): Promise<string> =>
@@ -164,7 +164,7 @@ await t.test('`jangada init` creates a cluster, and refuses to do it again', asy
 
 await t.test('an image with the wrong digest is not imported', async (t) => {
   const importing = (name: string, digest: string): Promise<CommandResult> =>
-    host.run(`jangada image import ${media(name)} --sha256 ${digest}`, importMsMax)
+    host.run(`jangada boot image import ${media(name)} --sha256 ${digest}`, importMsMax)
   const wrongDigest = await importing('small.tar.zst', '0'.repeat(64))
   t.equal(wrongDigest.code, 1)
   t.match(wrongDigest.output, /JGD_DIGEST_MISMATCH/)
@@ -172,12 +172,12 @@ await t.test('an image with the wrong digest is not imported', async (t) => {
   printStep('the image is imported')
 })
 
-await t.test('`jangada up` runs a cluster with one machine', async (t) => {
+await t.test('`jangada daemon` runs a cluster with one machine', async (t) => {
   await startNode('--metadata disk=ssd')
   await waitFor('the machine is ready and there is a leader', unitsMsMax, () =>
     isMachineReady(hostId),
   )
-  const { images } = await json<{ images: readonly ImageRow[] }>('image ls')
+  const { images } = await json<{ images: readonly ImageRow[] }>('boot image ls')
   t.same(
     images.map((each) => each.sha256),
     [sha256],
@@ -266,7 +266,10 @@ await t.test('a blank machine waits for admission, and gets no units until then'
   blankId = waiting.id
   t.equal(waiting.uuid.toLowerCase(), blankIdentity.uuid)
   t.same(waiting.macs, [blankIdentity.mac])
-  t.match(readFileSync(consoleOf('blank'), 'utf8'), new RegExp(`jangada admit ${waiting.id}`))
+  t.match(
+    readFileSync(consoleOf('blank'), 'utf8'),
+    new RegExp(`jangada machine admit ${waiting.id}`),
+  )
   const { machines } = await json<MachinesResponse>('machines')
   t.same(
     machines.map(({ id }) => id),
@@ -282,7 +285,7 @@ await t.test('a blank machine waits for admission, and gets no units until then'
 })
 
 await t.test('an admitted machine becomes ready and gets units', async (t) => {
-  await host.runOrThrow(`jangada admit ${blankId}`)
+  await host.runOrThrow(`jangada machine admit ${blankId}`)
   await waitFor('the blank machine is ready', bootMsMax, () => isMachineReady(blankId))
   printStep('the blank machine is admitted and ready')
   // Wait for the message about the missing image, which only the machine's own agent reports. Any other state could

@@ -39,8 +39,11 @@ const countOf = async (prefix: string): Promise<number> =>
   ).length
 
 const lastRound = async (target: string): Promise<AutoscalerRow['lastRound']> =>
-  (JSON.parse(await jangada(rack, 'n2', 'autoscale', 'show', target, '--json')) as AutoscalerRow)
-    .lastRound
+  (
+    JSON.parse(
+      await jangada(rack, 'n2', 'service', 'autoscale', 'show', target, '--json'),
+    ) as AutoscalerRow
+  ).lastRound
 
 /** Waits until `condition` is true, and prints how long that took. */
 async function waitUntil(what: string, condition: () => Promise<boolean>): Promise<void> {
@@ -70,7 +73,7 @@ await inCache('dd', 'if=/dev/zero', 'of=/dev/shm/data', 'bs=1048576', 'count=50'
 
 await t.test('a service scales up under CPU load, and down when the load ends', async (t) => {
   const settings = ['shop/web', '--max=6', '--cpu=50%', `--down-after=${downAfterSeconds}s`]
-  await jangada(rack, 'n2', 'autoscale', 'set', ...settings)
+  await jangada(rack, 'n2', 'service', 'autoscale', 'set', ...settings)
   const requests = 'while :; do curl -s http://127.0.0.1:8080/cgi-bin/work & sleep 0.25; done'
   await rack.sh('n1', ['systemd-run', '--unit=load', 'sh', '-c', requests])
   await waitUntil('web has grown', async () => (await countOf('shop-web@')) > 1)
@@ -78,15 +81,24 @@ await t.test('a service scales up under CPU load, and down when the load ends', 
     const { from, to, readings } = (await lastRound('shop/web')) ?? {}
     return from === to && readings?.[0]?.note === ''
   })
-  await print('autoscale', 'show', 'shop/web')
+  await print('service', 'autoscale', 'show', 'shop/web')
   t.notMatch(await shop.run('jangada compose up'), /scaled|updated/, '"up" keeps the instances')
   await rack.sh('n1', ['systemctl', 'stop', 'load'])
   await waitUntil('web has shrunk', async () => (await countOf('shop-web@')) === 1)
   const { projects } = JSON.parse(await shop.run('jangada compose ls --json'))
   t.equal(projects[0].number, 1, 'scaling created no project revision')
   await print('events', '--unit', 'shop-web@.service')
-  await print('autoscale', 'set', ...settings, '--dry-run')
-  const preview = await jangada(rack, 'n3', 'autoscale', 'set', ...settings, '--dry-run', '--json')
+  await print('service', 'autoscale', 'set', ...settings, '--dry-run')
+  const preview = await jangada(
+    rack,
+    'n3',
+    'service',
+    'autoscale',
+    'set',
+    ...settings,
+    '--dry-run',
+    '--json',
+  )
   t.ok(JSON.parse(preview).replay.changes.length > 0, 'the dry run finds the load in the history')
 })
 
@@ -98,7 +110,7 @@ await t.test(
     await inQueue('echo 25 >/q/length')
     const settings = `--min 0 --max 6 --per-instance 10 --down-after ${downAfterSeconds}s`
     const url = 'http://ann:secret@127.0.0.1:8081/length'
-    await shop.run(`echo ${url} | jangada autoscale set worker@ --url - ${settings}`)
+    await shop.run(`echo ${url} | jangada service autoscale set worker@ --url - ${settings}`)
     await waitUntil('three workers run', async () => (await countOf('worker@')) === 3)
     await inQueue('rm /q/length')
     let firstFailureMs = Infinity
@@ -108,7 +120,7 @@ await t.test(
       if (hasFailed) firstFailureMs = Math.min(firstFailureMs, nowMs)
       return nowMs - firstFailureMs > 2000 * downAfterSeconds
     })
-    await print('autoscale')
+    await print('service', 'autoscale', 'ls')
     t.equal(await countOf('worker@'), 3)
     await inQueue('echo 0 >/q/length')
     await waitUntil('no worker runs', async () => (await countOf('worker@')) === 0)
@@ -121,6 +133,7 @@ await t.test('a template scales up and down with its memory use', async (t) => {
   await jangada(
     rack,
     'n2',
+    'service',
     'autoscale',
     'set',
     'cache@',

@@ -67,7 +67,7 @@ const inspect = async ({ containers }: Project, format: string): Promise<readonl
 await waitForReady(3)
 await rack.stopService(laptop, 'docker')
 // Builds need the permission `privileged`.
-const token = await admin('token', 'create', '--scope', 'deploy', '--privileged')
+const token = await admin('token', 'add', '--scope', 'deploy', '--privileged')
 for (const host of ['n1', 'n2']) {
   const endpoint = `https://${rack.host(host).address}:7381`
   const add = ['context', 'add', host, '--endpoint', endpoint, '--token-file', '-']
@@ -233,7 +233,7 @@ services:
     code: 1,
     stderr: /compose\.yaml:7: the variable TOKEN must be set.*set TOKEN first/,
   })
-  t.notMatch((await admin('compose', 'ls')) + (await admin('unit-files')), 'merged')
+  t.notMatch((await admin('compose', 'ls')) + (await admin('unit', 'files')), 'merged')
 
   await merged.write('.env', 'TOKEN=from-dotenv\n')
   await merged.run('FROM_SHELL=yes jangada compose up')
@@ -436,7 +436,7 @@ volumes: {log: }`,
   )
   await ci.run(`jangada compose run -d --rm --name once tool sh -c 'echo ran >>/log/stops; exit 3'`)
   await waitForOutput(ci, 'jangada events', /ci-once@1.service was destroyed.*exit code 3/)
-  t.notMatch(await admin('unit-files'), 'ci-once')
+  t.notMatch(await admin('unit', 'files'), 'ci-once')
   t.equal(await pageOfTool(), 'flushed\nran\n')
   await ci.run('jangada compose stop --no-wait stuck')
   const host = await ci.host()

@@ -144,9 +144,14 @@ const faults: Record<string, Fault> = {
     await rack.heal()
   },
   drain: async (host, meanwhile, second) => {
-    await orUndefined(jangada(second, 'drain', host, '--no-block'))
+    await orUndefined(jangada(second, 'machine', 'drain', host, '--no-block'))
     await meanwhile()
-    await waitFor(rack, `${host} is undrained`, () => jangada(second, 'undrain', host), 1000)
+    await waitFor(
+      rack,
+      `${host} is undrained`,
+      () => jangada(second, 'machine', 'undrain', host),
+      1000,
+    )
   },
   'killed node': async (host, meanwhile) => {
     await Promise.all([kill(host, nodeService), meanwhile()])
@@ -167,7 +172,7 @@ const load = await write('load.service', unitFile('echo ${N}; sleep 2; echo ${N}
 await jangada('n1', 'job', 'start', load, `--range=1..${rows.length}`, '--parallel=5', '--detach')
 const tick = await write('tick.service', unitFile('echo tick'))
 const cron = ['--cron=*/15 * * * * *', '--overlap=allow', '--keep=100']
-await jangada('n1', 'job', 'schedule', 'create', tick, ...cron)
+await jangada('n1', 'job', 'schedule', 'add', tick, ...cron)
 
 /** The latest version of the shop that the cluster has acknowledged. */
 let acknowledged = 0

@@ -90,10 +90,10 @@ await t.test(
     t.same(await counts(), [20, 20, 20])
     await waitForCalls(60)
     const [home = ''] = await machinesOf(grid, 'hub')
-    await jangada('drain', home)
+    await jangada('machine', 'drain', home)
     t.notSame(await machinesOf(grid, 'hub'), [home])
     await waitForCalls(60)
-    await jangada('undrain', home)
+    await jangada('machine', 'undrain', home)
     await grid.run('jangada compose down')
   },
 )

@@ -17,7 +17,7 @@ const file = `services:
 const steps = [
   'WORD=new jangada compose up',
   'jangada compose scale api=8',
-  'jangada drain n2',
+  'jangada machine drain n2',
   'jangada compose scale api=2',
 ]
 const print = (line: string): void => void process.stdout.write(`${line}\n`)

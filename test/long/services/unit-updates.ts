@@ -74,7 +74,7 @@ t.test('no request fails during a canary, its rollback and a failed update', asy
     t.has(await update('v2', '--canary 1'), { code: 0 })
     await waitForVersions('v1 v1 v2')
     await pageAt(rack, 'n1', urls[0] ?? '', /v2/)
-    t.comment(await run('jangada rollback web@'))
+    t.comment(await run('jangada service rollback web@'))
     await waitForVersions('v1 v1 v1')
 
     const before = await listRunning('web', '{{.ID}}')
@@ -84,12 +84,12 @@ t.test('no request fails during a canary, its rollback and a failed update', asy
   })
   t.comment(`${sent} requests: ${JSON.stringify(responses)}`)
   t.same(failures, [])
-  const history = await run('jangada history web@')
+  const history = await run('jangada service history web@')
   t.comment(history)
   t.match(history, /\n5 .* automatic rollback to \d .*current/)
 
-  t.equal((await run('jangada history web@ --revision 2')).trim(), webFile('v2').trim())
-  await run('jangada rollback web@ --to 2')
+  t.equal((await run('jangada service history web@ --revision 2')).trim(), webFile('v2').trim())
+  await run('jangada service rollback web@ --to 2')
   await waitForVersions('v2 v2 v2')
 })
 

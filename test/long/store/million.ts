@@ -1,6 +1,6 @@
 /**
  * Measures how well a member with a million keys serves writes during two operations: writing a snapshot, and
- * sending a copy of the store for `jangada snapshot save`. Also measures how long the member takes to restart.
+ * sending a copy of the store for `jangada cluster snapshot save`. Also measures how long the member takes to restart.
  *
  *     npm run test:long -- million [--keys 1000000] [--directory /var/tmp] [--turns]
  *

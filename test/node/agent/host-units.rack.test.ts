@@ -27,7 +27,7 @@ t.setTimeout(300_000)
 const hosts = ['n1', 'n2', 'n3']
 const rack = await startRack(t, { hosts: 3, cluster: {} })
 await waitForStatus(rack, 'n1', 'three voters', (status) => votersOf(status).length === 3)
-await jangada(rack, 'n1', 'settings', 'host-units=on', 'etcd=local')
+await jangada(rack, 'n1', 'cluster', 'set', 'host-units=on', 'etcd=local')
 const directory = t.testdir()
 const etcdctl = path.join(await etcdPrograms(), 'etcdctl')
 for (const host of hosts) await rack.sh(host, ['cp', etcdctl, '/usr/local/bin'])

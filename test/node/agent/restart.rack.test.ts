@@ -56,7 +56,7 @@ async function connectClients(host: string, unit = ''): Promise<() => Promise<vo
   // Sends only half of the image's magic number, so that the node waits for the rest.
   const upload = String.raw`rm -f /run/endless; mkfifo /run/endless
     (printf '\050\265'; exec sleep 600) >/run/endless 2>&1 &
-    exec ${jangadaPath} image import /run/endless --sha256 ${'0'.repeat(64)}`
+    exec ${jangadaPath} boot image import /run/endless --sha256 ${'0'.repeat(64)}`
   const commands = [
     [jangadaPath, 'logs', '--follow', unit],
     [jangadaPath, 'kv', 'watch', 'nothing'],

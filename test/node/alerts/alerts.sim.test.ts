@@ -349,7 +349,7 @@ t.test('a restarted voter neither repeats nor forgets its quorum-loss alert', as
   await restartAfterNotification(1)
   for (const name of ['up', 'late']) t.same(acceptedBy(cluster, name), [`firing ${problem}`], name)
 
-  // As with `jangada recover`, the quorum returns while the voter is stopped.
+  // As with `jangada cluster recover`, the quorum returns while the voter is stopped.
   survivor.crash()
   for (const machine of others) machine.restorePower()
   survivor.startIfStopped()

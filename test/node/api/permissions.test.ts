@@ -96,7 +96,7 @@ t.test('a deploy token submits host mounts only if it is privileged', async (t) 
       error: {
         code: 'JGD_FORBIDDEN',
         message: /^web\.service:4: --volume=\/srv:\/data gives the container a path of its machine/,
-        hint: /use a volume with a name.*jangada token create --scope deploy --privileged/,
+        hint: /use a volume with a name.*jangada token add --scope deploy --privileged/,
       },
     },
   })

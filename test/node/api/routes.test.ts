@@ -94,7 +94,7 @@ t.test('a machine certificate allows its own renewal, but no other request', asy
     t.equal((await node.ask('GET', path, undefined, as)).status, 403, path)
   }
   const refused = await node.ask('DELETE', '/v1/units/a.service', undefined, as)
-  t.match(refused.value.error, { code: 'JGD_FORBIDDEN', hint: /jangada user add/ })
+  t.match(refused.value.error, { code: 'JGD_FORBIDDEN', hint: /jangada cluster user add/ })
   const renew = (client: AskOptions): Promise<TestResponse> =>
     node.ask('POST', '/v1/renew', { csrPem: 'PEM', addresses: [] }, client)
   t.match((await renew(as)).value, { certificatePem: `for ${ids.n1}` })

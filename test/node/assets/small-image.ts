@@ -1,4 +1,4 @@
-/** A small image, packed as `jangada image build` packs a real one. */
+/** A small image, packed as `jangada boot image build` packs a real one. */
 import { createReadStream } from 'node:fs'
 import { mkdtemp } from 'node:fs/promises'
 import path from 'node:path'

@@ -1,7 +1,7 @@
 /**
  * A boot node as a separate process, to run inside a network namespace: `bootd-process.ts
  * LINK,LINK… [full|proxy|auto [DIRECTORY ['SUBNET NAME=VALUE…'…]]]`. DIRECTORY holds the files of an image and the
- * `jangada` binary. It may be an empty string. The settings of subnets are written as for `jangada subnets set`. The
+ * `jangada` binary. It may be an empty string. The settings of subnets are written as for `jangada boot subnet set`. The
  * process writes JSON lines: log messages, the boot steps of clients, and `{ ready: PID }` once it is serving. For
  * each line on its standard input it writes all counters. It exits when its standard input ends. Each
  * `--other-node=ADDRESS` names another boot node with the same files.

@@ -34,20 +34,20 @@ await t.test(
     await rack.sh('n1', [jangadaPath, 'secret', 'set', 'password'], { input: 'hunter2' })
     await client.start(unit, unitFile('Global=true', { flags: '--secret password' }))
     for (const host of [...voters, worker]) t.equal(await readSecretOn(host), 'hunter2')
-    const token = (await rack.sh('n1', [jangadaPath, 'token', '--scope', 'admin'])).trim()
+    const token = (await rack.sh('n1', [jangadaPath, 'token', 'add', '--scope', 'admin'])).trim()
     await rack.sh('n1', ['cp', `${clusterStateDir}/ca.pem`, oldCaFile])
     const before = await containerIds(voters)
     const processes = await Promise.all(voters.map((host) => rack.servicePid(host, 'jangada')))
     await rack.powerOff(worker)
 
-    const output = await jangada(rack, 'n1', 'ca', 'rotate')
+    const output = await jangada(rack, 'n1', 'cluster', 'ca', 'rotate')
     t.match(output, 'The cluster has a new CA')
     t.match(output, `not in contact: ${worker}`)
     t.same(await containerIds(voters), before)
     const processesAfter = await Promise.all(voters.map((host) => rack.servicePid(host, 'jangada')))
     t.same(processesAfter, processes, 'no node has restarted')
 
-    await rack.sh('n1', ['sh', '-c', `${jangadaPath} ca show > ${newCaFile}`])
+    await rack.sh('n1', ['sh', '-c', `${jangadaPath} cluster ca show > ${newCaFile}`])
     for (const file of [oldCaFile, newCaFile]) {
       const curl = ['curl', '--silent', '--show-error', '--fail', '--cacert', file]
       const header = `Authorization: Bearer ${token}`

@@ -216,7 +216,7 @@ t.test('a rotation that would leave no copy of the new key is refused', async (t
   const asWorker = { ...admission!.value, roleCeiling: 'worker' } as const
   const then = [keyspace.admissions.put(asWorker, context.machineId)]
   await access.transact({ compare: [], then, otherwise: [] })
-  const refused = { code: 'JGD_CONFLICT', hint: /jangada admit --voter/ }
+  const refused = { code: 'JGD_CONFLICT', hint: /jangada machine admit --voter/ }
   await t.rejects(rotateCa(context, { force: true }), refused)
   t.same(await readCa(access), before)
   t.equal((await context.clusterKeys.requireCa()).certificatePem, before.value.certificatePem)

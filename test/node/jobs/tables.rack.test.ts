@@ -77,7 +77,7 @@ await t.test('a failing row is retried, and a rerun runs only this row', async (
 })
 
 await t.test('a full results store is reported, and no result is lost', async (t) => {
-  await jangada(rack, host, 'settings', 'results-quota-mib=1')
+  await jangada(rack, host, 'cluster', 'set', 'results-quota-mib=1')
   await startJob(
     'large',
     'head -c $$((N * 1500000)) /dev/urandom >/results/data',
@@ -89,7 +89,7 @@ await t.test('a full results store is reported, and no result is lost', async (t
   await waitFor(rack, 'an event reports the blocked job', async () =>
     (await jangada(rack, host, 'events')).includes('the job large starts no more rows'),
   )
-  await jangada(rack, host, 'settings', 'results-quota-mib=100')
+  await jangada(rack, host, 'cluster', 'set', 'results-quota-mib=100')
   t.has(await waitUntilEnded('large'), { done: 2, failed: 1, retries: 0, isBlocked: false })
   const results = await resultsOf('large')
   const sizeOf = ({ files: { data } }: JobResult): number =>
@@ -112,7 +112,7 @@ async function startSchedule(): Promise<void> {
   )
   const times = ['--cron', '*/2 * * * * *', '--time-zone', 'Europe/Lisbon']
   const options = [...times, '--overlap', 'allow', '--keep', '100']
-  await jangada(rack, host, 'job', 'schedule', 'create', '/run/jobs/tick.service', ...options)
+  await jangada(rack, host, 'job', 'schedule', 'add', '/run/jobs/tick.service', ...options)
   await waitFor(rack, 'the schedule has a job', async () => (await scheduledJobs()).length > 0)
 }
 

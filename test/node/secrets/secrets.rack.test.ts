@@ -87,7 +87,7 @@ await t.test('no API response contains the secret', async (t) => {
 })
 
 await t.test('the secret appears in no log and in no file of a state directory', async (t) => {
-  await rack.sh('n1', [jangadaPath, 'snapshot', 'save', `${clusterStateDir}/saved`])
+  await rack.sh('n1', [jangadaPath, 'cluster', 'snapshot', 'save', `${clusterStateDir}/saved`])
   const filesWith = async (host: string, text: string): Promise<string> =>
     (await rack.exec(host, ['grep', '-raFl', text, clusterStateDir])).stdout
   for (const host of hosts) {

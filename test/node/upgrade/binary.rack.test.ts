@@ -36,7 +36,7 @@ const runningBinaryDigestOn = async (host: string): Promise<string> =>
   digestOn(host, `/proc/${await rack.servicePid(host, 'jangada')}/exe`)
 /** The command waits for three copies of the binary and three restarts, so it gets a longer timeout. */
 const upgrade = (host: string, ...words: string[]): Promise<string> =>
-  rack.sh(host, [jangadaPath, 'upgrade', ...words], { timeoutMs: 300_000 })
+  rack.sh(host, [jangadaPath, 'cluster', 'upgrade', ...words], { timeoutMs: 300_000 })
 
 await t.test(
   'all hosts change to another build and back, and containers keep running',

@@ -114,13 +114,13 @@ await t.test('a host with a copy of another host’s disk is refused, with the r
   const copy = await rack.sh('n2', ['sh', '-c', pack])
   const unpack = `mkdir -p ${clusterStateDir} && base64 -d | tar -C ${clusterStateDir} -xzf -`
   await rack.sh('n4', ['sh', '-c', unpack], { input: copy })
-  const up = [jangadaPath, 'up', '--state-dir', clusterStateDir]
+  const up = [jangadaPath, 'daemon', '--state-dir', clusterStateDir]
 
   const refused = await rack.exec('n4', up)
   t.equal(refused.code, 1)
   t.match(refused.stderr, /JGD_OTHER_HARDWARE[^]*next: .*jangada accept-hardware/)
 
-  await rack.sh('n4', [jangadaPath, 'accept-hardware', '--state-dir', clusterStateDir])
+  await rack.sh('n4', [jangadaPath, 'machine', 'accept-hardware', '--state-dir', clusterStateDir])
   const duplicate = await rack.exec('n4', up, { timeoutMs: 60_000 })
   t.equal(duplicate.code, 1)
   t.notMatch(

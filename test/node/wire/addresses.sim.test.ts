@@ -165,7 +165,7 @@ for (const restart of [false, true]) {
 }
 
 t.test(
-  'machines in separate subnets find each other after an operator runs `jangada connect`',
+  'machines in separate subnets find each other after an operator runs `jangada machine connect`',
   async (t) => {
     const cluster = await startCluster(5)
     for (const [at, machine] of cluster.machines.entries()) machine.changeAddress(`10.${at}.0.9`)

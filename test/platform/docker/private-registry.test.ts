@@ -72,7 +72,7 @@ await t.test('an image is pulled with the credentials of its registry', async (t
     const { signal } = new AbortController()
     return engineWith(password).pull(image, { limits, signal, onProgress: () => undefined })
   }
-  const refused = { code: 'JGD_IMAGE_PULL', message: /jangada registry login n1:5443/ }
+  const refused = { code: 'JGD_IMAGE_PULL', message: /jangada secret registry login n1:5443/ }
   await t.rejects(pull(undefined), refused)
   await t.rejects(pull('wrong'), refused)
   await t.rejects(engineWith(undefined).resolveImage(image, 30_000), refused)

@@ -52,7 +52,7 @@ function makeLink(t: Test) {
   }
 }
 
-/** Runs `jangada up` until the test ends. */
+/** Runs `jangada daemon` until the test ends. */
 function startNode(t: Test, { namespace, directory }: Host, options: string, commandLine = '') {
   writeFileSync(path.join(directory, 'cmdline'), commandLine)
   const script = `mount --bind cmdline /proc/cmdline

@@ -34,7 +34,7 @@ t.test('a unit whose volume is gone waits, until the volume is forgotten', async
   await setDesiredState(cluster, db, 'launched')
   await cluster.runFor(10_000)
   t.same(machinesRunning(cluster, db), [])
-  t.match((await unitRows(cluster, db))[0]?.message, 'jangada volumes forget data')
+  t.match((await unitRows(cluster, db))[0]?.message, 'jangada volume forget data')
   const phases = new Set<string | undefined>()
   for (let step = 0; step < 50; step += 1) {
     await cluster.runFor(70)

@@ -41,7 +41,7 @@ t.test('a boot node’s response is rejected if it contains an invalid MAC addre
 t.test('a suggested command does not contain a name that a shell would run', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   node.store.put(machine(ids.n2, shellText, { status: 'lost' }))
-  const { err } = await jangada(['leave', ids.n2])
-  t.match(err, /next: .*jangada leave 2{32} --force\n/)
+  const { err } = await jangada(['machine', 'rm', ids.n2])
+  t.match(err, /next: .*jangada machine rm 2{32} --force\n/)
   t.notMatch(err, /next: .*curl/)
 })

@@ -89,7 +89,7 @@ export const putKey = (key: string, value: string): Operation => ({
   value: utf8(value),
 })
 
-/** The record that `jangada members demote` or `promote` writes. */
+/** The record that `jangada cluster member demote` or `promote` writes. */
 export const putVotingRecord = (
   { id }: SimulatedMachine,
   preference: 'voter' | 'worker',

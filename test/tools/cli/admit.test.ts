@@ -29,7 +29,10 @@ t.test(
     const { node, jangada } = await makeTestCluster(t)
     node.store.put(admissions.put(waiting, ids.n3))
     const { err } = await jangada('machines --pending')
-    t.ok(err.endsWith(`jangada admit ${ids.n3}\n`), 'a machine without a disk gets no such advice')
+    t.ok(
+      err.endsWith(`jangada machine admit ${ids.n3}\n`),
+      'a machine without a disk gets no such advice',
+    )
     const disk = { name: 'sda', bytes: 8 * 2 ** 30, status: 'empty', reason: '' } as const
     node.store.put(admissions.put({ ...waiting, disks: [disk] }, ids.n3))
     const [, command = ''] =
@@ -70,16 +73,16 @@ t.test('root can take the right to vote from the machine that it works on', asyn
   const { node, jangada } = await makeTestCluster(t, { apiForwarder })
   const joined = { machineId: ids.n1, state: 'joined', roleCeiling: 'voter' } as const
   node.store.put(admissions.put({ ...waiting, ...joined }, ids.n1))
-  t.match(await jangada(`admit ${ids.n1} --no-voter`), { code: 0, err: /^$/ })
+  t.match(await jangada(`machine admit ${ids.n1} --no-voter`), { code: 0, err: /^$/ })
 })
 
 t.test('a shortened key and the name of a disk are refused with the next step', async (t) => {
   const { jangada } = await makeTestCluster(t)
-  t.match(await jangada(`admit b1 --key ${'a'.repeat(16)}`), {
+  t.match(await jangada(`machine admit b1 --key ${'a'.repeat(16)}`), {
     code: 2,
     err: /all 64 digits[^]*jangada machines --pending --full/,
   })
-  t.match(await jangada('admit b1 --erase-disk sda'), {
+  t.match(await jangada('machine admit b1 --erase-disk sda'), {
     code: 2,
     err: /"sda" is not the id of a disk/,
   })

@@ -81,13 +81,13 @@ async function startLeader(t: Test) {
     store.put(notifications.put(notification, notification.id))
   }
   const add = (line: string, secret = '') =>
-    cluster.jangada(`alerts receivers add ${line}`, { terminal: pipedTerminal(`${secret}\n`) })
+    cluster.jangada(`alert receiver add ${line}`, { terminal: pipedTerminal(`${secret}\n`) })
   return { ...cluster, notify, add }
 }
 
 t.test('receivers that fail at first get the alert and then its resolution', async (t) => {
   const { jangada, node, add, notify } = await startLeader(t)
-  t.match((await jangada('alerts receivers ls')).err, 'alerts are sent to nobody')
+  t.match((await jangada('alert receiver ls')).err, 'alerts are sent to nobody')
   const [webhook, slack] = [await startWebhook(t, [503, 0]), await startWebhook(t, [429])]
   const { privateKeyPem: key, certificatePem: cert } = node.init.files
   const smtp = await startMailServer(t, [451], { key, cert })
@@ -136,7 +136,7 @@ t.test('receivers that fail at first get the alert and then its resolution', asy
   t.same(subjects, ['[FIRING] n2 is lost', '[FIRING] n2 is lost', '[RESOLVED] n2 is lost'])
   t.same(smtp.messages[1]?.to, ['a@example.com', 'b@example.com'])
   t.match(
-    (await jangada('alerts receivers ls')).out,
+    (await jangada('alert receiver ls')).out,
     /mail +email +a@example.com,b@example.com +\ds ago +0 +-\n/,
   )
 })
@@ -148,14 +148,14 @@ t.test('"receivers test" explains a failure, and no output or record has a secre
   const email = '--type email --from j@example.com --to a@example.com --username j --smtp'
   const results = [
     await add('pager --type webhook', webhook.url),
-    await jangada('alerts receivers test pager'),
-    await jangada('alerts receivers test pager'),
+    await jangada('alert receiver test pager'),
+    await jangada('alert receiver test pager'),
     await add(`mail ${email} ${smtp.url}`, mailPassword),
-    await jangada('alerts receivers test mail'),
+    await jangada('alert receiver test mail'),
     await add('other --type slack', 'ftp://example.com/s3cr3t'),
     await add(`other ${email} smtp://j:s3cr3t@example.com`, mailPassword),
     await add(`${webhook.url} --type slack`, webhook.url),
-    await jangada('alerts receivers rm none'),
+    await jangada('alert receiver rm none'),
   ]
   t.same(
     results.map(({ code }) => code),
@@ -171,14 +171,14 @@ t.test('"receivers test" explains a failure, and no output or record has a secre
   for (const line of [
     'alerts receivers ls --json',
     'events --json',
-    'audit --json',
+    'cluster audit --json',
     'status --json',
   ])
     results.push(await jangada(line))
   const { items } = await node.store.range({ key: '/', rangeEnd: '0' }, 'local')
   const stored = items.map(({ value }) => fromUtf8(value))
   t.notMatch(JSON.stringify([results, malformed.text, stored]), 's3cr3t')
-  t.match((await jangada('alerts receivers rm pager')).out, 'Receiver pager removed')
+  t.match((await jangada('alert receiver rm pager')).out, 'Receiver pager removed')
   t.match((await jangada('events')).out, /root on n1 +the receiver pager was removed/)
 })
 
@@ -193,7 +193,7 @@ t.test('each client sees the alerts that its permissions allow', async (t) => {
   )
   t.match((await jangada('alerts --full')).out, 'Next: logs')
   const runWithToken = async (permissions: string, line: string) => {
-    const token = (await jangada(`token create ${permissions}`)).out.trim()
+    const token = (await jangada(`token add ${permissions}`)).out.trim()
     return jangada(`${line} --token-file -`, { terminal: pipedTerminal(token) })
   }
   t.match(

@@ -3,33 +3,48 @@ import type { AuditEntry } from '../../../src/node/audit/audit-entry.ts'
 import { ids, unitFile } from '../../node/api/fixture.ts'
 import { makeTestCluster } from './fixture.ts'
 
-t.test('jangada audit lists changes, and filters them by time, token and unit', async (t) => {
-  const { jangada, files } = await makeTestCluster(t)
-  files.set('web.service', unitFile())
-  await jangada('submit web.service')
-  await jangada('kv put a 1')
-  const { out, code } = await jangada('audit --since 1h')
-  t.match(out, /^WHEN +CALLER +ADDRESS +NODE +REQUEST +RESULT +REVISION\n/)
-  t.match(out, /root +- +n1 +POST \/v1\/unit-changes\?action=submit web\.service +ok +\d+\n/)
-  t.match(out, /PUT \/v1\/kv\?key=a +ok/)
-  t.equal(code, 0)
-  t.notMatch((await jangada('audit --unit web')).out, /kv/)
-  t.match(await jangada('audit --token-id abc'), { code: 0, out: '', err: /no entry matches/ })
-  t.match(await jangada('audit --until 1h'), { out: '' })
-  t.match(await jangada('audit --since yesterday'), { code: 2, err: /neither a time nor/ })
-  const json = JSON.parse((await jangada('audit --json -n 1')).out) as { entries: unknown[] }
-  t.equal(json.entries.length, 1)
-  await jangada('destroy web absent')
-  t.match((await jangada('audit --unit web')).out, /action=destroy web\.service +ok +\d+\n$/)
-  t.match((await jangada('audit --unit absent')).out, /absent\.service +JGD_UNIT_UNKNOWN/)
-})
+t.test(
+  'jangada cluster audit lists changes, and filters them by time, token and unit',
+  async (t) => {
+    const { jangada, files } = await makeTestCluster(t)
+    files.set('web.service', unitFile())
+    await jangada('submit web.service')
+    await jangada('kv put a 1')
+    const { out, code } = await jangada('cluster audit --since 1h')
+    t.match(out, /^WHEN +CALLER +ADDRESS +NODE +REQUEST +RESULT +REVISION\n/)
+    t.match(out, /root +- +n1 +POST \/v1\/unit-changes\?action=submit web\.service +ok +\d+\n/)
+    t.match(out, /PUT \/v1\/kv\?key=a +ok/)
+    t.equal(code, 0)
+    t.notMatch((await jangada('cluster audit --unit web')).out, /kv/)
+    t.match(await jangada('cluster audit --token-id abc'), {
+      code: 0,
+      out: '',
+      err: /no entry matches/,
+    })
+    t.match(await jangada('cluster audit --until 1h'), { out: '' })
+    t.match(await jangada('cluster audit --since yesterday'), {
+      code: 2,
+      err: /neither a time nor/,
+    })
+    const json = JSON.parse((await jangada('cluster audit --json -n 1')).out) as {
+      entries: unknown[]
+    }
+    t.equal(json.entries.length, 1)
+    await jangada('destroy web absent')
+    t.match(
+      (await jangada('cluster audit --unit web')).out,
+      /action=destroy web\.service +ok +\d+\n$/,
+    )
+    t.match((await jangada('cluster audit --unit absent')).out, /absent\.service +JGD_UNIT_UNKNOWN/)
+  },
+)
 
-t.test('jangada audit --follow prints each entry once', async (t) => {
+t.test('jangada cluster audit --follow prints each entry once', async (t) => {
   const { jangada } = await makeTestCluster(t)
   await jangada('kv put a 1')
   const stop = new AbortController()
   let rounds = 0
-  const followed = await jangada('audit --follow --json', {
+  const followed = await jangada('cluster audit --follow --json', {
     signal: stop.signal,
     sleep: async () => {
       rounds += 1
@@ -44,7 +59,7 @@ t.test('jangada audit --follow prints each entry once', async (t) => {
   t.same(urls, ['/v1/kv?key=a', '/v1/kv?key=b'])
 })
 
-t.test('jangada audit --follow shows all nodes even if one clock is ahead', async (t) => {
+t.test('jangada cluster audit --follow shows all nodes even if one clock is ahead', async (t) => {
   const entry = (url: string, aheadMs: number): AuditEntry => ({
     atMs: Date.now() + aheadMs,
     caller: 'root',
@@ -59,7 +74,7 @@ t.test('jangada audit --follow shows all nodes even if one clock is ahead', asyn
   })
   const stop = new AbortController()
   let rounds = 0
-  const { out } = await jangada('audit --follow --json', {
+  const { out } = await jangada('cluster audit --follow --json', {
     signal: stop.signal,
     sleep: async () => {
       rounds += 1

@@ -1,4 +1,4 @@
-/** `jangada autoscale`, with stubs for the leader's responses and for the metrics history. */
+/** `jangada service autoscale ls`, with stubs for the leader's responses and for the metrics history. */
 import t, { type Test } from 'tap'
 import { usageSeries } from '../../../src/core/metrics/series.ts'
 import type { ApiContext } from '../../../src/node/api/context.ts'
@@ -25,14 +25,14 @@ t.test('"autoscale" and "autoscale show" explain the last scaling decision', asy
       readUrl: () => Promise.reject(new Error('this test has no URL')),
     },
   })
-  t.match(await jangada('autoscale'), { code: 0, err: /there are no autoscalers/ })
-  t.equal((await jangada('autoscale set web@ --max 9 --cpu 70% --memory 512M')).code, 0)
-  t.match((await jangada('autoscale')).out, /^web@.service +1 +9 +2->4 +no-data +why$/m)
-  const { out } = await jangada('autoscale show web@.service')
+  t.match(await jangada('service autoscale ls'), { code: 0, err: /there are no autoscalers/ })
+  t.equal((await jangada('service autoscale set web@ --max 9 --cpu 70% --memory 512M')).code, 0)
+  t.match((await jangada('service autoscale ls')).out, /^web@.service +1 +9 +2->4 +no-data +why$/m)
+  const { out } = await jangada('service autoscale show web@.service')
   t.match(out, /cpu 70%, memory 512.0 MiB\nDown after: +5m0s\n/)
   t.match(out, /^cpu +1.4 each +0.7 each +4 +-\nmemory +- +512.0 MiB each +- +2 of 2 not/m)
-  t.equal((await jangada('autoscale rm web@')).code, 0)
-  t.match(await jangada('autoscale show web@'), { code: 1, err: /has no autoscaler/ })
+  t.equal((await jangada('service autoscale rm web@')).code, 0)
+  t.match(await jangada('service autoscale show web@'), { code: 1, err: /has no autoscaler/ })
 })
 
 t.test('a dry run replays the metrics history, reads a URL once, and stores nothing', async (t) => {
@@ -48,7 +48,7 @@ t.test('a dry run replays the metrics history, reads a URL once, and stores noth
   t.match(out, /^30m\d+s ago +1 +4 +CPU needs 4 \(2 per instance, target 0.5\)$/m)
   t.match(out, /^It would scale from 0 to 1 now: .*the minimum is 1\.$/m)
   t.match(out, /The URL has no history: no autoscaler has read[^]*url +0 in all +5 each +0/)
-  t.match((await jangada('autoscale')).err, /there are no autoscalers/)
+  t.match((await jangada('service autoscale ls')).err, /there are no autoscalers/)
 })
 
 t.test(
@@ -78,7 +78,7 @@ t.test('a URL with a password comes from standard input, and is never shown', as
   const refused = await jangada(`${set} ${url}`)
   t.match(refused, { code: 2, err: /--url -/ })
   t.equal((await jangada(`${set} -`, { terminal: pipedTerminal(`${url}\n`) })).code, 0)
-  const { out } = await jangada('autoscale show web@')
+  const { out } = await jangada('service autoscale show web@')
   t.match(out, /url 5 per instance from https:\/\/queue\n/)
   t.notMatch(out + refused.err, /secret/)
 })

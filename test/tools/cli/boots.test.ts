@@ -112,7 +112,7 @@ t.test(
           '',
           'n4',
           '  problem: an operator has to admit the machine',
-          '  next: .* "jangada admit 4{32}"; add --disk to let a new machine use an empty disk and vote',
+          '  next: .* "jangada machine admit 4{32}"; add --disk to let a new machine use an empty disk and vote',
           '',
         ].join('\n'),
       ),
@@ -233,8 +233,11 @@ t.test(
         return ['eth1']
       },
     })
-    t.match(await jangada('power on n9'), { code: 1, err: /knows no machine n9[^]*jangada boots/ })
-    t.match(await jangada(`power on ${macs.n5}`), {
+    t.match(await jangada('machine power on n9'), {
+      code: 1,
+      err: /knows no machine n9[^]*jangada boots/,
+    })
+    t.match(await jangada(`machine power on ${macs.n5}`), {
       code: 1,
       err: new RegExp(`does not know the link of .*\\nnext: .*leases reserve ${macs.n5} ADDRESS`),
     })
@@ -247,7 +250,7 @@ t.test(
       seenMs: 1,
     } as const
     node.store.put(keyspace.bindingsByMachine.put(binding, macs.n5, '10.88.0.0-24'))
-    const withoutNodeOnLink = await jangada(`power on ${macs.n5}`)
+    const withoutNodeOnLink = await jangada(`machine power on ${macs.n5}`)
     t.match(withoutNodeOnLink, {
       code: 1,
       err: /no ready node is on the link of 52:54:[^]*by hand/,
@@ -255,7 +258,7 @@ t.test(
 
     node.store.put(machine(ids.n3, 'n3', { address: '10.88.0.3' }))
     requests.length = 0
-    const { code, out } = await jangada(`power on ${macs.n5}`)
+    const { code, out } = await jangada(`machine power on ${macs.n5}`)
     t.same(
       requests,
       [[ids.n3, { macs: [macs.n5], addresses: ['10.88.0.150'] }]],
@@ -268,12 +271,12 @@ t.test(
     t.equal(code, 0)
 
     t.comment('a machine that is on, and one that does not react')
-    t.match(await jangada('power on n1'), { code: 0, out: 'n1 is on and ready\n' })
+    t.match(await jangada('machine power on n1'), { code: 0, out: 'n1 is on and ready\n' })
     node.store.put(
       admission('joined', 1),
       machine(n4, 'n4', { status: 'lost', address: '10.88.0.4' }),
     )
-    const silent = await jangada('power on n4 --timeout 1s', { sleep: (ms) => pause(ms) })
+    const silent = await jangada('machine power on n4 --timeout 1s', { sleep: (ms) => pause(ms) })
     t.match(silent, { code: 1, err: /n4 has not begun to boot within 1s[^]*enable Wake-on-LAN/ })
   },
 )

@@ -58,12 +58,12 @@ t.test(
       if (polls === 2) await report({ newCertificateOn: ['n1'], isN2Lost: true })
       if (polls === 3) await encrypt()
     }
-    const { code, out, err } = await jangada('ca rotate', { sleep })
+    const { code, out, err } = await jangada('cluster ca rotate', { sleep })
     t.match({ code, err }, { code: 0, err: '' })
     t.match(out, /^The cluster has a new CA, with the key hash [0-9a-f]{64}\n0 of 2 machines have/)
     t.match(out, '1 of 2 machines have new certificates\n')
     t.match(out, 'not in contact: n2; they get new certificates when they are back\n')
-    t.match(await jangada('ca show'), { out: /^Key hash: .*-----END CERTIFICATE-----\n$/s })
+    t.match(await jangada('cluster ca show'), { out: /^Key hash: .*-----END CERTIFICATE-----\n$/s })
   },
 )
 
@@ -72,18 +72,21 @@ t.test('an interrupted ca rotate resumes waiting when it is run again', async (t
   await report({ newCertificateOn: [] })
   const stop = new AbortController()
   const interrupted = { signal: stop.signal, sleep: async () => stop.abort() }
-  const first = await jangada('ca rotate', interrupted)
+  const first = await jangada('cluster ca rotate', interrupted)
   t.match(first, { code: 130, err: /the rotation goes on/ })
   const sleep = async (): Promise<void> => {
     await report({ newCertificateOn: ['n1', 'n2'] })
     await encrypt()
   }
-  const second = await jangada('ca rotate', { sleep })
+  const second = await jangada('cluster ca rotate', { sleep })
   t.match(second, {
     code: 0,
     out: /^The previous rotation is still in progress, so no new one was started\n/,
   })
-  t.match(await jangada('ca rotate --json', { sleep }), { code: 0, out: /"isNewRotation": true/ })
+  t.match(await jangada('cluster ca rotate --json', { sleep }), {
+    code: 0,
+    out: /"isNewRotation": true/,
+  })
 })
 
 t.test('"token ls" warns about tokens that were created before the rotation', async (t) => {
@@ -91,6 +94,6 @@ t.test('"token ls" warns about tokens that were created before the rotation', as
   await report({ newCertificateOn: [] })
   t.equal((await jangada('token ls')).err, '')
   const stop = new AbortController()
-  await jangada('ca rotate', { signal: stop.signal, sleep: async () => stop.abort() })
+  await jangada('cluster ca rotate', { signal: stop.signal, sleep: async () => stop.abort() })
   t.match((await jangada('token ls')).err, /^created before the CA was rotated: [0-9a-f]{16};/)
 })

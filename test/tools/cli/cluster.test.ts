@@ -34,9 +34,12 @@ t.test('machines, labels and the leader are shown', async (t) => {
     '22222222...  10.77.0.2  disk=ssd  n2    ready',
     '',
   ])
-  t.match(await jangada('metadata n1 zone=a disk='), { code: 0, out: 'n1: zone=a\n' })
-  t.match(await jangada('metadata n1 zone'), { code: 2, err: /use KEY=VALUE/ })
-  t.match(await jangada(['metadata', 'n1', 'bad key=x']), { code: 2, err: /JGD_BAD_REQUEST/ })
+  t.match(await jangada('machine label n1 zone=a disk='), { code: 0, out: 'n1: zone=a\n' })
+  t.match(await jangada('machine label n1 zone'), { code: 2, err: /use KEY=VALUE/ })
+  t.match(await jangada(['machine', 'label', 'n1', 'bad key=x']), {
+    code: 2,
+    err: /JGD_BAD_REQUEST/,
+  })
   t.notMatch((await jangada('machines --full')).out, /bad key/)
   t.match(JSON.parse((await jangada('machines --json')).out), {
     machines: [{ name: 'n1', metadata: { zone: 'a' } }, { name: 'n2' }],
@@ -47,8 +50,11 @@ t.test('machines, labels and the leader are shown', async (t) => {
   const address = '10.77.0.1:7382'
   const member = { v: 1, memberId: 1, machineId: ids.n1, address, incarnation: 'i' } as const
   node.store.put(members.put({ ...member, addedMs: 1 }, '1'))
-  t.match(await jangada('leader transfer n1'), { code: 0, out: 'n1 (member 1) is the leader\n' })
-  t.match(await jangada('leader transfer n2'), { code: 1, err: /n2 is not a voter/ })
+  t.match(await jangada('cluster leader transfer n1'), {
+    code: 0,
+    out: 'n1 (member 1) is the leader\n',
+  })
+  t.match(await jangada('cluster leader transfer n2'), { code: 1, err: /n2 is not a voter/ })
 })
 
 t.test(
@@ -81,7 +87,7 @@ t.test(
     const admit = `admit ${ids.n3}`
     const refused = await jangada(`${admit} --disk`)
     t.match(refused, { code: 1, err: /b1 cannot use a disk: sda has the data .*JGD_NO_DISK/ })
-    t.match(refused.err, `jangada admit ${ids.n3} --erase-disk 7750fc98`)
+    t.match(refused.err, `jangada machine admit ${ids.n3} --erase-disk 7750fc98`)
     const unknownDisk = await jangada(`${admit} --erase-disk 12345678`)
     t.match(unknownDisk, { code: 1, err: /no disk with the id/ })
     const erase = `${admit} --erase-disk 7750fc98`
@@ -135,7 +141,7 @@ t.test('invalid machine names and addresses are refused', async (t) => {
     err: /"a b\/c" is not a valid machine name/,
   })
   t.match(await jangada('init --address 999.1.1.1'), { code: 2, err: /is not an IPv4 address/ })
-  t.match(await jangada('snapshot'), {
+  t.match(await jangada('cluster snapshot'), {
     code: 2,
     err: /needs a subcommand.*\nnext: .*snapshot --help/,
   })
@@ -177,7 +183,7 @@ t.test('job instances are not reported as problems, and are listed only with --a
     out: /^$/,
     err: /^3 instances of jobs are not listed/,
   })
-  t.notMatch((await jangada('unit-files')).out, 'load@')
+  t.notMatch((await jangada('unit files')).out, 'load@')
   t.match((await jangada('units --all')).out, /load@1\.service.*failed/)
   t.notMatch(
     (await node.ask('GET', '/status', undefined, { listener: 'plain' })).text,
@@ -191,26 +197,29 @@ t.test('stale data comes with a single warning about its age', async (t) => {
   const { code, out, err } = await jangada('machines')
   t.match({ code, out }, { code: 0, out: /10\.77\.0\.1/ })
   t.equal(err, 'jangada: this node has no contact with a quorum; its data is at least 4.2 s old\n')
-  t.match(await jangada('token'), { code: 1, err: /JGD_NO_QUORUM/ })
+  t.match(await jangada('token add'), { code: 1, err: /JGD_NO_QUORUM/ })
 })
 
 t.test('a script gets only the token, and a user at a terminal also gets a hint', async (t) => {
   const { jangada } = await makeTestCluster(t)
-  const script = await jangada('token --voter --uses 2')
+  const script = await jangada('token add --voter --uses 2')
   t.equal(script.err, '')
   t.equal(parseToken(script.out)?.use, 'join')
-  t.match(await jangada('token', { isOutputTty: true }), { err: /jangada join ADDRESS/ })
-  const both = await jangada('token --scope read --voter')
+  t.match(await jangada('token add', { isOutputTty: true }), { err: /jangada join ADDRESS/ })
+  const both = await jangada('token add --scope read --voter')
   t.match(both, { code: 2, out: '', err: /only with --scope machine/ })
-  const read = await jangada('token create --scope read --ttl 30m')
+  const read = await jangada('token add --scope read --ttl 30m')
   t.equal(parseToken(read.out)?.use, 'api')
   const rows = (await jangada('token ls --no-legend')).out.split('\n')
   t.ok(rows.some((row) => /machine +voter +2 /.test(row)))
   const id = parseToken(read.out)?.id ?? ''
   t.match(await jangada(`token rm ${id}`), { code: 0 })
   t.match(await jangada(`token rm ${id}`), { code: 1, err: /JGD_NOT_FOUND/ })
-  t.match(await jangada('token --ttl soon'), { code: 2 })
-  t.match(await jangada('token --uses 0'), { code: 2, err: /\nnext: jangada token --help\n$/ })
+  t.match(await jangada('token add --ttl soon'), { code: 2 })
+  t.match(await jangada('token add --uses 0'), {
+    code: 2,
+    err: /\nnext: jangada token add --help\n$/,
+  })
 })
 
 t.test(
@@ -218,12 +227,15 @@ t.test(
   async (t) => {
     const { jangada } = await makeTestCluster(t)
     const limits = '--units web-* --units db --machines disk=ssd --machines disk=nvme'
-    t.match(await jangada(`token create --scope deploy --privileged ${limits}`), { code: 0 })
+    t.match(await jangada(`token add --scope deploy --privileged ${limits}`), { code: 0 })
     t.match(await jangada('token ls'), {
       out: /deploy .* privileged; units web-\*, db\.service and machines disk=ssd\|nvme\n/,
     })
-    t.match(await jangada('token --scope read --machines ssd'), { code: 2, err: /use KEY=VALUE/ })
-    t.match(await jangada('token --scope read --privileged'), {
+    t.match(await jangada('token add --scope read --machines ssd'), {
+      code: 2,
+      err: /use KEY=VALUE/,
+    })
+    t.match(await jangada('token add --scope read --privileged'), {
       code: 2,
       err: /cannot be privileged/,
     })
@@ -233,7 +245,7 @@ t.test(
 t.test('arguments that yargs would let through are refused', async (t) => {
   const { jangada } = await makeTestCluster(t)
   for (const [line, err] of [
-    ['token -- ls', /takes no arguments after "--": ls/],
+    ['token add -- ls', /takes no arguments after "--": ls/],
     ['units --no-endpoint', /cannot begin with --no-/],
     ['units --endpoint.host a', /unknown argument/],
     ['units --endpoint https://10.0.0.1:99999', /is not an endpoint/],
@@ -253,8 +265,8 @@ t.test('relative paths become absolute, and an empty path is refused', async (t)
   const { jangada } = await makeTestCluster(t)
   const configs: UpConfig[] = []
   const env = { up: async (config: UpConfig) => void configs.push(config) }
-  await jangada('up --state-dir state --socket node.sock --docker-socket docker.sock', env)
-  t.match(await jangada('up --state-dir=', env), { code: 2, err: /--state-dir is empty/ })
+  await jangada('daemon --state-dir state --socket node.sock --docker-socket docker.sock', env)
+  t.match(await jangada('daemon --state-dir=', env), { code: 2, err: /--state-dir is empty/ })
   t.equal(configs.length, 1)
   t.match(configs[0], {
     stateDirectory: '/home/user/state',
@@ -278,7 +290,7 @@ t.test('init, join and up get the options of the command line', async (t) => {
   t.match(init, { address: undefined, ports: { plain: 7380, api: 7381, peer: 7382 } })
 
   let join: JoinConfig | undefined
-  const token = (await jangada('token')).out.trim()
+  const token = (await jangada('token add')).out.trim()
   files.set('join-token', `${token}\n`)
   const joined = await jangada('join 10.0.0.1 --token-file join-token', {
     join: async (config, { onPending, onRetry }) => {
@@ -289,7 +301,7 @@ t.test('init, join and up get the options of the command line', async (t) => {
     },
   })
   t.match(joined, { code: 0, err: /cannot reach h:7381; retrying.*\nnext: check it\n/ })
-  t.match(joined, { err: /jangada admit abc/ })
+  t.match(joined, { err: /jangada machine admit abc/ })
   t.match(join, { host: '10.0.0.1', token, stateDirectory: '/var/lib/jangada' })
   files.set('half', token.slice(0, -9))
   const incomplete = await jangada('join 10.0.0.1 --token-file half')
@@ -302,7 +314,7 @@ t.test('init, join and up get the options of the command line', async (t) => {
       up = config
     },
   }
-  t.equal((await jangada('up', env)).code, 0)
+  t.equal((await jangada('daemon', env)).code, 0)
   t.match(up, { bootLinks: [], metadata: {}, logLevel: 'info', join: undefined })
   t.equal(up?.allowsEngineRestart, true)
   t.same(up?.dockerSocket, '/var/run/docker.sock')
@@ -330,8 +342,8 @@ t.test('init, join and up get the options of the command line', async (t) => {
     { code: 2, err: /at most 16/ },
     'a 17th link is refused before the node registers',
   )
-  const restricted = await jangada('up --metadata restricted.zone=secure', env)
-  t.match(restricted, { code: 2, err: /jangada metadata MACHINE restricted\.zone=secure/ })
+  const restricted = await jangada('daemon --metadata restricted.zone=secure', env)
+  t.match(restricted, { code: 2, err: /jangada machine label MACHINE restricted\.zone=secure/ })
 })
 
 t.test('"image import" streams a system image and shows its progress', async (t) => {
@@ -352,13 +364,13 @@ t.test('"image import" streams a system image and shows its progress', async (t)
     for (let n = 0; n < 64; n += 1) yield new Uint8Array(16_384)
   }
   const openFile = async () => ({ bytes: 1_048_576, chunks: chunks() })
-  const { code, out, err } = await jangada(`image import f --sha256 ${sha256}`, { openFile })
+  const { code, out, err } = await jangada(`boot image import f --sha256 ${sha256}`, { openFile })
   t.same(
     { code, bytes, out },
     { code: 0, bytes: 1_048_576, out: 'Image jangada imported (version version-0, kernel 6.1)\n' },
   )
   t.match(err, 'sent 1.0 MiB of 1.0 MiB')
-  t.match((await jangada('image ls')).err, 'no system image')
+  t.match((await jangada('boot image ls')).err, 'no system image')
   const [kernel = '', , root = ''] = manifest.files.map((file) => file.sha256)
   const record = { v: 1, sha256, manifest: JSON.stringify(manifest), importedMs: 0 } as const
   node.store.put(
@@ -372,10 +384,10 @@ t.test('"image import" streams a system image and shows its progress', async (t)
       ids.n2,
     ),
   )
-  t.match((await jangada('image ls')).out, /jangada +version-0 +6\.1 +600 B +n1, n2 \(25 %\)/)
-  t.match(await jangada('image rm other'), { code: 1, err: /JGD_NOT_FOUND/ })
-  t.match(await jangada('image rm jangada'), { code: 0 })
-  t.match((await jangada('image ls')).err, 'no system image')
+  t.match((await jangada('boot image ls')).out, /jangada +version-0 +6\.1 +600 B +n1, n2 \(25 %\)/)
+  t.match(await jangada('boot image rm other'), { code: 1, err: /JGD_NOT_FOUND/ })
+  t.match(await jangada('boot image rm jangada'), { code: 0 })
+  t.match((await jangada('boot image ls')).err, 'no system image')
 })
 
 t.test('an unreachable local node results in a hint; a remote node needs a token', async (t) => {
@@ -419,7 +431,7 @@ t.test('drain prints how many units remain to be moved, until there are none', a
     const next = remaining.shift()
     if (next !== undefined) removePlacement(next)
   }
-  const drained = await jangada('drain n2', { sleep })
+  const drained = await jangada('machine drain n2', { sleep })
   t.same(drained, {
     code: 0,
     out: 'n2: 2 units to move\nn2: 1 unit to move\nn2 is drained\n',
@@ -427,15 +439,18 @@ t.test('drain prints how many units remain to be moved, until there are none', a
   })
   t.match((await jangada('machines --full')).out, /n2 +ready, draining/)
   t.match((await jangada('events')).out, /n2 is being drained: its units move to other machines/)
-  t.match(await jangada('drain n2 --no-block --deadline 10m'), { code: 0, out: 'n2 is draining\n' })
+  t.match(await jangada('machine drain n2 --no-block --deadline 10m'), {
+    code: 0,
+    out: 'n2 is draining\n',
+  })
   const { value } = await node.ask('GET', '/v1/machines')
   const { drain } = value.machines.find(({ name }: { name: string }) => name === 'n2')
   t.equal(drain.deadlineMs - drain.sinceMs, 600_000)
-  t.match(await jangada('drain n2 --deadline soon'), {
+  t.match(await jangada('machine drain n2 --deadline soon'), {
     code: 2,
     err: /is not a duration such as 30s/,
   })
-  t.match(await jangada('drain n9'), { code: 1, err: /JGD_NOT_FOUND/ })
+  t.match(await jangada('machine drain n9'), { code: 1, err: /JGD_NOT_FOUND/ })
 
   node.store.put(putUnitState(node, 'b.service', ids.n2, { active: 'deactivating' }))
   const stopping = (await node.ask('GET', '/v1/machines')).value.machines
@@ -445,14 +460,14 @@ t.test('drain prints how many units remain to be moved, until there are none', a
   node.store.put(placement('a.service', ids.n2))
   const undrain = async (): Promise<void> =>
     void (await node.ask('POST', '/v1/machines/n2/undrain'))
-  t.match(await jangada('drain n2', { sleep: undrain }), {
+  t.match(await jangada('machine drain n2', { sleep: undrain }), {
     code: 1,
     err: /the drain of n2 was cancelled/,
   })
-  t.match(await jangada('undrain n2'), { code: 0, out: 'n2 accepts units again\n' })
+  t.match(await jangada('machine undrain n2'), { code: 0, out: 'n2 accepts units again\n' })
   const stop = new AbortController()
   const interrupt = async (): Promise<void> => stop.abort()
-  const interrupted = await jangada('drain n2', { sleep: interrupt, signal: stop.signal })
+  const interrupted = await jangada('machine drain n2', { sleep: interrupt, signal: stop.signal })
   t.equal(interrupted.code, 130, 'Ctrl-C ends the wait')
   t.not((await node.ask('GET', '/v1/machines')).value.machines[1].drain, null, 'the drain goes on')
 })
@@ -485,12 +500,12 @@ t.test('a drain that makes no progress shows what each remaining unit waits for'
         node.store.put({ kind: 'delete', key: states.key(ids.n2, name) })
     }
   }
-  const drained = await jangada('drain n2', { sleep, monotonicMs: () => nowMs })
+  const drained = await jangada('machine drain n2', { sleep, monotonicMs: () => nowMs })
   t.same(drained.out.split('\n'), [
     'n2: 4 units to move',
     '  free.service: it waits until its replacement runs on n1',
     '  slow.service: it is stopping',
-    '  ssd.service: n1: MachineMetadata requires disk=ssd; disk is not set; next: jangada metadata n1 disk=ssd',
+    '  ssd.service: n1: MachineMetadata requires disk=ssd; disk is not set; next: jangada machine label n1 disk=ssd',
     '  gone.service: it is stopping',
     'waiting for these units; --deadline limits the time. Ctrl-C stops waiting; the drain continues',
     'n2 is drained',
@@ -513,7 +528,7 @@ t.test('a drain reports that it is waiting for a job instance', async (t) => {
     nowMs += ms
     if (nowMs > 12_000) node.store.put({ kind: 'delete', key: placements.key(ids.n2, record.name) })
   }
-  const drained = await jangada('drain n2', { sleep, monotonicMs: () => nowMs })
+  const drained = await jangada('machine drain n2', { sleep, monotonicMs: () => nowMs })
   t.match(drained.out.split('\n'), [
     'n2: 1 job instance to finish',
     '  load@1.service: it stays here until it has finished',
@@ -535,10 +550,13 @@ t.test('the drain of a lost machine fails at its deadline', async (t) => {
       node.store.put(machine(ids.n2, 'n2', { status: 'lost', drain: n2.drain }))
     }
   }
-  const drained = await jangada('drain n2 --deadline 8s', { sleep, monotonicMs: () => nowMs })
+  const drained = await jangada('machine drain n2 --deadline 8s', {
+    sleep,
+    monotonicMs: () => nowMs,
+  })
   t.equal(drained.code, 1)
   t.equal(nowMs, 8000)
-  t.match(drained.err, /^n2 is lost and still has 1 unit\nnext: .*jangada leave n2 --force/)
+  t.match(drained.err, /^n2 is lost and still has 1 unit\nnext: .*jangada machine rm n2 --force/)
 })
 
 t.test(
@@ -546,16 +564,19 @@ t.test(
   async (t) => {
     const { node, jangada } = await makeTestCluster(t)
     node.store.put(machine(ids.n2, 'n2'))
-    t.match(await jangada('rebalance'), { code: 0, out: /no unit fits better on another machine/ })
+    t.match(await jangada('unit rebalance'), {
+      code: 0,
+      out: /no unit fits better on another machine/,
+    })
     for (const name of ['a.service', 'b.service']) {
       await node.ask('PUT', `/v1/units/${name}`, { file: unitFile('busybox'), desired: 'launched' })
       node.store.put(placement(name, ids.n2))
     }
-    t.match(await jangada('rebalance'), {
+    t.match(await jangada('unit rebalance'), {
       code: 0,
-      out: /a\.service +n2 +n1 +new machine: 0 units; current machine: 1 unit[^]*1 unit would move\nnext: jangada rebalance --apply/,
+      out: /a\.service +n2 +n1 +new machine: 0 units; current machine: 1 unit[^]*1 unit would move\nnext: jangada unit rebalance --apply/,
     })
-    t.equal(JSON.parse((await jangada('rebalance --json')).out).moves[0].to.name, 'n1')
+    t.equal(JSON.parse((await jangada('unit rebalance --json')).out).moves[0].to.name, 'n1')
     t.match((await jangada('events')).out, /^(?![^]*moves from)/, 'nothing was written')
     const steps = [
       () => node.store.put(placement('a.service', ids.n1)),
@@ -565,7 +586,7 @@ t.test(
     const sleep = async (): Promise<void> => steps.shift()?.()
     const aheadClock = { sleep, wallMs: () => Date.now() + 3_600_000 }
     t.match(
-      await jangada('rebalance --apply', aheadClock),
+      await jangada('unit rebalance --apply', aheadClock),
       { code: 0, out: 'a.service moved from n2 to n1\n' },
       'the clock of the client does not matter',
     )
@@ -573,7 +594,7 @@ t.test(
       (await jangada('events')).out,
       /a\.service moves away from n2: it stops there when its replacement runs/,
     )
-    t.match(await jangada('rebalance --max 0'), {
+    t.match(await jangada('unit rebalance --max 0'), {
       code: 2,
       err: /"0" is not a whole number from 1 to 1000/,
     })
@@ -594,10 +615,13 @@ t.test(
 t.test('"leave" refuses a lost machine without starting a drain', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   node.store.put(machine(ids.n2, 'n2', { status: 'lost' }))
-  t.match(await jangada('leave n2'), { code: 1, err: /n2 is lost.*\nnext: .*leave n2 --force/ })
+  t.match(await jangada('machine rm n2'), {
+    code: 1,
+    err: /n2 is lost.*\nnext: .*leave n2 --force/,
+  })
   t.match(JSON.parse((await jangada('machines --json')).out), { machines: [{}, { drain: null }] })
   t.match((await jangada('machines')).out, /n2 +lost/)
-  t.match(await jangada('top'), { code: 1, err: 'no response from n2\n' })
+  t.match(await jangada('machine top'), { code: 1, err: 'no response from n2\n' })
 })
 
 t.test('a unit that cannot be moved does not block the rest of a rebalance', async (t) => {
@@ -607,7 +631,7 @@ t.test('a unit that cannot be moved does not block the rest of a rebalance', asy
     await node.ask('PUT', `/v1/units/${name}`, { file: unitFile('busybox'), desired: 'launched' })
     node.store.put(placement(name, ids.n2))
   }
-  const units = JSON.parse((await jangada('rebalance --json')).out).moves.map(
+  const units = JSON.parse((await jangada('unit rebalance --json')).out).moves.map(
     (move: { unit: string }) => move.unit,
   )
   t.same(units, ['a.service', 'b.service'])
@@ -617,7 +641,7 @@ t.test('a unit that cannot be moved does not block the rest of a rebalance', asy
     node.store.put(placement('b.service', ids.n1), putUnitState(node, 'b.service', ids.n1))
     node.store.put({ kind: 'delete', key: placements.key(ids.n2, 'b.service') })
   }
-  t.match(await jangada('rebalance --apply', { sleep }), {
+  t.match(await jangada('unit rebalance --apply', { sleep }), {
     code: 1,
     out: 'b.service moved from n2 to n1\n',
     err: /a\.service did not move: a\.service is already moving/,
@@ -633,7 +657,7 @@ t.test('Ctrl-C stops a rebalance, but not the move that has begun', async (t) =>
   }
   const stop = new AbortController()
   const interrupt = async (): Promise<void> => stop.abort()
-  t.match(await jangada('rebalance --apply', { sleep: interrupt, signal: stop.signal }), {
+  t.match(await jangada('unit rebalance --apply', { sleep: interrupt, signal: stop.signal }), {
     code: 130,
     err: /^interrupted; the move of a\.service continues\nnext: jangada status a\.service\n$/,
   })
@@ -652,14 +676,14 @@ t.test('"top" shows usage beside reservations, and lists unreachable machines', 
   node.store.put(machine(ids.n1, 'n1'), machine(ids.n2, 'n2'))
   const file = unitFile('--memory 512m busybox')
   await node.ask('PUT', '/v1/units/big.service', { file, desired: 'launched' })
-  t.match(await jangada('top n1'), {
+  t.match(await jangada('machine top n1'), {
     code: 0,
     out: /big\.service +n1 +1\.50 +300[^]* +512[^]*small\.service +n1 +0\.25 +5/,
     err: '',
   })
-  t.match(await jangada('top'), { code: 1, out: /big/, err: 'no response from n2\n' })
-  t.equal(JSON.parse((await jangada('top n1 --json')).out).units[0].used.cpus, 0.25)
-  t.match(await jangada('top n9'), { code: 1, err: /JGD_NOT_FOUND/ })
+  t.match(await jangada('machine top'), { code: 1, out: /big/, err: 'no response from n2\n' })
+  t.equal(JSON.parse((await jangada('machine top n1 --json')).out).units[0].used.cpus, 0.25)
+  t.match(await jangada('machine top n9'), { code: 1, err: /JGD_NOT_FOUND/ })
 })
 
 t.test(
@@ -673,7 +697,11 @@ t.test(
     t.ok(parsed)
     // The fixture has a socket of its own.
     t.strictSame(plainUpConfig(line.split(' ')), { ...parsed, socketPath: defaultSocketPath })
-    for (const other of [`${line} --link eth0`, 'up --state-dir state', 'up --state-dir /a/../b'])
+    for (const other of [
+      `${line} --link eth0`,
+      'daemon --state-dir state',
+      'daemon --state-dir /a/../b',
+    ])
       t.equal(plainUpConfig(other.split(' ')), undefined, `the CLI reads "${other}"`)
   },
 )

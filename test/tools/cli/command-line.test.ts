@@ -69,12 +69,12 @@ t.test('a usage error says what is wrong, and points to the --help of the comman
     ['units web', /unknown argument: web/, 'jangada units'],
     // `--no-X` means that the option X is off.
     ['cat c --no-such-thing', /unknown argument: such-thing/, 'jangada cat'],
-    ['token --ttl', /the option ttl needs a value/, 'jangada token'],
-    ['token --uses 0', /"0" is not a whole number of at least 1/, 'jangada token'],
+    ['token add --ttl', /the option ttl needs a value/, 'jangada token add'],
+    ['token add --uses 0', /"0" is not a whole number of at least 1/, 'jangada token add'],
     [
-      'token create --scope king',
+      'token add --scope king',
       /scope cannot be "king"; choose from "machine", /,
-      'jangada token create',
+      'jangada token add',
     ],
     ['cat', /not enough arguments: got 0, need at least 1/, 'jangada cat'],
     ['kv set a b', /unknown command; the most similar one is "get"/, 'jangada kv'],

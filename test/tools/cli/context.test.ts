@@ -74,12 +74,12 @@ t.test('options override variables, and variables override the current context',
 t.test('an explicit token overrides the token of the context', async (t) => {
   const { jangada, files, prod, withVariables } = await setUp(t)
   await jangada('context use prod')
-  const token = (await prod.jangada('token --scope read')).out.trim()
+  const token = (await prod.jangada('token add --scope read')).out.trim()
   files.set('read', token)
   const refused = { code: 1, err: /JGD_FORBIDDEN/ }
-  t.match(await jangada('metadata n1 a=b', withVariables({ token })), refused)
-  t.match(await jangada('metadata n1 a=b --context prod --token-file read'), refused)
-  t.match(await jangada('metadata n1 a=b'), { code: 0 })
+  t.match(await jangada('machine label n1 a=b', withVariables({ token })), refused)
+  t.match(await jangada('machine label n1 a=b --context prod --token-file read'), refused)
+  t.match(await jangada('machine label n1 a=b'), { code: 0 })
 })
 
 t.test('the token of a context goes only to the endpoint of that context', async (t) => {
@@ -112,7 +112,7 @@ t.test('a command that changes something first names its cluster, exactly once',
   const { jangada, files, prod, lab, withVariables } = await setUp(t)
   simulateAgents(t, prod.node)
   files.set('web.service', unitFile()).set('db.service', unitFile())
-  t.match(await jangada('metadata n1 a=b'), { code: 0, err: /^$/ }, 'no context, so no notice')
+  t.match(await jangada('machine label n1 a=b'), { code: 0, err: /^$/ }, 'no context, so no notice')
   await jangada('context use prod')
   const err = `Using the context prod (${prod.endpoint})\n`
   for (const line of ['start web db', 'destroy web', 'kv put a b', 'kv del a']) {
@@ -144,10 +144,10 @@ t.test(
     const { jangada } = await setUp(t)
     await jangada('context add off --endpoint unix:///nonexistent --no-check')
     await jangada('context use prod')
-    t.match(await jangada('leave'), { code: 2, err: /"leave" needs the name of a machine/ })
+    t.match(await jangada('machine leave'), { code: 2, err: /jangada machine rm MACHINE/ })
     await jangada('context use off')
     const openFile = async () => ({ bytes: 0, chunks: (async function* () {})() })
-    const imported = await jangada(`image import a --sha256 ${'0'.repeat(64)}`, { openFile })
+    const imported = await jangada(`boot image import a --sha256 ${'0'.repeat(64)}`, { openFile })
     t.match(
       imported,
       { code: 1, err: /JGD_UNREACHABLE/ },
@@ -185,7 +185,7 @@ t.test('only the owner can read a context, and no command prints its secret', as
 t.test('a context can hold the certificate of a user', async (t) => {
   const { jangada, files, home, prod, whoAnswers } = await setUp(t)
   const file = path.join(home, 'alice.pem')
-  await prod.jangada(`user add alice --out ${file}`)
+  await prod.jangada(`cluster user add alice --out ${file}`)
   files.set('alice.pem', readFileSync(file, 'utf8'))
   const added = await jangada(`context add alice --endpoint ${prod.endpoint} --cert-file alice.pem`)
   t.match(added, { code: 0, err: /^$/ })

@@ -94,7 +94,7 @@ t.test('names and labels with control characters are refused', async (t) => {
     const { status } = await node.ask('POST', '/v1/enrol', { proof, csrPem: '', facts: changed })
     t.equal(status, 400, field)
   }
-  const label = await jangada(['metadata', 'n1', `disk=${hostile}`])
+  const label = await jangada(['machine', 'label', 'n1', `disk=${hostile}`])
   t.match(label, { code: 2, err: /a label must not contain control characters/ })
   const credentials = { username: hostile, password: 'x' }
   t.match(await node.ask('PUT', '/v1/registries/r.example', credentials), {

@@ -19,7 +19,7 @@ t.test('the documentation is part of the program', async (t) => {
   }
   t.match(await jangada('docs nosuch'), { code: 2, err: /units/ })
   files.set('bad.service', '[Service]\nExecStart=/usr/bin/docker run busybox\nNoSuchKey=1\n')
-  t.match((await jangada('verify bad.service')).err, 'next: jangada docs units')
+  t.match((await jangada('unit verify bad.service')).err, 'next: jangada docs units')
 })
 
 t.test('every "jangada docs PAGE" in the sources refers to an existing page', async (t) => {
@@ -42,7 +42,7 @@ t.test('every error has a next step', async (t) => {
     throw new JangadaError('JGD_NO_QUORUM', 'no leader')
   }
   t.match(
-    (await jangada('verify a.service', { readBytes })).err,
+    (await jangada('unit verify a.service', { readBytes })).err,
     /\nnext: bring voters back; jangada status\n$/,
   )
 })

@@ -18,10 +18,10 @@ async function until(condition: () => boolean): Promise<void> {
 
 t.test('an event names the token that caused it, except on the public status page', async (t) => {
   const { jangada, node, files } = await makeTestCluster(t)
-  const terminal = pipedTerminal((await jangada('token create --scope deploy')).out.trim())
+  const terminal = pipedTerminal((await jangada('token add --scope deploy')).out.trim())
   files.set('web.service', unitFile())
   await jangada('submit web.service --token-file -', { terminal })
-  await jangada('drain n2')
+  await jangada('machine drain n2')
   const { out } = await jangada('events')
   const [, id = 'none'] = /token (\w+) +web.service was submitted\n/.exec(out) ?? []
   t.match(out, new RegExp(`root on n1 +token ${id} was created`))
@@ -122,7 +122,7 @@ t.test('"events -f" resumes after a disconnect, even if the store was compacted'
 t.test('with a token limited to some units, "events -f" shows only their events', async (t) => {
   const cluster = await makeTestCluster(t)
   const terminal = pipedTerminal(
-    (await cluster.jangada('token create --scope read --units mine*')).out.trim(),
+    (await cluster.jangada('token add --scope read --units mine*')).out.trim(),
   )
   write(cluster, 'first', { unit: 'mine.service' })
   const command = follow(cluster, '--json --token-file -', { terminal })

@@ -232,7 +232,7 @@ t.test('an image from no registry is not pinned', async (t) => {
   t.equal(used.filter((id) => rebuilt.includes(id)).length, 2)
 })
 
-t.test('"jangada pull" updates a template and its instances', async (t) => {
+t.test('"jangada service pull" updates a template and its instances', async (t) => {
   const { cluster, digests, publish, succeeds, versions, ids } = await start(t)
   const file = unitFile('', { image })
   const submit = (name: string, body: object) =>
@@ -240,12 +240,12 @@ t.test('"jangada pull" updates a template and its instances', async (t) => {
   const { hash } = await submit('app@.service', { file })
   await succeeds('start app@1 app@2')
   await cluster.runFor(2000)
-  t.match(await succeeds('pull app@'), 'already has the image')
+  t.match(await succeeds('service pull app@'), 'already has the image')
   publish()
   t.match(await submit('app@3.service', { desired: 'launched' }), { hash }, "it is fleet's hash")
   await cluster.runUntil(() => versions().length === 3, timeoutMs)
   t.same(versions(), [1, 1, 1])
-  t.match(await succeeds('pull app@'), `gets the image ${digests[1]}`)
+  t.match(await succeeds('service pull app@'), `gets the image ${digests[1]}`)
   await submit('app@4.service', { file, desired: 'launched' })
   await cluster.runUntil(() => versions().length === 4, timeoutMs)
   t.same(versions(), [2, 2, 2, 2])
@@ -256,8 +256,8 @@ t.test('"jangada pull" updates a template and its instances', async (t) => {
   t.match(await request(cluster, 'GET', '/v1/units/app@.service/revisions'), {
     revisions: digests.map((registryDigest) => ({ registryDigest })),
   })
-  t.match(await succeeds('history app@ --diff 2'), `+# image digest: ${digests[1]}\n`)
-  await succeeds('rollback app@')
+  t.match(await succeeds('service history app@ --diff 2'), `+# image digest: ${digests[1]}\n`)
+  await succeeds('service rollback app@')
   t.same(versions(), [1, 1, 1, 1])
 })
 
@@ -267,7 +267,7 @@ t.test('a unit that pulls at each start gets the newest image at each start', as
   await request(cluster, 'PUT', '/v1/units/app.service', { file })
   await succeeds('start app')
   publish()
-  t.match(await jangada('pull app'), { code: 1, text: /needs only "jangada restart"/ })
+  t.match(await jangada('service pull app'), { code: 1, text: /needs only "jangada restart"/ })
   await succeeds('restart app')
   t.same(versions(), [2])
 })

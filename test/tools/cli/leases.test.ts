@@ -12,7 +12,8 @@ t.test('reserving an address warns if another DHCP server assigns addresses', as
     ]
     node.store.put(machine(ids.n1, 'n1', { dhcpSubnets }))
   }
-  const reserve = (address = '10.77.0.20') => jangada(`leases reserve 52:54:00:12:34:56 ${address}`)
+  const reserve = (address = '10.77.0.20') =>
+    jangada(`boot lease reserve 52:54:00:12:34:56 ${address}`)
   serve({})
   t.equal((await reserve()).err, '')
 
@@ -20,12 +21,12 @@ t.test('reserving an address warns if another DHCP server assigns addresses', as
   const warning =
     /^warning: reservations on 10\.77\.0\.0\/24 have no effect .* server 10\.77\.0\.1 /
   t.match(await reserve(), { code: 0, out: /10\.77\.0\.20 is reserved/, err: warning })
-  t.match(await jangada('leases ls'), { code: 0, err: warning })
+  t.match(await jangada('boot lease ls'), { code: 0, err: warning })
   t.equal((await reserve('10.78.0.20')).err, '', 'other subnets are not affected')
 
-  await jangada(`subnets set ${subnet} dhcp=full`)
+  await jangada(`boot subnet set ${subnet} dhcp=full`)
   t.equal((await reserve()).err, '')
   serve({})
-  await jangada(`subnets set ${subnet} dhcp=proxy`)
+  await jangada(`boot subnet set ${subnet} dhcp=proxy`)
   t.match(await reserve(), { code: 0, err: /^warning: .* have no effect .*dhcp=proxy/ })
 })

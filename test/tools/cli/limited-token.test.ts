@@ -38,22 +38,22 @@ t.test('a team works with its own units as if there were no others', async (t) =
   files.set('db.service', unitFile())
   t.match(await jangada('start db.service'), { code: 0 })
   const team = await withToken(cluster, { scope: 'deploy', units: ['web-*'] })
-  t.match(await jangada('plan web-1.service', team), { code: 0, out: /web-1\.service +start/ })
+  t.match(await jangada('unit plan web-1.service', team), { code: 0, out: /web-1\.service +start/ })
   t.match(await jangada('start web-1.service', team), { code: 0 })
   for (const line of [
     'ps',
     'ps web-1',
     'units',
-    'unit-files',
+    'unit files',
     'status',
     'status web-1',
     'why web-1',
     'cat web-1',
     'machines',
-    'top',
+    'machine top',
     'volumes',
     'events',
-    'rebalance',
+    'unit rebalance',
     'version',
     'restart web-1',
     'stop web-*',
@@ -63,7 +63,7 @@ t.test('a team works with its own units as if there were no others', async (t) =
     t.equal(code, 0, `${line}: ${err}`)
     t.notMatch(out, 'db.service', line)
   }
-  for (const line of ['stop db', 'destroy db', 'cat db', 'logs db', 'kv ls', 'drain n1']) {
+  for (const line of ['stop db', 'destroy db', 'cat db', 'logs db', 'kv ls', 'machine drain n1']) {
     t.match(await jangada(line, team), { code: 1, err: /JGD_FORBIDDEN[^]*next: / }, line)
   }
   t.match(await jangada('units'), { out: /db\.service/ })
@@ -77,7 +77,14 @@ t.test('a dashboard sees states with a monitor token', async (t) => {
   t.match(await jangada('start web.service'), { code: 0 })
   const monitor = await withToken(cluster, { scope: 'monitor' })
   t.match(await jangada('units', monitor), { code: 0, out: /web\.service/ })
-  for (const line of ['status', 'machines', 'members', 'top', 'events', 'version']) {
+  for (const line of [
+    'status',
+    'machines',
+    'cluster members',
+    'machine top',
+    'events',
+    'version',
+  ]) {
     t.match(await jangada(line, monitor), { code: 0 }, line)
   }
   t.match(await jangada('cat web', monitor), { code: 1, err: /needs "read"/ })

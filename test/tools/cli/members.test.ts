@@ -1,5 +1,5 @@
 /**
- * `jangada quorum`, `members`, `settings` and `leave`: lists, descriptions, requested roles and
+ * `jangada cluster quorum`, `members`, `settings` and `leave`: lists, descriptions, requested roles and
  * refusals.
  */
 import type { Test } from 'tap'
@@ -100,9 +100,14 @@ t.test('quorum shows how many voters the cluster can lose', async (t) => {
     memberReport(3),
   )
   const { jangada } = await threeVoters(t, report)
-  t.match(await jangada('quorum'), { code: 0, out: '3 voters, can lose 1; n2 is 1.2 s behind\n' })
-  t.match((await jangada('quorum --full')).out, /2 +n2 +voter +- +- +1\.2s +7/)
-  const { failureTolerance, members: rows } = JSON.parse((await jangada('quorum --json')).out)
+  t.match(await jangada('cluster quorum'), {
+    code: 0,
+    out: '3 voters, can lose 1; n2 is 1.2 s behind\n',
+  })
+  t.match((await jangada('cluster quorum --full')).out, /2 +n2 +voter +- +- +1\.2s +7/)
+  const { failureTolerance, members: rows } = JSON.parse(
+    (await jangada('cluster quorum --json')).out,
+  )
   t.same([failureTolerance, rows.length], [1, 3])
 })
 
@@ -112,9 +117,12 @@ t.test('"quorum" exits with 1 while writes are blocked, with or without a leader
     t,
     reportOf(memberReport(1), memberReport(2, offline), memberReport(3, offline)),
   )
-  t.match(await jangada('quorum'), { code: 1, out: /3 voters, 1 answers, writes wait for 1 more/ })
+  t.match(await jangada('cluster quorum'), {
+    code: 1,
+    out: /3 voters, 1 answers, writes wait for 1 more/,
+  })
   const withoutLeader = await threeVoters(t)
-  t.match(await withoutLeader.jangada('quorum'), {
+  t.match(await withoutLeader.jangada('cluster quorum'), {
     code: 1,
     out: '3 voters; this node knows no leader: writes wait until 2 of them reach each other\n',
   })
@@ -122,46 +130,63 @@ t.test('"quorum" exits with 1 while writes are blocked, with or without a leader
 
 t.test('"leader" prints the leader, and exits with 1 while there is none', async (t) => {
   const { jangada, node } = await threeVoters(t)
-  t.same(await jangada('leader'), { code: 0, out: 'n1 (member 1) is the leader\n', err: '' })
-  t.match(JSON.parse((await jangada('leader --json')).out), { name: 'n1', machineId: ids.n1 })
+  t.same(await jangada('cluster leader'), {
+    code: 0,
+    out: 'n1 (member 1) is the leader\n',
+    err: '',
+  })
+  t.match(JSON.parse((await jangada('cluster leader --json')).out), {
+    name: 'n1',
+    machineId: ids.n1,
+  })
   node.store.leadership = { ...node.store.leadership, leader: undefined }
-  t.match(await jangada('leader'), { code: 1, out: '', err: /knows no leader.*JGD_NO_QUORUM/ })
+  t.match(await jangada('cluster leader'), {
+    code: 1,
+    out: '',
+    err: /knows no leader.*JGD_NO_QUORUM/,
+  })
 })
 
 t.test('a different number of voters can be requested', async (t) => {
   const cluster = await threeVoters(t, reportOf(memberReport(1), memberReport(2), memberReport(3)))
-  t.match(await cluster.jangada('quorum --voters 5'), {
+  t.match(await cluster.jangada('cluster quorum --voters 5'), {
     code: 0,
     out: /the requested number of voters is 5/,
   })
   t.match((await cluster.jangada('events')).out, /voters changed from 3 to 5/)
-  t.match(await cluster.jangada('quorum --voters 4'), { code: 2, err: /1, 3, 5 or 7/ })
+  t.match(await cluster.jangada('cluster quorum --voters 4'), { code: 2, err: /1, 3, 5 or 7/ })
   const { status, value } = await cluster.node.ask('PATCH', '/v1/quorum', { voters: 4 })
   t.match({ status, value }, { status: 400, value: { error: { code: 'JGD_BAD_REQUEST' } } })
 })
 
 t.test('cluster settings are listed, set, and reported in events', async (t) => {
   const { jangada, node } = await threeVoters(t)
-  t.match(await jangada('settings'), { code: 0, out: /replacements-per-second +25 +yes/ })
-  t.match(await jangada('settings replacements-per-second=100 admission=auto'), {
+  t.match(await jangada('cluster settings'), {
+    code: 0,
+    out: /replacements-per-second +25 +yes/,
+  })
+  t.match(await jangada('cluster set replacements-per-second=100 admission=auto'), {
     code: 0,
     out: /admission +auto +no[^]*replacements-per-second +100 +no/,
   })
   t.match((await jangada('events')).out, /replacements-per-second changed from 25 to 100/)
-  t.match(await jangada('settings replacements-per-second='), { code: 0, out: /second +25 +yes/ })
+  t.match(await jangada('cluster set replacements-per-second='), {
+    code: 0,
+    out: /second +25 +yes/,
+  })
   for (const [words, err] of [
     ['admission=perhaps', /admission=perhaps: expected sticky, approve, auto/],
     ['replacements-per-second=0', /expected 0\.1 to 10000/],
     ['admision=auto', /the setting admision does not exist[^]*did you mean admission/],
   ] as const) {
-    t.match(await jangada(`settings status=off ${words}`), { code: 2, err })
+    t.match(await jangada(`cluster set status=off ${words}`), { code: 2, err })
   }
   t.match(
-    (await jangada('settings')).out,
+    (await jangada('cluster settings')).out,
     /status +full +yes/,
     'all settings of a command apply, or none',
   )
-  t.match(await jangada('settings admission'), { code: 2, err: /use NAME=VALUE/ })
+  t.match(await jangada('cluster settings admission'), { code: 2, err: /use NAME=VALUE/ })
   const { status } = await node.ask('PATCH', '/v1/settings', { settings: { status: 1 } })
   t.equal(status, 400)
 })
@@ -172,10 +197,10 @@ t.test(
     const cluster = await threeVoters(t)
     const { jangada, node } = cluster
     node.store.put(placement('a.service', ids.n2))
-    t.match(await jangada('leave n2'), { code: 1, out: '', err: /replace n2 as voter/ })
+    t.match(await jangada('machine rm n2'), { code: 1, out: '', err: /replace n2 as voter/ })
     t.notMatch((await jangada('events')).out, /n2 drains/, 'the refusal starts no drain')
     node.store.put(machine(ids.n3, 'n3', { status: 'lost' }))
-    t.match(await jangada('leave n3 --force --deadline 1s'), {
+    t.match(await jangada('machine rm n3 --force --deadline 1s'), {
       code: 2,
       err: /--force does not drain/,
     })
@@ -201,15 +226,15 @@ t.test(
       () => node.store.put({ kind: 'delete', key: members.key('2') }),
     ]
     const sleep = async (): Promise<void> => changesWhileWaiting.shift()?.()
-    t.match(await jangada('leave n2 --force', { sleep }), {
+    t.match(await jangada('machine rm n2 --force', { sleep }), {
       code: 0,
       out: /^n2: 1 unit to stop\nn2: another machine replaces it as voter\nn2 has left the cluster\nunits wait for volumes that are on n2: data\n/,
     })
     t.notMatch((await jangada('machines')).out, /n2/)
     t.match((await jangada('events')).out, /n2 is leaving the cluster: its units are being stopped/)
     node.store.leadership = { ...node.store.leadership, voters: [memberId(1)] }
-    t.match(await jangada('leave n1 --force'), { code: 1, err: /n1 is the only voter/ })
-    t.match(await jangada('leave n9'), { code: 1, err: /JGD_NOT_FOUND/ })
+    t.match(await jangada('machine rm n1 --force'), { code: 1, err: /n1 is the only voter/ })
+    t.match(await jangada('machine rm n9'), { code: 1, err: /JGD_NOT_FOUND/ })
   },
 )
 
@@ -218,24 +243,27 @@ t.test('promote, demote and pin are remembered, and can be reverted', async (t) 
   cluster.node.store.put(
     machine('4'.repeat(32) as never, 'n4', { roleCeiling: 'voter', durable: true }),
   )
-  t.match(await cluster.jangada('members demote n2'), {
+  t.match(await cluster.jangada('cluster member demote n2'), {
     code: 0,
     out: /n2 will become a worker/,
   })
   t.equal(await requestedRole(cluster, ids.n2), 'worker')
-  t.match((await cluster.jangada('members')).out, /2 +2{8}\.\.\. +n2 +voter +- +ready +worker/)
-  t.match(await cluster.jangada('members promote n2'), {
+  t.match(
+    (await cluster.jangada('cluster members')).out,
+    /2 +2{8}\.\.\. +n2 +voter +- +ready +worker/,
+  )
+  t.match(await cluster.jangada('cluster member promote n2'), {
     code: 0,
     out: 'n2 stays a voter\n',
   })
   t.equal(await requestedRole(cluster, ids.n2), 'voter')
-  t.match(await cluster.jangada('members pin n2 --off'), {
+  t.match(await cluster.jangada('cluster member pin n2 --off'), {
     code: 0,
     out: /the cluster chooses/,
   })
   t.equal(await requestedRole(cluster, ids.n2), undefined)
-  t.match(await cluster.jangada('members pin n1'), { code: 0, out: /n1 stays a voter/ })
-  t.match(await cluster.jangada('members pin n4'), {
+  t.match(await cluster.jangada('cluster member pin n1'), { code: 0, out: /n1 stays a voter/ })
+  t.match(await cluster.jangada('cluster member pin n4'), {
     code: 0,
     out: 'n4 stays a worker\n',
   })
@@ -271,7 +299,7 @@ t.test('a switched-off machine can leave without reporting its units as stopped'
 t.test('only --confirm-off unplaces a Fencing=stop unit that never reported a stop', async (t) => {
   const fence = { graceMs: 0, leaving: true, changed: true } as const
   const { jangada, isPlaced } = await withFourthMachine(t, { status: 'left' }, { fence })
-  const { out } = await jangada('leave n4 --force')
+  const { out } = await jangada('machine rm n4 --force')
   t.ok(isPlaced())
   const command = /elsewhere: jangada (.*)/.exec(out)![1]!
   t.match(await jangada(command), { code: 0, out: /^n4 has left the cluster\nnext, on n4/ })
@@ -288,7 +316,7 @@ t.test('"leave" shows how many files await copying; after Ctrl-C the machine sta
     `n4: waiting until another member has copied ${files} of jobs and projects; --force would not wait\n`
 
   const stop = new AbortController()
-  const interrupted = await jangada('leave n4', {
+  const interrupted = await jangada('machine rm n4', {
     signal: stop.signal,
     sleep: async () => stop.abort(),
   })
@@ -296,13 +324,13 @@ t.test('"leave" shows how many files await copying; after Ctrl-C the machine sta
   t.match(interrupted.out, waiting('2 files'))
   t.equal(
     interrupted.err,
-    'interrupted; n4 is drained, and stays in the cluster\nnext: jangada leave n4\n',
+    'interrupted; n4 is drained, and stays in the cluster\nnext: jangada machine rm n4\n',
   )
   t.match((await node.ask('GET', '/v1/machines')).value.machines[3], { status: 'ready' })
 
   const copiedWhileWaiting = ['', 'a', '', 'b']
   const sleep = async (): Promise<void> => void uncopied.delete(copiedWhileWaiting.shift() ?? '')
-  const { code, out } = await jangada('leave n4', { sleep })
+  const { code, out } = await jangada('machine rm n4', { sleep })
   t.equal(code, 0)
   t.equal(
     out.slice(out.indexOf('n4: waiting'), out.indexOf('n4: its key is removed')),
@@ -313,14 +341,14 @@ t.test('"leave" shows how many files await copying; after Ctrl-C the machine sta
 
 t.test('a demotion that leaves fewer voters needs --force', async (t) => {
   const cluster = await threeVoters(t)
-  const refused = await cluster.jangada('members demote n3')
+  const refused = await cluster.jangada('cluster member demote n3')
   t.match(refused, {
     code: 1,
     err: /no other machine can replace n3 as voter: .* 1 instead of 3 voters /,
   })
   t.match(refused.err, /next: join another machine that may vote first, or use --force/)
   t.equal(await requestedRole(cluster, ids.n3), undefined, 'nothing is changed')
-  t.match(await cluster.jangada('members demote n3 --force'), { code: 0 })
+  t.match(await cluster.jangada('cluster member demote n3 --force'), { code: 0 })
   t.equal(await requestedRole(cluster, ids.n3), 'worker')
 })
 
@@ -329,21 +357,24 @@ t.test(
   async (t) => {
     const cluster = await threeVoters(t)
     cluster.node.store.put(machine('4'.repeat(32) as never, 'n4', { roleCeiling: 'worker' }))
-    t.match(await cluster.jangada('members promote n4'), { code: 1, err: /admitted as a worker/ })
+    t.match(await cluster.jangada('cluster member promote n4'), {
+      code: 1,
+      err: /admitted as a worker/,
+    })
     const inMemory = { roleCeiling: 'voter', durable: false } as const
     cluster.node.store.put(machine('4'.repeat(32) as never, 'n4', inMemory))
-    t.match(await cluster.jangada('members promote n4'), { code: 1, err: /state in memory/ })
+    t.match(await cluster.jangada('cluster member promote n4'), { code: 1, err: /state in memory/ })
     // The exit code is 1 because this node does not know of a leader. The setting is stored.
-    t.match(await cluster.jangada('quorum --diskless'), { code: 1, out: /^3 voters/ })
+    t.match(await cluster.jangada('cluster quorum --diskless'), { code: 1, out: /^3 voters/ })
     t.match((await cluster.jangada('events')).out, /machines without a disk may vote/)
     t.match(
-      await cluster.jangada('members promote n4'),
+      await cluster.jangada('cluster member promote n4'),
       { code: 0 },
       'machines without a disk may vote now',
     )
-    await cluster.jangada('quorum --no-diskless')
+    await cluster.jangada('cluster quorum --no-diskless')
     t.match((await cluster.jangada('events')).out, /only machines with a disk may vote/)
-    t.match(await cluster.jangada('members promote n9'), { code: 1, err: /no machine n9/ })
+    t.match(await cluster.jangada('cluster member promote n9'), { code: 1, err: /no machine n9/ })
   },
 )
 
@@ -363,8 +394,8 @@ t.test('taking the right to vote from a member names the next step', async (t) =
       admissions.put({ ...joined, ...key, ...facts, requestedMs: 1, decidedMs: 1 }, id),
     )
   }
-  const member = await cluster.jangada(`admit ${ids.n3} --no-voter`)
-  t.match(member, { code: 0, out: `next: jangada members demote ${ids.n3}` })
-  const other = await cluster.jangada(`admit ${'4'.repeat(32)} --no-voter`)
+  const member = await cluster.jangada(`machine admit ${ids.n3} --no-voter`)
+  t.match(member, { code: 0, out: `next: jangada cluster member demote ${ids.n3}` })
+  const other = await cluster.jangada(`machine admit ${'4'.repeat(32)} --no-voter`)
   t.match(other, { code: 0, out: /admitted\n$/ })
 })

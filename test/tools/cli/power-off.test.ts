@@ -10,7 +10,7 @@ t.test('power off waits until the machine is off, or says why it is not', async 
   const { node, jangada } = await makeTestCluster(t, {})
   const powerOffEndingIn = (changes: Parameters<typeof machine>[2]) => {
     node.store.put(machine(n4, 'n4'))
-    return jangada('power off n4', {
+    return jangada('machine power off n4', {
       sleep: async () => node.store.put(machine(n4, 'n4', changes)),
     })
   }

@@ -16,10 +16,10 @@ t.test('a recovery tells the operator to rotate the CA before other machines sta
     others: [],
   }
   const offline = async () => ({ recover: async () => plan }) as unknown as OfflineAccess
-  const { code, out } = await jangada('recover --yes', { offline })
+  const { code, out } = await jangada('cluster recover --yes', { offline })
   t.equal(code, 0)
   t.match(
     out,
-    /next: systemctl start jangada; then jangada ca rotate --force; then start the other/,
+    /next: systemctl start jangada; then jangada cluster ca rotate --force; then start the other/,
   )
 })

@@ -181,7 +181,7 @@ t.test(
 
 t.test('"stop" fails and says why if systemd itself has started a loaded host unit', async (t) => {
   const { node, files, jangada } = await makeTestCluster(t)
-  await jangada('settings host-units=on')
+  await jangada('cluster set host-units=on')
   files.set('echo.service', '[Service]\nExecStart=/opt/bin/echo\n')
   await jangada('load echo.service --no-block')
   const report = (active: 'active' | 'deactivating' | 'inactive'): void =>

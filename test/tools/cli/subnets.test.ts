@@ -6,25 +6,25 @@ t.test('adding a DHCP relay prints the addresses to configure on the router', as
   const { node, jangada } = await makeTestCluster(t)
   const dhcpSubnets = [{ subnet: '10.77.0.0/24', nameServers: [] }]
   node.store.put(machine(ids.n1, 'n1', { dhcpSubnets, bootAddresses: ['10.77.0.10'] }))
-  const set = await jangada('subnets set 10.5.0.0/24 relay=10.5.0.1')
+  const set = await jangada('boot subnet set 10.5.0.0/24 relay=10.5.0.1')
   t.match(set, {
     code: 0,
     err: /^next: configure the router to forward DHCP requests to 10\.77\.0\.10 /,
   })
   t.match(set.out, /^10\.5\.0\.0\/24 .* 10\.5\.0\.1 .* n1$/m)
-  t.match(await jangada('subnets set 10.5.0.0/24 lease-time=12h'), { code: 0, err: '' })
-  t.match(await jangada('subnets ls'), { out: /RELAY/ })
+  t.match(await jangada('boot subnet set 10.5.0.0/24 lease-time=12h'), { code: 0, err: '' })
+  t.match(await jangada('boot subnet ls'), { out: /RELAY/ })
 })
 
 t.test('settings for a subnet that no node serves get a warning, and can be removed', async (t) => {
   const { node, jangada } = await makeTestCluster(t)
   const dhcpSubnets = [{ subnet: '10.77.0.0/24', nameServers: [] }]
   node.store.put(machine(ids.n1, 'n1', { dhcpSubnets }))
-  t.match(await jangada('subnets set 10.78.0.0/24 lease-time=2h'), {
+  t.match(await jangada('boot subnet set 10.78.0.0/24 lease-time=2h'), {
     code: 0,
-    err: /^warning: no node serves 10\.78\.0\.0\/24.*\nnext: .*jangada subnets ls/,
+    err: /^warning: no node serves 10\.78\.0\.0\/24.*\nnext: .*jangada boot subnets ls/,
   })
-  const { code, out, err } = await jangada('subnets unset 10.78.0.0/24')
+  const { code, out, err } = await jangada('boot subnet unset 10.78.0.0/24')
   t.same({ code, out, err }, { code: 0, out: '', err: '10.78.0.0/24 has no settings now\n' })
 })
 

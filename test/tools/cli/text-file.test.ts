@@ -29,7 +29,7 @@ t.test('a unit file that is not UTF-8 is refused with the line number', async (t
   write('good.service', service)
   for (const name of ['web.service', 'web@.service']) write(name, `${service}Environment=A=café\n`)
   for (const line of [
-    'verify web.service',
+    'unit verify web.service',
     'submit good.service web.service',
     'start ./web@1.service --no-block',
     'job start web.service -d',
@@ -37,8 +37,8 @@ t.test('a unit file that is not UTF-8 is refused with the line number', async (t
     const err = /web@?\.service:3: the line is not valid UTF-8.*JGD_UNIT_SYNTAX/
     t.match(await run(line), { code: 1, err }, line)
   }
-  t.notMatch((await run('unit-files')).out, '.service', 'nothing is stored')
-  t.match((await run('verify web.service good.service')).out, 'good.service: ok')
+  t.notMatch((await run('unit files')).out, '.service', 'nothing is stored')
+  t.match((await run('unit verify web.service good.service')).out, 'good.service: ok')
 })
 
 t.test('as in systemd, comments may have any bytes, and U+FFFD is a valid character', async (t) => {
@@ -53,7 +53,7 @@ t.test('a cloud-config or a transaction that is not UTF-8 is refused too', async
   const { write, run } = await clusterWithRealFiles(t)
   write('config.yaml', '#cloud-config\nhostname: café\n')
   write('txn.json', '{"then":\n[{"op": "put", "key": "a", "value": "café"}]}')
-  for (const line of ['profiles set gpu --cloud-config config.yaml', 'kv txn txn.json'])
+  for (const line of ['boot profile set gpu --cloud-config config.yaml', 'kv txn txn.json'])
     t.match(await run(line), { code: 2, err: /:2: the line is not valid UTF-8/ }, line)
 })
 

@@ -69,7 +69,7 @@ t.test(
   'a command reads its token from a file, from a variable, or from the file that a variable names',
   async (t) => {
     const { jangada, files } = await makeTestCluster(t)
-    const token = (await jangada('token --scope read')).out.trim()
+    const token = (await jangada('token add --scope read')).out.trim()
     files.set('token', `${token}\n`)
     const bearers: unknown[] = []
     const run = (line: string, changes: object = {}) =>

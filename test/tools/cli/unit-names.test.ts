@@ -16,13 +16,13 @@ t.test('the list has every command that takes unit names', async (t) => {
     'cat',
     'destroy',
     'exec',
-    'history',
+    'service history',
     'load',
     'logs',
-    'plan',
-    'pull',
+    'unit plan',
+    'service pull',
     'restart',
-    'rollback',
+    'service rollback',
     'start',
     'status',
   ]
@@ -31,8 +31,16 @@ t.test('the list has every command that takes unit names', async (t) => {
 
 const all = ['web-1.service', 'web-2.service', 'web-3.service', 'other.service']
 /** These commands leave the units as they are, so one cluster is enough for all their test cases. */
-const readOnlyCommands = new Set(['cat', 'exec', 'history', 'logs', 'plan', 'status', 'why'])
-const singleUnitCommands = new Set(['exec', 'history', 'pull', 'rollback'])
+const readOnlyCommands = new Set([
+  'cat',
+  'exec',
+  'service history',
+  'logs',
+  'unit plan',
+  'status',
+  'why',
+])
+const singleUnitCommands = new Set(['exec', 'service history', 'service pull', 'service rollback'])
 
 async function clusterWithUnits(t: Test): Promise<TestCluster> {
   const cluster = await makeTestCluster(t, {

@@ -54,7 +54,7 @@ t.test('instances of a template are submitted, started, stopped and destroyed', 
   t.equal((await jangada('cat hello@3')).out, unitFile('busybox echo %i'))
   const destroyed = await jangada(['destroy', 'hello@*'])
   t.equal(destroyed.out.split('\n').length, 5)
-  t.equal((await jangada('unit-files --no-legend')).out, '')
+  t.equal((await jangada('unit files --no-legend')).out, '')
 })
 
 t.test('start submits and starts a unit file, or instances of a template file', async (t) => {
@@ -76,7 +76,7 @@ t.test('start submits and starts a unit file, or instances of a template file', 
   t.match(await jangada('submit README.md'), { code: 1, err: notAUnitFile })
 
   files.set('dir/quad.container', '[Container]\nImage=busybox\n')
-  t.match(await jangada('verify dir/quad.container'), { code: 0 })
+  t.match(await jangada('unit verify dir/quad.container'), { code: 0 })
   t.match(await jangada('start dir/quad.container'), { code: 0, out: /quad\.service launched/ })
   t.match(await jangada('start none.container'), {
     code: 2,
@@ -197,34 +197,37 @@ t.test('unit files are checked without a node', async (t) => {
   files.set('web.service', unitFile())
   files.set('dir/bad.service', unitFile('busybox true', 'Frobnicate=yes\n'))
   const unreachable = '--endpoint unix:///nowhere.sock'
-  t.match(await jangada('verify web.service'), {
+  t.match(await jangada('unit verify web.service'), {
     code: 0,
     out: /^web\.service: ok, hash \w{7}, runs as a container\n$/,
   })
   files.set('mount.service', unitFile('-v /srv:/data:ro busybox true'))
   files.set('backup.timer', '[Timer]\nOnCalendar=daily\n')
-  t.match(await jangada('verify backup.timer'), {
+  t.match(await jangada('unit verify backup.timer'), {
     out: /runs as a host unit\n$/,
     err: /^backup\.timer: note: only systemd can run a timer unit\nbackup\.timer: note: .*host-units=on/,
   })
-  t.match(await jangada('verify mount.service'), {
+  t.match(await jangada('unit verify mount.service'), {
     code: 0,
     err: /^mount\.service:4: note: --volume=\/srv:\/data:ro .* needs the permission "privileged" for it\n$/,
   })
-  const bad = await jangada('verify web.service dir/bad.service')
+  const bad = await jangada('unit verify web.service dir/bad.service')
   t.match(bad, {
     code: 1,
     err: /^dir\/bad\.service:5: Frobnicate= .* \(JGD_UNIT_UNSUPPORTED\)\nnext: /,
   })
-  const { files: results } = JSON.parse((await jangada('verify dir/bad.service --json')).out)
+  const { files: results } = JSON.parse((await jangada('unit verify dir/bad.service --json')).out)
   t.match(results, [{ file: 'dir/bad.service', ok: false, problems: [{ line: 5 }] }])
-  t.match(await jangada('verify none.service'), { code: 2, err: /no such file: none\.service/ })
+  t.match(await jangada('unit verify none.service'), {
+    code: 2,
+    err: /no such file: none\.service/,
+  })
   t.match(
-    await jangada('verify none.service dir/bad.service'),
+    await jangada('unit verify none.service dir/bad.service'),
     { code: 2, err: /dir\/bad\.service:.*no such file: none\.service/s },
     'a missing file does not hide errors in other files',
   )
-  t.match(await jangada(`verify web.service ${unreachable}`), { code: 0 }, 'no node is needed')
+  t.match(await jangada(`unit verify web.service ${unreachable}`), { code: 0 }, 'no node is needed')
 })
 
 t.test('status shows one unit, with the end of its output', async (t) => {
@@ -287,7 +290,7 @@ t.test('"plan" shows what a start would do, and changes nothing', async (t) => {
   node.store.put(placement('old.service', ids.n2))
   const before = node.store.store.revision
   const planned = await jangada(
-    'plan ./web@{1..3}.service bad.service next.service --fields=unit,change,machine,reason',
+    'unit plan ./web@{1..3}.service bad.service next.service --fields=unit,change,machine,reason',
   )
   t.equal(planned.code, 1)
   t.same(
@@ -306,15 +309,15 @@ t.test('"plan" shows what a start would do, and changes nothing', async (t) => {
   )
   t.equal(node.store.store.revision, before, 'nothing was written')
 
-  t.match(await jangada('plan old'), { code: 0, out: /old\.service +stay +22222222/ })
+  t.match(await jangada('unit plan old'), { code: 0, out: /old\.service +stay +22222222/ })
   files.set('old.service', unitFile('busybox false', '[X-Fleet]\nMachineMetadata=disk=ssd\n'))
-  t.match(await jangada('plan old.service'), { code: 1, out: /refused .* another content/ })
-  t.match(await jangada('plan old.service --replace'), {
+  t.match(await jangada('unit plan old.service'), { code: 1, out: /refused .* another content/ })
+  t.match(await jangada('unit plan old.service --replace'), {
     code: 0,
     out: /old\.service +replace +22222222/,
   })
-  t.match(await jangada('plan waits'), { code: 1, out: /waits\.service +wait/ })
-  t.match(await jangada('plan nothing'), {
+  t.match(await jangada('unit plan waits'), { code: 1, out: /waits\.service +wait/ })
+  t.match(await jangada('unit plan nothing'), {
     code: 1,
     out: /nothing\.service +refused +.*unit nothing.service does not exist/,
   })
@@ -327,11 +330,17 @@ t.test('a plan with --replace reads the template of an instance again', async (t
   await node.ask('PUT', '/v1/units/hello@1.service', { desired: 'launched' })
   node.store.put(placement('hello@1.service', ids.n1))
   await jangada('destroy hello@.service')
-  t.match(await jangada('plan hello@1 --replace'), { code: 1, out: /refused .*cannot replace/ })
+  t.match(await jangada('unit plan hello@1 --replace'), {
+    code: 1,
+    out: /refused .*cannot replace/,
+  })
   files.set('hello@.service', unitFile('busybox false'))
   await jangada('submit hello@.service')
-  t.match(await jangada('plan hello@1'), { code: 0, out: /hello@1\.service +stay/ })
-  t.match(await jangada('plan hello@1 --replace'), { code: 0, out: /hello@1\.service +replace/ })
+  t.match(await jangada('unit plan hello@1'), { code: 0, out: /hello@1\.service +stay/ })
+  t.match(await jangada('unit plan hello@1 --replace'), {
+    code: 0,
+    out: /hello@1\.service +replace/,
+  })
 })
 
 t.test('with host-units=off, "plan" refuses the same units as "start"', async (t) => {
@@ -339,15 +348,15 @@ t.test('with host-units=off, "plan" refuses the same units as "start"', async (t
   simulateAgents(t, node)
   const hostUnit = '[Service]\nExecStart=/opt/bin/agent\n'
   files.set('submitted.service', hostUnit).set('loaded.service', hostUnit)
-  await jangada('settings host-units=on')
+  await jangada('cluster set host-units=on')
   await jangada('submit submitted.service')
   await jangada('load loaded.service')
   files.delete('submitted.service')
   files.set('new.service', hostUnit)
-  t.notMatch((await jangada('plan new submitted')).out, /refused/)
-  await jangada('settings host-units=off')
+  t.notMatch((await jangada('unit plan new submitted')).out, /refused/)
+  await jangada('cluster set host-units=off')
   for (const [unit, isRefused] of Object.entries({ new: true, submitted: true, loaded: false })) {
-    const plan = await jangada(`plan ${unit}`)
+    const plan = await jangada(`unit plan ${unit}`)
     const start = await jangada(`start ${unit}`)
     const refusals = [plan.out, start.err].map((text) => text.includes('host units are off'))
     t.same(refusals, [isRefused, isRefused], unit)

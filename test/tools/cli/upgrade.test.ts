@@ -43,21 +43,23 @@ t.test('the plan shows the order, and only --yes begins the upgrade', async (t) 
     code: 0,
     out: /n1 [^]*2 machines would change to 0\.2\.0[^]*lost, and upgraded when they come back: n2/,
   })
-  t.match(await jangada('upgrade status'), { err: /no upgrade yet/ })
+  t.match(await jangada('cluster upgrade status'), { err: /no upgrade yet/ })
 
   t.match(await jangada(`${command} --yes --no-block`, files), {
     code: 0,
     out: /n2 +worker .* lost; upgraded when it comes back\n[^]*to 0\.2\.0 is in progress/,
   })
   t.match(await jangada(`${command} --yes`, files), { code: 1, err: /is in progress/ })
-  t.match(await jangada('upgrade pause'), { out: /is paused\nnext: jangada upgrade resume/ })
+  t.match(await jangada('cluster upgrade pause'), {
+    out: /is paused\nnext: jangada cluster upgrade resume/,
+  })
 })
 
 t.test(
   'the status says why an upgrade has stopped, and how long a rollback is possible',
   async (t) => {
     const { jangada, node } = await makeTestCluster(t, { program })
-    await jangada(`upgrade jangada --sha256 ${nextSha256} --yes --no-block`, files)
+    await jangada(`cluster upgrade jangada --sha256 ${nextSha256} --yes --no-block`, files)
     const item = node.store.store.get(upgrades.key('current'))
     const record = item && upgrades.read(item)?.value
     if (record === undefined) throw new Error('there is no upgrade')
@@ -67,20 +69,20 @@ t.test(
         'current',
       ),
     )
-    t.match(await jangada('upgrade status'), {
+    t.match(await jangada('cluster upgrade status'), {
       code: 1,
-      out: /n1 .* failed\n[^]*has failed: n1: no space\nnext: jangada upgrade resume/,
+      out: /n1 .* failed\n[^]*has failed: n1: no space\nnext: jangada cluster upgrade resume/,
     })
     node.store.put(upgrades.put({ ...record, state: 'failed', isBack: true }, 'current'))
-    t.match(await jangada('upgrade status'), {
-      out: /rollback from .* has failed.*\nnext: jangada upgrade resume\n$/,
+    t.match(await jangada('cluster upgrade status'), {
+      out: /rollback from .* has failed.*\nnext: jangada cluster upgrade resume\n$/,
     })
     const backUntilMs = Date.now() + 3_600_000
     node.store.put(upgrades.put({ ...record, state: 'done', backUntilMs }, 'current'))
-    t.match(await jangada('upgrade status'), {
-      out: /is complete\nits new features are off for (1h0m|59m\d+s)[^]*jangada upgrade accept/,
+    t.match(await jangada('cluster upgrade status'), {
+      out: /is complete\nits new features are off for (1h0m|59m\d+s)[^]*jangada cluster upgrade accept/,
     })
-    t.match(await jangada('upgrade accept'), { out: /is complete\n$/ })
+    t.match(await jangada('cluster upgrade accept'), { out: /is complete\n$/ })
   },
 )
 
@@ -153,7 +155,7 @@ t.test('the plan for a system image names the machines that an operator must reb
     /1 machine would reboot with the image jangada version-2[^]*after the upgrade: n3\n/,
   )
   t.notMatch(plan.out, /n1/, 'the plan omits a machine that is not netbooted')
-  t.match(await jangada('upgrade status'), { err: /no upgrade yet/ })
+  t.match(await jangada('cluster upgrade status'), { err: /no upgrade yet/ })
 
   const current = imageWith(1).manifest
   const planFor = (manifest: typeof current) =>
@@ -174,10 +176,10 @@ t.test('the plan for a system image names the machines that an operator must reb
     code: 0,
     out: /n2 .* waiting\n[^]*upgrade of the image jangada from version-1 to version-2 is in progress/,
   })
-  t.match(await jangada(`upgrade jangada --sha256 ${nextSha256}`, files), {
+  t.match(await jangada(`cluster upgrade jangada --sha256 ${nextSha256}`, files), {
     out: /3 machines would change/,
   })
-  t.match(await jangada(`upgrade jangada --sha256 ${nextSha256} --name x`, files), {
+  t.match(await jangada(`cluster upgrade jangada --sha256 ${nextSha256} --name x`, files), {
     code: 2,
     err: /--name is only for system images/,
   })

@@ -1,4 +1,4 @@
-/** `jangada user`, and its certificates over real connections. */
+/** `jangada cluster user`, and its certificates over real connections. */
 import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs'
 import { Agent, request } from 'node:https'
 import { tmpdir } from 'node:os'
@@ -45,7 +45,10 @@ t.test(
   async (t) => {
     const { jangada, files, endpoint, pathOf } = await start(t)
     const file = pathOf('alice.pem')
-    t.match(await jangada(['user', 'add', 'alice', '--out', file]), { code: 0, out: /alice\.pem/ })
+    t.match(await jangada(['cluster', 'user', 'add', 'alice', '--out', file]), {
+      code: 0,
+      out: /alice\.pem/,
+    })
     t.equal(statSync(file).mode & 0o777, 0o600)
     const pem = readFileSync(file, 'utf8')
     files.set(file, pem)
@@ -54,11 +57,17 @@ t.test(
     const { defaults } = await defaultsWith(file)
     t.match(await jangada(units, { defaults }), { code: 0 })
     t.equal(await statusWith(endpoint, pem), 200)
-    t.match(await jangada(['user', 'ls']), { out: /alice +read/ })
-    t.match(await jangada(['drain', 'n1', '--endpoint', endpoint, '--cert-file', file]), {
-      err: /alice has the scope "read"[^]*next: .*--replace --scope deploy/,
+    t.match(await jangada(['cluster', 'user', 'ls']), { out: /alice +read/ })
+    t.match(
+      await jangada(['machine', 'drain', 'n1', '--endpoint', endpoint, '--cert-file', file]),
+      {
+        err: /alice has the scope "read"[^]*next: .*--replace --scope deploy/,
+      },
+    )
+    t.match(await jangada(['cluster', 'user', 'rm', 'alice']), {
+      code: 0,
+      out: 'User alice removed\n',
     })
-    t.match(await jangada(['user', 'rm', 'alice']), { code: 0, out: 'User alice removed\n' })
     t.match(await jangada([...units, '--cert-file', file]), { code: 1, err: /JGD_KEY_UNKNOWN/ })
     t.equal(await statusWith(endpoint, pem), 403)
   },
@@ -84,7 +93,7 @@ t.test('an existing file is never replaced, and a refused command creates no fil
   const { jangada, pathOf } = await start(t)
   const file = pathOf('alice.pem')
   writeFileSync(file, 'important')
-  const add = ['user', 'add', 'alice', '--out']
+  const add = ['cluster', 'user', 'add', 'alice', '--out']
   t.match(await jangada([...add, file]), { code: 1, err: /JGD_CONFLICT[^]*--out/ })
   t.equal(readFileSync(file, 'utf8'), 'important')
   t.match(await jangada([...add, pathOf('b.pem')]), { code: 0 }, 'alice did not exist yet')
@@ -95,11 +104,11 @@ t.test('an existing file is never replaced, and a refused command creates no fil
 
 t.test('--replace without other options keeps the permissions of the user', async (t) => {
   const { jangada, pathOf } = await start(t)
-  const add = ['user', 'add', 'alice', '--out']
+  const add = ['cluster', 'user', 'add', 'alice', '--out']
   const permissions = ['--scope', 'deploy', '--units', 'web-*']
   t.match(await jangada([...add, pathOf('a.pem'), ...permissions]), { code: 0 })
   t.match(await jangada([...add, pathOf('b.pem'), '--replace']), { code: 0 })
-  t.match(await jangada(['user', 'ls']), { out: /alice +deploy .*web-\*/ })
+  t.match(await jangada(['cluster', 'user', 'ls']), { out: /alice +deploy .*web-\*/ })
 })
 
 t.test('with --csr, the private key stays with its owner', async (t) => {
@@ -107,7 +116,7 @@ t.test('with --csr, the private key stays with its owner', async (t) => {
   const key = await crypto.generateKey()
   files.set('bob.csr', await crypto.createCsr(key, 'another name'))
   const file = pathOf('bob.pem')
-  const add = ['user', 'add', 'bob', '--out', file, '--csr']
+  const add = ['cluster', 'user', 'add', 'bob', '--out', file, '--csr']
   t.match(await jangada([...add, 'missing.csr']), { code: 2, err: /does not exist/ })
   t.match(await jangada([...add, 'bob.csr']), { code: 0 })
   const pem = readFileSync(file, 'utf8')

@@ -110,11 +110,11 @@ t.test('a command does not wait for a unit that no machine can run', async (t) =
   t.match(err, /^fast\.service has no machine: .*disk=nvme/)
   t.match(
     err,
-    '\nnext: jangada metadata n1 disk=nvme\n  or: add a machine with the label disk=nvme\n',
+    '\nnext: jangada machine label n1 disk=nvme\n  or: add a machine with the label disk=nvme\n',
   )
   t.match(err, /as soon as a machine can run it\. To cancel: jangada unload fast\.service\n$/)
   t.match((await jangada('units')).out, 'fast.service', 'the unit is still listed')
-  t.match((await jangada('why fast')).err, /^next: jangada metadata n1 disk=nvme\n/)
+  t.match((await jangada('why fast')).err, /^next: jangada machine label n1 disk=nvme\n/)
   t.match(
     await jangada('start aide.service', clock),
     { code: 3, err: /MachineOf: fast\.service is not placed/ },
@@ -192,7 +192,7 @@ t.test('a waiting command shows what a slow unit is doing', async (t) => {
 
 t.test('a start does not wait for a timer whose service is missing', async (t) => {
   const { node, files, jangada } = await makeTestCluster(t)
-  await jangada('settings host-units=on')
+  await jangada('cluster set host-units=on')
   files.set('backup.timer', '[Timer]\nOnCalendar=daily\n')
   await jangada('start backup.timer --no-block')
   const { hash } = (await node.ask('GET', '/v1/units/backup.timer')).value

@@ -122,7 +122,7 @@ t.test('the console says that the boot node does not serve the VLAN', { skip }, 
     `${afterMove.routes}; echo 10.77.5.9 on vlan5 >/tmp/address; explain_unreachable_node`,
     { kernelArguments: `vlan=vlan5:eth0 jangada.root=${afterMove.root}` },
   )
-  t.match(output, "not serve the subnet of 10.77.5.9 on vlan5: add it with 'jangada up --link'")
+  t.match(output, "not serve the subnet of 10.77.5.9 on vlan5: add it with 'jangada daemon --link'")
 })
 
 t.test('a download switches away from a node that has gone silent', { skip }, async (t) => {

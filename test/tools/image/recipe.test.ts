@@ -81,7 +81,7 @@ t.test(
       target: '/etc/systemd/system/jangada.service',
     })
     t.match(at('etc/systemd/system/jangada.service'), {
-      content: /^ExecStart=\/usr\/local\/bin\/jangada up --state-dir \/var\/lib\/jangada/m,
+      content: /^ExecStart=\/usr\/local\/bin\/jangada daemon --state-dir \/var\/lib\/jangada/m,
     })
     t.match(at('etc/machine-id'), { content: '' })
     const daemon = at('etc/docker/daemon.json')

@@ -22,7 +22,7 @@ t.test('a recovery without enough space changes nothing', { skip: mountSkipReaso
   // Uses a separate process, as in production, so that its open files are closed when it exits.
   const { status, stderr } = spawnSync(
     process.execPath,
-    [program, 'recover', '--state-dir', directory, '--yes'],
+    [program, 'cluster', 'recover', '--state-dir', directory, '--yes'],
     { encoding: 'utf8' },
   )
   t.match({ status, stderr }, { status: 1, stderr: /JGD_DISK_FULL[^]*Free space/ })

@@ -22,7 +22,7 @@ await t.test('the cluster is recovered from one of three voters', async (t) => {
   const { code, stderr } = await rack.exec(survivor, [jangadaPath, 'kv', 'put', 'during', '1'])
   t.match({ code, stderr }, { code: 1, stderr: /JGD_NO_QUORUM/ })
 
-  const recover = [jangadaPath, 'recover', '--state-dir', clusterStateDir]
+  const recover = [jangadaPath, 'cluster', 'recover', '--state-dir', clusterStateDir]
   const refused = await rack.exec(survivor, recover)
   t.match(refused, { code: 1, stderr: /next: stop it first/ }, 'refused while the node runs')
   await rack.stopService(survivor, nodeService)
@@ -34,7 +34,7 @@ await t.test('the cluster is recovered from one of three voters', async (t) => {
     await rack.sh(survivor, [...recover, '--yes']),
     /done: member \d+ on this machine is the only voter/,
   )
-  const up = [jangadaPath, 'up', '--state-dir', clusterStateDir, '--name', survivor]
+  const up = [jangadaPath, 'daemon', '--state-dir', clusterStateDir, '--name', survivor]
   await rack.startService(survivor, nodeService, up)
   await waitForNode(rack, survivor)
   const statusOfSurvivor = await waitForStatus(

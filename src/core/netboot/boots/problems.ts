@@ -44,7 +44,7 @@ export const problemRules: readonly ProblemRule[] = [
     symptom: 'requests an address again and again, and takes none',
     cause: 'another DHCP server answers on the link, or the switch port does not forward yet',
     remedy:
-      'let the other server assign the addresses: "jangada subnets set SUBNET dhcp=proxy"; or enable port fast on the switch',
+      'let the other server assign the addresses: "jangada boot subnet set SUBNET dhcp=proxy"; or enable port fast on the switch',
     matches: (stage) =>
       hasFailed(stage, 'address', 'JGD_FOREIGN_DHCP') ||
       (stage.kind === 'address' && stage.state === 'running'),
@@ -56,7 +56,7 @@ export const problemRules: readonly ProblemRule[] = [
     cause:
       'the range has no free address, or machines that are not admitted have used up their share of it',
     remedy:
-      'admit them: "jangada machines --pending"; or widen the range: "jangada subnets set SUBNET range=FIRST-LAST"',
+      'admit them: "jangada machines --pending"; or widen the range: "jangada boot subnet set SUBNET range=FIRST-LAST"',
     matches: (stage) => hasFailed(stage, 'address', 'JGD_POOL_FULL'),
     afterSeconds: 0,
   },
@@ -100,7 +100,7 @@ export const problemRules: readonly ProblemRule[] = [
   {
     symptom: 'waits for its boot script: no system image',
     cause: 'the cluster has no system image, or the boot node is still copying it',
-    remedy: 'see "jangada image ls"; import one with "jangada image import"',
+    remedy: 'see "jangada boot image ls"; import one with "jangada boot image import"',
     matches: (stage) => hasFailed(stage, 'script') && stage.detail.includes('no system image'),
     afterSeconds: 0,
   },
@@ -175,7 +175,7 @@ export const problemRules: readonly ProblemRule[] = [
   {
     symptom: 'starts from its own disk again and again',
     cause: 'its profile tells it to start from its disk, but no disk has a bootable system',
-    remedy: 'see "jangada profiles show MACHINE", and the console of the machine',
+    remedy: 'see "jangada boot profile show MACHINE", and the console of the machine',
     matches: (stage) => stage.kind === 'disk',
     // Only a problem when earlier boots have ended in the same way.
     afterSeconds: Infinity,
@@ -191,7 +191,7 @@ export const problemRules: readonly ProblemRule[] = [
     symptom: 'waits for admission',
     cause: 'an operator has to admit the machine',
     remedy:
-      'compare its key with "jangada machines --pending", then run "jangada admit MACHINE"; add --disk to let a new machine use an empty disk and vote',
+      'compare its key with "jangada machines --pending", then run "jangada machine admit MACHINE"; add --disk to let a new machine use an empty disk and vote',
     matches: (stage) => stage.kind === 'admission' && stage.state === 'running',
     afterSeconds: 0,
   },
@@ -247,7 +247,7 @@ export const problemRules: readonly ProblemRule[] = [
   {
     symptom: 'was ready, and is lost',
     cause: 'the machine is off, or the network is interrupted',
-    remedy: 'switch it on: "jangada power on MACHINE"',
+    remedy: 'switch it on: "jangada machine power on MACHINE"',
     matches: (stage) => hasFailed(stage, 'member'),
     afterSeconds: 0,
   },

@@ -102,7 +102,7 @@ const expectedValues: Readonly<Record<string, string>> = {
 const noPackages =
   'the system has no package manager. Run the program in a container, or use write_files'
 const noPasswords = 'nobody logs in with a password. Use ssh_authorized_keys'
-const noDisks = 'Jangada prepares disks itself: jangada profiles set NAME disk=yes'
+const noDisks = 'Jangada prepares disks itself: jangada boot profile set NAME disk=yes'
 
 /** For common cloud-init keys that are not supported, the reason to show in the error message. */
 const reasons: Readonly<Record<string, string>> = {
@@ -124,7 +124,7 @@ const reasons: Readonly<Record<string, string>> = {
   fs_setup: noDisks,
   growpart: noDisks,
   bootcmd: 'the machine gets its cloud-config when it has joined the cluster. Use runcmd',
-  power_state: 'use "jangada leave" or "jangada power"',
+  power_state: 'use "jangada machine leave" or "jangada machine power"',
 }
 
 const faultsMax = 10

@@ -153,7 +153,7 @@ export const profileSettings: readonly ProfileSetting[] = [
   }),
   define('image', {
     name: 'image',
-    values: 'a name from "jangada image ls", or "none" to boot from the disk of the machine',
+    values: 'a name from "jangada boot image ls", or "none" to boot from the disk of the machine',
     defaultText: defaultProfile.image ?? 'none',
     parse: (text) => (text === 'none' || isImageName(text) ? text : undefined),
     format: (name) => name,
@@ -187,7 +187,7 @@ export const profileSettings: readonly ProfileSetting[] = [
   define('disk', {
     name: 'disk',
     values: 'yes or no',
-    defaultText: 'the value of "jangada settings netboot-disks"',
+    defaultText: 'the value of "jangada cluster settings netboot-disks"',
     ...yesOrNo,
   }),
   define('voter', {
@@ -225,7 +225,7 @@ export function findInheritanceFault(
   }
   const inheritingProfile = others.find(({ voter, disk }) => voter === true && disk === undefined)
   if (inheritingProfile === undefined) return undefined
-  return `the profile ${inheritingProfile.name} inherits disk=yes from ${defaultProfileName} and needs it for voter=yes. First run "jangada profiles set ${inheritingProfile.name} disk=yes"`
+  return `the profile ${inheritingProfile.name} inherits disk=yes from ${defaultProfileName} and needs it for voter=yes. First run "jangada boot profile set ${inheritingProfile.name} disk=yes"`
 }
 
 /**
@@ -238,7 +238,7 @@ export function findProfileFault(
 ): string | undefined {
   const restricted = Object.keys(record.labels ?? {}).find(isRestrictedLabel)
   if (restricted !== undefined) {
-    return `a profile cannot give the label ${restricted}: a machine could pretend to be another one. Set it with "jangada metadata"`
+    return `a profile cannot give the label ${restricted}: a machine could pretend to be another one. Set it with "jangada machine label"`
   }
   const defaults = others.find(({ name }) => name === defaultProfileName)
   if (record.voter === true && (record.disk ?? defaults?.disk) !== true) {

@@ -157,7 +157,7 @@ export function kernelArguments(
     'JGD_TOO_LARGE',
     `the kernel arguments are ${excess} characters too long`,
     {
-      hint: 'shorten the arguments of --kernel-argument, or of the profile: jangada profiles ls',
+      hint: 'shorten the arguments of --kernel-argument, or of the profile: jangada boot profile ls',
     },
   )
 }

@@ -50,7 +50,7 @@ export interface Constraint<O extends { readonly kind: string }> {
     before: Needs,
   ): O | undefined
 
-  /** Describes the obstacle in one line, for `jangada why` and `jangada plan`. */
+  /** Describes the obstacle in one line, for `jangada why` and `jangada unit plan`. */
   describe(obstacle: O, context: DescribeContext): string
 
   /**

@@ -10,7 +10,7 @@ export const drain: Constraint<{ readonly kind: 'draining' }> = {
   titles: { draining: 'being drained' },
   findObstacle: (_, { machine }) => (machine.drain === 'none' ? undefined : { kind: 'draining' }),
   describe: () => 'the machine is being drained',
-  remedy: (_, { machine }) => `jangada undrain ${machine}`,
+  remedy: (_, { machine }) => `jangada machine undrain ${machine}`,
   findViolation: (_, { machine }) =>
     machine.drain === 'none' ? undefined : 'the machine is being drained',
 }

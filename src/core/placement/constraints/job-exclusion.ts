@@ -12,7 +12,7 @@ export const jobExclusion: Constraint<{ readonly kind: 'excludedByJob' }> = {
       ? { kind: 'excludedByJob' }
       : undefined,
   describe: () => 'the job excludes this machine for now, because its rows have failed here',
-  remedy: (_, { unit }) => `jangada job status ${unit.replace(/@.*/s, '')} shows the error`,
+  remedy: (_, { unit }) => `jangada job show ${unit.replace(/@.*/s, '')} shows the error`,
   isTemporary: () => true,
   findViolation: ({ excludedByJob = [], rules }, { machine }) =>
     rules.machineId === undefined && excludedByJob.includes(machine.id)

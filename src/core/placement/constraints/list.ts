@@ -188,7 +188,7 @@ export const remedyFor = (obstacle: Obstacle, context: RemedyContext): string | 
 export const isTemporary = (obstacle: Obstacle): boolean =>
   constraintOf(obstacle).isTemporary?.(obstacle) === true
 
-/** Describes the obstacle in one line, for `jangada why` and `jangada plan`. */
+/** Describes the obstacle in one line, for `jangada why` and `jangada unit plan`. */
 export const describeObstacle = (
   obstacle: Obstacle,
   nameOf = (machine: MachineId): string => machine,

@@ -33,7 +33,7 @@ export const machineMetadata: Constraint<MetadataObstacle> = {
     if (has !== undefined || !isPlain) return `add a machine with the label ${label}`
     // For a restricted label (one that only operators can set), use the machine's id: a machine chooses its own name,
     // and could pose as another machine.
-    return `jangada metadata ${isRestrictedLabel(key) ? machineId : machine} ${label}`
+    return `jangada machine label ${isRestrictedLabel(key) ? machineId : machine} ${label}`
   },
   findViolation({ rules }, { machine }) {
     const broken = Object.entries(rules.metadata).find(

@@ -185,7 +185,7 @@ export type LeavingRecord = Type.Static<typeof leavingSchema>
 /**
  * `/jangada/volumes/MACHINE/NAME`: the volume exists on this machine, because a unit that uses it was placed
  * there. Units that use the volume are placed on no other machine. The record is written in the transaction
- * that places the unit. Only `jangada volumes forget` deletes it.
+ * that places the unit. Only `jangada volume forget` deletes it.
  */
 export const volumeSchema = Type.Object({
   v: version,

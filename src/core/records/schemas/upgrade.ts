@@ -61,7 +61,7 @@ export const upgradeSchema = Type.Object({
   image: Type.Optional(text),
   /** The release that all machines get. */
   to: releaseSchema,
-  /** The previous release. `jangada upgrade back` swaps `from` and `to`. */
+  /** The previous release. `jangada cluster upgrade back` swaps `from` and `to`. */
   from: releaseSchema,
   /** The upgrade is a rollback to the previous release. */
   isBack: Type.Optional(Type.Literal(true)),

@@ -329,7 +329,7 @@ const machineUnitWarning =
 
 const hostServiceWarning = (name: string): string =>
   name.startsWith('etcd')
-    ? 'the unit waits only for a cluster unit with this name. For the API of etcd: jangada settings etcd=local'
+    ? 'the unit waits only for a cluster unit with this name. For the API of etcd: jangada cluster set etcd=local'
     : machineUnitWarning
 
 /**

@@ -153,7 +153,7 @@ export class MachineOverlay {
     })
     const reason = subnets.has(machineId)
       ? notReadyYet
-      : `${range} has no free subnet for this machine. Widen the range with "jangada settings overlay-range=…"`
+      : `${range} has no free subnet for this machine. Widen the range with "jangada cluster set overlay-range=…"`
     this.#status = { kind: 'waiting', reason }
   }
 
@@ -208,7 +208,7 @@ export class MachineOverlay {
     }
     if (setupError !== undefined) throw setupError
     if (overlaps[0] === undefined) return
-    const message = `${overlaps[0].subnet} overlaps another network; choose other addresses with "jangada settings overlay-range=…"`
+    const message = `${overlaps[0].subnet} overlaps another network; choose other addresses with "jangada cluster set overlay-range=…"`
     throw new JangadaError('JGD_CONFLICT', message)
   }
 

@@ -43,7 +43,7 @@ export class PrivilegedObjects {
     throw new JangadaError(
       'JGD_FORBIDDEN',
       `${problem}: you may not run commands in privileged units`,
-      { hint: 'use a token that may: jangada token create --scope deploy --privileged' },
+      { hint: 'use a token that may: jangada token add --scope deploy --privileged' },
     )
   }
 

@@ -151,7 +151,7 @@ function requireValid(
     const message =
       "you may not use a URL, because the leader requests it from its own machine's network"
     throw new JangadaError('JGD_FORBIDDEN', message, {
-      hint: 'use a privileged token without limits: jangada token create --scope deploy --privileged',
+      hint: 'use a privileged token without limits: jangada token add --scope deploy --privileged',
     })
   }
   const { protocol, hostname = '' } = URL.parse(url.address) ?? {}
@@ -188,7 +188,9 @@ async function decideSet(
   const found = all.find(({ value }) => value.name === name)
   if (found === undefined && all.length >= autoscalersMax) {
     const message = `a cluster can have at most ${autoscalersMax} autoscalers`
-    throw new JangadaError('JGD_TOO_MANY', message, { hint: 'remove one: jangada autoscale rm' })
+    throw new JangadaError('JGD_TOO_MANY', message, {
+      hint: 'remove one: jangada service autoscale rm',
+    })
   }
   const { cpu, memory, url } = settings
   const ca = await readCa(context.store)
@@ -228,7 +230,7 @@ async function decideRemoval(
   const found = await readRecord(context.store, autoscalers, name)
   if (found === undefined) {
     throw new JangadaError('JGD_NOT_FOUND', `${name} has no autoscaler`, {
-      hint: '"jangada autoscale" lists them',
+      hint: '"jangada service autoscale ls" lists them',
     })
   }
   await requireProjectAccess(context, permissions, name)

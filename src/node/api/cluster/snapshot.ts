@@ -15,7 +15,7 @@ export const snapshotRoutes = ({ saveSnapshot }: ApiContext): Route[] => [
     schema: {
       operationId: 'getSnapshot',
       summary: "A snapshot of the cluster's state",
-      responses: { 200: bytes('The file that `jangada snapshot restore` reads.') },
+      responses: { 200: bytes('The file that `jangada cluster snapshot restore` reads.') },
     },
     handler: async ({ client }, reply) => {
       if (saveSnapshot === undefined) {

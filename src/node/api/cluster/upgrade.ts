@@ -253,7 +253,7 @@ async function requireUpgradableImage(
   const { current } = (await readImageVersions(store, image)).manifests
   if (current !== undefined) return current
   throw new JangadaError('JGD_NOT_FOUND', `there is no image ${image} to upgrade`, {
-    hint: 'name an image of "jangada image ls" with --name, or add the first one with "jangada image import"',
+    hint: 'name an image of "jangada boot image ls" with --name, or add the first one with "jangada boot image import"',
   })
 }
 

@@ -150,7 +150,7 @@ function refusalOf(
   assert(access !== 'open' && access !== 'machine', 'the dashboard asks only routes with a scope')
   if (permissions.scope === 'machine' || !includesScope(permissions.scope, access)) {
     return new JangadaError('JGD_FORBIDDEN', `this page needs the scope ${access}`, {
-      hint: `sign in with a token that has it: jangada token create --scope ${access}`,
+      hint: `sign in with a token that has it: jangada token add --scope ${access}`,
     })
   }
   if (allowsLimitedTokens === true || limitsOf(permissions) === undefined) return undefined

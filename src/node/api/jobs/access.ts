@@ -39,6 +39,6 @@ export function requireMayRerun(
   throw new JangadaError(
     'JGD_FORBIDDEN',
     `the ${kind} ${jobOrSchedule.name} runs with the permissions of a privileged user, and you may not submit privileged units`,
-    { hint: 'use a token that may: jangada token create --scope deploy --privileged' },
+    { hint: 'use a token that may: jangada token add --scope deploy --privileged' },
   )
 }

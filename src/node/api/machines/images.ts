@@ -118,7 +118,7 @@ const deleteImage = ({ store }: ApiContext, name: string): Promise<{ name: strin
     const stored = isImageName(name) ? await readRecord(store, systemImages, name) : undefined
     if (stored === undefined) {
       throw new JangadaError('JGD_NOT_FOUND', `there is no image ${name}`, {
-        hint: 'jangada image ls',
+        hint: 'jangada boot image ls',
       })
     }
     const profilesWithImage = (await listRecords(store, profiles, 'local')).filter(
@@ -127,7 +127,7 @@ const deleteImage = ({ store }: ApiContext, name: string): Promise<{ name: strin
     if (profilesWithImage.length > 0) {
       const names = profilesWithImage.map(({ value }) => value.name).join(', ')
       throw new JangadaError('JGD_CONFLICT', `the image ${name} is used by the profile ${names}`, {
-        hint: `first choose another one: jangada profiles set ${profilesWithImage[0]?.value.name} image=NAME`,
+        hint: `first choose another one: jangada boot profile set ${profilesWithImage[0]?.value.name} image=NAME`,
       })
     }
     const { key } = stored

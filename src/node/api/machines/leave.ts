@@ -157,7 +157,7 @@ async function requireMayLeave(
   )
   if (otherVoters.length === 0) {
     throw new JangadaError('JGD_CONFLICT', `${name} is the only voter and cannot leave`, {
-      hint: 'make another machine a voter first: jangada members promote MACHINE',
+      hint: 'make another machine a voter first: jangada cluster member promote MACHINE',
     })
   }
   if (force) return
@@ -173,7 +173,7 @@ function requireDrained(records: ClusterRecords, machine: MachineRecord): void {
     'JGD_CONFLICT',
     `${machine.name} still has units that have not moved yet (${remainingUnits})`,
     {
-      hint: `run "jangada drain ${shellSafeMachineName(machine)}" first, or use --force to stop the units there before they start elsewhere`,
+      hint: `run "jangada machine drain ${shellSafeMachineName(machine)}" first, or use --force to stop the units there before they start elsewhere`,
     },
   )
 }

@@ -121,7 +121,7 @@ async function requireMayPowerOff(
     ? undefined
     : (whyShutdownIsUnsafe(facts) ?? whyNotWakeable(facts.machine, all, report))
   if (why === undefined) return
-  const command = `jangada power off ${shellSafeMachineName(facts.machine)} --force`
+  const command = `jangada machine power off ${shellSafeMachineName(facts.machine)} --force`
   throw refusal(why, `correct this, or switch it off anyway: ${command}`)
 }
 

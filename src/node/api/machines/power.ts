@@ -109,6 +109,6 @@ const unknownLinkError = (mac: string): JangadaError =>
     'JGD_NOT_FOUND',
     `the cluster does not know the link of ${mac}: it has no lease`,
     {
-      hint: `reserve an address on its link first: jangada leases reserve ${mac} ADDRESS`,
+      hint: `reserve an address on its link first: jangada boot lease reserve ${mac} ADDRESS`,
     },
   )

@@ -220,11 +220,11 @@ async function requireImage(
   if (isVersionName(image)) {
     throw badRequest(
       `a profile cannot use the image ${image}, because upgrades replace and delete images with such names`,
-      'import its file with another name: jangada image import FILE --sha256 HASH --name NAME',
+      'import its file with another name: jangada boot image import FILE --sha256 HASH --name NAME',
     )
   }
   if ((await readLocalRecord(store, systemImages, image)) !== undefined) return
-  throw badRequest(`there is no image ${image}`, '"jangada image ls" lists the images')
+  throw badRequest(`there is no image ${image}`, '"jangada boot image ls" lists the images')
 }
 
 async function readRows({ store }: ApiContext): Promise<readonly ProfileRow[]> {

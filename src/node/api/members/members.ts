@@ -151,12 +151,12 @@ function requireAbleToVote(
 ): void {
   if (roleCeiling !== 'voter') {
     throw new JangadaError('JGD_CONFLICT', `${name} was admitted as a worker and may not vote`, {
-      hint: `allow it to vote: jangada admit ${id} --voter`,
+      hint: `allow it to vote: jangada machine admit ${id} --voter`,
     })
   }
   if (!durable && records.settings?.disklessVoters !== true) {
     throw new JangadaError('JGD_CONFLICT', `${name} keeps its state in memory and may not vote`, {
-      hint: 'promote a machine with a disk, or allow it: see --diskless in "jangada quorum --help"',
+      hint: 'promote a machine with a disk, or allow it: see --diskless in "jangada cluster quorum --help"',
     })
   }
 }

@@ -171,7 +171,7 @@ function selectBindings(all: readonly StoredBinding[], text: string): readonly S
   if (mac === undefined && address === undefined) {
     throw badRequest(
       `"${text}" is neither a MAC address nor an IP address`,
-      'to list the leases: jangada leases ls',
+      'to list the leases: jangada boot lease ls',
     )
   }
   const addressText = address === undefined ? undefined : formatIpv4(address)
@@ -187,7 +187,7 @@ async function decideReservation(
   if (parseIpv4(client) !== undefined && parseMac(requested ?? '') !== undefined) {
     throw badRequest(
       'the MAC address must come before the IP address',
-      `jangada leases reserve ${requested} ${client}`,
+      `jangada boot lease reserve ${requested} ${client}`,
     )
   }
   const all = await listRecords(store, bindingsByAddress, 'linearizable')
@@ -204,7 +204,7 @@ async function decideReservation(
           clientLeases.length > 1
             ? `${client} has ${clientLeases.length} addresses`
             : `${client} has no lease`,
-          'name the MAC address and the address: jangada leases reserve MAC ADDRESS',
+          'name the MAC address and the address: jangada boot lease reserve MAC ADDRESS',
         )
       : badRequest(`"${requested}" is not an IP address`)
   }
@@ -255,7 +255,7 @@ async function requireAddressUnused(
 ): Promise<void> {
   if (holder !== undefined && holder.mac !== mac && isLeased(holder)) {
     throw new JangadaError('JGD_CONFLICT', `${address} is leased to ${holder.mac}`, {
-      hint: `free it first: jangada leases free ${address}`,
+      hint: `free it first: jangada boot lease free ${address}`,
     })
   }
   const machine = (await listRecords(store, machines, 'local')).find(
@@ -277,7 +277,7 @@ async function requireAssignableAddress(context: ApiContext, text: string): Prom
       around === undefined
         ? `${text} is on no subnet of the cluster`
         : `${text} is the network or broadcast address of ${around.name}`,
-      'see jangada subnets ls',
+      'see jangada boot subnet ls',
     )
   }
   const { router, nameServers, timeServers, relays } = found.settings
@@ -300,7 +300,7 @@ async function decideRelease(
   const selected = selectBindings(all, client)
   if (selected.length === 0) {
     throw new JangadaError('JGD_NOT_FOUND', `${client} has no lease`, {
-      hint: 'to list the leases: jangada leases ls',
+      hint: 'to list the leases: jangada boot lease ls',
     })
   }
   const readyMachines = (await listRecords(store, machines, 'local')).flatMap(({ value }) =>
@@ -323,7 +323,7 @@ const usesAddress = (machine: MachineRecord, address: string): boolean =>
 
 const addressInUse = ({ id, name }: MachineRecord, address: string): JangadaError =>
   new JangadaError('JGD_CONFLICT', `${name} uses ${address}`, {
-    hint: `a machine of the cluster keeps its address: switch it off first, or remove it with "jangada leave ${id}"`,
+    hint: `a machine of the cluster keeps its address: switch it off first, or remove it with "jangada machine rm ${id}"`,
   })
 
 const toDecision = <T>(

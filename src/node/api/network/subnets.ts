@@ -141,7 +141,7 @@ async function requirePrefixOfLink({ store }: ApiContext, subnet: Subnet): Promi
   if (overlapping.some(({ served }) => served.prefixLength === subnet.prefixLength)) return
   throw badRequest(
     `${first.name} serves ${formatSubnet(first.served)}, so settings for ${formatSubnet(subnet)} would have no effect`,
-    'name the subnet as "jangada subnets ls" shows it',
+    'name the subnet as "jangada boot subnet ls" shows it',
   )
 }
 
@@ -175,7 +175,7 @@ async function requireUnusedRouter(
     const holder = await readLocalRecord(store, bindingsByAddress, address)
     if (holder === undefined || !isLeased(holder.value)) continue
     throw new JangadaError('JGD_CONFLICT', `${address} is leased to ${holder.value.mac}`, {
-      hint: `free it first: jangada leases free ${address}`,
+      hint: `free it first: jangada boot lease free ${address}`,
     })
   }
 }

@@ -51,11 +51,11 @@ const securitySchemes = {
   token: {
     type: 'http',
     scheme: 'bearer',
-    description: 'An API token: `jangada token create --scope SCOPE`.',
+    description: 'An API token: `jangada token add --scope SCOPE`.',
   },
   userCertificate: {
     type: 'mutualTLS',
-    description: 'The certificate of a user: `jangada user add NAME --scope SCOPE`.',
+    description: 'The certificate of a user: `jangada cluster user add NAME --scope SCOPE`.',
   },
   machineCertificate: {
     type: 'mutualTLS',

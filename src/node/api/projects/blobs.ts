@@ -105,7 +105,7 @@ function requireMayBuild({ caller }: ApiRequest): void {
     'JGD_FORBIDDEN',
     'a build can send requests from the network of its machine: you may not build images',
     {
-      hint: 'push the image to a registry, or use a token that may: jangada token create --scope deploy --privileged',
+      hint: 'push the image to a registry, or use a token that may: jangada token add --scope deploy --privileged',
     },
   )
 }

@@ -153,7 +153,7 @@ export class Deliveries {
       return { then: [deliveries.put({ ...failed, attempts }, name)], pauseMs }
     const message =
       `the receiver ${name} did not get the notification "${title}" (${status}) in ${attempts} attempts: ${reason}. ` +
-      `Next: jangada alerts receivers test ${name}`
+      `Next: jangada alert receiver test ${name}`
     const event = putEvent(this.#context, { kind: 'receiver.failed', severity: 'alarm', message })
     return { then: [deliveries.put({ ...failed, ...done }, name), event] }
   }
@@ -191,7 +191,7 @@ export class Deliveries {
       pendingNotificationsMax,
     )
     if (deleted.length === 0) return
-    const message = `more than ${pendingNotificationsMax} notifications wait for a receiver, so the oldest was dropped. Next: jangada alerts receivers ls`
+    const message = `more than ${pendingNotificationsMax} notifications wait for a receiver, so the oldest was dropped. Next: jangada alert receiver ls`
     const events =
       dropped.length === 0
         ? []

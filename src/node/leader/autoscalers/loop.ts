@@ -168,7 +168,7 @@ export class AutoscalerLoop {
   }
 
   /**
-   * The event omits the reason, and points to `jangada autoscale show`: events are public, and the reason may quote
+   * The event omits the reason, and points to `jangada service autoscale show`: events are public, and the reason may quote
    * the unit file.
    */
   async #reportLastingProblem({ state }: Outcome): Promise<void> {
@@ -184,7 +184,7 @@ export class AutoscalerLoop {
     const event = putEvent(this.#context, {
       kind: 'autoscaler.stalled',
       severity: 'warning',
-      message: `the autoscaler of ${name} ${effect}. Next: jangada autoscale show ${name}`,
+      message: `the autoscaler of ${name} ${effect}. Next: jangada service autoscale show ${name}`,
       unit: name,
     })
     const compare = [unchanged(this.#stored.key, this.#stored)]

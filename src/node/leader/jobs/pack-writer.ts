@@ -189,7 +189,7 @@ export class PackWriter {
     if (this.#options.storedBytes() + newBytes <= quotaMib * 2 ** 20) return
     throw new Error(
       `the results of all jobs fill their quota of ${quotaMib} MiB. Next: remove jobs with "jangada job rm", ` +
-        'or raise the quota with "jangada settings results-quota-mib=N"',
+        'or raise the quota with "jangada cluster set results-quota-mib=N"',
     )
   }
 

@@ -420,7 +420,7 @@ const powerOffCancelledEvent = (machine: MachineRecord): NewEvent => ({
   severity: 'warning',
   message:
     `the power-off of ${machine.name} is cancelled, because the machine was lost before it was empty. ` +
-    `Next: when it is back, run "jangada power off ${shellSafeMachineName(machine)}" again`,
+    `Next: when it is back, run "jangada machine power off ${shellSafeMachineName(machine)}" again`,
 })
 
 /** `isReachable`: whether the machine's kernel has answered a probe; undefined without a result. */

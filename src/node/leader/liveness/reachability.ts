@@ -95,7 +95,7 @@ export class Reachability {
     const message =
       `the cluster cannot reach ${name} at the address that it announces, ${address}: ${failure}. ` +
       `Next: open TCP port ${peerPort} of ${name} to the other machines, or start it with an address that ` +
-      'they can reach: jangada up --address ADDRESS'
+      'they can reach: jangada daemon --address ADDRESS'
     const event = { kind: 'machine.unreachable', severity: 'warning', message } as const
     await context.store.transact({
       compare: [],

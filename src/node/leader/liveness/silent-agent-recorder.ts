@@ -1,7 +1,7 @@
 /**
  * For each machine with the status `left`, records whether its agent still sends heartbeats. The machine may
  * still be stopping its units. If its agent is silent, nothing reports what still runs there. The operator
- * then has to make sure that the machine is switched off, and to run `jangada leave MACHINE --force`.
+ * then has to make sure that the machine is switched off, and to run `jangada machine rm MACHINE --force`.
  */
 import { describeError } from '../../../base/errors.ts'
 import { machineId } from '../../../base/ids.ts'

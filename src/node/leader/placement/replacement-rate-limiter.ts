@@ -88,7 +88,7 @@ export class ReplacementRateLimiter {
     const { machines, total } = this.#lost
     const message =
       `${machines} of ${total} machines were lost at the same time, so replacements are rate-limited: ` +
-      `${this.#perSecond} units start elsewhere each second, higher priorities first. To change the rate: jangada settings replacements-per-second=N`
+      `${this.#perSecond} units start elsewhere each second, higher priorities first. To change the rate: jangada cluster set replacements-per-second=N`
     const event = putEvent(this.#context, {
       kind: 'replacements.rate-limited',
       severity: 'alarm',

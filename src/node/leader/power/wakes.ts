@@ -185,7 +185,7 @@ export class Wakes {
     const machine = stored.value
     const message =
       `${machine.name} is not ready ${timeoutMs / 1000} s after Wake-on-LAN, and now counts as lost. ` +
-      `Next: check its power, and Wake-on-LAN in its firmware, and run "jangada power on ${shellSafeMachineName(machine)}"`
+      `Next: check its power, and Wake-on-LAN in its firmware, and run "jangada machine power on ${shellSafeMachineName(machine)}"`
     const event = { kind: 'machine.wake-failed', severity: 'alarm', message } as const
     const value = { ...machine, statusSinceMs: clock.wallMs(), wakeFailed: true as const }
     if (!(await this.#records.write({ ...stored, value }, undefined, event))) return
@@ -197,7 +197,7 @@ export class Wakes {
     const { context, leaderTerm } = this.#options
     const message =
       `several machines in a row did not wake, so the leader wakes no other for ${pauseMs / 60_000} minutes. ` +
-      `Next: check the boot nodes and the network, and run "jangada power on ${shellSafeMachineName(last)}"`
+      `Next: check the boot nodes and the network, and run "jangada machine power on ${shellSafeMachineName(last)}"`
     const then = [putEvent(context, { kind: 'machine.waking-paused', severity: 'alarm', message })]
     await context.store.transact({ compare: [], then, otherwise: [], term: leaderTerm.term })
   }

@@ -183,7 +183,7 @@ export class UpgradeController {
     const orResume =
       upgrade.state === 'done'
         ? ''
-        : ', or run "jangada upgrade resume" to continue without machines that are lost'
+        : ', or run "jangada cluster upgrade resume" to continue without machines that are lost'
     const message = `the upgrade to ${describeTarget(upgrade)} waits: ${cutText(why, textMax)}. Next: correct this${orResume}`
     return putEvent(this.#options.context, {
       kind: 'upgrade.waiting',

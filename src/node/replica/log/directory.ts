@@ -20,7 +20,7 @@ const stampPattern = /^(0|[1-9]\d{0,14})$/
 export const asideHint =
   'nothing, if a majority of the voters remains: the log is kept as ' +
   `${asidePrefix}TIME, and the cluster automatically creates a new member on this machine. Otherwise see ` +
-  '"jangada recover --help"'
+  '"jangada cluster recover --help"'
 
 /**
  * Returns a name for the log that is about to be set aside. Its timestamp is later than that of every other set-aside

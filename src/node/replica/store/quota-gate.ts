@@ -81,7 +81,7 @@ export function storeFullError(usage: QuotaUsage, need = ''): JangadaError {
   const { used, available } = quotaInMiB(usage)
   const message = `the store is full: ${used} of ${available} MiB are used${need}`
   return new JangadaError('JGD_STORE_FULL', message, {
-    hint: 'delete keys (jangada kv del --prefix), or raise the quota: jangada kv quota SIZE',
+    hint: 'delete keys (jangada kv rm --prefix), or raise the quota: jangada kv quota SIZE',
     details: usage,
   })
 }

@@ -112,7 +112,7 @@ async function readTemplate(
 
 export const unknownUnitError = (name: string): JangadaError =>
   new JangadaError('JGD_UNIT_UNKNOWN', `unit ${name} does not exist`, {
-    hint: 'to list the units: jangada unit-files; to submit its file: jangada submit FILE',
+    hint: 'to list the units: jangada unit files; to submit its file: jangada submit FILE',
   })
 
 export const templateCannotRunError = (name: string): JangadaError =>
@@ -446,7 +446,7 @@ export function refuseHostUnit(spec: UnitSpec, fileName: string): void {
     'JGD_FORBIDDEN',
     `host units are off, and ${describeHostUnit(spec, fileName)}`,
     {
-      hint: 'to let units run as root on the machines: jangada settings host-units=on',
+      hint: 'to let units run as root on the machines: jangada cluster set host-units=on',
     },
   )
 }

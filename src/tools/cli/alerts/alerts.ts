@@ -1,5 +1,5 @@
 import type { AlertRow } from '../../../node/api/alerts/response-schemas.ts'
-import { defineCommand } from '../command.ts'
+import { defineCommand, defineGroup } from '../command.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
@@ -17,12 +17,11 @@ const columns = (nowMs: number): readonly Column<AlertRow>[] => [
   { name: 'problem', cell: ({ summary, description }, full) => (full && description) || summary },
 ]
 
-export const alerts = defineCommand({
-  command: 'alerts',
-  describe: 'List firing alerts, and manage their receivers',
+const ls = defineCommand({
+  command: 'ls',
+  describe: 'List the alerts that fire',
   builder: (yargs) =>
     yargs
-      .command(receivers)
       .options(tableOptions)
       .example('$0 alerts --full', 'Also show causes and remedies')
       .epilogue('"jangada docs alerts" lists the rules.'),
@@ -33,3 +32,8 @@ export const alerts = defineCommand({
     else printTable(args, columns(environment.wallMs()), response.alerts, 'no alert fires')
   },
 })
+
+export const alert = defineGroup('alert', 'List alerts, and manage their receivers', [
+  ls,
+  receivers,
+])

@@ -42,8 +42,8 @@ const add = defineCommand({
       .positional('name', namePositional)
       .options(addOptions)
       .example([
-        ['$0 alerts receivers add chat --type slack', ''],
-        ['$0 alerts receivers add pager --type webhook < url.txt', ''],
+        ['$0 alert receiver add chat --type slack', ''],
+        ['$0 alert receiver add pager --type webhook < url.txt', ''],
       ])
       .epilogue(
         'The URL of a webhook and the password for --username are secrets. The command asks for them, or reads them ' +
@@ -62,7 +62,7 @@ const add = defineCommand({
     else
       environment.printLines([
         `Receiver ${name} gets all alerts from now on`,
-        `next: jangada alerts receivers test ${name}`,
+        `next: jangada alert receiver test ${name}`,
       ])
   },
 })
@@ -114,7 +114,7 @@ const ls = defineCommand({
     const { environment, json } = args
     const response = await openNode(args).listReceivers()
     const emptyMessage =
-      'alerts are sent to nobody\nnext: jangada alerts receivers add NAME --type TYPE'
+      'alerts are sent to nobody\nnext: jangada alert receiver add NAME --type TYPE'
     if (json) printJson(environment, response)
     else printTable(args, columns(environment.wallMs()), response.receivers, emptyMessage)
   },
@@ -124,7 +124,7 @@ const rm = defineCommand({
   command: 'rm <name>',
   describe: 'Remove a receiver',
   builder: (yargs) =>
-    yargs.positional('name', namePositional).example('$0 alerts receivers rm chat', ''),
+    yargs.positional('name', namePositional).example('$0 alert receiver rm chat', ''),
   handler: async (args) => {
     const { environment, json, name } = args
     const response = await openNode(args).deleteReceiver(requireName(name))
@@ -137,7 +137,7 @@ const test = defineCommand({
   command: 'test <name>',
   describe: 'Send a test alert and its resolution from the leader',
   builder: (yargs) =>
-    yargs.positional('name', namePositional).example('$0 alerts receivers test chat', ''),
+    yargs.positional('name', namePositional).example('$0 alert receiver test chat', ''),
   handler: async (args) => {
     const { environment, json, name } = args
     const response = await openNode(args).testReceiver(requireName(name))
@@ -146,7 +146,7 @@ const test = defineCommand({
         'JGD_UNREACHABLE',
         `the receiver ${name} did not get the test: ${response.failure}`,
         {
-          hint: `check that the voters can reach it, or correct its settings: jangada alerts receivers add ${name} --type TYPE`,
+          hint: `check that the voters can reach it, or correct its settings: jangada alert receiver add ${name} --type TYPE`,
         },
       )
     }
@@ -156,7 +156,7 @@ const test = defineCommand({
 })
 
 export const receivers = defineGroup(
-  'receivers',
+  'receiver',
   'Add, list, test and remove the receivers of alerts',
   [add, ls, test, rm],
 )

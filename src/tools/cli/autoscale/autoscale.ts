@@ -4,7 +4,7 @@ import type {
   AutoscalerRound,
   AutoscalerRow,
 } from '../../../node/api/autoscalers/response-schemas.ts'
-import { defineCommand, type GlobalArguments } from '../command.ts'
+import { defineCommand, defineGroup, type GlobalArguments } from '../command.ts'
 import { durationText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
@@ -47,13 +47,13 @@ const show = defineCommand({
   builder: (yargs) =>
     (yargs as Argv<GlobalArguments & TableArguments>)
       .positional('target', targetPositional)
-      .example('$0 autoscale show web@', ''),
+      .example('$0 service autoscale show web@', ''),
   handler: async (args) => {
     const { environment, json } = args
     const name = templateOf(args.target)
     const [row] = (await openNode(args).listAutoscalers({ name })).autoscalers
     if (row === undefined) {
-      const hint = '"jangada autoscale" lists them'
+      const hint = '"jangada service autoscale ls" lists them'
       throw new JangadaError('JGD_NOT_FOUND', `${name} has no autoscaler`, { hint })
     }
     if (json) return printJson(environment, row)
@@ -83,7 +83,7 @@ const rm = defineCommand({
   command: 'rm <target>',
   describe: 'Remove an autoscaler; the instances stay as they are',
   builder: (yargs) =>
-    yargs.positional('target', targetPositional).example('$0 autoscale rm shop/web', ''),
+    yargs.positional('target', targetPositional).example('$0 service autoscale rm shop/web', ''),
   handler: async (args) => {
     const { environment, json } = args
     const response = await openNode(args).deleteAutoscaler(templateOf(args.target))
@@ -93,19 +93,22 @@ const rm = defineCommand({
   },
 })
 
-export const autoscale = defineCommand({
-  command: 'autoscale',
-  describe: 'List and manage autoscalers, which adjust the number of instances to the load',
+const ls = defineCommand({
+  command: 'ls',
+  describe: 'List the autoscalers with their last decisions',
   builder: (yargs) =>
-    yargs
-      .command([set, show, rm])
-      .options(tableOptions)
-      .example('$0 autoscale', 'List the autoscalers with their last decisions')
-      .epilogue('"jangada docs autoscaling" explains the rules.'),
+    yargs.options(tableOptions).epilogue('"jangada docs autoscaling" explains the rules.'),
   handler: async (args) => {
     const response = await openNode(args).listAutoscalers()
-    const emptyMessage = 'there are no autoscalers\nnext: jangada autoscale set --help'
+    const emptyMessage = 'there are no autoscalers\nnext: jangada service autoscale set --help'
     if (args.json) printJson(args.environment, response)
     else printTable(args, columns, response.autoscalers, emptyMessage)
   },
 })
+
+export const autoscale = defineGroup('autoscale', 'Let the number of instances follow the load', [
+  ls,
+  set,
+  show,
+  rm,
+])

@@ -40,9 +40,9 @@ export const set = defineCommand({
       .positional('target', targetPositional)
       .options(setOptions)
       .example([
-        ['$0 autoscale set web@ --max 10 --cpu 70%', ''],
-        ['$0 autoscale set shop/web --max 10 --memory 512M --dry-run', ''],
-        ['$0 autoscale set worker@ --max 50 --url - --per-instance 100 < url.txt', ''],
+        ['$0 service autoscale set web@ --max 10 --cpu 70%', ''],
+        ['$0 service autoscale set shop/web --max 10 --memory 512M --dry-run', ''],
+        ['$0 service autoscale set worker@ --max 50 --url - --per-instance 100 < url.txt', ''],
       ])
       .epilogue('With several metrics, the one that needs the most instances decides.'),
   handler: async (args) => {
@@ -59,7 +59,7 @@ export const set = defineCommand({
     if (json) return printJson(environment, response)
     environment.printLines([
       `${name} scales between ${settings.min} and ${countText(settings.max, 'instance')}`,
-      `next: jangada autoscale show ${name}`,
+      `next: jangada service autoscale show ${name}`,
     ])
   },
 })

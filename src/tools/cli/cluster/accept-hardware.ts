@@ -8,7 +8,7 @@ export const acceptHardware = defineCommand({
   builder: (yargs) =>
     yargs
       .options({ 'state-dir': stateDirectoryOption })
-      .example('$0 accept-hardware', '')
+      .example('$0 machine accept-hardware', '')
       .epilogue(
         'Use this after moving the disk of a node to this machine, or replacing the mainboard and the ' +
           'network cards. The old machine must stay off. If the disk is a copy, empty the state directory ' +

@@ -67,7 +67,7 @@ export const audit = defineCommand({
         until: text('Newest entry, in the same form'),
         'token-id': text('Only requests made with this token ID; see "jangada token ls"'),
         user: {
-          ...text('Only requests of this user; see "jangada user ls"'),
+          ...text('Only requests of this user; see "jangada cluster user ls"'),
           conflicts: 'token-id',
         },
         unit: text('Only requests about this unit'),
@@ -79,8 +79,8 @@ export const audit = defineCommand({
         follow: { alias: 'f', type: 'boolean', describe: 'Keep printing new entries' },
       })
       .example([
-        ['$0 audit --since 2h --unit web', ''],
-        ['$0 audit --follow --json', 'One JSON object per line'],
+        ['$0 cluster audit --since 2h --unit web', ''],
+        ['$0 cluster audit --follow --json', 'One JSON object per line'],
       ])
       .epilogue(
         'Needs the scope admin. Each node logs the requests that it served, in files of ' +

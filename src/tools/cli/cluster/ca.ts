@@ -14,7 +14,7 @@ const show = defineCommand({
   describe: 'Print the certificate of the CA, and the progress of its rotation',
   builder: (yargs) =>
     yargs
-      .example('$0 ca show > ca.pem', 'for curl --cacert and browsers')
+      .example('$0 cluster ca show > ca.pem', 'for curl --cacert and browsers')
       .epilogue(
         'Programs that read the output as a PEM file ignore the lines above the certificate.',
       ),
@@ -54,7 +54,7 @@ const rotate = defineCommand({
         'No unit stops and no connection closes. Tokens and ca.pem files from the last ' +
           'four CAs remain valid. You can rerun an interrupted command: it resumes waiting, ' +
           'and starts a new rotation only if the previous one is complete. If a machine was ' +
-          'stolen, remove it first: jangada leave MACHINE --force.',
+          'stolen, remove it first: jangada machine rm MACHINE --force.',
       ),
   handler: async (args) => {
     const { environment, force = false, json, setExitCode } = args
@@ -70,7 +70,7 @@ const rotate = defineCommand({
     const response = await waitForCertificates(args, node, rotated)
     if (json) printJson(environment, { ...response, isNewRotation: rotated.isNewRotation })
     if (response.isRotating) {
-      environment.stderr(['interrupted; the rotation goes on', 'next: jangada ca show'])
+      environment.stderr(['interrupted; the rotation goes on', 'next: jangada cluster ca show'])
       setExitCode(interruptedCode)
       return
     }

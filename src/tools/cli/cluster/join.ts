@@ -8,13 +8,13 @@ import { isTokenGiven, readToken, type TokenArguments } from '../token-file.ts'
 import { machineConfig, machineOptions, startHint } from './machine-options.ts'
 import { prompt } from './prompt.ts'
 
-/** `up --join` has the same option. */
+/** `daemon --join` has the same option. */
 export const joinTokenFileOption = text(
-  'File with the join token (J1.…) from "jangada token"; - is standard ' +
+  'File with the join token (J1.…) from "jangada token add"; - is standard ' +
     'input [$JANGADA_TOKEN_FILE, or the token in $JANGADA_TOKEN]',
 )
 
-const tokenHint = 'create a token on a machine of the cluster: jangada token'
+const tokenHint = 'create a token on a machine of the cluster: jangada token add'
 
 export const join = defineCommand({
   command: 'join <host>',
@@ -47,7 +47,7 @@ export const join = defineCommand({
         onPending: (machineId) =>
           environment.stderr([
             'waiting for admission',
-            `next, on the cluster: jangada admit ${machineId}`,
+            `next, on the cluster: jangada machine admit ${machineId}`,
           ]),
         onRetry: ({ message, hint }) => {
           environment.stderr(`${message}; retrying. Ctrl-C stops\n`)
@@ -66,7 +66,7 @@ function requireJoinToken(token: string): string {
   throw usageError('the token is not a complete join token; join tokens begin with J1.', tokenHint)
 }
 
-/** Reads the token for `up --join`, which never prompts for it. */
+/** Reads the token for `daemon --join`, which never prompts for it. */
 export const readJoinToken = async (args: TokenArguments): Promise<string> =>
   requireJoinToken((await readToken(args)) ?? '')
 

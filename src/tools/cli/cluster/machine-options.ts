@@ -1,4 +1,4 @@
-/** The options that describe the local machine, shared by `init`, `join`, `up` and `snapshot restore`. */
+/** The options that describe the local machine, shared by `init`, `join`, `daemon` and `snapshot restore`. */
 import type { InferredOptionTypes } from 'yargs'
 import type { MachineConfig } from '../../../daemon/config.ts'
 import { absolutePathOf, type GlobalArguments, usageError } from '../command.ts'
@@ -63,12 +63,13 @@ export function machineConfig(
 }
 
 /** The next step after `init` and `join`. */
-export const startHint = 'next: systemctl enable --now jangada (or "jangada up" in the foreground)'
+export const startHint =
+  'next: systemctl enable --now jangada (or "jangada daemon" in the foreground)'
 
 /** The lines that `init` and `snapshot restore` print after the cluster id. */
 export const newClusterLines = (machineId: string, adminToken: string): string[] => [
   `machine ${machineId}`,
   `admin token (not shown again): ${adminToken}`,
   startHint,
-  'then, to add machines: jangada token --voter',
+  'then, to add machines: jangada token add --voter',
 ]

@@ -26,8 +26,8 @@ const login = defineCommand({
       .positional('registry', registryPositional)
       .options(loginOptions)
       .example([
-        ['$0 registry login registry.example.com:5000', ''],
-        ['$0 registry login ghcr.io -u ci --password-stdin < token.txt', ''],
+        ['$0 secret registry login registry.example.com:5000', ''],
+        ['$0 secret registry login ghcr.io -u ci --password-stdin < token.txt', ''],
       ])
       .epilogue(
         'All machines of the cluster use the credentials to pull images. The cluster stores the password ' +
@@ -89,7 +89,7 @@ const logout = defineCommand({
   builder: (yargs) =>
     yargs
       .positional('registry', registryPositional)
-      .example('$0 registry logout registry.example.com:5000', ''),
+      .example('$0 secret registry logout registry.example.com:5000', ''),
   handler: async (args) => {
     const { environment, json } = args
     const registry = normalizeRegistryName(args.registry)
@@ -114,7 +114,7 @@ const ls = defineCommand({
     const response = await openNode(args).listRegistries()
     if (json) printJson(environment, response)
     else {
-      const emptyMessage = 'no credentials are stored\nnext: jangada registry login REGISTRY'
+      const emptyMessage = 'no credentials are stored\nnext: jangada secret registry login REGISTRY'
       printTable(args, columns(environment.wallMs()), response.registries, emptyMessage)
     }
   },

@@ -8,6 +8,7 @@ import { openNode } from '../node-client.ts'
 import { tableOptions, text, repeatableText } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import { prompt } from './prompt.ts'
+import { registry } from './registry.ts'
 
 /**
  * The API has the same limit. It is checked here too, so that this program does not read a huge file or an
@@ -186,4 +187,8 @@ const ls = defineCommand({
   },
 })
 
-export const secret = defineGroup('secret', 'Manage secrets that units use', [set, ls, allow, rm])
+export const secret = defineGroup(
+  'secret',
+  'Manage the secrets of units, and the credentials for registries',
+  [set, ls, allow, rm, registry],
+)

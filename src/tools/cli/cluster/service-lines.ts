@@ -90,6 +90,6 @@ export function serviceWarnings(
     return `${listNames(names)} would not survive the loss of ${name}, which runs all replicas`
   })
   const spread =
-    '  next: jangada rebalance; "jangada why UNIT" says what ties a unit to its machine'
+    '  next: jangada unit rebalance; "jangada why UNIT" says what ties a unit to its machine'
   return [...restarts, ...piledUp, ...(piledUp.length === 0 ? [] : [spread])]
 }

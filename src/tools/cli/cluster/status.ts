@@ -125,13 +125,13 @@ function clusterProblems({ stale, store, machines }: Report): string[] {
   return [
     ...(stale === false
       ? []
-      : ['this node reaches no quorum, so nothing can change or move; see jangada quorum']),
+      : ['this node reaches no quorum, so nothing can change or move; see jangada cluster quorum']),
     ...(store.fullSinceMs === null
       ? []
       : ['the store is full or almost full, and refuses writes; see jangada kv quota']),
     ...lost.map(
       (machine) =>
-        `${machine.name} is lost: start it again, or remove it with "jangada leave ${shellSafeMachineName(machine)} --force"`,
+        `${machine.name} is lost: start it again, or remove it with "jangada machine rm ${shellSafeMachineName(machine)} --force"`,
     ),
     ...ready.flatMap(({ name, conditions }) =>
       conditions.map(({ type, status: value, reason }) => `${name}: ${type}=${value} (${reason})`),

@@ -41,9 +41,8 @@ export const requestedPermissions = ({
   ...(machines && { machines: valuesByLabel(machines) }),
 })
 
-const create = defineCommand({
-  command: 'create',
-  aliases: '$0',
+const add = defineCommand({
+  command: 'add',
   describe: 'Create a token and print it',
   builder: (yargs) =>
     yargs
@@ -62,9 +61,9 @@ const create = defineCommand({
         ttl: { default: '24h', ...duration('Lifetime, such as 30m, 12h or 7d (default 24h)') },
       })
       .example([
-        ['$0 token --voter --uses 2', ''],
-        ['$0 token --scope monitor --ttl 30d', 'for a dashboard'],
-        ["$0 token --scope deploy --units 'web-*'", ''],
+        ['$0 token add --voter --uses 2', ''],
+        ['$0 token add --scope monitor --ttl 30d', 'for a dashboard'],
+        ["$0 token add --scope deploy --units 'web-*'", ''],
       ])
       .epilogue(
         'A "monitor" token can read states. A "read" token can also read unit files, output and keys. A "deploy" token can also ' +
@@ -188,4 +187,4 @@ const rm = defineCommand({
   },
 })
 
-export const token = defineGroup('token', 'Create, list and revoke tokens', [create, ls, rm])
+export const token = defineGroup('token', 'Create, list and revoke tokens', [add, ls, rm])

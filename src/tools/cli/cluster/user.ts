@@ -34,14 +34,14 @@ const add = defineCommand({
         },
       })
       .example([
-        ['$0 user add alice --scope deploy', 'writes alice.pem'],
-        ["$0 user add bob --scope deploy --units 'web-*'", ''],
+        ['$0 cluster user add alice --scope deploy', 'writes alice.pem'],
+        ["$0 cluster user add bob --scope deploy --units 'web-*'", ''],
         ['$0 units --endpoint https://10.77.0.1 --cert-file alice.pem', ''],
       ])
       .epilogue(
         "The file contains the private key, the user's certificate and the CA " +
           'certificate. curl and fleetctl can use it too. The cluster never gets the ' +
-          'private key. "jangada token create --help" explains the scopes.',
+          'private key. "jangada token add --help" explains the scopes.',
       ),
   handler: async (args) => {
     const { environment, name, scope, ttl: ttlMs, replace, json } = args
@@ -126,7 +126,7 @@ const rm = defineCommand({
   command: 'rm <names..>',
   describe: 'Remove users and revoke their certificates',
   builder: (yargs) =>
-    yargs.positional('names', words('Names of users, as listed by "jangada user ls"')),
+    yargs.positional('names', words('Names of users, as listed by "jangada cluster user ls"')),
   handler: async (args) => {
     const { environment, names, json } = args
     const node = openNode(args)

@@ -16,6 +16,7 @@ import { commandName, type Parameter, valueKinds } from './definitions.ts'
 import { readNames } from './names.ts'
 import { findPosition, findValueOption, type Position, splitOption } from './position.ts'
 import { splitWords, type TypedWords } from './words.ts'
+import { translateSynonyms } from '../synonyms.ts'
 
 /** The maximum number of candidates to print. Shells need seconds to lay out longer lists. */
 const candidatesMax = 1000
@@ -71,7 +72,7 @@ async function complete(
   if (words.includes('--')) return nothing
   const globals = Object.entries(globalOptions).map(([name, option]) => ({ ...option, name }))
   const program = { options: [...globals, helpOption], positionals: [], subcommands: commands }
-  const position = findPosition(program, words.slice(0, -1))
+  const position = findPosition(program, translateSynonyms(commands, words.slice(0, -1)))
   const valuesOf = (parameter: Parameter | undefined): Promise<Completion> =>
     completeValue(environment, parameter, position)
   if (position.openOption !== undefined) return valuesOf(position.openOption)

@@ -79,7 +79,7 @@ function enter(parent: Definition, subcommand: CommandModule): Definition {
   return { ...child, options: [...parent.options, ...child.options] }
 }
 
-/** `jangada token` means `jangada token create`, so it takes the arguments of that subcommand. */
+/** `jangada token add` means `jangada token add`, so it takes the arguments of that subcommand. */
 function withDefaultSubcommand(scope: Definition): Definition {
   const subcommand = findSubcommand(scope, '$0')
   return subcommand === undefined ? scope : enter(scope, subcommand)

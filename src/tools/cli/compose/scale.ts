@@ -21,7 +21,7 @@ export function withReplicas(
     if (autoscaled.includes(name)) {
       throw usageError(
         `an autoscaler sets the number of containers of ${name}`,
-        'change its --min and --max with "jangada autoscale set", or remove it with "jangada autoscale rm"',
+        'change its --min and --max with "jangada service autoscale set", or remove it with "jangada service autoscale rm"',
       )
     }
     if (Number(count) > 1 && service !== undefined && isLimitedToOneReplica(service)) {

@@ -59,7 +59,7 @@ export const down = defineCommand({
     if (args.volumes) {
       throw usageError(
         'the cluster never deletes data',
-        'run "down" without --volumes; then see: jangada volumes forget --help',
+        'run "down" without --volumes; then see: jangada volume forget --help',
       )
     }
     const [node, project] = [openNode(args), await projectNameOf(args)]

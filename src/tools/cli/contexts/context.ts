@@ -188,7 +188,7 @@ const rm = defineCommand({
     yargs
       .positional('name', namePositional)
       .epilogue(
-        'The cluster still accepts the credentials. "jangada token rm" and "jangada user rm" revoke them.',
+        'The cluster still accepts the credentials. "jangada token rm" and "jangada cluster user rm" revoke them.',
       ),
   handler: async ({ environment, name, json }) => {
     const { configFiles } = environment

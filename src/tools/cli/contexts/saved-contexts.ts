@@ -7,7 +7,7 @@ import type { ConfigFiles } from '../../../ports/files/config-files.ts'
 import { usageError } from '../command.ts'
 
 export interface Credentials {
-  /** An API token, or the text of a file from `jangada user add`. */
+  /** An API token, or the text of a file from `jangada cluster user add`. */
   readonly kind: 'token' | 'certificate'
   readonly text: string
 }

@@ -22,8 +22,8 @@ export const build = defineCommand({
         cache: { ...text('Directory for the build cache'), ...completes('directories') },
         refresh: { type: 'boolean', describe: 'Download the Debian packages again' },
       })
-      .example('$0 image build -o /srv/image.tar.zst', '')
-      .example('$0 image build --firmware firmware-bnx2x --firmware firmware-realtek', '')
+      .example('$0 boot image build -o /srv/image.tar.zst', '')
+      .example('$0 boot image build --firmware firmware-bnx2x --firmware firmware-realtek', '')
       .epilogue('Needs root. A later build reuses the steps that have not changed.'),
   handler: async (args) => {
     const { environment, output, firmware = [], refresh = false, json } = args

@@ -31,14 +31,13 @@ function nodeText({ name, status, bytes }: ImageNodeRow, totalBytes: number): st
 
 const ls = defineCommand({
   command: 'ls',
-  aliases: '$0',
   describe: 'List the system images, and the nodes that have them',
   builder: (yargs) => yargs.options(tableOptions),
   handler: async (args) => {
     const response = await openNode(args).listImages()
     if (args.json) printJson(args.environment, response)
     else {
-      const emptyMessage = 'no system image\nnext: jangada image import FILE --sha256 HASH'
+      const emptyMessage = 'no system image\nnext: jangada boot image import FILE --sha256 HASH'
       printTable(args, columns, response.images, emptyMessage)
     }
   },
@@ -49,7 +48,7 @@ const rm = defineCommand({
   describe: 'Delete a system image on all nodes',
   builder: (yargs) =>
     yargs
-      .positional('image', word('Name of the image, as listed by "jangada image ls"'))
+      .positional('image', word('Name of the image, as listed by "jangada boot image ls"'))
       .epilogue('Machines that were booted from the image keep running.'),
   handler: async (args) => {
     const { environment, image: name, json } = args

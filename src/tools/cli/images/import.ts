@@ -22,7 +22,7 @@ export const importImage = defineCommand({
         name: text("Override the image's name, by which profiles refer to it"),
         'state-dir': stateDirectoryOption,
       })
-      .example('$0 image import jangada-image.tar.zst --sha256 9f86…', '')
+      .example('$0 boot image import jangada-image.tar.zst --sha256 9f86…', '')
       .epilogue(
         'The image is refused if its SHA-256 does not match. All boot nodes copy the image from this node. If ' +
           'the node is not running yet, it finds the image in the state directory when it starts.',

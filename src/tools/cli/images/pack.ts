@@ -21,9 +21,9 @@ export const pack = defineCommand({
         arguments: text('Kernel arguments. {{NAME}} stands for the URL of the file NAME'),
         output: { alias: 'o', ...text('File to write (default NAME.tar.zst)') },
       })
-      .example('$0 image pack --name rescue --kernel vmlinuz --initramfs initrd.img', '')
+      .example('$0 boot image pack --name rescue --kernel vmlinuz --initramfs initrd.img', '')
       .epilogue(
-        'Machines boot the image if their profile names it: "jangada profiles set". They do ' +
+        'Machines boot the image if their profile names it: "jangada boot profile set". They do ' +
           'not join the cluster. "jangada docs boot" has an example with Debian Live.',
       ),
   handler: async ({ environment, name, kernel, initramfs, file = [], json, ...args }) => {
@@ -45,7 +45,7 @@ export const pack = defineCommand({
     else {
       environment.printLines([
         `${image.path}, ${sizeText(image.size)}`,
-        `next: jangada image import ${image.path} --sha256 ${image.sha256}`,
+        `next: jangada boot image import ${image.path} --sha256 ${image.sha256}`,
       ])
     }
   },

@@ -178,7 +178,7 @@ export class AttachedRun {
         ? ''
         : `the job ${name} has no exit code: `
       throw new JangadaError('JGD_COMMAND_FAILED', `${subject}${reason}`, {
-        hint: `jangada job status ${name}`,
+        hint: `jangada job show ${name}`,
       })
     }
     const notice =

@@ -44,7 +44,7 @@ export const ls = defineCommand({
 })
 
 export const status = defineCommand({
-  command: 'status <job>',
+  command: 'show <job>',
   describe: 'Show the progress of a job, and why rows have failed',
   builder: (yargs) => yargs.positional('job', jobPositional),
   handler: async (args) => {

@@ -125,7 +125,7 @@ export async function readJobFile(args: GlobalArguments, word: string): Promise<
       if (!isJangadaError(error, 'JGD_UNIT_UNKNOWN')) throw error
     }
   }
-  throw usageError(`${word} is neither a file nor a unit of the cluster`, 'jangada unit-files')
+  throw usageError(`${word} is neither a file nor a unit of the cluster`, 'jangada unit files')
 }
 
 /** Uploads the table, and resolves with the request body for `startJob`. */

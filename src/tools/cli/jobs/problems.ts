@@ -98,7 +98,7 @@ export function attemptLines(job: JobSummary, attempts: readonly JobAttempt[]): 
       withOutput(`attempt ${attempt} of row ${row} failed on ${machineName}: ${message}`, output),
     ),
     ...(attempts.length > shown.length
-      ? [`for more failed attempts: jangada job status ${job.name} --json`]
+      ? [`for more failed attempts: jangada job show ${job.name} --json`]
       : []),
   ]
 }

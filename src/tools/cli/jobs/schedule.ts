@@ -23,13 +23,13 @@ const scheduleOptions = {
 } as const
 
 const create = defineCommand({
-  command: 'create <file>',
+  command: 'add <file>',
   describe: 'Start a job on a cron schedule',
   builder: (yargs) =>
     yargs
       .positional('file', jobFilePositional)
       .options({ ...scheduleOptions, ...jobOptions })
-      .example('$0 job schedule create backup.service --cron "0 3 * * *"', '')
+      .example('$0 job schedule add backup.service --cron "0 3 * * *"', '')
       .epilogue(
         'Each run is a job with the name NAME-TIME. The schedule keeps a copy of the file and the table.',
       ),
@@ -87,7 +87,7 @@ const ls = defineCommand({
     const { environment, json } = args
     const response = await openNode(args).listSchedules()
     const empty =
-      'the cluster has no schedules. To create one: jangada job schedule create FILE --cron @daily'
+      'the cluster has no schedules. To create one: jangada job schedule add FILE --cron @daily'
     if (json) printJson(environment, response)
     else printTable(args, columns(environment.wallMs()), response.schedules, empty)
   },

@@ -3,7 +3,7 @@ import { openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 
 export const del = defineCommand({
-  command: 'del <key>',
+  command: 'rm <key>',
   describe: 'Delete keys',
   builder: (yargs) =>
     yargs
@@ -15,8 +15,8 @@ export const del = defineCommand({
         },
       })
       .example([
-        ['$0 kv del app/db', ''],
-        ['$0 kv del --prefix app/', ''],
+        ['$0 kv rm app/db', ''],
+        ['$0 kv rm --prefix app/', ''],
       ])
       .epilogue('It is not an error if the key does not exist.'),
   handler: async (args) => {

@@ -29,7 +29,7 @@ const grant = defineCommand({
       })
       .example([
         ['$0 kv lease grant 30s', ''],
-        ['$0 kv put app/leader n1 --lease 1f0c…', ''],
+        ['$0 kv set app/leader n1 --lease 1f0c…', ''],
       ])
       .epilogue(
         'Keys that are written with --lease are deleted when the lease expires or ' +

@@ -6,7 +6,7 @@ import { printJson } from '../output.ts'
 import { valueOf, valueOptions, valuePositional } from './values.ts'
 
 export const put = defineCommand({
-  command: 'put <key> [value]',
+  command: 'set <key> [value]',
   describe: 'Write a value',
   takesWordsAfterDashes: true,
   builder: (yargs) =>
@@ -15,9 +15,9 @@ export const put = defineCommand({
       .positional('value', valuePositional)
       .options({ ...valueOptions, file: text('Read the value from this file') })
       .example([
-        ['$0 kv put app/db 10.0.0.7', ''],
-        ['$0 kv put app/logo --file logo.png', 'A binary value'],
-        ['$0 kv put app/leader n1 --lease 1f0c…', ''],
+        ['$0 kv set app/db 10.0.0.7', ''],
+        ['$0 kv set app/logo --file logo.png', 'A binary value'],
+        ['$0 kv set app/leader n1 --lease 1f0c…', ''],
       ])
       .epilogue(
         'When the command returns, a majority of the voters has the value on disk. A value can be at most ' +
@@ -44,7 +44,7 @@ async function write(
   { key, value, file, lease, base64 }: Write,
 ): Promise<KvPutResponse> {
   if ((value === undefined) === (file === undefined)) {
-    throw usageError('give either a value or --file', 'jangada kv put --help')
+    throw usageError('give either a value or --file', 'jangada kv set --help')
   }
   if (file !== undefined && base64 === true) {
     throw usageError('--base64 is only for a value on the command line', 'decode the file first')

@@ -30,7 +30,7 @@ export const valuePositional = {
   describe: 'The new value. Write -- before a value such as "-x" or "help"',
 } as const
 
-/** The value of `kv put` and `kv cas`, which may come after `--`. Throws JGD_USAGE for several values. */
+/** The value of `kv set` and `kv cas`, which may come after `--`. Throws JGD_USAGE for several values. */
 export function valueOf(args: {
   readonly value: string | undefined
   readonly [name: string]: unknown

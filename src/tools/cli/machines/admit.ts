@@ -27,9 +27,9 @@ export const admit = defineCommand({
         },
       })
       .example([
-        ['$0 admit jangada-123456', ''],
-        ['$0 admit jangada-123456 --disk', ''],
-        ['$0 admit n2 --voter', 'Let a running worker vote'],
+        ['$0 machine admit jangada-123456', ''],
+        ['$0 machine admit jangada-123456 --disk', ''],
+        ['$0 machine admit n2 --voter', 'Let a running worker vote'],
       ])
       .epilogue(
         '"jangada machines --pending" lists the waiting machines. Without options, the machine\'s profile decides ' +
@@ -66,7 +66,7 @@ export const admit = defineCommand({
     if (members.some(({ machineId }) => machineId === response.id)) {
       environment.printLines([
         'It keeps all permissions while it is a member of the Raft group.',
-        `next: jangada members demote ${response.id}`,
+        `next: jangada cluster member demote ${response.id}`,
       ])
     }
   },

@@ -27,10 +27,10 @@ const columns = (nowMs: number): readonly Column<BootRow>[] => [
 ]
 
 const emptyMessage =
-  'no boot node remembers a boot\nnext: jangada subnets ls shows the links where machines can boot'
+  'no boot node remembers a boot\nnext: jangada boot subnet ls shows the links where machines can boot'
 
 export const boots = defineCommand({
-  command: 'boots [machine]',
+  command: 'ls [machine]',
   describe: 'Show the progress of network boots, and why any are stuck',
   builder: (yargs) =>
     yargs

@@ -9,7 +9,7 @@ export const connect = defineCommand({
   builder: (yargs) =>
     yargs
       .positional('address', word('The new address of any other machine of the cluster'))
-      .example('$0 connect 10.9.0.12', '')
+      .example('$0 machine connect 10.9.0.12', '')
       .epilogue(
         'Machines on the same LAN find each other without this command. Use it after machines have moved ' +
           'to other subnets, once on each machine. The key of the other machine is checked.',

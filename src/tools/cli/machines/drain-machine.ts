@@ -79,7 +79,7 @@ export async function waitForDrain(
     if (status === 'lost' && nowMs - startedMs >= limitMs) {
       stderr([
         `${name} is lost and still has ${countText(unitsToMove, 'unit')}`,
-        `next: if it does not come back: jangada leave ${shellSafeMachineName(machine)} --force`,
+        `next: if it does not come back: jangada machine rm ${shellSafeMachineName(machine)} --force`,
       ])
       return false
     }
@@ -97,7 +97,7 @@ export async function waitForDrain(
     if (signal.aborted) {
       stderr([
         'interrupted; the drain continues',
-        `next: to cancel it: jangada undrain ${shellSafeMachineName(machine)}`,
+        `next: to cancel it: jangada machine undrain ${shellSafeMachineName(machine)}`,
       ])
       return false
     }

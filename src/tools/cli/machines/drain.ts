@@ -20,13 +20,13 @@ export const drain = defineCommand({
         },
       })
       .example([
-        ['$0 drain n2', ''],
-        ['$0 drain n2 --deadline 10m', ''],
+        ['$0 machine drain n2', ''],
+        ['$0 machine drain n2 --deadline 10m', ''],
       ])
       .epilogue(
         'Each unit stops only when its replacement runs on another machine. Units that fit no other ' +
           'machine stay until the deadline, and so do unfinished job instances. Global units always stay. ' +
-          'The machine gets no new units, even after a reboot, until "jangada undrain".',
+          'The machine gets no new units, even after a reboot, until "jangada machine undrain".',
       ),
   handler: async (args) => {
     const { environment, machine, deadline: deadlineMs, block, json, setExitCode } = args
@@ -45,7 +45,7 @@ export const undrain = defineCommand({
   builder: (yargs) =>
     yargs
       .positional('machine', machinePositional)
-      .example('$0 undrain n2', '')
+      .example('$0 machine undrain n2', '')
       .epilogue('Units that have moved stay on their new machines.'),
   handler: async (args) => {
     const { environment, machine, json } = args

@@ -1,3 +1,4 @@
+import type { InferredOptionTypes } from 'yargs'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { confirmOffCommand, shellSafeMachineName } from '../../../base/machines/argument.ts'
 import type { VolumeRow } from '../../../node/api/response-schemas.ts'
@@ -9,6 +10,7 @@ import { type NodeClient, openNode } from '../node-client.ts'
 import { duration } from '../options.ts'
 import { printJson } from '../output.ts'
 import { requestDrain, waitForDrain } from './drain-machine.ts'
+import { machinePositional } from './machine-positional.ts'
 
 const pollMs = 500
 /**
@@ -21,33 +23,29 @@ const failuresMax = 10
 /** The maximum number of volume names to print. `jangada volumes` lists all of them. */
 const volumesMax = 10
 
-export const leave = defineCommand({
-  command: 'leave [machine]',
+const options = {
+  deadline: duration('Time limit of the drain, such as 30s or 10m; then all units are stopped'),
+  force: {
+    type: 'boolean',
+    describe: 'Stop the units without a drain, even if the machine is lost',
+  },
+  'confirm-off': {
+    type: 'boolean',
+    implies: 'force',
+    describe: 'Confirm that the machine is off, so that its Fencing=stop units can start elsewhere',
+  },
+} as const
+
+export const rm = defineCommand({
+  command: 'rm <machine>',
   describe: 'Drain a machine and remove it from the cluster',
   builder: (yargs) =>
     yargs
-      .positional('machine', {
-        type: 'string',
-        describe: 'Name or id of the machine; by default the machine that the CLI connects to',
-      })
-      .options({
-        deadline: duration(
-          'Time limit of the drain, such as 30s or 10m; then all units are stopped',
-        ),
-        force: {
-          type: 'boolean',
-          describe: 'Stop the units without a drain, even if the machine is lost',
-        },
-        'confirm-off': {
-          type: 'boolean',
-          implies: 'force',
-          describe:
-            'Confirm that the machine is off, so that its Fencing=stop units can start elsewhere',
-        },
-      })
+      .positional('machine', machinePositional)
+      .options(options)
       .example([
-        ['$0 leave n2', ''],
-        ['$0 leave n2 --force', 'n2 will not come back'],
+        ['$0 machine rm n2', ''],
+        ['$0 machine rm n2 --force', 'n2 will not come back'],
       ])
       .epilogue(
         'The units of the machine move to other machines, another machine replaces it as voter, and the ' +
@@ -55,39 +53,50 @@ export const leave = defineCommand({
           'containers may still run. With an empty state directory, the machine can join again and gets its ' +
           'labels back.',
       ),
-  handler: async (args) => {
-    const { environment, deadline: deadlineMs, force = false, json, setExitCode } = args
-    const node = openNode(args)
-    const machine = args.machine ?? (await localMachineId(args, node))
-    if (deadlineMs !== undefined && force) {
-      throw usageError('--force does not drain, so it excludes --deadline')
-    }
-    if (!force) {
-      await requireNotLost(node, machine)
-      const { id } = await requestDrain(node, machine, { deadlineMs, leavesCluster: true })
-      if (!(await waitForDrain(args, node, id))) {
-        setExitCode(1)
-        return
-      }
-    }
-    // Read the volumes before the machine leaves, because its node may be the one that answers these requests.
-    const { volumes } = await node.listVolumes()
-    const response = await removeMachine(args, node, machine, {
-      force,
-      ...(args['confirm-off'] === true && { isOff: true }),
-    })
-    if (json) printJson(environment, response)
-    else if (response.isDone) {
-      environment.printLines([
-        `${response.name} has left the cluster`,
-        ...volumesLines(volumes, response),
-        ...unreportedStopsLines(response),
-        `next, on ${response.name}: systemctl disable --now jangada`,
-      ])
-    }
-    if (!response.isDone) setExitCode(1)
-  },
+  handler: (args) => drainAndRemove(args, args.machine),
 })
+
+export const leave = defineCommand({
+  command: 'leave',
+  describe: 'Drain this machine and remove it from the cluster, as "rm" does',
+  builder: (yargs) => yargs.options(options),
+  handler: async (args) => drainAndRemove(args, await localMachineId(args, openNode(args))),
+})
+
+async function drainAndRemove(
+  args: GlobalArguments & InferredOptionTypes<typeof options>,
+  machine: string,
+): Promise<void> {
+  const { environment, deadline: deadlineMs, force = false, json, setExitCode } = args
+  const node = openNode(args)
+  if (deadlineMs !== undefined && force) {
+    throw usageError('--force does not drain, so it excludes --deadline')
+  }
+  if (!force) {
+    await requireNotLost(node, machine)
+    const { id } = await requestDrain(node, machine, { deadlineMs, leavesCluster: true })
+    if (!(await waitForDrain(args, node, id))) {
+      setExitCode(1)
+      return
+    }
+  }
+  // Read the volumes before the machine leaves, because its node may be the one that answers these requests.
+  const { volumes } = await node.listVolumes()
+  const response = await removeMachine(args, node, machine, {
+    force,
+    ...(args['confirm-off'] === true && { isOff: true }),
+  })
+  if (json) printJson(environment, response)
+  else if (response.isDone) {
+    environment.printLines([
+      `${response.name} has left the cluster`,
+      ...volumesLines(volumes, response),
+      ...unreportedStopsLines(response),
+      `next, on ${response.name}: systemctl disable --now jangada`,
+    ])
+  }
+  if (!response.isDone) setExitCode(1)
+}
 
 /** Lists the volumes on the machine that has left. Units that use these volumes cannot run anywhere else. */
 function volumesLines(volumes: readonly VolumeRow[], { id, name }: LeaveResponse): string[] {
@@ -97,7 +106,7 @@ function volumesLines(volumes: readonly VolumeRow[], { id, name }: LeaveResponse
   const more = names.length > volumesMax ? ` and ${names.length - volumesMax} more` : ''
   return [
     `units wait for volumes that are on ${name}: ${listed}${more}`,
-    'next, to start such a unit elsewhere with an empty volume: jangada volumes forget VOLUME',
+    'next, to start such a unit elsewhere with an empty volume: jangada volume forget VOLUME',
   ]
 }
 
@@ -115,7 +124,7 @@ async function requireNotLost(node: NodeClient, machine: string): Promise<void> 
   const found = machines.find(({ id, name }) => id === machine || name === machine)
   if (found?.status !== 'lost') return
   throw new JangadaError('JGD_CONFLICT', `${found.name} is lost, and its units may still run`, {
-    hint: `make sure that it is off, then: jangada leave ${shellSafeMachineName(found)} --force`,
+    hint: `make sure that it is off, then: jangada machine rm ${shellSafeMachineName(found)} --force`,
   })
 }
 
@@ -127,8 +136,8 @@ async function localMachineId(args: GlobalArguments, node: NodeClient): Promise<
   const { context, endpoint } = await chooseNode(args)
   if (context !== undefined && endpoint !== undefined) {
     throw usageError(
-      `with the context ${context}, "leave" needs the name of a machine`,
-      'jangada leave MACHINE; to remove this machine: jangada leave --context local',
+      `the context ${context} is for another machine, so "leave" would not remove this one`,
+      'jangada machine rm MACHINE; to remove this machine: jangada machine leave --context local',
     )
   }
   return (await node.getNode()).machineId
@@ -171,7 +180,7 @@ const interruptionLines = (response: LeaveResponse): string[] =>
     ? [`interrupted; ${response.name} still leaves the cluster`, 'next: jangada machines']
     : [
         `interrupted; ${response.name} is drained, and stays in the cluster`,
-        `next: jangada leave ${shellSafeMachineName(response)}`,
+        `next: jangada machine rm ${shellSafeMachineName(response)}`,
       ]
 
 function progressText({ blobs, units, isMember }: LeaveResponse): string {

@@ -1,3 +1,4 @@
+import { JangadaError } from '../../../base/errors.ts'
 import type {
   MachineConditionRow,
   MachineDetails,
@@ -9,7 +10,8 @@ import { agoText, idText, metadataText, sizeText } from '../format.ts'
 import { machineEncryptionText } from '../network/encryption.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
-import { type Column, printJson, printTable } from '../output.ts'
+import { type Column, formatColumns, printJson, printTable } from '../output.ts'
+import { machinePositional } from './machine-positional.ts'
 
 const columns: readonly Column<MachineDetails>[] = [
   { name: 'machine', cell: ({ id }, full) => idText(id, full), machineId: ({ id }) => id },
@@ -65,7 +67,7 @@ const pendingColumns = (nowMs: number): readonly Column<PendingMachine>[] => [
 function admissionAdvice(pending: readonly PendingMachine[]): string[] {
   const [first, second] = pending
   if (first === undefined) return []
-  const command = `jangada admit ${second === undefined ? first.id : 'MACHINE'}`
+  const command = `jangada machine admit ${second === undefined ? first.id : 'MACHINE'}`
   const hasEmptyDisk = pending.some(({ disks }) => disks.some(({ status }) => status === 'empty'))
   const mayHaveData = pending.some(
     ({ isReplacement, disks }) => isReplacement || disks.some(({ isOwn }) => isOwn === true),
@@ -109,8 +111,7 @@ const conditionText = ({ type, status }: MachineConditionRow): string => `${type
 const cpusText = (cpus: number): string => String(Number(cpus.toFixed(2)))
 
 export const machines = defineCommand({
-  command: 'machines',
-  aliases: 'list-machines',
+  command: 'ls',
   describe: 'List machines',
   builder: (yargs) =>
     yargs
@@ -124,7 +125,7 @@ export const machines = defineCommand({
       ])
       .epilogue(
         "CPUS and MEMORY show the reserved amount and the machine's capacity. ROLE is the " +
-          'role that a pending machine would get from "jangada admit" without options. ' +
+          'role that a pending machine would get from "jangada machine admit" without options. ' +
           'Before you admit it, compare its key with the key on its console.',
       ),
   handler: async (args) => {
@@ -148,5 +149,33 @@ export const machines = defineCommand({
     const response = await node.listMachines()
     if (json) printJson(environment, response)
     else printTable(args, columns, response.machines)
+  },
+})
+
+export const show = defineCommand({
+  command: 'show <machine>',
+  describe: 'Show a machine and its problems',
+  builder: (yargs) =>
+    yargs.positional('machine', machinePositional).example('$0 machine show n2', ''),
+  handler: async (args) => {
+    const { environment, json } = args
+    const response = await openNode(args).listMachines()
+    const [machine, other] = response.machines.filter(
+      ({ id, name }) => name === args.machine || id.startsWith(args.machine),
+    )
+    if (machine === undefined || other !== undefined) {
+      const problem = other === undefined ? 'no machine' : 'more than one machine'
+      const code = other === undefined ? 'JGD_NOT_FOUND' : 'JGD_CONFLICT'
+      throw new JangadaError(code, `${problem} matches ${args.machine}`, {
+        hint: 'jangada machines --full',
+      })
+    }
+    if (json) return printJson(environment, machine)
+    environment.printLines(
+      formatColumns([
+        ...columns.map(({ name, cell }) => [`${name}:`, cell(machine, true) || '-']),
+        ...machine.conditions.map((each) => [`${conditionText(each)}:`, each.message]),
+      ]),
+    )
   },
 })

@@ -6,13 +6,13 @@ import { printJson } from '../output.ts'
 import { machinePositional } from './machine-positional.ts'
 
 export const metadata = defineCommand({
-  command: 'metadata <machine> <labels..>',
+  command: 'label <machine> <labels..>',
   describe: 'Set or remove the labels of a machine',
   builder: (yargs) =>
     yargs
       .positional('machine', machinePositional)
       .positional('labels', words('KEY=VALUE sets a label, KEY= removes it'))
-      .example('$0 metadata n2 disk=ssd zone=', '')
+      .example('$0 machine label n2 disk=ssd zone=', '')
       .epilogue(
         'Units select machines by their labels with MachineMetadata=. Units that may no longer ' +
           'run on the machine move to others. Only this command sets labels that begin with ' +

@@ -25,7 +25,7 @@ export const off = defineCommand({
           describe: 'Wait until the machine is off; --no-block returns immediately',
         },
       })
-      .example('$0 power off n4', '')
+      .example('$0 machine power off n4', '')
       .epilogue(
         'The cluster wakes the machine when unplaced units need it. To keep it off, drain it ' +
           'first. A lost machine is only marked as off. See "jangada docs power".',
@@ -79,7 +79,7 @@ async function waitUntilOff(
       print('waiting for these units. Ctrl-C stops waiting; the power-off continues')
     }
     if (signal.aborted) {
-      const cancel = `jangada power on ${shellSafeMachineName(machine)}`
+      const cancel = `jangada machine power on ${shellSafeMachineName(machine)}`
       stderr(['interrupted; the power-off continues', `next: to cancel it: ${cancel}`])
       return false
     }

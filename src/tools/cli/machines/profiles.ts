@@ -83,10 +83,10 @@ const set = defineCommand({
         },
       })
       .example([
-        ['$0 profiles set default console=ttyS1,115200', ''],
-        ['$0 profiles set gpu match-labels=gpu=yes kernel-arguments=quiet', ''],
-        ['$0 profiles set nas match-mac=52:54:00:12:34:56 image=none', ''],
-        ['$0 profiles set default --cloud-config site.yaml', ''],
+        ['$0 boot profile set default console=ttyS1,115200', ''],
+        ['$0 boot profile set gpu match-labels=gpu=yes kernel-arguments=quiet', ''],
+        ['$0 boot profile set nas match-mac=52:54:00:12:34:56 image=none', ''],
+        ['$0 boot profile set default --cloud-config site.yaml', ''],
       ])
       .epilogue('Machines use a changed profile when they boot over the network again.'),
   handler: async (args) => {
@@ -111,8 +111,8 @@ const unset = defineCommand({
       .positional('settings', optionalWords('The names of the settings; by default all'))
       .options(tableOptions)
       .example([
-        ['$0 profiles unset gpu kernel-arguments', ''],
-        ['$0 profiles unset gpu', ''],
+        ['$0 boot profile unset gpu kernel-arguments', ''],
+        ['$0 boot profile unset gpu', ''],
       ]),
   handler: async (args) => {
     const { profile, json, environment } = args
@@ -135,7 +135,8 @@ async function settingNamesOf(args: GlobalArguments, name: string): Promise<read
   const found = all.find((profile) => profile.name === name)
   // The default profile always exists, but is listed only while it has settings.
   if (found === undefined && name === 'default') return []
-  if (found === undefined) throw usageError(`there is no profile ${name}`, 'jangada profiles ls')
+  if (found === undefined)
+    throw usageError(`there is no profile ${name}`, 'jangada boot profile ls')
   return found.settings.map((setting) => setting.name)
 }
 
@@ -170,7 +171,7 @@ function profileLines(response: MachineProfileResponse): readonly string[] {
   ]
 }
 
-export const profiles = defineGroup('profiles', 'Manage the boot profiles of machines', [
+export const profiles = defineGroup('profile', 'Manage the boot profiles of machines', [
   ls,
   set,
   unset,

@@ -38,8 +38,8 @@ export const rebalance = defineCommand({
         },
       })
       .example([
-        ['$0 rebalance', ''],
-        ['$0 rebalance --apply --at-once 5', ''],
+        ['$0 unit rebalance', ''],
+        ['$0 unit rebalance --apply --at-once 5', ''],
       ])
       .epilogue(
         'Without --apply, nothing is changed. Each unit runs on its new machine before it stops on the old ' +
@@ -68,7 +68,10 @@ function printMoves(args: TableArguments, moves: readonly Move[]): void {
     return
   }
   printTable(args, columns, moves)
-  printLines([`${countText(moves.length, 'unit')} would move`, 'next: jangada rebalance --apply'])
+  printLines([
+    `${countText(moves.length, 'unit')} would move`,
+    'next: jangada unit rebalance --apply',
+  ])
 }
 
 interface MovedUnit {

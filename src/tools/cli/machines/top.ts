@@ -32,8 +32,8 @@ export const top = defineCommand({
       })
       .options(tableOptions)
       .example([
-        ['$0 top', ''],
-        ['$0 top n2 --full', 'Also shows reserved CPU'],
+        ['$0 machine top', ''],
+        ['$0 machine top n2 --full', 'Also shows reserved CPU'],
       ])
       .epilogue(
         'Shows the CPU usage of each unit during the last second, its memory, and the memory that it ' +

@@ -11,7 +11,7 @@ const transfer = defineCommand({
   command: 'transfer <machine>',
   describe: 'Transfer the leadership to another voter',
   builder: (yargs) =>
-    yargs.positional('machine', machinePositional).example('$0 leader transfer n2', ''),
+    yargs.positional('machine', machinePositional).example('$0 cluster leader transfer n2', ''),
   handler: async (args) => {
     const { environment, machine, json } = args
     const response = await openNode(args).transferLeadership({ machine })
@@ -27,11 +27,11 @@ export const leader = defineCommand({
     yargs
       .command(transfer)
       .example([
-        ['$0 leader', ''],
-        ['$0 leader transfer n2', ''],
+        ['$0 cluster leader', ''],
+        ['$0 cluster leader transfer n2', ''],
       ])
       .epilogue(
-        'The exit code is 1 while there is no leader. "jangada members" lists all members.',
+        'The exit code is 1 while there is no leader. "jangada cluster members" lists all members.',
       ),
   handler: async (args) => {
     const { environment, json } = args

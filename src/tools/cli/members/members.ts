@@ -1,5 +1,5 @@
 import type { MemberDetails, PreferenceResponse } from '../../../node/api/response-schemas.ts'
-import { defineCommand, type GlobalArguments } from '../command.ts'
+import { defineCommand, defineGroup, type GlobalArguments } from '../command.ts'
 import { idText } from '../format.ts'
 import { machinePositional } from '../machines/machine-positional.ts'
 import { openNode } from '../node-client.ts'
@@ -30,10 +30,10 @@ const promote = defineCommand({
   builder: (yargs) =>
     yargs
       .positional('machine', machinePositional)
-      .example('$0 members promote n4', '')
+      .example('$0 cluster member promote n4', '')
       .epilogue(
         'If the cluster already has enough voters, the machine replaces one of them. It stays a voter until ' +
-          '"jangada members demote" or "jangada members pin --off".',
+          '"jangada cluster member demote" or "jangada cluster member pin --off".',
       ),
   handler: (args) => requestRole(args, args.machine, { preference: 'voter' }),
 })
@@ -50,11 +50,11 @@ const demote = defineCommand({
           describe: 'Demote it even if the cluster then survives fewer failures',
         },
       })
-      .example('$0 members demote n3', '')
+      .example('$0 cluster member demote n3', '')
       .epilogue(
         'Before a voter is demoted, another machine becomes a voter. Before the leader is demoted, it ' +
-          'transfers the leadership. The machine stays a worker until "jangada members promote" or ' +
-          '"jangada members pin --off". A lost machine can be demoted too.',
+          'transfers the leadership. The machine stays a worker until "jangada cluster member promote" or ' +
+          '"jangada cluster member pin --off". A lost machine can be demoted too.',
       ),
   handler: (args) => requestRole(args, args.machine, { preference: 'worker', force: args.force }),
 })
@@ -69,26 +69,24 @@ const pin = defineCommand({
         off: { type: 'boolean', describe: 'Let the cluster choose the role again' },
       })
       .example([
-        ['$0 members pin n1', ''],
-        ['$0 members pin n1 --off', ''],
+        ['$0 cluster member pin n1', ''],
+        ['$0 cluster member pin n1 --off', ''],
       ])
       .epilogue(
-        'A voter stays a voter, and any other machine stays a worker. --off also reverts "members promote" ' +
-          'and "members demote".',
+        'A voter stays a voter, and any other machine stays a worker. --off also reverts "promote" and "demote".',
       ),
   handler: (args) => requestRole(args, args.machine, { preference: args.off ? 'auto' : 'as-is' }),
 })
 
-export const members = defineCommand({
-  command: 'members',
-  describe: 'List the members of the Raft group, or change their roles',
+const ls = defineCommand({
+  command: 'ls',
+  describe: 'List the members of the Raft group',
   builder: (yargs) =>
     yargs
       .options(tableOptions)
-      .command([promote, demote, pin])
       .epilogue(
         'Voters elect the leader and confirm writes. Learners have a copy of the log and are ready to become ' +
-          'voters. The cluster chooses the voters by itself; "jangada quorum" sets their number.',
+          'voters. The cluster chooses the voters by itself; "jangada cluster quorum" sets their number.',
       ),
   handler: async (args) => {
     const response = await openNode(args).listMembers()
@@ -118,10 +116,20 @@ function roleText({ preference, role }: PreferenceResponse): string {
     case 'auto':
       return 'has no fixed role; the cluster chooses'
     case 'voter':
-      return role === 'voter' ? 'stays a voter' : 'will become a voter; see "jangada members"'
+      return role === 'voter'
+        ? 'stays a voter'
+        : 'will become a voter; see "jangada cluster members"'
     case 'worker':
-      return role === 'worker' ? 'stays a worker' : 'will become a worker; see "jangada members"'
+      return role === 'worker'
+        ? 'stays a worker'
+        : 'will become a worker; see "jangada cluster members"'
     default:
       return assertNever(preference)
   }
 }
+
+export const member = defineGroup(
+  'member',
+  'List the members of the Raft group, and change their roles',
+  [ls, promote, demote, pin],
+)

@@ -33,8 +33,8 @@ export const quorum = defineCommand({
         },
       })
       .example([
-        ['$0 quorum', ''],
-        ['$0 quorum --voters 5', ''],
+        ['$0 cluster quorum', ''],
+        ['$0 cluster quorum --voters 5', ''],
       ])
       .epilogue(
         '3 voters tolerate 1 failure, 5 tolerate 2, and 7 tolerate 3. --full lists the members. The exit code ' +

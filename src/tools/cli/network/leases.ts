@@ -44,7 +44,7 @@ const ls = defineCommand({
     if (json) printJson(environment, response)
     else {
       const emptyMessage =
-        'DHCP has given no address to a machine yet\nnext: jangada subnets ls shows where it answers'
+        'DHCP has given no address to a machine yet\nnext: jangada boot subnet ls shows where it answers'
       printTable(args, columns(environment.wallMs()), response.leases, emptyMessage)
       environment.stderr(warningLines(response))
     }
@@ -64,8 +64,8 @@ const reserve = defineCommand({
         describe: 'The address to reserve; by default the one that the machine has',
       })
       .example([
-        ['$0 leases reserve 52:54:00:12:34:56 10.77.0.20', ''],
-        ['$0 leases reserve 10.77.0.150', ''],
+        ['$0 boot lease reserve 52:54:00:12:34:56 10.77.0.20', ''],
+        ['$0 boot lease reserve 10.77.0.150', ''],
       ])
       .epilogue(
         'The address may be outside of the range of its subnet. A machine that has another address gets this one when ' +
@@ -91,8 +91,8 @@ const free = defineCommand({
     yargs
       .positional('lease', leasePositional)
       .example([
-        ['$0 leases free 10.77.0.150', ''],
-        ['$0 leases free 52:54:00:12:34:56', ''],
+        ['$0 boot lease free 10.77.0.150', ''],
+        ['$0 boot lease free 52:54:00:12:34:56', ''],
       ])
       .epilogue('The address stays assigned while a ready machine of the cluster uses it.'),
   handler: async (args) => {
@@ -104,7 +104,7 @@ const free = defineCommand({
   },
 })
 
-export const leases = defineGroup('leases', 'Manage the addresses that DHCP gives to machines', [
+export const leases = defineGroup('lease', 'Manage the addresses that DHCP gives to machines', [
   ls,
   reserve,
   free,

@@ -33,7 +33,7 @@ const columns: readonly Column<SubnetRow>[] = [
 const print = (
   args: TableArguments & Pick<GlobalArguments, 'json'>,
   response: SubnetsResponse,
-  emptyMessage = 'no node serves DHCP, and no subnet has settings\nnext: jangada up --link LINK',
+  emptyMessage = 'no node serves DHCP, and no subnet has settings\nnext: jangada daemon --link LINK',
 ): void => {
   if (args.json) printJson(args.environment, response)
   else printTable(args, columns, response.subnets, emptyMessage)
@@ -70,10 +70,10 @@ const set = defineCommand({
       .positional('settings', words(`NAME=VALUE; the names are ${settingNames.join(', ')}`))
       .options(tableOptions)
       .example([
-        ['$0 subnets set 10.77.0.0/24 range=10.77.0.20-10.77.0.99', ''],
-        ['$0 subnets set 10.77.0.0/24 name-servers=10.77.0.2,10.77.0.3', ''],
-        ['$0 subnets set 10.77.0.0/24 router=none', ''],
-        ['$0 subnets set 10.78.0.0/24 relay=10.78.0.1', ''],
+        ['$0 boot subnet set 10.77.0.0/24 range=10.77.0.20-10.77.0.99', ''],
+        ['$0 boot subnet set 10.77.0.0/24 name-servers=10.77.0.2,10.77.0.3', ''],
+        ['$0 boot subnet set 10.77.0.0/24 router=none', ''],
+        ['$0 boot subnet set 10.78.0.0/24 relay=10.78.0.1', ''],
       ])
       .epilogue('Machines get the new settings when they renew their lease or restart.'),
   handler: async (args) => {
@@ -83,7 +83,7 @@ const set = defineCommand({
     if (!args.json && response.subnets.some(({ nodes }) => nodes.length === 0)) {
       args.environment.stderr([
         `warning: no node serves ${args.subnet}, so its settings have no effect yet`,
-        'next: compare it with the subnets of the boot nodes: jangada subnets ls',
+        'next: compare it with the subnets of the boot nodes: jangada boot subnet ls',
       ])
     }
     const targets = response.subnets.flatMap(({ relayTargets }) => relayTargets)
@@ -103,8 +103,8 @@ const unset = defineCommand({
       .positional('settings', optionalWords('The names of the settings; by default all'))
       .options(tableOptions)
       .example([
-        ['$0 subnets unset 10.77.0.0/24 router', ''],
-        ['$0 subnets unset 10.77.0.0/24', ''],
+        ['$0 boot subnet unset 10.77.0.0/24 router', ''],
+        ['$0 boot subnet unset 10.77.0.0/24', ''],
       ]),
   handler: async (args) => {
     const names: readonly string[] = args.settings.length === 0 ? settingNames : args.settings
@@ -113,7 +113,7 @@ const unset = defineCommand({
   },
 })
 
-export const subnets = defineGroup('subnets', 'Manage the DHCP settings of subnets', [
+export const subnets = defineGroup('subnet', 'Manage the DHCP settings of subnets', [
   ls,
   set,
   unset,

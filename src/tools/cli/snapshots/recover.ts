@@ -16,8 +16,8 @@ export const recover = defineCommand({
         'state-dir': stateDirectoryOption,
       })
       .example([
-        ['$0 recover', ''],
-        ['$0 recover --yes', ''],
+        ['$0 cluster recover', ''],
+        ['$0 cluster recover --yes', ''],
       ])
       .epilogue(
         'Makes the voter on this machine the only voter. Stop its node first. If several voters are ' +
@@ -51,9 +51,9 @@ function planLines({ kept, member, commit, last, others, log }: RecoveryPlan): s
 }
 
 function resultLines({ newMember, log }: RecoveryPlan, isDone: boolean): string[] {
-  if (!isDone) return ['nothing was changed', 'next: jangada recover --yes']
+  if (!isDone) return ['nothing was changed', 'next: jangada cluster recover --yes']
   return [
     `done: member ${newMember} on this machine is the only voter; the old log ${log} was kept`,
-    'next: systemctl start jangada; then jangada ca rotate --force; then start the other machines, old voters one at a time. If a worker refuses the cluster, empty its state directory and join it again',
+    'next: systemctl start jangada; then jangada cluster ca rotate --force; then start the other machines, old voters one at a time. If a worker refuses the cluster, empty its state directory and join it again',
   ]
 }

@@ -14,7 +14,7 @@ const save = defineCommand({
     yargs
       .positional('file', filePositional)
       .options({ replace: { type: 'boolean', describe: 'Overwrite an existing file' } })
-      .example('$0 snapshot save monday.snapshot', '')
+      .example('$0 cluster snapshot save monday.snapshot', '')
       .epilogue(
         'The cluster keeps working meanwhile. The snapshot has every write that was acknowledged before the ' +
           'command started. The file appears only after it is verified. It contains secrets: protect the file.',
@@ -35,7 +35,7 @@ const verify = defineCommand({
   builder: (yargs) =>
     yargs
       .positional('file', filePositional)
-      .example('$0 snapshot verify monday.snapshot', '')
+      .example('$0 cluster snapshot verify monday.snapshot', '')
       .epilogue(
         'Checks every checksum and every record. No node is needed. The exit code is 1 if the snapshot is ' +
           'damaged.',
@@ -55,7 +55,7 @@ const restore = defineCommand({
     yargs
       .positional('file', filePositional)
       .options(machineOptions)
-      .example('$0 snapshot restore monday.snapshot --name n1', '')
+      .example('$0 cluster snapshot restore monday.snapshot --name n1', '')
       .epilogue(
         'This machine becomes the first member of the new cluster. Units, keys, DHCP bindings, events and ' +
           'settings are restored; machines, placements and tokens are not, so the machines must join again. ' +

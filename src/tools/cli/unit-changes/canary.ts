@@ -44,7 +44,7 @@ export function chooseCanaries(
       return { template, canaries: [...canaries], others }
     throw usageError(
       `the last update of ${template} has not finished, so the instances other than the canaries would still get its file`,
-      `wait for that update, undo it with "jangada rollback ${template}", or leave out --canary`,
+      `wait for that update, undo it with "jangada service rollback ${template}", or leave out --canary`,
     )
   })
 }
@@ -56,6 +56,6 @@ export function canaryLines(groups: readonly CanaryGroup[], { done }: ChangedUni
     .filter(({ canaries }) => canaries.some((name) => replaced.has(name)))
     .map(
       ({ template, canaries, others }) =>
-        `${template}: ${canaries.length} of ${canaries.length + others.length} instances get the new file. To update the others, run the command again without --canary; to undo: jangada rollback ${template}`,
+        `${template}: ${canaries.length} of ${canaries.length + others.length} instances get the new file. To update the others, run the command again without --canary; to undo: jangada service rollback ${template}`,
     )
 }

@@ -95,7 +95,7 @@ function withFileHint(
   }
   return similarFile === undefined
     ? new JangadaError(code, `${message}, and no such file exists here`, {
-        hint: 'jangada unit-files lists the units; names of unit files end in .service',
+        hint: 'jangada unit files lists the units; names of unit files end in .service',
       })
     : new JangadaError(code, `${message}, and ${similarFile} is not a unit file`, {
         hint: 'names of unit files end in .service',

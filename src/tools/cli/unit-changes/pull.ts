@@ -1,4 +1,4 @@
-/** `jangada pull`: takes the newest image of a unit's tag. */
+/** `jangada service pull`: takes the newest image of a unit's tag. */
 import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { unitOrTemplate } from '../units/history.ts'
@@ -14,12 +14,12 @@ export const pull = defineCommand({
       .positional('unit', unitOrTemplate)
       .options(placementWaitOptions)
       .example([
-        ['$0 pull web', ''],
-        ['$0 pull hello@', 'The template hello@.service and its instances'],
+        ['$0 service pull web', ''],
+        ['$0 service pull hello@', 'The template hello@.service and its instances'],
       ])
       .epilogue(
         'A unit keeps the image that it first ran, even if its tag moves. If the registry has another image under the ' +
-          'tag, this command starts an update. "jangada rollback" restores the earlier image.',
+          'tag, this command starts an update. "jangada service rollback" restores the earlier image.',
       ),
   handler: async (args) => {
     const node = openNode(args)

@@ -20,13 +20,13 @@ export const rollback = defineCommand({
         ...placementWaitOptions,
       })
       .example([
-        ['$0 rollback web', ''],
-        ['$0 rollback hello@ --to 2', 'The template hello@.service and its instances'],
+        ['$0 service rollback web', ''],
+        ['$0 service rollback hello@ --to 2', 'The template hello@.service and its instances'],
       ])
       .epilogue(
         'A rollback is an update with the settings of the earlier file. It is a new revision, so a second rollback ' +
           'undoes the first. Stopped units stay stopped, and the data in volumes does not change. Without --to, ' +
-          'only the instances that have the current file change. "jangada history" lists the revisions.',
+          'only the instances that have the current file change. "jangada service history" lists the revisions.',
       ),
   handler: async (args) => {
     const { environment, json, to } = args

@@ -19,9 +19,9 @@ export const history = defineCommand({
       .positional('unit', unitOrTemplate)
       .options(historyOptions)
       .example([
-        ['$0 history hello@', 'The revisions of the template hello@.service'],
-        ['$0 history web --revision 2', 'The file of revision 2'],
-        ['$0 history web --diff 1..3', ''],
+        ['$0 service history hello@', 'The revisions of the template hello@.service'],
+        ['$0 service history web --revision 2', 'The file of revision 2'],
+        ['$0 service history web --diff 1..3', ''],
       ])
       .epilogue(
         'Each file that replaces another is a new revision. The cluster keeps five, until the unit is ' +
@@ -32,7 +32,7 @@ export const history = defineCommand({
     const json = await node.listUnitRevisions(await resolveUnit(node, args.unit))
     const { name, revisions: rows } = json
     await printHistory(args, {
-      ...{ what: name, command: `jangada history ${name}`, rows, json },
+      ...{ what: name, command: `jangada service history ${name}`, rows, json },
       columns: [
         { name: 'hash', cell: ({ hash }, full) => (full ? hash : hash.slice(0, 7)), isExtra: true },
         { name: 'digest', cell: ({ registryDigest = '' }) => registryDigest, isExtra: true },

@@ -11,7 +11,6 @@ export const namesMax = 200
 
 export const logs = defineCommand({
   command: 'logs <units..>',
-  aliases: 'journal',
   describe: 'Print the output of units',
   builder: (yargs) =>
     yargs

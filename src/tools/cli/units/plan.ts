@@ -28,8 +28,8 @@ export const plan = defineCommand({
       .positional('units', unitsOrFiles)
       .options({ ...tableOptions, ...replaceOption })
       .example([
-        ['$0 plan web.service', ''],
-        ['$0 plan web.service --replace', 'With the new file'],
+        ['$0 unit plan web.service', ''],
+        ['$0 unit plan web.service --replace', 'With the new file'],
       ])
       .epilogue(
         'Shows the machine that each unit would get, the units that would move or stop, and the units that ' +

@@ -109,7 +109,7 @@ export const ps = defineCommand({
         ['$0 ps shop-web', 'One line for each unit of a service'],
       ])
       .epilogue(
-        'REVISION is the number in "jangada history" or "jangada compose history". ' +
+        'REVISION is the number in "jangada service history" or "jangada compose history". ' +
           'For jobs, see "jangada job ls".',
       ),
   handler: async (args) => {
@@ -131,3 +131,6 @@ export const ps = defineCommand({
       environment.stderr([`not listed: ${countText(hidden, 'stopped service')}; add --all`])
   },
 })
+
+/** `jangada service ls` is `jangada ps`. */
+export const serviceLs = { ...ps, command: 'ls [names..]' }

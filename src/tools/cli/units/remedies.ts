@@ -12,7 +12,7 @@ export function remedyLines(machines: WhyResponse['machines']): readonly string[
 }
 
 function remediesOf(machines: WhyResponse['machines']): readonly string[] {
-  if (machines.length === 0) return ['add a machine; "jangada token" prints the join command']
+  if (machines.length === 0) return ['add a machine; "jangada token add" prints the join command']
   const onePerReason = [...Map.groupBy(machines, ({ reason }) => reason).values()].map(
     ([each]) => each,
   )

@@ -29,13 +29,12 @@ function targetText({ targets, isGlobal }: UnitFileRow, full: boolean): string {
 }
 
 export const unitFiles = defineCommand({
-  command: 'unit-files',
-  aliases: 'list-unit-files',
+  command: 'files',
   describe: 'List all unit files, including inactive units',
   builder: (yargs) =>
     yargs
       .options({ ...tableOptions, ...allOption })
-      .example('$0 unit-files --no-legend --fields=unit', '')
+      .example('$0 unit files --no-legend --fields=unit', '')
       .epilogue(
         'DSTATE is the desired state of a unit, STATE is its current state, and TARGET is its machine.',
       ),

@@ -64,7 +64,7 @@ export async function resolveUnits(
     const matching = existing.filter((unit) => globMatches(name, unit))
     if (matching.length > 0) return matching
     throw new JangadaError('JGD_UNIT_UNKNOWN', `no unit matches ${name}`, {
-      hint: 'jangada unit-files',
+      hint: 'jangada unit files',
     })
   })
   return [...new Set(resolved)]

@@ -33,11 +33,10 @@ const digestText = (digest: string | undefined, full: boolean): string =>
 const versionFields = 'unit,machine,active,hash,image,digest'
 
 const emptyMessage =
-  'no unit is loaded or launched\nnext: jangada start FILE; jangada unit-files lists all units'
+  'no unit is loaded or launched\nnext: jangada start FILE; jangada unit files lists all units'
 
 export const units = defineCommand({
-  command: 'units',
-  aliases: 'list-units',
+  command: 'ls',
   describe: 'List units, their machines and their states',
   builder: (yargs) =>
     yargs
@@ -55,7 +54,7 @@ export const units = defineCommand({
       ])
       .epilogue(
         'Lists the units that are loaded or launched, with their systemd-style ' +
-          'states. "jangada unit-files" also lists the inactive units.',
+          'states. "jangada unit files" also lists the inactive units.',
       ),
   handler: async (args) => {
     const response = await openNode(args).listUnits()

@@ -17,7 +17,7 @@ export const verify = defineCommand({
         demandOption: true,
         describe: 'Paths of unit files',
       })
-      .example('$0 verify web.service hello@.service', '')
+      .example('$0 unit verify web.service hello@.service', '')
       .epilogue('Prints every error and warning with its file and line. No node is needed.'),
   handler: async ({ environment, files, json, setExitCode }) => {
     const results = []

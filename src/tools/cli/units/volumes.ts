@@ -1,5 +1,5 @@
 import type { VolumeRow } from '../../../node/api/response-schemas.ts'
-import { defineCommand } from '../command.ts'
+import { defineCommand, defineGroup } from '../command.ts'
 import { agoText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions, text } from '../options.ts'
@@ -25,7 +25,7 @@ const forget = defineCommand({
         describe: 'Name of the volume',
       })
       .options({ machine: text('Id or name of its machine, if several machines have it') })
-      .example('$0 volumes forget data', '')
+      .example('$0 volume forget data', '')
       .epilogue(
         'Use this if a volume is missing, or if its machine does not come back. Units that use the volume may then ' +
           'start with an empty one, on any machine. The data is not deleted, but ten seconds later Docker lets you ' +
@@ -39,13 +39,12 @@ const forget = defineCommand({
   },
 })
 
-export const volumes = defineCommand({
-  command: 'volumes',
+const ls = defineCommand({
+  command: 'ls',
   describe: 'List named volumes and their machines',
   builder: (yargs) =>
     yargs
       .options(tableOptions)
-      .command(forget)
       .epilogue(
         'A unit that uses a volume runs only on the machine that has the volume. While that machine is ' +
           'lost, the unit waits. UNIT:paths stands for the writable host paths of a unit. Network volumes (NFS) belong to no machine and are not listed.',
@@ -56,3 +55,5 @@ export const volumes = defineCommand({
     else printTable(args, columns(args.environment.wallMs()), response.volumes, 'no named volumes')
   },
 })
+
+export const volume = defineGroup('volume', 'List and forget named volumes', [ls, forget])

@@ -70,9 +70,9 @@ const start = defineCommand({
         ...followOptions,
       })
       .example([
-        ['$0 upgrade release/jangada', ''],
-        ['$0 upgrade ./jangada --sha256 9f86… --yes', ''],
-        ['$0 upgrade release/jangada-image.tar.zst', ''],
+        ['$0 cluster upgrade release/jangada', ''],
+        ['$0 cluster upgrade ./jangada --sha256 9f86… --yes', ''],
+        ['$0 cluster upgrade release/jangada-image.tar.zst', ''],
       ])
       .epilogue(
         'With a binary, the nodes restart one after the other, and containers keep running. If the ' +
@@ -139,7 +139,7 @@ function toNewImage(manifest: ImageManifest, name = manifest.name): NewImage {
     return { name, version: manifest.version, root, content: imageContentOf(manifest) }
   throw usageError(
     'this is not a Jangada system image: its machines do not join the cluster',
-    'import it with "jangada image import", and reboot its machines',
+    'import it with "jangada boot image import", and reboot its machines',
   )
 }
 
@@ -157,7 +157,7 @@ async function checkDigest(
   const wanted =
     expected?.toLowerCase() ??
     findDigest(await environment.readFile(sums), file, slash) ??
-    // `jangada image build` writes this file.
+    // `jangada boot image build` writes this file.
     findDigest(await environment.readFile(`${file}.sha256`), file, slash)
   if (wanted === undefined) {
     throw usageError(
@@ -295,7 +295,7 @@ function printStatus(args: GlobalArguments & TableArguments, response: UpgradeRe
   }
   const { upgrade, machines } = response
   if (upgrade === null) {
-    environment.stderr(['no upgrade yet', 'next: jangada upgrade FILE --sha256 HASH'])
+    environment.stderr(['no upgrade yet', 'next: jangada cluster upgrade FILE --sha256 HASH'])
     return
   }
   printTable(args, columnsFor(response), machines)
@@ -311,11 +311,11 @@ function describeUpgrade(upgrade: Upgrade, nowMs: number): readonly string[] {
     case 'running':
       return [`${what} ${reason === '' ? 'is in progress' : reason}`]
     case 'paused':
-      return [`${what} is paused`, 'next: jangada upgrade resume']
+      return [`${what} is paused`, 'next: jangada cluster upgrade resume']
     case 'failed':
       return [
         `${what} has failed: ${reason}`,
-        `next: jangada upgrade resume${isBack ? '' : ', or jangada upgrade back'}`,
+        `next: jangada cluster upgrade resume${isBack ? '' : ', or jangada cluster upgrade back'}`,
       ]
     case 'done':
       return [`${what} is complete`, ...describeRollbackWindow(upgrade, nowMs)]
@@ -330,8 +330,8 @@ function describeRollbackWindow(
 ): readonly string[] {
   if (to.featureLevel <= from.featureLevel || backUntilMs <= nowMs) return []
   return [
-    `its new features are off for ${durationText(backUntilMs - nowMs)}, so that "jangada upgrade back" works`,
-    'next: to use them now: jangada upgrade accept',
+    `its new features are off for ${durationText(backUntilMs - nowMs)}, so that "jangada cluster upgrade back" works`,
+    'next: to use them now: jangada cluster upgrade accept',
   ]
 }
 
@@ -365,7 +365,8 @@ async function follow(
       if (!isJangadaError(error) || isSilent) throw error
     }
   }
-  if (signal.aborted) stderr(['interrupted; the upgrade continues', 'next: jangada upgrade status'])
+  if (signal.aborted)
+    stderr(['interrupted; the upgrade continues', 'next: jangada cluster upgrade status'])
   else print()
   if (response.upgrade?.state === 'failed') setExitCode(1)
 }

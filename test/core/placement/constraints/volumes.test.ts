@@ -96,7 +96,7 @@ t.test('a unit is placed where its volume is, and waits for that machine', (t) =
   t.same(
     applyPlan({ ...snapshot, placements, volumes: [] }).where,
     { 'db.service': [1, 2] },
-    'after `jangada volumes forget` a new volume is created, and the old placement ends once the unit runs',
+    'after `jangada volume forget` a new volume is created, and the old placement ends once the unit runs',
   )
   t.same(
     applyPlan({ machines: machines.slice(2), units: [db], placements: [], volumes }).where,

@@ -96,7 +96,7 @@ t.test('a unit waits for a volume that was removed, and starts when it is forgot
   await fixture.time.runFor(60_000)
   t.same(fixture.engine.all, [])
   t.equal(await alarmCount(fixture), 1)
-  // This replaces the record, as `jangada volumes forget` and the leader do.
+  // This replaces the record, as `jangada volume forget` and the leader do.
   recordVolume(fixture)
   await fixture.untilState(unit, 'active/running')
 })

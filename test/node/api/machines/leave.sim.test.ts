@@ -1,5 +1,5 @@
 /**
- * Machines are removed from the cluster (`jangada leave`): their units move, their members are removed, and
+ * Machines are removed from the cluster (`jangada machine leave`): their units move, their members are removed, and
  * their keys are no longer accepted.
  */
 import t from 'tap'
@@ -46,7 +46,7 @@ async function startWithUnits(): Promise<SimulatedCluster> {
   return cluster
 }
 
-/** Sends the same requests as `jangada leave`, by default through another machine. */
+/** Sends the same requests as `jangada machine leave`, by default through another machine. */
 async function removeMachine(
   cluster: SimulatedCluster,
   machine: SimulatedMachine,
@@ -160,7 +160,7 @@ const leftEvents = ({ records }: SimulatedCluster) =>
     .flatMap((item) => events.read(item)?.value ?? [])
     .filter(({ kind }) => kind === 'machine.left')
 
-t.test('the leader revokes the machine key if jangada leave was interrupted', async (t) => {
+t.test('the leader revokes the machine key if jangada machine leave was interrupted', async (t) => {
   const { cluster, leave, hasKey } = await startWithWorker()
   await leave()
   t.ok(hasKey())
@@ -191,15 +191,18 @@ t.test('a cut-off machine keeps its key until it is back and has stopped its uni
   t.match(leftEvents(cluster), [{ severity: 'info' }])
 })
 
-t.test('jangada leave needs --force to revoke the key of a machine that is cut off', async (t) => {
-  const { cluster, leave, hasKey } = await cutOffWhileLeaving()
-  t.match(await leave(), { units: 1, isDone: false })
-  await cluster.runFor(12_000)
-  await t.rejects(leave(), /switched off/)
-  t.ok(hasKey())
-  t.match(await leave({ force: true }), { isDone: true })
-  t.notOk(hasKey())
-})
+t.test(
+  'jangada machine leave needs --force to revoke the key of a machine that is cut off',
+  async (t) => {
+    const { cluster, leave, hasKey } = await cutOffWhileLeaving()
+    t.match(await leave(), { units: 1, isDone: false })
+    await cluster.runFor(12_000)
+    await t.rejects(leave(), /switched off/)
+    t.ok(hasKey())
+    t.match(await leave({ force: true }), { isDone: true })
+    t.notOk(hasKey())
+  },
+)
 
 /**
  * A unit on the worker is changed to `Fencing=stop`, and a drain then tells the unit to stop. The worker stays ready,
@@ -256,7 +259,7 @@ for (const revoker of ['the leader', 'leave --force'] as const) {
     await leave({ force: true })
     await cluster.runFor(1000)
     t.same(machinesRunning(cluster, 'db.service'), [worker.name], 'the unit does not run twice')
-    const command = `jangada leave ${worker.id} --force --confirm-off`
+    const command = `jangada machine rm ${worker.id} --force --confirm-off`
     t.match(leftEvents(cluster), [{ severity: 'warning', message: command }])
     t.match(await explainPlacement(cluster, 'db.service'), { machines: [{ reason: command }] })
 

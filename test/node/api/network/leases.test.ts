@@ -123,7 +123,7 @@ t.test('a machine that is ready keeps its address', async (t) => {
   const refused = await node.ask('DELETE', '/v1/leases/10.77.0.9')
   t.match(refused, { status: 409, value: { error: { message: /rack7 uses 10\.77\.0\.9/ } } })
   // Without an id, the command would remove the machine on which the operator types it.
-  t.match(refused.value.error.hint, /"jangada leave [0-9a-f]{32}"/)
+  t.match(refused.value.error.hint, /"jangada machine rm [0-9a-f]{32}"/)
   const setRouter = { subnet, settings: { router: '10.77.0.9' } }
   t.match(await node.ask('PATCH', '/v1/subnets', setRouter), { status: 409 })
 

@@ -1,4 +1,4 @@
-/** `jangada rebalance` moves units that would fit better on another machine. */
+/** `jangada unit rebalance` moves units that would fit better on another machine. */
 import t from 'tap'
 import type { RebalanceResponse } from '../../../../src/node/api/operation-response-schemas.ts'
 import { startCluster, timeoutMs } from '../../../sim/helpers/cluster-helpers.ts'

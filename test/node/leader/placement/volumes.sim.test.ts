@@ -24,7 +24,7 @@ const volumeRows = async (cluster: SimulatedCluster) =>
   )
 
 t.test(
-  'a unit waits for the machine with its volume, until an operator runs `jangada volumes forget`',
+  'a unit waits for the machine with its volume, until an operator runs `jangada volume forget`',
   async (t) => {
     const cluster = await startCluster(5)
     const createdVolumes: string[] = []
@@ -95,7 +95,7 @@ t.test(
 )
 
 t.test(
-  '`jangada volumes forget` needs --machine for a volume that exists on several machines',
+  '`jangada volume forget` needs --machine for a volume that exists on several machines',
   async (t) => {
     const cluster = await startCluster(3)
     await startUnit(cluster, 'everywhere.service', unitWithFlags('-v logs:/d', 'Global=true'))

@@ -77,13 +77,13 @@ await t.test(
 )
 
 await t.test('the job does not run again when its host is drained', async (t) => {
-  await jangada(rack, observer, 'drain', host, '--deadline', '60s')
+  await jangada(rack, observer, 'machine', 'drain', host, '--deadline', '60s')
   await waitForWitness(others)
   t.same(
     await Promise.all(hosts.map((name) => countRuns(name))),
     hosts.map((name) => (name === host ? 1 : 0)),
   )
-  await jangada(rack, observer, 'undrain', host)
+  await jangada(rack, observer, 'machine', 'undrain', host)
   await client.destroy('witness.service')
 })
 
@@ -151,12 +151,12 @@ await t.test('an operator can start the job again', async (t) => {
 await t.test('the job does not run again after a snapshot is restored on its host', async (t) => {
   const file = '/var/lib/jobs/saved.snapshot'
   await waitUntilEnded(client)
-  await jangada(rack, host, 'snapshot', 'save', file)
+  await jangada(rack, host, 'cluster', 'snapshot', 'save', file)
   await Promise.all(hosts.map((name) => rack.stopService(name, nodeService)))
   await rack.sh(host, ['sh', '-c', `rm -rf ${clusterStateDir}/*; docker container prune --force`])
   const nodeOptions = ['--state-dir', clusterStateDir, '--name', host]
-  await rack.sh(host, [jangadaPath, 'snapshot', 'restore', file, ...nodeOptions])
-  await rack.startService(host, nodeService, [jangadaPath, 'up', ...nodeOptions])
+  await rack.sh(host, [jangadaPath, 'cluster', 'snapshot', 'restore', file, ...nodeOptions])
+  await rack.startService(host, nodeService, [jangadaPath, 'daemon', ...nodeOptions])
   await waitForNode(rack, host)
   const restored = new UnitClient(rack, host)
   await restored.start('after.service', unitFile(''))

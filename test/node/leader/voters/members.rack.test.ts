@@ -37,7 +37,7 @@ const hosts = ['n1', 'n2', 'n3', 'n4']
 const rack = await startRack(t, { hosts: 4, cluster: {} })
 
 const membersAt = async (host: string): Promise<MembersResponse['members']> =>
-  (JSON.parse(await jangada(rack, host, 'members', '--json')) as MembersResponse).members
+  (JSON.parse(await jangada(rack, host, 'cluster', 'members', '--json')) as MembersResponse).members
 
 /** Resolves when `host` reports this many voters and standbys. */
 async function waitForRoles(host: string, voters: number, standbys: number): Promise<string[]> {
@@ -120,13 +120,16 @@ await t.test(
   async (t) => {
     const old = await waitForLeader(rack, 'n1')
     const [observer = ''] = hosts.filter((name) => name !== old)
-    t.match(await jangada(rack, observer, 'members', 'demote', old), /will become a worker/)
+    t.match(
+      await jangada(rack, observer, 'cluster', 'member', 'demote', old),
+      /will become a worker/,
+    )
     await waitForStatus(rack, observer, `${old} is not a member`, ({ members, leader }) => {
       return members.every(({ name }) => name !== old) && leader !== null && leader.name !== old
     })
     t.equal((await waitForRoles(observer, 3, 0)).includes(old), false)
     t.match(await jangada(rack, observer, 'events'), new RegExp(`${old} was demoted`))
-    await jangada(rack, observer, 'members', 'pin', old, '--off')
+    await jangada(rack, observer, 'cluster', 'member', 'pin', old, '--off')
     await waitForRoles(observer, 3, 1)
     t.pass('without a pinned role, the machine becomes a standby')
   },
@@ -161,7 +164,7 @@ await t.test(
     const refused = await rack.exec(survivor, [jangadaPath, 'kv', 'put', 'during', '1'])
     t.equal(refused.code, 1)
     t.match(refused.stderr, /JGD_NO_QUORUM/)
-    t.equal((await rack.exec(survivor, [jangadaPath, 'quorum'])).code, 1)
+    t.equal((await rack.exec(survivor, [jangadaPath, 'cluster', 'quorum'])).code, 1)
     await rack.powerOn(first)
     const wait = { what: 'writes are accepted again', timeoutMs: 60_000, pollMs: 200 }
     await until(rack.clock, wait, async () => {
@@ -201,7 +204,7 @@ await t.test(
     t.ok((await unitsOn(rack, leaving)).length >= 2, 'the leader runs units')
     const containersBefore = await containerStarts(rack, others)
 
-    const output = await jangada(rack, leaving, 'leave')
+    const output = await jangada(rack, leaving, 'machine', 'leave')
     t.match(output, new RegExp(`${leaving} is drained[^]*${leaving} has left`))
     t.same((await containersOn(rack, [leaving])).filter(isRunning), [], 'its containers stopped')
     const { machines, units: rows } = await statusOf(rack, commandHost)

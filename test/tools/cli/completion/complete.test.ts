@@ -49,9 +49,9 @@ t.test('the candidates depend on the position in the command line', async (t) =>
     ['units --fu', '--full'],
     ['list-units --no', '--no-legend'],
     ['units --tok', '--token-file'],
-    ['token --sc', '--scope'],
-    ['token --scope m', 'machine monitor'],
-    ['token create --scope=r', '--scope=read'],
+    ['token add --sc', '--scope'],
+    ['token add --scope m', 'machine monitor'],
+    ['token add --scope=r', '--scope=read'],
     ['completion ', 'bash fish zsh'],
     ['completion bash ', ''],
     ['stop ', 'hello@.service web.service'],
@@ -63,9 +63,9 @@ t.test('the candidates depend on the position in the command line', async (t) =>
     ['exec web.service ', ''],
     ['exec web.service -- ls --', ''],
     ['compose exec web ls --', ''],
-    ['members pin n', 'n1 n2'],
-    ['admit ', ''],
-    ['upgrade st', 'start status <files>'],
+    ['cluster member pin n', 'n1 n2'],
+    ['machine admit ', ''],
+    ['cluster upgrade st', 'start status <files>'],
     ['init --state-dir ', '<directories>'],
     ['compose -f ', '<files>'],
     ['cat web > ', '<files>'],
@@ -128,7 +128,7 @@ t.test(
     t.equal(await complete('stop --context l'), 'lab local')
     t.equal(await complete('context use la'), 'lab')
     t.equal(await complete('context add la'), '')
-    lab.files.set('limited', (await lab.jangada('token --scope read --units lab*')).out)
+    lab.files.set('limited', (await lab.jangada('token add --scope read --units lab*')).out)
     t.equal(await lab.complete('stop --token-file limited '), 'lab.service')
   },
 )
@@ -148,7 +148,7 @@ t.test('services come from the Compose file, or from the named project', async (
 t.test('a machine with a hostile name is offered by its id', async (t) => {
   const { node, complete } = await setUp(t)
   node.store.put(machine(ids.n2, '$(reboot)'))
-  t.same((await complete('drain ')).split(' ').toSorted(), [ids.n2, 'n1'].toSorted())
+  t.same((await complete('machine drain ')).split(' ').toSorted(), [ids.n2, 'n1'].toSorted())
 })
 
 t.test(
@@ -159,7 +159,7 @@ t.test(
       node.store.put(machine(machineId(n.toString(16).padStart(32, '0')), `rack-a-${n}`))
     }
     node.store.put(machine(ids.n2, 'rack-b'))
-    const words = (await complete('drain rack')).split(' ')
+    const words = (await complete('machine drain rack')).split(' ')
     t.same([words.length, words.at(-1)], [1000, 'rack-b'])
   },
 )

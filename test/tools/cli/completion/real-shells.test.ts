@@ -101,19 +101,19 @@ async function openShell(t: Test, [program, setUp]: readonly [string, string]) {
 
 /** Each case has the typed keys, and the last argument that the command gets after completion. */
 const cases = [
-  ['unit-f\t', 'unit-files'],
+  ['unit fi\t', 'files'],
   ['kv lease gr\t', 'grant'],
   ['units --fu\t', '--full'],
-  ['token --scope dep\t', 'deploy'],
-  ['token --scope=dep\t', '--scope=deploy'],
-  ['drain n\t2', 'n2'],
+  ['token add --scope dep\t', 'deploy'],
+  ['token add --scope=dep\t', '--scope=deploy'],
+  ['machine drain n\t2', 'n2'],
   ['stop w\t', 'web.service'],
   ['stop hel\tt\t', 'hello@two.service'],
   ['stop hello@o\t', 'hello@one.service'],
   ["stop 'db:'\t", 'db:main.service'],
   ['stop db:m\t', 'db:main.service'],
   ['stop a\t', String.raw`a\x2db.service`],
-  ['audit --unit=hello@t\t', '--unit=hello@two.service'],
+  ['cluster audit --unit=hello@t\t', '--unit=hello@two.service'],
   ['stop --context la\t', 'lab'],
   ['start w\t', 'web.service'],
   ['start job@\t', 'job@.service'],
@@ -121,7 +121,7 @@ const cases = [
   ['units --cert-file ~/al\t', inHome('alice.pem')],
   ['units --token-file=unit.\t', '--token-file=unit.txt'],
   ['init --state-dir un\tx', 'units/x'],
-  ['drain job\t', 'job'],
+  ['machine drain job\t', 'job'],
   ['stop --endpoint unix:///nonexistent w\t', 'w'],
   [`stop --endpoint=unix://${socket} w\t`, 'web.service'],
 ] as const

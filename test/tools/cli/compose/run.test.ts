@@ -67,7 +67,7 @@ t.test('"run -d" leaves its container running, unless the start fails', async (t
   t.same(commands, [{ isDetached: true }])
   t.match((await jangada(`cat ${out.trim()}`)).out, 'WaitForAttach=true', 'it runs only once')
   t.match(await compose('run -d db'), { code: 1, out: /^$/ })
-  t.notMatch((await jangada('unit-files')).out, 'db-run')
+  t.notMatch((await jangada('unit files')).out, 'db-run')
   t.notMatch((await jangada(`cat ${out.trim()}`)).out, 'AutoRemove')
   await compose('run -d --rm --name once web')
   t.match((await jangada('cat shop-once@1')).out, 'AutoRemove=true')
@@ -128,7 +128,7 @@ t.test('"run --name" never takes over or removes a unit that it did not create',
     }),
   })
   t.has(racing, { code: 1 })
-  t.match((await jangada('unit-files')).out, /shop-debug@1[^]*shop-race@1/)
+  t.match((await jangada('unit files')).out, /shop-debug@1[^]*shop-race@1/)
 })
 
 t.test('"run -v" mounts extra paths and volumes only into its own container', async (t) => {
@@ -203,7 +203,7 @@ t.test('"run" attaches again if its node restarts during the start', async (t) =
   })
   write(web)
   t.match(await compose('run web'), { code: 3, out: 'done' })
-  t.notMatch((await jangada('unit-files')).out, 'web-run')
+  t.notMatch((await jangada('unit files')).out, 'web-run')
 })
 
 t.test('"run" lets a command finish after the connection has broken, and then fails', async (t) => {
@@ -294,7 +294,7 @@ t.test('a refused "job" starts no dependency, and a refused "run" says why', asy
   const { write, compose, jangada } = await setUpShop(t)
   write(db, 'load: {image: "load:1", depends_on: [db]}')
   t.match(await compose('job load --table typo.csv'), { code: 2, err: /typo.csv/ })
-  t.notMatch((await jangada('unit-files')).out, 'shop-db')
+  t.notMatch((await jangada('unit files')).out, 'shop-db')
   const { code, err } = await compose('run --no-deps --env= load id')
   t.not(code, 0)
   t.notMatch(err, 'does not exist')

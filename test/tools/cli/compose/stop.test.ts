@@ -50,7 +50,7 @@ t.test('"down" removes the container of a killed "run" only with --remove-orphan
   await node.ask('PUT', '/v1/units/shop-orphan@1.service', { file: orphan })
   t.match((await compose('down')).err, 'orphan-1: this container of "compose run" stays')
   t.match(await compose('down --remove-orphans'), { code: 0, err: 'orphan-1: removed' })
-  t.notMatch((await jangada('unit-files')).out, 'orphan')
+  t.notMatch((await jangada('unit files')).out, 'orphan')
 })
 
 t.test('"down" removes nothing if an error makes the name of the project uncertain', async (t) => {
@@ -117,7 +117,7 @@ t.test('"restart" does not bring back a project that "down" has removed meanwhil
   const down = beforeRequest('GET', '/v1/projects/shop/status', () => compose('down'))
   const { code, err } = await compose('restart', down)
   t.match({ code, err }, { code: 1, err: /the project shop does not exist/ })
-  t.notMatch((await jangada('unit-files')).out, 'shop-db')
+  t.notMatch((await jangada('unit files')).out, 'shop-db')
 })
 
 t.test('"up" gives no container less time to stop than --timeout asks for', async (t) => {

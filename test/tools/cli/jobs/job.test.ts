@@ -48,7 +48,7 @@ t.test('the options become the settings of the job', async (t) => {
     ...{ timeoutMs: 600_000, deadlineMs: 3_600_000, retentionMs: 172_800_000 },
   })
   t.match((await jangada('job ls')).out, /^load +running +0 +0\/50 +0 /m)
-  t.match((await jangada(['__complete', 'jangada job status l'])).out, /^load$/m)
+  t.match((await jangada(['__complete', 'jangada job show l'])).out, /^load$/m)
   for (const wrong of [
     '--range 5',
     '--rate 0/s',
@@ -72,7 +72,10 @@ t.test('a usage error points to the --help of its command', async (t) => {
     (await jangada('job start load --table nope.csv', { openFile })).err,
     'cannot read nope.csv: no such file (JGD_USAGE)\nnext: jangada job start --help\n',
   )
-  t.match((await jangada('autoscale set mem --max 2')).err, 'next: jangada autoscale set --help\n')
+  t.match(
+    (await jangada('service autoscale set mem --max 2')).err,
+    'next: jangada service autoscale set --help\n',
+  )
 })
 
 t.test('"logs" suggests "job results" for a job that has no instances', async (t) => {
@@ -195,10 +198,10 @@ t.test('the wait survives a restart of the node, and reports the rows that faile
   t.match(err, reason)
   t.match(out, 'load failed, because 1 row has failed: 1 of 2 done, 1 failed')
   t.match(
-    (await jangada('job status load')).out,
+    (await jangada('job show load')).out,
     `${reason}\nnext: jangada job results load --failed`,
   )
-  t.equal(JSON.parse((await jangada('job status load --json')).out).failures[0].row, 2)
+  t.equal(JSON.parse((await jangada('job show load --json')).out).failures[0].row, 2)
 })
 
 t.test('status shows the machines that a job excludes, with the error', async (t) => {
@@ -207,13 +210,13 @@ t.test('status shows the machines that a job excludes, with the error', async (t
   const probed = { machine: ids.n1, machineName: 'n1', failure: 'no runtime\u001b[2J', count: 1 }
   const excluded = { ...probed, machine: ids.n2, machineName: 'n2', untilMs: 1 }
   await changeStatus(node, 'load', { exclusions: [probed, excluded] })
-  const { out } = await jangada('job status load')
+  const { out } = await jangada('job show load')
   t.match(out, /n2 is excluded for 1s, because rows fail there: no runtime\\u001b/)
   t.notMatch(out, 'n1 is excluded')
   const monitor = await newTokenOptions(node, { scope: 'monitor' })
   t.notMatch(JSON.stringify(await node.ask('GET', '/v1/jobs/load', undefined, monitor)), 'runtime')
   await changeStatus(node, 'load', { state: 'stopped' })
-  t.notMatch((await jangada('job status load')).out, 'is excluded')
+  t.notMatch((await jangada('job show load')).out, 'is excluded')
 })
 
 t.test('a job that has ended early shows the failed attempts of its rows', async (t) => {
@@ -229,9 +232,9 @@ t.test('a job that has ended early shows the failed attempts of its rows', async
   await changeStatus(node, 'load', { state: 'stopped', retries: 4 })
   const reason =
     'attempt 2 of row 2 failed on n1: exit code 3\n  | try 2\\u001b[2J\nattempt 2 of row 10'
-  t.match((await jangada('job status load')).out, reason)
+  t.match((await jangada('job show load')).out, reason)
   t.match((await jangada('job wait load')).err, reason)
-  t.equal(JSON.parse((await jangada('job status load --json')).out).failedAttempts.length, 4)
+  t.equal(JSON.parse((await jangada('job show load --json')).out).failedAttempts.length, 4)
   for (const token of [
     { scope: 'monitor' },
     { scope: 'read', units: ['web*'] as string[] },

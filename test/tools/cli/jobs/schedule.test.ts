@@ -6,7 +6,7 @@ import { makeJobsCluster } from './fixture.ts'
 t.test('a schedule is created, listed, paused, replaced and removed', async (t) => {
   const { jangada, node } = await makeJobsCluster(t)
   const create = (options: string) =>
-    jangada(['job', 'schedule', 'create', 'load', '--cron', '30 3 * * *', ...options.split(' ')])
+    jangada(['job', 'schedule', 'add', 'load', '--cron', '30 3 * * *', ...options.split(' ')])
   const policies = '--missed run-once --grace 1h --overlap replace --keep 2'
   t.match(await create(`--time-zone Asia/Tokyo ${policies} --range 1..5`), {
     code: 0,

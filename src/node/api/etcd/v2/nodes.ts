@@ -64,7 +64,7 @@ export function readNode(item: KeyValue): StoredNode {
   const record = etcdV2Nodes.read(item)?.value
   if (record === undefined) {
     throw new JangadaError('JGD_FEATURE_LEVEL', `this node cannot read ${pathText(path)}`, {
-      hint: 'upgrade it: jangada upgrade --help',
+      hint: 'upgrade it: jangada cluster upgrade --help',
     })
   }
   const createdIndex = record.createdIndex ?? item.modRevision

@@ -15,12 +15,15 @@ import { keysMethods, keysUrl } from './request.ts'
 
 /** Unsupported path prefixes, each with the reason that the client gets. */
 const unsupported = [
-  ['/v2/auth', 'Jangada has no etcd users and roles: use "jangada token" and "jangada user"'],
+  [
+    '/v2/auth',
+    'Jangada has no etcd users and roles: use "jangada token add" and "jangada cluster user"',
+  ],
   ['/v2/stats/leader', 'Jangada has no statistics of etcd: use /metrics on port 7380'],
   ['/v2/stats/store', 'Jangada has no statistics of etcd: use /metrics on port 7380'],
 ] as const
 /** This message is sent with status 409, because `etcdctl member add` prints the message only for that status. */
-const membersReason = 'Jangada manages its members itself: use "jangada members"'
+const membersReason = 'Jangada manages its members itself: use "jangada cluster members"'
 
 export function createV2(
   context: EtcdContext,

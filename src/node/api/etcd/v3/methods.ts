@@ -201,12 +201,12 @@ export function auditUrl(
 
 /** The patterns match both gRPC paths and gateway paths. */
 const unsupported: readonly (readonly [RegExp, string])[] = [
-  [/\bcluster\//i, 'the cluster chooses its members itself; see "jangada members"'],
-  [/MoveLeader|transfer-leadership/, 'to move the leader, use "jangada leader transfer"'],
-  [/\/snapshot/i, 'to save a snapshot, use "jangada snapshot save"'],
+  [/\bcluster\//i, 'the cluster chooses its members itself; see "jangada cluster members"'],
+  [/MoveLeader|transfer-leadership/, 'to move the leader, use "jangada cluster leader transfer"'],
+  [/\/snapshot/i, 'to save a snapshot, use "jangada cluster snapshot save"'],
   [/\/defragment/i, 'the store needs no defragmentation'],
   [/\/hash/i, "the store has no hashes in etcd's format"],
-  [/\bauth\//i, 'users and roles are managed with "jangada token" and "jangada user"'],
+  [/\bauth\//i, 'users and roles are managed with "jangada token add" and "jangada cluster user"'],
   [
     /\b(lock|election)\//i,
     "use the client library's locks and elections, which need only leases and keys",

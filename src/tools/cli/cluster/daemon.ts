@@ -9,8 +9,8 @@ import { machineConfig, machineOptions } from './machine-options.ts'
 
 const logLevels = ['debug', 'info', 'warn', 'error'] as const
 
-export const up = defineCommand({
-  command: 'up',
+export const daemon = defineCommand({
+  command: 'daemon',
   describe: 'Run the node in the foreground',
   builder: (yargs) =>
     yargs
@@ -36,9 +36,9 @@ export const up = defineCommand({
         },
       })
       .example([
-        ['$0 up', ''],
-        ['$0 up --link eth1', 'Also boots blank machines'],
-        ['$0 up --join 10.77.0.1 --token-file /run/join-token', ''],
+        ['$0 daemon', ''],
+        ['$0 daemon --link eth1', 'Also boots blank machines'],
+        ['$0 daemon --join 10.77.0.1 --token-file /run/join-token', ''],
       ])
       .epilogue(
         'The service jangada.service runs this command. With an empty state directory, the node waits for ' +
@@ -50,7 +50,7 @@ export const up = defineCommand({
     if (host !== undefined && !isTokenGiven(args)) {
       throw usageError(
         '--join needs a join token, in --token-file or $JANGADA_TOKEN',
-        'create a token on a machine of the cluster: jangada token',
+        'create a token on a machine of the cluster: jangada token add',
       )
     }
     const bootLinks = [...new Set(args.link ?? [])]
@@ -84,7 +84,7 @@ function parseLabels(labels: readonly string[]): Record<string, string> {
       if (isRestrictedLabel(label)) {
         throw usageError(
           `--metadata ${label}: a machine cannot give itself a label that begins with "${restrictedPrefix}"`,
-          `remove the option, and run on a machine that may vote: jangada metadata MACHINE ${label}`,
+          `remove the option, and run on a machine that may vote: jangada machine label MACHINE ${label}`,
         )
       }
       return [label.slice(0, equals), label.slice(equals + 1)]
