@@ -142,4 +142,3 @@ runcmd:
     - 'NODE'
     - --token-file=/run/jangada-join-token
     - --state-dir=/var/lib/jangada
-  - [systemctl, enable, --now, jangada]

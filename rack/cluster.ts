@@ -17,6 +17,8 @@ const socket = '/run/jangada/jangada.sock'
 const apiPort = 7381
 const nodeTimeoutMs = 30_000
 const tokenPattern = /J1\.\S+/
+/** For `init` and `join`: `startNode` starts the service, with options of its own. */
+export const withoutStart = ['--no-start']
 
 export interface ClusterOptions {
   /** The hosts that become machines of the cluster. All by default. */
@@ -57,7 +59,7 @@ export async function bringUpCluster(rack: Rack, options: ClusterOptions = {}): 
   const admission =
     options.bootLink === undefined ? [] : ['--admission', options.admission ?? 'auto']
   const init = [jangadaPath, 'init', '--state-dir', clusterStateDir, '--name', first.name]
-  await rack.sh(first.name, [...init, ...admission])
+  await rack.sh(first.name, [...init, ...admission, ...withoutStart])
   await startNode(rack, first.name, options)
   const { workers = [] } = options
   const voterToken = await joinToken(rack, first.name, ['--ceiling', 'voter'], others.length)
@@ -69,9 +71,7 @@ export async function bringUpCluster(rack: Rack, options: ClusterOptions = {}): 
       const apiAddress = `${first.address}:${apiPort}`
       const token = workers.includes(name) ? workerToken : voterToken
       const join = [jangadaPath, 'join', apiAddress, '--state-dir', clusterStateDir, '--name', name]
-      // Benchmarks also run older builds, which cannot read the token from a file.
-      const withToken = ['sh', '-c', 'JANGADA_TOKEN=$(cat) exec "$@"', 'join']
-      await rack.sh(name, [...withToken, ...join], { input: token })
+      await rack.sh(name, [...join, ...withoutStart], { input: token })
       await startNode(rack, name, options)
     }),
   )

@@ -173,6 +173,8 @@ async function environment(interrupt: AbortController): Promise<CliEnvironment> 
       const { joinCluster } = await import('./daemon/membership.ts')
       return joinCluster(options, progress, signal)
     },
+    startService: async (stateDirectory) =>
+      (await import('./daemon/machine/service.ts')).startService(stateDirectory),
     acceptHardware: async (stateDirectory) => {
       const { acceptHardware } = await import('./daemon/membership.ts')
       return acceptHardware(stateDirectory)

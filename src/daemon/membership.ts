@@ -72,6 +72,8 @@ export async function openStateDirectory(config: MachineConfig): Promise<Disk> {
 export interface InitOutcome {
   readonly clusterId: string
   readonly machineId: string
+  /** The IPv4 address at which other machines join. */
+  readonly address: string
   readonly adminToken: string
 }
 
@@ -123,7 +125,8 @@ export async function initCluster(
   await writeHardware(disk, { smbiosUuid: facts.uuid, macs: facts.macs })
   // The identity comes last: while it is missing, this machine belongs to no cluster.
   await writeIdentity(disk, created.files)
-  return { clusterId: created.clusterId, machineId, adminToken: created.adminToken }
+  const { clusterId, adminToken } = created
+  return { clusterId, machineId, address: facts.address, adminToken }
 }
 
 export type JoinProgress = Required<Pick<JoinInput, 'onPending' | 'onRetry'>>
@@ -307,7 +310,9 @@ async function requireNoIdentity(disk: Disk, config: MachineConfig): Promise<voi
   throw new JangadaError(
     'JGD_ALREADY_INITIALIZED',
     `${config.stateDirectory} already belongs to cluster ${existing.clusterId}`,
-    { hint: 'run "jangada daemon"; to leave that cluster, empty the directory first' },
+    {
+      hint: 'start its node: systemctl enable --now jangada. To leave that cluster, empty the directory first',
+    },
   )
 }
 

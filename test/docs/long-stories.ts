@@ -83,7 +83,6 @@ const installation: readonly Story[] = [
         before: install,
         answers: { oken: '$(grep -om1 J1[.][^[:space:]]* token)' },
       },
-      systemctl: { on, after: waitForNode },
     },
   })),
   {

@@ -60,7 +60,11 @@ const firstMachine: Story = {
   prepare: install,
   replace: { POLICY: 'sticky' },
   steps: {
-    'jangada init': { before: wipeStateDirectory, prints: apiTokenPattern },
+    'jangada init': {
+      before: wipeStateDirectory,
+      prints: apiTokenPattern,
+      after: 'systemctl stop jangada',
+    },
     'jangada daemon': inForeground,
   },
   cleanUp: `systemctl start jangada; eventually jangada cluster quorum
@@ -69,7 +73,7 @@ const firstMachine: Story = {
 
 /** A script that joins a host to the cluster as a new machine. */
 const join = `systemctl stop jangada || true; ${wipeStateDirectory}; ${install}; systemctl daemon-reload
-  jangada join 10.77.0.1 --token-file token; systemctl start jangada
+  jangada join 10.77.0.1 --token-file token
   eventually sh -c 'jangada machines | grep "$(hostname).* ready"'`
 
 const waitForThreeVoters = `eventually sh -c 'jangada cluster quorum | grep "3 voters"'`

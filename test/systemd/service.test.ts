@@ -80,8 +80,7 @@ ip link set eth0 up
 systemctl start containerd docker
 ${nodeJs} /units/load-image.ts
 systemctl start probe
-jangada init --state-dir /var/lib/jangada
-systemctl start jangada
+jangada init >/out/init
 until jangada machines | grep -q ready; do sleep 0.2; done
 printf %s hunter2 | jangada secret set key
 jangada start /units/web.service /units/once.service
@@ -168,6 +167,7 @@ t.test('the node works as a hardened service', { skip: cannotRunSystemd }, async
     Object.keys(group).map((what) => `${what}: ${outcome}`),
   )
   t.same(linesOf('probe'), expected, 'only the needed operations work')
+  t.match(results.get('init'), /\| jangada join 10\.78\.0\.1\n/, '`init` starts the service')
   const { machines } = JSON.parse(results.get('machines') ?? '') as MachinesResponse
   t.match(machines, [{ status: 'ready', conditions: [], units: 2 }])
   t.match(results.get('sockets'), /:67 /, 'the node answers DHCP')

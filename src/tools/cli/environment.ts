@@ -107,6 +107,8 @@ export interface CliEnvironment {
     config: JoinConfig,
     progress: JoinProgress,
   ) => Promise<{ readonly clusterId: string; readonly machineId: string }>
+  /** Resolves to false if jangada.service cannot run the node of this directory. Rejects with JGD_COMMAND_FAILED. */
+  readonly startService: (stateDirectory: string) => Promise<boolean>
   /**
    * Accepts this machine's hardware after the disk was moved here from another machine. Resolves with the machine's id.
    * Rejects with JGD_NOT_INITIALIZED.
@@ -173,6 +175,7 @@ export interface CliFile {
 export interface NewCluster {
   readonly clusterId: string
   readonly machineId: string
+  readonly address: string
   readonly adminToken: string
 }
 

@@ -9,6 +9,7 @@ import {
   jangadaPath,
   joinToken,
   startNode,
+  withoutStart,
   waitForNode,
 } from '../../../rack/cluster.ts'
 import { until } from '../../../rack/until.ts'
@@ -120,7 +121,7 @@ volumes: {cache: }`,
       '--name',
       'n4',
     ]
-    await rack.sh('n4', ['sh', '-c', 'JANGADA_TOKEN=$(cat) exec "$@"', 'join', ...join], {
+    await rack.sh('n4', [...join, ...withoutStart], {
       input: token,
     })
     await startNode(rack, 'n4')

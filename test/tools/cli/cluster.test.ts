@@ -205,7 +205,9 @@ t.test('a script gets only the token, and a user at a terminal also gets a hint'
   const script = await jangada('token add --voter --uses 2')
   t.equal(script.err, '')
   t.equal(parseToken(script.out)?.use, 'join')
-  t.match(await jangada('token add', { isOutputTty: true }), { err: /jangada join ADDRESS/ })
+  t.match(await jangada('token add', { isOutputTty: true }), {
+    err: /^ {2}echo J1\.\S+ \| jangada join 10\.77\.0\.1$/m,
+  })
   const both = await jangada('token add --scope read --voter')
   t.match(both, { code: 2, out: '', err: /only with --scope machine/ })
   const read = await jangada('token add --scope read --ttl 30m')
@@ -278,7 +280,7 @@ t.test('relative paths become absolute, and an empty path is refused', async (t)
 t.test('init, join and up get the options of the command line', async (t) => {
   const { jangada, files } = await makeTestCluster(t)
   let init: InitConfig | undefined
-  const newCluster = { clusterId: 'c', machineId: 'm', adminToken: 'A1.x' }
+  const newCluster = { clusterId: 'c', machineId: 'm', address: '10.0.0.1', adminToken: 'A1.x' }
   const first = await jangada('init --name n1 --state-dir /s --admission auto --voters 5', {
     init: async (config) => {
       init = config

@@ -163,6 +163,7 @@ export const testEnvironment = (
   up: notAvailable,
   init: notAvailable,
   join: notAvailable,
+  startService: async () => false,
   acceptHardware: async () => 'a'.repeat(32),
   importImage: notAvailable,
   openBinary: notAvailable,

@@ -6,7 +6,8 @@ import { printJson } from '../output.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 import { isTokenGiven, readToken, type TokenArguments } from '../token-file.ts'
 import { machineConfig, machineOptions, startHint } from './machine-options.ts'
-import { prompt } from './prompt.ts'
+import { prompt, readPiped } from './prompt.ts'
+import { startNode, startOption } from './start-node.ts'
 
 /** `daemon --join` has the same option. */
 export const joinTokenFileOption = text(
@@ -24,25 +25,27 @@ export const join = defineCommand({
       .positional('host', word('Address of any machine of the cluster, HOST or HOST:PORT'))
       .options({
         ...machineOptions,
+        ...startOption,
         'token-file': joinTokenFileOption,
       })
       .example([
-        ['$0 join 10.77.0.1', 'Asks for the token'],
+        ['$0 join 10.77.0.1', 'Asks for the token, or reads it from a pipe'],
         ['$0 join 10.77.0.1 --token-file join-token', ''],
       ])
       .epilogue(
         'The token identifies the cluster, and its secret is sent only to a machine that proves it belongs to that ' +
-          'cluster. Then start the node with "systemctl enable --now jangada".',
+          'cluster. Starts jangada.service.',
       ),
   handler: async (args) => {
     const { environment, host, json, setExitCode } = args
+    const config = machineConfig(args)
     const token = isTokenGiven(args) ? await readToken(args) : await askForToken(environment)
     if (token === undefined) {
       setExitCode(interruptedCode)
       return
     }
     const joined = await environment.join(
-      { ...machineConfig(args), host, token: requireJoinToken(token) },
+      { ...config, host, token: requireJoinToken(token) },
       {
         onPending: (machineId) =>
           environment.stderr([
@@ -57,7 +60,10 @@ export const join = defineCommand({
     )
     const { clusterId, machineId } = joined
     if (json) printJson(environment, { clusterId, machineId })
-    else environment.printLines([`machine ${machineId} joined cluster ${clusterId}`, startHint])
+    else environment.printLines([`machine ${machineId} joined cluster ${clusterId}`])
+    const node = await startNode(args, config.stateDirectory)
+    if (json) return
+    environment.printLines(node ? ['the node runs', 'next: jangada status'] : [startHint])
   },
 })
 
@@ -70,10 +76,14 @@ function requireJoinToken(token: string): string {
 export const readJoinToken = async (args: TokenArguments): Promise<string> =>
   requireJoinToken((await readToken(args)) ?? '')
 
-/** Undefined when the user cancelled the prompt. Throws JGD_USAGE without a terminal. */
+/** Undefined when the user cancelled the prompt. Throws JGD_USAGE if standard input is an empty pipe or file. */
 async function askForToken(environment: CommandEnvironment): Promise<string | undefined> {
-  if (!environment.terminal.isInputTty) {
-    throw usageError('the join token is missing; use --token-file or $JANGADA_TOKEN', tokenHint)
-  }
-  return (await prompt(environment, 'Join token: ', { echo: false }))?.trim()
+  if (environment.terminal.isInputTty)
+    return (await prompt(environment, 'Join token: ', { echo: false }))?.trim()
+  const token = (await readPiped(environment)).trim()
+  if (token !== '') return token
+  throw usageError(
+    'the join token is missing; use standard input, --token-file or $JANGADA_TOKEN',
+    tokenHint,
+  )
 }

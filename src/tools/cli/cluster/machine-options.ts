@@ -62,14 +62,15 @@ export function machineConfig(
   }
 }
 
-/** The next step after `init` and `join`. */
+/** The next step if the node has not been started. */
 export const startHint =
   'next: systemctl enable --now jangada (or "jangada daemon" in the foreground)'
+
+/** The next steps in a new cluster whose node has not been started. */
+export const newClusterHints = [startHint, 'then, to add machines: jangada token add --voter']
 
 /** The lines that `init` and `snapshot restore` print after the cluster id. */
 export const newClusterLines = (machineId: string, adminToken: string): string[] => [
   `machine ${machineId}`,
   `admin token (not shown again): ${adminToken}`,
-  startHint,
-  'then, to add machines: jangada token add --voter',
 ]

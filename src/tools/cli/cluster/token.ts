@@ -8,6 +8,7 @@ import { openNode } from '../node-client.ts'
 import { choice, duration, tableOptions, repeatableText, wholeNumber, words } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
+import { joinLine } from './start-node.ts'
 
 const scopes = ['machine', 'monitor', 'read', 'deploy', 'admin'] as const
 const highestRoles = ['worker', 'voter'] as const
@@ -75,7 +76,8 @@ const add = defineCommand({
     if (!isForMachines && (voter || ceiling !== undefined)) {
       throw usageError('--voter and --ceiling work only with --scope machine')
     }
-    const token = await openNode(args).createToken({
+    const node = openNode(args)
+    const token = await node.createToken({
       ...requestedPermissions(args),
       // The API calls the scope `role`.
       role: scope,
@@ -89,7 +91,14 @@ const add = defineCommand({
     }
     environment.printLines(`${token.token}\n`)
     // A script reads only the token on standard output. A user at a terminal also sees the next step.
-    if (environment.isOutputTty) environment.stderr(isForMachines ? joinHint : apiHint)
+    if (!environment.isOutputTty) return
+    if (!isForMachines) return environment.stderr(apiHint)
+    const [{ machineId }, { machines }] = await Promise.all([node.getNode(), node.listMachines()])
+    const address = machines.find(({ id }) => id === machineId)?.address ?? 'ADDRESS'
+    environment.stderr([
+      `next, on ${uses === 1 ? 'the' : 'each'} new machine:`,
+      `  ${joinLine(environment, address, token.token)}`,
+    ])
   },
 })
 
@@ -104,8 +113,6 @@ function valuesByLabel(labels: readonly string[]): Readonly<Record<string, reado
   return Object.fromEntries(values)
 }
 
-const joinHint =
-  'next, on the new machine: jangada join ADDRESS, which asks for the token; then systemctl enable --now jangada\n'
 const apiHint =
   'next: save it in a file that only you can read; then jangada COMMAND --endpoint https://ADDRESS:7381 --token-file FILE\n'
 

@@ -1,4 +1,9 @@
-import { machineConfig, machineOptions, newClusterLines } from '../cluster/machine-options.ts'
+import {
+  machineConfig,
+  machineOptions,
+  newClusterHints,
+  newClusterLines,
+} from '../cluster/machine-options.ts'
 import { defineCommand, defineGroup } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { word } from '../options.ts'
@@ -75,6 +80,7 @@ const restore = defineCommand({
       ...stateLines(cluster.from),
       `not restored: ${leftOut.join(', ')}`,
       ...newClusterLines(cluster.machineId, cluster.adminToken),
+      ...newClusterHints,
     ]
     environment.printLines(lines)
   },
