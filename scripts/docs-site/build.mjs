@@ -16,17 +16,27 @@ const inputFiles = [
 ]
 
 await runMain(async () => {
-  const inputs = hashOf(inputFiles)
   const isBuilt = existsSync(siteDirectory('docs')) && existsSync(inputsHashFile)
-  if (isBuilt && readFileSync(inputsHashFile, 'utf8') === inputs) return
+  const [builtSources, builtContent] = isBuilt
+    ? readFileSync(inputsHashFile, 'utf8').split(' ')
+    : []
+  // Any file of `src` may change the generated reference, but few do. So there are two hashes.
+  const sources = hashOf([...inputFiles, ...filesUnder(inRoot('src'))])
+  if (sources === builtSources) return
+  const generated = (await import('./reference.mjs')).referencePages()
+  const content = hashOf(inputFiles, [...generated.values()].join())
+  if (content !== builtContent) await build(generated)
+  writeFileSync(inputsHashFile, `${sources} ${content}`)
+})
+
+async function build(generated) {
   const { renderSite } = await import('./site.mjs')
-  const { files, problems } = await renderSite(root, documentationSections)
+  const { files, problems } = await renderSite(root, documentationSections, generated)
   if (problems.length > 0) throw new UserError(problems.join('\n'))
   // `jangada docs` prints the Markdown. Packed with the pages, which have the same text, it takes little space.
-  for (const name of readdirSync(inRoot('docs'))) {
-    if (name.endsWith('.md')) files.set(name, readFileSync(inRoot('docs', name)))
+  for (const name of readdirSync(inRoot('docs')).filter((each) => each.endsWith('.md'))) {
+    files.set(name, generated.get(`docs/${name}`) ?? readFileSync(inRoot('docs', name)))
   }
   rmSync(inputsHashFile, { force: true })
   packSite('docs', files)
-  writeFileSync(inputsHashFile, inputs)
-})
+}

@@ -20,8 +20,9 @@ const background = [
 /**
  * Resolves with `files`, a Map from the paths of the site to their content, and `problems`, a sentence for each broken
  * link and each page that is missing in the menu. `sections` has the form of `documentationSections`.
+ * `generated` has the Markdown that replaces some files, by their paths.
  */
-export async function renderSite(repository, sections) {
+export async function renderSite(repository, sections, generated = new Map()) {
   const markdown = createMarkdown(repository)
   const sources = filesUnder(path.join(repository, 'docs'))
     .map((file) => path.relative(repository, file))
@@ -29,7 +30,7 @@ export async function renderSite(repository, sections) {
   const pages = sources
     .filter((source) => source.endsWith('.md'))
     .map((source) => {
-      const text = readFileSync(path.join(repository, source), 'utf8')
+      const text = generated.get(source) ?? readFileSync(path.join(repository, source), 'utf8')
       return { source, path: sitePathOf(source), text, ...outlineOf(markdown, text, source) }
     })
   const menu = menuOf(sections)

@@ -1,101 +1,231 @@
 /**
  * The registry of all errors that users and programs see. A code is never reused, and its meaning never
- * changes. Each message says what was wrong. Each hint says what to do next. For each code, `status` is the HTTP status
- * and `exit` is the CLI's exit code. There are three separate kinds of error: a bug of Jangada (`assert`), a mistake of
- * the caller (`JangadaError` from this file), and a failure of the environment (a typed result, or a `JangadaError`
- * with its cause).
+ * changes. Each message says what was wrong. Each hint says what to do next. There are three separate kinds of error: a
+ * bug of Jangada (`assert`), a mistake of the caller (`JangadaError` from this file), and a failure of the environment
+ * (a typed result, or a `JangadaError` with its cause).
  */
 
+/** `status` is the HTTP status, and `exit` the CLI's exit code. The CLI prints `remedy` if an error has no hint. */
+const entry = (status: number, remedy: string, exit = 1) => ({ status, remedy, exit })
+
+/** The build turns the entries and their comments into the tables of `docs/errors.md`. */
 export const errorCodes = {
   // requests
-  JGD_BAD_REQUEST: { status: 400, exit: 2 },
-  JGD_USAGE: { status: 400, exit: 2 },
-  JGD_UNAUTHENTICATED: { status: 401, exit: 1 },
-  JGD_FORBIDDEN: { status: 403, exit: 1 },
-  JGD_NOT_FOUND: { status: 404, exit: 1 },
-  JGD_CONFLICT: { status: 409, exit: 1 },
-  JGD_TOO_LARGE: { status: 413, exit: 1 },
-  JGD_TOO_MANY: { status: 429, exit: 1 },
-  JGD_MEDIA_TYPE: { status: 415, exit: 1 },
-  JGD_TOO_SLOW: { status: 408, exit: 1 },
+  /** The request has a wrong value; the message names it. */
+  JGD_BAD_REQUEST: entry(400, 'correct the value', 2),
+  /** The command line is wrong. */
+  JGD_USAGE: entry(400, '`jangada COMMAND --help`', 2),
+  /** The request needs a token or the certificate of a user. Send the header `Authorization: Bearer TOKEN`. */
+  JGD_UNAUTHENTICATED: entry(401, 'send a token or a certificate: `jangada docs security`'),
+  /**
+   * The token or machine is known but is not allowed to do this, or an operator refused this machine. A token may lack
+   * a scope or the permission `privileged`, or have limits.
+   */
+  JGD_FORBIDDEN: entry(403, 'use a token that allows more, or `jangada machine admit ID`'),
+  /** Nothing has this name, or this node does not offer this feature. */
+  JGD_NOT_FOUND: entry(404, 'check the name'),
+  /** Something else prevents this: a name that matches two machines, an import that is running, a rack that is up. */
+  JGD_CONFLICT: entry(409, 'see the hint'),
+  /** A body, a value or a transaction exceeds its limit. */
+  JGD_TOO_LARGE: entry(413, 'send less at a time'),
+  /** The limit for the number of such objects is reached. */
+  JGD_TOO_MANY: entry(429, 'remove objects that you no longer use'),
+  /** The request's body has a content type that this request does not read. */
+  JGD_MEDIA_TYPE: entry(415, 'send JSON, with `content-type: application/json`'),
+  /** The request's body did not arrive in time, or an upload made no progress. */
+  JGD_TOO_SLOW: entry(408, 'repeat the request over a better connection'),
   // units
-  JGD_UNIT_SYNTAX: { status: 400, exit: 1 },
-  JGD_UNIT_UNSUPPORTED: { status: 400, exit: 1 },
-  JGD_UNIT_NAME: { status: 400, exit: 1 },
-  JGD_UNIT_EXISTS: { status: 409, exit: 1 },
-  JGD_UNIT_UNKNOWN: { status: 404, exit: 1 },
-  JGD_UNIT_IS_TEMPLATE: { status: 400, exit: 1 },
+  /** Jangada cannot read a unit file; the message has file, line and reason. */
+  JGD_UNIT_SYNTAX: entry(400, 'correct the file'),
+  /** A unit file uses a setting that Jangada does not support. */
+  JGD_UNIT_UNSUPPORTED: entry(400, '`jangada docs units`'),
+  /** This is not a valid unit name. */
+  JGD_UNIT_NAME: entry(400, 'use letters, digits and `:-_.\\@`, and end it in `.service`'),
+  /** A unit with this name and different content exists. */
+  JGD_UNIT_EXISTS: entry(409, 'add `--replace`, or destroy the unit first'),
+  /** No unit has this name. */
+  JGD_UNIT_UNKNOWN: entry(404, '`jangada unit files`; `jangada submit FILE`'),
+  /** A template cannot run; only its instances can. */
+  JGD_UNIT_IS_TEMPLATE: entry(400, 'name instances: `web@{1..3}`'),
   // projects
-  JGD_COMPOSE_INVALID: { status: 400, exit: 1 },
-  JGD_BUILD_FAILED: { status: 422, exit: 1 },
+  /**
+   * A Compose file has a mistake, or asks for something that the cluster does not do; the message has file, line and
+   * reason.
+   */
+  JGD_COMPOSE_INVALID: entry(400, '`jangada docs compose`'),
+  /** The engine could not build the image of a service; no service has changed. */
+  JGD_BUILD_FAILED: entry(422, "read the build's output, and correct the Dockerfile"),
   // consensus and store
-  JGD_NO_QUORUM: { status: 503, exit: 1 },
-  JGD_NOT_LEADER: { status: 503, exit: 1 },
-  JGD_OUTCOME_UNKNOWN: { status: 504, exit: 1 },
-  JGD_STALE_TERM: { status: 409, exit: 1 },
-  JGD_COMPACTED: { status: 410, exit: 1 },
-  JGD_FUTURE_REVISION: { status: 400, exit: 1 },
-  JGD_LEASE_UNKNOWN: { status: 404, exit: 1 },
-  JGD_OVERLOADED: { status: 503, exit: 1 },
-  JGD_KEY_RESERVED: { status: 403, exit: 1 },
-  JGD_STORE_FULL: { status: 507, exit: 1 },
-  JGD_MEMBER_CHANGE_PENDING: { status: 409, exit: 1 },
-  JGD_FEATURE_LEVEL: { status: 409, exit: 1 },
-  // The code of an alarm. No request fails with it.
-  JGD_UPGRADE_FAILED: { status: 200, exit: 0 },
-  JGD_SHUTTING_DOWN: { status: 503, exit: 1 },
+  /** The node knows no leader with a majority of the voters; nothing was written. */
+  JGD_NO_QUORUM: entry(503, 'bring voters back; `jangada status`'),
+  /**
+   * The node is not the leader, or does not have the CA's key, and could not forward the request; nothing was written.
+   */
+  JGD_NOT_LEADER: entry(503, 'try again'),
+  /** The connection was lost during a write; the write may or may not have happened. */
+  JGD_OUTCOME_UNKNOWN: entry(504, 'read the current state before you write again'),
+  /** The cluster refused a decision of an earlier leader, as intended. */
+  JGD_STALE_TERM: entry(409, 'nothing; the new leader decides again'),
+  /** The store no longer has history that old. */
+  JGD_COMPACTED: entry(410, "list the keys again, and watch from the list's revision plus one"),
+  /** The requested revision does not exist yet. */
+  JGD_FUTURE_REVISION: entry(400, 'use a revision from an earlier response'),
+  /** The lease has expired or never existed. */
+  JGD_LEASE_UNKNOWN: entry(404, 'grant a new lease'),
+  /** A bounded queue is full, or clients at this address have not read their earlier responses. */
+  JGD_OVERLOADED: entry(503, 'slow down and try again'),
+  /** Keys under `/jangada/` belong to Jangada; the key-value API cannot write them. */
+  JGD_KEY_RESERVED: entry(403, 'use another name'),
+  /** The write needs more space than the store's quota leaves; nothing was written. */
+  JGD_STORE_FULL: entry(507, 'delete keys, which always works; or `jangada kv quota SIZE`'),
+  /** Another change of the members is in progress. */
+  JGD_MEMBER_CHANGE_PENDING: entry(409, 'try again in a moment'),
+  /** A member runs a release that does not support this yet. */
+  JGD_FEATURE_LEVEL: entry(409, 'upgrade every member'),
+  /**
+   * An alarm: an upgrade has stopped at a machine; the message has the reason. To undo the upgrade instead, run
+   * `jangada cluster upgrade back`, unless a rollback has stopped.
+   */
+  JGD_UPGRADE_FAILED: entry(200, 'correct the cause, then `jangada cluster upgrade resume`', 0),
+  /** This node is stopping. */
+  JGD_SHUTTING_DOWN: entry(503, 'ask another node'),
   // disk
-  JGD_WAL_DAMAGED: { status: 500, exit: 1 },
-  JGD_WAL_FOREIGN: { status: 500, exit: 1 },
-  JGD_WAL_VERSION: { status: 500, exit: 1 },
-  JGD_DISK_FAILED: { status: 500, exit: 1 },
-  JGD_DISK_FULL: { status: 507, exit: 1 },
-  JGD_DISK_READ_ONLY: { status: 500, exit: 1 },
-  JGD_DISK_REFUSED: { status: 500, exit: 1 },
-  JGD_STATE_DIR: { status: 500, exit: 1 },
+  /**
+   * A log or snapshot is damaged; the message names the place. The log is set aside, and the machine becomes a new
+   * member.
+   */
+  JGD_WAL_DAMAGED: entry(500, 'check the disk'),
+  /**
+   * The log directory (`wal` in the state directory) belongs to another cluster or member. Find out which machine it
+   * belongs to.
+   */
+  JGD_WAL_FOREIGN: entry(500, 'to join as a new member, empty the log directory'),
+  /** Another version of Jangada wrote the log, and this version cannot read it. */
+  JGD_WAL_VERSION: entry(500, 'run that version, or a newer one'),
+  /** A write or sync failed. The process does not retry it, and ends. */
+  JGD_DISK_FAILED: entry(500, 'check free space and the kernel log'),
+  /**
+   * There is no space for the log or a snapshot: the log is intact, and its member waits. Or there is no space for a
+   * system image: nothing was stored.
+   */
+  JGD_DISK_FULL: entry(507, 'free space on the file system of the state directory'),
+  /**
+   * The file system is read-only. The log is intact, and its member waits. Check the file system and mount it for
+   * writing, or restart the machine.
+   */
+  JGD_DISK_READ_ONLY: entry(500, 'read the kernel log, and check the file system'),
+  /**
+   * The process cannot open files: too many are open, there is no memory, or the files belong to another user. The log
+   * is intact, and its member waits. Check the service's memory too.
+   */
+  JGD_DISK_REFUSED: entry(500, 'check `LimitNOFILE`, and the owner of the state directory'),
+  /**
+   * Jangada cannot use the state directory, or cannot read one of its files. A machine whose files are lost must join
+   * again.
+   */
+  JGD_STATE_DIR: entry(500, 'use another directory, or restore the file'),
   // trust
-  JGD_TOKEN_INVALID: { status: 401, exit: 1 },
-  JGD_TOKEN_EXPIRED: { status: 401, exit: 1 },
-  JGD_TOKEN_USED_UP: { status: 401, exit: 1 },
-  JGD_CERTIFICATE_EXPIRED: { status: 401, exit: 1 },
-  JGD_NONCE_INVALID: { status: 401, exit: 1 },
-  JGD_NONCE_REUSED: { status: 401, exit: 1 },
-  JGD_WRONG_CLUSTER: { status: 403, exit: 1 },
-  JGD_PIN_MISMATCH: { status: 502, exit: 1 },
-  JGD_KEY_UNKNOWN: { status: 403, exit: 1 },
-  JGD_ADMISSION_PENDING: { status: 202, exit: 1 },
-  JGD_NO_DISK: { status: 409, exit: 1 },
-  JGD_MACHINE_LIVE: { status: 409, exit: 1 },
-  JGD_ALREADY_INITIALIZED: { status: 409, exit: 1 },
-  JGD_NOT_INITIALIZED: { status: 409, exit: 1 },
-  JGD_OTHER_HARDWARE: { status: 409, exit: 1 },
-  JGD_IDENTITY_IN_USE: { status: 409, exit: 1 },
+  /** The token does not exist, or its secret is wrong. */
+  JGD_TOKEN_INVALID: entry(401, '`jangada token add`'),
+  /** The token has expired. */
+  JGD_TOKEN_EXPIRED: entry(401, '`jangada token add`'),
+  /** The join token has no uses left. */
+  JGD_TOKEN_USED_UP: entry(401, '`jangada token add`'),
+  /** The certificate of this user has expired. */
+  JGD_CERTIFICATE_EXPIRED: entry(401, '`jangada cluster user add NAME --replace`'),
+  /**
+   * This boot nonce belongs to another cluster, machine or address, is older than ten minutes, or is from before a
+   * rotation of the CA.
+   */
+  JGD_NONCE_INVALID: entry(401, 'boot the machine again'),
+  /** Another key has already used this nonce: someone copied it. */
+  JGD_NONCE_REUSED: entry(401, 'check which machines are on the boot link'),
+  /** The certificate belongs to another cluster. To join this cluster, empty the state directory. */
+  JGD_WRONG_CLUSTER: entry(403, 'check the address'),
+  /**
+   * The node at that address does not belong to the token's cluster. Nothing secret was sent. Just after a rotation of
+   * the CA, try again in a minute.
+   */
+  JGD_PIN_MISMATCH: entry(502, 'check the address and the token'),
+  /** The cluster does not know the key of this machine or user. */
+  JGD_KEY_UNKNOWN: entry(403, 'a machine joins again; for a user, `jangada cluster user add`'),
+  /** The machine waits until an operator admits it. */
+  JGD_ADMISSION_PENDING: entry(202, '`jangada machine admit ID`'),
+  /** The machine has no disk that it may use; the message has the reason for each disk. */
+  JGD_NO_DISK: entry(409, '`jangada docs boot`'),
+  /** A machine with this id is ready in the cluster, with another key. */
+  JGD_MACHINE_LIVE: entry(409, 'stop that machine, or wait until it is `lost`'),
+  /** The state directory already belongs to a cluster. */
+  JGD_ALREADY_INITIALIZED: entry(409, '`jangada daemon`; to leave, empty the directory'),
+  /** The state directory belongs to no cluster. */
+  JGD_NOT_INITIALIZED: entry(409, '`jangada init` or `jangada join`'),
+  /**
+   * This state directory was created on another machine: it was copied, its disk was moved, or the mainboard was
+   * replaced. If the disk has moved for good and the old machine is off, run `jangada machine accept-hardware` once.
+   */
+  JGD_OTHER_HARDWARE: entry(409, 'on a copy, empty the state directory and join again'),
+  /** Another running machine has the same identity: one of the two is a copy. */
+  JGD_IDENTITY_IN_USE: entry(409, 'on the copy, empty the state directory and join again'),
   // engine and agent
-  JGD_ENGINE_DOWN: { status: 503, exit: 1 },
-  JGD_FENCER_DOWN: { status: 503, exit: 1 },
-  // The next two are codes of warnings. No request fails with them.
-  JGD_ENGINE_NO_LIVE_RESTORE: { status: 200, exit: 0 },
-  JGD_ENGINE_DISK: { status: 200, exit: 0 },
-  JGD_IMAGE_PULL: { status: 502, exit: 1 },
-  JGD_IMAGE_MISSING: { status: 404, exit: 1 },
-  JGD_MACHINE_UNREACHABLE: { status: 502, exit: 1 },
+  /** The machine's container engine does not answer. */
+  JGD_ENGINE_DOWN: entry(503, 'start it: `systemctl start docker`'),
+  /**
+   * The machine's fencer does not answer; units with `Fencing=stop` do not start there. `jangada daemon` restarts it.
+   */
+  JGD_FENCER_DOWN: entry(503, "read the fencer's log"),
+  /** A warning: containers die when this engine restarts. */
+  JGD_ENGINE_NO_LIVE_RESTORE: entry(
+    200,
+    '`"live-restore": true` in `/etc/docker/daemon.json`, then `systemctl reload docker`',
+    0,
+  ),
+  /**
+   * A warning: the engine's disk is fuller than the configured limit, and no image is left that the agent may remove.
+   */
+  JGD_ENGINE_DISK: entry(200, 'free space: `docker system df`', 0),
+  /** The machine could not pull a container image. */
+  JGD_IMAGE_PULL: entry(502, 'check the image name, and that the machine reaches the registry'),
+  /** A container image is not on the machine, and was not pulled or is not allowed to be pulled. */
+  JGD_IMAGE_MISSING: entry(404, 'import it there, or allow the pull'),
+  /** The machine that has to answer this request does not answer. */
+  JGD_MACHINE_UNREACHABLE: entry(502, '`jangada machines`'),
   // boot
-  JGD_LINK_UNKNOWN: { status: 400, exit: 1 },
-  JGD_PORT_TAKEN: { status: 409, exit: 1 },
-  JGD_FOREIGN_DHCP: { status: 409, exit: 1 },
-  JGD_POOL_FULL: { status: 503, exit: 1 },
-  JGD_ASSET_MISSING: { status: 404, exit: 1 },
-  JGD_DIGEST_MISMATCH: { status: 422, exit: 1 },
-  JGD_IMAGE_FORMAT: { status: 422, exit: 1 },
+  /** The interface does not exist or has no IPv4 address. */
+  JGD_LINK_UNKNOWN: entry(400, '`ip addr`'),
+  /** Another process uses the port. */
+  JGD_PORT_TAKEN: entry(409, '`ss -lnp`; often dnsmasq on 67 or 69'),
+  /**
+   * An alarm: another DHCP server answers on a boot link on which this cluster assigns addresses. Remove one of the
+   * two, or let the other one assign the addresses.
+   */
+  JGD_FOREIGN_DHCP: entry(409, '`jangada boot subnet set SUBNET dhcp=proxy`'),
+  /**
+   * The boot link has no free address, or machines that are not yet admitted have used up their share of the
+   * addresses. `jangada machines --pending` lists those machines.
+   */
+  JGD_POOL_FULL: entry(503, 'admit them, or widen the range: `jangada boot subnet set`'),
+  /** This node does not have the boot file. */
+  JGD_ASSET_MISSING: entry(404, '`jangada boot image ls` shows which nodes have it'),
+  /** A file was changed or truncated during the transfer; nothing was kept. */
+  JGD_DIGEST_MISMATCH: entry(422, 'transfer it again'),
+  /** The archive is not a system image that this version supports. */
+  JGD_IMAGE_FORMAT: entry(422, 'build it with `jangada boot image build`'),
   // rack and environment
-  JGD_NEEDS_ROOT: { status: 500, exit: 1 },
-  JGD_NEEDS_LINUX: { status: 500, exit: 1 },
-  JGD_RACK: { status: 500, exit: 1 },
-  JGD_TOOL_MISSING: { status: 500, exit: 1 },
-  JGD_COMMAND_FAILED: { status: 500, exit: 1 },
-  JGD_UNREACHABLE: { status: 502, exit: 1 },
-  JGD_INTERNAL: { status: 500, exit: 1 },
-} as const satisfies Record<string, { status: number; exit: number }>
+  /** The command needs root. */
+  JGD_NEEDS_ROOT: entry(500, 'run it as root'),
+  /** The command needs Linux. */
+  JGD_NEEDS_LINUX: entry(500, 'use a Debian 12 machine'),
+  /** The rack is in the wrong state for this command, or a part of it did not start. */
+  JGD_RACK: entry(500, 'read the last log lines in the message'),
+  /** A program is missing; the message names its package. */
+  JGD_TOOL_MISSING: entry(500, 'install it, or `npm run setup`'),
+  /** A program that Jangada started has failed. */
+  JGD_COMMAND_FAILED: entry(500, 'read its last output in the message'),
+  /** No node answers at that address. */
+  JGD_UNREACHABLE: entry(502, 'check that the node is up and the port is open'),
+  /** A bug in Jangada, or a case that it does not handle. */
+  JGD_INTERNAL: entry(500, "the node's log has the cause; please report it"),
+} as const
 
 export type ErrorCode = keyof typeof errorCodes
 

@@ -11,34 +11,49 @@ export interface Metrics {
 
 /**
  * Every metric with its help text. The names follow Prometheus' conventions: base units (seconds, bytes) at
- * the end, and `_total` after a counter.
+ * the end, and `_total` after a counter. The build turns the entries and their comments into the table of
+ * `docs/metrics.md`.
  */
 export const metricHelp = {
   jangada_agent_foreign_containers:
     'Containers that have the labels of a unit but were not created by this cluster.',
+  /** `cause` is `placements`, `engine`, `work`, `fence` or `clock`. */
   jangada_agent_reconciles_total:
     'Comparisons of the units that should run with the containers that run, by cause.',
   jangada_agent_unhealthy_units: 'Units on this machine whose health check fails.',
   jangada_agent_units: 'Units that are placed on this machine or have a container there.',
+  /** `result` is `accepted`, `refused` or `unavailable`. */
   jangada_alert_notifications_total: 'Attempts of this node to send a notification, by result.',
   jangada_alerts_firing: 'Alerts that fire, by rule. Only the leader reports more than 0.',
   jangada_boot_duration_seconds:
     'Time from the first DHCP packet of a machine until its system starts.',
+  /**
+   * `reason` is `no-offer`, `other-server`, `incomplete-file` or `no-script`; or, from the machine itself,
+   * `no-download`, `damaged-download`, `no-memory` or `no-root`.
+   */
   jangada_boot_failures_total: 'Steps of network boots that failed, by reason.',
   jangada_boot_http_responses_total: 'Responses of the boot HTTP server, by status.',
+  /**
+   * `listener` is `plain` (7380), `tls` (7381), `peer` (7382) or `socket`. `limit` is `connections`, `unread-bytes` or
+   * `no-progress`.
+   */
   jangada_clients_disconnected_total:
     'Connections and requests of clients that a limit has ended, by listener and limit.',
+  /** `status` is `ready`, `off` or `lost`. */
   jangada_cluster_machines: 'Machines of the cluster, by status. Only the leader has this metric.',
   jangada_container_cpu_usage_seconds_total: 'Processor time that a container has used.',
   jangada_container_disk_read_bytes_total: 'Bytes that a container has read from disks.',
+  /** Where cgroup v1 counts nothing, this is the sum of at most 64 processes, without short ones. */
   jangada_container_disk_written_bytes_total: 'Bytes that a container has written to disks.',
   jangada_container_memory_limit_bytes: 'Memory limit of a container that has one.',
   jangada_container_memory_working_set_bytes:
     'Memory of a container, without the cached files that the kernel would drop first.',
+  /** Without loopback. A container with `--network host` or `none` has no network metrics. */
   jangada_container_network_receive_bytes_total: 'Bytes that a container has received.',
   jangada_container_network_transmit_bytes_total: 'Bytes that a container has sent.',
   jangada_dhcp_packets_dropped_total: 'DHCP packets that got no reply, by reason.',
   jangada_dhcp_packets_received_total: 'DHCP packets received.',
+  /** The label is `message`. */
   jangada_dhcp_replies_total: 'DHCP replies sent, by message type.',
   jangada_engine_calls_total: 'Calls from the agent to its container engine, by call.',
   jangada_engine_disk_free_bytes: 'Free space of the file system with the images.',
@@ -54,10 +69,13 @@ export const metricHelp = {
   jangada_job_results_bytes: 'Size of the results of all jobs. Only the leader has this metric.',
   jangada_job_results_quota_bytes:
     'Quota for the results of all jobs. Only the leader has this metric.',
+  /** The labels are `job_name` and `state`: `pending`, `waiting`, `running`, `done` or `failed`. */
   jangada_job_rows:
     'Work items (table rows) of a running job, by state. Only the leader has this metric.',
+  /** `state` is `running`, `blocked`, `succeeded`, `failed` or `stopped`. */
   jangada_jobs: 'Jobs, by state. Only the leader has this metric.',
   jangada_log_copies_bytes: 'Memory that this member uses for copies of recent container output.',
+  /** `type` names the condition. `ClockInSync` is missing, because the leader determines it. */
   jangada_machine_condition: '1 while the condition reports a problem, otherwise 0.',
   jangada_machine_cpu_cores: 'Processors of this machine.',
   jangada_machine_cpu_usage_seconds_total: 'Time that the processors of this machine were busy.',
@@ -67,10 +85,12 @@ export const metricHelp = {
   jangada_machine_memory_used_bytes: 'Memory in use on this machine: MemTotal minus MemAvailable.',
   jangada_machine_network_receive_bytes_total: 'Bytes that the network cards have received.',
   jangada_machine_network_transmit_bytes_total: 'Bytes that the network cards have sent.',
+  /** `state` is `active`, `activating`, `deactivating`, `inactive` or `failed`. */
   jangada_machine_units: 'Units on this machine, by active state.',
   jangada_metric_updates_dropped_total:
     'Updates dropped because their metric has too many label values.',
   jangada_metrics_history_bytes: 'Size of the history of metrics in this process.',
+  /** `kind` is `place`, `unplace`, `move`, `displace` or `stopFirst`. */
   jangada_placement_decisions_total:
     'Decisions that this node has committed as the leader, by kind.',
   jangada_placement_failures_total:
@@ -80,6 +100,7 @@ export const metricHelp = {
     'Units that need a machine but cannot be placed. Only the leader has this metric.',
   jangada_raft_applied_index: 'Index of the last entry that this member has applied.',
   jangada_raft_commit_index: 'Index of the last entry that this member knows to be committed.',
+  /** `member` names the follower. */
   jangada_raft_follower_lag_entries:
     'Entries that a follower has not acknowledged. Only the leader has this metric.',
   jangada_raft_has_leader: '1 while this member knows a leader, otherwise 0.',

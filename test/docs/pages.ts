@@ -2,6 +2,7 @@
 import { globSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import MarkdownIt from 'markdown-it'
+import { referencePages } from '../../scripts/docs-site/reference.mjs'
 import { benchmarks } from '../bench/list.ts'
 import { longTests } from '../long/list.ts'
 
@@ -72,12 +73,17 @@ const isName = (code: string, textBefore: string): boolean =>
   /^\S+$|…|^(docker|podman|kubectl) \S+( --[\w-]+)?$/.test(code) &&
   !/\b(run|use|check)\s$/i.test(textBefore)
 
+/** The reference of commands is left out: it repeats the help texts, whose examples `commands.test.ts` parses. */
+const generatedPages = referencePages()
+generatedPages.delete('docs/commands.md')
+
 const pagesByName = new Map<string, Page>()
 
 /** Parses each page once. Callers must not change the result. */
 export function readPage(name: string): Page {
   const page =
-    pagesByName.get(name) ?? parsePage(name, readFileSync(path.join(repository, name), 'utf8'))
+    pagesByName.get(name) ??
+    parsePage(name, generatedPages.get(name) ?? readFileSync(path.join(repository, name), 'utf8'))
   pagesByName.set(name, page)
   return page
 }

@@ -48,7 +48,7 @@ t.test('the search finds an error code, a subject and a misspelt word', async (t
   await page.goto(`${origin}/docs`)
   await page.type('input[type=search]', 'JGD_STORE_FULL')
   await Promise.all([page.waitForNavigation(), page.keyboard.press('Enter')])
-  await page.waitForSelector('#results a[href="operations.html#error-codes"]')
+  await page.waitForSelector('#results a[href="errors.html#consensus-and-store"]')
   t.equal(await textOf(page, '#results mark'), 'JGD_STORE_FULL')
 
   const searchFor = async (words: string): Promise<unknown> => {

@@ -1,4 +1,4 @@
-/** Every metric is in use, and the documentation mentions exactly the metrics that exist. */
+/** Every metric is in use, and the documentation mentions only metrics that exist. */
 import { readdirSync, readFileSync } from 'node:fs'
 import path from 'node:path'
 import t from 'tap'
@@ -20,6 +20,10 @@ t.test('src uses every metric', async (t) => {
   t.same(namesIn(textsOf('src', '.ts'), /(?:'|[ {] )(jangada_[a-z_]+)[':]/g), names)
 })
 
-t.test('the pages under docs name every metric, and no other', async (t) => {
-  t.same(namesIn(textsOf('docs', '.md'), /`(jangada_[a-z_]+)`/g), names)
+t.test('the pages under docs name no other metric', async (t) => {
+  const named = namesIn(textsOf('docs', '.md'), /`(jangada_[a-z_]+)`/g)
+  t.same(
+    named.filter((name) => !names.includes(name)),
+    [],
+  )
 })

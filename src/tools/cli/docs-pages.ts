@@ -34,7 +34,7 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
     page('boot', 'Blank machines', 'Boot machines over the network'),
     page('power', 'Power', 'Switch machines off, and wake them when units wait'),
     page('security', 'Security', 'Tokens, users and certificates'),
-    page('operations', 'Operations', 'Operate a cluster; all error codes'),
+    page('operations', 'Operations', 'Operate a cluster'),
   ],
   'Watch the cluster': [
     page('dashboard', 'Dashboard', 'See the cluster in a browser, and act on it'),
@@ -44,6 +44,9 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
   ],
   Reference: [
     page('command-line', 'Command line', 'Several clusters, completion in the shell, colour'),
+    page('commands', 'Commands', 'Every command, with its options and examples'),
+    page('settings', 'Settings', "The cluster's settings, with their defaults"),
+    page('errors', 'Error codes', 'What each error means, and what to do'),
     page('units', 'Unit files', 'Unit files: all keys and flags of "docker run"'),
     page('api', 'HTTP API', 'The HTTP API and its OpenAPI document'),
     page('kv', 'Keys and values', 'Keys and values for programs'),

@@ -1,6 +1,5 @@
 import { defineCommand } from './command.ts'
 import { documentationPages, documentationSections } from './docs-pages.ts'
-import type { CliEnvironment } from './environment.ts'
 import { printJson } from './output.ts'
 
 export const docs = defineCommand({
@@ -14,7 +13,7 @@ export const docs = defineCommand({
       })
       .example([
         ['$0 docs units | less', ''],
-        ['$0 docs operations | grep JGD_NO_QUORUM', ''],
+        ['$0 docs errors | grep JGD_NO_QUORUM', ''],
       ])
       .epilogue(
         'The pages describe this release. No node is needed. Every node also ' +
@@ -38,16 +37,6 @@ const listPages = (): string[] =>
     ...pages.map(({ name, subject }) => `  ${name.padEnd(17)}${subject}`),
     '',
   ])
-
-/** The documented remedy for an error. Undefined for an unknown code. */
-export async function documentedRemedy(
-  { readDocumentation }: Pick<CliEnvironment, 'readDocumentation'>,
-  code: string,
-): Promise<string | undefined> {
-  const rows = withoutLinks(await readDocumentation('operations')).split('\n')
-  const row = rows.find((line) => line.startsWith(`| \`${code}\` |`))
-  return row?.split(' | ').at(-1)?.replace(/ \|$/, '').replaceAll('`', '')
-}
 
 /** Removes the HTML comments, which are notes for the tests of the documentation. */
 const withoutComments = (markdown: string): string => markdown.replace(/^ *<!--[^]*?-->\n/gm, '')

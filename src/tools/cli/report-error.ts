@@ -1,26 +1,20 @@
 /** Tells the user why a command has failed, and what to do next. */
 import { errorCodes, type JangadaError } from '../../base/errors.ts'
-import { documentedRemedy } from './docs.ts'
 import type { CliEnvironment } from './environment.ts'
 import { type CommandOutput, filterOutput } from './output-filter.ts'
 
-/** Prints the error, and resolves with the command's exit code. */
-export async function reportError(
+/** Prints the error, and returns the command's exit code. */
+export function reportError(
   error: JangadaError,
   json: boolean,
   environment: CliEnvironment,
   output: CommandOutput = filterOutput(environment),
-): Promise<number> {
-  await printError(error, json, environment, output)
+): number {
+  printError(error, json, output)
   return errorCodes[error.code].exit === 2 ? 2 : 1
 }
 
-async function printError(
-  error: JangadaError,
-  json: boolean,
-  environment: CliEnvironment,
-  { stderr }: CommandOutput,
-): Promise<void> {
+function printError(error: JangadaError, json: boolean, { stderr }: CommandOutput): void {
   if (json) {
     stderr(`${JSON.stringify({ error: error.toBody() })}\n`)
     return
@@ -33,8 +27,7 @@ async function printError(
   for (const { file, line, reason } of problems) {
     lines.push(`  ${file}${line === 0 ? '' : `:${line}`}: ${reason}`)
   }
-  const remedy = error.hint ?? (await documentedRemedy(environment, error.code))
-  if (remedy !== undefined) lines.push(`next: ${remedy}`)
+  lines.push(`next: ${error.hint ?? errorCodes[error.code].remedy.replaceAll('`', '')}`)
   stderr(lines)
 }
 

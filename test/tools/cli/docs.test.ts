@@ -1,9 +1,7 @@
 import { globSync, readFileSync } from 'node:fs'
 import t from 'tap'
-import { readDocumentation } from '../../../src/platform/static-files.ts'
-import { documentedRemedy } from '../../../src/tools/cli/docs.ts'
 import { documentationPages } from '../../../src/tools/cli/docs-pages.ts'
-import { errorCodes, JangadaError } from '../../../src/base/errors.ts'
+import { JangadaError } from '../../../src/base/errors.ts'
 import { makeTestCluster } from './fixture.ts'
 
 t.test('the documentation is part of the program', async (t) => {
@@ -33,10 +31,7 @@ t.test('every "jangada docs PAGE" in the sources refers to an existing page', as
   )
 })
 
-t.test('every error has a next step', async (t) => {
-  for (const code of Object.keys(errorCodes)) {
-    t.match(await documentedRemedy({ readDocumentation }, code), /^[^|`]{4,}$/, code)
-  }
+t.test('an error without a hint gets the remedy of its code', async (t) => {
   const { jangada } = await makeTestCluster(t)
   const readBytes = async (): Promise<never> => {
     throw new JangadaError('JGD_NO_QUORUM', 'no leader')

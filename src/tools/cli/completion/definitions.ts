@@ -1,6 +1,6 @@
 /**
- * Reads the yargs definitions of the commands, so that a new command or option is completed without further work.
- * yargs has no public way to list the definitions. So each builder runs against a recorder instead of a parser.
+ * Reads the yargs definitions of the commands, so that a new command or option is completed and documented without
+ * further work. yargs has no public way to list them. So each builder runs against a recorder instead of a parser.
  */
 import type { Argv, CommandModule, Options } from 'yargs'
 import type { ValueKind } from '../options.ts'
@@ -18,7 +18,8 @@ export interface Definition {
   readonly subcommands: readonly CommandModule[]
 }
 
-export function readDefinition({ command, builder }: CommandModule): Definition {
+/** `otherMethods` receive the builder's other calls, such as `example`. */
+export function readDefinition({ command, builder }: CommandModule, otherMethods = {}): Definition {
   const options: Parameter[] = []
   const positionals = new Map<string, Options>()
   const subcommands: CommandModule[] = []
@@ -27,12 +28,13 @@ export function readDefinition({ command, builder }: CommandModule): Definition 
     options.push(...entries.map(([name, each]) => ({ ...each, name })))
   }
   const methods: Readonly<Record<PropertyKey, (...args: never[]) => unknown>> = {
+    ...otherMethods,
     option: addOptions,
     options: addOptions,
     positional: (name: string, option: Options) => positionals.set(name, option),
     command: (modules: CommandModule | CommandModule[]) => subcommands.push(...[modules].flat()),
   }
-  // All other methods, such as `example`, only return the recorder.
+  // All other methods only return the recorder.
   const recorder: Argv = new Proxy({} as Argv, {
     get:
       (_, method) =>
