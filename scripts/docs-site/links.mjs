@@ -14,7 +14,7 @@ const isExternal = (url) => /^([a-z]+:|\/\/)/.test(url)
 /** The site's path for a path of the repository. Undefined for the rest of the repository, such as `examples/`. */
 export function sitePathOf(file) {
   if (rootPages.has(file)) return rootPages.get(file)
-  if (/^docs(\/bench|\/decisions)?\/?$/.test(file)) return path.join(file, 'index.html').slice(5)
+  if (/^docs(\/decisions)?\/?$/.test(file)) return path.join(file, 'index.html').slice(5)
   if (!file.startsWith('docs/')) return undefined
   return file.slice('docs/'.length).replace('README.md', 'index.md').replace(/\.md$/, '.html')
 }

@@ -14,7 +14,6 @@ const background = [
   { path: 'architecture.html', label: 'Architecture' },
   { path: 'contributing.html', label: 'Contributing' },
   { path: 'decisions/index.html', label: 'Decisions', lists: 'decisions/' },
-  { path: 'bench/index.html', label: 'Benchmarks', lists: 'bench/' },
 ]
 
 /**

@@ -27,9 +27,9 @@ const sentinelFuse = 'NODE_SEA_FUSE_fce680ab2cc467b6e072b8b5df1996b2'
 /**
  * The V8 flags of the binary:
  * - `--max-semi-space-size=8`: most objects created at startup soon become garbage. With a small young
- *   generation, V8 frees their memory early (docs/bench/footprint.md).
+ *   generation, V8 frees their memory early.
  * - `--no-concurrent-marking`: V8 may end a garbage collection before its concurrent markers are done. It
- *   then marks a whole large heap in one pause (docs/bench/million.md). Without concurrent markers it marks
+ *   then marks a whole large heap in one pause. Without concurrent markers it marks
  *   for a millisecond at a time.
  *
  * Most other flags make V8 reject the code cache of Node's built-in modules, which slows down every command. So the

@@ -12,7 +12,7 @@ const example = defineBenchmark({
   sizes: { swarmCuts: { full: 20, smoke: 0 }, clients: { full: [1, 64], smoke: [2] } },
   choices: { only: ['rows', 'people'] },
   paths: { out: 'FILE' },
-  run: async (options) => ({ data: options, lines: [] }),
+  run: async (options) => ({ data: options, lines: [], figures: [] }),
 })
 const optionsOf = async (...words: string[]) => (await example.parse(words).run(ignore)).data
 
@@ -33,6 +33,13 @@ t.test('a benchmark refuses options with which it would measure something else',
     t.throws(() => example.parse([word]), word)
   }
   t.end()
+})
+
+t.test('only a complete run can be recorded', async (t) => {
+  t.ok(example.parse(['--record', '--swarm-cuts=3']).record)
+  for (const word of ['--smoke', '--only=rows', '--out=a']) {
+    t.throws(() => example.parse(['--record', word]), /--record does not go with/, word)
+  }
 })
 
 t.test('a benchmark that measures nothing is broken, and one that misses a goal is not', (t) => {

@@ -4,15 +4,17 @@ import { type Figure, figureLines } from './figures.ts'
 
 export type Progress = (line: string) => void
 
-/** The results of a benchmark: as data for programs, and as lines for users. */
+/** The results of a benchmark: as data for programs, as lines for users, and as figures for `--record`. */
 export interface BenchResult {
   readonly data: object
   readonly lines: readonly string[]
+  readonly figures: readonly Figure[]
 }
 
 export const resultFromFigures = (figures: readonly Figure[]): BenchResult => ({
   data: { figures },
   lines: figureLines(figures),
+  figures,
 })
 
 type Size = number | readonly number[]
@@ -42,6 +44,7 @@ export interface Benchmark {
   /** Reads the words after the benchmark's name. Throws for an option or a value that the benchmark does not take. */
   parse(words: readonly string[]): {
     readonly json: boolean
+    readonly record: boolean
     readonly run: (progress: Progress) => Promise<BenchResult>
   }
 }
@@ -62,8 +65,14 @@ export function defineBenchmark<
         ...Object.fromEntries(examples.map(([key]) => [optionName(key), { type: 'string' }])),
         json: { type: 'boolean' },
         smoke: { type: 'boolean' },
+        record: { type: 'boolean' },
       }
       const { values } = parseArgs({ args: [...words], options })
+      const record = values['record'] === true
+      // A recorded run replaces all earlier figures of its benchmark, so it must measure everything, and only this build.
+      const partial = ['smoke', ...[...choices, ...paths].map(([key]) => optionName(key))]
+      const refused = partial.find((name) => record && values[name] !== undefined)
+      if (refused !== undefined) throw new Error(`--record does not go with --${refused}`)
       const textOf = (key: string): string | undefined => values[optionName(key)]?.toString()
       const parsed = Object.fromEntries([
         ...sizes.map(([key, size]) => [
@@ -73,7 +82,11 @@ export function defineBenchmark<
         ...choices.map(([key, all]) => [key, parseChoice(key, textOf(key), all)]),
         ...paths.map(([key]) => [key, textOf(key)]),
       ]) as Parameters<typeof definition.run>[0]
-      return { json: values['json'] === true, run: (progress) => definition.run(parsed, progress) }
+      return {
+        json: values['json'] === true,
+        record,
+        run: (progress) => definition.run(parsed, progress),
+      }
     },
   }
 }

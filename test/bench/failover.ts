@@ -27,7 +27,7 @@ import { inspectContainerStart } from '../../rack/host/engine.ts'
 import type { Rack } from '../../rack/rack.ts'
 import { until } from '../../rack/until.ts'
 import { timeDockerOnlyStart } from './docker-only.ts'
-import { type Figure, median, medianAndWorst } from './figures.ts'
+import { type Figure, median, medianAndWorst, singleFigure } from './figures.ts'
 import { swarmCuts } from './failover-swarm.ts'
 import { withRack } from './rack.ts'
 
@@ -225,7 +225,14 @@ async function measureSwarm(
     progress(
       `Docker Swarm, a ${role} cut: ${median(samples).toFixed(2)} s, ${ratio} times as long as Jangada`,
     )
-    return medianAndWorst(`Docker Swarm, ${role} cut → last of six elsewhere`, 's', samples, noGoal)
+    return [
+      ...medianAndWorst(`Docker Swarm, ${role} cut → last of six elsewhere`, 's', samples, noGoal),
+      singleFigure(
+        `${role} cut: time, ratio to Swarm`,
+        'x',
+        median(jangadaSeconds) / median(samples),
+      ),
+    ]
   })
 }
 

@@ -21,11 +21,22 @@ const digits: Readonly<Record<Figure['unit'], number>> = {
   '': 0,
 }
 
+export const formatNumber = (value: number, unit: Figure['unit']): string =>
+  value.toFixed(digits[unit])
+
+/** A figure that was measured once. */
+export const singleFigure = (
+  name: string,
+  unit: Figure['unit'],
+  value: number,
+  goal = Infinity,
+): Figure => ({ name, unit, value, goal, samples: [value] })
+
 export function figureLines(figures: readonly Figure[]): string[] {
   const width = Math.max(...figures.map(({ name }) => name.length))
   return figures.map(({ name, unit, value, goal }) => {
     const formatValue = (number: number): string =>
-      `${number.toFixed(digits[unit])} ${unit}`.trimEnd()
+      `${formatNumber(number, unit)} ${unit}`.trimEnd()
     const line = `${name.padEnd(width)}  ${formatValue(value).padStart(9)}`
     if (goal === Infinity) return line
     const verdict = value <= goal ? 'met' : 'MISSED'

@@ -2,10 +2,8 @@
  * The benchmarks of `npm run bench`, each with its full size and its smoke size. A benchmark is imported when it runs,
  * so that it cannot break the others.
  */
-import { appendFile, writeFile } from 'node:fs/promises'
 import { type Benchmark, defineBenchmark, resultFromFigures } from './benchmark.ts'
 import { figureLines } from './figures.ts'
-import { commitNow, machineNow } from './machine.ts'
 import { loadKinds } from './overload/load-request.ts'
 
 const runs = { full: 3, smoke: 1 }
@@ -14,11 +12,15 @@ const keys = { full: 10_000, smoke: 100 }
 
 const schedule = defineBenchmark({
   sizes: { sizes: { full: [100_000], smoke: [1000] }, runs, seed: { full: 1, smoke: 1 } },
-  paths: { out: 'FILE', picture: 'FILE' },
+  paths: { out: 'FILE' },
   async run(options, progress) {
     const { benchSchedule } = await import('./schedule/schedule.ts')
     const data = await benchSchedule(options, progress)
-    return { data, lines: [`seed ${options.seed}`, ...figureLines(data.figures)] }
+    return {
+      data,
+      lines: [`seed ${options.seed}`, ...figureLines(data.figures)],
+      figures: data.figures,
+    }
   },
 })
 
@@ -33,9 +35,10 @@ const consensus = defineBenchmark({
   },
   choices: { peer: ['etcd'] },
   async run(options, progress) {
-    const { benchConsensus, consensusLines } = await import('./consensus/consensus.ts')
+    const { benchConsensus, consensusFigures, consensusLines } =
+      await import('./consensus/consensus.ts')
     const data = await benchConsensus(options, progress)
-    return { data, lines: consensusLines(data) }
+    return { data, lines: consensusLines(data), figures: consensusFigures(data) }
   },
 })
 
@@ -43,9 +46,10 @@ const storeSize = defineBenchmark({
   sizes: { puts: { full: 1_000_000, smoke: 1000 }, keys, roundSeconds: { full: 5, smoke: 1 } },
   choices: { peer: ['etcd'] },
   async run(options, progress) {
-    const { benchStoreSize, storeSizeLines } = await import('./consensus/store-size.ts')
+    const { benchStoreSize, storeSizeFigures, storeSizeLines } =
+      await import('./consensus/store-size.ts')
     const data = await benchStoreSize(options, progress)
-    return { data, lines: storeSizeLines(data) }
+    return { data, lines: storeSizeLines(data), figures: storeSizeFigures(data) }
   },
 })
 
@@ -121,18 +125,10 @@ const settled = defineBenchmark({
     changes: { full: 20, smoke: 2 },
     settleSeconds: { full: 30, smoke: 0 },
   },
-  paths: { out: 'FILE' },
-  async run({ out, ...options }, progress) {
+  async run(options, progress) {
     const { benchSettled } = await import('./settled/settled.ts')
-    const { idleClusterPage } = await import('./settled/page.ts')
-    // If the file cannot be written, fail now, and not after the long run.
-    if (out !== undefined) await appendFile(out, '')
-    const { cpus, model, load } = machineNow()
-    const machine = `${cpus} x ${model} with a load of ${load.toFixed(1)} before the bench`
-    const runInfo = { commit: await commitNow(), machine }
     const data = await benchSettled(options, progress)
-    if (out !== undefined) await writeFile(out, idleClusterPage(data, runInfo))
-    return { data, lines: figureLines(data.figures) }
+    return { data, lines: figureLines(data.figures), figures: data.figures }
   },
 })
 

@@ -48,7 +48,7 @@ export const userPages = ['README.md', ...globSync('docs/*.md', { cwd: repositor
  */
 export function isTestOrBenchmark({ text }: Command): boolean {
   const [, script, name] =
-    /^npm run (test:long|example|bench) -- ([\w-]+)[\w -]*(#.*)?$/.exec(text) ?? []
+    /^npm run (test:long|example|bench) -- ([\w-]+)[\w ,-]*(#.*)?$/.exec(text) ?? []
   if (name === undefined) return /^npm test *(#.*)?$/.test(text)
   return script === 'bench' ? name === 'all' || benchmarks.has(name) : longTests.has(name)
 }

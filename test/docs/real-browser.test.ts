@@ -81,7 +81,7 @@ t.test('a phone without JavaScript reaches the pages through the menu', async (t
 t.test('no page is wider than a phone, or causes an error', async (t) => {
   const { page, problems } = await openTab(browser, origin)
   await page.setViewport(screens.phone)
-  for (const name of [...Object.keys(documentationPages), 'overview', 'bench/schedule']) {
+  for (const name of [...Object.keys(documentationPages), 'overview', 'decisions/dependencies']) {
     await page.goto(`${origin}/docs/${name}`)
     t.equal(await page.evaluate('document.documentElement.scrollWidth'), screens.phone.width, name)
   }

@@ -4,7 +4,7 @@
  *
  *     npm run test:long -- damaged-input [COUNT [SEED]]
  *
- * COUNT is the number of inputs for each receiver. The results are in docs/bench/damaged-input.md.
+ * COUNT is the number of inputs for each receiver.
  */
 import t from 'tap'
 import { sendDamagedInput } from '../fuzz/damaged-input.ts'

@@ -2,7 +2,7 @@
  * Runs those documented commands that need a virtual machine, change the installation, or take a long time.
  * `test/docs/real-commands.test.ts` runs the others.
  *
- *     npm run test:long -- docs [PART…]     (as root; the results are in docs/bench/docs.md)
+ *     npm run test:long -- docs [PART…]     (as root)
  */
 import { cpSync, existsSync, mkdirSync, rmSync, symlinkSync } from 'node:fs'
 import path from 'node:path'

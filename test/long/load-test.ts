@@ -3,7 +3,7 @@
  * loses power during the test.
  *
  *     npm run example -- load-test [--people N]
- *     npm run test:long -- load-test [--people N]     (as root; the results are in docs/bench/load-test.md)
+ *     npm run test:long -- load-test [--people N]     (as root)
  */
 import assert from 'node:assert/strict'
 import { mkdirSync, writeFileSync } from 'node:fs'

@@ -3,7 +3,7 @@
  * uses the nodes as its etcd. The primary's host loses power while clients write. Each run starts a new rack. The last
  * argument selects the API that Patroni uses: `etcd3` for v3 (the default), or `etcd` for v2.
  *
- *     npm run test:long -- postgresql [RUNS] [etcd3|etcd]     (as root; the results are in docs/bench/postgresql.md)
+ *     npm run test:long -- postgresql [RUNS] [etcd3|etcd]     (as root)
  */
 import { randomUUID } from 'node:crypto'
 import { readFile } from 'node:fs/promises'

@@ -1,7 +1,7 @@
 /**
  * A cluster of four hosts switches an idle worker off, and wakes it when a unit needs it.
  *
- *     npm run test:long -- power      (as root; the results are in docs/bench/power.md)
+ *     npm run test:long -- power      (as root)
  */
 import t from 'tap'
 import { jangada, waitForStatus } from '../../rack/demo/expected-state.ts'

@@ -1,6 +1,6 @@
 /**
  * Packs many lines of output into one value. In JSON, this format is three times as fast to write and read as one
- * object per line (docs/bench/dashboard.md).
+ * object per line.
  */
 
 interface Origin {

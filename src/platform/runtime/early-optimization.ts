@@ -1,7 +1,7 @@
 /**
  * Makes V8 optimize functions sooner once a node is busy. With V8's defaults, a node that serves a few hundred requests
- * a second runs unoptimized code for minutes (docs/bench/consensus.md). A starting or idle node keeps the
- * defaults, because compiling would take a third of its processor time (docs/bench/footprint.md).
+ * a second runs unoptimized code for minutes. A starting or idle node keeps the
+ * defaults, because compiling would take a third of its processor time.
  */
 import { setFlagsFromString } from 'node:v8'
 

@@ -1,6 +1,5 @@
 /**
- * Shortens the pauses of the garbage collector in processes with a large heap, such as voters with 100,000 units
- * (docs/bench/schedule.md).
+ * Shortens the pauses of the garbage collector in processes with a large heap, such as voters with 100,000 units.
  */
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 

@@ -1,7 +1,7 @@
 /**
  * Makes V8 return unused memory to the system. V8 does so by itself only in a process that allocates almost nothing,
  * but even an idle node allocates memory for its heartbeats. Without this class, a node keeps about 20 MB of
- * garbage and empty pages (docs/bench/footprint.md).
+ * garbage and empty pages.
  */
 import { setFlagsFromString } from 'node:v8'
 

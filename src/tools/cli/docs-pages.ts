@@ -52,6 +52,7 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
     page('services', 'Services', 'How updates, restarts, rollbacks and stops work'),
     page('placement', 'Placement', 'Where units run, and when they move'),
     page('security', 'Security', 'Tokens, users and certificates'),
+    page('benchmarks', 'Benchmarks', 'Speed and size, beside other programs'),
     page('scenarios', 'Tested failures', 'The failures that tests cause in whole clusters'),
     page('releases', 'Releases', 'Make, verify and reproduce a release'),
   ],

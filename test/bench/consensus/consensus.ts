@@ -4,7 +4,7 @@
  * several runs.
  */
 import type { Rack } from '../../../rack/rack.ts'
-import { median } from '../figures.ts'
+import { type Figure, median, singleFigure } from '../figures.ts'
 import { withRack } from '../rack.ts'
 import type { LoadResult } from './load.ts'
 import { batchKeys, type LoadKind, type StoreName } from './load-request.ts'
@@ -209,4 +209,16 @@ export function consensusLines({ rows, lost, acknowledged }: ConsensusReport): s
     ...lines,
     `lost after all three members were killed: ${losses.join('; ')}`,
   ]
+}
+
+export function consensusFigures({ rows, lost }: ConsensusReport): Figure[] {
+  const figures = rows.flatMap(({ security, kind, clients, jangada, ratio }) => {
+    const name = `${security} ${kind}, ${clients} client${clients === 1 ? '' : 's'}`
+    const goal = kind === 'put' && clients === 1 ? 1 : Infinity
+    return [
+      singleFigure(`${name}: keys per second`, '', jangada.perSecond),
+      singleFigure(`${name}: time, ratio to etcd`, 'x', 1 / ratio, goal),
+    ]
+  })
+  return [...figures, singleFigure('keys lost after all members were killed', '', lost.jangada, 0)]
 }

@@ -4,7 +4,7 @@
  * `consensus`.
  */
 import type { Rack } from '../../../rack/rack.ts'
-import { median } from '../figures.ts'
+import { type Figure, median, singleFigure } from '../figures.ts'
 import { withRack } from '../rack.ts'
 import type { StoreName } from './load-request.ts'
 import { members, type RunningStore, startStore, stopJangada } from './stores.ts'
@@ -90,23 +90,39 @@ const readUsage = (rack: Rack, store: RunningStore): Promise<MemberUsage[]> =>
     }),
   )
 
-/** Formats the report. Each value is the median of the three members. Written bytes are per million puts. */
-export function storeSizeLines({ puts, before, after }: StoreSizeReport): string[] {
-  const medianOf = (name: StoreName, each: (usage: MemberUsage) => number, from = after): number =>
-    median(from[name].map(each))
-  const row = (what: string, value: (name: StoreName) => number): string => {
-    const [jangada, etcd] = [value('jangada'), value('etcd')]
-    const formatCell = (number: number): string => number.toFixed(1).padStart(10)
-    return `${what.padEnd(36)}${formatCell(jangada)}${formatCell(etcd)}${(jangada / etcd).toFixed(2).padStart(8)}`
-  }
-  const perMillion = (name: StoreName, each: (usage: MemberUsage) => number): number =>
-    (medianOf(name, each) - medianOf(name, each, before)) / (puts[name] / 1e6)
+/** Each value is in MB, and is the median of the three members. */
+function rowsOf({ puts, before, after }: StoreSizeReport) {
+  const medianOf = (name: StoreName, field: keyof MemberUsage, from = after): number =>
+    median(from[name].map((usage) => usage[field]))
+  const row = (what: string, value: (name: StoreName) => number) => ({
+    what,
+    jangada: value('jangada'),
+    etcd: value('etcd'),
+  })
+  const written = (name: StoreName): number =>
+    medianOf(name, 'writtenMb') - medianOf(name, 'writtenMb', before)
   return [
-    `${'MB PER MEMBER'.padEnd(36)}${'JANGADA'.padStart(10)}${'ETCD'.padStart(10)}${'RATIO'.padStart(8)}`,
-    row('memory, before', (name) => medianOf(name, ({ residentMb }) => residentMb, before)),
-    row('memory, after', (name) => medianOf(name, ({ residentMb }) => residentMb)),
-    row('on disk, after', (name) => medianOf(name, ({ diskMb }) => diskMb)),
-    row('written, per million puts', (name) => perMillion(name, ({ writtenMb }) => writtenMb)),
-    `puts: ${names.map((name) => `${name} ${puts[name]}`).join(', ')}`,
+    row('memory, before', (name) => medianOf(name, 'residentMb', before)),
+    row('memory, after', (name) => medianOf(name, 'residentMb')),
+    row('on disk, after', (name) => medianOf(name, 'diskMb')),
+    row('written, per million puts', (name) => written(name) / (puts[name] / 1e6)),
   ]
 }
+
+export function storeSizeLines(report: StoreSizeReport): string[] {
+  const formatCell = (number: number): string => number.toFixed(1).padStart(10)
+  return [
+    `${'MB PER MEMBER'.padEnd(36)}${'JANGADA'.padStart(10)}${'ETCD'.padStart(10)}${'RATIO'.padStart(8)}`,
+    ...rowsOf(report).map(
+      ({ what, jangada, etcd }) =>
+        `${what.padEnd(36)}${formatCell(jangada)}${formatCell(etcd)}${(jangada / etcd).toFixed(2).padStart(8)}`,
+    ),
+    `puts: ${names.map((name) => `${name} ${report.puts[name]}`).join(', ')}`,
+  ]
+}
+
+export const storeSizeFigures = (report: StoreSizeReport): Figure[] =>
+  rowsOf(report).flatMap(({ what, jangada, etcd }) => [
+    singleFigure(what, 'MB', jangada),
+    singleFigure(`${what}: ratio to etcd`, 'x', jangada / etcd),
+  ])

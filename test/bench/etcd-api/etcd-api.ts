@@ -11,8 +11,9 @@ import { onInterrupt } from '../../../rack/processes/interrupt.ts'
 import { runOrThrow } from '../../../rack/processes/processes.ts'
 import type { Scope } from '../../node/boot/namespaces.ts'
 import { connectHosts, formCluster, type NodeHost, setEtcd } from '../../support/etcd-hosts.ts'
-import { median } from '../figures.ts'
+import { type Figure, median, singleFigure } from '../figures.ts'
 import type { GeneratorReport, GeneratorRequest } from './generator.ts'
+import type { BenchResult } from '../benchmark.ts'
 
 const clients = 64
 /** The lowest ratio to etcd that meets the goal. */
@@ -37,10 +38,7 @@ interface Run {
 export async function benchEtcdApi(
   options: EtcdApiOptions,
   progress: (line: string) => void,
-): Promise<{
-  readonly data: { readonly runs: readonly Run[] }
-  readonly lines: readonly string[]
-}> {
+): Promise<BenchResult> {
   const { runs } = options
   const results: Run[] = []
   for (let run = 1; run <= runs; run += 1) {
@@ -58,7 +56,7 @@ export async function benchEtcdApi(
       results.push({ mode, jangada, etcd: await measureWith('etcd', startMembers) })
     }
   }
-  return { data: { runs: results }, lines: tableOf(results) }
+  return { data: { runs: results }, lines: tableOf(results), figures: figuresOfRuns(results) }
 }
 
 async function withScope<T>(work: (scope: Scope) => Promise<T>): Promise<T> {
@@ -122,6 +120,22 @@ async function startMembers(hosts: readonly NodeHost[], mode: Mode): Promise<{ t
   return {}
 }
 
+const rateRatio = (runs: readonly Run[], kind: 'put' | 'read'): number =>
+  median(runs.map((run) => run.jangada[kind].perSecond / run.etcd[kind].perSecond))
+
+const figuresOfRuns = (results: readonly Run[]): Figure[] =>
+  modes.flatMap((mode) =>
+    (['put', 'read'] as const).map((kind) => {
+      const runs = results.filter((run) => run.mode === mode)
+      return singleFigure(
+        `${mode} ${kind}: time, ratio to etcd`,
+        'x',
+        1 / rateRatio(runs, kind),
+        1 / goal,
+      )
+    }),
+  )
+
 function tableOf(results: readonly Run[]): readonly string[] {
   const rows = modes.flatMap((mode) =>
     (['put', 'read'] as const).map((kind) => {
@@ -131,9 +145,7 @@ function tableOf(results: readonly Run[]): readonly string[] {
         median(runs.map((run) => run[name][kind].p99Ms)).toFixed(1),
         String(runs.reduce((sum, run) => sum + run[name][kind].refused, 0)),
       ]
-      const ratio = median(
-        runs.map((run) => run.jangada[kind].perSecond / run.etcd[kind].perSecond),
-      )
+      const ratio = rateRatio(runs, kind)
       const verdict = ratio >= goal ? 'met' : 'MISSED'
       return [
         `${mode} ${kind}`,

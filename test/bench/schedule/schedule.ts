@@ -1,9 +1,7 @@
-/** Measures what the scheduler's plans cost for clusters of several sizes, and draws how the cost grows. */
-import { writeFileSync } from 'node:fs'
+/** Measures what the scheduler's plans cost for clusters of several sizes. */
 import path from 'node:path'
 import { runOrThrow } from '../../../rack/processes/processes.ts'
 import { type Figure, median, worst } from '../figures.ts'
-import { growthPicture } from './picture.ts'
 import type { SizeFigures } from './one-size.ts'
 import type { DeliveryFigures } from './delivery.ts'
 
@@ -29,7 +27,6 @@ export interface ScheduleOptions {
   readonly runs: number
   /** The file to which the largest cluster and its placements are written. */
   readonly out: string | undefined
-  readonly picture: string | undefined
 }
 
 export interface ScheduleReport {
@@ -40,7 +37,7 @@ export interface ScheduleReport {
 }
 
 export async function benchSchedule(
-  { sizes, seed, runs, out, picture }: ScheduleOptions,
+  { sizes, seed, runs, out }: ScheduleOptions,
   progress: (line: string) => void,
 ): Promise<ScheduleReport> {
   const measured: SizeFigures[] = []
@@ -62,7 +59,6 @@ export async function benchSchedule(
       ]),
     )
   }
-  if (picture !== undefined) writeFileSync(picture, growthPicture(measured))
   const figures = [...measured.flatMap(figuresOf), ...delivery.flatMap(deliveryFiguresOf)]
   return { seed, sizes: measured, delivery, figures }
 }

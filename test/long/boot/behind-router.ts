@@ -3,8 +3,6 @@
  * router runs ISC's DHCP relay.
  *
  *     npm run test:long -- behind-router      (as root)
- *
- * The results are in docs/bench/behind-router.md.
  */
 import { execFileSync, spawn } from 'node:child_process'
 import t from 'tap'

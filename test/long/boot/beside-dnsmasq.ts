@@ -4,8 +4,6 @@
  * the other.
  *
  *     npm run test:long -- beside-dnsmasq      (as root)
- *
- * The results are in docs/bench/beside-dnsmasq.md.
  */
 import { spawn } from 'node:child_process'
 import { readFile } from 'node:fs/promises'

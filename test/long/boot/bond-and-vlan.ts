@@ -4,7 +4,7 @@
  *   on a bond. It has a disk, so it becomes a boot node on that VLAN interface.
  * - The second machine is on an access port of VLAN 5, and boots from the first one.
  *
- *     npm run test:long -- bond-and-vlan      (as root; the results are in docs/bench/vlans.md)
+ *     npm run test:long -- bond-and-vlan      (as root)
  */
 import { once } from 'node:events'
 import { readFile, writeFile } from 'node:fs/promises'

@@ -4,7 +4,7 @@
  *
  *     npm run test:long -- boot-clients [CLIENT…]
  *
- * By default, all clients run. The results are in docs/bench/boot-clients.md.
+ * By default, all clients run.
  */
 import { execFileSync, spawn } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'

@@ -1,7 +1,7 @@
 /**
  * A machine with Secure Boot runs shim and GRUB, and its boot node fails. The machine then starts Debian's kernel from
  * a second node. dnsmasq assigns the addresses, so the two nodes need no common store. Run this test after a change in
- * `grub/`. The results are in docs/bench/boot-node-loss.md.
+ * `grub/`.
  *
  *     npm run test:long -- grub-node-loss [MOMENT/FAILURE…]      (as root)
  */

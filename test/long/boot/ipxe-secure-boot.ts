@@ -1,6 +1,6 @@
 /**
  * A UEFI machine whose network card contains iPXE starts Debian's kernel, with Secure Boot on and off. Run this test
- * after a change in `ipxe/`. The results are in docs/bench/boot-clients.md.
+ * after a change in `ipxe/`.
  *
  *     npm run test:long -- ipxe-secure-boot      (as root)
  */

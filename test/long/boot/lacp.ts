@@ -4,7 +4,7 @@
  * script replaces the `jangada` binary. The scripts of the initramfs come from this checkout, and the rest from
  * dist/jangada-image.tar.zst.
  *
- *     npm run test:long -- lacp      (as root; the results are in docs/bench/lacp.md)
+ *     npm run test:long -- lacp      (as root)
  */
 import { once } from 'node:events'
 import { createReadStream, mkdtempSync, rmSync } from 'node:fs'

@@ -3,8 +3,6 @@
  * serial number, and name servers that change while the machine runs.
  *
  *     npm run test:long -- machine-settings [bios|secure-boot]      (as root)
- *
- * The results are in docs/bench/machine-settings.md.
  */
 import { execFileSync } from 'node:child_process'
 import path from 'node:path'

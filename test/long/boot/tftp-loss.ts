@@ -3,7 +3,7 @@
  *
  *     npm run test:long -- tftp-loss [COUNT [PERCENT]]
  *
- * COUNT is the number of transfers for each client. The results are in docs/bench/tftp-loss.md.
+ * COUNT is the number of transfers for each client.
  */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'

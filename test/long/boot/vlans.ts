@@ -3,7 +3,7 @@
  * build machine's kernel may lack 802.1Q. The clients are network namespaces in that virtual machine, behind a veth
  * pair that carries the tagged frames. The test reaches the node's API through the virtual machine's network card.
  *
- *     npm run test:long -- vlans      (as root; the results are in docs/bench/vlans.md)
+ *     npm run test:long -- vlans      (as root)
  */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'

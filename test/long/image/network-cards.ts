@@ -5,8 +5,7 @@
  *
  *     npm run test:long -- network-cards [DIRECTORY]
  *
- * DIRECTORY contains `vmlinuz` and `initrd.img`; by default, they are taken from dist/jangada-image.tar.zst. The
- * results are in docs/bench/network-cards.md.
+ * DIRECTORY contains `vmlinuz` and `initrd.img`; by default, they are taken from dist/jangada-image.tar.zst.
  */
 import { spawn } from 'node:child_process'
 import { createSocket } from 'node:dgram'

@@ -6,7 +6,6 @@
  *
  * The builds differ in everything that `Builder` lists. The npm packages are copied instead of installed again, because
  * package-lock.json pins their digests. Needs root, and takes a quarter of an hour for each build on a busy computer.
- * Results: docs/bench/reproducible.md.
  */
 import { spawnSync } from 'node:child_process'
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, renameSync } from 'node:fs'

@@ -2,7 +2,7 @@
  * Autoscaling up and down on three hosts. A Compose service scales with the CPU load of real requests. One template
  * scales with a number from a password-protected URL, and another with the memory of its containers.
  *
- *     npm run test:long -- autoscale      (as root; the results are in docs/bench/autoscale.md)
+ *     npm run test:long -- autoscale      (as root)
  */
 import t from 'tap'
 import type { AutoscalerRow } from '../../../src/node/api/autoscalers/response-schemas.ts'

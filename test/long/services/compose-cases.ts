@@ -1,6 +1,6 @@
 /**
  * `npm run test:long -- compose-cases` runs Compose files on three machines with real engines. The user has a `deploy`
- * token and works on n4, which is outside the cluster and runs no engine. docs/bench/compose.md lists the cases.
+ * token and works on n4, which is outside the cluster and runs no engine.
  */
 import path from 'node:path'
 import t from 'tap'

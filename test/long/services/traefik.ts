@@ -2,7 +2,7 @@
  * A real Traefik finds the containers of other projects by their labels, on three hosts. It needs a Traefik 2.11 or 3
  * binary, for example from conda-forge:
  *
- *     npm run test:long -- traefik PATH      (as root; the results are in docs/bench/compose.md)
+ *     npm run test:long -- traefik PATH      (as root)
  */
 import { execFileSync } from 'node:child_process'
 import path from 'node:path'

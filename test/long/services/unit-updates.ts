@@ -1,6 +1,6 @@
 /**
  * `npm run test:long -- unit-updates` updates the instances of a plain template on three machines with real engines: a
- * canary, a rollback, a failed update and a changed secret. docs/bench/compose.md has the record.
+ * canary, a rollback, a failed update and a changed secret.
  */
 import t from 'tap'
 import { readyMachines, waitForStatus } from '../../../rack/demo/expected-state.ts'

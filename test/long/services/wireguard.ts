@@ -4,7 +4,7 @@
  * the store. On each machine, a network namespace stands in for a container. The LAN's own namespace is the client, the
  * eavesdropper and the forger.
  *
- *     npm run test:long -- wireguard      (as root; the results are in docs/bench/wireguard.md)
+ *     npm run test:long -- wireguard      (as root)
  */
 import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'

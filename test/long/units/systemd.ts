@@ -1,7 +1,7 @@
 /**
  * `npm run test:long -- systemd [--seed N] [--count N]` generates unit files and environment files, and
  * compares how Debian's systemd and Jangada interpret them. It fails if Jangada accepts a unit and interprets
- * it differently. Results: docs/bench/systemd.md.
+ * it differently.
  */
 import { parseArgs } from 'node:util'
 import { systemdVersion } from '../../support/systemd.ts'

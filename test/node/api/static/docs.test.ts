@@ -9,7 +9,7 @@ import { openListener } from '../../../../src/platform/http/server.ts'
 import { embeddedStaticFiles } from '../../../../src/platform/static-files.ts'
 import { makeNode, silentLog } from '../fixture.ts'
 
-const pages = ['index.html', 'units.html', 'bench/index.html']
+const pages = ['index.html', 'units.html', 'decisions/index.html']
 
 /** Starts a node that serves `pages`. Each page contains its own path. `reads` lists the assets that the node read. */
 async function serve(t: Test) {
@@ -52,7 +52,7 @@ t.test('short URLs lead to their pages, and no URL leads out of the site', async
   t.match(await ask('/docs'), { status: 302, headers: { location: '/docs/' } })
   t.equal((await ask('/docs/')).text, 'index.html')
   t.equal((await ask('/docs/units?q=1')).text, 'units.html')
-  t.equal((await ask('/docs/bench/')).text, 'bench/index.html')
+  t.equal((await ask('/docs/decisions/')).text, 'decisions/index.html')
   for (const path of ['nosuch', '../../main.cjs', '..%2Findex.json', 'index.json', '__proto__']) {
     t.match(await ask(`/docs/${path}`), { status: 404, text: /lists all pages/ }, path)
   }

@@ -1,0 +1,46 @@
+/** Plots ratios to other programs as bars on a logarithmic axis, readable on light and dark backgrounds. */
+
+export interface Ratio {
+  readonly group: string
+  readonly name: string
+  /** Below 1, Jangada needs less than the other program. */
+  readonly value: number
+}
+
+const width = 860
+const rowHeight = 20
+const top = 52
+/** The position of the ratio 1, and the width of a factor of two. */
+const center = 690
+const octave = 46
+const ticks = [1 / 16, 1 / 4, 1, 4]
+
+const xOf = (ratio: number): number =>
+  Math.round(center + octave * Math.log2(Math.min(Math.max(ratio, 1 / 16), 6)))
+const text = (x: number, y: number, attributes: string, content: string): string =>
+  `<text x="${x}" y="${y}" ${attributes}>${content.replaceAll('&', '&amp;').replaceAll('<', '&lt;')}</text>`
+
+export function ratioPlot(ratios: readonly Ratio[]): string {
+  const height = top + ratios.length * rowHeight + 4
+  const axis = ticks.flatMap((tick) => [
+    `<path d="M${xOf(tick)} ${top - 6}V${height}" stroke="#8b949e" stroke-opacity="${tick === 1 ? 1 : 0.3}"/>`,
+    text(xOf(tick), top - 12, 'text-anchor="middle"', tick < 1 ? `1/${1 / tick}` : String(tick)),
+  ])
+  const rows = ratios.flatMap(({ group, name, value }, at) => {
+    const y = top + at * rowHeight
+    const [left, right] = [Math.min(xOf(value), center), Math.max(xOf(value), center)]
+    return [
+      ...(group === ratios[at - 1]?.group ? [] : [text(4, y + 12, 'font-weight="bold"', group)]),
+      text(94, y + 12, 'text-anchor="start"', name),
+      `<rect x="${left}" y="${y + 1}" width="${right - left}" height="14" fill="${value > 1 ? '#d9730d' : '#2f7ed8'}"/>`,
+      text(right + 6, y + 12, 'text-anchor="start"', value.toFixed(2)),
+    ]
+  })
+  return `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${width} ${height}" role="img" aria-label="Ratios to other programs">
+<style>text{font-size:13px;font-family:sans-serif;fill:#59636e}@media (prefers-color-scheme:dark){text{fill:#b1bac4}}</style>
+${text(center - 10, 16, 'text-anchor="end"', '← Jangada needs less')}
+${text(center + 10, 16, 'text-anchor="start"', 'Jangada needs more →')}
+${[...axis, ...rows].join('\n')}
+</svg>
+`
+}
