@@ -1,6 +1,6 @@
 /**
  * Builds the documentation site and packs it for the binary, unless the input files are unchanged since the last build.
- * Needs the pinned Node. See docs/decisions/docs-are-built-with-eleventy.md.
+ * Needs the pinned Node. See docs/decisions/build.md.
  */
 import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { documentationSections } from '../../src/tools/cli/docs-pages.ts'

@@ -1,5 +1,5 @@
 /**
- * Removes the ICU data that Jangada does not use from a Node executable (docs/decisions/nodejs-in-the-binary.md).
+ * Removes the ICU data that Jangada does not use from a Node executable (docs/decisions/build.md).
  *
  * The data is one package in ICU's common data format: a header, a table of contents, the names of the items, and the
  * items. The table has a count and then two offsets for each item, of its name and of its data. All three are 32-bit

@@ -1,4 +1,4 @@
-/** The names of an image that a revision has pinned. See `docs/decisions/a-revision-pins-its-image.md`. */
+/** The names of an image that a revision has pinned. See `docs/decisions/workloads.md`. */
 
 export interface PinnedImage {
   /** The image as the unit file names it. It decides the repository. */

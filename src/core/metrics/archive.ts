@@ -68,7 +68,7 @@ export class Archive {
   /**
    * Adds a frame unless there is already one for its time, and returns whether the archive has kept it. To free space,
    * it drops the frames that are farthest from `nowMs`. No frame is dropped for its age, so a wall clock that is wrong
-   * for a minute loses only a minute of history (`docs/decisions/wrong-wall-clocks.md`).
+   * for a minute loses only a minute of history (`docs/decisions/store.md`).
    */
   add(frame: Frame, nowMs: number): boolean {
     if (this.#frames.has(frame.atMs)) return false

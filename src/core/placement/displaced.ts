@@ -2,7 +2,7 @@
  * A placement is *displaced* when a rolling update moves its unit: the machine does not meet the rules of the new file,
  * or has too many replicas (`crowding.ts`). The old container keeps running there, and keeps the reservation of the old
  * file. All rules other than capacity treat the unit as gone from the machine. The unit is placed like a new one.
- * The displaced placement is removed last. See docs/decisions/updates-move-replicas-in-turn.md.
+ * The displaced placement is removed last. See docs/decisions/placement.md.
  */
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import type { Displacement, SchedulerPlacement, SchedulerUnit } from './types.ts'

@@ -1,5 +1,5 @@
 /**
- * The keys that hold the tree of etcd's v2 API (docs/decisions/etcd-v2-tree.md). Below `etcdV2Prefix`:
+ * The keys that hold the tree of etcd's v2 API (docs/decisions/store.md). Below `etcdV2Prefix`:
  *
  *     nodes/a//b     the file or directory /a/b
  *     nodes/a/       written whenever a child of /a is created

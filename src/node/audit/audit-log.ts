@@ -1,6 +1,6 @@
 /**
  * The audit log of one node: who changed what through this node, and who was refused. Each node keeps its own log, and
- * `jangada cluster audit` queries all nodes. docs/decisions/audit-log.md explains why the log is not in the store.
+ * `jangada cluster audit` queries all nodes. docs/decisions/trust.md explains why the log is not in the store.
  *
  * Requests without a verified caller cannot displace other entries: they have a quota of their own, and
  * repeated requests are counted, not listed.

@@ -1,7 +1,7 @@
 /**
  * A member's in-memory store for copies of the last log lines of other machines' containers. There is one copy for each
  * *run* (a container of a unit, or its journal). The copies stay compressed, and never enter the Raft log:
- * `docs/decisions/last-lines-are-copied-to-members.md`.
+ * `docs/decisions/monitoring.md`.
  */
 import { deflateRawSync, inflateRawSync } from 'node:zlib'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'

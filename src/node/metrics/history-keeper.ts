@@ -1,6 +1,6 @@
 /**
  * Keeps one day of the cluster's metrics on every member, outside the Raft log
- * (`docs/decisions/members-keep-the-history-of-metrics.md`).
+ * (`docs/decisions/monitoring.md`).
  *
  * Every machine sends a report to one member, which relays it to the leader. Every ten seconds (a *step*), the leader
  * combines the reports into *frames*: the values of the cluster, of all machines or of all units at that time. The

@@ -3,7 +3,7 @@
  * which machines have the image. One of them sends the archive of `docker save`, and this machine loads it.
  *
  * Copying is best effort. Whenever it fails, the agent pulls the image as usual.
- * `docs/decisions/images-are-copied-between-machines.md` has the reasons.
+ * `docs/decisions/engine.md` has the reasons.
  */
 import * as Type from 'typebox'
 import { blobOfImage } from '../../base/units/blobs.ts'

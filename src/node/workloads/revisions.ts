@@ -1,4 +1,4 @@
-/** Chooses the revision for a file, and with it the image. See `docs/decisions/a-revision-pins-its-image.md`. */
+/** Chooses the revision for a file, and with it the image. See `docs/decisions/workloads.md`. */
 import { JangadaError } from '../../base/errors.ts'
 import { fileHashOf, revisionWithDigest } from '../../base/units/image-digests.ts'
 import { serviceOf } from '../../base/units/services.ts'

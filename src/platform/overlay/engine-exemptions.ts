@@ -1,7 +1,7 @@
 /**
  * Docker drops traffic between its bridges, and from other machines to a container. Only a rule in the same iptables
  * table can prevent that. These rules exempt the overlay and its service ports; `rules.ts` decides which packets get
- * this far. See docs/decisions/the-operators-firewall-decides-first.md.
+ * this far. See docs/decisions/network.md.
  */
 import { overlayLinkPrefix } from '../../base/network/overlay.ts'
 import type { TableChains } from '../network/iptables.ts'

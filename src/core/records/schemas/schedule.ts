@@ -1,6 +1,6 @@
 /**
  * The records of schedules, which start jobs at the times of a cron expression.
- * docs/decisions/a-scheduled-time-runs-once.md explains how the records work together.
+ * docs/decisions/workloads.md explains how the records work together.
  */
 import * as Type from 'typebox'
 import {

@@ -1,6 +1,6 @@
 /**
  * Restarts a container engine that has deadlocked, because such an engine never recovers by itself
- * (docs/decisions/deadlocked-engines-are-restarted.md).
+ * (docs/decisions/engine.md).
  */
 import { describeError, isJangadaError } from '../../../base/errors.ts'
 import type { Clock } from '../../../ports/clock.ts'
