@@ -9,6 +9,8 @@ import { checkKey, signSums, sumsFile, writeSums } from './lib/checksums.mjs'
 import { buildSystemImage } from './lib/image.mjs'
 import { UserError, inRoot, runMain, say } from './lib/project.mjs'
 import { writeBinarySbom, writeImageSbom } from './lib/sbom.mjs'
+import { buildClient } from './packages/client.mjs'
+import { buildDeb, readChangelog } from './packages/deb.mjs'
 
 const usage = `npm run release [-- [--key FILE] [--refresh] [--cache DIR]]
 
@@ -33,7 +35,9 @@ function readArguments(words) {
 
 await runMain(async () => {
   const { key, ...imageOptions } = readArguments(process.argv.slice(2))
+  // These checks come first, because the build takes minutes.
   if (key !== undefined) checkKey(key)
+  readChangelog()
   const binary = await buildBinary()
   const image = await buildSystemImage(imageOptions)
 
@@ -44,6 +48,8 @@ await runMain(async () => {
   for (const file of [binary, image.path, ...services]) {
     copyFileSync(file, inRelease(path.basename(file)))
   }
+  await buildDeb(binary, directory)
+  await buildClient(directory)
   await writeBinarySbom(binary, inRelease('jangada.cdx.json'))
   await writeImageSbom(image.path, inRelease('jangada-image.cdx.json'), image.packages)
   const sums = await writeSums(directory)

@@ -51,24 +51,33 @@ function writeSbom(file, output, components) {
 
 const sha256 = (file) => createHash('sha256').update(readFileSync(file)).digest('hex')
 
-/** The npm packages of which at least one byte is in the bundle or the dashboard, and the native part of koffi. */
-function bundledPackages() {
-  const outputs = [bundleContentsFile, dashboardContentsFile].flatMap((file) =>
-    Object.values(JSON.parse(readFileSync(file, 'utf8')).outputs),
-  )
-  const directories = new Set([nativeKoffi])
+/** The directories of the npm packages of which at least one byte is in these `outputs` of esbuild's metafile. */
+export function packageDirectories(outputs) {
+  const directories = new Set()
   for (const { inputs } of outputs) {
     for (const [file, { bytesInOutput }] of Object.entries(inputs)) {
       const directory = /^(.*\/)?node_modules\/(@[^/]+\/)?[^/]+/.exec(file)?.[0]
       if (directory !== undefined && bytesInOutput > 0) directories.add(directory)
     }
   }
+  return [...directories]
+}
+
+/** The directories of the npm packages in the bundle or the dashboard, and of the native part of koffi. */
+export function binaryPackageDirectories() {
+  const outputs = [bundleContentsFile, dashboardContentsFile].flatMap((file) =>
+    Object.values(JSON.parse(readFileSync(file, 'utf8')).outputs),
+  )
+  return [nativeKoffi, ...packageDirectories(outputs)]
+}
+
+function bundledPackages() {
   const { Builders, Factories } = Contrib.FromNodePackageJson
   const builder = new Builders.ComponentBuilder(
     new Factories.ExternalReferenceFactory(),
     new Contrib.License.Factories.LicenseFactory(),
   )
-  return [...directories].map((directory) => {
+  return binaryPackageDirectories().map((directory) => {
     const manifest = JSON.parse(readFileSync(inRoot(directory, 'package.json'), 'utf8'))
     const component = builder.makeComponent(manifest, ComponentType.Library)
     // `%40` is the `@` of a scope.

@@ -58,15 +58,21 @@ export async function nodeWithPackages(name: string): Promise<string> {
   const inputs = [process.version, npmVersion, await readFile(manifest, 'utf8')]
   await mkdir(cacheDirectory, { recursive: true })
   const { directory } = await cache.step(`node-${name}`, '', inputs, async (root) => {
-    const install = (prefix: string, ...args: string[]): Promise<string> =>
-      runCommand('npm', ['install', '--ignore-scripts', '--prefix', prefix, ...args], {
-        timeoutMs: npmMsMax,
-      })
     await mkdir(`${root}/app`)
     await copyFile(manifest, `${root}/app/package.json`)
-    await install(`${root}/app`)
-    await install(`${root}/usr/local`, '--global', `npm@${npmVersion}`)
-    await copyFile(process.execPath, `${root}/usr/local/bin/node`)
+    await npmInstall(`${root}/app`)
+    await addNodeAndNpm(root)
   })
   return directory
+}
+
+const npmInstall = (prefix: string, ...args: string[]): Promise<string> =>
+  runCommand('npm', ['install', '--ignore-scripts', '--prefix', prefix, ...args], {
+    timeoutMs: npmMsMax,
+  })
+
+/** Installs this process's Node binary, and npm, into `/usr/local` of the tree at `root`. */
+export async function addNodeAndNpm(root: string): Promise<void> {
+  await npmInstall(`${root}/usr/local`, '--global', `npm@${npmVersion}`)
+  await copyFile(process.execPath, `${root}/usr/local/bin/node`)
 }

@@ -1,0 +1,114 @@
+/**
+ * Builds the npm package of the client: the command line without the node, as one JavaScript file for any Node 24. It has
+ * no native code, no dependencies and no install scripts. This script needs a Node that runs TypeScript.
+ */
+import { readFileSync, writeFileSync } from 'node:fs'
+import path from 'node:path'
+import { buffer } from 'node:stream/consumers'
+import { gzipSync } from 'node:zlib'
+import esbuild from 'esbuild'
+import { pack } from 'tar-stream'
+import { documentationPages } from '../../src/tools/cli/docs-pages.ts'
+import { referencePages } from '../docs-site/reference.mjs'
+import { inRoot, root } from '../lib/project.mjs'
+import { packageDirectories } from '../lib/sbom.mjs'
+import { readChangelog } from './deb.mjs'
+import { licenseText } from './licenses.mjs'
+
+const read = (file) => readFileSync(inRoot(file), 'utf8')
+const { name, version, license } = JSON.parse(read('package.json'))
+
+/** Two directories deep, like `src/platform/assets.ts`, so that it finds `docs` as it does in a checkout. */
+const program = 'dist/bin/jangada.cjs'
+
+const manifest = {
+  name,
+  version,
+  description: 'The command line of Jangada, a cluster manager for containers',
+  license,
+  bin: { jangada: program },
+  engines: { node: '>=24' },
+  // The paths of Compose projects, and the checks of file names from containers, assume POSIX. WSL counts as Linux.
+  os: ['!win32'],
+}
+
+/** The modules that act on a machine of the cluster. Each of their exports is replaced by a function that refuses. */
+const machineModules =
+  /\/src\/(daemon\/(?!config\.ts|upgrade\/program\.ts).+|tools\/image\/(build|pack)\.ts|tools\/offline\/(recover|restore)\.ts)$/
+
+const refusal = `
+  import { JangadaError } from ${JSON.stringify(inRoot('src/base/errors.ts'))}
+  function refuse() {
+    throw new JangadaError('JGD_TOOL_MISSING', 'this command acts on the machine itself, and the npm package has only the client', {
+      hint: 'run it on a server with the Debian package: apt install ./jangada_*.deb',
+    })
+  }
+`
+
+const withoutMachineModules = {
+  name: 'without-machine-modules',
+  setup(build) {
+    // esbuild's own filters have no lookahead.
+    build.onLoad({ filter: /\.ts$/ }, async ({ path: file }) => {
+      if (!machineModules.test(`/${path.relative(root, file)}`)) return undefined
+      const options = { entryPoints: [file], format: 'esm', write: false, metafile: true }
+      const [{ exports }] = Object.values((await esbuild.build(options)).metafile.outputs)
+      return { contents: `${refusal} export { ${exports.map((each) => `refuse as ${each}`)} }` }
+    })
+  },
+}
+
+async function bundleClient() {
+  const { outputFiles, metafile } = await esbuild.build({
+    entryPoints: ['./src/main.ts'],
+    absWorkingDir: root,
+    outfile: program,
+    write: false,
+    metafile: true,
+    bundle: true,
+    platform: 'node',
+    format: 'cjs',
+    target: 'node24',
+    minifyWhitespace: true,
+    lineLimit: 160,
+    legalComments: 'none',
+    logLevel: 'warning',
+    alias: { 'string-width': './scripts/lib/string-width.mjs' },
+    define: {
+      JANGADA_VERSION: JSON.stringify(version),
+      'import.meta.url': '__fileUrl',
+      'import.meta.dirname': '__dirname',
+    },
+    banner: {
+      js: `#!/usr/bin/env node\n'use strict';const __fileUrl=require('node:url').pathToFileURL(__filename).href;`,
+    },
+    plugins: [withoutMachineModules],
+  })
+  return {
+    code: outputFiles[0].text,
+    packages: packageDirectories(Object.values(metafile.outputs)),
+  }
+}
+
+/** Writes the package into `directory`, and resolves with its path. */
+export async function buildClient(directory) {
+  const { code, packages } = await bundleClient()
+  const pages = Object.keys(documentationPages).map((page) => `docs/${page}.md`)
+  const files = {
+    'package.json': `${JSON.stringify(manifest, undefined, 2)}\n`,
+    [program]: code,
+    'THIRD-PARTY-LICENSES': licenseText(packages),
+    ...Object.fromEntries(['LICENSE', 'README.md', ...pages].map((file) => [file, read(file)])),
+    ...Object.fromEntries(referencePages()),
+  }
+  const archive = pack()
+  const mtime = readChangelog().date
+  for (const [file, content] of Object.entries(files)) {
+    const mode = file === program ? 0o755 : 0o644
+    archive.entry({ name: `package/${file}`, mode, mtime }, content)
+  }
+  archive.finalize()
+  const output = path.join(directory, `${name}-${version}.tgz`)
+  writeFileSync(output, gzipSync(await buffer(archive), { level: 9 }))
+  return output
+}
