@@ -5,6 +5,7 @@
 import { globSync, readFileSync } from 'node:fs'
 import t from 'tap'
 import { documentedCommands } from '../etcd/compare.ts'
+import { firstCluster } from './first-cluster.ts'
 import { runnableInlineCommands, inlineStory } from './inline-story.ts'
 import { longStories } from './long-stories.ts'
 import {
@@ -29,7 +30,7 @@ const describe = ({ location, text }: Command): string => `${location}: ${text}`
 t.test(
   'a story runs each command of a code block, unless the command is a test itself',
   async (t) => {
-    const quick = locationsOf(quickStories)
+    const quick = locationsOf([...firstCluster, ...quickStories])
     const inBlocks = slowStories.filter((story) => story.commands === undefined)
     const long = locationsOf(inBlocks).difference(quick)
     const others = commands.filter(({ location }) => !quick.has(location) && !long.has(location))
@@ -95,7 +96,7 @@ t.test('test/long/docs.ts runs each long story', async (t) => {
 t.test(
   'each story and each step matches a command that is still in the documentation',
   async (t) => {
-    const unused = [...quickStories, ...slowStories].flatMap((story) => {
+    const unused = [...firstCluster, ...quickStories, ...slowStories].flatMap((story) => {
       const used = commandsOf(story).map((command) => keyOf(story, command))
       if (used.length === 0) return [story.page]
       const keys = Object.keys(story.steps ?? {})

@@ -5,7 +5,7 @@
 import path from 'node:path'
 import type { Command } from './pages.ts'
 import { programStories } from './program-stories.ts'
-import { blankId, install, situationStories, sudoOnBlank } from './situation-stories.ts'
+import { blankId, situationStories, sudoOnBlank } from './situation-stories.ts'
 import { inSections, type Story } from './story.ts'
 
 const beginsWith =
@@ -58,33 +58,25 @@ const release: readonly Story[] = [
   },
 ]
 
-const isAdmission = beginsWith(/^jangada (machines --pending|admit)/)
-const waitForNode = 'eventually jangada cluster quorum'
-
-/** Three hosts without Jangada become a cluster, which is then upgraded. */
-const installation: readonly Story[] = [
+/** A host without Jangada gets it in each of the three ways. */
+const packages: readonly Story[] = [
   {
-    page: 'README.md',
-    selects: (command) =>
-      command.section === 'On real machines' &&
-      !isAdmission(command) &&
-      !/new machine/.test(command.text),
+    page: 'docs/install.md',
     steps: {
-      systemctl: { after: waitForNode },
-      'jangada token add': { saves: 'token' },
-    },
-  },
-  ...['n2', 'n3'].map((on) => ({
-    page: 'README.md',
-    selects: beginsWith(/# on each new machine/),
-    steps: {
-      'jangada join': {
-        on,
-        before: install,
-        answers: { oken: '$(grep -om1 J1[.][^[:space:]]* token)' },
+      'apt install': { after: 'jangada init' },
+      'apt remove': { answers: { '[Y/n]': 'y' }, after: 'test ! -e /usr/bin/jangada' },
+      install: { before: 'cp dist/jangada systemd/*.service .' },
+      cp: { after: 'systemctl enable --now jangada; eventually jangada cluster quorum' },
+      npm: {
+        before: `npm_config_prefix=$PWD/npm PATH=${path.dirname(process.execPath)}:$PATH`,
+        after: 'npm/bin/jangada --version',
       },
     },
-  })),
+  },
+]
+
+/** A cluster of three hosts, which were installed by hand, is upgraded. */
+const installation: readonly Story[] = [
   {
     page: 'docs/operations.md',
     selects: inSections('Upgrades'),
@@ -120,11 +112,6 @@ const blankMachine: readonly Story[] = [
       },
       blkdiscard: { after: '[ -z "$(wipefs $disk)" ]; losetup --detach $disk' },
     },
-  },
-  {
-    page: 'README.md',
-    selects: isAdmission,
-    steps: { 'jangada machine admit': { replace: { ID: blankId } } },
     cleanUp: `until jangada machines | grep '68908c56.* ready'; do sleep 2; done`,
   },
   { page: 'docs/operations.md', selects: inSections('Upgrading the system image') },
@@ -273,6 +260,7 @@ export const longStories = {
   start,
   demo,
   release,
+  packages,
   installation,
   blankMachine,
   images,

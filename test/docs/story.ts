@@ -74,6 +74,8 @@ export interface StoryEnvironment {
   readonly rack: () => Promise<Rack>
   /** The time limit of each command, on an idle computer. */
   readonly timeoutMs: number
+  /** Receives each command as the page shows it, without its comment. */
+  readonly onCommand?: (place: string, command: string, output: string) => void
 }
 
 export const inSections =
@@ -201,9 +203,11 @@ export async function runStory(t: Test, stage: StoryEnvironment, story: Story): 
     const step = { ...own, replace: { ...story.replace, ...own?.replace } }
     const place = step.on ?? (/^(npm|dist\/jangada(-rack)?) /.test(command.text) ? 'computer' : on)
     await mustRun(place, step.before)
+    const [shown = ''] = command.text.split(/ +# |\n/)
     let failure: string | undefined
     const attempt = async (): Promise<true | undefined> => {
       const result = await runScript(stage, page, place, scriptOf(command, step))
+      stage.onCommand?.(place, shown, result.output)
       if (step.saves) writeFileSync(path.join(directoryOf(page), step.saves), result.output)
       const mismatch = mismatchOf(command, step, result)
       failure = mismatch && `${mismatch}:\n${result.output.slice(-3000)}`
@@ -213,7 +217,7 @@ export async function runStory(t: Test, stage: StoryEnvironment, story: Story): 
     if ((await attempt()) === undefined && step.retriesUntilSuccess) {
       await orUndefined(until(systemClock(), wait, attempt))
     }
-    t.ok(failure === undefined, `${command.location}: ${command.text.split(/ +# |\n/)[0]}`, {
+    t.ok(failure === undefined, `${command.location}: ${shown}`, {
       failure,
     })
     if (failure === undefined) await mustRun(place, step.after)

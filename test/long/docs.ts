@@ -9,7 +9,8 @@ import path from 'node:path'
 import t, { type Test } from 'tap'
 import { systemBlockDevices } from '../../src/platform/host/block-devices.ts'
 import { diskFile, emulationArguments, serialLog } from '../../rack/blank.ts'
-import { bringUpCluster, jangadaPath } from '../../rack/cluster.ts'
+import { bringUpCluster } from '../../rack/cluster.ts'
+import { runScript } from '../../rack/demo/scripts.ts'
 import { openRack, rackDown, rackUp } from '../../rack/lifecycle/lifecycle.ts'
 import { defaultRackName, defaultStateDir } from '../../rack/names.ts'
 import type { Rack } from '../../rack/rack.ts'
@@ -18,10 +19,11 @@ import { buildFleetctl } from '../docs/fleetctl.ts'
 import { runnableInlineCommands, inlineStory } from '../docs/inline-story.ts'
 import { longStories } from '../docs/long-stories.ts'
 import { repository } from '../docs/pages.ts'
-import { blank } from '../docs/situation-stories.ts'
+import { blank, install } from '../docs/situation-stories.ts'
 import { prepareDirectory, removeDirectories, type Story, runStory } from '../docs/story.ts'
 import { deps, startRack } from '../scenarios/rack-fixture.ts'
 import { makeEmptyDisk, run } from '../support/empty-disk.ts'
+import { buildClient, buildDeb, uninstall } from '../support/release-packages.ts'
 import { deriveImage } from './machines/derived-image.ts'
 import { debianWithPackages } from './machines/base-images.ts'
 import { buildLoadTestImage, loadTestBase } from './machines/load-test-image.ts'
@@ -56,11 +58,12 @@ async function onDefaultRack(t: Test, stories: readonly Story[]): Promise<void> 
   await runStories(t, stories)
 }
 
-/** Removes Jangada from all hosts. */
-async function uninstall(rack: Rack): Promise<void> {
-  const uninstallScript = `umount ${jangadaPath}; rm ${jangadaPath}; rm /lib/systemd/system/jangada*.service
-    mkdir /etc/systemd/system; systemctl daemon-reload`
-  for (const { name } of rack.spec.hosts) await rack.sh(name, ['sh', '-ec', uninstallScript])
+async function packages(t: Test): Promise<void> {
+  const directory = prepareDirectory('docs/install.md')
+  await Promise.all([buildDeb(directory), buildClient(directory)])
+  const rack = await startRack(t, { hosts: 1 })
+  await uninstall(rack)
+  await runStories(t, longStories.packages, rack, 180_000)
 }
 
 async function lifecycle(t: Test): Promise<void> {
@@ -78,10 +81,26 @@ async function fleet(t: Test): Promise<void> {
   await runStories(t, longStories.fleet, rack)
 }
 
+/** Installs the binary by hand, so that an upgrade can replace it, and forms a cluster with n1 as its boot node. */
+async function installWithBootNode(rack: Rack): Promise<void> {
+  const sh = (host: string, script: string): Promise<string> =>
+    rack.sh(host, ['sh', '-ec', `cd ${repository}; ${script}`], { timeoutMs: commandMsMax })
+  const image = 'dist/jangada-image.tar.zst'
+  const output = await sh(
+    'n1',
+    `${install}; echo 'JANGADA_OPTIONS="--link eth0"' >/etc/default/jangada; jangada init
+    jangada boot image import ${image} --sha256 $(cut -c 1-64 ${image}.sha256)`,
+  )
+  const joinLine = /echo .* jangada join .*/.exec(output)![0]
+  for (const host of ['n2', 'n3']) await sh(host, `${install}; ${joinLine}`)
+}
+
 async function machines(t: Test): Promise<void> {
+  await runScript('build-image.mjs')
   const blanks = [{ ...blank, memoryMb: 2048, diskBytes: 8 * 2 ** 30 }]
   const rack = await startRack(t, { hosts: 3, blanks })
   await uninstall(rack)
+  await installWithBootNode(rack)
   await runStories(t, longStories.installation, rack)
 
   const kernelArguments = `kernel-arguments=${emulationArguments.join(' ')}`
@@ -188,6 +207,7 @@ const parts: Readonly<Record<string, (t: Test) => Promise<void>>> = {
   start: (t) => onDefaultRack(t, longStories.start),
   npm: (t) => onDefaultRack(t, longStories.npmScripts),
   release: (t) => runStories(t, longStories.release),
+  packages,
   machines,
   disks,
   images: async (t) =>

@@ -16,6 +16,7 @@ const page = (name: string, label: string, subject: string): Page => ({ name, la
 export const documentationSections: Readonly<Record<string, readonly Page[]>> = {
   Tutorial: [
     page('getting-started', 'Getting started', 'Deploy an application, update it, cut the power'),
+    page('install', 'Install', 'Install on servers, on a laptop and in CI'),
   ],
   'How-to guides': [
     page('compose', 'Deploy an application', 'Run a Compose file, on one machine or spread'),
