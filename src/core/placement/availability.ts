@@ -1,8 +1,8 @@
 /**
  * Counts the available instances of each template while a plan is made. `MinAvailable=` says how many must
- * stay available when the scheduler preempts a unit, or stops a unit before its replacement runs. This is like a pod
- * disruption budget in Kubernetes. The minimum is ignored when a placement rule, a lost machine or a drain deadline
- * forces a unit off its machine.
+ * stay available when the scheduler preempts a unit, or stops a unit before its replacement runs, and when an upgrade
+ * reboots a machine. This is like a pod disruption budget in Kubernetes. The minimum is ignored when a placement rule,
+ * a lost machine or a drain deadline forces a unit off its machine.
  */
 import type { MachineId, UnitName } from '../../base/ids.ts'
 import type { SchedulerState } from './scheduler-state.ts'

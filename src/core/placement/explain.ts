@@ -88,17 +88,12 @@ export class Explainer {
 }
 
 /**
- * The cluster as it would be without crash loops, drains, and broken engines or disks. An explanation names only the
- * first obstacle of each machine, so these faults can hide a permanent obstacle, such as a volume.
+ * The cluster as it would be without lost machines, crash loops, drains, and broken engines or disks. An explanation
+ * names only the first obstacle of each machine, so these faults can hide a permanent obstacle, such as a volume.
  */
 export const withoutFaults = (snapshot: Snapshot): Snapshot => ({
   ...snapshot,
-  machines: snapshot.machines.map(
-    ({ engineDown: _engineDown, readonlyFilesystem: _readonlyFilesystem, ...machine }) => ({
-      ...machine,
-      drain: 'none',
-    }),
-  ),
+  machines: snapshot.machines.map((machine) => ({ ...asWoken(machine), drain: 'none' })),
   units: snapshot.units.map((unit) => {
     if (unit.crashes === undefined) return unit
     const { crashes: _crashes, ...healthy } = unit

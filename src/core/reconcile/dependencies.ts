@@ -29,6 +29,9 @@ export interface LocalUnits {
   readonly views: readonly UnitView[]
 }
 
+type PlacedUnit = Pick<UnitView, 'name' | 'desired'>
+type DependencyGraph = Pick<LocalUnits, 'rules'> & { readonly views: readonly PlacedUnit[] }
+
 /** Describes why `unit` may not start yet; undefined when it may start. */
 export function reasonToWait(
   unit: UnitName,
@@ -82,7 +85,10 @@ const awaitsUpdate = (unit: string, { rules, views }: LocalUnits): boolean =>
 /**
  * The launched units on this machine that match a name in `DependsOn=`. A template name matches all of its instances.
  */
-export function launchedUnitsMatching(unit: string, { views }: LocalUnits): readonly UnitView[] {
+export function launchedUnitsMatching<View extends PlacedUnit>(
+  unit: string,
+  { views }: { readonly views: readonly View[] },
+): readonly View[] {
   const instancePrefix = unit.endsWith('@.service') ? unit.replace(/\.service$/, '') : undefined
   return views.filter(
     ({ name, desired }) =>
@@ -95,20 +101,55 @@ export function launchedUnitsMatching(unit: string, { views }: LocalUnits): read
  * Whether `from` depends on `to`, directly or through other units. Callers use this to detect cycles: units in a cycle
  * start together instead of waiting for each other.
  */
-export function dependsOn(from: string, to: string, localUnits: LocalUnits): boolean {
-  const visited = new Set<string>()
-  const queue = [from]
-  for (let next = queue.pop(); next !== undefined; next = queue.pop()) {
-    if (visited.has(next)) continue
-    visited.add(next)
-    const rules = localUnits.rules.get(next)
-    if (rules === undefined) continue
+export const dependsOn = (from: string, to: string, graph: DependencyGraph): boolean =>
+  dependenciesOf(from, graph).has(to)
+
+/** The units that start before `from`, directly or through other units. A unit in a cycle is its own dependency. */
+export function dependenciesOf(from: string, graph: DependencyGraph): ReadonlySet<string> {
+  const directOf = (name: string): readonly string[] => {
+    const rules = graph.rules.get(name)
+    if (rules === undefined) return []
     const awaited = (rules.startConditions ?? []).flatMap(({ unit }) =>
-      launchedUnitsMatching(unit, localUnits).map(({ name }) => name),
+      launchedUnitsMatching(unit, graph).map((each) => each.name),
     )
-    const edges = [...rules.after, ...rules.requires, ...rules.bindsTo, ...awaited]
-    if (edges.includes(to)) return true
-    queue.push(...edges)
+    return [...rules.after, ...rules.requires, ...rules.bindsTo, ...awaited]
   }
-  return false
+  const found = new Set(directOf(from))
+  for (const name of found) for (const other of directOf(name)) found.add(other)
+  return found
+}
+
+/** Turns `Before=B` in unit A into `After=A` in unit B. */
+export function withBefore(rules: ReadonlyMap<string, UnitRules>): ReadonlyMap<string, UnitRules> {
+  const merged = new Map(rules)
+  for (const [name, { before = [] }] of rules) {
+    for (const other of before) {
+      const otherRules = merged.get(other)
+      if (otherRules !== undefined)
+        merged.set(other, { ...otherRules, after: [...otherRules.after, name] })
+    }
+  }
+  return merged
+}
+
+/**
+ * If a unit links to a container (`--link`), adds the unit of that container to `requires`. A link to a container
+ * in `hostUnitContainerNames` (the existing containers of host units) adds no requirement.
+ */
+export function withLinks(
+  rules: ReadonlyMap<string, UnitRules>,
+  hostUnitContainerNames: ReadonlySet<string>,
+): ReadonlyMap<string, UnitRules> {
+  const linked = [...rules].filter(([, { links = [] }]) => links.length > 0)
+  if (linked.length === 0) return rules
+  const byName = new Map([...rules].map(([unit, { containerName }]) => [containerName, unit]))
+  const merged = new Map(rules)
+  for (const [unit, unitRules] of linked) {
+    const needed = (unitRules.links ?? []).flatMap(
+      (name) =>
+        byName.get(name) ?? (hostUnitContainerNames.has(name) ? [] : `a container named ${name}`),
+    )
+    merged.set(unit, { ...unitRules, requires: [...unitRules.requires, ...needed] })
+  }
+  return merged
 }

@@ -4,7 +4,7 @@
  *
  * A healthy container is stopped only for one of these reasons:
  * - Its unit is not placed on this machine.
- * - The desired state of its unit is `loaded`. Before a reboot for an upgrade, the agent treats all units as `loaded`.
+ * - The desired state of its unit is `loaded`. Before a reboot, the agent sets that state itself (`stop-order.ts`).
  * - A user has stopped a unit that its unit requires (`stop-propagation.ts`).
  * - Its unit file has changed.
  * - Its unit is bound to a unit that has ended.
@@ -23,6 +23,8 @@ import {
   type LocalUnits,
   reasonToWait,
   type DependencyState,
+  withBefore,
+  withLinks,
 } from './dependencies.ts'
 import { hostUnitOf, ownerOf } from './labels.ts'
 import {
@@ -223,41 +225,6 @@ function readLocalUnits(
     containers.flatMap((each) => (hostUnitOf(each) ? each.name : [])),
   )
   return { states, rules: withLinks(withBefore(rules), hostUnitContainerNames), views }
-}
-
-/** Turns `Before=B` in unit A into `After=A` in unit B. */
-function withBefore(rules: ReadonlyMap<string, UnitRules>): ReadonlyMap<string, UnitRules> {
-  const merged = new Map(rules)
-  for (const [name, { before = [] }] of rules) {
-    for (const other of before) {
-      const otherRules = merged.get(other)
-      if (otherRules !== undefined)
-        merged.set(other, { ...otherRules, after: [...otherRules.after, name] })
-    }
-  }
-  return merged
-}
-
-/**
- * If a unit links to a container (`--link`), adds the unit of that container to `requires`. A link to a container
- * in `hostUnitContainerNames` (the existing containers of host units) adds no requirement.
- */
-function withLinks(
-  rules: ReadonlyMap<string, UnitRules>,
-  hostUnitContainerNames: ReadonlySet<string>,
-): ReadonlyMap<string, UnitRules> {
-  const linked = [...rules].filter(([, { links = [] }]) => links.length > 0)
-  if (linked.length === 0) return rules
-  const byName = new Map([...rules].map(([unit, { containerName }]) => [containerName, unit]))
-  const merged = new Map(rules)
-  for (const [unit, unitRules] of linked) {
-    const needed = (unitRules.links ?? []).flatMap(
-      (name) =>
-        byName.get(name) ?? (hostUnitContainerNames.has(name) ? [] : `a container named ${name}`),
-    )
-    merged.set(unit, { ...unitRules, requires: [...unitRules.requires, ...needed] })
-  }
-  return merged
 }
 
 function stateOf(view: UnitView, desired: DesiredUnit, nowMs: number): DependencyState {

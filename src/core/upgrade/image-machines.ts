@@ -56,8 +56,8 @@ export function findBootObstacle(
 }
 
 /**
- * The scheduler's verdict on moving a unit to another machine, ignoring crash loops, drains, and broken engines or
- * disks (`withoutFaults`).
+ * The scheduler's verdict on moving a unit to another machine, ignoring lost machines, crash loops, drains, and
+ * broken engines or disks (`withoutFaults`).
  */
 interface OtherMachine {
   /** Undefined when the machine may run the unit. */
@@ -74,7 +74,7 @@ const obstaclesToWaitFor = new Set(['memoryBytes', 'nanoCpus', 'oldCopy'])
 
 /**
  * Whether a reboot waits until the unit has moved. If no other machine may run the unit, for example because of its
- * volume, the unit stays on its machine and starts again after the reboot.
+ * volume, the unit stays on its machine and starts again after the reboot, if its `MinAvailable=` allows that.
  */
 export const mustMoveBeforeReboot = (others: readonly OtherMachine[]): boolean =>
   others.some(

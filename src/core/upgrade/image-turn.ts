@@ -123,14 +123,17 @@ function drain(facts: TurnFacts): TurnStep {
 }
 
 function reboot(facts: TurnFacts, bootId: string): TurnStep {
-  const { machine, waitedMs } = facts
+  const { machine, waitedMs, drainObstacle } = facts
   if (machine.bootId !== bootId)
     return { kind: 'fail', reason: `${machine.name} has come back without the new image` }
   const report = currentReport(facts)
   if (report === undefined)
     return waitAtMost(rebootMsMax, facts, `${machine.name} is not back from its reboot`)
   if (waitedMs >= rebootMsMax) return { kind: 'fail', reason: `${machine.name} does not reboot` }
-  return checkPreparation(facts, report) ?? { kind: 'reboot', bootId }
+  // The cluster may have changed since the reboot was recorded, for example during a pause.
+  const next: TurnStep =
+    drainObstacle === undefined ? { kind: 'reboot', bootId } : wait(drainObstacle)
+  return checkPreparation(facts, report) ?? next
 }
 
 function checkNewImage(facts: TurnFacts): TurnStep {

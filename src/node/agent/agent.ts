@@ -15,6 +15,7 @@ import { hostUnitOf, jobOf, ownerOf } from '../../core/reconcile/labels.ts'
 import { recordImagePull } from '../../core/reconcile/history.ts'
 import { hostDependencies } from '../../core/reconcile/host-units.ts'
 import { reconcile } from '../../core/reconcile/reconcile.ts'
+import { stopInOrder } from '../../core/reconcile/stop-order.ts'
 import { propagateStops } from '../../core/reconcile/stop-propagation.ts'
 import type { DesiredUnit, UnitState, UnitHistory } from '../../core/reconcile/types.ts'
 import type { UnitStateRecord } from '../../core/records/schemas/unit.ts'
@@ -71,13 +72,6 @@ import { UnitSecrets } from './resources/secrets.ts'
 
 /** Length of the random id that distinguishes this agent process from the previous one. */
 const runIdBytes = 8
-
-/**
- * Sets the desired state to `loaded` (placed, but stopped). A unit that has ended permanently is left as it is, so that
- * it keeps its container and state.
- */
-const toStopped = (unit: DesiredUnit): DesiredUnit =>
-  unit.ended === undefined ? { ...unit, desiredState: 'loaded' } : unit
 
 /** The resources that units need on their machine besides containers, images and secrets. */
 interface UnitResources {
@@ -245,8 +239,8 @@ export class Agent {
   }
 
   /**
-   * Stops all units before a reboot, each with its own stop settings. They stay stopped until `startUnits` is called
-   * or the agent restarts.
+   * Stops all units before a reboot, in the reverse order of their start, and each with its own stop settings. They
+   * stay stopped until `startUnits` is called or the agent restarts.
    */
   stopUnits(): void {
     this.#isKeepingUnitsStopped = true
@@ -620,8 +614,9 @@ export class Agent {
     const { containers } = this.#engineWatch
     const nowMs = clock.monotonicMs()
     const work = actionRunner.inFlight
+    const placed = propagateStops(desired)
     const byKind = this.#hostUnits.split(
-      this.#isKeepingUnitsStopped ? desired.map(toStopped) : propagateStops(desired),
+      this.#isKeepingUnitsStopped ? stopInOrder(placed, new Set(this.busyUnits())) : placed,
       ({ name, ended }) =>
         containers === undefined ||
         work.has(name) ||

@@ -1,5 +1,8 @@
 /** Finds the units that must leave a machine before an upgrade reboots it, and the units that cannot move. */
+import { Availability } from '../../core/placement/availability.ts'
 import { Explainer, withoutFaults } from '../../core/placement/explain.ts'
+import { schedulerStateYielding } from '../../core/placement/scheduler-state.ts'
+import type { SchedulerUnit, Snapshot } from '../../core/placement/types.ts'
 import type { UnitRecord } from '../../core/records/schemas/unit.ts'
 import { mustMoveBeforeReboot } from '../../core/upgrade/image-machines.ts'
 import type { Clock } from '../../ports/clock.ts'
@@ -11,8 +14,8 @@ import { unitFileOf } from './unit-files.ts'
 const examinedUnitsMax = 1000
 
 /**
- * Why the machine is not ready for its reboot. Undefined when it is ready, that is, when only unmovable units remain.
- * `waitsForJobs` is true while the drain still gives job instances time to finish on the machine.
+ * Why the machine is not ready for its reboot. Undefined when it is ready, that is, when only unmovable units remain,
+ * and their `MinAvailable=` lets them stop. `waitsForJobs` is true while the drain still gives job instances time to finish on the machine.
  */
 export async function findDrainObstacle(
   records: ClusterRecords,
@@ -34,15 +37,45 @@ export async function findDrainObstacle(
   })
   if (unitWithUnstoredResult !== undefined)
     return `the result of ${unitWithUnstoredResult} on ${name} is not stored yet`
-  const candidates = [...placed].filter((unit) => isMovedByDrain(records.units.get(unit)))
+  const candidates = [...placed].filter((each) => {
+    const unit = records.units.get(each)
+    return isMovedByDrain(unit) && unit.desired === 'launched'
+  })
   if (candidates.length === 0) return undefined
   const instance = candidates.find((unit) => waitsForJobs && isJobInstance(records.units.get(unit)))
   if (instance !== undefined) return `${instance} has not finished on ${name} yet`
-  const mustMove = await createMoveCheck(records, clock)
+  const snapshot = await snapshotOf(records, clock)
+  const mustMove = await createMoveCheck(snapshot, clock)
   for (const unit of candidates) {
-    if (await mustMove(unit, id)) return `${unit} has not moved away from ${name} yet`
+    if (await mustMove(unit, id))
+      return `${unit} has not moved away from ${name} yet (see "jangada why ${unit}")`
   }
-  return undefined
+  const needed = await findNeededUnit(records, snapshot, id, clock)
+  return (
+    needed &&
+    `${needed.name} cannot move, and the reboot of ${name} would break its MinAvailable=${needed.rules.minAvailable} (start another instance, or stop this one)`
+  )
+}
+
+/** A unit that runs on `machine`, and has too few instances on other machines for its `MinAvailable=`. */
+async function findNeededUnit(
+  { states }: ClusterRecords,
+  snapshot: Snapshot,
+  machine: string,
+  clock: Clock,
+): Promise<SchedulerUnit | undefined> {
+  const isActive = (key: string): boolean => states.get(key)?.active === 'active'
+  const guarded = snapshot.units.filter(
+    ({ name, rules }) => rules.minAvailable > 0 && isActive(`${machine}/${name}`),
+  )
+  if (guarded.length === 0) return undefined
+  const duringReboot = snapshot.placements.map((each) => {
+    const key = `${each.machine}/${each.unit}`
+    return [key, each.machine !== machine && isActive(key)] as const
+  })
+  const cluster = await new TimeSlices(clock).runToEnd(schedulerStateYielding(snapshot))
+  const availability = new Availability(cluster, new Map(duringReboot))
+  return guarded.find((unit) => !availability.canSpare(unit))
 }
 
 /**
@@ -54,7 +87,7 @@ export async function findUnmovableUnits(
   machines: ReadonlySet<string>,
   clock: Clock,
 ): Promise<ReadonlyMap<string, readonly string[]>> {
-  const mustMove = await createMoveCheck(records, clock)
+  const mustMove = await createMoveCheck(await snapshotOf(records, clock), clock)
   const candidates = records.placements.filter(({ value }) => {
     const unit = records.units.get(value.unit)
     return (
@@ -95,14 +128,14 @@ function hasPlacementConstraints(unit: UnitRecord): boolean {
 }
 
 async function createMoveCheck(
-  records: ClusterRecords,
+  current: Snapshot,
   clock: Clock,
 ): Promise<(unit: string, machine: string) => Promise<boolean>> {
   const slices = new TimeSlices(clock)
-  // Ignore temporary faults, such as crash loops and broken engines. Otherwise a fault could make a unit seem
+  // Ignore temporary faults, such as lost machines and crash loops. Otherwise a fault could make a unit seem
   // unmovable, and the reboot would stop its only healthy copy. With faults ignored, the upgrade waits until an
   // operator fixes the fault.
-  const snapshot = withoutFaults(await snapshotOf(records, clock))
+  const snapshot = withoutFaults(current)
   const explainer = await slices.runToEnd(Explainer.fromSnapshotYielding(snapshot))
   const units = new Map(snapshot.units.map((unit) => [unit.name as string, unit]))
   return async (name, machine) => {

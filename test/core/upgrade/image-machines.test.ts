@@ -68,6 +68,7 @@ t.test('a reboot waits while a fault blocks a move, unless the unit has a volume
     { engineDown: true },
     { readonlyFilesystem: true },
     { drain: 'now' },
+    { status: 'lost' },
   ] as const) {
     t.ok(mustMove(web, fault))
     t.notOk(mustMove(data, fault))

@@ -10,10 +10,7 @@ import {
 import { clusterSettings, machines, upgrades } from '../../../src/core/records/keyspace.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import type { ImageRow } from '../../../src/node/api/response-schemas.ts'
-import type {
-  ImagePlanResponse,
-  UpgradeResponse,
-} from '../../../src/node/api/operation-response-schemas.ts'
+import type { ImagePlanResponse } from '../../../src/node/api/operation-response-schemas.ts'
 import { readImageToBoot } from '../../../src/node/cluster-state/image-versions.ts'
 import { imageUpgradeMethod } from '../../../src/node/upgrade/messages.ts'
 import { callApi } from '../../support/call-api.ts'
@@ -24,13 +21,25 @@ import {
   timeoutMs,
   write,
 } from '../../sim/helpers/cluster-helpers.ts'
-import { SimulatedCluster } from '../../sim/cluster.ts'
-import { clusterInvariants } from '../../sim/invariants/all.ts'
+import type { SimulatedCluster } from '../../sim/cluster.ts'
+import {
+  filled,
+  getUpgradeStatus,
+  imageWith,
+  next,
+  old,
+  oldImage,
+  startCluster,
+  startUpgrade,
+  systemOf,
+  upgradeTimeoutMs,
+  upload,
+  waitFor,
+} from '../../sim/helpers/image-upgrade-helpers.ts'
 import { jobFile, startCount, startJob, waitForJob } from '../../sim/helpers/job-helpers.ts'
 import type { SimulatedMachine } from '../../sim/machine.ts'
 import { SimulatedProgram } from '../../sim/ports/program.ts'
-import { SimulatedSystem } from '../../sim/ports/running-system.ts'
-import { type FakeSystemImage, fakeSystemImage, sha256Of } from '../../sim/system-images.ts'
+import { fakeSystemImage, sha256Of } from '../../sim/system-images.ts'
 import {
   machinesRunning,
   request,
@@ -39,88 +48,12 @@ import {
   waitUntilUnitsRunExactlyOnce,
 } from '../../sim/helpers/unit-helpers.ts'
 
-const walSizeLimits = { segmentBytes: 65_536 }
-const upgradeTimeoutMs = 120_000
-const filled = (byte: number): Uint8Array => new Uint8Array(100).fill(byte)
-const imageWith = (byte: number): FakeSystemImage =>
-  fakeSystemImage({ vmlinuz: filled(7), 'initrd.img': filled(8), 'root.squashfs': filled(byte) })
-const [old, next] = [imageWith(1), imageWith(2)]
 const [oldRoot, nextRoot] = [rootImageOf(old.manifest)!, rootImageOf(next.manifest)!]
-
-const oldImage = imageIdentityOf(old.manifest)!
 const nextContent = encodeURIComponent(imageContentOf(next.manifest))
 const planPath = `/v1/upgrade/image?name=jangada&root=${nextRoot}&content=${nextContent}`
 
-const systemOf = ({ system }: SimulatedMachine): SimulatedSystem => system!
 const runsRootImage = (digest: string) => (machine: SimulatedMachine) =>
   systemOf(machine).rootImage === digest
-
-interface ClusterOptions {
-  readonly seed: number
-  readonly size: number
-  /** The indexes of the netbooted machines. */
-  readonly netbooted: readonly number[]
-  /** Runs before the machines start. */
-  readonly prepare?: (cluster: SimulatedCluster) => void
-}
-
-/** The first machine is a boot node (it serves system images for network boots), and the last one is a worker. */
-async function startCluster({
-  seed,
-  size,
-  netbooted,
-  prepare,
-}: ClusterOptions): Promise<SimulatedCluster> {
-  const shape = { machines: size, voters: 3, workers: 1, memberSizes: walSizeLimits } as const
-  const cluster = new SimulatedCluster({ seed, shape, invariants: clusterInvariants })
-  for (const [index, machine] of cluster.machines.entries()) {
-    if (netbooted.includes(index))
-      machine.system = new SimulatedSystem(machine, cluster.time, oldImage)
-  }
-  cluster.machines[0]!.bootBinary = filled(9)
-  prepare?.(cluster)
-  if (!(await cluster.start())) throw new Error('the cluster did not start')
-  await upload(cluster, '/v1/images?', old)
-  return cluster
-}
-
-async function upload(
-  cluster: SimulatedCluster,
-  path: string,
-  { archive, sha256 }: Pick<FakeSystemImage, 'archive' | 'sha256'>,
-): Promise<void> {
-  async function* body(): AsyncGenerator<Uint8Array> {
-    yield archive
-  }
-  const { api } = cluster.machines[0]!.process!.server!
-  const call = callApi(api, { method: 'POST', url: `${path}sha256=${sha256}`, body: body() })
-  const { status, value } = await cluster.time.runUntilSettled(call, timeoutMs)
-  if (status >= 300) throw new Error(JSON.stringify(value))
-}
-
-const startUpgrade = (cluster: SimulatedCluster): Promise<void> =>
-  upload(cluster, '/v1/upgrade/image?name=jangada&interval=0&', next)
-
-const getUpgradeStatus = (cluster: SimulatedCluster): Promise<UpgradeResponse> =>
-  request(cluster, 'GET', '/v1/upgrade')
-
-/** Runs until the upgrade is in this state. Calls `check` after each event of the simulation. */
-async function waitFor(
-  cluster: SimulatedCluster,
-  state: string,
-  check = (): void => undefined,
-): Promise<UpgradeResponse> {
-  const endMs = cluster.time.nowMs + upgradeTimeoutMs
-  while (cluster.time.nowMs < endMs) {
-    const response = await getUpgradeStatus(cluster).catch(() => undefined)
-    if (response?.upgrade?.state === state) return response
-    await cluster.runUntil(() => {
-      check()
-      return false
-    }, 500)
-  }
-  throw new Error(`the upgrade is not ${state}: ${JSON.stringify(await getUpgradeStatus(cluster))}`)
-}
 
 const recordOf = (cluster: SimulatedCluster, { id }: SimulatedMachine): MachineRecord =>
   machines.read(cluster.records.get(machines.key(id))!)!.value

@@ -94,14 +94,9 @@ export class ImageSteps {
     // Read the record again, because the request may have taken seconds.
     const stored = await this.#readMachine(id)
     const machine = stored.value
-    const isDraining = turn.stage === 'drain' && machine.drain !== undefined && action === 'prepare'
-    const waitsForJobs = this.#drains.leftMs(machine, 'jobsDeadlineMs') > 0
-    const drainObstacle = isDraining
-      ? await findDrainObstacle(await readClusterWithFiles({ store, clock }), machine, {
-          clock,
-          waitsForJobs,
-        })
-      : 'the drain has just begun'
+    const mayReboot = report !== undefined && machine.bootId === bootId
+    const drainObstacle =
+      mayReboot && machine.drain !== undefined ? await this.#findDrainObstacle(machine) : undefined
     const placed = await listRecords(store, placements, 'local', { under: [id] })
     const step = nextTurnStep({
       turn,
@@ -207,6 +202,13 @@ export class ImageSteps {
       })
       return undefined
     }
+  }
+
+  async #findDrainObstacle(machine: MachineRecord): Promise<string | undefined> {
+    const { store, clock } = this.#options.context
+    const waitsForJobs = this.#drains.leftMs(machine, 'jobsDeadlineMs') > 0
+    const records = await readClusterWithFiles({ store, clock })
+    return findDrainObstacle(records, machine, { clock, waitsForJobs })
   }
 
   async #findObstacle(
