@@ -52,7 +52,7 @@ export const errorCodes = {
    * A Compose file has a mistake, or asks for something that the cluster does not do; the message has file, line and
    * reason.
    */
-  JGD_COMPOSE_INVALID: entry(400, '`jangada docs compose`'),
+  JGD_COMPOSE_INVALID: entry(400, '`jangada docs compose-files`'),
   /** The engine could not build the image of a service; no service has changed. */
   JGD_BUILD_FAILED: entry(422, "read the build's output, and correct the Dockerfile"),
   // consensus and store
@@ -152,7 +152,7 @@ export const errorCodes = {
   /** The machine waits until an operator admits it. */
   JGD_ADMISSION_PENDING: entry(202, '`jangada machine admit ID`'),
   /** The machine has no disk that it may use; the message has the reason for each disk. */
-  JGD_NO_DISK: entry(409, '`jangada docs boot`'),
+  JGD_NO_DISK: entry(409, '`jangada docs boot-disks`'),
   /** A machine with this id is ready in the cluster, with another key. */
   JGD_MACHINE_LIVE: entry(409, 'stop that machine, or wait until it is `lost`'),
   /** The state directory already belongs to a cluster. */

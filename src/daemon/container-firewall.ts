@@ -58,7 +58,7 @@ export async function maintainContainerFirewall(options: ContainerFirewallOption
         loggedCause = undefined
       } catch (error) {
         const cause = describeError(error)
-        const next = 'install iptables, or see "Containers" in "jangada docs boot"'
+        const next = 'install iptables, or see "Containers" in "jangada docs boot-process"'
         if (cause !== loggedCause) {
           log.warn('cannot keep containers away from the ports of the cluster', { cause, next })
         }

@@ -5,7 +5,13 @@
 import path from 'node:path'
 import type { Command } from './pages.ts'
 import { programStories } from './program-stories.ts'
-import { blankId, situationStories, sudoOnBlank } from './situation-stories.ts'
+import { firstUnits, gettingStarted } from './quick-stories.ts'
+import {
+  blankId,
+  findDocumentedCommands,
+  situationStories,
+  sudoOnBlank,
+} from './situation-stories.ts'
 import { inSections, type Story } from './story.ts'
 
 const beginsWith =
@@ -13,17 +19,32 @@ const beginsWith =
   ({ text }: Command): boolean =>
     pattern.test(text)
 
+const openShell = { 'dist/jangada-rack exec': { answers: { 'root@n1': 'hostname; exit' } } }
+
 /** These pages start the rack themselves. */
 const demo: readonly Story[] = [
   {
-    page: 'docs/getting-started.md',
+    page: gettingStarted.page,
     steps: {
-      'dist/jangada-rack exec': { answers: { 'root@n1': 'hostname; exit' } },
-      'jangada logs': { prints: /greeter 1 runs on n\d/, retriesUntilSuccess: true },
-      'jangada units': { prints: /(greeter@\d.* running +n\d\n){6}/, retriesUntilSuccess: true },
+      ...openShell,
+      ...gettingStarted.steps,
+      'jangada compose ps': {
+        prints: /(web-\d +n[13] .*running[^]*){3}/,
+        retriesUntilSuccess: true,
+      },
       'jangada events': { prints: /n2.* lost/, retriesUntilSuccess: true },
     },
   },
+  {
+    page: 'docs/first-boot.md',
+    steps: {
+      ...openShell,
+      'jangada boots': { prints: /admission/, retriesUntilSuccess: true },
+      'jangada machines --pending': { prints: /jangada-000101/ },
+      'jangada machines': { prints: /jangada-000101 .*ready/, retriesUntilSuccess: true },
+    },
+  },
+  { page: firstUnits.page, steps: { ...openShell, ...firstUnits.steps } },
   {
     page: 'README.md',
     selects: inSections('Compose files'),
@@ -75,11 +96,16 @@ const packages: readonly Story[] = [
   },
 ]
 
-/** A cluster of three hosts, which were installed by hand, is upgraded. */
+/** A cluster of three hosts, which were installed by hand, gets a boot node and is upgraded. */
 const installation: readonly Story[] = [
   {
-    page: 'docs/operations.md',
-    selects: inSections('Upgrades'),
+    page: 'docs/boot.md',
+    selects: inSections('Set up the boot node'),
+    steps: { systemctl: { after: 'eventually jangada cluster quorum' } },
+  },
+  {
+    page: 'docs/upgrade.md',
+    selects: inSections('Upgrade the binary'),
     // Appending bytes to the binary gives a different build with the same behaviour.
     prepare: `eventually sh -c 'jangada cluster quorum | grep "3 voters"'
       mkdir -p release; cp dist/jangada release; echo next >>release/jangada
@@ -97,7 +123,7 @@ const loopDisk = (commands: string): string =>
 const blankMachine: readonly Story[] = [
   {
     page: 'docs/boot.md',
-    selects: inSections('From power-on to work', 'Admitting machines', 'Disks'),
+    selects: inSections('Admit the machines'),
     prepare: `until jangada machines --pending | grep 68908c56; do sleep 2; done
       key=$(jangada machines --pending --json | jq -r .machines[0].keyHash)`,
     steps: {
@@ -105,6 +131,12 @@ const blankMachine: readonly Story[] = [
       'jangada boots --follow': { interruptsAfterOutput: true },
       // These are alternatives to the first `admit`. The machine is no longer pending, so `admit` needs its full id.
       'jangada machine admit 68908c56 --': { replace: { '68908c56': blankId, HASH: '$key' } },
+    },
+    cleanUp: `until jangada machines | grep '68908c56.* ready'; do sleep 2; done`,
+  },
+  {
+    page: 'docs/boot-disks.md',
+    steps: {
       e2fsck: {
         before: loopDisk(`mkfs.ext4 -q -L JANGADA $disk
           mkdir -p /dev/disk/by-label; ln -s $disk /dev/disk/by-label/JANGADA; ln -s $disk /dev/DISK`),
@@ -112,17 +144,16 @@ const blankMachine: readonly Story[] = [
       },
       blkdiscard: { after: '[ -z "$(wipefs $disk)" ]; losetup --detach $disk' },
     },
-    cleanUp: `until jangada machines | grep '68908c56.* ready'; do sleep 2; done`,
   },
-  { page: 'docs/operations.md', selects: inSections('Upgrading the system image') },
+  { page: 'docs/upgrade.md', selects: inSections('Upgrade the system image') },
 ]
 
 const hashOf = (file: string) => ({ HASH: `$(sha256sum ${file} | cut -c 1-64)` })
 
 const images: readonly Story[] = [
   {
-    page: 'docs/boot.md',
-    selects: inSections('Images'),
+    page: 'docs/boot-profiles.md',
+    selects: inSections('Images', 'Other systems'),
     steps: {
       // The hosts of a rack cannot reach the Debian mirrors.
       'jangada boot image build': { on: 'computer', before: 'PATH=$PWD/dist:$PATH' },

@@ -5,7 +5,8 @@
 import { findDocumentedCommands, sudoOnBlank } from './situation-stories.ts'
 import type { Story } from './story.ts'
 
-const page = 'docs/operations.md'
+/** The commands come from all pages. Here, `page` only names the working directory that the stories share. */
+const page = 'docs/maintenance.md'
 const image = 'busybox:jangada'
 
 /** Returns a script that writes a unit file. The unit is pinned to the host that runs the script. */
@@ -22,8 +23,6 @@ const inspection: Story = {
     'ip addr',
     'ss -lnp',
     'ss -lunp',
-    'df -i',
-    'du',
     'dmesg',
     'systemctl status jangada',
     'systemctl cat UNIT',
@@ -83,8 +82,6 @@ const certificates: Story = {
   },
 }
 
-const confirmed = { answers: { '[y/N]': 'y' }, prints: /Total reclaimed space/ }
-
 const docker: Story = {
   page,
   commands: findDocumentedCommands(
@@ -93,7 +90,6 @@ const docker: Story = {
     'docker port web',
     'docker inspect IMAGE || docker pull IMAGE',
     'docker system df',
-    'docker container prune',
     'docker rm -f web',
     'docker rm OTHER',
     'docker network create',
@@ -104,7 +100,6 @@ const docker: Story = {
     'docker run -p': { replace: { ':80': `:80 -d --name web ${image} sleep 1d` } },
     'docker port': { prints: /:8080$/m },
     'docker inspect': { replace: { 'IMAGE ': `${image} `, IMAGE: image } },
-    'docker container prune': confirmed,
     'docker rm OTHER': { before: `docker create --name OTHER ${image} true` },
     'docker network': { replace: { create: 'create backend' } },
     'docker volume': { before: 'docker volume create old', replace: { ' rm': ' rm old' } },
@@ -120,7 +115,6 @@ const missingDisk: Story = {
   commands: findDocumentedCommands(
     'mount /data',
     `sed -i 's#"/data"#"/"#g' /var/lib/jangada/data-mounts.json`,
-    'fsck',
   ),
   prepare: `mkfs.ext4 -q /run/data.img 16M; echo '/run/data.img /data ext4 loop,nofail' >/etc/fstab
     mkdir -p /data; mount /data
@@ -128,7 +122,6 @@ const missingDisk: Story = {
   steps: {
     mount: { before: startWithoutDisk, after: waitForDatabase },
     sed: { before: startWithoutDisk, after: waitForDatabase },
-    fsck: { replace: { fsck: 'fsck -n /run/data.img' }, prints: /clean/ },
   },
   cleanUp: 'jangada destroy database',
 }

@@ -20,33 +20,54 @@ const readme: Story = {
   cleanUp: 'jangada destroy --no-block hello@{3..6} fast-disk',
 }
 
-const gettingStarted: Story = {
-  page: 'docs/getting-started.md',
-  selects: (command) => isJangadaCommand(command) && command.section !== 'Cut the power',
-  steps: { 'jangada logs': { prints: /greeter 1 runs on n\d/, retriesUntilSuccess: true } },
-}
+/** The tutorial's other commands start and stop a rack. `long-stories.ts` runs them too. */
+const isOnHost = ({ text }: Command): boolean => !/^(npm|dist\/jangada-rack) /.test(text)
 
-const boot: Story = {
-  page: 'docs/boot.md',
-  selects: inSections(
-    'Subnets',
-    'Profiles',
-    'Machines behind a router',
-    'Cloud-config',
-    'Containers',
-  ),
+export const gettingStarted = {
+  page: 'docs/getting-started.md',
+  selects: (command) => isOnHost(command) && command.section !== 'Cut the power',
   steps: {
-    'jangada boot lease free': {
-      before: 'jangada boot lease reserve 52:54:00:00:00:01 10.77.0.150',
-    },
-    'jangada boot profile show': {
-      before: 'jangada machine label n3 gpu=yes',
-      replace: { n7: 'n3' },
-      prints: /boots with the profile gpu/,
-    },
-    iptables: { on: 'n3' },
+    'curl -s 10.77.0.2': { prints: /^version 1$/m, retriesUntilSuccess: true },
+    'jangada ps': { prints: /(web.* running .*\n[^]*){3}/ },
+    'jangada compose logs': { prints: /version 1/ },
+    'VERSION=3': { prints: /health check fails/ },
+    'curl -s 10.77.0.3': { prints: /^version 2$/m },
+    'jangada compose rollback': { after: 'curl -s 10.77.0.1:8088 | grep -x "version 2"' },
   },
-}
+} satisfies Story
+
+export const firstUnits = {
+  page: 'docs/first-units.md',
+  selects: isOnHost,
+  steps: {
+    'jangada logs': { prints: /greeter 1 runs on n\d/, retriesUntilSuccess: true },
+    'jangada why': { prints: /requires role=training/ },
+    'jangada status': { prints: /active \(running\)/, retriesUntilSuccess: true },
+  },
+} satisfies Story
+
+const boot: readonly Story[] = [
+  {
+    page: 'docs/boot-addresses.md',
+    steps: {
+      'jangada boot lease free': {
+        before: 'jangada boot lease reserve 52:54:00:00:00:01 10.77.0.150',
+      },
+    },
+  },
+  {
+    page: 'docs/boot-profiles.md',
+    selects: inSections('Profiles', 'Cloud-config'),
+    steps: {
+      'jangada boot profile show': {
+        before: 'jangada machine label n3 gpu=yes',
+        replace: { n7: 'n3' },
+        prints: /boots with the profile gpu/,
+      },
+    },
+  },
+  { page: 'docs/boot-process.md', on: 'n3' },
+]
 
 const compose: Story = {
   page: 'docs/compose.md',
@@ -97,19 +118,34 @@ const kv: Story = {
   steps: { 'jangada kv watch': { outputTrigger: 'jangada kv set app/x 1', prints: /app\/x/ } },
 }
 
-const operations: Story = {
-  page: 'docs/operations.md',
-  selects: outsideSections('Upgrades', 'Upgrading the system image'),
-  prepare: 'echo secret >token.txt',
-  steps: {
-    'jangada cluster audit --follow': { outputTrigger: 'jangada kv set x 1' },
-    'jangada exec web': { answers: { '/ #': 'expr 40 + 2; exit' }, prints: /42/ },
-    'jangada exec db-a': { after: 'tar -t -f db.tar' },
-    'jangada secret registry login registry': {
-      answers: { 'User name': 'ada', Password: 'secret' },
+const operations: readonly Story[] = [
+  { page: 'docs/maintenance.md' },
+  { page: 'docs/backup.md' },
+  {
+    page: 'docs/troubleshooting.md',
+    prepare: 'jangada start examples/{web-cache,web,node-agent}.service',
+    steps: { 'jangada exec web': { answers: { '/ #': 'expr 40 + 2; exit' }, prints: /42/ } },
+  },
+  {
+    page: 'docs/volumes.md',
+    prepare: 'jangada start examples/db-a.service',
+    steps: { 'jangada exec': { after: 'tar -t -f db.tar' } },
+  },
+  {
+    page: 'docs/audit.md',
+    steps: { 'jangada cluster audit --follow': { outputTrigger: 'jangada kv set x 1' } },
+  },
+  {
+    page: 'docs/secrets.md',
+    prepare: 'echo secret >token.txt',
+    steps: {
+      'jangada secret set': { answers: { 'db-password': 'secret' } },
+      'jangada secret registry login registry': {
+        answers: { 'User name': 'ada', Password: 'secret' },
+      },
     },
   },
-}
+]
 
 const security: Story = {
   page: 'docs/security.md',
@@ -138,6 +174,7 @@ const logs: Story = {
 
 export const quickStories: readonly Story[] = [
   gettingStarted,
+  firstUnits,
   readme,
   compose,
   { page: 'docs/schedules.md' },
@@ -147,13 +184,9 @@ export const quickStories: readonly Story[] = [
     selects: outsideSections('A number from a URL'),
     prepare: 'jangada start examples/hello@.service hello@{1..2}',
   },
-  {
-    page: 'docs/units.md',
-    steps: { 'jangada secret set': { answers: { 'db-password': 'secret' } } },
-  },
   { page: 'docs/command-line.md' },
   { page: 'docs/metrics.md', prepare: 'jangada start examples/hello@.service hello@1' },
-  ...[logs, api, etcd, fleet, hostUnits, kv, boot, operations, security],
+  ...[logs, api, etcd, fleet, hostUnits, kv, ...boot, ...operations, security],
   { page: 'docs/alerts.md' },
   { page: 'docs/dashboard.md' },
   { page: 'docs/power.md' },

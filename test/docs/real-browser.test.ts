@@ -59,7 +59,7 @@ t.test('the search finds an error code, a subject and a misspelt word', async (t
   t.equal(await searchFor('<img src=x> (zzzz'), undefined)
   t.equal(await textOf(page, '#summary'), 'No section has all these words.')
   t.match(await searchFor('premption'), /^Placement › Priority/)
-  t.equal(await searchFor('secure boot'), 'Booting blank machines › Secure Boot')
+  t.equal(await searchFor('secure boot'), 'Boot blank machines › Secure Boot')
   t.same(await accessibilityViolations(page), [])
   await saveScreen(page, 'search')
   await follow(page, '#results a')

@@ -96,7 +96,7 @@ const secondMachine: Story = {
     'jangada machine power': { ...onNewMachine, prints: /is on/ },
     'jangada machine admit': onNewMachine,
     'jangada machine admit MACHINE --voter': { on: 'n2', prints: /admitted, and may vote/ },
-    'jangada machine leave': { prints: /n2 has left/ },
+    'jangada machine rm': { prints: /n2 has left/ },
   },
 }
 
@@ -150,7 +150,7 @@ const imagesAndVolumes: Story = {
   },
   steps: {
     // The image is never booted, so any file in the format of a kernel will do, such as ipxe.lkrn.
-    'jangada boot images': {
+    'jangada boot image': {
       before:
         'jangada boot image pack --name rescue --kernel /usr/lib/ipxe/ipxe.lkrn --initramfs /bin/true',
     },

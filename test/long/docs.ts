@@ -81,16 +81,11 @@ async function fleet(t: Test): Promise<void> {
   await runStories(t, longStories.fleet, rack)
 }
 
-/** Installs the binary by hand, so that an upgrade can replace it, and forms a cluster with n1 as its boot node. */
-async function installWithBootNode(rack: Rack): Promise<void> {
+/** Installs the binary by hand, so that an upgrade can replace it, and forms a cluster. */
+async function installByHand(rack: Rack): Promise<void> {
   const sh = (host: string, script: string): Promise<string> =>
     rack.sh(host, ['sh', '-ec', `cd ${repository}; ${script}`], { timeoutMs: commandMsMax })
-  const image = 'dist/jangada-image.tar.zst'
-  const output = await sh(
-    'n1',
-    `${install}; echo 'JANGADA_OPTIONS="--link eth0"' >/etc/default/jangada; jangada init
-    jangada boot image import ${image} --sha256 $(cut -c 1-64 ${image}.sha256)`,
-  )
+  const output = await sh('n1', `${install}; jangada init`)
   const joinLine = /echo .* jangada join .*/.exec(output)![0]
   for (const host of ['n2', 'n3']) await sh(host, `${install}; ${joinLine}`)
 }
@@ -100,13 +95,13 @@ async function machines(t: Test): Promise<void> {
   const blanks = [{ ...blank, memoryMb: 2048, diskBytes: 8 * 2 ** 30 }]
   const rack = await startRack(t, { hosts: 3, blanks })
   await uninstall(rack)
-  await installWithBootNode(rack)
+  await installByHand(rack)
   await runStories(t, longStories.installation, rack)
 
   const kernelArguments = `kernel-arguments=${emulationArguments.join(' ')}`
   await rack.sh('n1', ['jangada', 'boot', 'profile', 'set', 'default', kernelArguments])
   await rack.powerOnBlank('b1')
-  const release = path.join(prepareDirectory('docs/operations.md'), 'release')
+  const release = path.join(prepareDirectory('docs/upgrade.md'), 'release')
   mkdirSync(release, { recursive: true })
   const name = 'jangada-image.tar.zst'
   await deriveImage(path.join(repository, 'dist', name), path.join(release, name))
@@ -146,7 +141,7 @@ async function inline(t: Test): Promise<void> {
 
   // The hosts lack nftables.service and cannot reach the Debian mirrors, so the test provides that file and the
   // wireguard-tools package.
-  const directory = prepareDirectory('docs/operations.md')
+  const directory = prepareDirectory('docs/maintenance.md')
   cpSync('/lib/systemd/system/nftables.service', path.join(directory, 'nftables.service'))
   run('sh', '-c', 'cd "$0" && apt-get download wireguard-tools', directory)
   await runStories(t, longStories.onHost, rack, shortCommandMsMax)

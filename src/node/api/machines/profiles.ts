@@ -134,7 +134,7 @@ async function checkCloudConfig(text: string): Promise<void> {
   if (faults.length === 0) return
   throw badRequest(
     `the cloud-config is not valid: ${faults.join('; ')}`,
-    '"jangada docs boot" lists the keys that netbooted machines support',
+    '"jangada docs boot-profiles" lists the keys that netbooted machines support',
   )
 }
 

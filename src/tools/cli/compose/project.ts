@@ -121,7 +121,7 @@ export function requireValid({ stderr }: CommandOutput, { errors, warnings }: Re
   stderr(warnings.map((warning) => `warning: ${problemText(warning)}`))
   if (errors[0] === undefined) return
   throw new JangadaError('JGD_COMPOSE_INVALID', problemText(errors[0]), {
-    hint: '"jangada docs compose" says what each key means in a cluster',
+    hint: '"jangada docs compose-files" says what each key means in a cluster',
     details: { problems: errors },
   })
 }

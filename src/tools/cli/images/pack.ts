@@ -24,7 +24,7 @@ export const pack = defineCommand({
       .example('$0 boot image pack --name rescue --kernel vmlinuz --initramfs initrd.img', '')
       .epilogue(
         'Machines boot the image if their profile names it: "jangada boot profile set". They do ' +
-          'not join the cluster. "jangada docs boot" has an example with Debian Live.',
+          'not join the cluster. "jangada docs boot-profiles" has an example with Debian Live.',
       ),
   handler: async ({ environment, name, kernel, initramfs, file = [], json, ...args }) => {
     const packing = environment.imagePack({

@@ -74,7 +74,10 @@ const set = defineCommand({
   builder: (yargs) =>
     yargs
       .positional('profile', profilePositional)
-      .positional('settings', optionalWords('NAME=VALUE; "jangada docs boot" lists the names'))
+      .positional(
+        'settings',
+        optionalWords('NAME=VALUE; "jangada docs boot-profiles" lists the names'),
+      )
       .options({
         ...tableOptions,
         'cloud-config': {
