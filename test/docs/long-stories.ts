@@ -6,12 +6,7 @@ import path from 'node:path'
 import type { Command } from './pages.ts'
 import { programStories } from './program-stories.ts'
 import { firstUnits, gettingStarted } from './quick-stories.ts'
-import {
-  blankId,
-  findDocumentedCommands,
-  situationStories,
-  sudoOnBlank,
-} from './situation-stories.ts'
+import { blankId, situationStories, sudoOnBlank } from './situation-stories.ts'
 import { inSections, type Story } from './story.ts'
 
 const beginsWith =
