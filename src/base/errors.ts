@@ -16,7 +16,7 @@ export const errorCodes = {
   /** The command line is wrong. */
   JGD_USAGE: entry(400, '`jangada COMMAND --help`', 2),
   /** The request needs a token or the certificate of a user. Send the header `Authorization: Bearer TOKEN`. */
-  JGD_UNAUTHENTICATED: entry(401, 'send a token or a certificate: `jangada docs security`'),
+  JGD_UNAUTHENTICATED: entry(401, 'send a token or a certificate: `jangada docs access`'),
   /**
    * The token or machine is known but is not allowed to do this, or an operator refused this machine. A token may lack
    * a scope or the permission `privileged`, or have limits.

@@ -147,11 +147,17 @@ const operations: readonly Story[] = [
   },
 ]
 
-const security: Story = {
-  page: 'docs/security.md',
+const access: Story = {
+  page: 'docs/access.md',
   steps: {
     'jangada token rm': { replace: { ID: '$(jangada token ls --json | jq -r .tokens[-1].id)' } },
     curl: { prints: /"units":\[/ },
+  },
+}
+
+const security: Story = {
+  page: 'docs/security.md',
+  steps: {
     'jangada machine label': { replace: { '68908c56': '$(cut -c 1-8 /etc/machine-id)' } },
   },
 }
@@ -186,7 +192,7 @@ export const quickStories: readonly Story[] = [
   },
   { page: 'docs/command-line.md' },
   { page: 'docs/metrics.md', prepare: 'jangada start examples/hello@.service hello@1' },
-  ...[logs, api, etcd, fleet, hostUnits, kv, ...boot, ...operations, security],
+  ...[logs, api, etcd, fleet, hostUnits, kv, ...boot, ...operations, access, security],
   { page: 'docs/alerts.md' },
   { page: 'docs/dashboard.md' },
   { page: 'docs/power.md' },
