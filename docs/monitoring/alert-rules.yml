@@ -1,4 +1,5 @@
 # Alert rules for Prometheus. They expect one job named `jangada` that scrapes every machine of a cluster.
+# Jangada's own silences, including those of drains, do not apply to these rules: silence them in Alertmanager.
 groups:
   - name: jangada
     rules:

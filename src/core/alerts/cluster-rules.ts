@@ -16,15 +16,16 @@ export const quorumAtRisk: AlertRule = {
   plural: 'quorums are at risk',
   command: 'jangada cluster quorum',
   *problems({ voters }) {
-    const silent = voters.filter(({ isReachable }) => !isReachable).map(({ name }) => name)
+    const silent = voters.filter(({ isReachable }) => !isReachable)
     const answering = voters.length - silent.length
     const majority = Math.floor(voters.length / 2) + 1
     if (silent.length === 0 || answering > majority) return
     yield {
       subject: 'quorum',
+      causedBy: silent.map(({ id }) => id),
       summary: 'the cluster cannot lose another voter',
       description:
-        `Only ${answering} of ${voters.length} voters answer; ${listNames(silent)} ${silent.length === 1 ? 'does' : 'do'} not. ` +
+        `Only ${answering} of ${voters.length} voters answer; ${listNames(silent.map(({ name }) => name))} ${silent.length === 1 ? 'does' : 'do'} not. ` +
         'If another voter fails, the cluster accepts no changes and moves no units. Next: bring the silent voters ' +
         'back, or join another machine that may vote: jangada token add --voter',
     }

@@ -4,6 +4,9 @@
  *
  * A rule's alerts fire and resolve in groups, with one notification per group. The terminology comes from Prometheus
  * and Alertmanager.
+ *
+ * A silence changes only what is sent: an alert that fires during a silence is stored as unsent. If its problem outlasts
+ * the silence, it fires a second time, now with a notification.
  */
 import { forEachYielding } from '../../base/concurrency/parts.ts'
 import { cutText } from '../../base/text/text.ts'
@@ -42,6 +45,8 @@ export interface RuleTimers {
 export interface EvaluationInput {
   readonly rule: AlertRule
   readonly problems: Iterable<Problem | undefined>
+  /** The id of a silence that covers the problem. */
+  readonly findSilence: (problem: Problem) => string | undefined
   /** The rule's firing alerts, by subject. */
   readonly firing: ReadonlyMap<string, AlertRecord>
   readonly timers: RuleTimers
@@ -53,64 +58,99 @@ export interface EvaluationInput {
   readonly wallMs: number
 }
 
-/** Invariant: no subject is in two of the lists. */
+/** Invariant: no subject is in two of the lists. Notifications leave out the alerts with `isUnsent`. */
 export interface Evaluation {
   readonly timers: RuleTimers
   readonly fired: readonly AlertRecord[]
   readonly resolved: readonly AlertRecord[]
-  /** Alerts that keep firing, but whose text has changed. They cause no notification. */
+  /** Alerts that keep firing, but whose text or silence has changed. They cause no notification. */
   readonly updated: readonly AlertRecord[]
   /**
-   * The number of problems that `fired` stands for. It exceeds the length of `fired` if some of them are covered only
-   * by the overflow alert.
+   * The number of problems that the notification about `fired` stands for. It exceeds the number of alerts if some
+   * problems are covered only by the overflow alert.
    */
   readonly firedProblems: number
 }
 
+type CheckedProblem = Problem & { readonly silencedBy: string | undefined }
+
 /** Yields often, because a rule may have 50,000 problems. */
 export function* evaluate(input: EvaluationInput): Generator<undefined, Evaluation> {
   const { rule, firing, timers, nowMs, wallMs } = input
-  const presentSinceMs = new Map<string, number>()
-  const ongoing = new Map<string, Problem>()
-  const due: Problem[] = []
-  let longestDueMs = -Infinity
-  yield* forEachYielding(input.problems, (problem) => {
-    if (problem === undefined || presentSinceMs.has(problem.subject)) return
-    if (problem.isOutdated === true && !firing.has(problem.subject)) return
-    const sinceMs = timers.presentSinceMs.get(problem.subject) ?? nowMs
-    presentSinceMs.set(problem.subject, sinceMs)
-    const dueForMs = nowMs - sinceMs - (problem.forMs ?? rule.forMs)
-    if (firing.has(problem.subject)) ongoing.set(problem.subject, problem)
-    else if (dueForMs >= 0) {
-      due.push(problem)
-      longestDueMs = Math.max(longestDueMs, dueForMs)
-    }
-  })
-  const { admitted, overflow } = selectProblemsToAlert(
-    input,
-    due,
-    presentSinceMs.size - ongoing.size,
-  )
+  const { presentSinceMs, ongoing, due, longestDueMs, waitingSilence } = yield* sortProblems(input)
+  const waiting = presentSinceMs.size - ongoing.size
+  const { admitted, overflow: rest } = selectProblemsToAlert(input, due, waiting)
+  // `due` begins with the problems that are not silenced.
+  const unsilenced = due.findLastIndex(({ silencedBy }) => silencedBy === undefined) + 1
+  const silencedBy = unsilenced > admitted.length ? undefined : waitingSilence
+  const overflow = rest && { ...rest, silencedBy }
   const isOverflowing = firing.has(overflowSubject)
   if (isOverflowing && overflow !== undefined) ongoing.set(overflowSubject, overflow)
   const group = overflow === undefined || isOverflowing ? admitted : [...admitted, overflow]
-  const mayFire = longestDueMs >= groupWaitMs && nowMs - input.lastGroupMs.firing >= groupIntervalMs
-  const fired = (mayFire ? group : []).map((problem) => {
+  const mayNotify = nowMs - input.lastGroupMs.firing >= groupIntervalMs
+  const begun = (mayNotify && longestDueMs >= groupWaitMs ? group : []).map((problem) => {
     const ageMs = nowMs - (presentSinceMs.get(problem.subject) ?? nowMs)
-    return alertOf(rule, problem, Math.max(0, Math.round(wallMs - ageMs)))
+    const alert = alertOf(rule, problem, Math.max(0, Math.round(wallMs - ageMs)))
+    const { silencedBy: id } = problem
+    return id === undefined ? alert : { ...alert, silencedBy: id, isUnsent: true as const }
   })
+  const updated = updatedAlerts(input, ongoing)
+  const released = mayNotify ? releasedAlerts(input, ongoing) : []
   const absent = [...firing.keys()].filter((subject) => !ongoing.has(subject))
   const absentSinceMs = new Map(
     absent.map((each) => [each, timers.absentSinceMs.get(each) ?? nowMs]),
   )
   return {
     timers: { presentSinceMs, absentSinceMs },
-    fired,
+    fired: [...begun, ...released],
     resolved: resolvedAlerts(input, absentSinceMs),
-    updated: updatedAlerts(input, ongoing),
-    firedProblems: fired.length === 0 ? 0 : due.length,
+    updated: updated.filter(({ subject }) => released.every((each) => each.subject !== subject)),
+    firedProblems: (begun.length === 0 ? 0 : unsilenced) + released.length,
   }
 }
+
+/** `ongoing` problems have an alert. `due` ones have none, but have lasted for `forMs`; the silenced ones come last. */
+function* sortProblems({ rule, problems, findSilence, firing, timers, nowMs }: EvaluationInput) {
+  const presentSinceMs = new Map<string, number>()
+  const ongoing = new Map<string, CheckedProblem>()
+  const due: CheckedProblem[] = []
+  const silenced: CheckedProblem[] = []
+  let longestDueMs = -Infinity
+  /** A silence of some problem that has no alert. */
+  let waitingSilence: string | undefined
+  yield* forEachYielding(problems, (problem) => {
+    if (problem === undefined || presentSinceMs.has(problem.subject)) return
+    if (problem.isOutdated === true && !firing.has(problem.subject)) return
+    const sinceMs = timers.presentSinceMs.get(problem.subject) ?? nowMs
+    presentSinceMs.set(problem.subject, sinceMs)
+    const checked = { ...problem, silencedBy: findSilence(problem) }
+    if (firing.has(problem.subject)) {
+      ongoing.set(problem.subject, checked)
+      return
+    }
+    waitingSilence ??= checked.silencedBy
+    const dueForMs = nowMs - sinceMs - rule.forMs
+    if (dueForMs < 0) return
+    const list = checked.silencedBy === undefined ? due : silenced
+    list.push(checked)
+    longestDueMs = Math.max(longestDueMs, dueForMs)
+  })
+  return { presentSinceMs, ongoing, due: due.concat(silenced), longestDueMs, waitingSilence }
+}
+
+/**
+ * The unsent alerts whose problems have outlasted their silences. An earlier evaluation must have seen the silence end,
+ * because the end of a drain ends both its silence and, a moment later, the problems of its units.
+ */
+const releasedAlerts = (
+  { rule, firing }: EvaluationInput,
+  ongoing: ReadonlyMap<string, CheckedProblem>,
+): readonly AlertRecord[] =>
+  [...firing.values()].flatMap(({ isUnsent, subject, silencedBy, sinceMs }) => {
+    const problem = isUnsent && ongoing.get(subject)
+    if (problem === undefined || problem.isOutdated === true) return []
+    return (silencedBy ?? problem.silencedBy) === undefined ? [alertOf(rule, problem, sinceMs)] : []
+  })
 
 /**
  * Chooses the problems that get alerts of their own. While the overflow alert fires, no further problem gets its own
@@ -120,9 +160,9 @@ export function* evaluate(input: EvaluationInput): Generator<undefined, Evaluati
  */
 function selectProblemsToAlert(
   { rule, firing, alertsMax }: EvaluationInput,
-  due: readonly Problem[],
+  due: readonly CheckedProblem[],
   waiting: number,
-): { readonly admitted: readonly Problem[]; readonly overflow?: Problem } {
+): { readonly admitted: readonly CheckedProblem[]; readonly overflow?: Problem } {
   const isOverflowing = firing.has(overflowSubject)
   const free = alertsMax - 1 - (firing.size - (isOverflowing ? 1 : 0))
   // During an overflow, use all waiting problems: a leader change restarts their timers, so `due` can be empty although
@@ -156,15 +196,17 @@ function resolvedAlerts(
 
 const updatedAlerts = (
   { rule, firing }: EvaluationInput,
-  ongoing: ReadonlyMap<string, Problem>,
+  ongoing: ReadonlyMap<string, CheckedProblem>,
 ): readonly AlertRecord[] =>
-  [...firing.values()].flatMap((before) => {
+  [...firing.values()].flatMap(({ silencedBy: previousSilence, ...before }) => {
     const problem = ongoing.get(before.subject)
     if (problem === undefined) return []
+    const { silencedBy } = problem
     const { summary, description } = alertOf(rule, problem, before.sinceMs)
     const isSame = summary === before.summary && description === before.description
-    // Only the texts may change. The other fields are labels, by which a receiver matches the resolution to the alert.
-    return isSame ? [] : [{ ...before, summary, description }]
+    if (isSame && silencedBy === previousSilence) return []
+    // The other fields must not change. They are labels, by which a receiver matches the resolution to the alert.
+    return [{ ...before, summary, description, ...(silencedBy !== undefined && { silencedBy }) }]
   })
 
 export const alertOf = (

@@ -68,13 +68,10 @@ export const jobNotPlaced: AlertRule = {
     const idle = new Set(
       jobs.flatMap(({ name, running, isBlocked }) => (running === 0 && !isBlocked ? name : [])),
     )
-    for (const { job, unit, reason } of unplacedInstances) {
+    for (const { job, unit, reason, boundTo: causedBy } of unplacedInstances) {
+      const details = `runs no row, because ${reason}. Next: jangada why ${unit}`
       yield idle.delete(job)
-        ? jobProblem(
-            job,
-            'finds no machine',
-            `runs no row, because ${reason}. Next: jangada why ${unit}`,
-          )
+        ? { ...jobProblem(job, 'finds no machine', details), causedBy }
         : undefined
     }
   },

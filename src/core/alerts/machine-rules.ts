@@ -5,9 +5,6 @@ import { formatSubnet, overlap, parseSubnet, type Subnet } from '../../base/netw
 import type { ConditionType, MachineRecord } from '../records/schemas/machine.ts'
 import type { ClusterFacts, Problem, AlertRule } from './rule.ts'
 
-/** The `forMs` for a drained machine. Operators and upgrades drain a machine to reboot it, which can take minutes. */
-const maintenanceMs = 15 * 60_000
-
 export const machineLost: AlertRule = {
   name: 'JangadaMachineLost',
   severity: 'critical',
@@ -27,8 +24,7 @@ const lossOf = (machine: MachineRecord): Problem => ({
   description:
     `${machine.name} (${machine.address}) sends no heartbeats. Its units start on other machines, where their rules ` +
     'allow it. Next: check its power and its network, and run "journalctl -u jangada" there. If it does not come ' +
-    `back: jangada machine rm ${shellSafeMachineName(machine)}`,
-  ...(machine.drain !== undefined && { forMs: maintenanceMs }),
+    `back, make sure that it is off, then: jangada machine rm ${shellSafeMachineName(machine)} --force`,
 })
 
 /**

@@ -24,6 +24,8 @@ interface UnplacedUnit {
   readonly unit: string
   /** A text such as `no machine fits: …`. */
   readonly reason: string
+  /** The ids of the machines to which the unit is bound by its placement, its volumes or `MachineID=`. */
+  readonly boundTo: readonly string[]
 }
 
 /**
@@ -38,7 +40,9 @@ export interface ClusterFacts {
    */
   readonly commonWallMs: number
   readonly machines: readonly MachineRecord[]
-  readonly voters: readonly { readonly name: string; readonly isReachable: boolean }[]
+  readonly voters: readonly (Pick<MachineRecord, 'id' | 'name'> & {
+    readonly isReachable: boolean
+  })[]
   readonly users: readonly UserRecord[]
   readonly subnets: readonly SubnetRecord[]
   readonly isStoreFull: boolean
@@ -49,6 +53,7 @@ export interface ClusterFacts {
   readonly unplacedUnits: Iterable<UnplacedUnit>
   readonly unplacedInstances: Iterable<UnplacedUnit & { readonly job: string }>
   readonly services: readonly ServiceStatus[]
+  readonly projectOf: (service: string) => string | undefined
 }
 
 /**
@@ -58,8 +63,8 @@ export interface ClusterFacts {
 export interface Problem extends Pick<AlertRecord, 'subject' | 'summary' | 'description'> {
   readonly machine?: Pick<MachineRecord, 'id' | 'name'>
   readonly unit?: string
-  /** Replaces the `forMs` of the rule. */
-  readonly forMs?: number
+  /** The ids of the machines whose silences cover the problem. By default, the id of `machine`. */
+  readonly causedBy?: readonly string[]
   /**
    * The problem was last seen on a machine that is now lost. It keeps an existing alert firing, but does not fire a new
    * one.

@@ -51,9 +51,9 @@ export const unitNotPlaced: AlertRule = {
   plural: 'units are not placed',
   command: 'jangada units',
   *problems({ unplacedUnits }) {
-    for (const { unit, reason } of unplacedUnits) {
+    for (const { unit, reason, boundTo: causedBy } of unplacedUnits) {
       const description = `${unit} should run, but ${reason}. Next: jangada why ${unit}`
-      yield { subject: unit, unit, summary: `${unit} is not placed`, description }
+      yield { subject: unit, unit, summary: `${unit} is not placed`, description, causedBy }
     }
   },
 }

@@ -27,6 +27,9 @@ const eventKinds = {
   // These messages quote only the summaries of alerts, which are public.
   'alert.firing': 'public',
   'alert.resolved': 'public',
+  // These quote the reason of a silence.
+  'alert.silenced': () => 'a silence was added',
+  'alert.unsilenced': () => 'a silence was removed',
 
   'autoscaler.removed': 'public',
   'autoscaler.set': 'public',

@@ -7,6 +7,7 @@ import {
   deliverySchema,
   notificationSchema,
   receiverSchema,
+  silenceSchema,
 } from './schemas/alert.ts'
 import { autoscalerSchema } from './schemas/autoscale.ts'
 import { etcdV2NodeSchema } from './schemas/etcd-v2.ts'
@@ -251,6 +252,7 @@ export const alertTimers = defineRecords<typeof alertTimersSchema, [rule: string
   'alert-timers',
   alertTimersSchema,
 )
+export const silences = defineRecords<typeof silenceSchema, [id: string]>('silences', silenceSchema)
 export const notifications = defineRecords<typeof notificationSchema, [id: string]>(
   'notifications',
   notificationSchema,

@@ -1,5 +1,6 @@
 /** The HTTP API of one node, as the web server needs it: routes, permissions and errors. */
 import { alertRoutes } from './alerts/alerts.ts'
+import { silenceRoutes } from './alerts/silences.ts'
 import { autoscalerRoutes } from './autoscalers/autoscalers.ts'
 import type { ApiContext } from './context.ts'
 import { bootRoutes } from './machines/boots.ts'
@@ -111,6 +112,7 @@ const mainRoutes = [
   enrolmentRoutes,
   eventRoutes,
   alertRoutes,
+  silenceRoutes,
   auditRoutes,
   imageRoutes,
   snapshotRoutes,

@@ -19,7 +19,7 @@ Applications: jangada NOUN VERB
   job          ls, show, start, wait, stop, results, rm, schedule, ...
   volume       ls, forget
   secret       ls, set, allow, rm, registry
-  alert        ls, receiver
+  alert        ls, silence, receiver
 
 Machines and the cluster
   init, join   Create a cluster on this machine, or join one

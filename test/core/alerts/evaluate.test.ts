@@ -11,6 +11,7 @@ const stepMs = 5000
 class Leader {
   readonly firing = new Map<string, AlertRecord>()
   readonly notifications: string[] = []
+  isSilenced: (subject: string) => boolean = () => false
   #timers = restoreTimers(undefined, 0)
   #lastGroupMs = { firing: -Infinity, resolved: -Infinity }
   #nowMs = 0
@@ -43,20 +44,27 @@ class Leader {
     for (const endMs = this.#nowMs + seconds * 1000; this.#nowMs < endMs; this.#nowMs += stepMs) {
       const times = { nowMs: this.#nowMs, wallMs: this.#nowMs, lastGroupMs: this.#lastGroupMs }
       const input = { rule, problems, firing: this.firing, timers: this.#timers, ...times }
-      const result = runWithoutYielding(evaluate({ ...input, alertsMax: alertsPerRuleMax }))
+      const result = runWithoutYielding(
+        evaluate({
+          ...input,
+          alertsMax: alertsPerRuleMax,
+          findSilence: ({ subject }) => (this.isSilenced(subject) ? 's' : undefined),
+        }),
+      )
       this.#timers = result.timers
       for (const alert of [...result.fired, ...result.updated])
         this.firing.set(alert.subject, alert)
       for (const { subject } of result.resolved) this.firing.delete(subject)
       this.#notify('firing', result.fired, result.firedProblems)
-      this.#notify('resolved', result.resolved, result.resolved.length)
+      this.#notify('resolved', result.resolved)
     }
     return this.notifications.slice(before)
   }
 
-  #notify(status: 'firing' | 'resolved', alerts: readonly AlertRecord[], problems: number): void {
+  #notify(status: 'firing' | 'resolved', group: readonly AlertRecord[], problems?: number): void {
+    const alerts = group.filter(({ isUnsent }) => isUnsent === undefined)
     if (alerts.length === 0) return
-    this.notifications.push(`${status}: ${titleOf(rule, alerts, problems)}`)
+    this.notifications.push(`${status}: ${titleOf(rule, alerts, problems ?? alerts.length)}`)
     this.#lastGroupMs[status] = this.#nowMs
   }
 }
@@ -158,3 +166,40 @@ t.test(
     t.equal(leader.saved, undefined)
   },
 )
+
+t.test(
+  'a silenced alert fires without a notification, and is sent if it outlasts the silence',
+  async (t) => {
+    const leader = new Leader()
+    leader.isSilenced = (subject) => subject !== 'loud'
+    t.same(leader.run(80, ['short', 'long', 'loud']), ['firing: loud'])
+    t.match(leader.firing.get('short'), { silencedBy: 's' })
+    t.same(leader.run(600, ['long', 'loud']), [], 'a resolution needs an alert that was sent')
+    t.same([...leader.firing.keys()], ['loud', 'long'])
+    leader.simulateElection()
+    leader.isSilenced = () => false
+    t.same(leader.run(10, ['long', 'loud']), ['firing: long'])
+    t.match(leader.firing.get('long'), { sinceMs: 0, silencedBy: undefined })
+    leader.isSilenced = () => true
+    t.same(leader.run(600, ['long', 'loud']), [])
+    t.same(leader.run(600, []), ['resolved: 2 units are not placed'], 'sent alerts are resolved')
+  },
+)
+
+t.test('a problem that ends with its silence is never sent', async (t) => {
+  const leader = new Leader()
+  leader.isSilenced = () => true
+  leader.run(80, ['a'])
+  leader.isSilenced = () => false
+  t.same([...leader.run(5, ['a']), ...leader.run(600, [])], [])
+  t.equal(leader.firing.size, 0)
+})
+
+t.test('silenced problems that fill all slots do not hide another problem', async (t) => {
+  const leader = new Leader()
+  leader.isSilenced = (subject) => subject !== 'loud'
+  t.same(leader.run(80, names(300)), [])
+  leader.simulateElection()
+  t.same(leader.run(80, names(300)), [])
+  t.same(leader.run(80, [...names(300), 'loud']), ['firing: more than 255 units are not placed'])
+})

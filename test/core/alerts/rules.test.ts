@@ -34,6 +34,7 @@ const healthy: ClusterFacts = {
   unplacedUnits: [],
   unplacedInstances: [],
   services: [],
+  projectOf: () => undefined,
 }
 
 const problemsOf = (rule: AlertRule, facts: Partial<ClusterFacts>): Problem[] =>
@@ -49,13 +50,15 @@ const machine = (changes: Partial<MachineRecord>): MachineRecord =>
   }) as MachineRecord
 
 t.test(
-  'the lost-machine alert is delayed for a drained machine, and not raised for a machine that has left',
+  'the lost-machine alert names a command that removes a lost machine, and is not raised for a machine that has left',
   async (t) => {
     const lossOf = (changes: Partial<MachineRecord>) =>
       problemsOf(machineLost, { machines: [machine(changes)] })[0]
     t.equal(lossOf({ status: 'left' }), undefined)
-    t.match(lossOf({ status: 'lost', drain: { sinceMs: 1 } }), { forMs: 900_000 })
-    t.match(lossOf({ status: 'lost', name: '$(reboot)' })?.description, /jangada machine rm a{32}$/)
+    t.match(
+      lossOf({ status: 'lost', name: '$(reboot)' })?.description,
+      /jangada machine rm a{32} --force$/,
+    )
   },
 )
 
@@ -74,6 +77,7 @@ t.test(
   async (t) => {
     const isAtRisk = (count: number, silent: number): boolean => {
       const voters = Array.from({ length: count }, (_, at) => ({
+        id: `${at}`,
         name: `n${at}`,
         isReachable: at >= silent,
       }))
@@ -171,6 +175,7 @@ t.test('unplaced instances raise no alert while other instances of their job run
     job: name,
     unit: '',
     reason: '',
+    boundTo: [],
   }))
   const summaries = problemsOf(jobNotPlaced, { jobs, unplacedInstances }).map(
     ({ summary }) => summary,
@@ -180,7 +185,7 @@ t.test('unplaced instances raise no alert while other instances of their job run
 
 t.test('a blocked job raises no second alert about its unplaced instances', async (t) => {
   const jobs = [job('full', { isBlocked: true })]
-  const unplacedInstances = [{ job: 'full', unit: '', reason: '' }]
+  const unplacedInstances = [{ job: 'full', unit: '', reason: '', boundTo: [] }]
   t.same(problemsOf(jobNotPlaced, { jobs, unplacedInstances }), [])
 })
 

@@ -308,7 +308,10 @@ await t.test('credentials', async (t) => {
     'ECONNREFUSED',
     'the binary has the mail library',
   )
-  for (const list of ['listReceivers', 'listAlerts']) await api.call(list)
+  const silence = { rule: 'JangadaClockSkew', durationMs: 600_000, reason: 'test' }
+  const { id: silenceId } = await api.call('addSilence', { body: silence })
+  for (const list of ['listReceivers', 'listAlerts', 'listSilences']) await api.call(list)
+  await api.call('deleteSilence', { path: [silenceId] })
   await api.call('deleteReceiver', receiver)
   await api.call('watchEvents', { query: { after: 0 }, until: /pager was removed.*\n\n/ })
   t.ok((await api.call('readAuditLog')).entries.length > 0)

@@ -206,3 +206,51 @@ t.test('each client sees the alerts that its permissions allow', async (t) => {
   )
   t.match((await runWithToken('--scope deploy', 'alerts receivers ls')).err, 'JGD_FORBIDDEN')
 })
+
+t.test('silences are added, listed and removed, with their author', async (t) => {
+  const { jangada, node } = await makeTestCluster(t)
+  node.store.put(alerts.put({ ...lost, silencedBy: 's' }, lost.rule, lost.subject))
+  t.match((await jangada('alerts')).out, /critical, silenced +JangadaMachineLost/)
+  t.match((await jangada('alert silences')).err, 'no alert is silenced')
+  const added = await jangada(
+    `alert silence --machine n2 --rule ${lost.rule} --for 2h --reason disk`,
+  )
+  t.match(added.out, 'Alerts with rule=JangadaMachineLost machine=n2 are silenced for 2h0m\n')
+  await jangada('alert silence add --unit web@ --reason 42')
+  t.match(
+    (await jangada('alert silences --no-legend')).out,
+    /^\w{8} +unit=web@.service +1h0m +root on n1 +42\n\w{8} +rule=\w+ machine=n2 +2h0m +root on n1 +disk\n$/,
+  )
+  const remove = /jangada (alert silence rm \w+)/.exec(added.out)?.[1] ?? ''
+  t.match(await jangada(remove), { code: 0, out: /^Silence \w{8} removed/ })
+  t.match((await jangada(remove)).err, 'JGD_NOT_FOUND')
+  t.notMatch((await jangada('alert silence ls')).out, 'disk')
+  t.match(
+    (await jangada('events')).out,
+    /root on n1 +the silence .* was added for 120 min \(disk\)[^]*was removed/,
+  )
+})
+
+t.test('a silence that is wrong, not permitted or one too many is refused', async (t) => {
+  const { jangada, node } = await makeTestCluster(t)
+  for (const [options, err] of [
+    ['--for 1h', /would match all alerts/],
+    ['--machine n9', /has no machine n9/],
+    ['--project a/b', /there is no project/],
+    ['--unit a/b', /not the name of a unit/],
+    ['--rule MachineLost', /there is no rule[^]*JangadaMachineLost/],
+    ['--rule JangadaQuorumLost', /cannot be silenced/],
+    ['--machine n2 --for 31d', /from 1s to 30d/],
+  ] as const)
+    t.match((await jangada(`alert silence ${options} --reason a`)).err, err)
+  t.match((await jangada('alert silence --machine n2')).err, 'reason')
+  for (const permissions of ['--scope read', '--scope deploy --units web*']) {
+    const terminal = pipedTerminal((await jangada(`token add ${permissions}`)).out.trim())
+    const line = 'alert silence --unit web --reason a --token-file -'
+    t.match((await jangada(line, { terminal })).err, 'JGD_FORBIDDEN', permissions)
+  }
+  t.equal((await jangada('alert silences')).out, '')
+  const body = { machine: 'n2', durationMs: 1000, reason: 'a' }
+  for (let count = 0; count < 100; count += 1) await node.ask('POST', '/v1/silences', body)
+  t.match((await jangada('alert silence --machine n2 --reason a')).err, 'JGD_TOO_MANY')
+})

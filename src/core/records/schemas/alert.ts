@@ -1,6 +1,6 @@
-/** The records of alerts, of their notifications, and of the receivers that get the notifications. */
+/** The records of alerts, silences and notifications, and of the receivers that get the notifications. */
 import * as Type from 'typebox'
-import { count, text, timeMs, version } from '../fields.ts'
+import { author, count, hexId, text, timeMs, version } from '../fields.ts'
 
 /**
  * The maximum number of firing alerts of one rule. One transaction must be able to fire or resolve all of them. If
@@ -27,8 +27,34 @@ export const alertSchema = Type.Object({
   unit: text,
   /** When the leader first saw the problem. */
   sinceMs: timeMs,
+  /** The id of a silence that covers the alert. */
+  silencedBy: Type.Optional(text),
+  /** The alert began during a silence, and no receiver knows about it. So its resolution is not sent either. */
+  isUnsent: Type.Optional(Type.Literal(true)),
 })
 export type AlertRecord = Type.Static<typeof alertSchema>
+
+/** `/jangada/silences/ID`: alerts that match all of `rule`, `machine`, `project` and `unit` are not sent. */
+export const silenceSchema = Type.Object({
+  v: version,
+  id: hexId,
+  rule: Type.Optional(text),
+  machine: Type.Optional(Type.Object({ id: hexId, name: text })),
+  project: Type.Optional(text),
+  /** A template also matches its instances. */
+  unit: Type.Optional(text),
+  reason: text,
+  author: Type.Optional(author),
+  createdMs: timeMs,
+  /** The leader counts this time down, and then deletes the record. A client ends a silence by writing 0. */
+  leftMs: count,
+  /**
+   * Only for the silence of a drain, which has its machine's id: the drain's start, and whether the machine was lost.
+   * The record stays until the drain ends, so that an expired silence does not begin again.
+   */
+  drain: Type.Optional(Type.Object({ sinceMs: timeMs, isLost: Type.Boolean() })),
+})
+export type SilenceRecord = Type.Static<typeof silenceSchema>
 
 const timers = Type.Array(Type.Object({ subject: text, elapsedMs: count }), {
   maxItems: alertsPerRuleMax,

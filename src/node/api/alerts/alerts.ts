@@ -117,10 +117,11 @@ async function listAlerts(context: ApiContext, permissions: Permissions): Promis
     permissions.limits === undefined
       ? all
       : all.filter(({ unit }) => unit !== '' && isVisible(unit))
+  const rows = visible.map(alertRow)
   return {
     revision,
     stale,
-    alerts: sortAlerts(visible.map(permissions.hasOnlyMonitorScope ? publicAlertRow : alertRow)),
+    alerts: sortAlerts(permissions.hasOnlyMonitorScope ? rows.map(publicAlertRow) : rows),
   }
 }
 

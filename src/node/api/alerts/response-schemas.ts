@@ -1,7 +1,7 @@
-/** The responses about alerts and their receivers. */
+/** The responses about alerts, silences and receivers. */
 import { receiverKinds } from '../../../core/records/schemas/alert.ts'
 import { listingSchema } from '../response-schemas.ts'
-import { namedSchema, integer, list, oneOf, string, strings, time } from '../fields.ts'
+import { flag, namedSchema, integer, list, map, oneOf, string, strings, time } from '../fields.ts'
 import { nullable, type Shape } from '../responses.ts'
 
 export const alertRowSchema = namedSchema('AlertRow', 'A firing alert.', {
@@ -12,6 +12,7 @@ export const alertRowSchema = namedSchema('AlertRow', 'A firing alert.', {
   machine: string('The id of the machine; empty if the alert is not about a specific machine.'),
   unit: string('The name of the unit; empty if the alert is not about a specific unit.'),
   sinceMs: time('When the leader first saw the problem.'),
+  isSilenced: flag('A silence covers the alert.'),
 })
 export type AlertRow = Shape<typeof alertRowSchema>
 
@@ -20,6 +21,25 @@ export const alertsResponseSchema = namedSchema('AlertsResponse', 'The firing al
   alerts: list(alertRowSchema, 'The critical alerts come first, then the newest.'),
 })
 export type AlertsResponse = Shape<typeof alertsResponseSchema>
+
+export const silenceRowSchema = namedSchema(
+  'SilenceRow',
+  'Alerts that match all of its matchers are not sent.',
+  {
+    id: string(),
+    matchers: map(string(), 'Some of `rule`, `machine` (its name), `project` and `unit`.'),
+    reason: string(),
+    by: string('The author, such as `user alice`; `drain` for the silence of a drained machine.'),
+    createdMs: time('When the silence began.'),
+    leftMs: integer('The time until it ends. The leader updates it about twice a minute.'),
+  },
+)
+export type SilenceRow = Shape<typeof silenceRowSchema>
+
+export const silencesResponseSchema = namedSchema('SilencesResponse', 'The silences in force.', {
+  silences: list(silenceRowSchema, 'The one that ends first comes first.'),
+})
+export type SilencesResponse = Shape<typeof silencesResponseSchema>
 
 const name = string('The name of the receiver.')
 

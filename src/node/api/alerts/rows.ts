@@ -10,6 +10,7 @@ export const publicAlertRow = ({
   machine,
   unit,
   sinceMs,
+  isSilenced,
 }: Omit<AlertRow, 'description'>): AlertRow => ({
   rule,
   severity,
@@ -18,11 +19,13 @@ export const publicAlertRow = ({
   machine,
   unit,
   sinceMs,
+  ...(isSilenced && { isSilenced }),
 })
 
 export const alertRow = (alert: AlertRecord): AlertRow => ({
   ...publicAlertRow(alert),
   description: alert.description,
+  ...(alert.silencedBy !== undefined && { isSilenced: true }),
 })
 
 /** Sorts the critical alerts first, then the newest. */

@@ -81,6 +81,7 @@ const pathParameters: Readonly<Record<string, string>> = {
   registries: 'The host of the registry, with its port if it has one.',
   secrets: 'The name of the secret.',
   receivers: 'The name of the alert receiver.',
+  silences: 'The id of the silence, or at least its first eight digits.',
   autoscalers: 'The template of the instances, such as `web@.service`.',
 }
 

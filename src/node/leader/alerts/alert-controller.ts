@@ -7,26 +7,32 @@ import { describeError } from '../../../base/errors.ts'
 import { evaluate, type RuleTimers, titleOf } from '../../../core/alerts/evaluate.ts'
 import type { ClusterFacts, AlertRule } from '../../../core/alerts/rule.ts'
 import { rules } from '../../../core/alerts/rules.ts'
+import { countDown, type Countdown, silenceFinder } from '../../../core/alerts/silences.ts'
 import { restoreTimers, saveTimers } from '../../../core/alerts/timers.ts'
 import {
   type AlertRecord,
   alertsPerRuleMax,
   type NotificationRecord,
 } from '../../../core/records/schemas/alert.ts'
-import { alerts, alertTimers, notifications } from '../../../core/records/keyspace.ts'
+import { alerts, alertTimers, notifications, silences } from '../../../core/records/keyspace.ts'
+import type { Stored } from '../../../core/records/record.ts'
 import type { Compare, Operation } from '../../../core/store/types.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { type NewEvent, putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import { readLocalRecord } from '../../cluster-state/record-access.ts'
+import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
 import type { ControllerContext, LeaderTerm } from '../context.ts'
 import { Runner } from '../runner.ts'
 import { type AlertSources, FactSource } from './facts.ts'
 import { newNotification } from '../../alerts/send.ts'
 
 const evaluateEveryMs = 5000
+/** A large drain has more silences than fit into one transaction. The others are written in later passes. */
+const silenceWritesMax = 200
 
 type Status = NotificationRecord['status']
+/** The stored alerts of a rule, by subject. */
+type StoredAlerts = ReadonlyMap<string, Stored<AlertRecord>>
 
 interface RuleState {
   readonly rule: AlertRule
@@ -40,6 +46,7 @@ export class AlertController {
   readonly #leaderTerm: LeaderTerm
   readonly #sources: AlertSources
   #facts: FactSource | undefined
+  #silences: Pick<Countdown, 'endsMs' | 'active'> = { endsMs: new Map(), active: [] }
   readonly #states: readonly RuleState[] = rules.map((rule) => ({
     rule,
     timers: undefined,
@@ -67,13 +74,39 @@ export class AlertController {
     this.#facts ??= new FactSource(this.#context, this.#leaderTerm, this.#sources)
     const facts = this.#facts.read()
     if (facts === undefined) return
-    for (const state of this.#states) {
-      // A rule whose write fails must not hold up the others.
-      await this.#evaluate(state, facts).catch((error: unknown) => {
-        const fields = { rule: state.rule.name, cause: describeError(error) }
-        if (!signal.aborted) this.#context.log.warn('cannot update alerts', fields)
-      })
+    // A write that fails must not hold up the others.
+    const warn = (rule?: string) => (error: unknown) => {
+      const fields = { rule, cause: describeError(error) }
+      if (!signal.aborted) this.#context.log.warn('cannot update alerts', fields)
     }
+    await this.#countDownSilences(facts).catch(warn())
+    for (const state of this.#states)
+      await this.#evaluate(state, facts).catch(warn(state.rule.name))
+  }
+
+  async #countDownSilences({ machines, wallMs }: ClusterFacts): Promise<void> {
+    const { store, clock } = this.#context
+    const stored = await listRecords(store, silences, 'local')
+    const { writes, ...state } = countDown({
+      stored: stored.map(({ value }) => value),
+      machines,
+      endsMs: this.#silences.endsMs,
+      electedMs: this.#leaderTerm.electedMs,
+      nowMs: clock.monotonicMs(),
+      wallMs,
+    })
+    this.#silences = state
+    if (writes.size === 0) return
+    const byId = new Map(stored.map((each) => [each.value.id, each]))
+    const batch = [...writes].slice(0, silenceWritesMax)
+    await this.#transact(
+      batch.map(([id]) => unchanged(silences.key(id), byId.get(id))),
+      batch.map(([id, silence]) =>
+        silence === undefined
+          ? { kind: 'delete', key: silences.key(id) }
+          : silences.put(silence, id),
+      ),
+    )
   }
 
   async #evaluate(state: RuleState, facts: ClusterFacts): Promise<void> {
@@ -92,6 +125,7 @@ export class AlertController {
       evaluate({
         ...state,
         problems: rule.problems(facts),
+        findSilence: silenceFinder(this.#silences.active, rule.name, facts.projectOf),
         firing,
         timers: state.timers ?? restoreTimers(saved?.value, nowMs),
         alertsMax: alertsPerRuleMax,
@@ -100,9 +134,10 @@ export class AlertController {
       }),
     )
     state.timers = timers
-    await this.#commitGroup(state, 'firing', fired, firedProblems)
-    await this.#commitGroup(state, 'resolved', resolved, resolved.length)
-    if (updated.length > 0) await this.#commit(updated, 'firing', updated.map(put))
+    const before = new Map(stored.map((each) => [each.value.subject, each]))
+    await this.#commitGroup(state, before, 'firing', fired, firedProblems)
+    await this.#commitGroup(state, before, 'resolved', resolved)
+    if (updated.length > 0) await this.#commit(updated, before, updated.map(put))
     const running = saveTimers(timers, firing, alertsPerRuleMax, nowMs)
     if (running !== undefined) await this.#transact([], [alertTimers.put(running, rule.name)])
     else if (saved !== undefined) await this.#transact([], [{ kind: 'delete', key: saved.key }])
@@ -110,40 +145,37 @@ export class AlertController {
 
   async #commitGroup(
     state: RuleState,
+    before: StoredAlerts,
     status: Status,
     group: readonly AlertRecord[],
-    problems: number,
+    problems?: number,
   ): Promise<void> {
     if (group.length === 0) return
     const { rule } = state
-    const title = titleOf(rule, group, problems)
-    const notification = newNotification(this.#context, {
-      rule: rule.name,
-      status,
-      title,
-      alerts: [...group],
-    })
-    const isCommitted = await this.#commit(group, status === 'firing' ? 'absent' : 'firing', [
-      ...group.map(status === 'firing' ? put : remove),
-      notifications.put(notification, notification.id),
-      putEvent(this.#context, eventOf(notification)),
-    ])
-    if (isCommitted) state.lastGroupMs[status] = this.#context.clock.monotonicMs()
+    const then = group.map(status === 'firing' ? put : remove)
+    const sent = group.filter(({ isUnsent }) => isUnsent === undefined)
+    if (sent.length > 0) {
+      const title = titleOf(rule, sent, problems ?? sent.length)
+      const content = { rule: rule.name, status, title, alerts: sent }
+      const notification = newNotification(this.#context, content)
+      then.push(notifications.put(notification, notification.id))
+      then.push(putEvent(this.#context, eventOf(notification)))
+    }
+    const isCommitted = await this.#commit(group, before, then)
+    if (isCommitted && sent.length > 0)
+      state.lastGroupMs[status] = this.#context.clock.monotonicMs()
   }
 
   /**
-   * Commits `then` if all alerts of `group` are still in the `expected` state. This check fails if an earlier
+   * Commits `then` if all alerts of `group` are still as they were `before`. This check fails if an earlier
    * transaction with an unknown outcome was in fact committed.
    */
   #commit(
     group: readonly AlertRecord[],
-    expected: 'absent' | 'firing',
+    before: StoredAlerts,
     then: readonly Operation[],
   ): Promise<boolean> {
-    const is = expected === 'absent' ? '=' : '>'
-    const compare = group.map(
-      (alert) => ({ target: 'modRevision', key: keyOf(alert), is, to: 0 }) as const,
-    )
+    const compare = group.map((alert) => unchanged(keyOf(alert), before.get(alert.subject)))
     return this.#transact(compare, then)
   }
 

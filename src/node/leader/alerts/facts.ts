@@ -2,6 +2,7 @@
  * Gathers the facts for the alert rules on the leader. It reuses the records that the placement controller already
  * watches.
  */
+import { machineId, matchesMachineId } from '../../../base/ids.ts'
 import type { ClusterFacts } from '../../../core/alerts/rule.ts'
 import { describeObstacleCounts } from '../../../core/placement/explain.ts'
 import {
@@ -11,9 +12,11 @@ import {
   quotaAlarm,
   schedules,
   scheduleStatuses,
+  services,
   serviceStatuses,
   subnets,
   users,
+  volumes,
 } from '../../../core/records/keyspace.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
@@ -27,7 +30,10 @@ const ignoreChange = (): void => undefined
 
 /** The state that the alert rules read from other controllers. */
 export interface AlertSources {
-  readonly placement: Pick<PlacementController, 'hasRecords' | 'records' | 'unplaced'>
+  readonly placement: Pick<
+    PlacementController,
+    'hasRecords' | 'records' | 'unplaced' | 'placementsOnOtherMachines'
+  >
   readonly quorum: () => QuorumReport
 }
 
@@ -40,7 +46,9 @@ export class FactSource {
     this.#context = context
     this.#sources = leader
     this.#views = {
-      services: watchRecords(context, serviceStatuses, leaderTerm, ignoreChange),
+      services: watchRecords(context, services, leaderTerm, ignoreChange),
+      serviceStatuses: watchRecords(context, serviceStatuses, leaderTerm, ignoreChange),
+      volumes: watchRecords(context, volumes, leaderTerm, ignoreChange),
       members: watchRecords(context, members, leaderTerm, ignoreChange),
       users: watchRecords(context, users, leaderTerm, ignoreChange),
       subnets: watchRecords(context, subnets, leaderTerm, ignoreChange),
@@ -72,6 +80,7 @@ export class FactSource {
       voters: quorum.members
         .filter(({ isVoter }) => isVoter)
         .map(({ memberId, isReachable }) => ({
+          id: machineOf(memberId)?.id ?? '',
           name: machineOf(memberId)?.name ?? `member ${memberId}`,
           isReachable,
         })),
@@ -82,7 +91,11 @@ export class FactSource {
       schedules: this.#schedules(),
       unplacedUnits: this.#unplaced().filter(({ job }) => job === ''),
       unplacedInstances: this.#unplaced().filter(({ job }) => job !== ''),
-      services: this.#views.services.values,
+      services: this.#views.serviceStatuses.values,
+      projectOf: (name) => {
+        const service = name === '' ? undefined : this.#views.services.get(name)?.value
+        return service?.kind === 'counted' ? service.project : undefined
+      },
     }
   }
 
@@ -104,18 +117,25 @@ export class FactSource {
     })
   }
 
-  /** The name of the unit's job. Empty for a unit that is not a job instance. */
-  #jobOf(unit: string): string {
-    const record = this.#sources.placement.records.units.get(unit)?.value
-    return (record && unitFileOf(record).job) ?? ''
-  }
-
-  *#unplaced(): Generator<{ unit: string; job: string; reason: string }, undefined> {
-    for (const [unit, counts] of this.#sources.placement.unplaced) {
+  *#unplaced() {
+    const { placement } = this.#sources
+    const holders = Map.groupBy(this.#views.volumes.values, ({ name }) => name)
+    const pinnedTo = (wanted: string) =>
+      placement.records.machines.values.filter(({ id }) => matchesMachineId(wanted, machineId(id)))
+    for (const [unit, counts] of placement.unplaced) {
       // Skip units in crash-loop backoff or at their start limit: they are reported as failing instead. Also skip units
       // that only wait for the rate limit on replacements: they start without intervention.
       if (counts.crashPause ?? counts.startLimitHit ?? counts.rateLimited) continue
-      yield { unit, job: this.#jobOf(unit), reason: describeObstacleCounts(counts) }
+      const record = placement.records.units.get(unit)?.value
+      const { job = '', needs, rules } = record === undefined ? {} : unitFileOf(record)
+      const boundTo = [
+        ...placement.placementsOnOtherMachines(unit, '').map(({ value }) => value.machine),
+        ...(needs?.volumes ?? []).flatMap(
+          (name) => holders.get(name)?.map((each) => each.machine) ?? [],
+        ),
+        ...(rules?.machineId === undefined ? [] : pinnedTo(rules.machineId).map(({ id }) => id)),
+      ]
+      yield { unit, job, reason: describeObstacleCounts(counts), boundTo }
     }
   }
 }

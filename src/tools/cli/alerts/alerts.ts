@@ -5,13 +5,15 @@ import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import { receivers } from './receivers.ts'
+import { silence } from './silences.ts'
 
 const columns = (nowMs: number): readonly Column<AlertRow>[] => [
   { name: 'since', cell: ({ sinceMs }) => agoText(sinceMs, nowMs) },
   {
     name: 'severity',
-    cell: ({ severity }) => severity,
-    colour: ({ severity }) => (severity === 'critical' ? 'red' : 'yellow'),
+    cell: ({ severity, isSilenced }) => (isSilenced ? `${severity}, silenced` : severity),
+    colour: ({ severity, isSilenced }) =>
+      isSilenced ? 'dim' : severity === 'critical' ? 'red' : 'yellow',
   },
   { name: 'rule', cell: ({ rule }) => rule },
   { name: 'problem', cell: ({ summary, description }, full) => (full && description) || summary },
@@ -33,7 +35,8 @@ const ls = defineCommand({
   },
 })
 
-export const alert = defineGroup('alert', 'List alerts, and manage their receivers', [
+export const alert = defineGroup('alert', 'List and silence alerts, and manage their receivers', [
   ls,
+  silence,
   receivers,
 ])

@@ -27,6 +27,40 @@ export interface AddProjectSecretsRequest {
   }[]
 }
 
+export interface AddSilenceRequest {
+  /**
+   * The name of a rule, such as `JangadaMachineLost`.
+   * @minLength 1
+   * @maxLength 256
+   */
+  rule?: string
+  /**
+   * The name or the id of a machine.
+   * @minLength 1
+   * @maxLength 256
+   */
+  machine?: string
+  /**
+   * The name of a Compose project.
+   * @minLength 1
+   * @maxLength 256
+   */
+  project?: string
+  /**
+   * The name of a unit, or of a template for all of its instances.
+   * @minLength 1
+   * @maxLength 256
+   */
+  unit?: string
+  /** From one second to 30 days. */
+  durationMs: number
+  /**
+   * @maxLength 256
+   * @pattern \S
+   */
+  reason: string
+}
+
 export interface AddUserRequest {
   name: string
   scope?: 'monitor' | 'read' | 'deploy' | 'admin'
@@ -96,6 +130,8 @@ export interface AlertRow {
   unit: string
   /** When the leader first saw the problem. In Unix milliseconds. */
   sinceMs: number
+  /** A silence covers the alert. */
+  isSilenced?: true
 }
 
 /** The firing alerts. */
@@ -3326,6 +3362,26 @@ export interface SettingsResponse {
   }[]
 }
 
+/** Alerts that match all of its matchers are not sent. */
+export interface SilenceRow {
+  id: string
+  /** Some of `rule`, `machine` (its name), `project` and `unit`. */
+  matchers: Record<string, string>
+  reason: string
+  /** The author, such as `user alice`; `drain` for the silence of a drained machine. */
+  by: string
+  /** When the silence began. In Unix milliseconds. */
+  createdMs: number
+  /** The time until it ends. The leader updates it about twice a minute. */
+  leftMs: number
+}
+
+/** The silences in force. */
+export interface SilencesResponse {
+  /** The one that ends first comes first. */
+  silences: readonly SilenceRow[]
+}
+
 /** False when the response is current; otherwise its age. */
 export type Staleness =
   | false
@@ -5193,6 +5249,24 @@ export abstract class Operations {
     return this.requestJson({
       method: 'POST',
       path: `/v1/receivers/${encodeURIComponent(name)}/test`,
+    })
+  }
+
+  /** Lists the silences of alerts. */
+  listSilences(): Promise<SilencesResponse> {
+    return this.requestJson({ method: 'GET', path: `/v1/silences` })
+  }
+
+  /** Silences the alerts that match all given matchers. */
+  addSilence(body: Loose<AddSilenceRequest>): Promise<SilenceRow> {
+    return this.requestJson({ method: 'POST', path: `/v1/silences`, body })
+  }
+
+  /** Ends a silence. */
+  deleteSilence(id: string): Promise<SilenceRow> {
+    return this.requestJson({
+      method: 'DELETE',
+      path: `/v1/silences/${encodeURIComponent(id)}`,
     })
   }
 

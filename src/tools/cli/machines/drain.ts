@@ -26,7 +26,8 @@ export const drain = defineCommand({
       .epilogue(
         'Each unit stops only when its replacement runs on another machine. Units that fit no other ' +
           'machine stay until the deadline, and so do unfinished job instances. Global units always stay. ' +
-          'The machine gets no new units, even after a reboot, until "jangada machine undrain".',
+          'The machine gets no new units, even after a reboot, until "jangada machine undrain". ' +
+          'Its alerts are silenced for an hour, and for another hour when it is switched off.',
       ),
   handler: async (args) => {
     const { environment, machine, deadline: deadlineMs, block, json, setExitCode } = args
