@@ -695,6 +695,7 @@ export class RunningNode {
       clusterId,
       machineId,
       machineName: this.#name,
+      apiPort: this.#config.ports.api,
       version: version(),
       ...(this.#program && { program: this.#program }),
       resolveImage: (...args) => containers.resolveImage(...args),

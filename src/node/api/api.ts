@@ -52,6 +52,7 @@ import { auditedGroup, currentAuthor, recordingRevisions } from './audited.ts'
 import { authorize } from './auth.ts'
 import { codedError, notFound } from './errors.ts'
 import { dashboardRoutes } from './dashboard/routes.ts'
+import { withFailoverHeaders } from './failover.ts'
 import { fleetApi } from './fleet/fleet.ts'
 import type { ApiClient, Caller, RouteGroup, RoutePermissions } from './route.ts'
 import { upToDateMs } from '../replica/store/freshness-check.ts'
@@ -158,6 +159,7 @@ export function createApi(nodeContext: ApiContext): Api {
     groups: groups
       .map((group) => access.openRequests.guardGroup(group))
       .map((group) => auditedGroup(context, group))
+      .map((group) => withFailoverHeaders(context, group))
       .map((group) => forwardFromWorker(context, group)),
     compileSchema,
     authorize: access.authorize,

@@ -10,6 +10,8 @@ import type {
   NodeTarget,
 } from '../../ports/network/http-client.ts'
 import type { PinnedTarget } from '../../ports/network/pinned-https.ts'
+import type { FailoverClient } from './failover.ts'
+import type { PinnedConnection } from './pinned-https.ts'
 
 /** The limit for connecting only. The response may take longer. */
 const connectTimeoutMs = 10_000
@@ -20,21 +22,35 @@ const keepAliveMs = 15_000
  * certificates are loaded only for a target that needs them: loading them takes a fifth of a command's run time.
  */
 export function openHttpClient(given: NodeTarget): HttpClient {
+  let failoverClient: FailoverClient | undefined
   return {
     request: async (request) => {
       const target = await withCertificates(given)
-      const socket = await connectTo(target, request.signal)
-      // TCP keepalive detects a machine that has lost power. A read timeout is unsuitable, because a command such as
-      // `run` may get no data for a long time.
-      if (target.kind !== 'socket') socket.setKeepAlive(true, keepAliveMs)
-      return sendRequest(socket, target, request)
+      if (target.kind === 'socket' || target.failover === undefined) {
+        const socket = await connectTo(target, request.signal)
+        return responseOf(await sendRequest(socket, target, request), target)
+      }
+      const { FailoverClient } = await import('./failover.ts')
+      failoverClient ??= new FailoverClient(`${target.host}:${target.port}`, target.failover)
+      const targetAt = (address: string) => {
+        const colon = address.lastIndexOf(':')
+        return { ...target, host: address.slice(0, colon), port: Number(address.slice(colon + 1)) }
+      }
+      let used = target
+      const response = await failoverClient.request(request, {
+        connect: (address, signal) => connectTls(targetAt(address), signal),
+        send: ({ address, socket }, headers) =>
+          sendRequest(socket, (used = targetAt(address)), request, headers),
+      })
+      return responseOf(response, used)
     },
   }
 }
 
 /** A target whose certificates have been read. */
 type Target =
-  Exclude<NodeTarget, { kind: 'certificate' }> | (PinnedTarget & { kind: 'certificate' })
+  | Exclude<NodeTarget, { kind: 'certificate' }>
+  | (PinnedTarget & Extract<NodeTarget, { kind: 'certificate' }>)
 
 /** Rejects with JGD_USAGE if the file does not contain a user's certificates and key. */
 async function withCertificates(target: NodeTarget): Promise<Target> {
@@ -43,16 +59,25 @@ async function withCertificates(target: NodeTarget): Promise<Target> {
   return { ...target, ...readUserFile(target.pem) }
 }
 
-async function connectTo(target: Target, signal: AbortSignal | undefined): Promise<Socket> {
-  if (target.kind !== 'socket') {
-    const { connectPinned } = await import('./pinned-https.ts')
-    if (signal?.aborted === true) throw unreachableError(target, signal.reason)
-    const timeout = AbortSignal.timeout(connectTimeoutMs)
-    return connectPinned(
-      target,
-      signal === undefined ? timeout : AbortSignal.any([timeout, signal]),
-    )
-  }
+async function connectTls(
+  target: Target & PinnedTarget,
+  signal: AbortSignal | undefined,
+): Promise<PinnedConnection> {
+  const { connectPinned } = await import('./pinned-https.ts')
+  if (signal?.aborted === true) throw unreachableError(target, signal.reason)
+  const timeout = AbortSignal.timeout(connectTimeoutMs)
+  const connection = await connectPinned(
+    target,
+    signal === undefined ? timeout : AbortSignal.any([timeout, signal]),
+  )
+  // TCP keepalive detects a machine that has lost power. A read timeout is unsuitable, because a command such as
+  // `run` may get no data for a long time.
+  connection.socket.setKeepAlive(true, keepAliveMs)
+  return connection
+}
+
+function connectTo(target: Target, signal: AbortSignal | undefined): Promise<Socket> {
+  if (target.kind !== 'socket') return connectTls(target, signal).then(({ socket }) => socket)
   return new Promise((resolve, reject) => {
     const socket = connectSocket({ path: target.path })
     socket.once('error', (error) => reject(unreachableError(target, error)))
@@ -64,13 +89,15 @@ function sendRequest(
   socket: Socket,
   target: Target,
   { method, path, body, signal }: ClientRequest,
-): Promise<ClientResponse> {
+  headers: Readonly<Record<string, string>> = {},
+): Promise<IncomingMessage> {
   return new Promise((resolve, reject) => {
     const raw: RawRequest = send({
       method,
       path,
       host: target.kind === 'socket' ? 'localhost' : target.host,
       headers: {
+        ...headers,
         accept: 'application/json',
         ...('bearer' in target && { authorization: `Bearer ${target.bearer}` }),
         ...(body === undefined ? {} : { 'content-type': contentTypes[body.kind] }),
@@ -85,7 +112,7 @@ function sendRequest(
     })
     raw.once('response', (response) => {
       answered = true
-      resolve({ status: response.statusCode ?? 0, chunks: chunksOf(response, socket, target) })
+      resolve(response)
     })
     sendBody(raw, body, (error) => {
       // A JangadaError means that reading the data to upload has failed. The `error` event of the request reports all
@@ -111,6 +138,11 @@ function sendBody(
     })
   }
 }
+
+const responseOf = (response: IncomingMessage, target: Target): ClientResponse => ({
+  status: response.statusCode ?? 0,
+  chunks: chunksOf(response, response.socket, target),
+})
 
 async function* chunksOf(
   response: IncomingMessage,

@@ -2,6 +2,7 @@
  * Implements `ports/PinnedHttps`: HTTPS to a server that is verified by a pin, which is the hash of its CA's public
  * key.
  */
+import type { X509Certificate } from 'node:crypto'
 import { request as httpRequest, type IncomingMessage } from 'node:http'
 import { connect as tlsConnect, type TLSSocket } from 'node:tls'
 import { concat } from '../../base/encoding/bytes.ts'
@@ -26,7 +27,7 @@ export function nodePinnedHttps(): PinnedHttps {
   return {
     request: async (target, request) => {
       const deadline = AbortSignal.timeout(request.timeoutMs)
-      const socket = await connectPinned(target, deadline)
+      const { socket } = await connectPinned(target, deadline)
       try {
         return await exchange(socket, target, request, deadline)
       } finally {
@@ -36,11 +37,20 @@ export function nodePinnedHttps(): PinnedHttps {
   }
 }
 
+export interface PinnedConnection {
+  readonly socket: TLSSocket
+  /** The server's certificate. `getPeerX509Certificate` returns it only once. */
+  readonly leaf: X509Certificate
+}
+
 /**
  * Opens a TLS connection. Resolves only after the server has proven that it matches the pin. No request is sent
  * before that.
  */
-export function connectPinned(target: PinnedTarget, deadline: AbortSignal): Promise<TLSSocket> {
+export function connectPinned(
+  target: PinnedTarget,
+  deadline: AbortSignal,
+): Promise<PinnedConnection> {
   return new Promise((resolve, reject) => {
     const { identity } = target
     const socket = tlsConnect({
@@ -66,7 +76,8 @@ export function connectPinned(target: PinnedTarget, deadline: AbortSignal): Prom
     socket.on('close', () => fail(unreachableError(target, 'the connection was closed')))
     socket.once('secureConnect', () => {
       deadline.removeEventListener('abort', onDeadline)
-      if (hasPin(socket, target.pin)) resolve(socket)
+      const leaf = socket.getPeerX509Certificate()
+      if (leaf !== undefined && hasPin(leaf, target.pin)) resolve({ socket, leaf })
       else fail(pinMismatchError(target))
     })
   })
@@ -78,9 +89,8 @@ export function connectPinned(target: PinnedTarget, deadline: AbortSignal): Prom
  * belong to an earlier CA, which has signed the key of the next CA. An attacker can copy the CA's certificate and
  * send the right chain. But without the CA's key, the attacker cannot sign a leaf certificate.
  */
-function hasPin(socket: TLSSocket, pin: string): boolean {
-  const leaf = socket.getPeerX509Certificate()
-  if (leaf === undefined || leaf.ca || !isServerCertificate(leaf)) return false
+function hasPin(leaf: X509Certificate, pin: string): boolean {
+  if (leaf.ca || !isServerCertificate(leaf)) return false
   return issuerKeys(leaf, issuersSentWith(leaf)).some((key) => hashPublicKey(key) === pin)
 }
 

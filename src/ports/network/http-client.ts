@@ -29,6 +29,7 @@ export type NodeTarget =
       readonly pin: string
       /** The value after `Bearer` in the `Authorization` header. */
       readonly bearer: string
+      readonly failover?: Failover
     }
   | {
       readonly kind: 'certificate'
@@ -39,7 +40,22 @@ export type NodeTarget =
        * certificate of the cluster's CA.
        */
       readonly pem: string
+      readonly failover?: Failover
     }
+
+/** The addresses that a client has learned from its cluster, as `IP:PORT`. */
+export interface KnownAddresses {
+  readonly addresses: readonly string[]
+  /** The address that answered last. Absent if that was the target's own. */
+  readonly lastUsed?: string
+}
+
+/** Lets the client use other nodes of the cluster when the target is off, or has no quorum. */
+export interface Failover {
+  readonly known: KnownAddresses
+  /** Must not reject. */
+  readonly onChange: (known: KnownAddresses) => Promise<void>
+}
 
 export interface ClientRequest {
   readonly method: 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE'

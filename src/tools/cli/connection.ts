@@ -3,13 +3,15 @@
  * the current context (a saved endpoint with its credentials). `docs/command-line.md` has the rules for users.
  */
 import { formatBearer, parseToken, rootNeedsNoToken } from '../../core/trust/token-text.ts'
-import type { HttpClient, NodeTarget } from '../../ports/network/http-client.ts'
+import type { Failover, HttpClient, NodeTarget } from '../../ports/network/http-client.ts'
 import { type GlobalArguments, usageError } from './command.ts'
 import {
   type Credentials,
   currentContextName,
   localContext,
+  readAddresses,
   readContext,
+  saveAddresses,
 } from './contexts/saved-contexts.ts'
 import { isTokenGiven, readToken } from './token-file.ts'
 
@@ -107,12 +109,27 @@ async function readGivenCredentials(
 export function openConnection(
   { defaults, openNode }: GlobalArguments['environment'],
   { endpoint, credentials }: Connection,
+  failover?: Failover,
 ): HttpClient {
-  return openNode(
+  const target: NodeTarget =
     credentials?.kind === 'certificate'
       ? { kind: 'certificate', ...addressOf(endpoint, defaults.ports.api), pem: credentials.text }
-      : targetOf(endpoint, credentials?.text, defaults.socketPath, defaults.ports.api),
+      : targetOf(endpoint, credentials?.text, defaults.socketPath, defaults.ports.api)
+  return openNode(
+    target.kind === 'socket' || failover === undefined ? target : { ...target, failover },
   )
+}
+
+/** Only a saved context uses other nodes. With `--endpoint`, the user wants exactly that node. */
+async function failoverOf(
+  { configFiles }: GlobalArguments['environment'],
+  { context: name, endpoint }: Connection,
+): Promise<Failover | undefined> {
+  if (name === undefined || endpoint === undefined) return undefined
+  return {
+    known: await readAddresses(configFiles, { name, endpoint }),
+    onChange: (known) => saveAddresses(configFiles, { name, endpoint }, known),
+  }
 }
 
 /**
@@ -124,7 +141,7 @@ export async function connect(
 ): Promise<HttpClient> {
   const { environment } = args
   const connection = await chooseConnection(args)
-  const client = openConnection(environment, connection)
+  const client = openConnection(environment, connection, await failoverOf(environment, connection))
   // Print no notice with --json, because a program parses standard error.
   let notice = args.json ? undefined : await noticeOf(args, connection)
   return {

@@ -1,6 +1,7 @@
 /** `jangada context`: saves the endpoints and credentials of several clusters, and switches between them. */
 import { JangadaError } from '../../../base/errors.ts'
 import { parseToken } from '../../../core/trust/token-text.ts'
+import type { KnownAddresses } from '../../../ports/network/http-client.ts'
 import { defineCommand, defineGroup, usageError } from '../command.ts'
 import { chooseConnection, chooseNode, type Connection, openConnection } from '../connection.ts'
 import { NodeClient } from '../node-client.ts'
@@ -14,8 +15,10 @@ import {
   currentContextName,
   isContextName,
   localContext,
+  readAddresses,
   readContext,
   removeContext,
+  saveAddresses,
   saveContext,
   setCurrentContext,
   unknownContextError,
@@ -68,18 +71,32 @@ const add = defineCommand({
       })
     }
     const connection = await chooseConnection(args)
-    // `openConnection` checks the syntax of the endpoint and the token, even with --no-check.
-    const client = openConnection(environment, connection)
-    if (args.check) await new NodeClient(async () => client, environment).getVersion()
     const saved = { ...connection, name }
+    const known = await checkConnection(environment, connection, args.check)
     await saveContext(configFiles, saved)
-    const fields = publicFields(environment, saved)
+    await saveAddresses(configFiles, saved, known)
+    const fields = await publicFields(environment, saved)
     // Show which credentials were saved: they may come from an environment variable that the user has forgotten.
     const summary = `Context ${name} saved (credentials: ${fields.credentials ?? 'none'})`
     if (args.json) printJson(environment, { name, ...fields })
     else environment.printLines([summary, `next: jangada context use ${name}`])
   },
 })
+
+/** Checks the syntax of the endpoint and the token. With `asksNode`, also learns the cluster's addresses. */
+async function checkConnection(
+  environment: CommandEnvironment,
+  connection: Connection,
+  asksNode: boolean,
+): Promise<KnownAddresses> {
+  let known: KnownAddresses = { addresses: [] }
+  const onChange = async (learned: KnownAddresses): Promise<void> => {
+    known = learned
+  }
+  const client = openConnection(environment, connection, { known, onChange })
+  if (asksNode) await new NodeClient(async () => client, environment).getVersion()
+  return known
+}
 
 const use = defineCommand({
   command: 'use <name>',
@@ -96,7 +113,7 @@ const use = defineCommand({
       ),
   handler: async ({ environment, name, json }) => {
     const { configFiles, defaults } = environment
-    const fields = publicFields(environment, await readContext(configFiles, name))
+    const fields = await publicFields(environment, await readContext(configFiles, name))
     await setCurrentContext(configFiles, name)
     if (json) {
       printJson(environment, { name, ...fields })
@@ -126,6 +143,11 @@ const columns: readonly Column<ContextRow>[] = [
   { name: 'current', cell: ({ isCurrent }) => (isCurrent ? '*' : '') },
   { name: 'endpoint', cell: ({ endpoint }) => endpoint },
   { name: 'credentials', cell: ({ credentials }) => credentials ?? '' },
+  {
+    name: 'addresses',
+    cell: ({ addresses }, full) =>
+      addresses.map((each) => (full ? each : each.replace(/:\d+$/, ''))).join(','),
+  },
 ]
 
 const ls = defineCommand({
@@ -143,7 +165,7 @@ const ls = defineCommand({
     for (const name of await contextNames(environment.configFiles)) {
       const fields = await readContext(environment.configFiles, name).then(
         (saved) => publicFields(environment, saved),
-        () => ({ endpoint: '(cannot be read)', credentials: null }),
+        () => ({ endpoint: '(cannot be read)', addresses: [], credentials: null }),
       )
       contexts.push({ name, isCurrent: name === chosen?.context, ...fields })
     }
@@ -166,7 +188,7 @@ const show = defineCommand({
     const { environment } = args
     const connection = await chooseConnection(args)
     const { context: name = null, chosenBy } = connection
-    const fields = publicFields(environment, connection)
+    const fields = await publicFields(environment, { ...connection, name: name ?? undefined })
     if (args.json) {
       printJson(environment, { name, ...fields, chosenBy })
       return
@@ -174,6 +196,7 @@ const show = defineCommand({
     const rows = [
       ['Context:', name ?? 'none'],
       ['Endpoint:', fields.endpoint],
+      ...(fields.addresses.length === 0 ? [] : [['Addresses:', fields.addresses.join(', ')]]),
       ['Credentials:', fields.credentials ?? 'none'],
       ['Chosen by:', chosenBy],
     ]
@@ -208,15 +231,19 @@ const rm = defineCommand({
 
 interface PublicFields {
   readonly endpoint: string
+  /** The addresses that the context has learned. */
+  readonly addresses: readonly string[]
   /** `certificate`, or `token` with the id that `jangada token ls` shows. */
   readonly credentials: string | null
 }
 
-const publicFields = (
-  { defaults }: CommandEnvironment,
-  { endpoint, credentials }: Context | Connection,
-): PublicFields => ({
+const publicFields = async (
+  { defaults, configFiles }: CommandEnvironment,
+  { name, endpoint, credentials }: Omit<Context, 'name'> & { readonly name: string | undefined },
+): Promise<PublicFields> => ({
   endpoint: endpoint ?? `unix://${defaults.socketPath}`,
+  addresses:
+    name === undefined ? [] : (await readAddresses(configFiles, { name, endpoint })).addresses,
   credentials: credentials === undefined ? null : credentialsText(credentials),
 })
 

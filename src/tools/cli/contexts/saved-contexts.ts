@@ -1,9 +1,12 @@
 /**
  * A context is a name for an endpoint and its credentials. Each context is one file, and a separate file contains the
- * name of the current context. So commands that run at the same time cannot undo each other's changes.
+ * name of the current context. So commands that run at the same time cannot undo each other's changes. The addresses that a
+ * context has learned have a file of their own for the same reason: any command may write them.
  */
 import { JangadaError } from '../../../base/errors.ts'
+import { validAddresses } from '../../../base/network/failover.ts'
 import type { ConfigFiles } from '../../../ports/files/config-files.ts'
+import type { KnownAddresses } from '../../../ports/network/http-client.ts'
 import { usageError } from '../command.ts'
 
 export interface Credentials {
@@ -25,6 +28,7 @@ export const localContext: Context = { name: 'local', endpoint: undefined, crede
 const folder = 'contexts'
 const currentFile = 'current-context'
 const fileOf = (name: string): string => `${folder}/${name}.json`
+const addressesFileOf = (name: string): string => `addresses/${name}.json`
 
 export const isContextName = (name: string): boolean =>
   /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/.test(name)
@@ -78,8 +82,41 @@ export function saveContext(
   return files.write(fileOf(name), `${JSON.stringify(saved, undefined, 2)}\n`)
 }
 
-export const removeContext = (files: ConfigFiles, name: string): Promise<void> =>
-  files.remove(fileOf(name))
+export async function removeContext(files: ConfigFiles, name: string): Promise<void> {
+  await files.remove(fileOf(name))
+  await files.remove(addressesFileOf(name))
+}
+
+type NamedEndpoint = Pick<Context, 'name' | 'endpoint'>
+
+/** Never rejects: a context works without these addresses, and learns them again. */
+export async function readAddresses(
+  files: ConfigFiles,
+  { name, endpoint }: NamedEndpoint,
+): Promise<KnownAddresses> {
+  try {
+    const saved = JSON.parse((await files.read(addressesFileOf(name))) ?? '') as KnownAddresses &
+      NamedEndpoint
+    const addresses = saved.endpoint === endpoint ? validAddresses(saved.addresses) : []
+    const lastUsed = addresses.find((each) => each === saved.lastUsed)
+    return { addresses, ...(lastUsed !== undefined && { lastUsed }) }
+  } catch {
+    return { addresses: [] }
+  }
+}
+
+/** Never rejects, because the directory may be read-only. */
+export function saveAddresses(
+  files: ConfigFiles,
+  { name, endpoint }: NamedEndpoint,
+  known: KnownAddresses,
+): Promise<void> {
+  const file = addressesFileOf(name)
+  const text = `${JSON.stringify({ endpoint, ...known }, undefined, 2)}\n`
+  return (known.addresses.length === 0 ? files.remove(file) : files.write(file, text)).catch(
+    () => undefined,
+  )
+}
 
 /** The name that `jangada context use` has saved, or `local` if no name is saved. */
 export const currentContextName = async (files: ConfigFiles): Promise<string> =>
