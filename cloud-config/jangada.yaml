@@ -9,6 +9,10 @@ packages:
   - ca-certificates
   - curl
   - docker.io
+  - conntrack
+  - iproute2
+  - nftables
+  - wireguard-tools
 write_files:
   # In memory, and not an argument of `join`: every user of the machine can see arguments.
   - path: /run/jangada-join-token

@@ -17,8 +17,11 @@ const socket = '/run/jangada/jangada.sock'
 const apiPort = 7381
 const nodeTimeoutMs = 30_000
 const tokenPattern = /J1\.\S+/
-/** For `init` and `join`: `startNode` starts the service, with options of its own. */
-export const withoutStart = ['--no-start']
+/**
+ * For `init` and `join`. `startNode` starts the service, with options of its own. And a test may want a host that
+ * fails the checks.
+ */
+export const withoutStart = ['--no-start', '--no-check']
 
 export interface ClusterOptions {
   /** The hosts that become machines of the cluster. All by default. */

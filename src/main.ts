@@ -173,6 +173,9 @@ async function environment(interrupt: AbortController): Promise<CliEnvironment> 
       const { joinCluster } = await import('./daemon/membership.ts')
       return joinCluster(options, progress, signal)
     },
+    checkMachine: async (options) =>
+      (await import('./daemon/machine/inspect.ts')).checkThisMachine(options),
+    readServiceLog: async () => (await import('./daemon/machine/service.ts')).readServiceLog(),
     startService: async (stateDirectory) =>
       (await import('./daemon/machine/service.ts')).startService(stateDirectory),
     acceptHardware: async (stateDirectory) => {

@@ -166,6 +166,11 @@ export const errorCodes = {
   JGD_OTHER_HARDWARE: entry(409, 'on a copy, empty the state directory and join again'),
   /** Another running machine has the same identity: one of the two is a copy. */
   JGD_IDENTITY_IN_USE: entry(409, 'on the copy, empty the state directory and join again'),
+  /** `init` or `join` has found that this machine lacks something that a node needs. Nothing was changed. */
+  JGD_CHECK_FAILED: entry(
+    409,
+    'fix what `jangada doctor` shows, or go on anyway with `--no-check`',
+  ),
   // engine and agent
   /** The machine's container engine does not answer. */
   JGD_ENGINE_DOWN: entry(503, 'start it: `systemctl start docker`'),

@@ -4,6 +4,7 @@ import { assert } from '../base/assert.ts'
 import { fromUtf8, toHex, utf8 } from '../base/encoding/bytes.ts'
 import { describeError, JangadaError } from '../base/errors.ts'
 import type { MachineId } from '../base/ids.ts'
+import * as clockInSync from '../core/conditions/clock-in-sync.ts'
 import { members } from '../core/records/keyspace.ts'
 import { machineIdCandidates } from '../core/trust/machine-id.ts'
 import { binaryFeatureLevel } from '../core/records/features.ts'
@@ -129,7 +130,9 @@ export async function initCluster(
   return { clusterId, machineId, address: facts.address, adminToken }
 }
 
-export type JoinProgress = Required<Pick<JoinInput, 'onPending' | 'onRetry'>>
+export type JoinProgress = Required<Pick<JoinInput, 'onPending' | 'onRetry'>> & {
+  readonly onWarning?: (message: string) => void
+}
 
 /** Resolves when the machine is admitted. Rejects like `initCluster`, and with the errors of `joinWithToken`. */
 export async function joinCluster(
@@ -149,6 +152,9 @@ export async function joinCluster(
     ...progress,
     ...(signal === undefined ? {} : { signal }),
   })
+  const errorMs = deps.clock.wallMs() - outcome.wallMs
+  if (Math.abs(errorMs) > clockInSync.clockErrorMsMax)
+    progress.onWarning?.(clockInSync.clockCondition(errorMs, 'this machine').message)
   await saveNameAndAddress(disk, config)
   await writeHardware(disk, await systemHost().facts())
   return saveIdentity(disk, outcome)

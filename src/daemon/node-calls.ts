@@ -5,6 +5,7 @@
 import { toHex } from '../base/encoding/bytes.ts'
 import { isJangadaError, JangadaError } from '../base/errors.ts'
 import { type MachineId, noMember } from '../base/ids.ts'
+import { type Inspection, inspectionSchema } from '../core/conditions/checks/inspection.ts'
 import type { Boot } from '../core/netboot/boots/boot.ts'
 import type { NonceRequest } from '../core/netboot/nonce.ts'
 import { machines, registries } from '../core/records/keyspace.ts'
@@ -44,6 +45,7 @@ import { checkUserCertificateRequest, issueUserCertificate } from '../node/enrol
 import type { ApiContext } from '../node/api/context.ts'
 import { noQuorumError } from '../node/replica/errors.ts'
 import { SnapshotSaver } from '../node/replica/store/snapshot-save.ts'
+import { checker } from '../node/replica/wire-schemas.ts'
 import type { CallHandler, CallMethods, StreamingHandler } from '../node/wire/calls.ts'
 import { type Clock, sleep } from '../ports/clock.ts'
 import type { Entropy } from '../ports/entropy.ts'
@@ -54,9 +56,13 @@ import type { PeerIdentity } from '../ports/network/streams.ts'
 const memberTimeoutMs = 8000
 /** The timeout for reading resource usage. It allows for two samples, one second apart. */
 const usageTimeoutMs = 6000
+/** Longer than the 5 s for which an inspection waits for the engine. */
+const inspectTimeoutMs = 10_000
 const machineTimeoutMs = 5000
 const transferWaitMs = 3000
 const transferPollMs = 20
+
+const checkInspection = checker(inspectionSchema)
 
 const malformedRequestError = (): JangadaError =>
   new JangadaError('JGD_BAD_REQUEST', 'the call does not match the schema of its method')
@@ -72,6 +78,7 @@ export interface NodeCallsOptions {
   readonly localBoots: () => readonly Boot[]
   /** Sends Wake-on-LAN packets from this machine. */
   readonly localWake: (request: WakeRequest) => Promise<readonly string[]>
+  readonly inspect: () => Promise<Inspection>
   readonly audit: AuditLog
 }
 
@@ -83,6 +90,8 @@ export class NodeCalls {
    * with credentials.
    */
   readonly #registries = new Map<string, { revision: number; login: RegistryLogin }>()
+  /** Callers share the inspection in progress. It starts programs, and a disk that hangs ties up a thread. */
+  #inspection: Promise<Inspection> | undefined
 
   constructor(options: NodeCallsOptions) {
     this.#options = options
@@ -107,6 +116,7 @@ export class NodeCalls {
         ['boot.wake', (body) => localWake(checkWakeRequest(body))],
         ['audit.read', (body) => audit.read(checkAuditQuery(body))],
         ['audit.last-uses', () => audit.lastUses()],
+        ['machine.inspect', () => this.#inspect()],
         ['agent.usage', () => agent().usage.units()],
         ['agent.exec-input', (body) => agent().exec.input(body)],
       ]),
@@ -140,10 +150,18 @@ export class NodeCalls {
       checkWokenLinks(await this.#callMachine(machine, 'boot.wake', request)),
     unitUsage: async (machine) =>
       checkUsage(await this.#callMachine(machine, 'agent.usage', {}, usageTimeoutMs)),
+    inspectMachine: async (machine) =>
+      checkInspection(await this.#callMachine(machine, 'machine.inspect', {}, inspectTimeoutMs)),
     unitExec: (...args) => this.#exec(...args),
     saveSnapshot: (signal) => this.#saveSnapshot(signal),
     transferLeader: (to) => this.#transferLeader(to),
   } satisfies Partial<ApiContext>
+
+  #inspect(): Promise<Inspection> {
+    return (this.#inspection ??= this.#options.inspect().finally(() => {
+      this.#inspection = undefined
+    }))
+  }
 
   #renewFor(caller: PeerIdentity, body: unknown): Promise<unknown> {
     const { request, peer } = (body ?? {}) as Record<string, unknown>

@@ -100,6 +100,7 @@ import { keepCertificateValid } from './renewal.ts'
 import { shutDown } from './shutdown.ts'
 import { composeReader } from './compose/client.ts'
 import { isBinary } from '../platform/assets.ts'
+import { inspectMachine } from './machine/inspect.ts'
 
 const roleCheckMs = 1000
 /**
@@ -379,6 +380,7 @@ export class RunningNode {
       machineId: this.#identityFiles.machineId,
       entropy: this.#entropy,
       agent: () => this.#startedAgent(),
+      inspect: () => inspectMachine({ ...this.#config, freePorts: [] }),
       localBoots: () => this.#timeline.boots,
       localWake: (request) =>
         wakeMachine(

@@ -28,7 +28,7 @@ ip link set cable up
 export JANGADA_ENDPOINT=unix://$PWD/run/api.sock
 up='jangada daemon --state-dir state --socket run/api.sock --docker-socket none'
 wait_for_node() { until jangada kv put ready yes &>/dev/null; do kill -0 $node || exit 0; sleep 0.1; done; }
-jangada init --state-dir state --address 192.0.2.1 >/dev/null
+jangada init --no-check --state-dir state --address 192.0.2.1 >/dev/null
 $up $options >log & node=$!
 wait_for_node
 `

@@ -193,6 +193,10 @@ export const quickStories: readonly Story[] = [
   { page: 'docs/command-line.md' },
   { page: 'docs/metrics.md', prepare: 'jangada start examples/hello@.service hello@1' },
   ...[logs, api, etcd, fleet, hostUnits, kv, ...boot, ...operations, access, security],
+  {
+    page: 'docs/doctor.md',
+    steps: { 'jangada doctor': { prints: /checked 3 machines/, retriesUntilSuccess: true } },
+  },
   { page: 'docs/alerts.md' },
   { page: 'docs/dashboard.md' },
   { page: 'docs/power.md' },

@@ -66,7 +66,7 @@ t.test('the binary prints its documentation without a checkout', (t) => {
 t.test('the state directory may be relative to the working directory', (t) => {
   const cwd = t.testdir()
   for (const command of [
-    ['init', '--address', '192.0.2.1'],
+    ['init', '--no-check', '--address', '192.0.2.1'],
     ['machine', 'accept-hardware'],
     ['cluster', 'recover'],
   ]) {

@@ -26,7 +26,7 @@ const namespaceOptions = ['--net', '--pid', '--fork', '--kill-child']
 t.test('`jangada daemon` exits with an error if a port is in use', { timeout: 2 * waitMs }, (t) => {
   const directory = t.testdir()
   const state = ['--state-dir', path.join(directory, 'state')]
-  const init = spawnSync(binary, ['init', ...state, '--address', '127.0.0.1'])
+  const init = spawnSync(binary, ['init', '--no-check', ...state, '--address', '127.0.0.1'])
   t.equal(init.status, 0, init.stderr.toString())
   const up = ['up', ...state, '--address', '127.0.0.1', '--socket', path.join(directory, 'socket')]
   const command = [process.execPath, '-e', nodeWithPortInUse, binary, ...up]

@@ -258,6 +258,7 @@ await t.test(
     const join = [
       jangadaPath,
       'join',
+      '--no-check',
       nodeAddress,
       '--token-file',
       '-',

@@ -28,7 +28,16 @@ const token = (await jangada(rack, 'n1', 'token', 'add')).trim()
 const join = (directory: string, tokenText: string) =>
   rack.exec(
     'n2',
-    [jangadaPath, 'join', nodeAddress, '--token-file', '-', '--state-dir', `/tmp/${directory}`],
+    [
+      jangadaPath,
+      'join',
+      '--no-check',
+      nodeAddress,
+      '--token-file',
+      '-',
+      '--state-dir',
+      `/tmp/${directory}`,
+    ],
     { input: tokenText },
   )
 
@@ -69,7 +78,7 @@ const connectToPeerPort = `
 
 await t.test('a certificate of another cluster is refused at the peer port', async (t) => {
   const directory = '/tmp/another-cluster'
-  await rack.sh('n2', [jangadaPath, 'init', '--state-dir', directory])
+  await rack.sh('n2', [jangadaPath, 'init', '--no-check', '--state-dir', directory])
   const read = (name: string) => rack.sh('n2', ['cat', `${directory}/${name}`])
   const [certificate, key] = [await read('machine-cert.pem'), await read('machine-key.pem')]
   t.equal(await onNetwork(rack, connectToPeerPort, [nodeAddress, certificate, key]), 'closed')

@@ -58,6 +58,7 @@ import { noBlobs, type SimulatedNetworks } from './ports/engine/networks.ts'
 import { noVolumes } from './ports/engine/volumes.ts'
 import type { SimulatedOverlay } from './ports/overlay.ts'
 import { SimulatedStreams, type SimulatedEndpoints } from './ports/network/streams.ts'
+import { healthyInspection } from '../support/inspection.ts'
 
 export const peerPort = 7382
 const loopDelayIntervalMs = 1000
@@ -458,6 +459,7 @@ export class SimulatedProcess {
       machineId: files.machineId,
       entropy: this.#options.entropy,
       agent: () => this.#agent!,
+      inspect: async () => healthyInspection,
       localBoots: () => [],
       localWake: async (target) => {
         this.#options.sendWake(target)

@@ -181,7 +181,9 @@ export async function formCluster(
 ): Promise<readonly [NodeHost, ...NodeHost[]]> {
   const [first, ...others] = hosts
   if (first === undefined) throw new Error('a cluster needs a machine')
-  await first.output([binaryFile, 'init', ...first.machineOptions, '--voters', voters].join(' '))
+  await first.output(
+    [binaryFile, 'init --no-check', ...first.machineOptions, '--voters', voters].join(' '),
+  )
   await first.up()
   await Promise.all(
     others.map(async (host, at) => {

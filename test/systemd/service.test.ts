@@ -5,6 +5,7 @@
 import { readFile } from 'node:fs/promises'
 import path from 'node:path'
 import t from 'tap'
+import type { ChecksResponse } from '../../src/node/api/cluster/checks.ts'
 import type { MachinesResponse } from '../../src/node/api/response-schemas.ts'
 import { cannotRunSystemd, runSystemd } from '../support/systemd.ts'
 
@@ -70,13 +71,16 @@ cp /jangada/dist/jangada /usr/local/bin/jangada
 mkdir -p /etc/alternatives /var/lib/docker /mnt /run/lock
 ln -s /run /var/run
 echo 'root:x:0:0:root:/root:/bin/sh' >/etc/passwd
-for name in iptables ip6tables; do ln -s /usr/sbin/$name-nft /etc/alternatives/$name; done
+for name in iptables ip6tables; do
+  for tool in '' -save -restore; do ln -s /usr/sbin/$name-nft$tool /etc/alternatives/$name$tool; done
+done
 ln -s pts/ptmx /dev/ptmx
 ip link set lo up
 ip link add eth0 address 52:54:00:78:00:01 type veth peer name cable
 ip link set cable up
 ip address add 10.78.0.1/24 dev eth0
 ip link set eth0 up
+jangada init 2>/out/init-without-engine || ls /var/lib >/out/after-refusal
 systemctl start containerd docker
 ${nodeJs} /units/load-image.ts
 systemctl start probe
@@ -88,6 +92,7 @@ docker exec $(docker ps --quiet $web) cat /run/secrets/key >/out/secret
 eventually 'tee /out/reserved-ports </proc/sys/net/ipv4/ip_local_reserved_ports | grep ${publishedPort}'
 eventually 'jangada machines --json >/out/machines && ${nodeJs} /units/is-healthy.ts'
 eventually 'ss -lun >/out/sockets && grep ":67 " /out/sockets && grep ":69 " /out/sockets'
+jangada doctor --json --bundle /out/bundle >/out/doctor || true
 ps -o ni= -p "$(systemctl show --property MainPID --value jangada)" >/out/priority
 docker ps --quiet $web >/out/container
 systemctl kill --signal KILL --kill-who main jangada
@@ -167,6 +172,16 @@ t.test('the node works as a hardened service', { skip: cannotRunSystemd }, async
     Object.keys(group).map((what) => `${what}: ${outcome}`),
   )
   t.same(linesOf('probe'), expected, 'only the needed operations work')
+  t.match(results.get('init-without-engine'), /error: Docker does not answer.*JGD_CHECK_FAILED/s)
+  t.notMatch(linesOf('after-refusal').join(), 'jangada', 'a refused `init` changes nothing')
+  const { findings, checked } = JSON.parse(results.get('doctor') ?? '') as ChecksResponse
+  t.match(checked, [{ engine: /^\d/ }], 'the hardened node can inspect its machine')
+  t.same(
+    findings.filter(({ severity }) => severity === 'error'),
+    [],
+  )
+  t.match(results.get('bundle'), /web\.service.*jangada_raft_term/s)
+  t.notMatch(results.get('bundle'), /hunter2|"error": "JGD/)
   t.match(results.get('init'), /\| jangada join 10\.78\.0\.1\n/, '`init` starts the service')
   const { machines } = JSON.parse(results.get('machines') ?? '') as MachinesResponse
   t.match(machines, [{ status: 'ready', conditions: [], units: 2 }])

@@ -24,3 +24,7 @@ export const unsupportedEngineCondition = (
   reason,
   message: `the container engine of ${name} ${problems[reason]}`,
 })
+
+/** An engine without live-restore is supported, and causes only this warning. */
+export const noLiveRestoreMessage = (name: string): string =>
+  `containers on ${name} stop when its container engine restarts. Next: set "live-restore": true in /etc/docker/daemon.json, then run "systemctl reload docker"`

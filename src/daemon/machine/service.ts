@@ -1,4 +1,4 @@
-/** Starts jangada.service for `jangada init` and `jangada join`. */
+/** Starts jangada.service for `init` and `join`, and reads its log for `doctor`. */
 import { JangadaError } from '../../base/errors.ts'
 import { runCommand } from '../../platform/commands.ts'
 import { defaultStateDirectory } from '../config.ts'
@@ -19,4 +19,10 @@ export async function startService(stateDirectory: string): Promise<boolean> {
     throw new JangadaError(cause.code, cause.message, { hint, cause })
   })
   return true
+}
+
+/** Empty if the journal cannot be read. */
+export async function readServiceLog(): Promise<readonly string[]> {
+  const args = ['--unit=jangada.service', '--lines=2000', '--output=cat', '--quiet', '--no-pager']
+  return (await runCommand('journalctl', args, { timeoutMs: 30_000 }).catch(() => '')).split('\n')
 }

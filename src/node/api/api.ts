@@ -39,6 +39,7 @@ import { snapshotRoutes } from './cluster/snapshot.ts'
 import { leaseRoutes } from './network/leases.ts'
 import { profileRoutes } from './machines/profiles.ts'
 import { subnetRoutes } from './network/subnets.ts'
+import { checkRoutes } from './cluster/checks.ts'
 import { tokenRoutes } from './cluster/tokens.ts'
 import { upgradeRoutes } from './cluster/upgrade.ts'
 import { userRoutes } from './cluster/users.ts'
@@ -128,6 +129,7 @@ const mainRoutes = [
   registryRoutes,
   secretRoutes,
   caRoutes,
+  checkRoutes,
 ]
 
 export function createApi(nodeContext: ApiContext): Api {

@@ -39,6 +39,7 @@ import type { LeaderAutoscalers } from '../leader/autoscalers/leader-calls.ts'
 import type { Renderer } from './dashboard/views.ts'
 import type { Forwarder } from './route.ts'
 import type { Containers } from '../../ports/engine/containers.ts'
+import type { Inspection } from '../../core/conditions/checks/inspection.ts'
 
 export interface ComposeFileResult extends StandalonePlan {
   /** The blob of each config whose content is in the file. */
@@ -68,6 +69,8 @@ export interface ApiContext {
   readonly readAudit: (machine: MachineId, query: AuditQuery) => Promise<readonly AuditEntry[]>
   /** When each token and user was last seen on that machine, by id or name. Rejects as `readAudit` does. */
   readonly readLastCredentialUses: (machine: MachineId) => Promise<Readonly<Record<string, number>>>
+  /** The facts for the checks of any machine. Rejects as `readAudit` does. */
+  readonly inspectMachine: (machine: MachineId) => Promise<Inspection>
   /** Handles `POST /v1/ca/rotation`. A machine without the CA's key forwards the request, as `enrol` does. */
   readonly rotateCa: (request: RotationRequest) => Promise<RotationOutcome>
   /**

@@ -56,3 +56,8 @@ export function fieldsOf<Properties extends Type.TProperties, Name extends keyof
   ])
   return Object.fromEntries(fields) as Pick<Properties, Name>
 }
+
+/** The query of routes whose responses can quote unit files and the output of containers. */
+export const redactQuery = Type.Object({
+  redact: Type.Optional(boolean('Leaves out what the scope `monitor` does not see.')),
+})

@@ -278,3 +278,12 @@ export const asByteStream = (body: unknown): AsyncIterable<Uint8Array> | undefin
   typeof body === 'object' && body !== null && Symbol.asyncIterator in body
     ? (body as AsyncIterable<Uint8Array>)
     : undefined
+
+/** For a route with the `redactQuery` of `fields.ts`. */
+export const redactingPermissionsOf = (request: {
+  readonly caller: Caller
+  readonly query: { readonly redact?: boolean }
+}): Permissions => ({
+  ...permissionsOf(request.caller),
+  ...(request.query.redact === true && { hasOnlyMonitorScope: true }),
+})

@@ -27,7 +27,7 @@ export interface IdentityFiles {
   readonly caCertificatePem: string
 }
 
-const identityPath = 'identity.json'
+export const identityPath = 'identity.json'
 const nextIdentityPath = 'identity-next.json'
 export const keyPath = 'machine-key.pem'
 const certificatePath = 'machine-cert.pem'

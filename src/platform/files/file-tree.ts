@@ -226,7 +226,7 @@ export async function createPrivateFile(name: string): Promise<{
       throw new JangadaError('JGD_USAGE', `cannot create ${name}: ${describeError(error)}`)
     }
     throw new JangadaError('JGD_CONFLICT', `the file ${name} exists, and is not replaced`, {
-      hint: 'move it away, or choose another file with --out',
+      hint: 'move it away, or choose another file',
     })
   }
   return {

@@ -19,6 +19,7 @@ import { completion } from './completion/completion.ts'
 import { compose } from './compose/compose.ts'
 import { context } from './contexts/context.ts'
 import { docs } from './docs.ts'
+import { doctor } from './doctor/doctor.ts'
 import { image } from './images/image.ts'
 import { job } from './jobs/job.ts'
 import { run } from './jobs/run.ts'
@@ -102,6 +103,6 @@ export const commands: readonly CommandModule[] = [
   ...[compose, ps, status, logs, exec, why, run],
   ...[start, stop, restart, submit, load, unload, destroy, cat],
   ...[service, unit, job, volume, secret, alert],
-  ...[init, join, daemon, machine, boot, token, cluster, kv],
+  ...[init, join, doctor, daemon, machine, boot, token, cluster, kv],
   ...[context, completion, docs],
 ]

@@ -58,6 +58,7 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
       'Troubleshoot a container',
       'Find out why it does not run; open a shell in it',
     ),
+    page('doctor', 'Check the machines', 'Find and fix problems, and report a bug'),
     page('dashboard', 'Dashboard', 'See the cluster in a browser, and act on it'),
     page('logs', 'Logs', 'Read, follow and forward the output of units'),
     page('alerts', 'Alerts and events', 'Get notified, and see who did what'),

@@ -5,6 +5,7 @@
 import type { ImageManifest } from '../../base/machines/image-manifest.ts'
 import type { ResultFile } from '../../base/units/jobs.ts'
 import type { InitConfig, JoinConfig, MachineConfig, Ports, UpConfig } from '../../daemon/config.ts'
+import type { InspectConfig, LocalCheck } from '../../daemon/machine/inspect.ts'
 import type { JoinProgress } from '../../daemon/membership.ts'
 import type { ImageRow } from '../../node/api/response-schemas.ts'
 import type { ProjectFiles } from '../../ports/files/blobs.ts'
@@ -107,6 +108,9 @@ export interface CliEnvironment {
     config: JoinConfig,
     progress: JoinProgress,
   ) => Promise<{ readonly clusterId: string; readonly machineId: string }>
+  readonly checkMachine: (config: InspectConfig) => Promise<LocalCheck>
+  /** The latest lines of this machine's jangada.service. Empty if the journal cannot be read. */
+  readonly readServiceLog: () => Promise<readonly string[]>
   /** Resolves to false if jangada.service cannot run the node of this directory. Rejects with JGD_COMMAND_FAILED. */
   readonly startService: (stateDirectory: string) => Promise<boolean>
   /**

@@ -23,6 +23,7 @@ Applications: jangada NOUN VERB
 
 Machines and the cluster
   init, join   Create a cluster on this machine, or join one
+  doctor       Check the machines, and say how to fix each problem
   daemon       Run the node of this machine; jangada.service does this
   machine      ls, show, top, label, admit, drain, undrain, rm, power, ...
   boot         ls, image, profile, subnet, lease: for blank machines

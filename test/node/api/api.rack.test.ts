@@ -81,6 +81,7 @@ await t.test('units', async (t) => {
   await api.call('rollBackUnit', { path: ['nowhere.service'], body: {} })
   t.equal((await api.call('listUnitRevisions', { path: ['nowhere.service'] })).revisions.length, 3)
   t.equal((await api.call('getUsage')).units.length, 1)
+  t.equal((await api.call('runChecks')).checked.length, 2)
   t.match(await api.call('readLogs', { query: { unit: web.path } }), [
     { kind: 'start' },
     { text: /hello/ },

@@ -27,6 +27,7 @@ import { LocalStore } from '../../support/local-store.ts'
 import { reusedIdentity } from '../../support/reused-identity.ts'
 import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 import { inject } from './shared-app.ts'
+import { healthyInspection } from '../../support/inspection.ts'
 
 export const silentLog: Log = {
   debug: () => undefined,
@@ -133,6 +134,7 @@ export async function makeNode(
     audit,
     readAudit: async (machine, query) => (machine === ids.n1 ? audit.read(query) : []),
     readLastCredentialUses: async (machine) => (machine === ids.n1 ? audit.lastUses() : {}),
+    inspectMachine: async () => healthyInspection,
     rotateCa: async () => {
       throw new Error('this test rotates no CA')
     },

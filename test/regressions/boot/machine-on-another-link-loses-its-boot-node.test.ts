@@ -95,6 +95,7 @@ async function startCluster(t: Test) {
   toSecondLink(surviving, 'eth1', '02:00:00:00:00:03', addresses.surviving)
   const init = [
     'init',
+    '--no-check',
     '--state-dir',
     `${surviving.directory}/state`,
     '--address',

@@ -163,6 +163,8 @@ export const testEnvironment = (
   up: notAvailable,
   init: notAvailable,
   join: notAvailable,
+  checkMachine: async () => ({ isInCluster: false, findings: [] }),
+  readServiceLog: async () => [],
   startService: async () => false,
   acceptHardware: async () => 'a'.repeat(32),
   importImage: notAvailable,

@@ -10,6 +10,7 @@ import { sleep, type Clock } from '../../../ports/clock.ts'
 import type { ContainerFacts, Containers, EngineInfo } from '../../../ports/engine/containers.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { ReconcileCause } from '../agent-metrics.ts'
+import { noLiveRestoreMessage } from '../../../core/conditions/engine-unsupported.ts'
 
 const resyncEveryMs = 10_000
 const reconnectAfterMs = 250
@@ -174,6 +175,6 @@ export const noLiveRestoreEvent = (machine: MachineId, name: string) =>
     kind: 'engine.no-live-restore',
     severity: 'warning',
     code: 'JGD_ENGINE_NO_LIVE_RESTORE',
-    message: `containers on ${name} stop when its container engine restarts. Next: set "live-restore": true in /etc/docker/daemon.json, then run "systemctl reload docker"`,
+    message: noLiveRestoreMessage(name),
     machine,
   }) as const

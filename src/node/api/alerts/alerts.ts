@@ -12,7 +12,7 @@ import { listAll, listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { ApiContext } from '../context.ts'
 import { readUnitVisibility, type Permissions } from '../../workloads/permissions.ts'
-import { permissionsOf, type Route, route } from '../route.ts'
+import { redactingPermissionsOf, type Route, route } from '../route.ts'
 import { stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import {
@@ -26,6 +26,7 @@ import {
 } from './response-schemas.ts'
 import { alertRow, publicAlertRow, sortAlerts } from './rows.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
+import { redactQuery } from '../fields.ts'
 
 export const alertRoutes = (context: ApiContext): Route[] => [
   route({
@@ -37,9 +38,10 @@ export const alertRoutes = (context: ApiContext): Route[] => [
       operationId: 'listAlerts',
       summary: 'Lists firing alerts',
       description: 'A limited token sees only the alerts about its units.',
+      querystring: redactQuery,
       responses: { 200: alertsResponseSchema },
     },
-    handler: ({ caller }) => listAlerts(context, permissionsOf(caller)),
+    handler: (request) => listAlerts(context, redactingPermissionsOf(request)),
   }),
   route({
     method: 'GET',

@@ -17,13 +17,19 @@ import {
 } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
-import { namedSchema, integer, list } from '../fields.ts'
+import { namedSchema, integer, list, redactQuery } from '../fields.ts'
 import { eventText } from '../kv/watch-output.ts'
 import { nextOrKeepAlive } from '../kv/watch.ts'
 import { findByIdOrName, namesOf } from '../machines/find-machine.ts'
 import { serverSentEvents, type Shape } from '../responses.ts'
 import { readVisibleEvents, type Permissions } from '../../workloads/permissions.ts'
-import { permissionsOf, type ApiRequest, type Route, route } from '../route.ts'
+import {
+  permissionsOf,
+  redactingPermissionsOf,
+  type ApiRequest,
+  type Route,
+  route,
+} from '../route.ts'
 import { eventRow, publicEventRow, stalenessOf } from '../rows.ts'
 import { readMemberView } from '../status/status.ts'
 import { timeSlicedReader } from '../../cluster-state/record-access.ts'
@@ -49,6 +55,7 @@ const filterFields = {
 }
 const listQuery = Type.Object({
   ...filterFields,
+  ...redactQuery.properties,
   since: Type.Optional(
     Type.Integer({
       minimum: 0,
@@ -95,7 +102,7 @@ export const eventRoutes = (context: ApiContext): Route[] => [
       querystring: listQuery,
       responses: { 200: eventsResponseSchema },
     },
-    handler: ({ query, caller }) => listEvents(context, permissionsOf(caller), query),
+    handler: (request) => listEvents(context, redactingPermissionsOf(request), request.query),
   }),
   route({
     method: 'GET',

@@ -57,7 +57,7 @@ export const quorumRoutes = (context: ApiContext): Route[] => [
   }),
 ]
 
-async function readQuorum(context: ApiContext): Promise<QuorumResponse> {
+export async function readQuorum(context: ApiContext): Promise<QuorumResponse> {
   const report = await requestReport(context)
   const view = await readMemberView(context)
   const records = await readCluster(context.store)

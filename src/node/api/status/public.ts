@@ -14,13 +14,14 @@ import {
   type ApiRequest,
   type Route,
   route,
-  permissionsOf,
+  redactingPermissionsOf,
 } from '../route.ts'
 import { type Permissions, visibleTo } from '../../workloads/permissions.ts'
 import { type StatusSnapshot, StatusSource, readMemberView } from './status.ts'
 import { StatusText } from './status-text.ts'
 import { plainText } from '../responses.ts'
 import { visibleServiceRows } from '../services/rows.ts'
+import { redactQuery } from '../fields.ts'
 
 const json = 'application/json; charset=utf-8'
 const noStore = { 'cache-control': 'no-store' }
@@ -50,11 +51,12 @@ export function publicRoutes(context: ApiContext): Route[] {
       schema: {
         operationId: 'getStatus',
         summary: 'The status of the cluster',
+        querystring: redactQuery,
         responses: { 200: Type.Union([statusReportSchema, publicStatusSchema]) },
       },
-      handler: async ({ caller }, reply) => {
+      handler: async (request, reply) => {
         reply.type(json)
-        return renderStatusFor(statusText, permissionsOf(caller), await source.read())
+        return renderStatusFor(statusText, redactingPermissionsOf(request), await source.read())
       },
     }),
     ...bootFileRoutes(context),

@@ -1,4 +1,5 @@
 import { defineCommand } from '../command.ts'
+import { checkOption, requireFitMachine } from '../doctor/findings.ts'
 import { choice } from '../options.ts'
 import { printJson } from '../output.ts'
 import {
@@ -21,6 +22,7 @@ export const init = defineCommand({
     yargs
       .options({
         ...machineOptions,
+        ...checkOption,
         ...startOption,
         voters: {
           default: '3' as const,
@@ -37,13 +39,14 @@ export const init = defineCommand({
       })
       .example('$0 init --name n1', '')
       .epilogue(
-        'Starts jangada.service. Prints the admin token, which is not shown again, and the line that joins ' +
+        'Checks this machine, and starts jangada.service. Prints the admin token, which is not shown again, and the line that joins ' +
           'the other voters.',
       ),
   handler: async (args) => {
     const { environment, admission, json } = args
     const config = machineConfig(args)
     const voters = Number(args.voters) as 1 | 3 | 5 | 7
+    const findings = await requireFitMachine(args, config)
     const cluster = await environment.init({ ...config, voters, admission })
     const { clusterId, machineId, adminToken, address } = cluster
     const print = (lines: readonly string[]): void => {
@@ -63,7 +66,7 @@ export const init = defineCommand({
       ])
     } finally {
       // Even if the node does not start, the cluster exists, and this is the only copy of its admin token.
-      if (json) printJson(environment, { ...cluster, joinToken })
+      if (json) printJson(environment, { ...cluster, joinToken, findings })
     }
   },
 })

@@ -1,5 +1,6 @@
 import { parseToken } from '../../../core/trust/token-text.ts'
 import { defineCommand, usageError } from '../command.ts'
+import { checkOption, requireFitMachine } from '../doctor/findings.ts'
 import { interruptedCode } from '../environment.ts'
 import { text, word } from '../options.ts'
 import { printJson } from '../output.ts'
@@ -25,6 +26,7 @@ export const join = defineCommand({
       .positional('host', word('Address of any machine of the cluster, HOST or HOST:PORT'))
       .options({
         ...machineOptions,
+        ...checkOption,
         ...startOption,
         'token-file': joinTokenFileOption,
       })
@@ -34,7 +36,7 @@ export const join = defineCommand({
       ])
       .epilogue(
         'The token identifies the cluster, and its secret is sent only to a machine that proves it belongs to that ' +
-          'cluster. Starts jangada.service.',
+          'cluster. Checks this machine first, and starts jangada.service.',
       ),
   handler: async (args) => {
     const { environment, host, json, setExitCode } = args
@@ -44,14 +46,17 @@ export const join = defineCommand({
       setExitCode(interruptedCode)
       return
     }
+    const joinToken = requireJoinToken(token)
+    const findings = await requireFitMachine(args, config)
     const joined = await environment.join(
-      { ...config, host, token: requireJoinToken(token) },
+      { ...config, host, token: joinToken },
       {
         onPending: (machineId) =>
           environment.stderr([
             'waiting for admission',
             `next, on the cluster: jangada machine admit ${machineId}`,
           ]),
+        onWarning: (message) => environment.stderr([`warning: ${message}`]),
         onRetry: ({ message, hint }) => {
           environment.stderr(`${message}; retrying. Ctrl-C stops\n`)
           if (hint !== undefined) environment.stderr(`next: ${hint}\n`)
@@ -59,7 +64,7 @@ export const join = defineCommand({
       },
     )
     const { clusterId, machineId } = joined
-    if (json) printJson(environment, { clusterId, machineId })
+    if (json) printJson(environment, { clusterId, machineId, findings })
     else environment.printLines([`machine ${machineId} joined cluster ${clusterId}`])
     const node = await startNode(args, config.stateDirectory)
     if (json) return

@@ -563,6 +563,21 @@ export interface ChangeUnitsRequest {
   }[]
 }
 
+/** The results of the checks. */
+export interface ChecksResponse {
+  /** Errors come first. */
+  findings: readonly Finding[]
+  /** The machines that have answered. */
+  checked: readonly {
+    /** The name of the machine. */
+    name: string
+    /** The release of its kernel. */
+    kernel: string
+    /** The version of its engine; null if that does not answer. */
+    engine: string | null
+  }[]
+}
+
 export interface CompactHistoryRequest {
   /**
    * @min 1
@@ -843,6 +858,19 @@ export interface EventsResponse {
   stale: Staleness
   /** The oldest comes first. */
   events: readonly PublicEvent[]
+}
+
+/** A problem, on one machine or on many. */
+export interface Finding {
+  /** The name of the problem, such as `EngineReady` or `Package:nftables`. */
+  check: string
+  severity: 'error' | 'warning'
+  /** What is wrong. A measurement in it is that of one of the machines. */
+  problem: string
+  /** How to fix it. */
+  next: string
+  /** The names of the machines; empty for a problem of the whole cluster. */
+  machines: readonly string[]
 }
 
 /** @maxItems 1000 */
@@ -4322,8 +4350,13 @@ export abstract class Operations {
   }
 
   /** The status of the cluster. */
-  getStatus(): Promise<StatusReport | PublicStatusReport> {
-    return this.requestJson({ method: 'GET', path: `/v1/status` })
+  getStatus(
+    query?: Loose<{
+      /** Leaves out what the scope `monitor` does not see. */
+      redact?: boolean
+    }>,
+  ): Promise<StatusReport | PublicStatusReport> {
+    return this.requestJson({ method: 'GET', path: `/v1/status`, query })
   }
 
   /** Lists machines. */
@@ -5170,6 +5203,8 @@ export abstract class Operations {
        * @maxLength 256
        */
       machine?: string
+      /** Leaves out what the scope `monitor` does not see. */
+      redact?: boolean
       /**
        * Only events from this time on, in Unix milliseconds.
        * @min 0
@@ -5218,8 +5253,13 @@ export abstract class Operations {
   }
 
   /** Lists firing alerts. */
-  listAlerts(): Promise<AlertsResponse> {
-    return this.requestJson({ method: 'GET', path: `/v1/alerts` })
+  listAlerts(
+    query?: Loose<{
+      /** Leaves out what the scope `monitor` does not see. */
+      redact?: boolean
+    }>,
+  ): Promise<AlertsResponse> {
+    return this.requestJson({ method: 'GET', path: `/v1/alerts`, query })
   }
 
   /** Lists alert receivers with their delivery status. */
@@ -5636,6 +5676,11 @@ export abstract class Operations {
   /** Replaces the CA, unless its previous rotation is still in progress. */
   rotateCa(body?: Loose<RotateCaRequest>): Promise<CaRotated> {
     return this.requestJson({ method: 'POST', path: `/v1/ca/rotation`, body })
+  }
+
+  /** Checks all machines and the cluster, and changes nothing. */
+  runChecks(): Promise<ChecksResponse> {
+    return this.requestJson({ method: 'GET', path: `/v1/checks` })
   }
 
   /** Whether this node has a quorum. */

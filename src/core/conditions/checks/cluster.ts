@@ -1,0 +1,105 @@
+/** The findings of `jangada doctor`: the checks of each machine, its conditions, and the cluster as a whole. */
+import { statusOf } from '../../../base/machines/status.ts'
+import { cutText, listNames } from '../../../base/text/text.ts'
+import type { ConditionType, MachineRecord } from '../../records/schemas/machine.ts'
+import { type Finding, finding, findingOfMessage, groupFindings } from './finding.ts'
+import type { Inspection } from './inspection.ts'
+import { checkMachine } from './machine.ts'
+
+export interface CheckedCluster {
+  readonly machines: readonly MachineRecord[]
+  /** By machine id. A ready machine without an entry has not answered. */
+  readonly inspections: ReadonlyMap<string, Inspection>
+  /** `failureTolerance` is null without a leader. */
+  readonly quorum: { readonly summary: string; readonly failureTolerance: number | null }
+  readonly isStoreFull: boolean
+  readonly hasReceivers: boolean
+}
+
+/** The conditions under which containers cannot start, or do not work. The others are warnings. */
+const errorConditions: ReadonlySet<string> = new Set<ConditionType>([
+  'EngineReady',
+  'EngineUnsupported',
+  'ReadonlyFilesystem',
+  'MountMissing',
+  'NetworkUnavailable',
+  'DiskPressure',
+  'InodePressure',
+])
+/** A stolen worker could invent any number of types of conditions. Errors are never left out for them. */
+const findingsMax = 100
+
+export function checkCluster(cluster: CheckedCluster): Finding[] {
+  const ready = cluster.machines.filter((machine) => statusOf(machine) === 'ready')
+  const lost = cluster.machines.filter((machine) => statusOf(machine) === 'lost')
+  const of = (machines: typeof ready, check: (machine: MachineRecord) => Finding[]): Finding[] =>
+    machines.flatMap((machine) =>
+      check(machine).map((each) => ({ ...each, machines: [machine.name] })),
+    )
+  // A group shows the text of its first finding. The text of a restricted worker is the least trustworthy.
+  const isWorker = ({ roleCeiling }: MachineRecord): number => Number(roleCeiling === 'worker')
+  return groupFindings([
+    ...checkWholeCluster(cluster, ready),
+    ...of(lost, ({ drain }) => [drain === undefined ? machineLost : machineInMaintenance]),
+    ...of(ready, ({ id }) => {
+      const inspection = cluster.inspections.get(id)
+      return inspection === undefined ? [machineSilent] : checkMachine(inspection)
+    }),
+    ...of(
+      ready.toSorted((a, b) => isWorker(a) - isWorker(b)),
+      conditionFindings,
+    ),
+  ]).slice(0, findingsMax)
+}
+
+const machineLost = finding(
+  'error',
+  'MachineLost',
+  'the machine sends no heartbeats',
+  'check its power, its network and "journalctl -u jangada"; if it is gone: jangada machine rm NAME --force',
+)
+const machineInMaintenance = finding(
+  'warning',
+  'MachineInMaintenance',
+  'the machine is drained, and sends no heartbeats',
+  'switch it on; then: jangada machine undrain NAME',
+)
+const machineSilent = finding(
+  'error',
+  'MachineSilent',
+  'the machine sends heartbeats, but did not answer in time, so it was not checked',
+  'open its TCP ports 7381 and 7382 to the other machines; if they are open, read its "journalctl -u jangada"',
+)
+
+const conditionFindings = ({ name, conditions = [] }: MachineRecord): Finding[] =>
+  conditions.map(({ type, message }) =>
+    findingOfMessage(
+      errorConditions.has(type) ? 'error' : 'warning',
+      cutText(type, 64),
+      `${name} reports: ${message}`,
+    ),
+  )
+
+function* checkWholeCluster(
+  { quorum: { summary, failureTolerance }, isStoreFull, hasReceivers }: CheckedCluster,
+  ready: readonly MachineRecord[],
+): Generator<Finding> {
+  if (failureTolerance === null || failureTolerance < 0) {
+    const next = 'bring the voters back; if they are gone: jangada cluster recover --help'
+    yield finding('error', 'QuorumLost', `the cluster accepts no changes: ${summary}`, next)
+  } else if (failureTolerance === 0) {
+    const problem = `if a voter fails, the cluster accepts no changes: ${summary}`
+    const next = 'bring silent voters back, or join more: jangada token add --voter'
+    yield finding('warning', 'QuorumAtRisk', problem, next)
+  }
+  if (isStoreFull) yield finding('error', 'StoreFull', 'the store is full', 'jangada kv quota')
+  if (!hasReceivers) {
+    const next = 'jangada alert receiver add --help'
+    yield finding('warning', 'NoAlertReceiver', 'alerts are sent to nobody', next)
+  }
+  const versions = [...new Set(ready.map(({ version }) => cutText(version, 64)))].toSorted()
+  if (versions.length > 1) {
+    const problem = `the machines run different versions of Jangada: ${listNames(versions)}`
+    yield finding('warning', 'MixedVersions', problem, 'jangada cluster upgrade status')
+  }
+}

@@ -1,0 +1,85 @@
+/** The route of `jangada doctor`: asks all machines for their facts, and judges them and the cluster. */
+import * as Type from 'typebox'
+import { statusOf } from '../../../base/machines/status.ts'
+import { checkCluster } from '../../../core/conditions/checks/cluster.ts'
+import type { Inspection } from '../../../core/conditions/checks/inspection.ts'
+import { receivers } from '../../../core/records/keyspace.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
+import { sleep } from '../../../ports/clock.ts'
+import { askMachines } from '../../cluster-state/ask-machines.ts'
+import { readCluster } from '../../cluster-state/cluster-records.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import type { ApiContext } from '../context.ts'
+import { list, namedSchema, oneOf, string, strings } from '../fields.ts'
+import { readQuorum } from '../members/quorum.ts'
+import { nullable, type Shape } from '../responses.ts'
+import { type Route, route } from '../route.ts'
+
+/** For all machines together. Those that have not answered by then count as silent. */
+const inspectionsMsMax = 30_000
+
+const findingSchema = namedSchema('Finding', 'A problem, on one machine or on many.', {
+  check: string('The name of the problem, such as `EngineReady` or `Package:nftables`.'),
+  severity: oneOf(['error', 'warning']),
+  problem: string('What is wrong. A measurement in it is that of one of the machines.'),
+  next: string('How to fix it.'),
+  machines: strings('The names of the machines; empty for a problem of the whole cluster.'),
+})
+
+const checksResponseSchema = namedSchema('ChecksResponse', 'The results of the checks.', {
+  findings: list(findingSchema, 'Errors come first.'),
+  checked: list(
+    Type.Object({
+      name: string('The name of the machine.'),
+      kernel: string('The release of its kernel.'),
+      engine: nullable(string('The version of its engine; null if that does not answer.')),
+    }),
+    'The machines that have answered.',
+  ),
+})
+export type ChecksResponse = Shape<typeof checksResponseSchema>
+
+export const checkRoutes = (context: ApiContext): Route[] => [
+  route({
+    method: 'GET',
+    url: '/v1/checks',
+    access: 'read',
+    schema: {
+      operationId: 'runChecks',
+      summary: 'Checks all machines and the cluster, and changes nothing',
+      responses: { 200: checksResponseSchema },
+    },
+    handler: () => runChecks(context),
+  }),
+]
+
+async function runChecks(context: ApiContext): Promise<ChecksResponse> {
+  const records = await readCluster(context.store)
+  const machines = [...records.machines.values()]
+  const ready = machines.filter((machine) => statusOf(machine) === 'ready')
+  const [inspections, quorum] = await Promise.all([inspectAll(context, ready), readQuorum(context)])
+  const hasReceivers = (await listRecords(context.store, receivers, 'local')).length > 0
+  const isStoreFull = records.storeFull !== undefined
+  return {
+    findings: checkCluster({ machines, inspections, quorum, isStoreFull, hasReceivers }),
+    checked: ready.flatMap(({ id, name }) => {
+      const found = inspections.get(id)
+      return found ? { name, kernel: found.kernel, engine: found.engine?.version ?? null } : []
+    }),
+  }
+}
+
+async function inspectAll(
+  context: ApiContext,
+  machines: readonly MachineRecord[],
+): Promise<ReadonlyMap<string, Inspection>> {
+  const inspections = new Map<string, Inspection>()
+  const end = new AbortController()
+  const asking = askMachines(context, machines, async (id) => {
+    if (!end.signal.aborted) inspections.set(id, await context.inspectMachine(id))
+  })
+  await Promise.race([asking, sleep(context.clock, inspectionsMsMax, end.signal)]).finally(() =>
+    end.abort(),
+  )
+  return new Map(inspections)
+}
