@@ -11,7 +11,7 @@ import { containersOn, isRunning, machinesOf, type ObservedContainer, statusOf }
 /** How long a step may take without progress. */
 export const stallMs = 60_000
 const unitsPollMs = 100
-/** The time limit of one command. It is long, because `image import` sends 150 MB. */
+/** The time limit of one command. It is long, because `boot image import` sends 150 MB. */
 const commandTimeoutMs = 120_000
 
 /** The examples of the repository. The demo runs from a checkout. */

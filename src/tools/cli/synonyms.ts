@@ -78,13 +78,15 @@ export function translateSynonyms(
   if (words[at] === 'get' && words[at + 1]?.endsWith('s') === true) words.splice(at, 1)
   const meaning = firstWords.get(words[at] ?? '')
   if (meaning !== undefined) words.splice(at, 1, ...meaning)
-  for (let choices = commands, isPlural = false; ; at = skipGlobalOptions(words, at + 1)) {
+  let afterPlural: number | undefined
+  for (let choices = commands; ; at = skipGlobalOptions(words, at + 1)) {
     const word = words[at] ?? ''
     const noun = find(choices, word.replace(/s$/, ''))
     let command = find(choices, word) ?? find(choices, verbs.get(word))
     command ??= noun && find(subcommandsOf(noun), 'ls') && noun
-    if (command === undefined) return isPlural ? words.toSpliced(at, 0, 'ls') : words
-    isPlural = word === `${commandName(command)}s`
+    if (command === undefined)
+      return afterPlural === undefined ? words : words.toSpliced(afterPlural, 0, 'ls')
+    afterPlural = word === `${commandName(command)}s` ? at + 1 : undefined
     words[at] = commandName(command)
     choices = subcommandsOf(command)
   }

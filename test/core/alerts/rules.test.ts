@@ -197,7 +197,7 @@ t.test('the settings of a subnet are ignored on a link with another prefix lengt
     return problemsOf(subnetSettingsIgnored, { machines, subnets: [{ ...settings, ...more }] })
   }
   t.match(problemsOn('10.77.0.0/23'), [
-    { description: /subnets unset 10.77.0.0\/24.*subnets set 10.77.0.0\/23/, isOutdated: false },
+    { description: /subnet unset 10.77.0.0\/24.*subnet set 10.77.0.0\/23/, isOutdated: false },
   ])
   t.match(problemsOn('10.77.0.128/25', { status: 'lost' }), [{ isOutdated: true }])
   t.same(problemsOn('10.77.0.0/24'), [])

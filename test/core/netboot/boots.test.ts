@@ -179,7 +179,7 @@ t.test('retrying the request for the boot script does not count as a new boot', 
     'iPXE has an address',
     'waits for its boot script, 2 times',
   ])
-  t.match(findProblem(boot, 19 * second), { remedy: /jangada boot images import/ })
+  t.match(findProblem(boot, 19 * second), { remedy: /jangada boot image import/ })
   const later = bootOf([[27, { kind: 'script' }]], boot)
   t.same(stageTexts(later).slice(-1), ['has its boot script'])
   t.end()

@@ -77,7 +77,7 @@ await t.test('an event shows how to accept the relay', async (t) => {
     return events.find(({ kind }) => kind === 'boot.unknown-relay')
   })
   t.comment(event.message)
-  const shown = /jangada (subnets set .* relay=[\d.,]+)/.exec(event.message)?.[1] ?? ''
+  const shown = /jangada (boot subnet set .* relay=[\d.,]+)/.exec(event.message)?.[1] ?? ''
   t.equal(shown, `boot subnet set ${subnet} relay=10.5.0.1,${gatewayAddress}`)
   await jangada(rack, 'n1', ...shown.split(' '))
 })

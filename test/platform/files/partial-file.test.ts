@@ -36,7 +36,7 @@ for (const signals of [['SIGTERM'], ['SIGINT', 'SIGTERM']] as const) {
     const server = createServer((_request, response) => void response.write('the first piece'))
     t.teardown(() => server.close())
     await once(server.listen(`${directory}/s.sock`), 'listening')
-    const line = `snapshot save out --endpoint unix://${directory}/s.sock`
+    const line = `cluster snapshot save out --endpoint unix://${directory}/s.sock`
     const { child, ended } = startProgram(t, directory, line)
     await untilWriting(directory, child)
     send(child, signals)

@@ -103,14 +103,14 @@ async function startCluster(t: Test) {
   ]
   t.match(await runIn(surviving.namespace, jangada, ...init), { code: 0 })
   startNode(t, surviving, '--name surviving --link eth1')
-  const token = await untilOutput(/(J1\.\S+)/, () => onNode(surviving, 'token --voter'))
+  const token = await untilOutput(/(J1\.\S+)/, () => onNode(surviving, 'token add --voter'))
   writeFileSync(path.join(failing.directory, 'token'), token)
   const join = `--address ${addresses.failing} --join ${addresses.surviving} --token-file token`
   const links = '--link eth0 --link eth1 --kernel-argument ip=eth1:dhcp'
   const { kill } = startNode(t, failing, `--name failing ${join} ${links}`)
   const files = Object.fromEntries(imageFileNames.map((name) => [name, utf8(name)]))
   const image = await smallImage(t.testdir(), files)
-  t.match(await onNode(surviving, `image import ${image.file} --sha256 ${image.sha256}`), {
+  t.match(await onNode(surviving, `boot image import ${image.file} --sha256 ${image.sha256}`), {
     code: 0,
   })
   const failBootNode = async (): Promise<void> => {

@@ -40,7 +40,7 @@ t.test('a unit waits for the machine with its host path, until that is forgotten
   const other = machines.find(({ name }) => name !== machine.name)
   t.match(other, { reason: machine.name, remedy: /SharedPaths=/ })
 
-  const volume = /volumes forget (\S+)/.exec(other?.remedy ?? '')?.[1] ?? ''
+  const volume = /volume forget (\S+)/.exec(other?.remedy ?? '')?.[1] ?? ''
   await request(cluster, 'DELETE', '/v1/volumes/' + encodeURIComponent(volume))
   await waitUntilUnitsRunExactlyOnce(cluster, wiki)
 })

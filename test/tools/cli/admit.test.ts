@@ -36,7 +36,7 @@ t.test(
     const disk = { name: 'sda', bytes: 8 * 2 ** 30, status: 'empty', reason: '' } as const
     node.store.put(admissions.put({ ...waiting, disks: [disk] }, ids.n3))
     const [, command = ''] =
-      /jangada (admit .* --disk)\n/.exec((await jangada('machines --pending')).err) ?? []
+      /jangada (machine admit .* --disk)\n/.exec((await jangada('machines --pending')).err) ?? []
     t.match(await jangada(command), { code: 0, out: /admitted, and may vote/ })
   },
 )

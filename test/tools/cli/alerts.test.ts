@@ -169,7 +169,7 @@ t.test('"receivers test" explains a failure, and no output or record has a secre
   const malformed = await node.ask('PUT', '/v1/receivers/x', { kind: 'email', url: webhook.url })
   t.equal(malformed.status, 400)
   for (const line of [
-    'alerts receivers ls --json',
+    'alert receiver ls --json',
     'events --json',
     'cluster audit --json',
     'status --json',
@@ -204,7 +204,7 @@ t.test('each client sees the alerts that its permissions allow', async (t) => {
     (await runWithToken('--scope read --units mine*', 'alerts --no-legend --fields problem')).out,
     'mine.service is failing\n',
   )
-  t.match((await runWithToken('--scope deploy', 'alerts receivers ls')).err, 'JGD_FORBIDDEN')
+  t.match((await runWithToken('--scope deploy', 'alert receiver ls')).err, 'JGD_FORBIDDEN')
 })
 
 t.test('silences are added, listed and removed, with their author', async (t) => {

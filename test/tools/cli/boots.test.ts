@@ -239,7 +239,7 @@ t.test(
     })
     t.match(await jangada(`machine power on ${macs.n5}`), {
       code: 1,
-      err: new RegExp(`does not know the link of .*\\nnext: .*leases reserve ${macs.n5} ADDRESS`),
+      err: new RegExp(`does not know the link of .*\\nnext: .*lease reserve ${macs.n5} ADDRESS`),
     })
     const binding = {
       v: 1,

@@ -84,7 +84,7 @@ t.test(
     }
     node.store.put(admissions.put(waiting, ids.n3))
     t.match((await jangada('machines --pending')).out, `sda (8.0 GiB, ${reason}, 7750fc98)`)
-    const admit = `admit ${ids.n3}`
+    const admit = `machine admit ${ids.n3}`
     const refused = await jangada(`${admit} --disk`)
     t.match(refused, { code: 1, err: /b1 cannot use a disk: sda has the data .*JGD_NO_DISK/ })
     t.match(refused.err, `jangada machine admit ${ids.n3} --erase-disk 7750fc98`)
@@ -321,7 +321,7 @@ t.test('init, join and up get the options of the command line', async (t) => {
   t.equal(up?.allowsEngineRestart, true)
   t.same(up?.dockerSocket, '/var/run/docker.sock')
   const line =
-    'up --link eth0 --link eth1.5 --link eth0 --metadata disk=ssd --metadata a=b=c --join h --token-file join-token ' +
+    'daemon --link eth0 --link eth1.5 --link eth0 --metadata disk=ssd --metadata a=b=c --join h --token-file join-token ' +
     '--docker-socket /d --socket /x --log-level debug --port-api 17381 --no-engine-restart'
   t.equal((await jangada(line, env)).code, 0)
   t.match(up, {
@@ -707,3 +707,10 @@ t.test(
       t.equal(plainUpConfig(other.split(' ')), undefined, `the CLI reads "${other}"`)
   },
 )
+
+t.test('machine show finds a machine by its name or by the start of its id', async (t) => {
+  const { jangada } = await makeTestCluster(t)
+  t.match(await jangada('machine show n2'), { code: 0, out: new RegExp(`machine: +${ids.n2}`) })
+  t.match(JSON.parse((await jangada(`machine show ${ids.n2.slice(0, 8)} --json`)).out), { name: 'n2' })
+  t.match(await jangada('machine show n9'), { code: 1, err: /JGD_NOT_FOUND/ })
+})

@@ -2,6 +2,8 @@
 import t from 'tap'
 import { commands } from '../../../src/tools/cli/commands.ts'
 import { makeTestCluster, type TestCluster } from './fixture.ts'
+import { commandName, readDefinition } from '../../../src/tools/cli/completion/definitions.ts'
+import type { CommandModule } from 'yargs'
 
 const overviewLinesMax = 48
 
@@ -27,7 +29,7 @@ t.test('the overview names every command, and fits on one screen', async (t) => 
   const { jangada } = await makeTestCluster(t)
   const { code, out } = await jangada('--help')
   t.equal(code, 0)
-  const named = [...out.matchAll(/^ {2}([a-z, -]+?) {2,}/gm)].flatMap(([, names = '']) =>
+  const named = [...out.matchAll(/^ {2}([a-z, -]+?)(?: {2,}|$)/gm)].flatMap(([, names = '']) =>
     names.split(', '),
   )
   t.same([...new Set(named)].toSorted(), topLevel.toSorted())
@@ -57,16 +59,65 @@ t.test('every command and subcommand has help that begins with its usage', async
   t.same(await jangada('help units'), await jangada('units --help'))
 })
 
+t.test('there are at most 35 top-level commands, and a noun is singular', async (t) => {
+  t.ok(topLevel.length <= 35, topLevel.join(' '))
+  const pluralNouns = (modules: readonly CommandModule[]): string[] =>
+    modules.flatMap((command) => {
+      const { subcommands } = readDefinition(command)
+      const isPlural = subcommands.length > 0 && commandName(command).endsWith('s')
+      return [...(isPlural ? [commandName(command)] : []), ...pluralNouns(subcommands)]
+    })
+  t.same(pluralNouns(commands), [])
+})
+
+t.test('plurals and the words of other tools run the command that they mean', async (t) => {
+  const { jangada } = await makeTestCluster(t)
+  for (const [line, meaning] of [
+    ['machines', 'machine ls'],
+    ['nodes', 'machine ls'],
+    ['node list', 'machine ls'],
+    ['get nodes', 'machine ls'],
+    ['--json get pods', 'unit ls --json'],
+    ['list-unit-files', 'unit files'],
+    ['node inspect n1', 'machine show n1'],
+    ['cluster --json members', 'cluster member ls --json'],
+    ['secrets', 'secret ls'],
+    ['version', 'cluster version'],
+  ] as const) {
+    t.same(await jangada(line), { ...(await jangada(meaning)), code: 0 }, line)
+  }
+  await jangada('kv put list delete')
+  t.match(await jangada('kv get list'), { out: /^delete/ }, 'arguments are not translated')
+})
+
+t.test('a word that is no command gets the commands that it may mean', async (t) => {
+  const { jangada } = await makeTestCluster(t)
+  for (const [line, meant] of [
+    ['deploy', 'compose up'],
+    ['up', 'compose up'],
+    ['scale web=3', 'compose scale'],
+    ['inspect web', 'status'],
+    ['get web', 'ps'],
+    ['images', 'boot image'],
+    ['drain n2', 'machine drain'],
+    ['login ghcr.io', 'secret registry login'],
+    ['members', 'cluster member'],
+  ] as const) {
+    const next = new RegExp(`\\nnext: .*jangada ${meant}\\b`)
+    t.match(await jangada(line), { code: 2, err: next }, line)
+  }
+})
+
 t.test('a usage error says what is wrong, and points to the --help of the command', async (t) => {
   const { jangada } = await makeTestCluster(t)
   for (const [line, message, command] of [
-    ['unist', /unknown command; the most similar one is "units"/, 'jangada'],
+    ['unist', /unknown command; the most similar one is "unit"/, 'jangada'],
     ['nothing-like-it', /unknown argument: nothing-like-it/, 'jangada'],
     ['rack up', /the rack is a separate program/, 'jangada-rack'],
     ['unist --help', /the command is missing or unknown/, 'jangada'],
-    ['units --filds=unit', /unknown argument: filds/, 'jangada units'],
-    ['units --colour -q', /unknown arguments: colour, q/, 'jangada units'],
-    ['units web', /unknown argument: web/, 'jangada units'],
+    ['units --filds=unit', /unknown argument: filds/, 'jangada unit ls'],
+    ['units --colour -q', /unknown arguments: colour, q/, 'jangada unit ls'],
+    ['units web', /unknown argument: web/, 'jangada unit ls'],
     // `--no-X` means that the option X is off.
     ['cat c --no-such-thing', /unknown argument: such-thing/, 'jangada cat'],
     ['token add --ttl', /the option ttl needs a value/, 'jangada token add'],
@@ -77,7 +128,7 @@ t.test('a usage error says what is wrong, and points to the --help of the comman
       'jangada token add',
     ],
     ['cat', /not enough arguments: got 0, need at least 1/, 'jangada cat'],
-    ['kv set a b', /unknown command; the most similar one is "get"/, 'jangada kv'],
+    ['kv gat a b', /unknown command; the most similar one is "get"/, 'jangada kv'],
     ['kv', /"kv" needs a subcommand/, 'jangada kv'],
     ['kv lease', /"lease" needs a subcommand/, 'jangada kv lease'],
     ['--json=1 --nosuch', /JGD_USAGE/, 'jangada'],

@@ -38,7 +38,7 @@ t.test('a value is written, listed, printed byte for byte, and deleted', async (
 t.test('values that look like options or like "help" must follow --', async (t) => {
   const { jangada } = await makeTestCluster(t)
   const help = await jangada('kv put mode help')
-  t.match(help, { code: 2, out: /^jangada kv put/ }, 'a script sees that nothing was written')
+  t.match(help, { code: 2, out: /^jangada kv set/ }, 'a script sees that nothing was written')
   t.match(await jangada('kv put mode -- help'), { code: 0 })
   t.equal((await jangada('kv get mode')).out, 'help')
   t.match(await jangada('kv cas mode --expect help -- --off'), { code: 0 })
@@ -140,7 +140,7 @@ t.test('reserved keys and unknown commands are refused with a remedy', async (t)
     code: 1,
     err: /JGD_KEY_RESERVED\)\nnext: use a key of any other name/,
   })
-  t.match(await jangada('kv set a b'), {
+  t.match(await jangada('kv gat a b'), {
     code: 2,
     err: /unknown command.*\nnext: jangada kv --help/,
   })

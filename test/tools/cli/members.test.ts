@@ -186,7 +186,7 @@ t.test('cluster settings are listed, set, and reported in events', async (t) => 
     /status +full +yes/,
     'all settings of a command apply, or none',
   )
-  t.match(await jangada('cluster settings admission'), { code: 2, err: /use NAME=VALUE/ })
+  t.match(await jangada('cluster set admission'), { code: 2, err: /use NAME=VALUE/ })
   const { status } = await node.ask('PATCH', '/v1/settings', { settings: { status: 1 } })
   t.equal(status, 400)
 })

@@ -14,7 +14,7 @@ t.test('removing a setting of an unknown profile fails', async (t) => {
 
 t.test('settings of the default profile can be unset even if it has none', async (t) => {
   const { jangada } = await makeTestCluster(t)
-  for (const command of ['profiles unset default console', 'profiles unset default'])
+  for (const command of ['boot profile unset default console', 'boot profile unset default'])
     t.match(await jangada(command), { code: 0, out: /The profile default has no settings/ })
   t.match(await jangada('boot profile unset default consol'), { err: /consol/ })
 })

@@ -22,7 +22,7 @@ t.test('settings for a subnet that no node serves get a warning, and can be remo
   node.store.put(machine(ids.n1, 'n1', { dhcpSubnets }))
   t.match(await jangada('boot subnet set 10.78.0.0/24 lease-time=2h'), {
     code: 0,
-    err: /^warning: no node serves 10\.78\.0\.0\/24.*\nnext: .*jangada boot subnets ls/,
+    err: /^warning: no node serves 10\.78\.0\.0\/24.*\nnext: .*jangada boot subnet ls/,
   })
   const { code, out, err } = await jangada('boot subnet unset 10.78.0.0/24')
   t.same({ code, out, err }, { code: 0, out: '', err: '10.78.0.0/24 has no settings now\n' })
@@ -30,7 +30,7 @@ t.test('settings for a subnet that no node serves get a warning, and can be remo
 
 t.test('the empty lists of boots and leases suggest a command that works', async (t) => {
   const { jangada } = await makeTestCluster(t)
-  for (const line of ['boots', 'leases ls']) {
+  for (const line of ['boots', 'boot leases']) {
     const [, next = ''] = /next: jangada (.*) shows/.exec((await jangada(line)).err) ?? []
     t.equal((await jangada(next)).code, 0, `${line}: ${next}`)
   }

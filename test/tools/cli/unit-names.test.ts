@@ -4,12 +4,19 @@ import { commands } from '../../../src/tools/cli/commands.ts'
 import { unitFile } from '../../node/api/fixture.ts'
 import { fixedLogs, linesOf } from '../../support/fixed-logs.ts'
 import { makeTestCluster, pipedTerminal, simulateAgents, type TestCluster } from './fixture.ts'
+import { commandName, readDefinition } from '../../../src/tools/cli/completion/definitions.ts'
+import type { CommandModule } from 'yargs'
 
-/** The names of all commands that accept units. */
-const namesOfCommands = commands.flatMap(({ command }) => {
-  const [name = '', ...positionals] = String(command).split(' ')
-  return positionals.some((word) => /^[<[]units?(\.\.)?[>\]]$/.test(word)) ? name : []
-})
+const takingUnits = (modules: readonly CommandModule[]): string[] =>
+  modules.flatMap((command) => {
+    const { positionals, subcommands } = readDefinition(command)
+    const name = commandName(command)
+    if (positionals.some((each) => /^units?$/.test(each.name))) return name
+    return takingUnits(subcommands).map((verb) => `${name} ${verb}`)
+  })
+
+/** The names of all commands that accept units. `secret allow` stores patterns, and does not resolve them. */
+const namesOfCommands = takingUnits(commands).filter((name) => name !== 'secret allow')
 
 t.test('the list has every command that takes unit names', async (t) => {
   const expectedNames = [
@@ -26,7 +33,7 @@ t.test('the list has every command that takes unit names', async (t) => {
     'start',
     'status',
   ]
-  t.same(namesOfCommands.toSorted(), [...expectedNames, 'stop', 'unload', 'why'])
+  t.same(namesOfCommands.toSorted(), [...expectedNames, 'stop', 'unload', 'why'].toSorted())
 })
 
 const all = ['web-1.service', 'web-2.service', 'web-3.service', 'other.service']
@@ -63,7 +70,7 @@ async function clusterWithUnits(t: Test): Promise<TestCluster> {
 /** Runs the command `name` with `word` as its unit argument. Returns the result and the units named in the output. */
 async function runCommandOn({ jangada }: TestCluster, name: string, word: string) {
   const rest = name === 'exec' ? ['--', 'true'] : []
-  const result = await jangada([name, word, ...rest], { terminal: pipedTerminal('') })
+  const result = await jangada([...name.split(' '), word, ...rest], { terminal: pipedTerminal('') })
   const text = `${result.out}${result.err}`
   const named = all.filter((unit) => text.includes(unit))
   return { ...result, named, text }

@@ -34,7 +34,7 @@ const files = {
 t.test('the plan shows the order, and only --yes begins the upgrade', async (t) => {
   const { jangada, node, files: textFiles } = await makeTestCluster(t, { program })
   node.store.put(machine(ids.n2, 'n2', { status: 'lost' }))
-  const command = 'upgrade release/jangada'
+  const command = 'cluster upgrade release/jangada'
   t.match(await jangada(command, files), { code: 2, err: /release\/SHA256SUMS does not exist/ })
   textFiles.set('release/SHA256SUMS', `${runningSha256}  jangada\n`)
   t.match(await jangada(command, files), { code: 1, err: /release\/jangada has sha256 b+, not a+/ })

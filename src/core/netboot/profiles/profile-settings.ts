@@ -187,7 +187,7 @@ export const profileSettings: readonly ProfileSetting[] = [
   define('disk', {
     name: 'disk',
     values: 'yes or no',
-    defaultText: 'the value of "jangada cluster settings netboot-disks"',
+    defaultText: 'the value of the setting netboot-disks',
     ...yesOrNo,
   }),
   define('voter', {

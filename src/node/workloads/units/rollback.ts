@@ -68,7 +68,7 @@ export async function decideRollback(
   request: RollbackRequest & { readonly failure?: HistoryEntry['failure'] },
 ): Promise<Decision<RollbackResponse>> {
   const { found, service, entries } = await requireHistory(context, permissions, name)
-  const command = (verb: string): string => `jangada ${verb} ${name.name}`
+  const command = (verb: string): string => `jangada service ${verb} ${name.name}`
   const target = chooseEntry(entries, request, { what: name.name, command })
   // Without `to`, only the last update is undone. Instances that the update did not reach may have an even older file.
   const undone = request.to === undefined || request.failure ? entries.slice(-1) : entries

@@ -42,7 +42,7 @@ export const set = defineCommand({
       .example([
         ['$0 service autoscale set web@ --max 10 --cpu 70%', ''],
         ['$0 service autoscale set shop/web --max 10 --memory 512M --dry-run', ''],
-        ['$0 service autoscale set worker@ --max 50 --url - --per-instance 100 < url.txt', ''],
+        ['$0 service autoscale set mail@ --max 9 --url - --per-instance 50 < url', ''],
       ])
       .epilogue('With several metrics, the one that needs the most instances decides.'),
   handler: async (args) => {

@@ -63,7 +63,7 @@ function nextStepOf({ name, project, phase, waitsFor }: ServiceRow): string {
         ? 'start the dependency; "jangada ps --all" lists it'
         : `jangada ${kind === 'machine' ? 'why' : 'status'} ${unit}`
   if (phase !== 'paused') return look
-  const back = project === undefined ? `rollback ${name}` : `compose rollback -p ${project}`
+  const back = project === undefined ? `service rollback ${name}` : `compose rollback -p ${project}`
   return `${look}; to go back: jangada ${back}`
 }
 

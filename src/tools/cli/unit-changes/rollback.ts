@@ -21,7 +21,7 @@ export const rollback = defineCommand({
       })
       .example([
         ['$0 service rollback web', ''],
-        ['$0 service rollback hello@ --to 2', 'The template hello@.service and its instances'],
+        ['$0 service rollback hello@ --to 2', 'A template and its instances'],
       ])
       .epilogue(
         'A rollback is an update with the settings of the earlier file. It is a new revision, so a second rollback ' +

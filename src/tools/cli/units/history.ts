@@ -19,7 +19,7 @@ export const history = defineCommand({
       .positional('unit', unitOrTemplate)
       .options(historyOptions)
       .example([
-        ['$0 service history hello@', 'The revisions of the template hello@.service'],
+        ['$0 service history hello@', 'The revisions of a template'],
         ['$0 service history web --revision 2', 'The file of revision 2'],
         ['$0 service history web --diff 1..3', ''],
       ])
