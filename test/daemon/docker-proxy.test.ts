@@ -8,7 +8,7 @@ import { text } from 'node:stream/consumers'
 import t, { type Test } from 'tap'
 import type { HostUnitOwner } from '../../src/base/units/host-units.ts'
 import { type Generation, unitName } from '../../src/base/ids.ts'
-import { writeLabels } from '../../src/core/reconcile/labels.ts'
+import { engineNameOf, writeLabels } from '../../src/core/reconcile/labels.ts'
 import { dockerProxy } from '../../src/daemon/docker-proxy.ts'
 
 const owner: HostUnitOwner = { clusterId: 'c', hash: 'h', systemdRequires: [] }
@@ -25,10 +25,11 @@ const Labels = writeLabels({
   },
   stop: { before: [], signal: undefined, graceMs: 0 },
 })
+const web = engineNameOf('web.service', 7 as Generation)
 /** The first container is an impostor: it has inherited the unit's labels from its image. */
 const namedWeb = [
   { Id: '1', Names: ['/impostor'], Labels },
-  { Id: '2', Names: ['/a/link', '/jangada-web-7'], Labels },
+  { Id: '2', Names: ['/a/link', `/${web}`], Labels },
 ]
 
 /** An engine that echoes each body. Its container `inside` is in the fenced unit's slice, and `outside` is not. */
@@ -108,7 +109,7 @@ t.test('the container of a container unit is found by its --name', async (t) => 
   const post = await startProxy(t, owner)
   t.equal(
     await post('/v1.41/containers/web/kill?signal=1'),
-    '200 /v1.41/containers/jangada-web-7/kill?signal=1',
+    `200 /v1.41/containers/${web}/kill?signal=1`,
   )
   const HostConfig = {
     Links: ['web', 'db:sql'],
@@ -117,7 +118,7 @@ t.test('the container of a container unit is found by its --name', async (t) => 
   }
   t.match(
     await post('/containers/create', JSON.stringify({ HostConfig })),
-    '{"Links":["jangada-web-7:web","db:sql"],"VolumesFrom":["jangada-web-7:ro"],"NetworkMode":"container:jangada-web-7"}',
+    `{"Links":["${web}:web","db:sql"],"VolumesFrom":["${web}:ro"],"NetworkMode":"container:${web}"}`,
   )
 })
 

@@ -28,18 +28,6 @@ export function parseMac(text: string): Mac | undefined {
 }
 
 /**
- * FNV-1a, 32 bits. It spreads similar MAC addresses well enough, and every version of Jangada must
- * compute the same value.
- */
-export function hashOfMac(mac: Mac): number {
-  let value = 0x811c9dc5
-  for (let at = 0; at < mac.length; at += 1) {
-    value = Math.imul(value ^ mac.charCodeAt(at), 0x01000193) >>> 0
-  }
-  return value
-}
-
-/**
  * Parses 32 hex digits with or without dashes. Returns undefined for any other text, for all zeros
  * and for all ones.
  */

@@ -1,8 +1,9 @@
 /** Chooses the address of a machine from the address range of a link. */
 import { assert } from '../../base/assert.ts'
-import { hashOfMac, type Mac } from './hardware.ts'
+import type { Mac } from './hardware.ts'
 import { broadcastAddress, isHostIn, networkAddress } from '../../base/network/ipv4.ts'
 import type { Ipv4, Subnet } from '../../base/network/ipv4.ts'
+import { fnv1a } from '../../base/encoding/fnv.ts'
 
 /**
  * The address range of a link, including both ends. Invariant: first <= last, and both are host
@@ -81,7 +82,7 @@ export function chooseAddress(
 ): Ipv4 | undefined {
   const size = poolSize(pool)
   const isInPool = declined !== undefined && poolContains(pool, declined)
-  const start = isInPool ? declined - pool.first + 1 : hashOfMac(mac) % size
+  const start = isInPool ? declined - pool.first + 1 : fnv1a(mac) % size
   for (let step = 0; step < size; step += 1) {
     const address = (pool.first + ((start + step) % size)) as Ipv4
     if (!isTaken(address)) return address

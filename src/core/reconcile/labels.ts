@@ -7,6 +7,8 @@ import { fenceSliceOf, hostUnitLabel, type HostUnitOwner } from '../../base/unit
 import type { Generation, UnitName } from '../../base/ids.ts'
 import { parseIpv4 } from '../../base/network/ipv4.ts'
 import type { StopRule } from './types.ts'
+import { fnv1a } from '../../base/encoding/fnv.ts'
+import { containerNameOf } from '../../base/units/container-name.ts'
 
 /** Every unit's container carries this label, in every cluster. */
 export const unitContainerLabel = { name: 'jangada.kind', value: 'unit' } as const
@@ -116,7 +118,7 @@ interface LabelledContainer {
 export const ownerOf = memoize(({ id, name, labels }: LabelledContainer): Ownership | undefined => {
   const owner = readLabels(labels)
   if (owner === undefined) return undefined
-  const plainName = containerName(owner.unit, owner.generation)
+  const plainName = engineNameOf(owner.unit, owner.generation)
   const names = [plainName, nameWithHash(plainName, owner.hash)]
   return names.some((each) => name === each || name === leftoverName(each, id)) ? owner : undefined
 })
@@ -202,16 +204,13 @@ export const leftoverName = (name: string, id: string): string => `${name}-left-
 export const nameWithHash = (name: string, hash: string): string => `${name}.h${hash.slice(0, 8)}`
 
 /**
- * The name of a unit's container. No two placements have the same name. Examples: `jangada-web-17` for
- * `web.service`, `jangada-web_403-17` for `web@3.service`. Characters that the engine does not accept, and
- * the underscore, are written as an underscore and their code in hex.
+ * The name of a unit's container in the engine: `shop-web-1.k3x9q2a` for `shop-web@1.service`. As with Swarm's tasks, a
+ * suffix follows the name that people know. It differs for each placement, and keeps clear of the user's own containers.
+ * Characters that the engine does not accept become underscores.
  */
-export function containerName(unit: string, generation: Generation): string {
-  const legible = unit
-    .replace(/\.service$/, '')
-    .replaceAll(
-      /[^A-Za-z0-9.-]/g,
-      (character) => `_${character.charCodeAt(0).toString(16).padStart(2, '0')}`,
-    )
-  return `jangada-${legible}-${generation}`
+export function engineNameOf(unit: string, generation: Generation): string {
+  const legible = containerNameOf(unit)
+    .replaceAll(/[^\w.-]/g, '_')
+    .replace(/^[_.-]/, 'x$&')
+  return `${legible}.${fnv1a(`${generation} ${unit}`).toString(36)}`
 }

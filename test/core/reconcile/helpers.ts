@@ -1,6 +1,6 @@
 /** A machine as `reconcile` sees it, with an engine that carries out every action immediately. */
 import type { Generation, UnitName } from '../../../src/base/ids.ts'
-import { containerName, readLabels, writeLabels } from '../../../src/core/reconcile/labels.ts'
+import { engineNameOf, readLabels, writeLabels } from '../../../src/core/reconcile/labels.ts'
 import { recordImagePull, recordFailedStart } from '../../../src/core/reconcile/history.ts'
 import { reconcile } from '../../../src/core/reconcile/reconcile.ts'
 import type {
@@ -161,7 +161,7 @@ export class TestMachine {
     const networks = fileState?.kind === 'ready' ? fileState.rules.networks : undefined
     this.containers.push({
       id,
-      name: containerName(unit, (labels.generation ?? 5) as Generation),
+      name: engineNameOf(unit, (labels.generation ?? 5) as Generation),
       image: 'busybox:jangada',
       imageDigest: 'sha256:1',
       labels: writeLabels({

@@ -1,7 +1,7 @@
 /** The lifecycle of units on one machine. */
 import t from 'tap'
 import type { UnitName } from '../../../src/base/ids.ts'
-import { containerName, readLabels, writeLabels } from '../../../src/core/reconcile/labels.ts'
+import { engineNameOf, readLabels, writeLabels } from '../../../src/core/reconcile/labels.ts'
 import type { Generation } from '../../../src/base/ids.ts'
 import { summarize, TestMachine } from './helpers.ts'
 
@@ -293,10 +293,10 @@ t.test('labels are read back as written, and incomplete labels identify no owner
     t.equal(readLabels(rest), undefined, `without ${name}`)
   }
   t.equal(readLabels({ ...written, 'jangada.generation': '1e3' }), undefined)
-  t.equal(containerName('web.service', owner.generation), 'jangada-web-17')
-  t.equal(containerName('web@3.service', owner.generation), 'jangada-web_403-17')
-  t.not(
-    containerName('a_40b.service', owner.generation),
-    containerName('a@b.service', owner.generation),
+  t.match(engineNameOf('my_shop-web@3.service', owner.generation), /^my_shop-web-3\.\w+$/)
+  const alike = ['a-b', 'a@b', 'a_b', 'a:b', '-a', 'x-a'].flatMap((unit) =>
+    [1, 2].map((generation) => engineNameOf(`${unit}.service`, generation as Generation)),
   )
+  t.equal(new Set(alike).size, alike.length)
+  for (const name of alike) t.match(name, /^[A-Za-z0-9][\w.-]+$/, 'the engine accepts the name')
 })

@@ -26,7 +26,7 @@ t.test('the agent adds no delay to the time that the engine needs to start a uni
   const [container] = fixture.engine.running
   const generation = fixture.state('web.service')?.generation
   t.match(container, {
-    name: `jangada-web-${generation}`,
+    name: /^web\.\w+$/,
     labels: {
       tier: 'front',
       'jangada.cluster': cluster,
@@ -74,7 +74,7 @@ t.test(
     fixture.place('store.service', run('--name db'))
     await fixture.untilState('web.service', 'active/running')
     await fixture.untilState('backup.service', 'active/running')
-    const name = `jangada-store-${fixture.state('store.service')?.generation}`
+    const name = fixture.engine.running.find((each) => each.name.startsWith('store.'))?.name
     t.same(links, [`${name}:mysql`, `${name}:db`])
     t.same(volumeSources, [`${name}:ro`, name])
   },

@@ -477,7 +477,7 @@ t.test('a unit runs again even if its old container cannot be removed', async (t
       return (active === 'active' && containerId !== old && containerId !== '') || undefined
     })
     const format = ['--format', '{{.Names}}', '--filter', `id=${old}`]
-    t.match(await rack.sh('n1', ['docker', 'ps', '--all', ...format]), /^jangada-volume-\d+-left-/)
+    t.match(await rack.sh('n1', ['docker', 'ps', '--all', ...format]), /^volume\.\w+-left-/)
   } finally {
     await rack.sh('n1', ['chattr', '-i', file])
   }

@@ -38,7 +38,7 @@ t.test('the agent ignores a user container that inherited the labels of a unit',
   await fixture.untilState('web.service', 'active/running')
   const { containerId = '' } = fixture.state('web.service') ?? {}
   const userContainers: string[] = []
-  for (const name of ['debug', 'brave_curie', 'jangada-web-0', 'zealous_hopper']) {
+  for (const name of ['debug', 'brave_curie', 'web', 'web.0', 'zealous_hopper']) {
     userContainers.push(await runContainerFromDockerCommit(fixture, containerId, name))
   }
   await fixture.restartAgent()

@@ -99,3 +99,28 @@ for (const name of namesOfCommands) {
     }
   })
 }
+
+t.test('commands take the names that ps shows', async (t) => {
+  const { node, files, jangada } = await makeTestCluster(t, {
+    logs: fixedLogs({ past: (unit) => linesOf([`output of ${unit}`]) }),
+  })
+  simulateAgents(t, node)
+  files.set('shop-web@.service', unitFile())
+  await jangada('start ./shop-web@{1..2}.service')
+  t.match((await jangada('ps shop-web')).out, /^shop-web-1 .*\nshop-web-2 /m)
+  t.match((await jangada('logs shop-web-2')).out, 'output of shop-web@2.service')
+  t.match((await jangada('logs shop-web')).out, /^shop-web-1 n\d \| output/m)
+  t.match(await jangada('service history shop-web'), { code: 0 })
+  t.match((await jangada('stop shop-web-1')).out, 'shop-web@1.service')
+  t.match((await jangada('start shop-web-1')).out, 'shop-web@1.service launched')
+
+  await jangada('destroy shop-web')
+  files.set('shop-web-2.service', unitFile())
+  await jangada('start shop-web-2.service')
+  await jangada('destroy shop-web-2')
+  t.equal(
+    (await jangada('units --fields=unit --no-legend')).out,
+    'shop-web@1.service\nshop-web@2.service\n',
+    'a unit with exactly that name wins, and the name of a service destroys nothing',
+  )
+})

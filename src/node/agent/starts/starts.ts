@@ -4,7 +4,7 @@ import type { ContainerSpec } from '../../../base/units/container-spec.ts'
 import { describeError, isJangadaError, JangadaError } from '../../../base/errors.ts'
 import type { UnitName } from '../../../base/ids.ts'
 import {
-  containerName,
+  engineNameOf,
   engineInstanceLabel,
   leftoverName,
   nameWithHash,
@@ -538,7 +538,7 @@ export class Starts {
       try {
         if (attempt.spec.isUnprivileged)
           await privilegedObjects.requireMayCreate(withImage(ready.requested, image))
-        const name = containerName(action.unit, action.generation)
+        const name = engineNameOf(action.unit, action.generation)
         const startsFirst = attempt.spec.update?.startsFirst === true
         id = await this.#create(startsFirst ? nameWithHash(name, action.hash) : name, spec)
       } catch (error) {

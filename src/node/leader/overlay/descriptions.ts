@@ -9,6 +9,7 @@ import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import type { DescriptionRecord, EndpointRecord } from '../../../core/records/schemas/overlay.ts'
 import { containerFor } from '../../../core/units/container.ts'
 import { parseContainerUnit } from '../../../core/units/container-unit.ts'
+import { containerNameOf } from '../../../base/units/container-name.ts'
 
 /** A container is not listed if its labels, as JSON, exceed this length. */
 const labelCharactersMax = 32_768
@@ -33,7 +34,7 @@ export function describeContainer(
   }
   const result = spec && containerFor(spec, { ...facts, files: new Map() })
   const { Image: image = '', Labels = {} } = result?.kind === 'ready' ? result.container : {}
-  const name = spec?.containerName ?? unit.replace(/\.service$/, '').replace('@', '-')
+  const name = spec?.containerName ?? containerNameOf(unit)
   const hasKnownLabels =
     result?.kind === 'ready' && JSON.stringify(Labels).length <= labelCharactersMax
   return {

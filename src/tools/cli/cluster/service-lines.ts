@@ -5,6 +5,7 @@ import { listNames } from '../../../base/text/text.ts'
 import type { MachineRow } from '../../../node/api/response-schemas.ts'
 import type { ServiceRow } from '../../../node/api/services/response-schemas.ts'
 import { agoText } from '../format.ts'
+import { shortNameOf } from '../../../base/units/container-name.ts'
 
 /** A restart after a crash is mentioned for this long. */
 const recentRestartMs = 300_000
@@ -42,12 +43,13 @@ const waitTexts = {
   failure: 'has failed',
 } as const
 
-/** `web@.service is paused, 2 of 3 ready, 1 updated: web@1.service has failed: exit code 1` */
+/** `web is paused, 2 of 3 ready, 1 updated: web-1 has failed: exit code 1` */
 function stateText({ name, phase, counts, waitsFor }: ServiceRow): string {
   const updated = counts.updated < counts.wanted ? `, ${counts.updated} updated` : ''
   return [
-    `${name} is ${phase}, ${counts.ready} of ${counts.wanted} ready${updated}`,
-    waitsFor && `${waitsFor.unit === name ? 'it' : waitsFor.unit} ${waitTexts[waitsFor.kind]}`,
+    `${shortNameOf(name)} is ${phase}, ${counts.ready} of ${counts.wanted} ready${updated}`,
+    waitsFor &&
+      `${waitsFor.unit === name ? 'it' : shortNameOf(waitsFor.unit)} ${waitTexts[waitsFor.kind]}`,
     waitsFor?.reason,
   ]
     .filter(Boolean)
@@ -58,10 +60,10 @@ function nextStepOf({ name, project, phase, waitsFor }: ServiceRow): string {
   const { unit, kind } = { ...waitsFor }
   const look =
     unit === undefined
-      ? `jangada ps ${name}`
+      ? `jangada ps ${shortNameOf(name)}`
       : kind === 'dependency'
         ? 'start the dependency; "jangada ps --all" lists it'
-        : `jangada ${kind === 'machine' ? 'why' : 'status'} ${unit}`
+        : `jangada ${kind === 'machine' ? 'why' : 'status'} ${shortNameOf(unit)}`
   if (phase !== 'paused') return look
   const back = project === undefined ? `service rollback ${name}` : `compose rollback -p ${project}`
   return `${look}; to go back: jangada ${back}`
@@ -78,14 +80,14 @@ export function serviceWarnings(
     last === undefined || nowMs - last.atMs > recentRestartMs
       ? []
       : [
-          `${last.unit} has failed, and was restarted ${agoText(last.atMs, nowMs)}`,
-          `  next: jangada logs --previous ${last.unit}`,
+          `${shortNameOf(last.unit)} has failed, and was restarted ${agoText(last.atMs, nowMs)}`,
+          `  next: jangada logs --previous ${shortNameOf(last.unit)}`,
         ],
   )
   const byMachine = Map.groupBy(ready, ({ onlyMachine }) => onlyMachine)
   const usable = machines.filter(({ status }) => status === 'ready')
   const piledUp = (usable.length < 2 ? [] : usable).flatMap(({ id, name }) => {
-    const names = byMachine.get(id)?.map((service) => service.name)
+    const names = byMachine.get(id)?.map((service) => shortNameOf(service.name))
     if (names === undefined) return []
     return `${listNames(names)} would not survive the loss of ${name}, which runs all replicas`
   })

@@ -21,7 +21,8 @@ import {
   servicesPositional,
   withProjectOptions,
 } from './project.ts'
-import { containerName, statusText } from './ps.ts'
+import { statusText } from './ps.ts'
+import { containerNameOf } from '../../../base/units/container-name.ts'
 
 export const logFormatOptions = {
   timestamps: { type: 'boolean', describe: 'Print the time of each line' },
@@ -73,13 +74,12 @@ export const logs = defineCommand({
       .filter(({ name }) => index === undefined || name.endsWith(`@${index}.service`))
     if (index !== undefined && rows.length === 0)
       throw usageError(`no container has the index ${index}`, 'jangada compose ps')
-    await printServiceLogs(args, project, rows, { tail, follow, since, until })
+    await printServiceLogs(args, rows, { tail, follow, since, until })
   },
 })
 
 export async function printServiceLogs(
   args: LogArguments,
-  project: string,
   rows: readonly Pick<ProjectRow['units'][number], 'name' | 'service'>[],
   query: Omit<QueryOf<'readLogs'>, 'unit'>,
   { omitsProgress }: Pick<LogFormat, 'omitsProgress'> = {},
@@ -92,7 +92,7 @@ export async function printServiceLogs(
   // The containers of a global service share one unit name, which has no `@`. So their log prefix also includes
   // the machine name.
   const labelOf = (origin: Origin): string =>
-    `${containerName(project, origin.unit)}${origin.unit.includes('@') ? '' : `@${origin.machineName}`}`
+    `${containerNameOf(origin.unit)}${origin.unit.includes('@') ? '' : `@${origin.machineName}`}`
   const toJson = (record: LogRecord): unknown =>
     record.kind === 'line' ? { ...record, service: serviceOf.get(record.unit) } : record
   const environment = {
@@ -223,6 +223,6 @@ async function findRunningUnit(
   const hint = 'jangada compose ps'
   if (rows[0] === undefined)
     throw new JangadaError('JGD_NOT_FOUND', `${service} has no such container`, { hint })
-  const message = `${containerName(project, rows[0].name)} does not run (${statusText(rows[0])})`
+  const message = `${containerNameOf(rows[0].name)} does not run (${statusText(rows[0])})`
   throw new JangadaError('JGD_CONFLICT', message, { hint })
 }

@@ -16,13 +16,7 @@ import {
   servicesPositional,
   withProjectOptions,
 } from './project.ts'
-
-/** `web-1` for the unit `shop-web@1.service` of the project `shop`. */
-export const containerName = (project: string, unit: string): string =>
-  unit
-    .slice(project.length + 1)
-    .replace(/\.service$/, '')
-    .replace('@', '-')
+import { containerNameOf } from '../../../base/units/container-name.ts'
 
 const isRestarting = ({ sub, restarts }: UnitRow): boolean =>
   sub === 'auto-restart' || (restarts > 0 && (sub === 'start-pre' || sub === 'start'))
@@ -102,7 +96,7 @@ function imageText(
 const dockerJsonOf = (project: ProjectRow, row: ProjectRow['units'][number]): string =>
   JSON.stringify({
     ID: row.containerId ?? '',
-    Name: `${project.name}-${containerName(project.name, row.name)}`,
+    Name: containerNameOf(row.name),
     Image: imageText(project, row),
     Project: project.name,
     Service: row.service,
@@ -140,7 +134,7 @@ export function printContainers(
 ): void {
   const portsOf = (row: ProjectRow['units'][number]): string => portsText(project, row)
   const columns: readonly Column<ProjectRow['units'][number]>[] = [
-    { name: 'name', cell: ({ name }) => containerName(project.name, name) },
+    { name: 'name', cell: ({ name }) => containerNameOf(name) },
     { name: 'unit', isExtra: true, cell: ({ name }) => name },
     { name: 'image', isExtra: true, cell: (row) => imageText(project, row) },
     { name: 'service', cell: ({ service }) => service },

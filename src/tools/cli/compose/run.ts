@@ -29,10 +29,11 @@ import {
   requireValid,
   withProjectOptions,
 } from './project.ts'
-import { containerName, statusText } from './ps.ts'
+import { statusText } from './ps.ts'
 import { planForCluster, uploadOptions } from './up.ts'
 import { isStuck, serviceOf } from '../../../base/units/services.ts'
 import { byName } from '../../../core/compose/deployment.ts'
+import { containerNameOf } from '../../../base/units/container-name.ts'
 
 /** How long to retry an unreachable node. The container keeps running while that node restarts. */
 const nodeRestartMsMax = 60_000
@@ -438,7 +439,7 @@ async function requireDependencies(
     const status = services.find(({ name }) => name === service)
     const { unit = awaited, kind, reason } = { ...status?.waitsFor }
     if (status !== undefined && isStuck(status) && kind === 'failure') {
-      const name = containerName(project, unit)
+      const name = containerNameOf(unit)
       throw new JangadaError('JGD_CONFLICT', `the dependency ${name} is not ready: ${reason}`, {
         hint: `jangada compose logs ${name.replace(/-\d+$/, '')}`,
       })

@@ -7,9 +7,9 @@ import { type NodeClient, openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 import { flagWithoutEffect } from './flags.ts'
 import { projectNameOf, servicesPositional, withProjectOptions } from './project.ts'
-import { containerName } from './ps.ts'
 import { timeoutOption } from './stop-timeout.ts'
 import { finishDeployment, type WaitArguments, waitOptions, waitUntilStopped } from './wait.ts'
+import { containerNameOf } from '../../../base/units/container-name.ts'
 
 /** `timeout` is in seconds. */
 export type StopArguments = WaitArguments & { readonly timeout: number | undefined }
@@ -30,7 +30,7 @@ function reportLost(
 ): void {
   for (const name of new Set(lost))
     if (services.some((each) => name.replace(/(@.*)?\.service$/, '') === `${project}-${each}`))
-      environment.stderr(`${containerName(project, name)}: stops when its machine is back\n`)
+      environment.stderr(`${containerNameOf(name)}: stops when its machine is back\n`)
 }
 
 export const down = defineCommand({
@@ -95,7 +95,7 @@ function reportOthers(
     const text = removeOrphans
       ? 'removed'
       : 'this container of "compose run" stays. To remove it: --remove-orphans'
-    environment.stderr(`${containerName(project, name)}: ${text}\n`)
+    environment.stderr(`${containerNameOf(name)}: ${text}\n`)
   }
   const instances = unitFiles.filter(({ description }) => description === jobDescription(project))
   for (const job of new Set(instances.map(({ name }) => jobNameOf(name)))) {

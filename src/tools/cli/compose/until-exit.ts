@@ -8,11 +8,12 @@ import { completes, text } from '../options.ts'
 import { pollMs } from '../unit-changes/options.ts'
 import { type LogArguments, printServiceLogs } from './logs.ts'
 import { readState } from './project.ts'
-import { containerName, exitCodeOf } from './ps.ts'
+import { exitCodeOf } from './ps.ts'
 import { type StopArguments, stopServices } from './stop.ts'
 import { finishDeployment, type Rollout } from './wait.ts'
 import { serviceNameOf } from '../../../base/units/projects.ts'
 import { replicaNames } from '../../../base/units/services.ts'
+import { containerNameOf } from '../../../base/units/container-name.ts'
 
 /** How long to wait for the containers' last output lines. */
 const lastLinesMs = 1000
@@ -123,7 +124,7 @@ async function waitForExit(
       .toSorted((a, b) => b.code - a.code)
     const exit = exits.find(({ service }) => service === chosen) ?? exits.find(endsRun)
     if (exit !== undefined) {
-      environment.stderr(`${containerName(plan.name, exit.name)} exited with code ${exit.code}\n`)
+      environment.stderr(`${containerNameOf(exit.name)} exited with code ${exit.code}\n`)
       if (chosen === undefined || exit.service === chosen) return { code: exit.code, stops: true }
       environment.stderr(`${chosen} has not finished\n`)
       return { code: exit.code || 1, stops: true }

@@ -12,7 +12,8 @@ import { printJson } from '../output.ts'
 import { pollMs } from '../unit-changes/options.ts'
 import { problemText } from '../../../core/compose/values.ts'
 import { type ProjectArguments, readState } from './project.ts'
-import { containerName, printContainers, statusText } from './ps.ts'
+import { printContainers, statusText } from './ps.ts'
+import { containerNameOf } from '../../../base/units/container-name.ts'
 
 /** A larger service gets one line with its counts, in place of a line for each container. */
 const containerLinesMax = 10
@@ -136,7 +137,7 @@ async function waitUntilReady(
 }
 
 function progressLines(
-  { name: project, units }: ProjectRow,
+  { units }: ProjectRow,
   { service, counts }: Status,
 ): readonly string[] {
   if (counts.wanted > containerLinesMax)
@@ -145,7 +146,7 @@ function progressLines(
   return rows.flatMap((row) => {
     const hasCopies = rows.some((other) => other !== row && other.name === row.name)
     const where = hasCopies && row.machineName !== null ? ` on ${row.machineName}` : ''
-    return row.isOutdated ? [] : `${containerName(project, row.name)}${where}: ${statusText(row)}`
+    return row.isOutdated ? [] : `${containerNameOf(row.name)}${where}: ${statusText(row)}`
   })
 }
 
@@ -166,8 +167,7 @@ async function failureLines(
   const { unit, machine, reason = 'unknown' } = { ...waitsFor }
   if (verdict === 'no-machine') return noMachineLines(node, state, unit ?? '')
   const where = state.units.find((row) => row.machine === machine)?.machineName
-  const name =
-    unit === undefined ? service : containerName(state.name, unit) + (where ? ` on ${where}` : '')
+  const name = unit === undefined ? service : containerNameOf(unit) + (where ? ` on ${where}` : '')
   const back = state.number > 1 ? '; to go back: jangada compose rollback' : ''
   return [
     `${name} ${failureTexts[verdict]}: ${reason}`,
@@ -177,15 +177,15 @@ async function failureLines(
 
 async function noMachineLines(
   node: NodeClient,
-  { name: project, units }: ProjectRow,
+  { units }: ProjectRow,
   unit: string,
 ): Promise<readonly string[]> {
   const { machines } = await node.explainUnit(unit)
   const keepsRunning = units.some(({ name, isDisplaced }) => name === unit && isDisplaced)
   return [
-    `no machine can run ${containerName(project, unit)} now. It starts as soon as one can.`,
+    `no machine can run ${containerNameOf(unit)} now. It starts as soon as one can.`,
     ...machines.slice(0, 5).map((machine) => `  ${machine.name}: ${machine.reason}`),
-    ...(machines.length > 5 ? [`  for all machines: jangada why ${unit}`] : []),
+    ...(machines.length > 5 ? [`  for all machines: jangada why ${containerNameOf(unit)}`] : []),
     ...(keepsRunning
       ? ['its old container keeps running; to go back: jangada compose rollback']
       : []),

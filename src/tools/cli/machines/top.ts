@@ -4,9 +4,10 @@ import { sizeText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { tableOptions } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
+import { containerNameOf } from '../../../base/units/container-name.ts'
 
 const columns: readonly Column<UsageRow>[] = [
-  { name: 'unit', cell: ({ unit }) => unit },
+  { name: 'name', cell: ({ unit }) => containerNameOf(unit) },
   { name: 'machine', cell: ({ machineName }) => machineName },
   { name: 'cpus', cell: ({ used }) => used.cpus.toFixed(2) },
   {

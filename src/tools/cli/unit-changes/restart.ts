@@ -22,7 +22,7 @@ export const restart = defineCommand({
       ),
   handler: async (args) => {
     const node = openNode(args)
-    const units = await resolveUnits(node, args.units)
+    const units = await resolveUnits(node, args.units, { service: 'instances' })
     const { units: done } = await node.restartUnits({ units })
     await finishChange(args, node, { done, failed: [] }, launchOutcome(done))
   },

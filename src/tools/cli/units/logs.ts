@@ -4,7 +4,8 @@ import { type NodeClient, openNode } from '../node-client.ts'
 import { text, wholeNumber } from '../options.ts'
 import { timeOf } from '../time-argument.ts'
 import { linesMax, type LogFormat, printLogs } from './print-logs.ts'
-import { fullNames, isPattern, unitsPositional } from './unit-names.ts'
+import { fullNames, isPattern, translateShortNames, unitsPositional } from './unit-names.ts'
+import { containerNameOf } from '../../../base/units/container-name.ts'
 
 /** More names would not fit into the URL of a request. */
 export const namesMax = 200
@@ -52,7 +53,8 @@ export const logs = defineCommand({
       throw usageError(`--follow and --${previous ? 'previous' : 'until'} exclude each other`)
     }
     // A template never runs, so its name selects all its instances.
-    const unit = fullNames(args.units).map((name) => name.replace(/@(\.\w+)$/, '@*$1'))
+    const words = await translateShortNames(openNode(args), args.units, 'template')
+    const unit = fullNames(words).map((name) => name.replace(/@(\.\w+)$/, '@*$1'))
     if (unit.length > namesMax) {
       throw usageError(`at most ${namesMax} units may be named`, "use a pattern such as 'web@*'")
     }
@@ -98,4 +100,4 @@ const labels =
   ({ unit, machineName }, placed) =>
     words.length === 1 && !words.some(isPattern) && placed.length <= 1
       ? undefined
-      : `${unit.replace(/\.service$/, '')} ${machineName}`
+      : `${containerNameOf(unit)} ${machineName}`

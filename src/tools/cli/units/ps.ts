@@ -10,6 +10,7 @@ import { openNode } from '../node-client.ts'
 import { optionalWords, tableOptions } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import { stateColour } from './unit-row.ts'
+import { containerNameOf, shortNameOf } from '../../../base/units/container-name.ts'
 
 type Service = ServicesResponse['services'][number]
 
@@ -42,7 +43,7 @@ const launchedUnits = ({ units = [] }: Service): readonly ServiceUnit[] =>
   units.filter(({ desired }) => desired === 'launched')
 
 const serviceColumns: readonly Column<Service>[] = [
-  { name: 'service', cell: ({ name }) => name },
+  { name: 'service', cell: ({ name }) => shortNameOf(name) },
   { name: 'project', isExtra: true, cell: ({ project = '' }) => project },
   { name: 'status', cell: phaseText, colour: ({ phase }) => phaseColours[phase] },
   { name: 'ready', cell: ({ counts }) => `${counts.ready}/${counts.wanted}` },
@@ -58,7 +59,8 @@ const serviceColumns: readonly Column<Service>[] = [
   {
     name: 'reason',
     isExtra: true,
-    cell: ({ waitsFor }) => [waitsFor?.unit, waitsFor?.reason].filter(Boolean).join(': '),
+    cell: ({ waitsFor }) =>
+      [waitsFor && shortNameOf(waitsFor.unit), waitsFor?.reason].filter(Boolean).join(': '),
   },
 ]
 
@@ -68,7 +70,8 @@ function unitStatusText(row: ServiceUnit): string {
 }
 
 const unitColumns: readonly Column<ServiceUnit>[] = [
-  { name: 'unit', cell: ({ name }) => name },
+  { name: 'name', cell: ({ name }) => containerNameOf(name) },
+  { name: 'unit', isExtra: true, cell: ({ name }) => name },
   { name: 'status', cell: unitStatusText, colour: stateColour },
   { name: 'revision', cell: revisionText },
   { name: 'machine', cell: ({ machineName }) => machineName ?? '' },
@@ -80,7 +83,7 @@ const unitColumns: readonly Column<ServiceUnit>[] = [
 
 /** `shop-web@.service` is also called `shop-web@` and `shop-web`. Its project `shop` selects it too. */
 const isNamedBy = (word: string, { name, project = name }: Service): boolean =>
-  [name, name.replace(/\.service$/, ''), name.replace(/@?\.service$/, ''), project].some((each) =>
+  [name, name.replace(/\.service$/, ''), shortNameOf(name), project].some((each) =>
     globMatches(word, each),
   )
 

@@ -1,17 +1,19 @@
 /** Resolves the names of units in a command line. */
 import { globMatches } from '../../../base/text/glob.ts'
-import { JangadaError } from '../../../base/errors.ts'
+import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { expandNames, parseUnitName, withServiceSuffix } from '../../../core/units/names.ts'
 import { usageError } from '../command.ts'
 import type { CliEnvironment } from '../environment.ts'
 import type { NodeClient } from '../node-client.ts'
+import { shortNameOf } from '../../../base/units/container-name.ts'
 
 /** The positional argument of commands that take units. */
 export const unitsPositional = {
   type: 'string',
   array: true,
   demandOption: true,
-  describe: "Names of units: web, hello@{1..6}, or a pattern such as 'web-*'",
+  describe:
+    "Names of units or containers: web, shop-web-1, hello@{1..6}, or a pattern such as 'web-*'",
 } as const
 
 /** Expands `hello@{1..3}` to three full names. Throws JGD_USAGE. */
@@ -43,6 +45,36 @@ const isTemplate = (name: string): boolean => {
 
 export const isPattern = (word: string): boolean => /[*?[]/.test(word)
 
+/** What the name of a service with replicas, such as `shop-web`, means to a command. */
+type ServiceMeaning = 'template' | 'instances' | 'nothing'
+
+/**
+ * Translates the names that `jangada ps` shows: `shop-web-1` becomes `shop-web@1.service`. A unit that has the word as its
+ * own name wins. Other words stay as they are.
+ */
+export async function translateShortNames(
+  node: NodeClient,
+  words: readonly string[],
+  service: ServiceMeaning,
+): Promise<readonly string[]> {
+  const mayBeShort = (word: string): boolean =>
+    /^[\w.:-]+$/.test(word) &&
+    withServiceSuffix(word) !== word &&
+    (word.includes('-') || service !== 'nothing')
+  if (!words.some(mayBeShort)) return words
+  // The command itself may succeed without the list, or has a better error.
+  const listed = await node.listUnitFiles().catch((error: unknown) => {
+    if (!isJangadaError(error) || error.code === 'JGD_UNREACHABLE') throw error
+  })
+  const byShortName = Map.groupBy(listed?.unitFiles.map(({ name }) => name) ?? [], shortNameOf)
+  return words.map((word) => {
+    const [name, other] = (mayBeShort(word) && byShortName.get(word)) || []
+    if (name === undefined || other !== undefined) return word
+    if (!isTemplate(name)) return name.includes('@') ? name : word
+    return { template: name, instances: name.replace('@', '@*'), nothing: word }[service]
+  })
+}
+
 /**
  * Resolves `words` to unit names, and keeps their order. Every command resolves its unit names here: `web` is
  * `web.service`, `hello@{1..6}` is six instances, and `web-*` is every existing unit that matches. Patterns match
@@ -51,9 +83,12 @@ export const isPattern = (word: string): boolean => /[*?[]/.test(word)
 export async function resolveUnits(
   node: NodeClient,
   words: readonly string[],
-  { templates = false }: { readonly templates?: boolean } = {},
+  {
+    templates = false,
+    service = 'nothing',
+  }: { readonly templates?: boolean; readonly service?: ServiceMeaning } = {},
 ): Promise<string[]> {
-  const names = fullNames(words)
+  const names = fullNames(await translateShortNames(node, words, service))
   if (!names.some(isPattern)) return names
   const { unitFiles } = await node.listUnitFiles()
   const existing = unitFiles
@@ -72,7 +107,7 @@ export async function resolveUnits(
 
 /** Resolves a word to exactly one unit. Throws JGD_USAGE when the word names several. */
 export async function resolveUnit(node: NodeClient, word: string): Promise<string> {
-  const names = await resolveUnits(node, [word])
+  const names = await resolveUnits(node, [word], { service: 'template' })
   const [name, second] = names
   if (name !== undefined && second === undefined) return name
   throw usageError(
@@ -81,16 +116,19 @@ export async function resolveUnit(node: NodeClient, word: string): Promise<strin
   )
 }
 
-/** Replaces each pattern with the units that match it. Other words, which may be files, stay as they are. */
+/** Replaces each pattern with the units that match it, and translates short names. Other words, which may be files, stay as they are. */
 export async function resolvePatterns(
   node: NodeClient,
   environment: Pick<CliEnvironment, 'readFile'>,
   words: readonly string[],
 ): Promise<string[]> {
-  const resolved = words.map(async (word) => {
-    if (!isPattern(word) || word.includes('/')) return [word]
-    const isFile = (await environment.readFile(word)) !== undefined
-    return isFile ? [word] : resolveUnits(node, [word])
+  const translated = await translateShortNames(node, words, 'nothing')
+  const resolved = words.map(async (word, at) => {
+    const name = translated[at] ?? word
+    if (name === word && (!isPattern(word) || word.includes('/'))) return [word]
+    const file = name === word ? word : withServiceSuffix(word)
+    const isFile = (await environment.readFile(file)) !== undefined
+    return isFile ? [word] : resolveUnits(node, [name])
   })
   return (await Promise.all(resolved)).flat()
 }

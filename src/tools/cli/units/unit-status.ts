@@ -19,7 +19,7 @@ export async function printUnitStatus(
   const { environment, json } = args
   const node = openNode(args)
   const units: UnitResponse[] = []
-  for (const name of await resolveUnits(node, words, { templates: true })) {
+  for (const name of await resolveUnits(node, words, { templates: true, service: 'instances' })) {
     units.push(await node.getUnit(name))
   }
   if (json) {

@@ -35,7 +35,7 @@ export const why = defineCommand({
   handler: async (args) => {
     const { environment } = args
     const node = openNode(args)
-    const names = await resolveUnits(node, args.units)
+    const names = await resolveUnits(node, args.units, { service: 'instances' })
     const responses: WhyResponse[] = []
     for (const name of names) responses.push(await node.explainUnit(name))
     if (args.json) {
