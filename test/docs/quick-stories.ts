@@ -174,7 +174,7 @@ const api: Story = {
 const logs: Story = {
   page: 'docs/logs.md',
   steps: {
-    "jangada logs 'hello@*'": { prints: /^hello@2 n\d \| hello 2: /m, retriesUntilSuccess: true },
+    "jangada logs 'hello@*'": { prints: /^hello-2 n\d \| hello 2: /m, retriesUntilSuccess: true },
   },
 }
 

@@ -28,7 +28,14 @@ t.test('`jangada daemon` exits with an error if a port is in use', { timeout: 2 
   const state = ['--state-dir', path.join(directory, 'state')]
   const init = spawnSync(binary, ['init', '--no-check', ...state, '--address', '127.0.0.1'])
   t.equal(init.status, 0, init.stderr.toString())
-  const up = ['up', ...state, '--address', '127.0.0.1', '--socket', path.join(directory, 'socket')]
+  const up = [
+    'daemon',
+    ...state,
+    '--address',
+    '127.0.0.1',
+    '--socket',
+    path.join(directory, 'socket'),
+  ]
   const command = [process.execPath, '-e', nodeWithPortInUse, binary, ...up]
   const node = spawnSync('unshare', [...namespaceOptions, '--', ...command], { timeout: waitMs })
   t.equal(node.status, 1, 'the node exits by itself')

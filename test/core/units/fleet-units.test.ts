@@ -261,7 +261,7 @@ t.test('dependencies on standard CoreOS host services do not delay a unit', asyn
     '[Unit]\nRequires=etcd.service docker.service\nBindsTo=flanneld.service\n' + withService()
   const { dependencies } = specOf(text)
   t.same(dependencies.systemServices, ['etcd.service', 'flanneld.service'])
-  t.match(warnings(text), [/^2: Requires=etcd.service: .*settings etcd=local/, /^3: BindsTo/])
+  t.match(warnings(text), [/^2: Requires=etcd.service: .*cluster set etcd=local/, /^3: BindsTo/])
   const order =
     '[Unit]\nAfter=srv.mount api@.service\nBefore=web-announce.service\n' + withService()
   t.same(refusals(order), [])

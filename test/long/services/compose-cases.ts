@@ -239,7 +239,7 @@ services:
   await merged.run('FROM_SHELL=yes jangada compose up')
   const logs = await waitForOutput(merged, 'jangada compose logs', /extra-1 +\|/)
   for (const variable of ['TZ=UTC', 'LEVEL=debug', 'PRICE=5\\$', 'FROM_SHELL=yes'])
-    t.match(logs, new RegExp(`^job-1 +\\| ${variable}$`, 'm'))
+    t.match(logs, new RegExp(`^\\w+-job-1 +\\| ${variable}$`, 'm'))
   t.match(logs, /must-1 +\| from-dotenv/)
   t.match(logs, /extra-1 +\| beside the included file/)
   t.same(await machinesOf(merged, 'debug'), [])

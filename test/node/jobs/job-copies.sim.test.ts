@@ -73,7 +73,7 @@ for (const [role, workers] of [
       const status = await waitForJob(cluster, name, (each) => each.isBlocked ?? each.done > 0)
       t.match(status, {
         done: 0,
-        message: /they need a second machine, and m2 is lost.*leave m2 --force/,
+        message: /they need a second machine, and m2 is lost.*machine rm m2 --force/,
       })
     }
     await startWithoutOther('first')

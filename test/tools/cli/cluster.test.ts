@@ -337,8 +337,8 @@ t.test('init, join and up get the options of the command line', async (t) => {
   t.equal(await up?.join?.readToken(), token)
   const linkOptions = (count: number) =>
     Array.from({ length: count }, (_, link) => ` --link eth${link}`).join('')
-  t.equal((await jangada(`up${linkOptions(16)}`, env)).code, 0)
-  const tooMany = await jangada(`up${linkOptions(17)}`, env)
+  t.equal((await jangada(`daemon${linkOptions(16)}`, env)).code, 0)
+  const tooMany = await jangada(`daemon${linkOptions(17)}`, env)
   t.match(
     tooMany,
     { code: 2, err: /at most 16/ },
@@ -619,7 +619,7 @@ t.test('"leave" refuses a lost machine without starting a drain', async (t) => {
   node.store.put(machine(ids.n2, 'n2', { status: 'lost' }))
   t.match(await jangada('machine rm n2'), {
     code: 1,
-    err: /n2 is lost.*\nnext: .*leave n2 --force/,
+    err: /n2 is lost.*\nnext: .*machine rm n2 --force/,
   })
   t.match(JSON.parse((await jangada('machines --json')).out), { machines: [{}, { drain: null }] })
   t.match((await jangada('machines')).out, /n2 +lost/)
@@ -680,7 +680,7 @@ t.test('"top" shows usage beside reservations, and lists unreachable machines', 
   await node.ask('PUT', '/v1/units/big.service', { file, desired: 'launched' })
   t.match(await jangada('machine top n1'), {
     code: 0,
-    out: /big\.service +n1 +1\.50 +300[^]* +512[^]*small\.service +n1 +0\.25 +5/,
+    out: /big +n1 +1\.50 +300[^]* +512[^]*small +n1 +0\.25 +5/,
     err: '',
   })
   t.match(await jangada('machine top'), { code: 1, out: /big/, err: 'no response from n2\n' })
@@ -711,6 +711,8 @@ t.test(
 t.test('machine show finds a machine by its name or by the start of its id', async (t) => {
   const { jangada } = await makeTestCluster(t)
   t.match(await jangada('machine show n2'), { code: 0, out: new RegExp(`machine: +${ids.n2}`) })
-  t.match(JSON.parse((await jangada(`machine show ${ids.n2.slice(0, 8)} --json`)).out), { name: 'n2' })
+  t.match(JSON.parse((await jangada(`machine show ${ids.n2.slice(0, 8)} --json`)).out), {
+    name: 'n2',
+  })
   t.match(await jangada('machine show n9'), { code: 1, err: /JGD_NOT_FOUND/ })
 })

@@ -193,7 +193,7 @@ t.test('replicas keep running if the machine for their new file goes away', asyn
   await request(cluster, 'POST', '/v1/machines/m2/drain', {})
   t.match(await compose('start'), {
     code: 3,
-    text: /no machine can run web-1.*old container keeps running/s,
+    text: /no machine can run shop-web-1.*old container keeps running/s,
   })
   t.has(await compose('rollback'), { code: 0 })
   t.same([healthyVersions(), fewestHealthy()], [['v1', 'v1', 'v1'], 3])

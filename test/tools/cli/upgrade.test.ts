@@ -137,7 +137,7 @@ t.test('the plan for a system image names the machines that an operator must reb
   })
   textFiles.set('image.tar.zst.sha256', `${nextSha256}  image.tar.zst\n`)
   const image = { ...files, readImageManifest: async () => imageWith(2).manifest }
-  const command = 'upgrade image.tar.zst'
+  const command = 'cluster upgrade image.tar.zst'
   t.match(await jangada(command, image), { code: 1, err: /there is no image jangada/ })
 
   node.store.put(
@@ -197,7 +197,7 @@ t.test('an upgrade warns about machines that the previous upgrade missed', async
   const progress = { state: 'done' as const, reason: '', attempt: 1, absent: [ids.n2] }
   const times = { intervalMs: 0, startedMs: 1 }
   const record = { v: 1 as const, to, from: to, source: ids.n1, ...progress, ...times }
-  const command = `upgrade jangada --sha256 ${nextSha256}`
+  const command = `cluster upgrade jangada --sha256 ${nextSha256}`
   node.store.put(upgrades.put(record, 'current'), ...netbooted(ids.n2, 'n2', { sticky: true }))
   node.store.put(
     machine(ids.n2, 'n2', { status: 'lost', ...imageIdentityOf(imageWith(1).manifest) }),

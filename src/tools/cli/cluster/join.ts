@@ -31,7 +31,7 @@ export const join = defineCommand({
         'token-file': joinTokenFileOption,
       })
       .example([
-        ['$0 join 10.77.0.1', 'Asks for the token, or reads it from a pipe'],
+        ['$0 join 10.77.0.1', 'Asks for the token'],
         ['$0 join 10.77.0.1 --token-file join-token', ''],
       ])
       .epilogue(

@@ -63,7 +63,7 @@ const add = defineCommand({
       })
       .example([
         ['$0 token add --voter --uses 2', ''],
-        ['$0 token add --scope monitor --ttl 30d', 'for a dashboard'],
+        ['$0 token add --scope monitor --ttl 30d', ''],
         ["$0 token add --scope deploy --units 'web-*'", ''],
       ])
       .epilogue(

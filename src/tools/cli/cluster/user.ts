@@ -34,7 +34,7 @@ const add = defineCommand({
         },
       })
       .example([
-        ['$0 cluster user add alice --scope deploy', 'writes alice.pem'],
+        ['$0 cluster user add alice --scope deploy', ''],
         ["$0 cluster user add bob --scope deploy --units 'web-*'", ''],
         ['$0 units --endpoint https://10.77.0.1 --cert-file alice.pem', ''],
       ])

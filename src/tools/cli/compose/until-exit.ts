@@ -74,7 +74,7 @@ export async function runUntilExit(
   // This time comes from the cluster, so the clock of this computer does not matter.
   const query = { follow: true, since: state.history.at(-1)?.createdMs }
   const format = { omitsProgress: true }
-  const logs = printServiceLogs(withSignal(stopLogs.signal), plan.name, units, query, format).catch(
+  const logs = printServiceLogs(withSignal(stopLogs.signal), units, query, format).catch(
     (error: Error) => environment.stderr(`warning: the output ends here: ${error.message}\n`),
   )
   try {

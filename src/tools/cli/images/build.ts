@@ -23,7 +23,7 @@ export const build = defineCommand({
         refresh: { type: 'boolean', describe: 'Download the Debian packages again' },
       })
       .example('$0 boot image build -o /srv/image.tar.zst', '')
-      .example('$0 boot image build --firmware firmware-bnx2x --firmware firmware-realtek', '')
+      .example('$0 boot image build --firmware firmware-bnx2x', '')
       .epilogue('Needs root. A later build reuses the steps that have not changed.'),
   handler: async (args) => {
     const { environment, output, firmware = [], refresh = false, json } = args

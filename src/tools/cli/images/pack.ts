@@ -21,7 +21,7 @@ export const pack = defineCommand({
         arguments: text('Kernel arguments. {{NAME}} stands for the URL of the file NAME'),
         output: { alias: 'o', ...text('File to write (default NAME.tar.zst)') },
       })
-      .example('$0 boot image pack --name rescue --kernel vmlinuz --initramfs initrd.img', '')
+      .example('$0 boot image pack --name rescue --kernel vmlinuz --initramfs initrd', '')
       .epilogue(
         'Machines boot the image if their profile names it: "jangada boot profile set". They do ' +
           'not join the cluster. "jangada docs boot-profiles" has an example with Debian Live.',

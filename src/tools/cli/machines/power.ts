@@ -31,7 +31,7 @@ const on = defineCommand({
       })
       .example([
         ['$0 machine power on n4', ''],
-        ['$0 machine power on 52:54:00:12:34:56', 'By its DHCP lease'],
+        ['$0 machine power on 52:54:00:12:34:56', ''],
       ])
       .epilogue(
         'Another machine on the same LAN sends the packet. Wake-on-LAN must be enabled in the firmware of the ' +

@@ -64,7 +64,7 @@ t.test('"logs" accepts the time, tail and prefix options of Docker Compose', asy
   })
   write(db)
   await compose('up')
-  t.equal((await compose('logs -t --tail all')).out, 'db-1 | 1970-01-01T00:00:00.002Z ready\n')
+  t.equal((await compose('logs -t --tail all')).out, 'shop-db-1 | 1970-01-01T00:00:00.002Z ready\n')
   t.equal((await compose('logs --no-log-prefix --no-color --index 1')).out, 'ready\n')
   await compose('logs --since 1700000000 --until 2024-01-01T00:00:00Z')
   t.match(JSON.stringify(requests.at(-1)), /1700000000000000.*1704067200000999/)
@@ -76,7 +76,7 @@ t.test('"ps" filters by status, and prints services or the JSON of Docker Compos
   await compose('up')
   const failed = { active: 'failed', sub: 'failed', message: 'ended by signal 15' } as const
   node.store.put(putUnitState(node, 'shop-db@1.service', ids.n1, failed))
-  t.match((await compose('ps')).out, /^NAME +SERVICE .*\ndb-1 +db +n1/)
+  t.match((await compose('ps')).out, /^NAME +SERVICE .*\nshop-db-1 +db +n1/)
   t.equal((await compose('ps --services')).out, 'web\n')
   t.equal((await compose('ps --services --filter status=exited')).out, 'db\n')
   t.notMatch((await compose('ps --status running')).out, 'db-1')

@@ -245,7 +245,11 @@ t.test(
       t.match(file, line)
     }
     t.notMatch(file, /--publish|alias=|WaitForAttach|KeepAnonymousVolumes/)
-    t.match((await compose('ps')).out, /^.*\ndb-1 .*\n$/, 'the project has only the dependency')
+    t.match(
+      (await compose('ps')).out,
+      /^.*\nshop-db-1 .*\n$/,
+      'the project has only the dependency',
+    )
     await node.ask('PUT', '/v1/units/shop-load-job@1.service', { file, desired: 'launched' })
     t.match(await compose('down'), { code: 0, err: 'the job shop-load-job keeps running' })
     await jangada('destroy shop-load-job@1')

@@ -431,7 +431,7 @@ t.test('"up" reports a crash loop even if every poll finds the container startin
     monotonicMs: () => restarts * 250,
   })
   t.equal(code, 1)
-  t.match(err, /db-1: restarting.*\ndb-1 has failed: it keeps restarting .*logs --previous/)
+  t.match(err, /db-1: restarting.*\nshop-db-1 has failed: it keeps restarting .*logs --previous/)
   t.match((await compose('ps --status restarting')).out, /db-1 .* restarting\n/)
 })
 
