@@ -35,7 +35,7 @@ t.test('a template name selects the logs of its instances', async (t) => {
   await node.ask('PUT', '/v1/units/tick@.service', { file: unitFile() })
   await node.ask('PUT', '/v1/units/tick@1.service', { desired: 'launched' })
   node.store.put(placement('tick@1.service', ids.n1))
-  t.equal((await jangada('logs tick@')).out, 'tick@1 n1 | ready\n')
+  t.equal((await jangada('logs tick@')).out, 'tick-1 n1 | ready\n')
   t.match(await jangada('logs tick@ --since 1h --until 2h'), { code: 2, err: /later than --until/ })
 })
 

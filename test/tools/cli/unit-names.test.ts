@@ -106,7 +106,7 @@ t.test('commands take the names that ps shows', async (t) => {
   })
   simulateAgents(t, node)
   files.set('shop-web@.service', unitFile())
-  await jangada('start ./shop-web@{1..2}.service')
+  t.match(await jangada('start shop-web@.service shop-web@{1..2}'), { code: 0 })
   t.match((await jangada('ps shop-web')).out, /^shop-web-1 .*\nshop-web-2 /m)
   t.match((await jangada('logs shop-web-2')).out, 'output of shop-web@2.service')
   t.match((await jangada('logs shop-web')).out, /^shop-web-1 n\d \| output/m)
