@@ -14,6 +14,7 @@ import { trimIcuData } from './icu-data.mjs'
 import { loaders } from './loaders.mjs'
 import { writeRackLauncher } from './rack-launcher.mjs'
 import { staticAssets } from './static-files.mjs'
+import { withoutMachineModules } from './without-machine-modules.mjs'
 
 /** Directories whose files are embedded in the binary, under their paths in the repository. */
 const assetDirectories = ['cloud-config', 'grub', 'ipxe', 'systemd']
@@ -45,15 +46,19 @@ export const daemonV8Flags = [
 ]
 
 /**
- * The code caches of the main bundle, each with the command that the build runs to fill it. entry.cjs chooses one. The
- * commands fail in the same way on every computer, because /dev/null is neither a socket nor a directory.
+ * The code caches of the program's two bundles, each with the command that the build runs to fill it. entry.cjs chooses
+ * one. The commands fail in the same way on every computer, because /dev/null is neither a socket nor a directory.
  */
+const listServices = ['ps', '--endpoint', 'unix:///dev/null']
 const warmUpCommands = {
   // Most functions that this command calls are needed by every command.
-  'main.cache': ['units', '--endpoint', 'unix:///dev/null'],
-  // This command loads the modules of a node, and with "=" also the CLI. Other commands would start more slowly with its
-  // larger cache.
-  'up.cache': ['daemon', '--state-dir=/dev/null'],
+  client: { 'client.cache': listServices },
+  main: {
+    'main.cache': listServices,
+    // This command loads the modules of a node, and with "=" also the CLI. Other commands would start more slowly with
+    // its larger cache.
+    'daemon.cache': ['daemon', '--state-dir=/dev/null'],
+  },
 }
 
 const output = inRoot('dist/jangada')
@@ -133,15 +138,16 @@ function makeEntry() {
 async function makeBundles() {
   const entries = [
     ['main', './src/main.ts'],
+    ['client', './src/main.ts', [withoutMachineModules]],
     ...separatePackages.map((name) => [bundleNameOf(name), name]),
   ]
   const parameters = 'exports, require, module, __filename, __dirname, loadBundle'
   const outputs = {}
   const files = {}
-  for (const [name, entry] of entries) {
+  for (const [name, entry, plugins] of entries) {
     const script = `${name}.cjs`
     files[script] = path.join(buildDirectory, script)
-    Object.assign(outputs, (await bundle(entry, files[script])).metafile.outputs)
+    Object.assign(outputs, (await bundle(entry, files[script], plugins)).metafile.outputs)
     const program = readFileSync(files[script], 'latin1')
     writeFileSync(files[script], `(function (${parameters}) {${program}\n})`)
     for (const [cache, options] of codeCachesOf(name)) {
@@ -155,8 +161,8 @@ async function makeBundles() {
 
 /** The file names of a bundle's code caches, with their options for `writeCodeCache`. */
 function codeCachesOf(name) {
-  if (name === 'main')
-    return Object.entries(warmUpCommands).map(([cache, warmUp]) => [cache, { warmUp }])
+  if (name in warmUpCommands)
+    return Object.entries(warmUpCommands[name]).map(([cache, warmUp]) => [cache, { warmUp }])
   // A code cache is valid for one set of flags. The separate packages are mostly loaded by the daemon, after it has
   // set `daemonV8Flags`.
   if (name !== 'peculiar-x509') return [[`${name}.cache`, { flags: daemonV8Flags }]]

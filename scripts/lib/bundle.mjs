@@ -86,7 +86,7 @@ const dropUnusedModules = (build) => async (request) => {
 }
 
 /** Bundles `entry`, a file or a package, and everything that it imports into `outfile`. */
-export async function bundle(entry, outfile) {
+export async function bundle(entry, outfile, plugins = []) {
   const esbuild = await import('esbuild')
   const { version } = JSON.parse(readFileSync(inRoot('package.json'), 'utf8'))
   const built = await esbuild.build({
@@ -113,7 +113,7 @@ export async function bundle(entry, outfile) {
       'import.meta.dirname': '__dirname',
     },
     banner: { js: "const __fileUrl=require('node:url').pathToFileURL(process.execPath).href;" },
-    plugins: [packagesPlugin],
+    plugins: [...plugins, packagesPlugin],
   })
   const text = withoutWrapperPrototypes(readFileSync(outfile, 'utf8'))
   writeFileSync(outfile, text.replace(/[\u0080-\uffff]/g, escapeCharacter))

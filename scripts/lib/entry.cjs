@@ -21,6 +21,14 @@ function loadBundle(name, cache = name) {
   return loaded.exports
 }
 
-if (process.argv.length === 3 && process.argv[2] === '--version') {
-  process.stdout.write('JANGADA_VERSION\n')
-} else loadBundle('main', process.argv[2] === 'daemon' ? 'up' : 'main')
+/**
+ * These commands only call a node's API. They run from a bundle without the node, which has a quarter of the size and
+ * loads that much faster. Any other command line is safe with the main bundle.
+ */
+const clientCommands =
+  /^(ps|status|logs|exec|why|run|compose|(re)?start|stop|submit|(un)?load|destroy|cat|kv|events|__complete|(service|unit|job|volume|secret|alert)s?)$/
+
+const [, , command] = process.argv
+if (process.argv.length === 3 && command === '--version') process.stdout.write('JANGADA_VERSION\n')
+else if (clientCommands.test(command)) loadBundle('client')
+else loadBundle('main', command === 'daemon' ? 'daemon' : 'main')

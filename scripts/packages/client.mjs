@@ -10,6 +10,7 @@ import esbuild from 'esbuild'
 import { pack } from 'tar-stream'
 import { documentationPages } from '../../src/tools/cli/docs-pages.ts'
 import { referencePages } from '../docs-site/reference.mjs'
+import { withoutMachineModules } from '../lib/without-machine-modules.mjs'
 import { inRoot, root } from '../lib/project.mjs'
 import { packageDirectories } from '../lib/sbom.mjs'
 import { readChangelog } from './deb.mjs'
@@ -30,32 +31,6 @@ const manifest = {
   engines: { node: '>=24' },
   // The paths of Compose projects, and the checks of file names from containers, assume POSIX. WSL counts as Linux.
   os: ['!win32'],
-}
-
-/** The modules that act on a machine of the cluster. Each of their exports is replaced by a function that refuses. */
-const machineModules =
-  /\/src\/(daemon\/(?!config\.ts|upgrade\/program\.ts).+|tools\/image\/(build|pack)\.ts|tools\/offline\/(recover|restore)\.ts)$/
-
-const refusal = `
-  import { JangadaError } from ${JSON.stringify(inRoot('src/base/errors.ts'))}
-  function refuse() {
-    throw new JangadaError('JGD_TOOL_MISSING', 'this command acts on the machine itself, and the npm package has only the client', {
-      hint: 'run it on a server with the Debian package: apt install ./jangada_*.deb',
-    })
-  }
-`
-
-const withoutMachineModules = {
-  name: 'without-machine-modules',
-  setup(build) {
-    // esbuild's own filters have no lookahead.
-    build.onLoad({ filter: /\.ts$/ }, async ({ path: file }) => {
-      if (!machineModules.test(`/${path.relative(root, file)}`)) return undefined
-      const options = { entryPoints: [file], format: 'esm', write: false, metafile: true }
-      const [{ exports }] = Object.values((await esbuild.build(options)).metafile.outputs)
-      return { contents: `${refusal} export { ${exports.map((each) => `refuse as ${each}`)} }` }
-    })
-  },
 }
 
 async function bundleClient() {

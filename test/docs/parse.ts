@@ -1,7 +1,8 @@
 /** Checks a command with the real parser of `jangada` or `jangada-rack`, without running the command's handler. */
 import { createRackParser } from '../../rack/cli.ts'
 import { isJangadaError } from '../../src/base/errors.ts'
-import { createParser, normalizeArguments } from '../../src/tools/cli/main.ts'
+import { createParser } from '../../src/tools/cli/main.ts'
+import { resolveCommand } from '../../src/tools/cli/resolve-command.ts'
 
 /** Example values for the placeholders that the parser would reject as written. */
 const examples: Readonly<Record<string, string>> = {
@@ -24,12 +25,12 @@ function argumentsOf(text: string): string[] {
 
 async function refusalOf(args: readonly string[], isRack: boolean): Promise<string | undefined> {
   const accepted = new Error('the parser has accepted the command')
-  const words = isRack ? [...args] : normalizeArguments(args)
-  const parser = isRack ? createRackParser() : createParser({ version: '0.1.0' }, words[0])
-  parser.middleware(() => {
-    throw accepted
-  })
   try {
+    const { words, commands } = isRack ? { words: [...args], commands: [] } : resolveCommand(args)
+    const parser = isRack ? createRackParser() : createParser('0.1.0', commands)
+    parser.middleware(() => {
+      throw accepted
+    })
     await parser.parseAsync(words, {}, () => undefined)
     return undefined
   } catch (error) {

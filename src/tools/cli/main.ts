@@ -2,44 +2,35 @@
 import type { Argv, CommandModule } from 'yargs'
 import { isJangadaError, type JangadaError } from '../../base/errors.ts'
 import { type CommandContext, globalOptions, usageError } from './command.ts'
-import { commands } from './commands.ts'
-import { printCompletion } from './completion/complete.ts'
-import { normalizeComposeArguments, refuseComposeFlags } from './compose/compose.ts'
 import { type CliEnvironment, interruptedCode } from './environment.ts'
-import { normalizeRunArguments } from './jobs/run-arguments.ts'
 import { filterOutput } from './output-filter.ts'
 import { overview } from './overview.ts'
 import { strictParser } from './parser.ts'
 import { reportError } from './report-error.ts'
-import { refuseForeignWord, translateSynonyms } from './synonyms.ts'
+import type { ResolvedCommand } from './resolve-command.ts'
 
 /** The first line of yargs's own help for the program, which `overview` replaces. */
 const programUsage = 'jangada COMMAND'
 
-/**
- * The command named `firstWord`, or all commands if there is none. Registering only one saves time, because registering
- * all takes longer than parsing the command line.
- */
-function commandsFor(firstWord: string | undefined): CommandModule[] {
-  const named = commands.filter(({ command }) => String(command).split(' ')[0] === firstWord)
-  return named.length > 0 ? named : [...commands]
+/** The commands that people type most. Each loads alone, because loading all commands takes longer than its request. */
+const quickCommands = new Map<string | undefined, () => Promise<CommandModule>>([
+  ['ps', async () => (await import('./units/ps.ts')).ps],
+  ['status', async () => (await import('./cluster/status.ts')).status],
+  ['logs', async () => (await import('./units/logs.ts')).logs],
+])
+
+async function loadCommand(argv: readonly string[]): Promise<ResolvedCommand> {
+  const quick = await quickCommands.get(argv[0])?.()
+  if (quick !== undefined) return { words: [...argv], commands: [quick] }
+  return (await import('./resolve-command.ts')).resolveCommand(argv)
 }
 
-/** Creates a parser for a command line that begins with `firstWord`. */
-export const createParser = (
-  { version }: Pick<CliEnvironment, 'version'>,
-  firstWord?: string,
-): Argv =>
+export const createParser = (version: string, commands: readonly CommandModule[]): Argv =>
   strictParser('jangada', version)
     .usage(programUsage)
     .options(globalOptions)
     .group(Object.keys(globalOptions), 'Global options:')
-    .command(commandsFor(firstWord))
-
-/** Translates synonyms, and rewrites the forms of Docker's command lines that yargs cannot parse. */
-export const normalizeArguments = (argv: readonly string[]): string[] => [
-  ...normalizeRunArguments(normalizeComposeArguments(translateSynonyms(commands, argv))),
-]
+    .command([...commands])
 
 /**
  * Runs a command and resolves with the exit code: 0 success, 1 failure, 2 wrong usage, 3 no machine
@@ -58,7 +49,7 @@ export async function runCli(
   }
   const filtered = filterOutput(environment)
   if (first === '__complete') {
-    await printCompletion(filtered, commands, rest[0] ?? '')
+    await (await import('./completion/complete.ts')).printCompletion(filtered, rest[0] ?? '')
     return 0
   }
   let exitCode = 0
@@ -70,10 +61,8 @@ export async function runCli(
   let output = ''
   let command = 'jangada'
   try {
-    refuseComposeFlags(argv)
-    const words = normalizeArguments(isHelp ? [...rest, '--help'] : argv)
-    refuseForeignWord(commands, words)
-    const parser = createParser(environment, words[0]).middleware(({ _: path }) => {
+    const { words, commands } = await loadCommand(isHelp ? [...rest, '--help'] : argv)
+    const parser = createParser(environment.version, commands).middleware(({ _: path }) => {
       command = ['jangada', ...path].join(' ')
     })
     await parser.parseAsync(words, context, (_error: unknown, _args: unknown, text: string) => {

@@ -17,6 +17,7 @@ import { readNames } from './names.ts'
 import { findPosition, findValueOption, type Position, splitOption } from './position.ts'
 import { splitWords, type TypedWords } from './words.ts'
 import { translateSynonyms } from '../synonyms.ts'
+import { commands } from '../commands.ts'
 
 /** The maximum number of candidates to print. Shells need seconds to lay out longer lists. */
 const candidatesMax = 1000
@@ -43,11 +44,10 @@ const helpOption: Parameter = { name: 'help', type: 'boolean', describe: 'Show t
 
 export async function printCompletion(
   environment: CommandEnvironment,
-  commands: readonly CommandModule[],
   line: string,
 ): Promise<void> {
   const typed = splitWords(line, environment.readVariable)
-  const { paths, candidates } = await complete(environment, commands, typed)
+  const { paths, candidates } = await complete(environment, typed)
   const matching = candidates.filter(({ word }) => word.startsWith(typed.current))
   const sorted = [...new Map(matching.map((each) => [each.word, each])).values()].toSorted(
     (a, b) => (a.word < b.word ? -1 : 1),
@@ -61,7 +61,6 @@ export async function printCompletion(
 
 async function complete(
   environment: CommandEnvironment,
-  commands: readonly CommandModule[],
   { previous, current }: TypedWords,
 ): Promise<Completion> {
   // bash also requests completions for the target of a redirection.
