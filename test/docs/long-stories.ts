@@ -3,16 +3,10 @@
  * `story.ts`). `test/long/docs.ts` provides the rack (test cluster) that each list of stories needs.
  */
 import path from 'node:path'
-import type { Command } from './pages.ts'
 import { programStories } from './program-stories.ts'
 import { firstUnits, gettingStarted } from './quick-stories.ts'
 import { blankId, situationStories, sudoOnBlank } from './situation-stories.ts'
 import { inSections, type Story } from './story.ts'
-
-const beginsWith =
-  (pattern: RegExp) =>
-  ({ text }: Command): boolean =>
-    pattern.test(text)
 
 const openShell = { 'dist/jangada-rack exec': { answers: { 'root@n1': 'hostname; exit' } } }
 
@@ -40,14 +34,6 @@ const demo: readonly Story[] = [
     },
   },
   { page: firstUnits.page, steps: { ...openShell, ...firstUnits.steps } },
-  {
-    page: 'README.md',
-    selects: inSections('Compose files'),
-    steps: {
-      'dist/jangada-rack exec n1 -- jangada compose -f': { before: 'dist/jangada-rack up' },
-    },
-  },
-  { page: 'README.md', selects: beginsWith(/^dist\/jangada-rack (power|down)/) },
 ]
 
 const start: readonly Story[] = [{ page: 'README.md', selects: inSections('Two commands') }]
@@ -222,11 +208,6 @@ const jobs: readonly Story[] = [
       cat: { prints: /Hello, Ann/ },
       'jangada job results maths': { prints: /^3,3,done,.*,9,$/m },
     },
-  },
-  {
-    page: 'README.md',
-    selects: inSections('Jobs'),
-    prepare: 'cp ../jobs/greet.service .; grep -v Lee ../jobs/people.csv >people.csv',
   },
 ]
 

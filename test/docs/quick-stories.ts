@@ -5,20 +5,18 @@
 import type { Command } from './pages.ts'
 import { inSections, type Story } from './story.ts'
 
-const isJangadaCommand = ({ text }: Command): boolean => text.startsWith('jangada ')
 const outsideSections =
   (...sections: readonly string[]) =>
   (command: Command): boolean =>
     !inSections(...sections)(command)
 
-const readme: Story = {
-  page: 'README.md',
-  selects: (command) => command.section === 'Every day' && isJangadaCommand(command),
-  // The units of this story keep running for the later stories.
-  prepare: `jangada machine label n1 disk=hdd; jangada machine label n2 disk=ssd
-    jangada start examples/{fast-disk,db-a,node-agent}.service`,
-  cleanUp: 'jangada destroy --no-block hello@{3..6} fast-disk',
-}
+/** The stories that follow the tutorial take these labels and units for granted. */
+const withExampleUnits = (story: Story): Story => ({
+  ...story,
+  prepare: `jangada machine label n1 disk=hdd zone=a; jangada machine label n2 disk=ssd
+    jangada start examples/{web-cache,web,db-a,node-agent,hello@{1..2}}.service
+    ${story.prepare ?? ''}`,
+})
 
 /** The tutorial's other commands start and stop a rack. `long-stories.ts` runs them too. */
 const isOnHost = ({ text }: Command): boolean => !/^(npm|dist\/jangada-rack) /.test(text)
@@ -181,8 +179,7 @@ const logs: Story = {
 export const quickStories: readonly Story[] = [
   gettingStarted,
   firstUnits,
-  readme,
-  compose,
+  withExampleUnits(compose),
   { page: 'docs/schedules.md' },
   { page: 'docs/placement.md' },
   {
