@@ -37,10 +37,7 @@ const advice: readonly (readonly [words: readonly string[], hint: string])[] = [
     ['deploy', 'apply', 'up', 'stack'],
     'for a Compose file: jangada compose up; for unit files: jangada start FILE',
   ],
-  [
-    ['scale'],
-    'jangada compose scale SERVICE=NUMBER; for a template: jangada start web@{1..3}',
-  ],
+  [['scale'], 'jangada compose scale SERVICE=NUMBER; for a template: jangada start web@{1..3}'],
   [
     ['inspect', 'describe'],
     'for a container: jangada status NAME; for a machine: jangada machine show NAME',
@@ -97,7 +94,9 @@ const pathsTo = (name: string, commands: readonly CommandModule[]): string[] =>
   commands
     .filter(({ describe }) => describe !== false)
     .flatMap((command) => [
-      ...([name, name.replace(/s$/, '')].includes(commandName(command)) ? [commandName(command)] : []),
+      ...([name, name.replace(/s$/, '')].includes(commandName(command))
+        ? [commandName(command)]
+        : []),
       ...pathsTo(name, subcommandsOf(command)).map((path) => `${commandName(command)} ${path}`),
     ])
 
@@ -105,7 +104,10 @@ const pathsTo = (name: string, commands: readonly CommandModule[]): string[] =>
 const suggestionsMax = 3
 
 /** Throws JGD_USAGE if the first word is no command, but is known to mean one: `deploy`, or `drain` without its noun. */
-export function refuseForeignWord(commands: readonly CommandModule[], argv: readonly string[]): void {
+export function refuseForeignWord(
+  commands: readonly CommandModule[],
+  argv: readonly string[],
+): void {
   const word = argv[skipGlobalOptions(argv, 0)] ?? ''
   if (find(commands, word) !== undefined) return
   const hint =

@@ -43,7 +43,8 @@ t.test('a dry run replays the metrics history, reads a URL once, and stores noth
       machineLoads: async () => ({ atMs: null, machines: [] }),
     },
   })
-  const line = 'service autoscale set web@ --max 9 --cpu 0.5 --url http://q/ --per-instance 5 --dry-run'
+  const line =
+    'service autoscale set web@ --max 9 --cpu 0.5 --url http://q/ --per-instance 5 --dry-run'
   const { out } = await jangada(line)
   t.match(out, /^30m\d+s ago +1 +4 +CPU needs 4 \(2 per instance, target 0.5\)$/m)
   t.match(out, /^It would scale from 0 to 1 now: .*the minimum is 1\.$/m)
@@ -63,7 +64,8 @@ t.test(
         machineLoads: async () => ({ atMs: null, machines: [] }),
       },
     })
-    const line = 'service autoscale set web@ --min 0 --max 9 --url http://q/ --per-instance 5 --dry-run'
+    const line =
+      'service autoscale set web@ --min 0 --max 9 --url http://q/ --per-instance 5 --dry-run'
     const { out } = await jangada(line)
     t.match(out, /^30m\d+s ago +1 +4 +the URL needs 4 \(20 in all, target 5 per instance\)$/m)
     t.match(out, /^The history of the URL begins 1h.* ago\.$/m)

@@ -136,10 +136,7 @@ async function waitUntilReady(
   }
 }
 
-function progressLines(
-  { units }: ProjectRow,
-  { service, counts }: Status,
-): readonly string[] {
+function progressLines({ units }: ProjectRow, { service, counts }: Status): readonly string[] {
   if (counts.wanted > containerLinesMax)
     return [`${service}: ${counts.updated} of ${counts.wanted} updated, ${counts.ready} ready`]
   const rows = units.filter((row) => row.service === service && row.desired === 'launched')
