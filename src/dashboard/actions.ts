@@ -2,11 +2,14 @@
  * The actions that a user can run from the dashboard. Each action calls the same API as the CLI command of the same
  * name.
  */
+import { shortNameOf } from '../base/units/container-name.ts'
 import type {
   BootsPage,
+  History,
   JobItem,
   MachineLink,
   ProjectService,
+  RevisionItem,
   UnitPage,
 } from '../node/api/dashboard/views.ts'
 import type { Action, Api } from './context.ts'
@@ -22,7 +25,7 @@ interface Revision {
 const unitPath = (name: string): string => `/v1/units/${encodeURIComponent(name)}`
 const projectPath = (name: string): string => `/v1/projects/${encodeURIComponent(name)}`
 const unitsText = (names: readonly string[]): string =>
-  names.length === 1 ? String(names[0]) : countText(names.length, 'unit')
+  names.length === 1 ? shortNameOf(String(names[0])) : countText(names.length, 'unit')
 
 /** Stops at the first failure. The error says how many units were already changed. */
 async function forEachUnit(
@@ -31,11 +34,14 @@ async function forEachUnit(
 ): Promise<void> {
   for (const [done, name] of names.entries()) {
     await change(name).catch((error: Error) => {
-      const progress = ` ${done} of ${names.length} units were changed before ${name}.`
+      const progress = ` ${done} of ${names.length} units were changed before ${shortNameOf(name)}.`
       throw new Error(`${error.message}${done === 0 ? '' : progress}`)
     })
   }
 }
+
+export const launchedOf = (targets: Targets): string[] =>
+  targets.flatMap(({ name, desired }) => (desired === 'launched' ? name : []))
 
 const setDesired = (api: Api, name: string, desired: string): Promise<unknown> =>
   api('POST', `${unitPath(name)}/state`, { desired })
@@ -54,9 +60,7 @@ export function startable(targets: Targets): Targets {
 export function start(targets: Targets): Action {
   const names = targets.map(({ name }) => name)
   // A launched unit has ended, and needs a restart.
-  const ended = new Set(
-    targets.flatMap(({ name, desired }) => (desired === 'launched' ? name : [])),
-  )
+  const ended = new Set(launchedOf(targets))
   return {
     label: 'Start',
     run: async (api) => {
@@ -82,6 +86,43 @@ export const stop = (names: readonly string[]): Action => ({
   },
 })
 
+export const restart = (names: readonly string[]): Action => ({
+  label: 'Restart',
+  question: {
+    title: `Restart ${unitsText(names)}?`,
+    text: 'Each unit gets a new container, in its turn.',
+  },
+  run: async (api) => {
+    await api('POST', '/v1/restarts', { units: names })
+    return `The cluster restarts ${unitsText(names)}.`
+  },
+})
+
+const projectQuestions = {
+  Start: undefined,
+  Restart:
+    'A service without update settings replaces all of its containers at once. The others take turns.',
+  Stop: 'The revisions and the volumes stay in the cluster.',
+}
+
+/** Acts on one service of a project, or on all of them. */
+export function changeProject(
+  label: keyof typeof projectQuestions,
+  project: string,
+  service?: string,
+): Action {
+  const [verb, text] = [label.toLowerCase(), projectQuestions[label]]
+  const name = service === undefined ? project : `${project} / ${service}`
+  return {
+    label,
+    ...(text !== undefined && { question: { title: `${label} ${name}?`, text } }),
+    run: async (api) => {
+      await api('POST', `${projectPath(project)}/${verb}`, { services: [service ?? []].flat() })
+      return `The cluster ${verb}s ${name}.`
+    },
+  }
+}
+
 const instancesOf = (template: string, count: number): string[] =>
   Array.from({ length: count }, (_, at) => template.replace('@', `@${at + 1}`))
 
@@ -98,22 +139,19 @@ export function instanceCount(template: string, targets: Targets): number | unde
 
 /** Starts the instances 1 to `count`, and unloads those with higher numbers. */
 export function scaleTemplate(template: string, targets: Targets, count: number): Action {
-  const launched = new Set(
-    targets.flatMap(({ name, desired }) => (desired === 'launched' ? name : [])),
-  )
-  const missing = instancesOf(template, count).filter((name) => !launched.has(name))
+  const launched = new Set(launchedOf(targets))
+  const missing = instancesOf(template, count).filter((unit) => !launched.has(unit))
   const surplus = instancesOf(template, instanceCount(template, targets) ?? 0).slice(count)
-  const question = {
-    title: `Scale ${template} to ${count}?`,
-    text: `This stops ${unitsText(surplus)}.`,
-  }
+  const name = shortNameOf(template)
+  const text =
+    surplus.length > 0 ? `This stops ${unitsText(surplus)}.` : `This starts ${unitsText(missing)}.`
   return {
     label: 'Scale',
-    ...(surplus.length > 0 && { question }),
+    question: { title: `Scale ${name} to ${count}?`, text },
     run: async (api) => {
-      await forEachUnit(missing, (name) => api('PUT', unitPath(name), { desired: 'launched' }))
-      await forEachUnit(surplus, (name) => setDesired(api, name, 'inactive'))
-      return `The cluster scales ${template} to ${countText(count, 'instance')}.`
+      await forEachUnit(missing, (unit) => api('PUT', unitPath(unit), { desired: 'launched' }))
+      await forEachUnit(surplus, (unit) => setDesired(api, unit, 'inactive'))
+      return `The cluster scales ${name} to ${countText(count, 'instance')}.`
     },
   }
 }
@@ -122,11 +160,14 @@ export function scaleService(
   { project, service, replicas: before }: ProjectService,
   replicas: number,
 ): Action {
-  const removed = countText(Number(before) - replicas, 'container')
-  const question = { title: `Scale ${service} to ${replicas}?`, text: `This removes ${removed}.` }
+  const added = replicas - Number(before)
+  const change = `This ${added < 0 ? 'removes' : 'adds'} ${countText(Math.abs(added), 'container')}.`
   return {
     label: 'Scale',
-    ...(replicas < Number(before) && { question }),
+    question: {
+      title: `Scale ${project} / ${service} to ${replicas}?`,
+      text: `${change} The next deployment restores the number in the Compose file.`,
+    },
     run: async (api) => {
       const current = await api<Revision>('GET', `${projectPath(project)}/revision`)
       if (current.autoscaled.includes(service)) {
@@ -142,26 +183,37 @@ export function scaleService(
         start: [service],
         basedOn: current.number,
       })
-      return `The cluster scales ${service} to ${countText(replicas, 'container')}.`
+      return `The cluster scales ${project} / ${service} to ${countText(replicas, 'container')}.`
     },
   }
 }
 
-/** Fails if the project has had another deployment since the page showed its revisions. */
-export const rollBack = ({ project, revisions }: ProjectService, number: number): Action => ({
-  label: 'Roll back',
-  question: {
-    title: `Roll ${project} back to revision ${number}?`,
-    text: 'All services of the project are deployed as they were then. The data in volumes does not change.',
-  },
-  run: async (api) => {
-    await api('POST', `${projectPath(project)}/rollback`, {
-      to: number,
-      basedOn: revisions[0]?.number,
-    })
-    return `The cluster deploys revision ${number} of ${project} again.`
-  },
-})
+/** Fails if there has been another deployment since the page showed the history. */
+export function rollBack(
+  { of, name, revisions }: History,
+  { number, outcome }: RevisionItem,
+): Action {
+  const title = of === 'projects' ? name : shortNameOf(name)
+  const text = `${of === 'projects' ? 'All services of the project are' : 'Its units are'} deployed as they were then. The data in volumes does not change.`
+  const warning = `This revision ${outcome === 'failed' ? 'has failed' : 'has never become ready'}.`
+  return {
+    ...(outcome === 'succeeded'
+      ? {
+          label: 'Roll back',
+          question: { title: `Roll ${title} back to revision ${number}?`, text },
+        }
+      : {
+          label: 'Retry',
+          isRisky: true,
+          question: { title: `Retry revision ${number} of ${title}?`, text: `${warning} ${text}` },
+        }),
+    run: async (api) => {
+      const body = { to: number, basedOn: revisions[0]?.number }
+      await api('POST', `/v1/${of}/${encodeURIComponent(name)}/rollback`, body)
+      return `The cluster deploys revision ${number} of ${title} again.`
+    },
+  }
+}
 
 const jobPath = (name: string): string => `/v1/jobs/${encodeURIComponent(name)}`
 

@@ -3,22 +3,23 @@ import { h } from 'preact'
 import { useContext, useMemo } from 'preact/hooks'
 import type { PageChrome, PageName, Screen, View } from '../node/api/dashboard/views.ts'
 import { type Browser, InBrowser, Now, CurrentPage } from './context.ts'
-import { durationText, numberText, urlOf } from './format.ts'
+import { durationText, nameOf, numberText, urlOf } from './format.ts'
 import { type Markup, tags } from './html.ts'
+import { applicationsPage, projectPage } from './pages/applications.ts'
 import { clusterPage } from './pages/cluster.ts'
 import { jobPage, jobsPage } from './pages/jobs.ts'
 import { eventsPage, KeysList, noticePage, settingsPage, volumesPage } from './pages/lists.ts'
 import { bootsPage, machinePage, machinesPage, membersPage } from './pages/machines.ts'
-import { unitPage, unitsPage } from './pages/units.ts'
+import { unitPage } from './pages/units.ts'
 import { join, mark, status } from './parts.ts'
 
 const { a, b, div, footer, header, img, main, nav, p, span } = tags
 
-/** The title of each tab. The page of a single machine, unit or job belongs to the tab that lists it. */
+/** The title of each tab. The page of a single project, machine, unit or job belongs to the tab that lists it. */
 const tabs = {
   cluster: 'Cluster',
+  applications: 'Applications',
   machines: 'Machines',
-  units: 'Units',
   jobs: 'Jobs',
   events: 'Events',
   members: 'Members',
@@ -29,12 +30,17 @@ const tabs = {
 } as const
 type Tab = keyof typeof tabs
 const tabOf = (name: PageName): Tab =>
-  name === 'machine' || name === 'unit' || name === 'job' ? `${name}s` : name
+  name === 'project' || name === 'unit'
+    ? 'applications'
+    : name === 'machine' || name === 'job'
+      ? `${name}s`
+      : name
 
 export function titleOf({ name, view: { page } }: Screen): string {
   if (page.kind === 'machine') return `${page.machine.name} · Jangada`
   if (page.kind === 'job') return `${page.job.name} · Jangada`
-  return `${page.kind === 'unit' ? page.service.name : tabs[tabOf(name)]} · Jangada`
+  if (page.kind === 'project') return `${page.project.name} · Jangada`
+  return `${page.kind === 'unit' ? nameOf(page.service) : tabs[tabOf(name)]} · Jangada`
 }
 
 export function App({ screen, browser }: { screen: Screen; browser?: Browser }): Markup {
@@ -77,8 +83,10 @@ function pageOf({ page, frame }: View): Markup {
       return machinesPage(page)
     case 'machine':
       return machinePage(page, frame)
-    case 'units':
-      return unitsPage(page)
+    case 'applications':
+      return applicationsPage(page)
+    case 'project':
+      return projectPage(page, frame)
     case 'unit':
       return unitPage(page, frame)
     case 'jobs':

@@ -24,6 +24,8 @@ export interface Action {
   readonly label: string
   /** The confirmation dialog. Absent if the action needs no confirmation. */
   readonly question?: { readonly title: string; readonly text: string }
+  /** The action is not expected to end well. Its button looks different. */
+  readonly isRisky?: true
   /** Resolves with a sentence about the result. Rejects with a human-readable message. */
   run(api: Api): Promise<string>
 }

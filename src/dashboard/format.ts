@@ -1,6 +1,9 @@
 /** Numbers, sizes, times and links as the pages show them. */
+import { shortNameOf, withContainerNames } from '../base/units/container-name.ts'
+import { nameInProject } from '../base/units/projects.ts'
+import { serviceOf } from '../base/units/services.ts'
 import { type Graph, type PageName, pagePaths } from '../node/api/dashboard/views.ts'
-import type { HealthCounts, PageQuery } from '../node/api/dashboard/views.ts'
+import type { HealthCounts, PageQuery, ServiceItem } from '../node/api/dashboard/views.ts'
 
 /**
  * Adds thousands separators: `50,000`. The server and every browser must render the same text, so this does not use the
@@ -63,8 +66,14 @@ export function longDurationText(ms: number): string {
 export function sentence(text: string): string {
   // A name such as `n2` or `web.service` stays as it is.
   const capitalized = text.replace(/^[a-z](?=[a-z]*[ :])/, (letter) => letter.toUpperCase())
-  return /(^|[.?])$/.test(text) ? capitalized : `${capitalized}.`
+  return withContainerNames(/(^|[.?])$/.test(text) ? capitalized : `${capitalized}.`)
 }
+
+/** `shop` for a project, `shop / web` for its service, and `shop-web-1` for a container. */
+export const nameOf = ({ name, project }: Pick<ServiceItem, 'name' | 'project'>): string =>
+  project === null || project === name || serviceOf(name) !== name
+    ? shortNameOf(name)
+    : `${project} / ${nameInProject(project, name)}`
 
 type LooseQuery = { readonly [Field in keyof PageQuery]?: PageQuery[Field] | undefined }
 

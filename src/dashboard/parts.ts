@@ -1,8 +1,9 @@
 /** The components that the pages share. */
 import { type ComponentChild, Fragment, h } from 'preact'
 import { useContext } from 'preact/hooks'
+import { shortNameOf, withContainerNames } from '../base/units/container-name.ts'
 import type { EventItem, Health, HealthCounts, Instance } from '../node/api/dashboard/views.ts'
-import type { MachineLink, Paged, ServiceItem } from '../node/api/dashboard/views.ts'
+import type { MachineLink, PageChrome, Paged } from '../node/api/dashboard/views.ts'
 import { type Action, InBrowser, Now, CurrentPage } from './context.ts'
 import { countText, durationText, numberText, sentence, sumOf, urlOf } from './format.ts'
 import { type Markup, tags } from './html.ts'
@@ -12,15 +13,37 @@ const { ol, p, section, span, table, tbody, td, th, thead, time, tr } = tags
 
 export const join = (...children: ComponentChild[]): Markup => h(Fragment, null, ...children)
 
+/** A longer word, such as a hash, may not fit on a phone. */
+const wordLengthMax = 28
+
+/** A browser may break a line after each hyphen. This keeps names such as `shop-web-1` whole, and lets hashes break. */
+export const prose = (text: string): ComponentChild[] =>
+  text.split(/(\s+)/).map((word) => {
+    if (word.length > wordLengthMax) return span({ class: 'long' }, word)
+    return /[-–]/.test(word) ? span({ class: 'word' }, word) : word
+  })
+
+/** A message of the cluster, below the thing that it explains. */
+export const note = (message: string): Markup | false =>
+  message !== '' && span({ class: 'note' }, prose(sentence(message)))
+
+export const mayAct = ({ scope }: PageChrome): boolean => scope === 'deploy' || scope === 'admin'
+
 /** The icon for a health state. Each state has its own shape as well as its own colour. */
 export const mark = (health: Health): Markup => i({ class: `mark ${health}` })
 export const status = (health: Health, text: string): Markup =>
   span({ class: `status ${health}` }, mark(health), text)
 
+/** The link stays on one line. A name that is too long for it ends in an ellipsis. */
+export const linkTo = (
+  page: 'machine' | 'project' | 'unit' | 'job',
+  name: string,
+  text = name,
+): Markup => a({ class: 'label', href: urlOf(page, { name }) }, text)
 export const machineLink = (machine: MachineLink | null): Markup | string =>
-  machine === null ? '–' : a({ href: urlOf('machine', { name: machine.id }) }, machine.name)
-export const unitLink = (name: string): Markup => a({ href: urlOf('unit', { name }) }, name)
-export const jobLink = (name: string): Markup => a({ href: urlOf('job', { name }) }, name)
+  machine === null ? '–' : linkTo('machine', machine.id, machine.name)
+export const unitLink = (name: string): Markup => linkTo('unit', name, shortNameOf(name))
+export const jobLink = (name: string): Markup => linkTo('job', name)
 
 function Age({ atMs, suffix }: { readonly atMs: number; readonly suffix: string }): Markup {
   const exact = new Date(atMs).toISOString()
@@ -31,8 +54,11 @@ const timeMsMax = 8.64e15
 export const age = (atMs: number, suffix = ''): Markup | string =>
   Math.abs(atMs) > timeMsMax ? '–' : h(Age, { atMs, suffix })
 
-export const heading = (title: string, details: ComponentChild, actions?: ComponentChild): Markup =>
-  header({ class: 'heading' }, div(h1(title), p({ class: 'details' }, details)), actions)
+export const heading = (
+  title: string | Markup,
+  details: ComponentChild,
+  actions?: ComponentChild,
+): Markup => header({ class: 'heading' }, div(h1(title), p({ class: 'details' }, details)), actions)
 
 export const card = (title: string, aside: ComponentChild, ...content: ComponentChild[]): Markup =>
   section({ class: 'card' }, header(h2(title), div({ class: 'aside' }, aside)), ...content)
@@ -56,6 +82,24 @@ export function meter(name: string, percent: number | null): Markup {
     percent === null ? '–' : `${percent}%`,
   )
 }
+
+/** `parts` has the size of each part by its class. */
+export const progressBar = (
+  name: string,
+  parts: Readonly<Record<string, number>>,
+  percent: number,
+): Markup =>
+  span(
+    {
+      class: 'progress',
+      role: 'progressbar',
+      'aria-label': `Progress of ${name}`,
+      'aria-valuenow': percent,
+    },
+    Object.entries(parts).map(
+      ([kind, size]) => size > 0 && i({ class: kind, style: `flex-grow:${size}` }),
+    ),
+  )
 
 const healths = ['bad', 'waiting', 'good', 'off'] as const
 export const unitWords = { good: 'running', waiting: 'waiting', bad: 'failing', off: 'stopped' }
@@ -110,7 +154,12 @@ export function listTable<Item>(
       items.map((item) =>
         tr(
           { key: keyOf(item) },
-          ...shown.map(({ cell, style }) => td({ class: style }, cell(item))),
+          ...shown.map(({ cell, style }) =>
+            td(
+              { class: style },
+              [cell(item)].map((each) => (typeof each === 'string' ? prose(each) : each)),
+            ),
+          ),
         ),
       ),
     ),
@@ -160,21 +209,11 @@ export function ActionButton({ action, name }: { action: Action; name?: string }
   const browser = useContext(InBrowser)
   if (browser === undefined) return null
   const onClick = (): void => browser.perform(action)
-  return button({ type: 'button', onClick, 'aria-label': name }, action.label)
+  return button(
+    { type: 'button', onClick, 'aria-label': name, class: action.isRisky && 'risky' },
+    action.label,
+  )
 }
-
-export const serviceTable = (services: readonly ServiceItem[], hasImages: boolean): Markup =>
-  listTable(services, ({ name }) => name, [
-    { title: 'Unit', cell: ({ name }) => unitLink(name) },
-    { title: 'State', cell: ({ health, state }) => status(health, state) },
-    {
-      title: 'Running',
-      style: 'number',
-      cell: ({ counts }) => `${numberText(counts.good)} / ${numberText(sumOf(counts))}`,
-    },
-    { title: 'Instances', style: 'optional', cell: ({ counts }) => unitSquares(counts) },
-    hasImages && { title: 'Image', style: 'optional quiet', cell: ({ image }) => image },
-  ])
 
 /** `hidden`: the column to omit, because it would be the same in all rows. */
 export function instanceTable(
@@ -184,12 +223,18 @@ export function instanceTable(
 ): Markup {
   const { items } = instances
   const state = ({ health, state: text, message }: Instance): Markup =>
-    join(status(health, text), message !== '' && p({ class: 'note' }, sentence(message)))
+    join(status(health, text), note(message))
   return join(
     listTable(items, ({ name, machine }) => `${name} ${machine?.id}`, [
-      hidden !== 'unit' && { title: 'Unit', cell: ({ name }) => unitLink(name) },
+      hidden !== 'unit' && { title: 'Name', cell: ({ name }) => unitLink(name) },
       hidden !== 'machine' && { title: 'Machine', cell: ({ machine }) => machineLink(machine) },
       { title: 'State', cell: state },
+      hidden !== 'machine' &&
+        items.some(({ revision }) => revision !== null) && {
+          title: 'Revision',
+          style: 'optional number',
+          cell: ({ revision }) => revision ?? '–',
+        },
       items.some(({ sinceMs }) => sinceMs !== null) && {
         title: 'For',
         style: 'optional number',
@@ -216,11 +261,14 @@ const severityHealth: Readonly<Record<string, Health>> = { alarm: 'bad', warning
  * Returns the event's message, with a link on each whole word that is the name of the event's unit, job or machine.
  */
 function linkedMessage({ message, unit, job, machine }: EventItem): ComponentChild[] {
-  return message.split(/([^\s,;()]+?)(?=[:.]?(?:[\s,;()]|$))/).map((word) => {
-    if (word !== '' && word === unit) return unitLink(unit)
-    if (word !== '' && word === job) return jobLink(job)
-    return word === machine?.name ? machineLink(machine) : word
-  })
+  const links = new Map([
+    [machine?.name, machineLink(machine)],
+    [shortNameOf(unit), unitLink(unit)],
+    [job, jobLink(job)],
+  ])
+  return withContainerNames(message)
+    .split(/([^\s,;()]+?)(?=[:.]?(?:[\s,;()]|$))/)
+    .map((word) => (word !== '' && links.get(word)) || prose(word))
 }
 
 export const eventList = (events: readonly EventItem[]): Markup =>

@@ -9,17 +9,20 @@ import path from 'node:path'
 import t, { type Test } from 'tap'
 import type { JobStatusRecord } from '../../src/core/records/schemas/job.ts'
 import * as keyspace from '../../src/core/records/keyspace.ts'
+import { listRecords } from '../../src/node/cluster-state/follow.ts'
 import { readLocalRecord } from '../../src/node/cluster-state/record-access.ts'
 import { openListener } from '../../src/platform/http/server.ts'
 import { embeddedStaticFiles } from '../../src/platform/static-files.ts'
 import {
+  fileOf,
   idOf,
   pendingId,
   runOn,
   sampleCluster,
   createTokenText,
 } from '../node/api/dashboard/sample-cluster.ts'
-import { silentLog } from '../node/api/fixture.ts'
+import { judge } from '../node/api/dashboard/sample-shop.ts'
+import { machine, silentLog } from '../node/api/fixture.ts'
 import { rollOut } from '../node/api/rollouts.ts'
 import {
   accessibilityViolations,
@@ -28,7 +31,7 @@ import {
   saveScreenshot,
 } from '../support/browser.ts'
 import { screens, setColorScheme, type Tab } from '../support/browser.ts'
-import { confirm, fill, press, seeText, signIn } from './person.ts'
+import { brokenWords, confirm, fill, press, seeText, signIn } from './person.ts'
 
 t.setTimeout(600_000)
 
@@ -56,9 +59,11 @@ const pages = {
   cluster: ['/', 'n12 is lost'],
   machines: ['/machines', 'DiskPressure'],
   machine: ['/machine?name=n11', '96 % full'],
-  units: ['/units', 'browser@.service'],
+  applications: ['/applications', '7 / 8'],
+  project: ['/project?name=shop&revision=4', '+image: ghcr.io/acme/shop:2.4.1'],
   service: ['/unit?name=web@.service', 'GET /cart 200 <b>12 ms</b>'],
-  project: ['/unit?name=shop-api@.service', '2 (current)'],
+  compose: ['/unit?name=shop-web@.service', '4 (current)'],
+  container: ['/unit?name=shop-web@3.service', 'instance of shop / web'],
   unit: ['/unit?name=mail.service', 'Placed on n5'],
   jobs: ['/jobs', 'Next run'],
   job: ['/job?name=load', 'NAME=rui'],
@@ -101,6 +106,9 @@ t.test(
         t.same(await accessibilityViolations(page), [], `${name} on a ${screen}`)
         const width = await page.evaluate('document.documentElement.scrollWidth')
         t.equal(width, screens[screen].width, 'the page does not scroll sideways')
+        t.same(await brokenWords(page), [], `no word of ${name} is broken`)
+        const shown = await page.evaluate('document.title + document.body.innerText')
+        t.notMatch(shown, /shop-\w+@\d*\.service(?!['"])/, 'containers have their short names')
       }
     }
     t.same(problems, [])
@@ -122,7 +130,7 @@ t.test('the pages can be read and filtered without JavaScript', async (t) => {
   }
   await page.goto(`${origin}/unit?name=web@.service`)
   await Promise.all([page.waitForNavigation(), page.click('[href^="/logs"]')])
-  t.match(await page.evaluate('document.body.innerText'), 'web@2.service | listening on port 80')
+  t.match(await page.evaluate('document.body.innerText'), 'web-2 | listening on port 80')
   await page.goto(`${origin}/machines`)
   await page.type('[type=search]', 'rack-3')
   await page.click('[type=checkbox]')
@@ -153,6 +161,23 @@ t.test('the page on the public port updates live, and offers no action', async (
   t.same(problems, [])
 })
 
+t.test('the summary does not contradict the alert of a machine that has recovered', async (t) => {
+  const { page } = await tabFor(t)
+  const before = await listRecords(node.store, keyspace.machines, 'local')
+  const timers = { v: 1 as const, present: [], absent: [{ subject: idOf(12), elapsedMs: 0 }] }
+  t.teardown(() => {
+    node.store.put(...before.map(({ value }) => keyspace.machines.put(value, value.id)))
+    node.store.put({ kind: 'delete', key: keyspace.alertTimers.key('JangadaMachineLost') })
+  })
+  await page.goto(`${publicOrigin}/`)
+  node.store.put(machine(idOf(11), 'n11'), machine(idOf(12), 'n12'))
+  await seeText(page, '12 / 12\nsee the alert')
+  node.store.put(keyspace.alertTimers.put(timers, 'JangadaMachineLost'))
+  await seeText(page, '12 / 12\nall ready')
+  await seeText(page, 'Recovered')
+  t.equal(await page.$('.alerts .bad'), null)
+})
+
 t.test('a page says when its node is gone, and recovers by itself', async (t) => {
   const first = await openListener(node.api, { kind: 'plain', host, port: 0 }, silentLog)
   const { page } = await tabFor(t)
@@ -170,27 +195,60 @@ t.test('a page says when its node is gone, and recovers by itself', async (t) =>
   t.notMatch(await page.evaluate('document.body.innerText'), 'not up to date')
 })
 
+t.test(
+  "a project's page follows a rollout, and a service's page begins with its Compose text",
+  async (t) => {
+    const { page, problems } = await tabFor(t, await createTokenText(node, 'read'))
+    const follow = (text: string) =>
+      Promise.all([page.waitForNavigation(), page.locator(`main a::-p-text(${text})`).click()])
+    await page.goto(`${origin}/applications`)
+    await follow('shop')
+    await seeText(page, 'shop / web is progressing · 3 of 4 updated, 3 of 4 ready')
+    await seeText(page, 'shop-web-3 is not ready yet')
+    await seeText(page, 'shop_pgdata')
+    await seeText(page, 'rollback to 1 · user ana')
+    t.ok(await page.$('td a[href="https://10.77.0.1:443/"]'), 'an address is a link')
+    t.equal(await page.$('button'), null, 'the scope read gets no button')
+    await follow('Changes')
+    await seeText(page, '-image: ghcr.io/acme/shop:2.3.0')
+    runOn(node, 'shop-web@3.service', 3, { health: 'healthy' })
+    await judge(node, 'shop-web@.service', 4)
+    await seeText(page, 'Revision 4 (current) succeeded')
+    t.equal(await page.$('.rollout'), null)
+
+    await page.goto(`${origin}/unit?name=shop-web@.service`)
+    await seeText(page, 'postgres://shop:${DB_PASSWORD}@db')
+    t.equal(await page.title(), 'shop / web · Jangada')
+    t.equal(await page.evaluate('document.querySelector("h2").innerText'), 'Compose file')
+    t.notMatch(await page.evaluate('document.body.innerText'), /swordfish|ExecStart/)
+    await page.click('summary')
+    await seeText(page, 'ExecStart')
+    t.same(problems, [])
+  },
+)
+
 t.test('a person stops, starts and scales units', async (t) => {
   const { page, problems } = await tabFor(t, await createTokenText(node, 'deploy'))
   await page.goto(`${origin}/unit?name=db.service`)
   await press(page, 'Stop')
-  await seeText(page, 'Stop db.service?')
+  await seeText(page, 'Stop db?')
   t.same(await accessibilityViolations(page), [], 'the dialog is accessible')
   await saveScreenshot(page, 'dashboard-dialog-desktop')
   await page.keyboard.press('Escape')
   await press(page, 'Stop')
   t.equal(await desiredOf('db.service'), 'launched', 'nothing happens without a confirmation')
-  await confirm(page, 'Stop db.service?')
-  await seeText(page, 'The cluster stops db.service.')
+  await confirm(page, 'Stop db?')
+  await seeText(page, 'The cluster stops db.')
   t.equal(await desiredOf('db.service'), 'loaded')
   await press(page, 'Start')
-  await seeText(page, 'The cluster starts db.service.')
+  await seeText(page, 'The cluster starts db.')
   t.equal(await desiredOf('db.service'), 'launched')
 
   await page.goto(`${origin}/unit?name=web@.service`)
   const instances = () => Promise.all([2, 3, 4].map((at) => desiredOf(`web@${at}.service`)))
   await fill(page, '.scale input', '4')
   await press(page, 'Scale')
+  await confirm(page, 'This starts web-4.')
   await seeText(page, '1 waiting, 3 running')
   t.same(await instances(), ['launched', 'launched', 'launched'])
   await seeText(page, 'to 4 instances')
@@ -201,7 +259,7 @@ t.test('a person stops, starts and scales units', async (t) => {
   t.same(await instances(), ['launched', 'inactive', 'inactive'])
   // Wait until the page has caught up: the button acts on the units that the page shows, and changes reach the page
   // only after the response.
-  for (const at of [3, 4]) await seeText(page, `web@${at}.service was stopped and unloaded`)
+  for (const at of [3, 4]) await seeText(page, `web-${at} was stopped and unloaded`)
   await seeText(page, '3 running, 1 stopped')
   await press(page, 'Stop')
   await confirm(page, 'Stop 2 units?')
@@ -229,7 +287,7 @@ t.test(
     const { page } = await tabFor(t, token)
     await page.goto(`${origin}/unit?name=mail.service`)
     await press(page, 'Start')
-    await seeText(page, 'The cluster starts mail.service.')
+    await seeText(page, 'The cluster starts mail.')
     await rollOut(node)
     const record = (await readLocalRecord(node.store, keyspace.units, unit.name))?.value
     t.same([record?.desired, record?.ended], ['launched', undefined])
@@ -238,24 +296,76 @@ t.test(
   },
 )
 
-t.test('a person scales a Compose service, and rolls its project back', async (t) => {
+t.test('a person restarts a template, and rolls it back', async (t) => {
   const { page, problems } = await tabFor(t, await createTokenText(node, 'deploy'))
-  const current = async () => (await node.ask('GET', '/v1/projects/shop/revision')).value
-  await page.goto(`${origin}/unit?name=shop-api@.service`)
-  await seeText(page, '2 (current)')
-  await fill(page, '.scale input', '3')
-  await press(page, 'Scale')
-  await seeText(page, '3 (current)')
-  await rollOut(node)
-  t.match(await current(), { services: [{ replicas: 3, file: /shop:2/ }] })
-  await seeText(page, 'to 3 containers')
-  // Wait for the placement of the new instance. It arrives later and shifts the button, so a click could miss.
-  await seeText(page, 'of shop-api@3.service')
-  await press(page, 'Roll back to revision 1')
-  await confirm(page, 'Roll shop back to revision 1?')
-  await seeText(page, '4 (current)')
-  t.match(await current(), { services: [{ replicas: 2, file: /shop:1/ }] })
+  const template = '/v1/units/browser@.service'
+  const unit = async () =>
+    (await readLocalRecord(node.store, keyspace.units, 'browser@7.service'))?.value
+  await judge(node, 'browser@.service', 40)
+  await node.ask('PUT', template, { file: fileOf('A person', 'chromium:157'), replace: true })
+  await page.goto(`${origin}/unit?name=browser@.service&revision=2`)
+  await seeText(page, '+ExecStart=/usr/bin/docker run chromium:157')
+  await press(page, 'Roll back: revision 1')
+  await confirm(page, 'Roll browser back to revision 1?')
+  await seeText(page, 'Revision 3 (current)')
+  t.match((await node.ask('GET', `${template}/revisions`)).value.revisions[2], { file: /:156/ })
+  const before = await unit()
+  await press(page, 'Restart')
+  await confirm(page, 'Restart 40 units?')
+  await seeText(page, 'The cluster restarts 40 units.')
+  t.notSame(await unit(), before)
   t.same(problems, [])
+})
+
+t.test('a person restarts, stops and scales Compose services, and rolls them back', async (t) => {
+  const { page, problems } = await tabFor(t, await createTokenText(node, 'deploy'))
+  const recordOf = async (name: string) =>
+    (await readLocalRecord(node.store, keyspace.services, `shop-${name}@.service`))?.value
+  const act = async (button: string, question: string, result: string): Promise<void> => {
+    await press(page, button)
+    await confirm(page, question)
+    await seeText(page, result)
+  }
+  await judge(node, 'shop-web@.service', 4)
+  await page.goto(`${origin}/unit?name=shop-web@.service`)
+  await seeText(page, 'Compose file')
+  await act('Restart', 'Restart shop / web?', 'The cluster restarts shop / web.')
+  t.has(
+    [await recordOf('web'), await recordOf('db')],
+    [{ restartRequests: 1 }, { restartRequests: 0 }],
+  )
+  await fill(page, '.scale input', '5')
+  await act('Scale', 'This adds 1 container.', 'Revision 5 (current)')
+  t.has(await recordOf('web'), { replicas: 5 })
+  await seeText(page, 'Answers only through the proxy')
+
+  await page.goto(`${origin}/project?name=shop`)
+  await press(page, 'Retry: revision 2')
+  await seeText(page, 'This revision has failed.')
+  await page.keyboard.press('Escape')
+  await act('Roll back: revision 1', 'Roll shop back to revision 1?', 'Revision 6 (current)')
+  const { services } = (await node.ask('GET', '/v1/projects/shop/revision')).value
+  t.match(services[1], { name: 'web', replicas: 4, file: /shop:2\.3\.0/ })
+  await act('Restart', 'Restart shop?', 'The cluster restarts shop.')
+  t.has(await recordOf('db'), { restartRequests: 1 })
+  await act('Stop', 'Stop shop?', 'The cluster stops shop.')
+  t.has(await recordOf('db'), { desired: 'loaded' })
+  await judge(node, 'shop-db@.service', 0, { phase: 'stopped' })
+  await press(page, 'Start')
+  await seeText(page, 'The cluster starts shop.')
+  t.has(await recordOf('db'), { desired: 'launched' })
+  t.same(problems, [])
+})
+
+t.test('a Compose service without containers keeps its page', async (t) => {
+  const services = [{ name: 'app', file: fileOf('Blog', 'ghost'), replicas: 0, ports: [] }]
+  await node.ask('PUT', '/v1/projects/blog', { services, basedOn: 0, start: [] })
+  const { page } = await tabFor(t, await createTokenText(node, 'deploy'))
+  await page.goto(`${origin}/unit?name=blog-app@.service`)
+  await fill(page, '.scale input', '1')
+  await press(page, 'Scale')
+  await confirm(page, 'Scale blog / app to 1?')
+  await seeText(page, 'Revision 2 (current)')
 })
 
 t.test('a person watches a job, stops it, reruns it and removes it', async (t) => {

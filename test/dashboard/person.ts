@@ -36,3 +36,26 @@ export async function confirm(page: Page, title: string): Promise<void> {
   await seeText(page, title)
   await page.click('dialog .primary')
 }
+
+/**
+ * The words that are broken across lines, and the cards whose content does not fit. Files and logs are left out, and so
+ * are words that are longer than a line on a phone, such as hashes.
+ */
+export const brokenWords = (page: Page): Promise<unknown> =>
+  page.evaluate(`(() => {
+    const found = [...document.querySelectorAll('.card')]
+      .filter((card) => card.scrollWidth > card.clientWidth)
+      .map((card) => 'the card ' + card.innerText.slice(0, 30))
+    const texts = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT)
+    for (let text; (text = texts.nextNode()); ) {
+      if (text.parentElement.closest('pre, .logs, script')) continue
+      for (const { 0: word, index } of text.data.matchAll(/\\S+/g)) {
+        const range = new Range()
+        range.setStart(text, index)
+        range.setEnd(text, index + word.length)
+        const lines = new Set([...range.getClientRects()].map(({ top }) => Math.round(top)))
+        if (lines.size > 1 && word.length <= 28) found.push(word)
+      }
+    }
+    return found
+  })()`)

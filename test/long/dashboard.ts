@@ -1,6 +1,6 @@
 /**
  * Operates a real cluster through the dashboard in Chromium: six hosts in three failure domains. One host loses power.
- * Every action must have its effect on real containers. The test saves the documentation's screenshots in
+ * Every action must have its effect on real containers. The test saves screenshots in
  * `.cache/screenshots`.
  */
 import type { AddressInfo } from 'node:net'
@@ -61,8 +61,9 @@ await t.test('a template is scaled, stopped and started, and shows its logs', as
   await page.goto(`${origin}/unit?name=worker@.service`)
   await fill(page, '.scale input', '4')
   await press(page, 'Scale')
+  await confirm(page, 'Scale worker to 4?')
   await waitForRunning('worker@', 4)
-  await seeText(page, 'worker@4 checked')
+  await seeText(page, 'worker-4 checked')
   await press(page, 'Stop')
   await confirm(page, 'Stop 4 units?')
   await waitForRunning('worker@', 0)
@@ -74,11 +75,14 @@ await t.test('a template is scaled, stopped and started, and shows its logs', as
 
 await t.test('a Compose service is scaled, and its project rolled back', async (t) => {
   await page.goto(`${origin}/unit?name=counter-store@.service`)
-  await seeText(page, '1 (current)')
+  await seeText(page, '1 (current) succeeded')
+  await seeText(page, 'Compose file')
   await fill(page, '.scale input', '2')
   await press(page, 'Scale')
+  await confirm(page, 'Scale counter / store to 2?')
   await waitForRunning('counter-store@', 2)
-  await press(page, 'Roll back to revision 1')
+  await seeText(page, 'Revision 2 (current) succeeded')
+  await press(page, 'Roll back: revision 1')
   await confirm(page, 'Roll counter back')
   await waitForRunning('counter-store@', 1)
   t.same(problems, [])

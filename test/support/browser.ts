@@ -9,7 +9,7 @@ const executablePath = '/usr/lib/chromium/chromium-headless-shell'
 export const screenshotDirectory = path.join(import.meta.dirname, '../../.cache/screenshots')
 
 export const screens = {
-  desktop: { width: 1280, height: 800 },
+  desktop: { width: 1366, height: 768 },
   phone: { width: 390, height: 844, deviceScaleFactor: 2, isMobile: true, hasTouch: true },
 } as const
 

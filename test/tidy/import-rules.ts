@@ -18,7 +18,7 @@ export const importRules: Readonly<Record<string, Rule>> = {
   'core/raft': { folders: ['base'], packages: [] },
   'core/store': { folders: ['base'], packages: ['typebox', 'yaml'] },
   'core/records': { folders: ['base', 'core/store'], packages: ['typebox', 'yaml'] },
-  'core/compose': { folders: ['base', 'core/units'], packages: ['yaml'] },
+  'core/compose': { folders: ['base', 'core/units'], packages: ['yaml', 'diff'] },
   'core/jobs': { folders: ['base', 'core/units'], packages: ['typebox'], types: ['core/records'] },
   'core/*': { folders: ['base'], packages: ['typebox', 'yaml'], types: ['core/records'] },
   // node:zlib is for `crc32` and for compressing the stored copies of unit logs, and node:async_hooks for
@@ -37,7 +37,7 @@ export const importRules: Readonly<Record<string, Rule>> = {
   },
   'tools/cli': {
     folders: ['base', 'core/units', 'core/trust', 'core/compose', 'core/jobs'],
-    packages: ['yargs', 'csv-parse', 'csv-stringify', 'diff'],
+    packages: ['yargs', 'csv-parse', 'csv-stringify'],
     types: ['ports', 'node/api', 'daemon', 'tools/offline'],
   },
   platform: {

@@ -8,6 +8,9 @@ export const projectServicesMax = 200
 /** Limited because a deployment checks the file of each unit. */
 export const projectUnitsMax = 5000
 
+/** For all services of a deployment together. The project's record has these texts once for each of its five revisions. */
+export const composeTextBytesMax = 32_768
+
 /** Compose's rule for project names, with a limit that leaves space for the names of units, volumes and secrets. */
 export const isProjectName = (text: string): boolean => /^[a-z0-9][a-z0-9_-]{0,62}$/.test(text)
 

@@ -22,3 +22,13 @@ export const pointerOn = <Unit, Behind extends { readonly machines: readonly str
 /** Whether a service waits for something that is not expected to end by itself. */
 export const isStuck = ({ phase }: { readonly phase: string }): boolean =>
   phase === 'paused' || phase === 'blocked'
+
+/** What each kind of `waitsFor` in a service's status says about its unit. */
+export const waitTexts = {
+  start: 'is not ready yet',
+  stop: 'has not stopped yet',
+  dependency: 'waits for a dependency',
+  operator: 'cannot start',
+  machine: 'cannot run',
+  failure: 'has failed',
+} as const

@@ -10,8 +10,9 @@ type SavedTimers = AlertTimersRecord['present']
 /**
  * Saves only the timers that can still cause a notification, so an alert that keeps firing causes no writes. Returns
  * undefined if there are no such timers. Each list keeps only the `timersMax` oldest timers. That is enough for the
- * next leader to fire the overflow alert, which covers all further problems. A timer that has only just started is left
- * out. `nowMs` is monotonic.
+ * next leader to fire the overflow alert, which covers all further problems. A problem that has only just begun is left
+ * out. One that has only just ended is not, because the API tells from the record which alerts are over. `nowMs` is
+ * monotonic.
  */
 export function saveTimers(
   { presentSinceMs, absentSinceMs }: RuleTimers,
@@ -21,14 +22,17 @@ export function saveTimers(
 ): AlertTimersRecord | undefined {
   const save = (timers: Iterable<[string, number]>): SavedTimers =>
     [...timers]
-      .filter(([, sinceMs]) => sinceMs < nowMs)
       .toSorted(([, a], [, b]) => a - b)
       .slice(0, timersMax)
       .map(([subject, sinceMs]) => ({ subject, elapsedMs: Math.floor(nowMs - sinceMs) }))
   const isOverflowing = firing.has(overflowSubject) && !absentSinceMs.has(overflowSubject)
   const present = isOverflowing
     ? []
-    : save(presentSinceMs.entries().filter(([subject]) => !firing.has(subject)))
+    : save(
+        presentSinceMs
+          .entries()
+          .filter(([subject, sinceMs]) => sinceMs < nowMs && !firing.has(subject)),
+      )
   const absent = save(absentSinceMs)
   return present.length + absent.length === 0 ? undefined : { v: 1, present, absent }
 }

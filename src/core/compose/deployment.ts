@@ -33,8 +33,9 @@ export const clusterOptionsOf = ({
 
 /** The service as the API takes it. Without `resolved`, it has placeholders: use it for checks, and never deploy it. */
 export function specOf(plan: ProjectPlan, service: ServicePlan, resolved = placeholders) {
-  const { name, replicas, ports } = service
-  return { name, replicas, ports, file: unitFileOf(plan, service, resolved) }
+  const { name, replicas, ports, composeText } = service
+  const file = unitFileOf(plan, service, resolved)
+  return { name, replicas, ports, file, ...(composeText !== undefined && { composeText }) }
 }
 
 /** The name under which a client stores a secret of the plan. */

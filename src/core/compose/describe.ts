@@ -1,4 +1,4 @@
-/** Describes a deployed service with the keys of Compose, one setting in each line, so that revisions can be compared. */
+/** Describes revisions so that they can be compared. A deployed service gets the keys of Compose, one in each line. */
 
 /** For the flags of `docker run` and the keys of the unit file. Other flags only lose their dashes. */
 const composeKeys: Readonly<Record<string, string>> = {
@@ -35,12 +35,43 @@ const composeKeys: Readonly<Record<string, string>> = {
 const boilerplate =
   /^(?:$|\[|(?:Description|Project|Service|KeepAnonymousVolumes)=|StartLimitIntervalSec=0|ExecStart=\S+ run \\$| {2}--(?:name |label com\.docker\.compose\.))/
 
-/** A secret appears with its stored name, which changes with its value. */
-export function describeService(service: {
+interface Service {
+  readonly name: string
   readonly file: string
   readonly replicas: number | 'global'
   readonly canary?: { readonly replicas: number }
-}): readonly string[] {
+}
+
+/** The texts of a revision by their titles. A revision with one part needs no title. */
+export type RevisionParts = ReadonlyMap<string, string>
+
+/** The last line of a revision that has recorded its image. In a unit file, it is a comment. */
+const digestLine = (digest: string | undefined): string =>
+  digest === undefined ? '' : `# image digest: ${digest}\n`
+
+export const partsOfUnit = (revision: {
+  readonly file: string
+  readonly registryDigest?: string
+}): RevisionParts =>
+  new Map([['', revision.file.replace(/\n?$/, '\n') + digestLine(revision.registryDigest)]])
+
+export const partsOfProject = (revision: {
+  readonly services: readonly Service[]
+  readonly images: readonly { readonly service: string; readonly digest: string }[]
+}): RevisionParts =>
+  new Map(
+    revision.services.map((each) => {
+      const { digest } = { ...revision.images.find(({ service }) => service === each.name) }
+      return [each.name, `${describeService(each).join('\n')}\n${digestLine(digest)}`]
+    }),
+  )
+
+/** For example `automatic rollback to 3`. */
+export const causeText = (entry: { readonly cause: string; readonly restores?: number }): string =>
+  entry.cause.replace('-', ' ') + (entry.restores ? ` to ${entry.restores}` : '')
+
+/** A secret appears with its stored name, which changes with its value. */
+function describeService(service: Service): readonly string[] {
   const { file, replicas, canary } = service
   const lines = file.split('\n').filter((line) => !boilerplate.test(line))
   return [

@@ -15,7 +15,7 @@ import {
   type Value,
 } from './values.ts'
 import { type Lookup, parseVariables } from './variables.ts'
-import { parseYaml } from './yaml.ts'
+import { type ComposeDocument, parseYaml } from './yaml.ts'
 
 /** The options of the command line. Paths are relative to the working directory. */
 export interface LoadOptions {
@@ -35,6 +35,8 @@ export interface LoadedProject {
   readonly directory: string
   /** Normalized by `merge.ts`, with `include` and `extends` resolved. */
   readonly root: Mapping
+  /** Each service as it is written, without the values of variables. A comment names each file that overrides it. */
+  readonly serviceTexts: ReadonlyMap<string, string>
   /** The variables of the shell and of `.env`. */
   readonly lookup: Lookup
   readonly computer: LocalComputer
@@ -71,6 +73,8 @@ interface Context {
   readonly depth: number
   /** All contexts of a project share this counter. */
   readonly reads: { count: number }
+  /** Shared too. */
+  readonly serviceTexts: Map<string, string>
 }
 
 /** Undefined when there is no Compose file. If `report` has errors afterwards, the project is incomplete. */
@@ -98,6 +102,7 @@ export function loadProject(
     directory: searchDirectory,
     depth: 0,
     reads: { count: 0 },
+    serviceTexts: new Map<string, string>(),
   }
   // Without --file, the `.env` of the working directory is read too, and may set `COMPOSE_FILE`.
   const searchLookup = options.files.length > 0 ? fromShell : withEnvFiles(shell)
@@ -128,7 +133,8 @@ export function loadProject(
       'use up to 63 lower-case letters, digits, "_" and "-", with --project-name or "name:"'
     report.error(root.at, `"${name}" is not a name for a project: ${rule}`)
   }
-  return { name, directory, root, lookup, computer, ...(nameError && { nameError }) }
+  const { serviceTexts } = shell
+  return { name, directory, root, serviceTexts, lookup, computer, ...(nameError && { nameError }) }
 }
 
 /**
@@ -226,7 +232,17 @@ function withVariableFiles(
 /** Later files override earlier ones. Relative paths in all files are resolved against `context.directory`. */
 function loadFiles(paths: readonly string[], context: Context): Mapping {
   const documents = paths.flatMap((path) =>
-    readDocuments(path, context).map((root) => withExtends(withIncludes(root, context), context)),
+    readDocuments(path, context).map((root) => {
+      const whole = withExtends(withIncludes(root, context), context)
+      for (const [name, text] of root.serviceTexts) {
+        const earlier = context.serviceTexts.get(name)
+        context.serviceTexts.set(
+          name,
+          earlier ? `${earlier}\n\n# ${baseName(path)}\n${text}` : text,
+        )
+      }
+      return whole
+    }),
   )
   const [first = mappingOf(locationOfFile(context.computer, paths[0] ?? '')), ...others] = documents
   return withoutResets(others.reduce((merged, each) => mergeMappings(merged, each), first))
@@ -235,13 +251,16 @@ function loadFiles(paths: readonly string[], context: Context): Mapping {
 function readDocuments(
   path: string,
   { computer, report, lookup, directory, projectDirectory, depth, reads }: Context,
-): readonly Mapping[] {
+): readonly ComposeDocument[] {
   const at = { ...locationOfFile(computer, path, directory), projectDirectory, lookup }
   reads.count += 1
   const isWithinLimits = depth <= depthMax && reads.count <= readsMax
   const bytes = isWithinLimits ? computer.read(path) : undefined
   if (bytes !== undefined)
-    return parseYaml(decodeFile(bytes, at, report), at, lookup, report).map(normalize)
+    return parseYaml(decodeFile(bytes, at, report), at, lookup, report).map((each) => ({
+      ...each,
+      ...normalize(each),
+    }))
   if (isWithinLimits) report.error(at, missingFileText(computer, path))
   else if (depth > depthMax) report.error(at, 'the file includes or extends itself')
   else report.error(at, `the project includes or extends files more than ${readsMax} times`)

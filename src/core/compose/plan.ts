@@ -25,6 +25,8 @@ export interface ProjectPlan {
 export interface ServicePlan {
   readonly name: string
   readonly at: SourceLocation
+  /** See `LoadedProject.serviceTexts`. */
+  readonly composeText?: string
   replicas: number | 'global'
   /** The value of `Group=`. Undefined for a service that may run apart from all others. */
   group: string | undefined

@@ -30,6 +30,7 @@ import {
 } from './plan.ts'
 import { readProcess } from './process.ts'
 import { type ConflictAdvice, decideSpread, groupsOf, spreadAdvice } from './spread.ts'
+import { withFittingTexts } from './texts.ts'
 import { placeholders, unitFileOf } from './unit-file.ts'
 import { Field, Report } from './values.ts'
 
@@ -48,7 +49,7 @@ export function planProject(
   const names = chooseServices(project, root, options)
   const isSpread = decideSpread(project.name, root, options)
   const shared = { project, options, report, root, isSpread }
-  const services = names.map((name) => readService(shared, name))
+  const services = withFittingTexts(names.map((name) => readService(shared, name)))
   // Mark these keys as known. `version` has had no meaning since Compose 2.
   for (const key of ['version', 'name', 'networks', 'volumes', 'configs', 'secrets']) root.get(key)
   root.get('models').rejectIfSet('run the model as a service')
@@ -136,6 +137,7 @@ function readService(shared: ProjectContext, name: string): ServicePlan {
   const plan: ServicePlan = {
     name,
     at: service.at,
+    composeText: project.serviceTexts.get(name) ?? '',
     replicas: 1,
     group: undefined,
     image: '',

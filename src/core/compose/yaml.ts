@@ -31,14 +31,19 @@ interface Context {
   valueCount: number
 }
 
+export interface ComposeDocument extends Mapping {
+  /** The name of each service, and its text as it is written. */
+  readonly serviceTexts: readonly (readonly [name: string, text: string])[]
+}
+
 /** Returns one mapping for each document of the file. Returns none after a syntax error. */
 export function parseYaml(
   text: string,
   file: SourceLocation,
   lookup: Lookup,
   report: Report,
-): readonly Mapping[] {
-  const { documents, error, lineAt } = parseLeniently(text)
+): readonly ComposeDocument[] {
+  const { documents, error, lineAt, text: parsedText } = parseLeniently(text)
   if (error !== undefined) {
     report.error(
       { ...file, line: lineAt(error.pos[0]) },
@@ -56,10 +61,21 @@ export function parseYaml(
   }
   return documents.flatMap((document) => {
     const root = toValue(document.contents, { ...file, line: 1 }, context, 0)
-    if (root.kind === 'mapping') return [root]
+    if (root.kind === 'mapping')
+      return [{ ...root, serviceTexts: serviceTextsOf(document, parsedText) }]
     if (root.kind === 'list' || root.text !== null)
       report.error(root.at, 'expected keys such as "services"')
     return []
+  })
+}
+
+function serviceTextsOf(document: yaml.Document, text: string): ComposeDocument['serviceTexts'] {
+  const services = document.get('services')
+  return (yaml.isMap(services) ? services.items : []).flatMap(({ key, value }) => {
+    if (!yaml.isScalar(key) || !yaml.isNode(value) || !key.range || !value.range) return []
+    const [start, end] = [key.range[0], value.range[1]]
+    const indent = new RegExp(`^ {0,${start - text.lastIndexOf('\n', start) - 1}}`, 'gm')
+    return [[String(key), text.slice(start, end).trimEnd().replaceAll(indent, '')] as const]
   })
 }
 
@@ -77,7 +93,7 @@ function parseOnce(text: string) {
   const error = errors.find(({ message }) => !message.startsWith('Comments must be separated'))
   if (text.slice(text.lastIndexOf('\n') + 1).trim() !== '')
     dropAddedNewline(documents.at(-1), text.length)
-  return { documents, error, errorCount: errors.length, lineAt }
+  return { documents, error, errorCount: errors.length, lineAt, text }
 }
 
 /**

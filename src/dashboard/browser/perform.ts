@@ -2,7 +2,7 @@
 import { render } from 'preact'
 import type { Action, Browser } from '../context.ts'
 import { tags } from '../html.ts'
-import { join, mark } from '../parts.ts'
+import { join, mark, prose } from '../parts.ts'
 import { api } from './connection.ts'
 
 const { button, dialog, div, form, h2, p } = tags
@@ -66,8 +66,8 @@ const confirmationDialog = (
       'aria-labelledby': 'question',
       onClose: ({ currentTarget }) => onResponse(action, currentTarget.returnValue === 'yes'),
     },
-    h2({ id: 'question' }, action.question?.title),
-    p(action.question?.text),
+    h2({ id: 'question' }, prose(action.question?.title ?? '')),
+    p(prose(action.question?.text ?? '')),
     form(
       { method: 'dialog', class: 'actions' },
       button({ value: 'no' }, 'Cancel'),
@@ -82,7 +82,7 @@ const toast = (outcome: Outcome | undefined, show: (next: undefined) => void) =>
       div(
         { class: `toast ${outcome.health}` },
         mark(outcome.health),
-        p(outcome.text),
+        p(prose(outcome.text)),
         outcome.health === 'bad' && button({ onClick: () => show(undefined) }, 'Close'),
       ),
   )

@@ -1,13 +1,15 @@
 /** The home page. It answers "is everything all right?" in its first line, and then shows where to look. */
 import { type ComponentChild, h } from 'preact'
 import { useMemo } from 'preact/hooks'
+import { withContainerNames } from '../../base/units/container-name.ts'
 import type { AlertItem, ClusterPage, Health, MachineTile } from '../../node/api/dashboard/views.ts'
 import type { PageChrome, Paged } from '../../node/api/dashboard/views.ts'
-import { countText, numberText, sentence, sizeText, sumOf, urlOf } from '../format.ts'
+import { countText, numberText, sizeText, sumOf, urlOf } from '../format.ts'
 import { graphsCard } from '../graphs.ts'
 import { type Markup, tags } from '../html.ts'
 import { age, card, countsText, empty, eventList, join, mark, meter } from '../parts.ts'
-import { loadText, serviceTable, unitSquares } from '../parts.ts'
+import { loadText, note, prose, unitSquares } from '../parts.ts'
+import { serviceTable } from './applications.ts'
 import { jobTable } from './jobs.ts'
 
 const { a, b, code, div, h1, h3, header, i, li, p, section, span, ul } = tags
@@ -34,13 +36,21 @@ export function clusterPage(page: ClusterPage, frame: PageChrome): Markup {
   )
 }
 
-function verdictOf({ machines, units, firing }: ClusterPage, frame: PageChrome): [Health, string] {
+function verdictOf(
+  { machines, units, firing, details }: ClusterPage,
+  frame: PageChrome,
+): [Health, string] {
   if (frame.staleForS !== null) return ['bad', 'This node has no quorum']
   if (frame.isCounting) return ['off', 'Counting the units…']
   const is = (count: number, noun: string, state: string): string[] =>
     count === 0 ? [] : [`${countText(count, noun)} ${count === 1 ? 'is' : 'are'} ${state}`]
   const failures = [...is(machines.bad, 'machine', 'lost'), ...is(units.bad, 'unit', 'failing')]
   if (failures.length > 0) return ['bad', failures.join(', ')]
+  const [problem] = [
+    ...is(details?.stuck ?? 0, 'service', 'paused or blocked'),
+    ...is(details?.alerts.items[0]?.health === 'bad' ? firing : 0, 'alert', 'firing'),
+  ]
+  if (problem !== undefined) return ['bad', problem]
   const [warning] = [
     ...is(firing, 'alert', 'firing'),
     ...is(machines.waiting, 'machine', 'not healthy'),
@@ -51,16 +61,24 @@ function verdictOf({ machines, units, firing }: ClusterPage, frame: PageChrome):
 }
 
 function numbersOf(
-  { machines, units, voters, store }: ClusterPage,
+  { machines, units, voters, store, details }: ClusterPage,
   { isLimited, isCounting }: PageChrome,
 ): Markup {
-  const number = (href: string, title: string, value: ComponentChild, note: string): Markup =>
-    li(a({ href }, span(title), b({}, value), span(note)))
+  const number = (href: string, title: string, value: ComponentChild, remark: string): Markup =>
+    li(a({ href }, span(title), b({}, value), span(remark)))
   const part = (some: number, all: number): Markup =>
     join(numberText(some), span({ class: 'of' }, ` / ${numberText(all)}`))
-  const machinesNote = countsText({ ...machines, good: 0 }, machineWords) || 'all ready'
+  // An alert may know more than the counts, or be a few seconds behind them.
+  const alerted = (subject: AlertItem['about']): string | undefined =>
+    details?.alerts.items.some(({ about, health }) => about === subject && health !== 'off')
+      ? 'see the alert'
+      : undefined
+  const machinesNote =
+    countsText({ ...machines, good: 0 }, machineWords) || alerted('machine') || 'all ready'
   const unitsNote =
-    countsText({ ...units, good: 0 }) || (units.good > 0 ? 'all running' : 'none yet')
+    countsText({ ...units, good: 0 }) ||
+    alerted('unit') ||
+    (units.good > 0 ? 'all running' : 'none yet')
   const leaderNote = voters.leader === null ? 'no leader' : `${voters.leader} leads`
   const machineCount = sumOf(machines)
   return ul(
@@ -72,8 +90,8 @@ function numbersOf(
       machinesNote,
     ),
     isCounting
-      ? number(urlOf('units'), 'Units', '…', 'counting')
-      : number(urlOf('units'), 'Units', part(units.good, sumOf(units)), unitsNote),
+      ? number(urlOf('applications'), 'Units', '…', 'counting')
+      : number(urlOf('applications'), 'Units', part(units.good, sumOf(units)), unitsNote),
     !isLimited && number(urlOf('members'), 'Voters', part(voters.ready, voters.all), leaderNote),
     store &&
       number(urlOf('keys'), 'Store', sizeText(store.usedBytes), `of ${sizeText(store.quotaBytes)}`),
@@ -81,13 +99,25 @@ function numbersOf(
 }
 
 function detailsOf(
-  { alerts, racks, jobs, services, events, graphs }: Details,
+  { alerts, racks, jobs, applications, events, graphs }: Details,
   machines: number,
   { isCounting }: PageChrome,
 ): Markup {
   const isDense = machines > machineCardsMax
   return join(
     alerts.total > 0 && alertList(alerts),
+    card(
+      'Applications',
+      applications.pages > 1 &&
+        a({ href: urlOf('applications') }, `All ${numberText(applications.total)}`),
+      applications.total === 0
+        ? empty(
+            isCounting
+              ? 'Counting…'
+              : join('No applications yet. Start one with ', code('jangada compose up'), '.'),
+          )
+        : serviceTable(applications.items),
+    ),
     jobs.total > 0 &&
       card(
         'Running jobs',
@@ -103,33 +133,21 @@ function detailsOf(
       ),
     ),
     graphsCard(graphs),
-    div(
-      { class: 'columns' },
-      card(
-        'Units',
-        services.pages > 1 && a({ href: urlOf('units') }, `All ${numberText(services.total)}`),
-        services.total === 0
-          ? empty(
-              isCounting
-                ? 'Counting…'
-                : join('No units yet. Start one with ', code('jangada compose up'), '.'),
-            )
-          : serviceTable(services.items, false),
-      ),
-      card('Events', a({ href: urlOf('events') }, 'All events'), eventList(events)),
-    ),
+    card('Events', a({ href: urlOf('events') }, 'All events'), eventList(events)),
   )
 }
 
 const alertList = ({ items, total }: Paged<AlertItem>): Markup =>
   section(
     { class: 'alerts', 'aria-label': 'Alerts' },
-    items.map(({ isCritical, message, remedy, sinceMs }) =>
+    items.map(({ health, message, remedy, sinceMs }) =>
       div(
-        { class: isCritical ? 'banner bad' : 'banner waiting' },
-        mark(isCritical ? 'bad' : 'waiting'),
-        p(b(message), remedy !== '' && span({ class: 'note' }, sentence(remedy))),
-        age(sinceMs, ' ago'),
+        { class: `banner ${health}` },
+        mark(health),
+        health === 'off'
+          ? p(b('Recovered'), note(`the alert "${message}" ends in about a minute`))
+          : p(b(prose(withContainerNames(message))), note(remedy)),
+        health !== 'off' && age(sinceMs, ' ago'),
       ),
     ),
     total > items.length &&

@@ -5,15 +5,15 @@ import type { FailedRow, PageChrome, Interruption } from '../../node/api/dashboa
 import type { JobItem, JobPage, JobsPage, ScheduleItem } from '../../node/api/dashboard/views.ts'
 import { removeJob, rerunJob, stopJob } from '../actions.ts'
 import { Now } from '../context.ts'
-import { countText, longDurationText, numberText, rateText, sentence, sizeText } from '../format.ts'
+import { countText, longDurationText, numberText, rateText, sizeText } from '../format.ts'
 import { figures, graphsCard } from '../graphs.ts'
 import { type Markup, tags } from '../html.ts'
 import { ActionButton, age, card, empty, eventList, facts, Filter, heading } from '../parts.ts'
 import { instanceTable, jobLink, join, listTable, machineLink, mark, pager } from '../parts.ts'
-import { status, unitLink } from '../parts.ts'
+import { mayAct, note, progressBar, status, unitLink } from '../parts.ts'
 import { reasonList } from './units.ts'
 
-const { b, code, div, h2, i, li, p, pre, section, span, ul } = tags
+const { b, code, div, h2, li, p, pre, section, span, ul } = tags
 
 export const jobsPage = ({ jobs, schedules }: JobsPage): Markup =>
   join(
@@ -76,18 +76,10 @@ const scheduleTable = (schedules: readonly ScheduleItem[]): Markup =>
 /** Rounds down, so that a job shows 100% only when all its rows are done. Failed rows do not count as done. */
 const percentOf = ({ total, done }: JobItem): number => Math.floor((100 * done) / total)
 
-function progressBar(job: JobItem): Markup {
+function jobBar(job: JobItem): Markup {
   const { total, done, failed, running } = job
   const parts = { good: done, bad: failed, job: running, rest: total - done - failed - running }
-  return span(
-    {
-      ...{ class: 'progress', role: 'progressbar', 'aria-label': `Progress of ${job.name}` },
-      'aria-valuenow': percentOf(job),
-    },
-    Object.entries(parts).map(
-      ([kind, rows]) => rows > 0 && i({ class: kind, style: `flex-grow:${rows}` }),
-    ),
-  )
+  return progressBar(job.name, parts, percentOf(job))
 }
 
 const speedText = ({ rowsPerSecond }: JobItem): string =>
@@ -103,7 +95,7 @@ export const jobTable = (jobs: readonly JobItem[]): Markup =>
     { title: 'State', style: 'word', cell: ({ health, state }) => status(health, state) },
     {
       title: 'Progress',
-      cell: (job) => span({ class: 'with-percent' }, progressBar(job), span(`${percentOf(job)}%`)),
+      cell: (job) => span({ class: 'with-percent' }, jobBar(job), span(`${percentOf(job)}%`)),
     },
     {
       title: 'Done',
@@ -123,7 +115,7 @@ export const jobTable = (jobs: readonly JobItem[]): Markup =>
     },
   ])
 
-export function jobPage(page: JobPage, { scope }: PageChrome): Markup {
+export function jobPage(page: JobPage, frame: PageChrome): Markup {
   const { job, message, schedule, progress, file, events, graphs } = page
   const started = join(
     ' · started ',
@@ -134,7 +126,7 @@ export function jobPage(page: JobPage, { scope }: PageChrome): Markup {
     heading(
       job.name,
       join(status(job.health, job.state), started),
-      (scope === 'deploy' || scope === 'admin') && actionsOf(job),
+      mayAct(frame) && actionsOf(job),
     ),
     job.health === 'bad' &&
       div(
@@ -142,14 +134,14 @@ export function jobPage(page: JobPage, { scope }: PageChrome): Markup {
         mark('bad'),
         p(
           b(job.state === 'blocked' ? 'The job starts no more rows' : 'The job has failed'),
-          span({ class: 'note' }, sentence(message)),
+          note(message),
         ),
       ),
     section(
       { class: 'card summary' },
       h2({ class: 'hidden' }, 'Progress'),
       numbersOf(job),
-      progressBar(job),
+      jobBar(job),
       progress.length > 0 && figures(progress),
       factsOf(page),
     ),

@@ -7,9 +7,9 @@ import { CurrentPage } from '../context.ts'
 import { countText, sentence, urlOf } from '../format.ts'
 import { type Markup, tags } from '../html.ts'
 import { age, card, empty, eventList, Filter, heading, join, listTable } from '../parts.ts'
-import { machineLink, pager, status, unitLink } from '../parts.ts'
+import { machineLink, note, pager, status, unitLink } from '../parts.ts'
 
-const { a, b, code, div, h1, nav, p, pre } = tags
+const { a, b, code, div, h1, nav, p, pre, span } = tags
 
 export const eventsPage = ({ events }: EventsPage): Markup =>
   join(
@@ -21,6 +21,20 @@ export const eventsPage = ({ events }: EventsPage): Markup =>
     div({ class: 'card' }, eventList(events.items), pager(events)),
   )
 
+export const volumeTable = (volumes: VolumesPage['volumes']['items'], isWide = true): Markup =>
+  listTable(volumes, ({ name, machine }) => `${name} ${machine.id}`, [
+    { title: 'Volume', cell: ({ name }) => span({ class: 'label', title: name }, name) },
+    { title: 'Machine', cell: ({ machine }) => machineLink(machine) },
+    { title: 'State', cell: ({ health, state }) => status(health, state) },
+    {
+      title: 'Used by',
+      style: 'optional',
+      cell: ({ units }) => units.map((unit, at) => join(at > 0 && ', ', unitLink(unit))),
+    },
+    isWide && { title: 'Driver', style: 'optional quiet', cell: ({ driver }) => driver },
+    isWide && { title: 'Age', style: 'optional number', cell: ({ sinceMs }) => age(sinceMs) },
+  ])
+
 export const volumesPage = ({ volumes }: VolumesPage): Markup =>
   join(
     heading(
@@ -30,20 +44,7 @@ export const volumesPage = ({ volumes }: VolumesPage): Markup =>
     ),
     div(
       { class: 'card' },
-      volumes.total === 0
-        ? empty('No volumes.')
-        : listTable(volumes.items, ({ name, machine }) => `${name} ${machine.id}`, [
-            { title: 'Volume', cell: ({ name }) => name },
-            { title: 'Machine', cell: ({ machine }) => machineLink(machine) },
-            { title: 'State', cell: ({ health, state }) => status(health, state) },
-            {
-              title: 'Used by',
-              style: 'optional',
-              cell: ({ units }) => units.map((unit, at) => join(at > 0 && ', ', unitLink(unit))),
-            },
-            { title: 'Driver', style: 'optional quiet', cell: ({ driver }) => driver },
-            { title: 'Age', style: 'optional number', cell: ({ sinceMs }) => age(sinceMs) },
-          ]),
+      volumes.total === 0 ? empty('No volumes.') : volumeTable(volumes.items),
       pager(volumes),
     ),
   )
@@ -87,8 +88,7 @@ export const settingsPage = ({ settings }: SettingsPage): Markup =>
       listTable(settings, ({ name }) => name, [
         {
           title: 'Setting',
-          cell: ({ name, description }) =>
-            join(code(name), p({ class: 'note' }, sentence(description))),
+          cell: ({ name, description }) => join(code({ class: 'word' }, name), note(description)),
         },
         {
           title: 'Value',

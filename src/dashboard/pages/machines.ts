@@ -8,11 +8,21 @@ import type {
 } from '../../node/api/dashboard/views.ts'
 import type { MachinesPage, MembersPage } from '../../node/api/dashboard/views.ts'
 import { admit, drain, undrain } from '../actions.ts'
-import { countText, durationText, sentence, sizeText, sumOf } from '../format.ts'
+import { countText, durationText, sizeText, sumOf } from '../format.ts'
 import { graphsCard } from '../graphs.ts'
 import { type Markup, tags } from '../html.ts'
 import { ActionButton, age, card, countsText, empty, eventList, facts, Filter } from '../parts.ts'
-import { heading, instanceTable, join, listTable, machineLink, mark, meter } from '../parts.ts'
+import {
+  heading,
+  instanceTable,
+  join,
+  listTable,
+  machineLink,
+  mark,
+  mayAct,
+  meter,
+  note,
+} from '../parts.ts'
 import { pager, status, jobLink, unitSquares } from '../parts.ts'
 
 const { a, b, code, div, li, ol, p, span } = tags
@@ -55,9 +65,9 @@ const jobCounts = (jobs: MachinePage['jobs']): Markup =>
     { title: 'Instances', style: 'number', cell: ({ instances }) => instances },
   ])
 
-export function machinePage(page: MachinePage, { scope, isLimited }: PageChrome): Markup {
+export function machinePage(page: MachinePage, frame: PageChrome): Markup {
   const { machine, isDraining, conditions, system, instances, events, graphs } = page
-  const mayDrain = (scope === 'deploy' || scope === 'admin') && !isLimited
+  const mayDrain = mayAct(frame) && !frame.isLimited
   return join(
     heading(
       machine.name,
@@ -65,11 +75,7 @@ export function machinePage(page: MachinePage, { scope, isLimited }: PageChrome)
       mayDrain && h(ActionButton, { action: isDraining ? undrain(machine) : drain(machine) }),
     ),
     conditions.map(({ type, text }) =>
-      div(
-        { class: 'banner waiting' },
-        mark('waiting'),
-        p(b(type), span({ class: 'note' }, sentence(text))),
-      ),
+      div({ class: 'banner waiting' }, mark('waiting'), p(b(type), note(text))),
     ),
     div(
       { class: 'card' },
@@ -148,7 +154,7 @@ export const bootsPage = (
         : listTable(boots.items, rowKeyOf, [
             { title: 'Machine', cell: ({ name, mac }) => join(name !== '' && p(name), code(mac)) },
             { title: 'Stage', cell: stageOf },
-            { title: 'For', style: 'number', cell: ({ sinceMs }) => age(sinceMs) },
+            { title: 'For', style: 'optional number', cell: ({ sinceMs }) => age(sinceMs) },
             { title: 'Progress', style: 'optional', cell: stagesOf },
           ]),
       pager(boots),
@@ -184,7 +190,7 @@ const pendingCard = (pending: NonNullable<BootsPage['pending']>, mayAdmit: boole
   )
 
 const stageOf = ({ health, stage, problem }: BootItem): Markup =>
-  join(status(health, stage), problem !== '' && p({ class: 'note' }, sentence(problem)))
+  join(status(health, stage), note(problem))
 
 const stagesOf = ({ stages }: BootItem): Markup =>
   ol(

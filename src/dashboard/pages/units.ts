@@ -1,19 +1,22 @@
-/** The pages about units: the list, and one unit or template. */
+/** The page of a service, or of one of its units. */
 import { h } from 'preact'
 import { useContext, useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
-import type { PageChrome, PlacementReason, ProjectService } from '../../node/api/dashboard/views.ts'
-import type { UnitPage, UnitsPage } from '../../node/api/dashboard/views.ts'
-import { instanceCount, rollBack, scaleService, scaleTemplate } from '../actions.ts'
+import { containerNameOf } from '../../base/units/container-name.ts'
+import { nameInProject } from '../../base/units/projects.ts'
+import type { PageChrome, PlacementReason, UnitPage } from '../../node/api/dashboard/views.ts'
+import { instanceCount, launchedOf, restart, scaleService, scaleTemplate } from '../actions.ts'
 import { start, startable, stop } from '../actions.ts'
 import { type Action, InBrowser, type LogLine } from '../context.ts'
-import { numberText, sentence } from '../format.ts'
+import { nameOf, numberText, sentence } from '../format.ts'
 import { graphsCard } from '../graphs.ts'
+import { historyCard } from '../history.ts'
 import { type Markup, tags } from '../html.ts'
-import { ActionButton, age, card, countsText, empty, eventList, Filter, heading } from '../parts.ts'
-import { instanceTable, join, listTable, machineLink, pager, serviceTable } from '../parts.ts'
-import { jobLink, status, unitLink } from '../parts.ts'
+import { ActionButton, card, countsText, empty, eventList, heading } from '../parts.ts'
+import { instanceTable, jobLink, join, linkTo, machineLink, mayAct } from '../parts.ts'
+import { prose, status, unitLink } from '../parts.ts'
+import { addressLinks, progressBanner, projectButtons } from './applications.ts'
 
-const { a, button, code, div, form, input, li, p, pre, span, ul } = tags
+const { a, button, code, details, div, form, input, li, p, pre, span, summary, ul } = tags
 
 /**
  * The highest count in the "Scale" form of a template. Scaling needs the list of instances (`UnitPage.targets`), and
@@ -21,46 +24,32 @@ const { a, button, code, div, form, input, li, p, pre, span, ul } = tags
  */
 const instancesMax = 500
 
-export const unitsPage = ({ services }: UnitsPage): Markup =>
-  join(
-    heading(
-      'Units',
-      `${numberText(services.total)} units and templates`,
-      h(Filter, { hint: 'Name or image' }),
-    ),
-    div(
-      { class: 'card' },
-      services.total === 0 ? empty('No unit matches.') : serviceTable(services.items, true),
-      pager(services),
-    ),
-  )
-
-export function unitPage(page: UnitPage, { scope }: PageChrome): Markup {
-  const { service, isTemplate, template, job, instances, file, why, project, events, graphs } = page
-  const mayAct = scope === 'deploy' || scope === 'admin'
-  const details = [file?.description, service.image].filter(Boolean).map((text) => ` · ${text}`)
+export function unitPage(page: UnitPage, frame: PageChrome): Markup {
+  const { service, isTemplate, instances, file, why, compose, history, events, graphs } = page
+  const isGenerated = service.project !== null
+  const [title, text] = isGenerated
+    ? ['Compose file', compose?.composeText]
+    : ['Unit file', file?.text]
   return join(
-    heading(
-      service.name,
-      join(
-        status(service.health, service.state),
-        details,
-        template && join(' · instance of ', unitLink(template)),
-        job && join(' · instance of the job ', jobLink(job)),
-      ),
-      mayAct && actionsOf(page),
-    ),
+    heading(titleOf(page), detailsOf(page), mayAct(frame) && actionsOf(page)),
+    progressBanner(service),
     div(
       { class: 'columns' },
-      card(
-        'Instances',
-        countsText(service.counts),
-        instances.total === 0
-          ? empty('This template has no instances.')
-          : instanceTable(instances, isTemplate ? null : 'unit'),
+      text
+        ? card(title, isGenerated ? 'as it was deployed' : file?.name, pre({ class: 'file' }, text))
+        : null,
+      div(
+        { class: 'stack' },
+        card(
+          isGenerated ? 'Containers' : 'Instances',
+          countsText(service.counts),
+          instances.total === 0
+            ? empty('None.')
+            : instanceTable(instances, isTemplate ? null : 'unit'),
+        ),
+        why &&
+          card('Placement', isTemplate && join('of ', unitLink(why.unit)), reasonList(why.reasons)),
       ),
-      why &&
-        card('Placement', isTemplate && join('of ', unitLink(why.unit)), reasonList(why.reasons)),
     ),
     graphsCard(graphs),
     file === undefined
@@ -68,40 +57,63 @@ export function unitPage(page: UnitPage, { scope }: PageChrome): Markup {
           empty(
             'Sign in with the "read" scope to see the logs, the file and the reasons for the placement.',
           )
-      : h(Logs, { pattern: isTemplate ? service.name.replace('@', '@*') : service.name }),
+      : h(Logs, {
+          pattern: isTemplate ? service.name.replace('@', '@*') : service.name,
+          command: compose && `jangada compose -p ${compose.project} logs -f ${compose.service}`,
+        }),
     div(
       { class: 'columns' },
-      file && card('Unit file', file.name, pre({ class: 'file' }, file.text)),
-      div(
-        { class: 'stack' },
-        project && revisionsCard(project, mayAct),
-        card('Events', null, eventList(events)),
-      ),
+      history && historyCard(history, frame, isGenerated),
+      card('Events', null, eventList(events)),
     ),
+    isGenerated &&
+      file &&
+      details({ class: 'card' }, summary('Generated unit file'), pre({ class: 'file' }, file.text)),
   )
 }
 
-function actionsOf({ service, isTemplate, file, targets, project }: UnitPage): Markup | undefined {
+const titleOf = ({ service: { name, project }, template }: UnitPage): Markup =>
+  project === null || template !== null
+    ? span({ class: 'label' }, nameOf({ name, project }))
+    : join(
+        linkTo('project', project),
+        ' / ',
+        span({ class: 'label' }, nameInProject(project, name)),
+      )
+
+function detailsOf({ service, template, job, file }: UnitPage): Markup {
+  const { project, health, state, content } = service
+  const texts = [project === null && file?.description, content].filter(Boolean)
+  return join(
+    status(health, state),
+    prose(texts.map((text) => ` · ${text}`).join('')),
+    template &&
+      join(' · instance of ', linkTo('unit', template, nameOf({ name: template, project }))),
+    job && join(' · instance of the job ', jobLink(job)),
+    addressLinks(service),
+  )
+}
+
+function actionsOf({ service, isTemplate, file, targets, compose }: UnitPage): Markup | undefined {
+  if (compose !== undefined) {
+    const { replicas: count, replicasMax: max } = compose
+    return div(
+      { class: 'actions' },
+      count !== 'global' && h(Scale, { count, max, actionFor: (to) => scaleService(compose, to) }),
+      projectButtons([service], compose.project, compose.service),
+    )
+  }
   if (targets === undefined) return undefined
-  const toStart = startable(targets)
-  const toStop = targets.flatMap(({ name, desired }) => (desired === 'launched' ? name : []))
-  const currentCount =
+  const [toStart, launched] = [startable(targets), launchedOf(targets)]
+  const count =
     isTemplate && file?.name === service.name ? instanceCount(service.name, targets) : undefined
-  const scale =
-    project === undefined
-      ? currentCount !== undefined && {
-          ...{ count: currentCount, max: instancesMax },
-          actionFor: (count: number) => scaleTemplate(service.name, targets, count),
-        }
-      : project.replicas !== 'global' && {
-          ...{ count: project.replicas, max: project.replicasMax },
-          actionFor: (count: number) => scaleService(project, count),
-        }
+  const actionFor = (to: number): Action => scaleTemplate(service.name, targets, to)
   return div(
     { class: 'actions' },
-    scale && h(Scale, scale),
+    count !== undefined && h(Scale, { count, max: instancesMax, actionFor }),
     toStart.length > 0 && h(ActionButton, { action: start(toStart) }),
-    toStop.length > 0 && h(ActionButton, { action: stop(toStop) }),
+    launched.length > 0 &&
+      [restart, stop].map((action) => h(ActionButton, { action: action(launched) })),
   )
 }
 
@@ -142,42 +154,13 @@ export const reasonList = (reasons: readonly PlacementReason[]): Markup =>
           machines.map((machine, at) => join(at === 0 ? ' ' : ', ', machineLink(machine))),
           count > machines.length && ` and ${numberText(count - machines.length)} more`,
         ),
-        p({ class: 'note' }, sentence(reason), remedy !== '' && ` Next: ${remedy}`),
+        p({ class: 'note' }, prose(sentence(reason) + (remedy && ` Next: ${remedy}`))),
       ),
     ),
   )
 
-function revisionsCard(project: ProjectService, mayAct: boolean): Markup {
-  const [current] = project.revisions
-  return card(
-    'Revisions',
-    `project ${project.project}`,
-    listTable(project.revisions, ({ number }) => String(number), [
-      {
-        title: 'Revision',
-        cell: ({ number, rollbackCause }) =>
-          join(
-            `${number}${number === current?.number ? ' (current)' : ''}`,
-            rollbackCause !== '' && p({ class: 'note' }, `Automatic rollback: ${rollbackCause}`),
-          ),
-      },
-      { title: 'Deployed', cell: ({ createdMs }) => age(createdMs, ' ago') },
-      mayAct && {
-        title: 'Action',
-        style: 'end',
-        cell: ({ number }) =>
-          number !== current?.number &&
-          h(ActionButton, {
-            action: rollBack(project, number),
-            name: `Roll back to revision ${number}`,
-          }),
-      },
-    ]),
-  )
-}
-
 /** Follows the end of the log, unless the reader has scrolled up. */
-function Logs({ pattern }: { readonly pattern: string }): Markup {
+function Logs({ pattern, command }: { pattern: string; command: string | undefined }): Markup {
   const follow = useContext(InBrowser)?.followLogs
   const [lines, setLines] = useState<readonly LogLine[]>([])
   const element = useRef<HTMLDivElement>(null)
@@ -193,12 +176,12 @@ function Logs({ pattern }: { readonly pattern: string }): Markup {
     div(
       { key: id, class: unit === undefined ? 'notice' : undefined },
       atMs !== undefined && span(`${new Date(atMs).toTimeString().slice(0, 8)} `),
-      unit !== undefined && unit !== pattern && span(`${unit.replace(/\.\w+$/, '')} `),
+      unit !== undefined && unit !== pattern && span(`${containerNameOf(unit)} `),
       text,
     )
   return card(
     'Logs',
-    code(`jangada logs -f '${pattern}'`),
+    code(prose(command ?? `jangada logs -f '${pattern}'`)),
     follow === undefined
       ? empty(a({ href: `/logs?unit=${encodeURIComponent(pattern)}` }, 'Show the last lines'))
       : div(

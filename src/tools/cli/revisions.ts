@@ -2,6 +2,7 @@
 import type { InferredOptionTypes } from 'yargs'
 import { authorText } from '../../base/author.ts'
 import { JangadaError } from '../../base/errors.ts'
+import { causeText, type RevisionParts } from '../../core/compose/describe.ts'
 import type { HistoryRow } from '../../node/api/services/response-schemas.ts'
 import { type GlobalArguments, usageError } from './command.ts'
 import { agoText } from './format.ts'
@@ -25,15 +26,9 @@ export interface History<Row extends HistoryRow> {
   readonly json: object
   readonly columns?: readonly Column<Row>[]
   readonly noteOf?: (row: Row) => string | undefined
-  /** The parts of a revision by their titles, and what `--json` prints. A revision with one part needs no title. */
-  readonly read: (row: Row) => Promise<{ readonly parts: Parts; readonly json: object }>
+  /** The parts of a revision, and what `--json` prints. */
+  readonly read: (row: Row) => Promise<{ readonly parts: RevisionParts; readonly json: object }>
 }
-
-/** The last line of a revision that has recorded its image. In a unit file, it is a comment. */
-export const digestLine = (digest: string | undefined): string =>
-  digest === undefined ? '' : `# image digest: ${digest}\n`
-
-type Parts = ReadonlyMap<string, string>
 
 export async function printHistory<Row extends HistoryRow>(
   args: GlobalArguments & InferredOptionTypes<typeof historyOptions>,
@@ -51,7 +46,8 @@ export async function printHistory<Row extends HistoryRow>(
   if (args.diff !== undefined) {
     const [from, to] = rangeOf(args.diff)
     const after = (await read(to)).parts
-    const changes = await differenceOf(from === 0 ? new Map() : (await read(from)).parts, after)
+    const { differenceOf } = await import('../../core/compose/difference.ts')
+    const changes = differenceOf(from === 0 ? new Map() : (await read(from)).parts, after)
     if (json) return printJson(environment, { from, to, changes })
     const lines = changes.flatMap(({ at, lines: changed }) => [`@@ ${at} @@`, ...changed])
     if (lines.length === 0) return environment.stderr(`Revisions ${from} and ${to} do not differ\n`)
@@ -76,19 +72,6 @@ function rangeOf(written: string): readonly [from: number, to: number] {
   return [from === undefined ? Number(to) - 1 : Number(from), Number(to)]
 }
 
-/** The hunks of a unified diff. `at` is the title of the part, or the line if the part has no title. */
-async function differenceOf(before: Parts, after: Parts) {
-  const { structuredPatch } = await import('diff')
-  return [...new Set([...before.keys(), ...after.keys()])].toSorted().flatMap((title) => {
-    const [old = '', now = ''] = [before.get(title), after.get(title)]
-    // The lines of a part with a title name their own settings, and need no context.
-    const context = title === '' ? 2 : 0
-    const { hunks } = structuredPatch('', '', old, now, '', '', { context })
-    if (title === '') return hunks.map(({ newStart, lines }) => ({ at: `line ${newStart}`, lines }))
-    return hunks.length === 0 ? [] : [{ at: title, lines: hunks.flatMap(({ lines }) => lines) }]
-  })
-}
-
 function columnsOf<Row extends HistoryRow>(
   { rows, columns = [], noteOf }: History<Row>,
   nowMs: number,
@@ -102,10 +85,7 @@ function columnsOf<Row extends HistoryRow>(
     { name: 'revision', cell: ({ number }) => String(number) },
     { name: 'submitted', cell: ({ createdMs }) => agoText(createdMs, nowMs) },
     { name: 'author', cell: ({ author }) => (author ? authorText(author) : '') },
-    {
-      name: 'cause',
-      cell: ({ cause, restores }) => cause.replace('-', ' ') + (restores ? ` to ${restores}` : ''),
-    },
+    { name: 'cause', cell: causeText },
     { name: 'outcome', cell: ({ outcome }) => outcome.kind },
     ...columns,
     { name: 'note', cell: (row) => notesOf(row).filter(Boolean).join('; ') },

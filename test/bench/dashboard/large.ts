@@ -27,7 +27,16 @@ export interface LargeOptions extends Pick<CostOptions, 'seconds'> {
 }
 
 const services = 250
-const pages = ['/', '/', '/', '/units', '/machines', '/machine?name=n2', '/events', '/members']
+const pages = [
+  '/',
+  '/',
+  '/',
+  '/applications',
+  '/machines',
+  '/machine?name=n2',
+  '/events',
+  '/members',
+]
 
 /** Half of the units belong to one template, as in a load test. */
 const unitName = (at: number): string =>
@@ -147,7 +156,7 @@ async function timeScrolling(
   let count = 0
   const changing = setInterval(() => void changeUnit((count += 1)), 1000)
   const samples: number[] = []
-  for (const url of ['/', '/machines', '/units', '/unit?name=browser@.service']) {
+  for (const url of ['/', '/machines', '/applications', '/unit?name=browser@.service']) {
     await page.goto(`${origin}${url}`)
     await seeText(page, 'live')
     samples.push(Number(await page.evaluate(longestFrame(size.scrollSeconds))))

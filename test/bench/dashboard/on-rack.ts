@@ -22,7 +22,7 @@ export interface RackDashboardOptions extends Pick<CostOptions, 'seconds'> {
 }
 
 const pages = [
-  ...['/', '/', '/', '/units', '/machines', '/machine?name=n2', '/events', '/members'],
+  ...['/', '/', '/', '/applications', '/machines', '/machine?name=n2', '/events', '/members'],
   ...['/unit?name=hello@.service', '/unit?name=hello@2.service'],
 ]
 

@@ -203,3 +203,12 @@ t.test('silenced problems that fill all slots do not hide another problem', asyn
   t.same(leader.run(80, names(300)), [])
   t.same(leader.run(80, [...names(300), 'loud']), ['firing: more than 255 units are not placed'])
 })
+
+t.test('the end of a problem is saved at once, while its alert keeps firing', async (t) => {
+  const leader = new Leader()
+  leader.run(120, ['a'])
+  t.same(leader.run(stepMs / 1000, []), [])
+  t.same(leader.saved?.absent, [{ subject: 'a', elapsedMs: 0 }])
+  leader.run(stepMs / 1000, ['a'])
+  t.equal(leader.saved, undefined, 'the problem is back')
+})

@@ -182,3 +182,19 @@ t.test('shell variables choose the env files and the separator of COMPOSE_FILE',
     t.same(composeWeb('user: "$A-$B"', { files, shell, load: { envFiles } }).flags('user'), [user])
   t.end()
 })
+
+t.test(
+  "a service's text has its parts from all files, but not the service that it extends",
+  (t) => {
+    const files = {
+      'compose.override.yaml': 'services: {web: {user: ana}}',
+      'base.yaml': 'services: {web: {image: web}}',
+    }
+    const web = 'web: {extends: {file: base.yaml, service: web}}'
+    t.equal(
+      compose(`services:\n  ${web}`, { files }).service().composeText,
+      `${web}\n\n# compose.override.yaml\nweb: {user: ana}`,
+    )
+    t.end()
+  },
+)

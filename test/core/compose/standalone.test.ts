@@ -38,3 +38,22 @@ t.test('host paths, and services that extend each other, need no other file', as
     ['web:1', 'web:1'],
   )
 })
+
+t.test('a service keeps its text as it is written, without the values of variables', async (t) => {
+  const web = 'web: &web\n  # The shop.\n  image: "web:${TAG}"\n  command: |\n    serve\n      all'
+  const text = `services:\n${web.replaceAll(/^/gm, '  ')}\n\n  # Next.\n  copy: {<<: *web}\nvolumes: {}`
+  const services = plan(text, { TAG: 'hunter2' }).plan?.services ?? []
+  t.same(
+    services.map(({ composeText }) => composeText),
+    [web, 'copy: {<<: *web}'],
+  )
+})
+
+t.test('a text that exceeds the limit of a project is left out', async (t) => {
+  const long = (name: string) => `  ${name}:\n    # ${'é'.repeat(10_000)}\n    image: web\n`
+  const { services = [] } = { ...plan(`services:\n${long('a')}${long('b')}  c: {image: c}`).plan }
+  t.same(
+    services.map(({ composeText }) => composeText?.slice(0, 2)),
+    ['a:', undefined, 'c:'],
+  )
+})

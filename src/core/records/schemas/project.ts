@@ -1,6 +1,10 @@
 /** The record of a project: a set of services that are deployed as one, such as those of a Compose file. */
 import * as Type from 'typebox'
-import { projectServicesMax, projectUnitsMax } from '../../../base/units/projects.ts'
+import {
+  composeTextBytesMax,
+  projectServicesMax,
+  projectUnitsMax,
+} from '../../../base/units/projects.ts'
 import { digest, text, version } from '../fields.ts'
 import { historyEntrySchema } from './service.ts'
 import { versionSchema } from './unit.ts'
@@ -37,6 +41,8 @@ export const deployedServiceSchema = Type.Object({
   ),
   /** The service's `image` in the Compose file, if the service also has `build`. */
   builtImageName: Type.Optional(text),
+  /** The service's part of the Compose files as its author wrote it, before variables were replaced. */
+  composeText: Type.Optional(Type.String({ maxLength: composeTextBytesMax })),
 })
 export type DeployedService = Type.Static<typeof deployedServiceSchema>
 

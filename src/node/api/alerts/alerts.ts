@@ -1,6 +1,12 @@
 /** Lists the alerts that fire, and manages the receivers of notifications. No response contains a URL or a password. */
 import type { DeliveryRecord, ReceiverRecord } from '../../../core/records/schemas/alert.ts'
-import { alerts, deliveries, notifications, receivers } from '../../../core/records/keyspace.ts'
+import {
+  alerts,
+  alertTimers,
+  deliveries,
+  notifications,
+  receivers,
+} from '../../../core/records/keyspace.ts'
 import { pendingNotificationsFor } from '../../leader/alerts/deliveries.ts'
 import {
   deleteReceiver,
@@ -119,12 +125,17 @@ async function listAlerts(context: ApiContext, permissions: Permissions): Promis
     permissions.limits === undefined
       ? all
       : all.filter(({ unit }) => unit !== '' && isVisible(unit))
-  const rows = visible.map(alertRow)
-  return {
-    revision,
-    stale,
-    alerts: sortAlerts(permissions.hasOnlyMonitorScope ? rows.map(publicAlertRow) : rows),
-  }
+  const timers = await listRecords(store, alertTimers, 'local', { at: revision })
+  const ended = new Set(
+    timers.flatMap(({ key, value }) =>
+      value.absent.map(({ subject }) => `${alertTimers.partsOf(key)[0]} ${subject}`),
+    ),
+  )
+  const rows = visible.map((alert) => ({
+    ...(permissions.hasOnlyMonitorScope ? publicAlertRow(alertRow(alert)) : alertRow(alert)),
+    ...(ended.has(`${alert.rule} ${alert.subject}`) && { isOver: true as const }),
+  }))
+  return { revision, stale, alerts: sortAlerts(rows) }
 }
 
 async function listReceivers({ store }: ApiContext): Promise<ReceiversResponse> {

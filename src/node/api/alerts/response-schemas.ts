@@ -13,6 +13,7 @@ export const alertRowSchema = namedSchema('AlertRow', 'A firing alert.', {
   unit: string('The name of the unit; empty if the alert is not about a specific unit.'),
   sinceMs: time('When the leader first saw the problem.'),
   isSilenced: flag('A silence covers the alert.'),
+  isOver: flag('The problem has ended. The alert is resolved if it stays away for about a minute.'),
 })
 export type AlertRow = Shape<typeof alertRowSchema>
 

@@ -242,7 +242,8 @@ export class Dashboard {
 
 const canBuild = ({ progress }: LiveCluster, name: PageName): boolean =>
   progress === 'all' ||
-  (progress === 'all-but-units' && !['units', 'unit', 'machine', 'job'].includes(name))
+  (progress === 'all-but-units' &&
+    !['applications', 'project', 'unit', 'machine', 'job'].includes(name))
 
 /** While no member is reachable, the node keeps the last known Raft status and marks it as stale. */
 const markStale = (status: MemberView | undefined): MemberView | undefined =>

@@ -18,6 +18,7 @@ export function stateTextOf(row: UnitRow): string {
   if (row.sub === 'dead') return row.desired === 'launched' && row.ended ? 'finished' : 'stopped'
   if (row.sub === 'unplaced') return 'not placed'
   if (row.sub === 'lost') return 'machine lost'
+  if (row.sub === 'running' && row.health === 'starting') return 'running, starting'
   return subStateText(row).replaceAll(',', ', ')
 }
 

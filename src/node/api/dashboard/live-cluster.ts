@@ -28,6 +28,7 @@ export class LiveCluster {
   readonly #events = this.#follow(keyspace.events)
   readonly settings = this.#follow(keyspace.clusterSettings)
   readonly alerts = this.#follow(keyspace.alerts)
+  readonly alertTimers = this.#follow(keyspace.alertTimers)
   readonly admissions = this.#follow(keyspace.admissions)
   readonly jobs = this.#follow(keyspace.jobs)
   /**
@@ -137,8 +138,8 @@ export class LiveCluster {
   }
 
   #modelChanged(...[view, key]: Parameters<ModelListener>): void {
-    const { units, crashes, placements, states, statuses, projects } = this.model
-    if (view === statuses || view === projects) return this.#sharedChanged()
+    const { units, crashes, placements, states, services, statuses, projects } = this.model
+    if (view === services || view === statuses || view === projects) return this.#sharedChanged()
     if (view !== units && view !== crashes && view !== placements && view !== states) return
     this.units.markChanged(unitOfKey(key))
     this.#update.request()

@@ -1,10 +1,12 @@
 /** The part of the cluster that viewers with the same permissions may see. */
 import { runWithoutYielding } from '../../../base/concurrency/parts.ts'
+import { serviceNameOf } from '../../../base/units/projects.ts'
 import type { JobRecord } from '../../../core/records/schemas/job.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
-import type { ServiceStatus } from '../../../core/records/schemas/service.ts'
 import type { ClusterRecords } from '../../cluster-state/cluster-records.ts'
 import type { PublicEvent } from '../response-schemas.ts'
+import type { ServiceRow } from '../services/response-schemas.ts'
+import { serviceRow } from '../services/rows.ts'
 import {
   hasAccess,
   hasJobAccess,
@@ -24,8 +26,10 @@ export interface Overview {
   /** True if the viewers may see only some units or machines. */
   readonly isLimited: boolean
   unit(name: string): ListedUnit | undefined
-  /** The leader's verdict on a service. */
-  readonly phaseOf: (service: string) => ServiceStatus['phase'] | undefined
+  /** The visible services of projects that have no unit, because they are new or were scaled to 0. */
+  readonly emptyServices: readonly string[]
+  /** The leader's verdict on a service, as the API returns it. Undefined if the leader judges none of this name. */
+  readonly statusOf: (service: string) => ServiceRow | undefined
   maySeeJob(job: JobRecord): boolean
   /** Newest first. */
   events(): readonly PublicEvent[]
@@ -39,7 +43,7 @@ export function overviewOf(live: LiveCluster, permissions: Permissions): Overvie
   const isLimited = permissions.limits !== undefined
   // Without a unit's record, there is no way to tell which machines the unit may run on. So hide the unit from a viewer
   // who is limited to some machines.
-  const maySee = ({ name, record }: ListedUnit): boolean =>
+  const maySee = ({ name, record }: Pick<ListedUnit, 'name' | 'record'>): boolean =>
     hasAccess(permissions, name, record) &&
     (record !== undefined || permissions.limits?.machines === undefined)
   const units = isLimited ? live.units.sorted.filter(maySee) : live.units.sorted
@@ -55,7 +59,18 @@ export function overviewOf(live: LiveCluster, permissions: Permissions): Overvie
     machines: [...visible.machines.values()].filter(({ status }) => status !== 'left'),
     unitIndex: isLimited ? groupsOf(units) : live.units.groups,
     unit: (name) => [live.units.get(name)].find((unit) => unit !== undefined && maySee(unit)),
-    phaseOf: (service) => live.model.statuses.get(service)?.value.phase,
+    emptyServices: live.model.projects.values
+      .flatMap(({ name, history }) =>
+        (history.at(-1)?.services ?? []).map((each) => serviceNameOf(name, each)),
+      )
+      .filter(
+        (name) => !live.units.groups.services.has(name) && maySee({ name, record: undefined }),
+      ),
+    statusOf: (name) => {
+      const [service, status] = [live.model.services.get(name), live.model.statuses.get(name)]
+      const isJudged = status !== undefined || service?.value.kind === 'counted'
+      return isJudged ? serviceRow(name, service, status?.value) : undefined
+    },
     maySeeJob: (job) => job.desired !== 'removed' && hasJobAccess(permissions, job.name, job),
     events: () => (events ??= visibleEvents(live.newestEvents)),
   }

@@ -1,5 +1,6 @@
 /** The last log lines of a unit as plain text, for a browser without JavaScript. */
 import * as Type from 'typebox'
+import { containerNameOf } from '../../../base/units/container-name.ts'
 import { openLogs } from '../../logs/log-reader.ts'
 import type { LogRecord } from '../../logs/log-records.ts'
 import type { ApiContext } from '../context.ts'
@@ -32,6 +33,6 @@ async function* textOf(batches: AsyncIterable<readonly LogRecord[]>): AsyncGener
 }
 
 function lineOf(record: LogRecord): string {
-  if (record.kind === 'line') return `${record.unit} | ${record.text}\n`
+  if (record.kind === 'line') return `${containerNameOf(record.unit)} | ${record.text}\n`
   return record.kind === 'notice' ? `-- ${record.message}\n` : ''
 }

@@ -21,6 +21,7 @@ const queryFields = {
   show: Type.Optional(Type.Enum(['all', 'problems'])),
   page: Type.Optional(Type.Integer({ minimum: 1, maximum: 1_000_000 })),
   after: text,
+  revision: Type.Optional(Type.Integer({ minimum: 1 })),
   range: Type.Optional(Type.Enum(['15m', '3h', '24h'])),
 }
 const pageNames = Object.keys(pagePaths) as PageName[]

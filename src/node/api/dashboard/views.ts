@@ -10,7 +10,8 @@ export const pagePaths = {
   cluster: '/',
   machines: '/machines',
   machine: '/machine',
-  units: '/units',
+  applications: '/applications',
+  project: '/project',
   unit: '/unit',
   jobs: '/jobs',
   job: '/job',
@@ -25,7 +26,7 @@ export type PageName = keyof typeof pagePaths
 
 /** The query of a page's URL. */
 export interface PageQuery {
-  /** The id of a machine, the name of a unit, template or job, or a key. */
+  /** The id of a machine, the name of a project, unit, template or job, or a key. */
   readonly name?: string
   /** Lists only the items that contain this text. On the keys page, this is a key prefix. */
   readonly filter?: string
@@ -35,6 +36,8 @@ export interface PageQuery {
   readonly page?: number
   /** The list of keys continues after this key. */
   readonly after?: string
+  /** Shows what this revision has changed. */
+  readonly revision?: number
   /** The time range that the graphs cover. */
   readonly range?: GraphRange
 }
@@ -82,7 +85,8 @@ export type Page =
   | ClusterPage
   | MachinesPage
   | MachinePage
-  | UnitsPage
+  | ApplicationsPage
+  | ProjectPage
   | UnitPage
   | JobsPage
   | JobPage
@@ -159,19 +163,29 @@ export interface Instance {
   readonly desired: 'inactive' | 'loaded' | 'launched'
   readonly image: string
   readonly restarts: number
-  /** For a viewer without the scope `read`, this is null and `message` is empty. */
+  /** For a viewer without the scope `read`, this and `sinceMs` are null, and `message` is empty. */
+  readonly revision: number | null
   readonly sinceMs: number | null
   readonly message: string
 }
 
-/** A unit, or all instances of a template. */
+/** A project, a service, or one unit of a service. */
 export interface ServiceItem {
   readonly name: string
-  readonly image: string
+  /** The project that it belongs to. For a project itself, this equals `name`. */
+  readonly project: string | null
+  /** The image; for a project, the names of its services. */
+  readonly content: string
   readonly counts: HealthCounts
-  /** `health` follows the service's status. `state` describes the worst instance. */
+  /** These follow the service's status. A project has the state of its worst service. */
   readonly health: Health
   readonly state: string
+  readonly progress: Readonly<Record<'wanted' | 'updated' | 'ready', number>>
+  /** Why it is not ready, or empty. */
+  readonly waitsFor: string
+  /** The revisions that its units have, and its first few addresses. Both need the scope `read`. */
+  readonly revisions: readonly number[]
+  readonly addresses: readonly string[]
 }
 
 export interface EventItem {
@@ -186,7 +200,9 @@ export interface EventItem {
 }
 
 export interface AlertItem {
-  readonly isCritical: boolean
+  /** `off`: the problem has ended, but the alert is not resolved yet. */
+  readonly health: Health
+  readonly about: 'machine' | 'unit' | 'cluster'
   readonly message: string
   readonly remedy: string
   readonly sinceMs: number
@@ -196,7 +212,7 @@ export interface ClusterPage {
   readonly kind: 'cluster'
   readonly machines: HealthCounts
   readonly units: HealthCounts
-  /** The number of firing alerts. */
+  /** The number of firing alerts whose problems have not ended. */
   readonly firing: number
   readonly voters: { readonly all: number; readonly ready: number; readonly leader: string | null }
   readonly store: { readonly usedBytes: number; readonly quotaBytes: number } | null
@@ -211,7 +227,9 @@ export interface ClusterPage {
         readonly racks: readonly { readonly name: string; readonly slots: readonly MachineTile[] }[]
         /** The running jobs. */
         readonly jobs: Paged<JobItem>
-        readonly services: Paged<ServiceItem>
+        readonly applications: Paged<ServiceItem>
+        /** The number of services that are paused or blocked. */
+        readonly stuck: number
         readonly events: readonly EventItem[]
         readonly graphs: readonly Graph[] | undefined
       }
@@ -245,10 +263,47 @@ export interface MachinePage {
   readonly graphs: readonly Graph[] | undefined
 }
 
-export interface UnitsPage {
-  readonly kind: 'units'
-  /** A service is a template with its instances, or a single unit. It need not be a Compose service. */
-  readonly services: Paged<ServiceItem>
+export interface ApplicationsPage {
+  readonly kind: 'applications'
+  /** The projects, and the templates and single units that belong to none. */
+  readonly applications: Paged<ServiceItem>
+}
+
+export interface ProjectPage {
+  readonly kind: 'project'
+  readonly project: ServiceItem
+  readonly services: readonly ServiceItem[]
+  readonly instances: Paged<Instance>
+  /** Needs the scope `read`, like `volumes`. */
+  readonly history: History | undefined
+  readonly volumes: VolumesPage['volumes'] | undefined
+  readonly events: readonly EventItem[]
+}
+
+export interface RevisionItem {
+  readonly number: number
+  readonly createdMs: number
+  readonly author: string
+  readonly cause: string
+  readonly outcome: 'succeeded' | 'failed' | 'unfinished'
+  /** Why it has failed, or empty. */
+  readonly reason: string
+}
+
+/** The revisions of a project, a template or a single unit. */
+export interface History {
+  readonly of: 'projects' | 'units'
+  readonly name: string
+  /** The current one comes first. */
+  readonly revisions: readonly RevisionItem[]
+  /** What the query's `revision` has changed since the revision `from`. Each line begins with `+`, `-` or a space. */
+  readonly difference:
+    | {
+        readonly from: number
+        readonly to: number
+        readonly changes: readonly { readonly at: string; readonly lines: readonly string[] }[]
+      }
+    | undefined
 }
 
 /** A group of machines with the same verdict on whether a unit may run there. */
@@ -266,12 +321,8 @@ export interface ProjectService {
   readonly service: string
   readonly replicas: number | 'global'
   readonly replicasMax: number
-  /** The kept revisions, the current one first. */
-  readonly revisions: readonly {
-    readonly number: number
-    readonly createdMs: number
-    readonly rollbackCause: string
-  }[]
+  /** Empty if the project's revision does not have the text. */
+  readonly composeText: string
 }
 
 export interface UnitPage {
@@ -291,12 +342,14 @@ export interface UnitPage {
         readonly hasEnded: boolean
       }[]
     | undefined
-  /** Needs the scope `read`, like `why` and `project`. */
+  /** Needs the scope `read`, like `why`, `compose` and `history`. */
   readonly file:
     { readonly name: string; readonly description: string; readonly text: string } | undefined
   /** Explains the unit's placement. For a template, explains the first instance; those with problems come first. */
   readonly why: { readonly unit: string; readonly reasons: readonly PlacementReason[] } | undefined
-  readonly project: ProjectService | undefined
+  /** Only for a service of a project. */
+  readonly compose: ProjectService | undefined
+  readonly history: History | undefined
   readonly events: readonly EventItem[]
   readonly graphs: readonly Graph[] | undefined
 }

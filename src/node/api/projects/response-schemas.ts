@@ -25,6 +25,9 @@ export const serviceSchema = namedSchema('ServiceSpec', 'A service of a project.
       'unchanged. The node sets `isUnprivileged` if an unprivileged caller submitted the ' +
       'build. Do not reuse such an image for a privileged service.',
     builtImageName: 'The `image` in the Compose file, if the cluster has built that image.',
+    composeText:
+      "The service's part of the Compose files, before variables were replaced. The dashboard shows it. A revision " +
+      'keeps up to 32 KiB of these texts. A change of the text alone adds no revision, and is not stored.',
   }),
   file: Type.With(unitText, { description: 'The unit file of each instance.' }),
   canary: Type.Optional(

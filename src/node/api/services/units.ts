@@ -1,4 +1,5 @@
 /** Lists the units of services, each with its revision in the history and the addresses at which it answers. */
+import { memoize } from '../../../base/collections/memoize.ts'
 import { forEachYielding } from '../../../base/concurrency/parts.ts'
 import { portKey } from '../../../base/network/overlay.ts'
 import { serviceNameOf } from '../../../base/units/projects.ts'
@@ -6,9 +7,10 @@ import { byInstance, pointerOn, serviceOf } from '../../../base/units/services.t
 import { hasHealthyContainer } from '../../../base/units/serving.ts'
 import { projects } from '../../../core/records/keyspace.ts'
 import type { ProjectRecord } from '../../../core/records/schemas/project.ts'
-import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
+import type { Service } from '../../../core/records/schemas/service.ts'
+import type { UnitRecord, UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
-import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
+import { readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import type { StoreContext } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
@@ -26,23 +28,19 @@ export async function readServiceUnits(
   permissions: Permissions,
 ): Promise<(service: string) => readonly ServiceUnit[]> {
   const { visible, redactOthers } = visibleTo(permissions, await readClusterWithFiles(context))
-  const numbers = projectNumbers(
-    (await listRecords(context.store, projects, 'local')).map(({ value }) => value),
-  )
-  const numberOf = (name: string, revision: string | undefined): number | undefined => {
-    const service = visible.services.get(name)
-    return service?.kind === 'named'
-      ? service.history.findLast(({ version }) => version.revision === revision)?.number
-      : numbers.get(`${name} ${revision}`)
-  }
+  const allProjects = await listRecords(context.store, projects, 'local')
+  const byName = new Map(allProjects.map(({ value }) => [value.name, value]))
   const byService = new Map<string, ServiceUnit[]>()
   const add = (row: UnitRow): void => {
     if (row.job !== undefined) return
     const [service, unit] = [serviceOf(row.name), visible.units.get(row.name)]
-    const revision = unit && numberOf(service, pointerOn(unit, row.machine ?? '').revision)
+    const revision = revisionNumberOf(row, unit, visible.services.get(service), (name) =>
+      byName.get(name),
+    )
+    const state = visible.states.get(`${row.machine}/${row.name}`)
     const own = permissions.hasOnlyMonitorScope
       ? { ...monitorUnitRow(row), addresses: [] }
-      : { ...row, message: redactOthers(row.message), addresses: addressesOf(visible, unit, row) }
+      : { ...row, message: redactOthers(row.message), addresses: addressesOf(row, unit, state) }
     const units = byService.get(service) ?? []
     units.push(revision === undefined ? own : { ...own, revision })
     byService.set(service, units)
@@ -52,24 +50,36 @@ export async function readServiceUnits(
   return (service) => (byService.get(service) ?? []).toSorted((a, b) => byInstance(a.name, b.name))
 }
 
-/** By service and revision id: the number of the newest entry of its project that has this file. */
-const projectNumbers = (all: readonly ProjectRecord[]): ReadonlyMap<string, number> =>
-  new Map(
-    all.flatMap(({ name, history }) =>
+/** By service and revision id: the number of the newest entry of the project that has this file. */
+const numbersOf = memoize(
+  ({ name, history }: ProjectRecord): ReadonlyMap<string, number> =>
+    new Map(
       history.flatMap(({ number, services }) =>
-        services.map(
-          (each) => [`${serviceNameOf(name, each)} ${each.target.revision}`, number] as const,
-        ),
+        services.map((each) => [`${serviceNameOf(name, each)} ${each.target.revision}`, number]),
       ),
     ),
-  )
+)
 
-function addressesOf(
-  { states }: ClusterRecords,
+/** The number of the newest entry of the history that has the unit's file. */
+export function revisionNumberOf(
+  { machine }: UnitRow,
   unit: UnitRecord | undefined,
-  { name, machine, machineAddress, sub }: UnitRow,
+  service: Service | undefined,
+  findProject: (name: string) => ProjectRecord | undefined,
+): number | undefined {
+  if (unit === undefined || service === undefined) return undefined
+  const { revision } = pointerOn(unit, machine ?? '')
+  if (service.kind === 'named')
+    return service.history.findLast(({ version }) => version.revision === revision)?.number
+  const project = findProject(service.project)
+  return project && numbersOf(project).get(`${service.name} ${revision}`)
+}
+
+export function addressesOf(
+  { machineAddress, sub }: UnitRow,
+  unit: UnitRecord | undefined,
+  state: UnitStateRecord | undefined,
 ): string[] {
-  const state = states.get(`${machine}/${name}`)
   const isServing = state !== undefined && sub !== 'lost' && hasHealthyContainer(state)
   if (unit === undefined || machineAddress === null || !isServing) return []
   const { needs, overlay } = unitFileOf(unit)

@@ -14,6 +14,7 @@ import {
 } from '../../../base/units/projects.ts'
 import { replicaNames, serviceOf } from '../../../base/units/services.ts'
 import { keepAutoscaledReplicas, requireCanariesFit } from '../../../core/compose/replicas.ts'
+import { withFittingTexts } from '../../../core/compose/texts.ts'
 import {
   projects,
   revisions,
@@ -131,7 +132,7 @@ export async function decideDeployment(
       ? parsed
       : await parseServiceFiles(context.clock, project, specs)
   await requireNoClash(context, project, files)
-  const deployed = specs.map((spec) => toDeployed(context, current, spec))
+  const deployed = withFittingTexts(specs.map((spec) => toDeployed(context, current, spec)))
   const decisions: ServiceDecision[] = []
   for (const [at, each] of deployed.entries())
     decisions.push(
@@ -151,7 +152,10 @@ export async function decideDeployment(
     ...(warnings[0] && { warnings }),
     ...(restores && { restored: restores.number }),
   }
-  if (current.stored !== undefined && sameJson(deployed, current.deployed))
+  if (
+    current.stored !== undefined &&
+    sameJson(withoutTexts(deployed), withoutTexts(current.deployed))
+  )
     return combine(context, project, current, response, all, [])
   const entry = entryOf(context, deployment, current, deployed, files)
   const outcome = await readOutcome(context, targetsOf(project, current.deployed))
@@ -165,6 +169,10 @@ export async function decideDeployment(
   const unused = await findUnusedSecrets(context, project, kept)
   return withDeletions(combine(context, project, current, value, all, writes), unused)
 }
+
+/** A new comment in a Compose file must not add a revision, which would displace an earlier one. */
+const withoutTexts = (all: readonly DeployedService[]) =>
+  all.map(({ composeText: _text, ...each }) => each)
 
 export const targetsOf = (project: string, deployed: readonly DeployedService[]) =>
   deployed.map((each) => [serviceNameOf(project, each), each.target.revision] as const)
@@ -415,7 +423,7 @@ function entryOf(
   files: readonly ServiceFile[],
 ): ProjectEntry {
   const withoutCounts = (all: readonly DeployedService[]) =>
-    all.map((each) => ({ ...each, replicas: 0 }))
+    withoutTexts(all).map((each) => ({ ...each, replicas: 0 }))
   const isScaling =
     restores === undefined &&
     history.length > 0 &&

@@ -1,5 +1,5 @@
 /** What `jangada status` says about services. It only words the leader's status of each service. */
-import { isStuck } from '../../../base/units/services.ts'
+import { isStuck, waitTexts } from '../../../base/units/services.ts'
 import { sumOf } from '../../../base/collections/sum.ts'
 import { listNames } from '../../../base/text/text.ts'
 import type { MachineRow } from '../../../node/api/response-schemas.ts'
@@ -33,15 +33,6 @@ export const serviceProblems = (services: readonly ServiceRow[]): string[] =>
 
 export const servicesInProgress = (services: readonly ServiceRow[]): string[] =>
   services.filter(({ phase }) => phase === 'progressing').map(stateText)
-
-const waitTexts = {
-  start: 'is not ready yet',
-  stop: 'has not stopped yet',
-  dependency: 'waits for a dependency',
-  operator: 'cannot start',
-  machine: 'cannot run',
-  failure: 'has failed',
-} as const
 
 /** `web is paused, 2 of 3 ready, 1 updated: web-1 has failed: exit code 1` */
 function stateText({ name, phase, counts, waitsFor }: ServiceRow): string {

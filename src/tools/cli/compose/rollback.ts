@@ -1,9 +1,9 @@
 /** The commands for the revisions of a project: `history` and `rollback`. */
-import { describeService } from '../../../core/compose/describe.ts'
+import { partsOfProject } from '../../../core/compose/describe.ts'
 import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'
-import { digestLine, historyOptions, printHistory } from '../revisions.ts'
+import { historyOptions, printHistory } from '../revisions.ts'
 import { projectNameOf, readRevision, readState, withProjectOptions } from './project.ts'
 import { finishDeployment, waitOptions } from './wait.ts'
 
@@ -29,11 +29,7 @@ export const history = defineCommand({
       ...{ rows, json: { name: project, revisions: rows } },
       read: async ({ number }) => {
         const json = await readRevision(node, project, number)
-        const parts = json.services.map((each) => {
-          const { digest } = { ...json.images.find(({ service }) => service === each.name) }
-          return [each.name, `${describeService(each).join('\n')}\n${digestLine(digest)}`] as const
-        })
-        return { parts: new Map(parts), json }
+        return { parts: partsOfProject(json), json }
       },
     })
   },

@@ -132,6 +132,8 @@ export interface AlertRow {
   sinceMs: number
   /** A silence covers the alert. */
   isSilenced?: true
+  /** The problem has ended. The alert is resolved if it stays away for about a minute. */
+  isOver?: true
 }
 
 /** The firing alerts. */
@@ -3188,6 +3190,11 @@ export interface ServiceSpec {
    * @maxLength 1024
    */
   builtImageName?: string
+  /**
+   * The service's part of the Compose files, before variables were replaced. The dashboard shows it. A revision keeps up to 32 KiB of these texts. A change of the text alone adds no revision, and is not stored.
+   * @maxLength 32768
+   */
+  composeText?: string
   /**
    * The unit file of each instance.
    * @maxLength 262144

@@ -1,7 +1,8 @@
+import { partsOfUnit } from '../../../core/compose/describe.ts'
 import { defineCommand } from '../command.ts'
 import { openNode } from '../node-client.ts'
 import { completes } from '../options.ts'
-import { digestLine, historyOptions, printHistory } from '../revisions.ts'
+import { historyOptions, printHistory } from '../revisions.ts'
 import { resolveUnit } from './unit-names.ts'
 
 export const unitOrTemplate = {
@@ -44,10 +45,7 @@ export const history = defineCommand({
           ? `same as revision ${original.number}`
           : undefined
       },
-      read: async (row) => {
-        const text = row.file.replace(/\n?$/, '\n') + digestLine(row.registryDigest)
-        return { parts: new Map([['', text]]), json: row }
-      },
+      read: async (row) => ({ parts: partsOfUnit(row), json: row }),
     })
   },
 })

@@ -10,12 +10,14 @@ import { callApi } from '../../../support/call-api.ts'
 import { type AskOptions, clock, machine, type Node } from '../fixture.ts'
 import { putJob } from '../sample-jobs.ts'
 import { idOf, sampleCluster, createTokenText } from './sample-cluster.ts'
+import { judge } from './sample-shop.ts'
 
 const anonymous: AskOptions = { listener: 'plain' }
 const withToken = (bearer: string): AskOptions => ({ listener: 'tls', bearer })
 const urls = [
   ...Object.values(pagePaths),
-  ...['/unit?name=mail.service', '/unit?name=shop-api@.service', '/unit?name=web@1.service'],
+  ...['/unit?name=mail.service', '/unit?name=shop-web@.service', '/unit?name=web@1.service'],
+  ...['/project?name=shop&revision=4', '/unit?name=shop-proxy@.service'],
   ...['/job?name=load', '/unit?name=load@3124.service'],
   ...['/machine?name=n5', '/machine?name=n11', '/keys?name=/config/shop/currency'],
 ]
@@ -55,6 +57,15 @@ t.test('the dashboard shows each scope only what the API would return to it', as
   const node = await clusterFor(t)
   const secrets = ['/var/lib/docker', 'hunter2', 'EUR', '7c3e7c3e', 'Placed on', '(current)']
   secrets.push('Olinda', 'Recife', 'no response within', 'person:3', 'Next run')
+  secrets.push(
+    'swordfish',
+    'through the proxy',
+    ':443',
+    'shop_pgdata',
+    'user ana',
+    'has not passed',
+  )
+  secrets.push('Since revision')
   t.same(await visibleTexts(node, anonymous, secrets), [])
   t.same(await visibleTexts(node, withToken(await createTokenText(node, 'monitor')), secrets), [
     '/var/lib/docker',
@@ -75,7 +86,7 @@ t.test('a token that is limited to some units sees no others', async (t) => {
     'db.service',
     'browser@',
     'exim',
-    'shop:2',
+    'shop-db',
     'hunter2',
     'EUR',
     'n13',
@@ -86,6 +97,13 @@ t.test('a token that is limited to some units sees no others', async (t) => {
   ]
   t.same(await visibleTexts(node, client, texts), ['web@1.service'])
   t.equal((await open(node, '/unit?name=mail.service', client)).status, 404)
+})
+
+t.test('a token that is limited to one service sees no more of its project', async (t) => {
+  const node = await clusterFor(t)
+  const client = withToken(await createTokenText(node, 'deploy', { units: ['shop-proxy@*'] }))
+  const texts = ['caddy', 'acme', 'swordfish', 'shop-db', 'shop_pgdata', '(current)']
+  t.same(await visibleTexts(node, client, texts), ['caddy'])
 })
 
 t.test('a token that is limited to the instances of a job sees that job', async (t) => {
@@ -113,11 +131,14 @@ t.test('only the scope read shows the machines that a job excludes, and the erro
 
 t.test('a service has the health that the leader has judged', async (t) => {
   const node = await clusterFor(t)
-  const counts = { wanted: 1, updated: 0, ready: 1 }
-  const status = { v: 1, service: 'db.service', observed: 0, applied: 0, counts } as const
-  node.store.put(keyspace.serviceStatuses.put({ ...status, phase: 'paused' }, 'db.service'))
-  const { page } = (await open(node, '/units?filter=db.service', anonymous)).screen.view
-  t.has(page, { services: { items: [{ health: 'bad', state: 'paused: running' }] } })
+  await judge(node, 'db.service', 1, { phase: 'paused' })
+  await judge(node, 'shop-db@.service', 1, { phase: 'blocked' })
+  const { page } = (await open(node, '/applications?filter=db', anonymous)).screen.view
+  const items = [
+    { name: 'shop', health: 'bad', state: 'blocked' },
+    { name: 'db.service', health: 'bad', state: 'paused' },
+  ]
+  t.has(page, { applications: { items } })
 })
 
 t.test('the page of a job needs a name', async (t) => {
@@ -133,10 +154,10 @@ t.test('job instances are listed on the job page, and do not count as units', as
     instances: { total: 64, items: [{ name: 'load@3124.service', state: 'running' }] },
   })
   t.has(await pageAt('/'), {
-    units: { good: 46, waiting: 0, bad: 1, off: 0 },
+    units: { good: 51, waiting: 1, bad: 1, off: 0 },
     details: { jobs: { total: 2 } },
   })
-  t.has(await pageAt('/units?filter=load'), { services: { total: 0 } })
+  t.has(await pageAt('/applications?filter=load'), { applications: { total: 0 } })
   t.has(await pageAt('/machine?name=n5'), { jobs: [{ name: 'load', instances: 6 }] })
 })
 
@@ -156,7 +177,11 @@ t.test('the setting status=counts hides the details, even on an open page', asyn
   const stop = new AbortController()
   t.teardown(() => stop.abort())
   const client = { ...anonymous, disconnectSignal: stop.signal }
-  const { chunks } = await callApi(node.api, { method: 'GET', url: '/live?view=units', client })
+  const { chunks } = await callApi(node.api, {
+    method: 'GET',
+    url: '/live?view=applications',
+    client,
+  })
   const events = chunks![Symbol.asyncIterator]()
   const nextEvent = async (): Promise<string> => fromUtf8((await events.next()).value)
   t.match(await nextEvent(), 'db.service')

@@ -28,8 +28,8 @@ import {
   putUnitState,
   unitFile,
 } from '../fixture.ts'
-import { rollOut } from '../rollouts.ts'
 import { putInstance, putJob } from '../sample-jobs.ts'
+import { deployShop, judge } from './sample-shop.ts'
 
 const gibibyte = 2 ** 30
 const minuteMs = 60_000
@@ -150,19 +150,50 @@ export async function sampleCluster(
     restarts: 5,
     message: failure,
   })
-  for (const basedOn of [0, 1]) {
-    const services = [
-      { name: 'api', file: fileOf('Shop', `shop:${basedOn + 1}`), replicas: 2, ports: [] },
-    ]
-    await node.ask('PUT', '/v1/projects/shop', { services, basedOn, start: ['api'] })
-  }
-  await rollOut(node)
-  for (const at of [1, 2]) runOn(node, `shop-api@${at}.service`, 5 + at, { image: 'shop:2' })
+  await addShop(node)
+  for (const [name, wanted] of [
+    ['web@', 3],
+    ['browser@', 40],
+    ['db', 1],
+  ] as const)
+    await judge(node, `${name}.service`, wanted)
+  await judge(node, 'mail.service', 1, {
+    ...{ phase: 'blocked', counts: { wanted: 1, updated: 1, ready: 0 } },
+    waitsFor: { unit: 'mail.service', hash: '', kind: 'failure', reason: failure },
+  })
   await node.ask('PUT', '/v1/kv?key=/config/shop/currency', { value: 'EUR' })
   await node.ask('PUT', '/v1/kv?key=/locks/report', { value: 'n4' })
   await addJobs(node)
   addProblems(node, failure)
   return node
+}
+
+async function addShop(node: Node): Promise<void> {
+  await deployShop(node)
+  const web = (tag: string, ageMs: number, health: 'healthy' | 'starting' = 'healthy') => ({
+    image: `ghcr.io/acme/shop:${tag}`,
+    sinceMs: clock.wallMs() - ageMs,
+    health,
+  })
+  for (const [name, number, state] of [
+    ['proxy@1', 1, { image: 'caddy:2.10' }],
+    ['proxy@2', 2, { image: 'caddy:2.10' }],
+    ['web@1', 1, web('2.4.1', 62_000)],
+    ['web@2', 2, web('2.4.1', 34_000)],
+    ['web@3', 3, web('2.4.1', 4000, 'starting')],
+    ['web@4', 1, web('2.3.0', 72e5)],
+    ['worker@1', 2, { image: 'ghcr.io/acme/shop-mailer:1.8' }],
+    ['db@1', 3, { image: 'postgres:17' }],
+  ] as const)
+    runOn(node, `shop-${name}.service`, number, { sinceMs: clock.wallMs() - 3e8, ...state })
+  const volume = {
+    name: 'shop_pgdata',
+    machine: idOf(3),
+    driver: 'local',
+    unit: 'shop-db@1.service',
+  }
+  const record = { v: 1, ...volume, sinceMs: clock.wallMs() - 3e8 } as const
+  node.store.put(keyspace.volumes.put(record, volume.machine, volume.name))
 }
 
 /**

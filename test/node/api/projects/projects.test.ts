@@ -409,3 +409,22 @@ t.test(
     t.equal(codeOf(await scale(1, 2)), undefined, 'scaling down works in a full store')
   },
 )
+
+t.test('a revision keeps the Compose text of its services, within a limit', async (t) => {
+  const node = await makeNode()
+  const web = (composeText: string, replicas = 1) => ({ ...service('web'), composeText, replicas })
+  const texts = async (): Promise<unknown[]> =>
+    (await node.ask('GET', '/v1/projects/shop/revision')).value.services.map(
+      ({ composeText }: ServiceSpec) => composeText?.slice(0, 3),
+    )
+  await deploy(node, 0, [web('one')])
+  t.has((await deploy(node, 1, [web('# A comment')])).value, { number: 1 }, 'a text is no change')
+  await deploy(node, 1, [web('two', 2)])
+  t.has((await node.ask('GET', '/v1/projects')).value.projects[0].history[1], { cause: 'scale' })
+  t.same(await texts(), ['two'])
+  await node.ask('POST', '/v1/projects/shop/rollback', {})
+  t.same(await texts(), ['one'])
+  const long = 'x'.repeat(20_000)
+  await deploy(node, 3, [web(long), { ...service('worker'), composeText: long }])
+  t.same(await texts(), ['xxx', undefined])
+})

@@ -1,18 +1,19 @@
 /** The first page: the state of the whole cluster. */
+import { isStuck } from '../../../../base/units/services.ts'
 import { failureDomainLabel } from '../../../../core/voters/domain.ts'
 import type { AlertRow, AlertsResponse } from '../../alerts/response-schemas.ts'
 import { publicAlertRow } from '../../alerts/rows.ts'
 import { memberRows } from '../../rows.ts'
-import { countHealths, machineHealthOf } from '../health.ts'
+import { countHealths, machineHealthOf, problemsFirst } from '../health.ts'
 import { byName } from '../names.ts'
-import type { AlertItem, ClusterPage, Paged } from '../views.ts'
+import type { AlertItem, ClusterPage } from '../views.ts'
+import { applicationItem, applicationsOf, servicesOf } from './applications.ts'
 import { graphsOf } from './graphs.ts'
 import { jobItem, runningJobs } from './jobs.ts'
 import { machineTileBuilder } from './machines.ts'
 import { visibilityFor, latestEvents, pageOf, type PageSource } from './source.ts'
-import { serviceItem, servicesOf } from './units.ts'
 
-const servicesMax = 8
+const applicationsMax = 8
 const jobsMax = 5
 const alertsMax = 5
 
@@ -26,12 +27,15 @@ export function clusterPage(source: PageSource): ClusterPage {
   )
   const leader = voters.find(({ isLeader }) => isLeader)?.name ?? null
   const { quotaUsage } = member
+  const alerts = alertsOf(source)
   const hasDetails = visibilityFor(source) === 'full'
   return {
     kind: 'cluster',
     machines,
     units: overview.unitIndex.total,
-    firing: overview.isLimited ? alertsOf(source).total : source.live.alerts.items.size,
+    firing:
+      alerts?.filter(({ health }) => health !== 'off').length ??
+      (overview.isLimited ? 0 : source.live.alerts.items.size),
     voters: { all: voters.length, ready: ready.length, leader },
     store:
       quotaUsage && hasDetails
@@ -59,22 +63,37 @@ function buildDetails(source: PageSource): NonNullable<ClusterPage['details']> {
   )
   const racks = Array.from(byDomain, ([name, machines]) => ({ name, slots: machines.map(tileOf) }))
   return {
-    alerts: alertsOf(source),
+    alerts: pageOf(alertsOf(source) ?? [], 1, (alert) => alert, alertsMax),
     racks: racks.toSorted(byName),
     jobs: pageOf(runningJobs(source), 1, (job) => jobItem(source, job), jobsMax),
-    services: pageOf(servicesOf(overview), 1, serviceItem, servicesMax),
+    applications: pageOf(
+      applicationsOf(overview),
+      1,
+      (each) => applicationItem(source, each),
+      applicationsMax,
+    ),
+    stuck: servicesOf(overview).filter(({ status }) => status && isStuck(status)).length,
     events: latestEvents(source, () => true),
     graphs: graphsOf(source, '/v1'),
   }
 }
 
-function alertsOf(source: PageSource): Paged<AlertItem> {
-  const request = { url: '/v1/alerts', maxAgeMs: 30_000, dependsOn: source.live.alerts.revision }
-  const { alerts = [] } = source.getCached<AlertsResponse>(request).value ?? {}
+/** The summary and the list both come from this response, so they cannot disagree. Undefined until it has arrived. */
+function alertsOf(source: PageSource): AlertItem[] | undefined {
+  const dependsOn = `${source.live.alerts.revision} ${source.live.alertTimers.revision}`
+  const { value } = source.getCached<AlertsResponse>({
+    url: '/v1/alerts',
+    maxAgeMs: 30_000,
+    dependsOn,
+  })
   const convert = (alert: AlertRow): AlertItem => {
-    const { severity, summary, description, sinceMs } =
+    const { severity, summary, description, sinceMs, machine, unit } =
       source.scope === 'public' ? publicAlertRow(alert) : alert
-    return { isCritical: severity === 'critical', message: summary, remedy: description, sinceMs }
+    return {
+      ...{ message: summary, remedy: description, sinceMs },
+      health: alert.isOver ? 'off' : severity === 'critical' ? 'bad' : 'waiting',
+      about: unit !== '' ? 'unit' : machine !== '' ? 'machine' : 'cluster',
+    }
   }
-  return pageOf(alerts, 1, convert, alertsMax)
+  return value && problemsFirst(value.alerts.map(convert), ({ health }) => health)
 }

@@ -1,14 +1,17 @@
 /** The pages that show one list: events, boots, volumes, keys and settings. */
+import { withContainerNames } from '../../../../base/units/container-name.ts'
 import type {
   BootRow,
   BootsResponse,
   PendingMachine,
+  VolumeRow,
   VolumesResponse,
 } from '../../response-schemas.ts'
 import type { KvGetResponse, KvItem, KvListResponse } from '../../kv/response-schemas.ts'
 import type { SettingsResponse } from '../../operation-response-schemas.ts'
+import type { CachedRequest } from '../api-cache.ts'
 import { problemsFirst } from '../health.ts'
-import type { BootItem, Health, KeyItem, KeysPage, Page } from '../views.ts'
+import type { BootItem, Health, KeyItem, KeysPage, Page, VolumesPage } from '../views.ts'
 import { getCachedOrThrow, eventItem, eventsFor, loadingNotice, matches, pageOf } from './source.ts'
 import { type PageSource, readableEvent } from './source.ts'
 
@@ -23,6 +26,7 @@ export function eventsPage(source: PageSource): Page {
   const listed = eventsFor(source).filter((event) =>
     matches(query, event.severity === 'info' ? 'good' : 'bad', () => [
       readableEvent(source, event).message,
+      withContainerNames(readableEvent(source, event).message),
     ]),
   )
   return { kind: 'events', events: pageOf(listed, query.page, (each) => eventItem(source, each)) }
@@ -71,33 +75,35 @@ export function bootsPage(source: PageSource): Page {
   }
 }
 
+const volumeHealth = ({ status }: VolumeRow): Health =>
+  status === 'ready' ? 'good' : status === 'off' ? 'off' : 'bad'
+
+export const volumesRequest = ({ live }: PageSource, dependsOn?: number): CachedRequest => ({
+  url: '/v1/volumes',
+  maxAgeMs: 30_000,
+  dependsOn: [live.volumes.revision, live.machinesRevision, dependsOn].join(),
+})
+
+export const volumeItems = (volumes: readonly VolumeRow[], page?: number): VolumesPage['volumes'] =>
+  pageOf(problemsFirst(volumes, volumeHealth), page, (volume) => {
+    const { name, machine, machineName, status, driver, units, sinceMs } = volume
+    return {
+      ...{ name, driver, sinceMs, units: units.slice(0, unitsPerVolumeMax) },
+      machine: { id: machine, name: machineName ?? machine },
+      health: volumeHealth(volume),
+      state: status === 'ready' ? 'available' : status === 'missing' ? status : `machine ${status}`,
+    }
+  })
+
 export function volumesPage(source: PageSource): Page {
   const { query, live } = source
-  const { value: response } = getCachedOrThrow<VolumesResponse>(source, {
-    url: '/v1/volumes',
-    maxAgeMs: 30_000,
-    dependsOn: `${live.volumes.revision} ${live.units.version} ${live.machinesRevision}`,
-  })
+  const request = volumesRequest(source, live.units.version)
+  const { value: response } = getCachedOrThrow<VolumesResponse>(source, request)
   if (response === undefined) return loadingNotice
-  const healthOf = ({ status }: { status: string }): Health =>
-    status === 'ready' ? 'good' : status === 'off' ? 'off' : 'bad'
-  const stateOf = ({ status }: { status: string }): string =>
-    status === 'ready' ? 'available' : status === 'missing' ? status : `machine ${status}`
   const listed = response.volumes.filter((volume) =>
-    matches(query, healthOf(volume), () => [volume.name, volume.machineName ?? '']),
+    matches(query, volumeHealth(volume), () => [volume.name, volume.machineName ?? '']),
   )
-  return {
-    kind: 'volumes',
-    volumes: pageOf(problemsFirst(listed, healthOf), query.page, (volume) => ({
-      name: volume.name,
-      machine: { id: volume.machine, name: volume.machineName ?? volume.machine },
-      health: healthOf(volume),
-      state: stateOf(volume),
-      driver: volume.driver,
-      units: volume.units.slice(0, unitsPerVolumeMax),
-      sinceMs: volume.sinceMs,
-    })),
-  }
+  return { kind: 'volumes', volumes: volumeItems(listed, query.page) }
 }
 
 const keyItem = ({ key, version, modRevision, lease }: KvItem): KeyItem => ({

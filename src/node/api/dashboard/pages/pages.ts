@@ -2,18 +2,20 @@
 import { awaitsOperator } from '../../../../core/trust/admission.ts'
 import { machineHealthOf } from '../health.ts'
 import type { PageChrome, Page, PageName } from '../views.ts'
+import { applicationsPage, projectPage } from './applications.ts'
 import { clusterPage } from './cluster.ts'
 import { jobPage, jobsPage, runningJobs } from './jobs.ts'
 import { bootsPage, eventsPage, keysPage, settingsPage, volumesPage } from './lists.ts'
 import { machinePage, machinesPage, membersPage } from './machines.ts'
 import { mayRead, type PageSource } from './source.ts'
-import { unitPage, unitsPage } from './units.ts'
+import { unitPage } from './units.ts'
 
 const pages: Readonly<Record<PageName, (source: PageSource) => Page>> = {
   cluster: clusterPage,
   machines: machinesPage,
   machine: machinePage,
-  units: unitsPage,
+  applications: applicationsPage,
+  project: projectPage,
   unit: unitPage,
   jobs: jobsPage,
   job: jobPage,
@@ -32,7 +34,7 @@ export function problemCounts(source: PageSource): PageChrome['problems'] {
   const admissions = mayRead(source) && !overview.isLimited ? live.admissions.values : []
   return {
     machines: overview.machines.filter((machine) => machineHealthOf(machine) === 'bad').length,
-    units: overview.unitIndex.total.bad,
+    applications: overview.unitIndex.total.bad,
     jobs: runningJobs(source).filter(({ status }) => status.isBlocked).length,
     boots: admissions.filter(awaitsOperator).length,
   }

@@ -1,9 +1,11 @@
 /** The input of all pages, and the parts that several pages share. */
 import { authorText } from '../../../../base/author.ts'
 import { JangadaError } from '../../../../base/errors.ts'
+import { serviceOf } from '../../../../base/units/services.ts'
 import type { MemberView } from '../../../replica/store-access.ts'
 import type { PublicEvent, UnitRow } from '../../response-schemas.ts'
 import { publicEventRow } from '../../rows.ts'
+import { revisionNumberOf } from '../../services/units.ts'
 import { eventsInStatus } from '../../status/status.ts'
 import type { CachedResponse, CachedRequest } from '../api-cache.ts'
 import { healthOf, stateTextOf } from '../health.ts'
@@ -105,6 +107,13 @@ export function matches(
   return wanted === undefined || texts().some((text) => text.toLowerCase().includes(wanted))
 }
 
+export function revisionOf(source: PageSource, row: UnitRow): number | undefined {
+  if (!mayRead(source)) return undefined
+  const { units, services, projects } = source.live.model
+  const [unit, service] = [units.get(row.name), services.get(serviceOf(row.name))]
+  return revisionNumberOf(row, unit?.value, service?.value, (name) => projects.get(name)?.value)
+}
+
 export function instancesOf(
   source: PageSource,
   rows: readonly UnitRow[],
@@ -118,6 +127,7 @@ export function instancesOf(
     desired: row.desired,
     image: row.image ?? '',
     restarts: row.restarts,
+    revision: revisionOf(source, row) ?? null,
     sinceMs: mayRead(source) ? (row.sinceMs ?? null) : null,
     message: mayRead(source) && row.sub !== 'unplaced' ? row.message : '',
   })

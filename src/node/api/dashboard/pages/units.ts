@@ -1,21 +1,19 @@
-/** The pages about units: the list, and one unit or template. */
+/** The page of a service, or of one of its units. */
 import { memoize } from '../../../../base/collections/memoize.ts'
 import { JangadaError } from '../../../../base/errors.ts'
 import { projectUnitsMax, serviceNameOf } from '../../../../base/units/projects.ts'
 import { serviceOf } from '../../../../base/units/services.ts'
 import { isLimitedToOneReplica } from '../../../../core/compose/replicas.ts'
-import type { ServiceStatus } from '../../../../core/records/schemas/service.ts'
 import { unitFileOf } from '../../../cluster-state/unit-files.ts'
 import type { UnitRow, WhyResponse } from '../../response-schemas.ts'
-import type { RevisionResponse } from '../../projects/response-schemas.ts'
 import { isTemplate } from '../../rows.ts'
-import { countHealths, healthOf, problemsFirst, stateTextOf, worstOf } from '../health.ts'
+import { countHealths, healthOf } from '../health.ts'
 import type { Overview } from '../overview.ts'
-import type { ListedUnit } from '../unit-groups.ts'
-import type { HealthCounts, PlacementReason, ProjectService, ServiceItem } from '../views.ts'
-import type { Health, UnitPage, UnitsPage } from '../views.ts'
+import type { PlacementReason, ProjectService, UnitPage } from '../views.ts'
+import { rowsOf, type Service, serviceItem, serviceNamed } from './applications.ts'
 import { graphsOf } from './graphs.ts'
-import { instancesOf, latestEvents, matches, mayRead, pageOf, type PageSource } from './source.ts'
+import { projectHistory, projectRevision, unitHistory } from './history.ts'
+import { instancesOf, latestEvents, mayRead, type PageSource } from './source.ts'
 
 /**
  * The maximum number of units that one dashboard action, such as stop, may change. The browser sends one request per
@@ -25,69 +23,12 @@ const targetsMax = 500
 const refusalsMax = 3
 const machinesPerReasonMax = 4
 
-/** A template with its instances, or one unit. */
-interface Service {
-  readonly name: string
-  readonly units: readonly ListedUnit[]
-  readonly counts: HealthCounts
-  /** Undefined for a single instance, and for a template without instances. */
-  readonly phase?: ServiceStatus['phase'] | undefined
-}
-
-const healthByPhase = {
-  ready: 'good',
-  progressing: 'waiting',
-  paused: 'bad',
-  blocked: 'bad',
-  stopped: 'off',
-} as const
-
-const healthOfService = ({ phase, counts }: Service): Health =>
-  phase === undefined ? worstOf(counts) : healthByPhase[phase]
-
-const imageOf = ({ units }: Service): string =>
-  units.find(({ rows }) => rows[0]?.image !== undefined)?.rows[0]?.image ?? ''
-
-export function serviceItem(service: Service): ServiceItem {
-  const { name, units, counts, phase } = service
-  const worst = worstOf(counts)
-  const unit = units.find(({ health, rows }) => health === worst && rows.length > 0)
-  const row = unit?.rows.find((each) => healthOf(each) === worst)
-  const text = row === undefined ? 'no instances' : stateTextOf(row)
-  const state =
-    phase === undefined || phase === 'ready' || phase === 'stopped' ? text : `${phase}: ${text}`
-  return { name, health: healthOfService(service), counts, state, image: imageOf(service) }
-}
-
-/** Services with problems come first; otherwise sorted by name. All viewers share the result. */
-export const servicesOf = memoize(({ unitIndex, phaseOf }: Overview): readonly Service[] => {
-  const all = Array.from(unitIndex.services, ([name, units]) => ({
-    name,
-    units,
-    counts: unitIndex.ofService(name),
-    phase: phaseOf(name),
-  }))
-  return problemsFirst(all, healthOfService)
-})
-
-export function unitsPage({ overview, query }: PageSource): UnitsPage {
-  const listed = servicesOf(overview).filter((service) =>
-    matches(query, healthOfService(service), () => [service.name, imageOf(service)]),
-  )
-  return { kind: 'units', services: pageOf(listed, query.page, serviceItem) }
-}
-
 function findService(overview: Overview, name: string): Service {
-  const units = overview.unitIndex.services.get(name)
-  if (units !== undefined)
-    return {
-      name,
-      units,
-      counts: overview.unitIndex.ofService(name),
-      phase: overview.phaseOf(name),
-    }
+  if (overview.unitIndex.services.has(name) || overview.emptyServices.includes(name))
+    return serviceNamed(overview, name)
   const unit = overview.unit(name)
-  if (unit !== undefined) return { name, units: [unit], counts: countHealths(unit.rows, healthOf) }
+  if (unit !== undefined)
+    return { name, units: [unit], counts: countHealths(unit.rows, healthOf), status: undefined }
   throw new JangadaError('JGD_UNIT_UNKNOWN', `unit ${name} does not exist`, {
     hint: 'it may have been destroyed. The instance of a job is removed when its result is stored',
   })
@@ -97,16 +38,19 @@ export function unitPage(source: PageSource): UnitPage {
   const { overview, query } = source
   const { name = '' } = query
   const service = findService(overview, name)
-  const rows: UnitRow[] = []
-  for (const unit of problemsFirst(service.units, ({ health }) => health)) rows.push(...unit.rows)
+  const rows = rowsOf(service.units)
   const [first] = rows
   const record = overview.unit(name)?.record ?? overview.unit(first?.name ?? '')?.record
   const job = overview.unit(name)?.job ?? null
+  const project = overview.statusOf(serviceOf(name))?.project ?? null
+  const isService = serviceOf(name) === name
+  const historyOf = () =>
+    project === null ? unitHistory(source, name) : projectHistory(source, project)
   return {
     kind: 'unit',
-    service: serviceItem(service),
+    service: { ...serviceItem(source, service), project },
     isTemplate: isTemplate(name),
-    template: serviceOf(name) === name || job !== null ? null : serviceOf(name),
+    template: isService || job !== null ? null : serviceOf(name),
     job,
     instances: instancesOf(source, rows),
     targets: mayRead(source) && job === null ? targetsOf(service) : undefined,
@@ -115,7 +59,8 @@ export function unitPage(source: PageSource): UnitPage {
         ? { name: record.name, description: unitFileOf(record).description, text: record.file }
         : undefined,
     why: first && whyOf(source, first),
-    project: projectOf(source, name),
+    compose: isService && project !== null ? composeServiceOf(source, project, name) : undefined,
+    history: isService ? historyOf() : undefined,
     events: latestEvents(source, ({ unit }) => unit === name || serviceOf(unit) === name),
     graphs: job !== null ? undefined : graphsOf(source, '/v1/units/:name', { name }),
   }
@@ -175,28 +120,20 @@ function groupReasons({ machines, isPlaced, unit }: WhyResponse): PlacementReaso
   ]
 }
 
-/** The Compose service whose unit or template has this name. */
-function projectOf(source: PageSource, name: string): ProjectService | undefined {
-  for (const { name: project, history: revisions } of source.live.model.projects.values) {
-    if (!name.startsWith(`${project}-`)) continue
-    const { value: current } = source.getCached<RevisionResponse>({
-      url: '/v1/projects/:name/revision',
-      params: { name: project },
-      maxAgeMs: 30_000,
-      dependsOn: revisions.at(-1)?.number,
-    })
-    const service = current?.services.find((each) => serviceNameOf(project, each) === name)
-    if (service === undefined) continue
-    return {
-      project,
-      service: service.name,
-      replicas: service.replicas,
-      replicasMax: isLimitedToOneReplica(service) ? 1 : projectUnitsMax,
-      revisions: revisions.toReversed().map(({ number, createdMs, failure }) => {
-        const rollbackCause = failure ? `${failure.unit} has failed: ${failure.reason}` : ''
-        return { number, createdMs, rollbackCause }
-      }),
-    }
+function composeServiceOf(
+  source: PageSource,
+  project: string,
+  name: string,
+): ProjectService | undefined {
+  const spec = projectRevision(source, project)?.services.find(
+    (each) => serviceNameOf(project, each) === name,
+  )
+  // An autoscaler changes the replicas in the service's record, and adds no revision.
+  const record = source.live.model.services.get(name)?.value
+  if (spec === undefined || record?.kind !== 'counted') return undefined
+  return {
+    ...{ project, service: spec.name, replicas: record.replicas },
+    replicasMax: isLimitedToOneReplica(spec) ? 1 : projectUnitsMax,
+    composeText: spec.composeText ?? '',
   }
-  return undefined
 }

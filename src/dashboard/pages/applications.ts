@@ -1,0 +1,146 @@
+/** The list of applications, the page of a project, and the parts that the page of a service shares with it. */
+import { h } from 'preact'
+import { nameInProject } from '../../base/units/projects.ts'
+import type { ApplicationsPage, PageChrome, ProjectPage } from '../../node/api/dashboard/views.ts'
+import type { ServiceItem } from '../../node/api/dashboard/views.ts'
+import { changeProject } from '../actions.ts'
+import { countText, nameOf, numberText, sumOf } from '../format.ts'
+import { historyCard } from '../history.ts'
+import { type Markup, tags } from '../html.ts'
+import { ActionButton, card, countsText, empty, eventList, Filter, heading } from '../parts.ts'
+import { instanceTable, join, linkTo, listTable, mayAct, note, pager } from '../parts.ts'
+import { mark, progressBar, prose, status, unitSquares } from '../parts.ts'
+import { volumeTable } from './lists.ts'
+
+const { a, b, div, p, span } = tags
+
+/** A browser cannot open a UDP port, or the loopback address of a machine. */
+export const addressLinks = ({ addresses }: ServiceItem): Markup =>
+  span(
+    { class: 'addresses' },
+    addresses.map((address) =>
+      /^127\.|^\[::1\]|\//.test(address)
+        ? span(address)
+        : a({ href: `${/:8?443$/.test(address) ? 'https' : 'http'}://${address}/` }, address),
+    ),
+  )
+
+const linkOf = (item: ServiceItem): Markup =>
+  item.project === item.name
+    ? linkTo('project', item.name)
+    : linkTo(
+        'unit',
+        item.name,
+        item.project ? nameInProject(item.project, item.name) : nameOf(item),
+      )
+
+export const serviceTable = (
+  items: readonly ServiceItem[],
+  contentTitle = 'Services or image',
+): Markup =>
+  listTable(items, ({ name }) => name, [
+    { title: 'Name', cell: linkOf },
+    { title: 'State', cell: ({ health, state }) => status(health, state) },
+    {
+      title: 'Ready',
+      style: 'number',
+      cell: ({ progress }) => `${numberText(progress.ready)} / ${numberText(progress.wanted)}`,
+    },
+    { title: 'Units', style: 'optional', cell: ({ counts }) => unitSquares(counts) },
+    items.some(({ revisions }) => revisions.length > 0) && {
+      title: 'Revision',
+      style: 'optional',
+      cell: ({ revisions }) => revisions.join(', '),
+    },
+    { title: contentTitle, style: 'optional quiet', cell: ({ content }) => content },
+    items.some(({ addresses }) => addresses.length > 0) && {
+      title: 'Addresses',
+      style: 'optional',
+      cell: addressLinks,
+    },
+  ])
+
+export const applicationsPage = ({ applications }: ApplicationsPage): Markup =>
+  join(
+    heading(
+      'Applications',
+      'Compose projects, templates and single units',
+      h(Filter, { hint: 'Name or image' }),
+    ),
+    div(
+      { class: 'card' },
+      applications.total === 0
+        ? empty('No application matches.')
+        : serviceTable(applications.items),
+      pager(applications),
+    ),
+  )
+
+/** Shows how far a service is, and what it waits for. Nothing is shown for a service at rest. */
+export function progressBanner(service: ServiceItem): Markup | false {
+  const { health, state, progress, waitsFor } = service
+  if (!['progressing', 'paused', 'blocked'].includes(state)) return false
+  const { wanted, updated, ready } = progress
+  // The status does not say which units are not ready. In an update, they are the newest ones.
+  const done = Math.max(0, updated - (wanted - ready))
+  const parts = { good: done, [health]: updated - done, rest: wanted - updated }
+  const counts = [
+    updated < wanted && `${updated} of ${wanted} updated`,
+    `${ready} of ${wanted} ready`,
+  ]
+  return div(
+    { key: service.name, class: `banner rollout ${health}` },
+    mark(health),
+    p(
+      b(prose(`${nameOf(service)} is ${state}`)),
+      ` · ${counts.filter(Boolean).join(', ')}`,
+      note(waitsFor),
+    ),
+    progressBar(nameOf(service), parts, wanted === 0 ? 0 : Math.floor((100 * done) / wanted)),
+  )
+}
+
+/** The buttons for one service of a project, or for all of them. */
+export const projectButtons = (
+  items: readonly ServiceItem[],
+  project: string,
+  service?: string,
+): Markup => {
+  const button = (label: Parameters<typeof changeProject>[0]): Markup =>
+    h(ActionButton, { key: label, action: changeProject(label, project, service) })
+  return join(
+    items.some(
+      ({ state, counts, progress }) => state !== 'progressing' && sumOf(counts) > progress.wanted,
+    ) && button('Start'),
+    items.some(({ progress }) => progress.wanted > 0) && [button('Restart'), button('Stop')],
+  )
+}
+
+export function projectPage(page: ProjectPage, frame: PageChrome): Markup {
+  const { project, services, instances, history, volumes, events } = page
+  const revision = history && ` · revision ${history.revisions[0]?.number}`
+  return join(
+    heading(
+      project.name,
+      join(
+        status(project.health, project.state),
+        revision,
+        ` · ${countText(services.length, 'service')}`,
+        span({ class: 'narrow' }, addressLinks(project)),
+      ),
+      history && mayAct(frame) && div({ class: 'actions' }, projectButtons(services, project.name)),
+    ),
+    services.map(progressBanner),
+    card('Services', null, serviceTable(services, 'Image')),
+    div(
+      { class: 'columns' },
+      div(
+        { class: 'stack' },
+        card('Containers', countsText(project.counts), instanceTable(instances, null)),
+        volumes && volumes.total > 0 && card('Volumes', null, volumeTable(volumes.items, false)),
+      ),
+      history && historyCard(history, frame),
+    ),
+    card('Events', null, eventList(events)),
+  )
+}
