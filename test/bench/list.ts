@@ -155,6 +155,15 @@ const rollout = defineBenchmark({
   },
 })
 
+const command = defineBenchmark({
+  sizes: { calls: { full: 50, smoke: 2 } },
+  paths: { baseline: 'BINARY' },
+  async run(options) {
+    const { benchCommand } = await import('./command.ts')
+    return resultFromFigures(await benchCommand(options))
+  },
+})
+
 const ports = defineBenchmark({
   sizes: { runs, roundsPerRun: { full: 5, smoke: 1 } },
   async run(options, progress) {
@@ -246,6 +255,7 @@ export const benchmarks: ReadonlyMap<string, Benchmark> = new Map(
     settled,
     compose,
     rollout,
+    command,
     ports,
     jobs,
     dashboard,

@@ -8,6 +8,7 @@ import { runOrThrow } from '../../rack/processes/processes.ts'
 import type { Rack } from '../../rack/rack.ts'
 import type { RackDependencies } from '../../rack/until.ts'
 import { rackDependencies } from '../rack/dependencies.ts'
+import { withCurrentGrammar } from './baseline.ts'
 
 /** The number of racks that this process has started. Two may be up at the same time. */
 let rackCount = 0
@@ -30,7 +31,12 @@ export async function withRack<T>(
   const { hosts, blanks = 0, binary = binaryFile, ...cluster } = options
   const release = onInterrupt(deps.clock, () => takeDown(deps, name))
   try {
-    const rack = await rackUp(deps, { name, hosts, blanks, binary })
+    const rack = await rackUp(deps, {
+      name,
+      hosts,
+      blanks,
+      binary: await withCurrentGrammar(binary),
+    })
     await bringUpCluster(rack, cluster)
     return await work(rack)
   } finally {

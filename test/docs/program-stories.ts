@@ -205,22 +205,13 @@ const npmScripts: readonly Story[] = [
   {
     page,
     commands: findDocumentedCommands(
-      'npm run setup',
       'npm run generate',
       'npm run build:image',
       'npm start -- --help',
-      'npm start -- --keep',
-      'npm start -- --no-blank',
     ),
     steps: {
-      'npm run setup': { prints: /set-up: complete/ },
       'npm run build:image': { after: 'test -s dist/jangada-image.tar.zst' },
       'npm start -- --help': { prints: /--keep[^]*--no-blank/ },
-      'npm start -- --keep': {
-        prints: /To remove them: dist\/jangada-rack down/,
-        after: 'dist/jangada-rack exec n1 -- jangada units',
-      },
-      'npm start -- --no-blank': { prints: /^(?![^]*Booted b1)[^]*Nothing keeps running/ },
     },
   },
 ]

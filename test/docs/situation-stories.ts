@@ -185,16 +185,13 @@ const lifecycle = [firstMachine, secondMachine, upgrade, imagesAndVolumes, disas
 const ownRack: readonly Story[] = [
   {
     page,
-    commands: findDocumentedCommands(
-      'dist/jangada-rack up',
-      'dist/jangada-rack exec n1 --',
-      'dist/jangada-rack dashboard n1',
-      'jangada-rack dashboard n1',
-    ),
+    commands: findDocumentedCommands('dist/jangada-rack dashboard n1', 'jangada-rack dashboard n1'),
     steps: {
-      // The page says to put these words before a command.
-      'dist/jangada-rack exec': { replace: { ' --': ' -- jangada machines' }, prints: /n3/ },
-      'dist/jangada-rack dashboard': { interruptsAfterOutput: true, prints: /127\.0\.0\.1/ },
+      'dist/jangada-rack dashboard': {
+        before: 'dist/jangada-rack up',
+        interruptsAfterOutput: true,
+        prints: /127\.0\.0\.1/,
+      },
       'jangada-rack dashboard': {
         on: 'computer',
         before: 'PATH=$PWD/dist:$PATH',

@@ -98,5 +98,5 @@ t.test('with a monitor token, the status names a failed unit without its message
   await jangada('start web.service')
   await passTime(node, 2000)
   const { out } = await jangada('status', await withToken(cluster, { scope: 'monitor' }))
-  t.match(out, 'web.service is blocked, 0 of 1 ready: it has failed\n')
+  t.match(out, 'web is blocked, 0 of 1 ready: it has failed\n')
 })

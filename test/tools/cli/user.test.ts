@@ -94,7 +94,7 @@ t.test('an existing file is never replaced, and a refused command creates no fil
   const file = pathOf('alice.pem')
   writeFileSync(file, 'important')
   const add = ['cluster', 'user', 'add', 'alice', '--out']
-  t.match(await jangada([...add, file]), { code: 1, err: /JGD_CONFLICT[^]*--out/ })
+  t.match(await jangada([...add, file]), { code: 1, err: /JGD_CONFLICT[^]*another file/ })
   t.equal(readFileSync(file, 'utf8'), 'important')
   t.match(await jangada([...add, pathOf('b.pem')]), { code: 0 }, 'alice did not exist yet')
   t.match(await jangada([...add, pathOf('c.pem')]), { code: 1, err: /next: .*--replace/ })
