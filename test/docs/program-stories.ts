@@ -85,7 +85,6 @@ const certificates: Story = {
 const docker: Story = {
   page,
   commands: findDocumentedCommands(
-    'docker run --pull never busybox:jangada …',
     'docker run -p 8080:80',
     'docker port web',
     'docker inspect IMAGE || docker pull IMAGE',
@@ -96,7 +95,6 @@ const docker: Story = {
     'docker volume rm',
   ),
   steps: {
-    'docker run --pull': { replace: { '…': 'expr 40 + 2' }, prints: /42/ },
     'docker run -p': { replace: { ':80': `:80 -d --name web ${image} sleep 1d` } },
     'docker port': { prints: /:8080$/m },
     'docker inspect': { replace: { 'IMAGE ': `${image} `, IMAGE: image } },
@@ -205,11 +203,13 @@ const npmScripts: readonly Story[] = [
   {
     page,
     commands: findDocumentedCommands(
+      'npm run setup',
       'npm run generate',
       'npm run build:image',
       'npm start -- --help',
     ),
     steps: {
+      'npm run setup': { prints: /set-up: complete/ },
       'npm run build:image': { after: 'test -s dist/jangada-image.tar.zst' },
       'npm start -- --help': { prints: /--keep[^]*--no-blank/ },
     },
