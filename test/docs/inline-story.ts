@@ -34,7 +34,8 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
   page: 'docs/README.md',
   commands: commands.filter(({ text }) => !needsSpecialMachineState.test(text)),
   prepare: `cp examples/web.service .; cp examples/hello@.service worker@.service; cp worker@.service web@.service
-    jangada submit web@.service; jangada cluster user add alice`,
+    jangada submit web@.service; jangada cluster user add alice
+    jangada machine label n1 disk=hdd; jangada machine label n2 disk=ssd; jangada start examples/*.service`,
   replace: {
     'FILE…': 'web.service',
     FILE: 'web.service',
@@ -57,11 +58,6 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
       before: 'jangada compose scale store=2',
       replace: { ' N': ' 1' },
     },
-    'jangada ps NAME': { replace: { NAME: "'web*'" } },
-    'jangada service rollback web@': {
-      before: `sed -i '/^Description=/s/$/ again/' web@.service; jangada submit --replace web@.service`,
-      after: 'cp worker@.service web@.service',
-    },
     'jangada compose job': { replace: { SERVICE: 'web -- true' }, prints: /1 of 1 done|succeeded/ },
     'jangada service autoscale set shop/web': {
       before: `echo 'services: { web: { image: "busybox:jangada", command: sleep 1d, init: true,
@@ -70,17 +66,9 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
       after: 'jangada service autoscale rm shop/web; jangada compose -f shop.yaml -p shop down',
     },
     'jangada secret registry login': { answers: { 'User name': 'ada', Password: 'secret' } },
-    // `answers` is keyed by prompt. This command prompts with the name of the secret, here `alice`.
-    'jangada secret set': { answers: { alice: 'secret' } },
-    'jangada secret allow db-password': { before: 'echo secret | jangada secret set db-password' },
-    'jangada cluster snapshot': { replace: { FILE: 'cluster.snapshot' } },
     'jangada cluster user add': { before: 'rm -f alice.pem' },
-    'jangada cluster member demote NAME': { replace: { NAME: 'n2' }, retriesUntilSuccess: true },
     'jangada cluster member promote': { before: 'jangada cluster quorum --voters 3' },
-    'jangada cluster member demote n3': {
-      before: 'jangada cluster member pin n2 --off',
-      retriesUntilSuccess: true,
-    },
+    'jangada cluster member demote n3': { retriesUntilSuccess: true },
     'jangada context use NAME': { replace: { NAME: 'local' } },
     'jangada cluster leader transfer': {
       before: 'jangada cluster member promote n2',
@@ -98,7 +86,6 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
       before: `jangada exec web -- kill 1`,
       retriesUntilSuccess: true,
     },
-    'jangada why d': withRunningUnit('d'),
     'jangada logs postgres@1': withRunningUnit('postgres@1'),
     'jangada machine drain n2': {
       before: 'jangada destroy fast-disk db-a db-b; jangada compose down',

@@ -18,19 +18,16 @@ const withExampleUnits = (story: Story): Story => ({
     ${story.prepare ?? ''}`,
 })
 
-/** The tutorial's other commands start and stop a rack. `long-stories.ts` runs them too. */
+/** `long-stories.ts` runs the whole tutorial, with its updates and its own racks. */
 const isOnHost = ({ text }: Command): boolean => !/^(npm|dist\/jangada-rack) /.test(text)
 
 export const gettingStarted = {
   page: 'docs/getting-started.md',
-  selects: (command) => isOnHost(command) && command.section !== 'Cut the power',
+  selects: (command) => isOnHost(command) && inSections('Deploy', 'Clean up')(command),
   steps: {
     'curl -s 10.77.0.2': { prints: /^version 1$/m, retriesUntilSuccess: true },
     'jangada ps': { prints: /(web.* running .*\n[^]*){3}/ },
     'jangada compose logs': { prints: /version 1/ },
-    'VERSION=3': { prints: /health check fails/ },
-    'curl -s 10.77.0.3': { prints: /^version 2$/m },
-    'jangada compose rollback': { after: 'curl -s 10.77.0.1:8088 | grep -x "version 2"' },
   },
 } satisfies Story
 
