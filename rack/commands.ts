@@ -122,9 +122,9 @@ export function nextSteps(args: RackUpArguments): string[] {
   const onHost = `jangada-rack exec${locationOptions} n1 -- jangada`
   return [
     'the blank machines wait for a system image, which "npm run build:image" builds. To import it:',
-    `  ${onHost} image import dist/jangada-image.tar.zst --sha256 $(cut -c 1-64 dist/jangada-image.tar.zst.sha256)`,
+    `  ${onHost} boot image import dist/jangada-image.tar.zst --sha256 $(cut -c 1-64 dist/jangada-image.tar.zst.sha256)`,
     'they then join as workers, without "jangada machine admit". To admit them yourself, run this before the import:',
-    `  ${onHost} settings admission=sticky`,
+    `  ${onHost} cluster set admission=sticky`,
     list,
   ]
 }

@@ -17,9 +17,9 @@ const demo: readonly Story[] = [
     steps: {
       ...openShell,
       ...gettingStarted.steps,
-    'VERSION=3': { prints: /health check fails/ },
-    'curl -s 10.77.0.3': { prints: /^version 2$/m },
-    'jangada compose rollback': { after: 'curl -s 10.77.0.1:8088 | grep -x "version 2"' },
+      'VERSION=3': { prints: /health check fails/ },
+      'curl -s 10.77.0.3': { prints: /^version 2$/m },
+      'jangada compose rollback': { after: 'curl -s 10.77.0.1:8088 | grep -x "version 2"' },
       'jangada compose ps': {
         prints: /(web-\d +n[13] .*running[^]*){3}/,
         retriesUntilSuccess: true,
