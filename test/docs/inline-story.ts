@@ -86,7 +86,7 @@ export const inlineStory = (commands: readonly Command[]): Story => ({
       before: `jangada exec web -- kill 1`,
       retriesUntilSuccess: true,
     },
-    'jangada logs postgres@1': withRunningUnit('postgres@1'),
+    'jangada logs postgres-1': withRunningUnit('postgres@1'),
     'jangada machine drain n2': {
       before: 'jangada destroy fast-disk db-a db-b; jangada compose down',
     },

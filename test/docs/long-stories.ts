@@ -159,7 +159,7 @@ const postgresql: readonly Story[] = [
     page: 'docs/postgresql.md',
     prepare: 'cd examples/postgresql',
     steps: {
-      'jangada exec postgres@1 -- patronictl -c /etc/patroni.yml list': {
+      'jangada exec postgres-1 -- patronictl -c /etc/patroni.yml list': {
         prints: /^(?=[^]*Leader)(?=[^]*Sync Standby)/,
         retriesUntilSuccess: true,
       },
@@ -169,7 +169,7 @@ const postgresql: readonly Story[] = [
         answers: { 'postgres=#': 'SELECT 6 * 7; \\q' },
         prints: /42/,
       },
-      'jangada exec postgres@1 -- patronictl -c /etc/patroni.yml switchover': {
+      'jangada exec postgres-1 -- patronictl -c /etc/patroni.yml switchover': {
         prints: /Successfully switched over/,
       },
     },
