@@ -30,6 +30,8 @@ export interface Replica {
   readonly mayMove: boolean
   /** The unit belongs to no project. */
   readonly isNamed: boolean
+  /** Scaling down removes the unit, but not yet: see `withStandIns`. */
+  readonly isStandIn?: true
 }
 
 /**
@@ -37,14 +39,13 @@ export interface Replica {
  * whose file may have to be parsed.
  */
 export function* replicasOf(service: ServiceSituation): Generator<undefined, readonly Replica[]> {
-  const { name, record } = service
-  const wanted = record?.kind === 'counted' && new Set(replicaNames(name, record.replicas))
-  const replicas: Replica[] = []
+  const all: Replica[] = []
   for (const unit of service.units) {
-    if (unit.record === undefined || (wanted && !wanted.has(unit.name))) continue
-    for (const replica of replicasOfUnit(service, unit, unit.record)) replicas.push(replica)
+    if (unit.record === undefined) continue
+    for (const replica of replicasOfUnit(service, unit, unit.record)) all.push(replica)
     yield undefined
   }
+  const replicas = withStandIns(service, all)
   if (!replicas.some(({ change }) => change === 'secret')) return replicas
   const isServing = replicas.some(({ servesOn }) => servesOn !== undefined)
   const skipped = new Set(
@@ -58,6 +59,30 @@ export function* replicasOf(service: ServiceSituation): Generator<undefined, rea
       ? { ...each, change: undefined, wanted: { ...each.wanted, hash: each.pointer.hash } }
       : each,
   )
+}
+
+/**
+ * Scaling down removes the highest numbers, but an update begins with the lowest. So for each remaining replica that is in
+ * its turn or has failed in the update, one of the others stays as a *stand-in*.
+ */
+function withStandIns({ name, record, status }: ServiceSituation, all: Replica[]): Replica[] {
+  if (record?.kind !== 'counted') return all
+  const wanted = new Set(replicaNames(name, record.replicas))
+  const { kept = [], surplus = [] } = Object.groupBy(all, ({ unit }) =>
+    wanted.has(unit.name) ? 'kept' : 'surplus',
+  )
+  const isUpdating = all.some(({ change }) => change === 'file')
+  const failed = status?.waitsFor?.kind === 'failure' ? status.waitsFor.unit : undefined
+  const isInDoubt = (each: Replica): boolean =>
+    each.rules.update !== undefined &&
+    !hasFinished(each) &&
+    (each.turn?.from !== undefined ||
+      (isUpdating && isLaunched(each) && (!isUp(each) || each.unit.name === failed)))
+  const standIns = surplus
+    .filter((each) => isLaunched(each) && each.turn?.from === undefined && !hasFinished(each))
+    .toSorted((a, b) => Number(isUp(b)) - Number(isUp(a)))
+    .slice(0, kept.filter(isInDoubt).length)
+  return [...kept, ...standIns.map((each) => ({ ...each, isStandIn: true as const }))]
 }
 
 /** Whether a restart for a changed secret would throw work away, or do finished work again. */

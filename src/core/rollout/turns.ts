@@ -118,7 +118,7 @@ export function chooseMoves(input: TurnInput): ReadonlyMap<Replica, Turn | undef
       continue
     }
     const isForced = cannotWait(replica, service, mayRegroup)
-    if (!isForced && input.waitsForDependency(replica)) continue
+    if (!isForced && (replica.isStandIn === true || input.waitsForDependency(replica))) continue
     const isServing = replica.servesOn !== undefined
     if (rule === undefined || isIdle || (replica.change === 'restart' && !isServing)) {
       moves.set(replica, freeTurn(replica))
