@@ -86,8 +86,7 @@ export function* nextStep(input: StepInput): Generator<undefined, Step> {
   const isChanging = changes.isChanging || created.length + moves.size > 0
   const isStopping = isRemoving || request?.desired === 'loaded'
   const status = statusOf({
-    ...{ service, stoppingDependent, watch, isChanging },
-    replicas: isStopping ? [] : replicas,
+    ...{ service, replicas, stoppingDependent, watch, isChanging, isStopping },
     applied: request?.request ?? previous?.applied ?? 0,
     dependencyWaitOf: ({ unit, change, rules }) =>
       change === undefined && unit.hold === undefined

@@ -7,7 +7,7 @@ import type { DependencyWait } from './dependencies.ts'
 import { deploymentOf } from './history.ts'
 import { hasFinished, isLaunched, isUp, type Replica } from './replicas.ts'
 import type { Stopwatch } from './stopwatch.ts'
-import { findSetbacks, isReadyFor, steadyMs } from './turns.ts'
+import { findSetbacks, isReadyFor, standingFailure, steadyMs } from './turns.ts'
 import type { ServiceSituation, UnitSituation } from './types.ts'
 
 type Wait = NonNullable<ServiceStatus['waitsFor']>
@@ -21,6 +21,8 @@ const reasonMax = 1024
 export interface StatusInput {
   readonly service: ServiceSituation
   readonly replicas: readonly Replica[]
+  /** The step stops all replicas. */
+  readonly isStopping: boolean
   /** The step creates, starts, stops or moves units, so `replicas` is about to be outdated. */
   readonly isChanging: boolean
   readonly applied: number
@@ -32,8 +34,9 @@ export interface StatusInput {
 
 export function statusOf(input: StatusInput): ServiceStatus {
   const { name, observed, status: previous } = input.service
-  const launched = input.replicas.filter(isLaunched)
+  const launched = input.isStopping ? [] : input.replicas.filter(isLaunched)
   const { phase, waitsFor } = judge(input, launched)
+  const failed = failureAfter(input, { phase, ...(waitsFor && { waitsFor }) })
   const revisions = new Set(launched.map(({ pointer }) => pointer.revision))
   const stable = phase === 'ready' && revisions.size === 1 ? [...revisions][0] : previous?.stable
   const isAtRest = phase === 'ready' || phase === 'stopped'
@@ -53,6 +56,7 @@ export function statusOf(input: StatusInput): ServiceStatus {
       ...(completed > 0 && { completed }),
     },
     ...(waitsFor && { waitsFor: { ...waitsFor, reason: cutText(waitsFor.reason, reasonMax) } }),
+    ...(failed && { failed }),
     ...(stable !== undefined && { stable }),
     ...(finished !== undefined && { finished }),
     ...(onlyMachine !== undefined && { onlyMachine }),
@@ -61,6 +65,20 @@ export function statusOf(input: StatusInput): ServiceStatus {
 }
 
 type Judgement = Pick<ServiceStatus, 'phase' | 'waitsFor'>
+
+/** A global unit has none: it cannot be removed on one machine, and its update goes on when that machine leaves. */
+function failureAfter(
+  { replicas, service: { status } }: StatusInput,
+  { phase, waitsFor }: Judgement,
+): ServiceStatus['failed'] {
+  const standing = standingFailure(replicas, status?.failed)
+  if (standing !== undefined || phase !== 'paused' || waitsFor?.kind !== 'failure') return standing
+  const { unit, hash } = waitsFor
+  const replica = replicas.find((each) => each.unit.name === unit && each.pointer.hash === hash)
+  const revision = replica?.rules.isGlobal === false ? replica.pointer.revision : undefined
+  if (revision === undefined || revision === status?.stable) return undefined
+  return standingFailure(replicas, { unit, revision })
+}
 
 function judge(input: StatusInput, launched: readonly Replica[]): Judgement {
   const { service, stoppingDependent, isChanging } = input
@@ -95,15 +113,19 @@ function judge(input: StatusInput, launched: readonly Replica[]): Judgement {
   return { phase: isUpdating ? 'paused' : 'blocked', waitsFor: first.wait }
 }
 
-/** The pause of an update whose only turn belongs to a stopped unit. */
+/** The pause of an update whose only turn belongs to a unit that was stopped or removed. */
 function stoppedInTurn(
   { replicas, service, isChanging }: StatusInput,
   launched: readonly Replica[],
 ): Judgement | undefined {
   if (isChanging || launched.some(({ turn }) => turn !== undefined)) return undefined
-  const unit = findSetbacks(replicas, service).find((each) => !isLaunched(each))?.unit.name
+  const stopped = findSetbacks(replicas, service).find((each) => !isLaunched(each))?.unit.name
+  const unit = stopped ?? standingFailure(replicas, service.status?.failed)?.unit
   if (unit === undefined) return undefined
-  const reason = 'it was stopped before its new version had proved itself'
+  const reason =
+    stopped === undefined
+      ? 'it has failed with the new file, and no longer runs. Roll back, or deploy another file'
+      : 'it was stopped before its new version had proved itself'
   return { phase: 'paused', waitsFor: { unit, hash: '', kind: 'failure', reason } }
 }
 

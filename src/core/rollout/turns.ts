@@ -6,7 +6,9 @@
  *    Deployment in Kubernetes.
  */
 import { defaultUpdateRule, type UpdateRule } from '../../base/units/placement-rules.ts'
+import type { ServiceStatus } from '../records/schemas/service.ts'
 import type { Turn } from '../records/schemas/unit.ts'
+import { deploymentOf } from './history.ts'
 import { hasFinished, hasProvedItself, isLaunched, isUp, type Replica } from './replicas.ts'
 import type { Stopwatch } from './stopwatch.ts'
 import type { RolloutRules, ServiceSituation } from './types.ts'
@@ -52,6 +54,20 @@ export function findSetbacks(
   )
 }
 
+/**
+ * Returns `failed` for as long as replicas wait for its revision, and none has proved it. Until then no further replica gets
+ * that revision, even if the failed unit is removed.
+ */
+export function standingFailure(
+  replicas: readonly Replica[],
+  failed: ServiceStatus['failed'],
+): ServiceStatus['failed'] {
+  if (failed === undefined) return undefined
+  const own = replicas.filter(({ wanted }) => wanted.revision === failed.revision)
+  const isAwaited = own.some(({ change, rules }) => change === 'file' && rules.update !== undefined)
+  return isAwaited && !own.some(hasProvedItself) ? failed : undefined
+}
+
 const isFailing = ({ condition: { kind }, restartedMs }: Replica): boolean =>
   kind === 'failed' || kind === 'crashing' || (kind === 'starting' && restartedMs !== undefined)
 
@@ -68,7 +84,8 @@ export const isTrialOpen = (replicas: readonly Replica[], service: ServiceSituat
       each.condition.kind !== 'ready' &&
       !hasFinished(each),
   ) ||
-  findSetbacks(replicas, service).length > 0
+  findSetbacks(replicas, service).length > 0 ||
+  standingFailure(replicas, service.status?.failed) !== undefined
 
 /** The turn of a unit that replaces no container. It delays nothing but the update of other units. */
 export const firstTurn = ({ update }: RolloutRules): Turn | undefined =>
@@ -108,13 +125,19 @@ export function chooseMoves(input: TurnInput): ReadonlyMap<Replica, Turn | undef
   const unavailable = new Set(launched.filter((each) => inTurn.has(each) || !isUp(each)))
   const setbacks = findSetbacks(replicas, service).filter((each) => !inTurn.has(each)).length
   const isOpen = isTrialOpen(replicas, service)
+  const failed = standingFailure(replicas, service.status?.failed)?.revision
+  const isDeployedWhileStopped =
+    service.status?.phase === 'stopped' && service.status.finished !== deploymentOf(service.record)
   const mayRegroup = !replicas.some(({ change, turn }) => change !== 'file' && turn?.mustRun)
   for (const replica of outdated.toSorted((a, b) => rankOf(a) - rankOf(b))) {
     const rule = ruleOf(replica, service, launched.length)
     const isRisky = isOpen && rule !== undefined && replica.change === 'file'
     const isIdle = (!isLaunched(replica) || hasFinished(replica)) && !isRisky
     if (!isLaunched(replica)) {
-      if (isIdle) moves.set(replica, freeTurn(replica))
+      // A stop does not end the wait for a dependency's update.
+      const waits =
+        replica.change === 'file' && !isDeployedWhileStopped && input.waitsForDependency(replica)
+      if (isIdle && !waits) moves.set(replica, freeTurn(replica))
       continue
     }
     const isForced = cannotWait(replica, service, mayRegroup)
@@ -126,7 +149,8 @@ export function chooseMoves(input: TurnInput): ReadonlyMap<Replica, Turn | undef
     }
     const mayStop = !isServing || rule.startsFirst || unavailable.size + created < rule.parallelism
     const hasRoom = inTurn.size + setbacks + created < rule.parallelism && mayStop
-    if (!isForced && !inTurn.has(replica) && !hasRoom) continue
+    const isBarred = replica.change === 'file' && replica.wanted.revision === failed
+    if (!isForced && !inTurn.has(replica) && (!hasRoom || isBarred)) continue
     moves.set(replica, turnOf(replica, rule, input))
     inTurn.add(replica)
     unavailable.add(replica)

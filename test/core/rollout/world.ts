@@ -121,6 +121,7 @@ export class World {
         replicas: isGlobal ? 'global' : Number(count ?? old?.replicas ?? 1),
         ...(canaries && old && { canary: { replicas: Number(canaries), other: old.target } }),
         request: (old?.request ?? 0) + 1,
+        deployments: (old?.deployments ?? 0) + 1,
         restartRequests: old?.restartRequests ?? 0,
       })
     }

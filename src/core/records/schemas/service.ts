@@ -137,6 +137,8 @@ export const serviceStatusSchema = Type.Object({
       reason: text,
     }),
   ),
+  /** The update has paused at this failure, and no unit has proved `revision` since. The unit may be gone. */
+  failed: Type.Optional(Type.Object({ unit: text, revision: text })),
   /** The last revision with which all units were ready. */
   stable: Type.Optional(text),
   /** The last `deploymentOf` the service's record with which the service was ready or stopped. */

@@ -26,6 +26,7 @@ import {
   decideDesired,
   decideDestroy,
   decideNew,
+  refuseFailedFile,
   findUnit,
   hasContent,
 } from '../../workloads/units/decisions.ts'
@@ -192,6 +193,7 @@ async function decideSet(
   }
   const source = { text: fileOf(options), fileName: name.name }
   checkFleetRules(name, source.text)
+  if (found === undefined) await refuseFailedFile(context, name, source)
   const decision = await decideNew(context, permissions, name, found, source, desired ?? 'inactive')
   return { ...decision, value: 201 }
 }

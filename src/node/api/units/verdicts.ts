@@ -77,11 +77,13 @@ function pauseOf(
     return undefined
   const { unit: name, machine = '', hash, reason } = waitsFor
   const unit = all.units.get(name)
-  if (unit === undefined || pointerOn(unit, machine).hash !== hash) return undefined
-  if (waitsForTurn(all.services.get(service), unit, machine)) return undefined
+  // Without a hash, the update waits for a unit that was stopped or destroyed.
+  if (unit?.desired !== 'launched' ? hash !== '' : pointerOn(unit, machine).hash !== hash)
+    return undefined
+  if (unit && waitsForTurn(all.services.get(service), unit, machine)) return undefined
   const where = isVisible(name) ? `${name}: ${redactOthers(reason)}` : 'another unit'
   const text = `the update has paused at ${where}`
-  return { text, isInTurn: isInTurnOn(unit, machine), at: modRevision }
+  return { text, isInTurn: unit !== undefined && isInTurnOn(unit, machine), at: modRevision }
 }
 
 function mayBeRolledBack(service: Service | undefined, unit: UnitRecord): boolean {

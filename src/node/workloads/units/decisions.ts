@@ -7,6 +7,7 @@ import {
   revisions,
   secrets,
   services,
+  serviceStatuses,
   units,
 } from '../../../core/records/keyspace.ts'
 import type { Stored } from '../../../core/records/record.ts'
@@ -383,12 +384,31 @@ export async function decideSubmit(
   if (submit.file === undefined && found !== undefined && submit.replace !== true)
     return keepFile(found)
   const source = await sourceOf(context, permissions, name, submit.file, found !== undefined)
-  if (found === undefined) return decideNew(context, permissions, name, undefined, source, desired)
+  if (found === undefined) {
+    await refuseFailedFile(context, name, source)
+    return decideNew(context, permissions, name, undefined, source, desired)
+  }
   const hash = hashOf(name.name, source)
   if (hasContent(found.value, hash)) return keepFile(found)
   if (submit.replace !== true) throw otherContentError(name.name, found.value.hash, hash)
   requireReplaceable(found.value, submit.replaceUpTo ?? 'launched')
   return decideNew(context, permissions, name, found, source, desired)
+}
+
+/** Rejects with JGD_CONFLICT if a new instance would get the file of a paused update. The failed unit may try again. */
+export async function refuseFailedFile(
+  { store }: StoreContext,
+  { name, templateName }: ParsedUnitName,
+  source: UnitFileSource,
+): Promise<void> {
+  if (templateName === undefined) return
+  const { failed } = (await readLocalRecord(store, serviceStatuses, templateName))?.value ?? {}
+  if (failed === undefined || failed.unit === name) return
+  if (fileHashOf(failed.revision) !== hashOf(name, source)) return
+  const message = `${name} would get the file with which ${failed.unit} has failed`
+  throw new JangadaError('JGD_CONFLICT', message, {
+    hint: `submit a corrected file, or first: jangada service rollback ${templateName}`,
+  })
 }
 
 /** As in fleetctl, `submit` replaces only inactive units, and `load` only those that are not launched. Throws JGD_CONFLICT. */
