@@ -119,7 +119,11 @@ const missingDisk: Story = {
     ${writeUnit('database', sleeper('-v /data/db:/db'))}; jangada start ./database.service`,
   steps: {
     mount: { before: startWithoutDisk, after: waitForDatabase },
-    sed: { before: startWithoutDisk, after: waitForDatabase },
+    sed: {
+      before: startWithoutDisk,
+      after: `${hasStatus('database', '/data/db was removed')}
+        eventually jangada volume forget database.service:paths; ${waitForDatabase}`,
+    },
   },
   cleanUp: 'jangada destroy database',
 }

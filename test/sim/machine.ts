@@ -125,6 +125,8 @@ export class SimulatedMachine {
   dhcpSubnets: readonly DhcpSubnetRecord[] = []
   /** The machine's mount points; undefined when the kernel does not report them. */
   mountPoints: readonly string[] | undefined
+  /** What the host says about each path. */
+  readonly paths = new Map<string, 'durable' | 'missing'>()
   /** Whether the firewall has the rules of the container engine. */
   hasEngineRules = true
   /**
@@ -271,6 +273,7 @@ export class SimulatedMachine {
       resourceChecks: {
         memory: async () => this.memory,
         mountPoints: async () => this.mountPoints,
+        pathState: async (path) => this.paths.get(path),
         devices: async () => undefined,
         detectFileSystemFailure: async () =>
           this.engine.imageStore.isReadOnly ? 'EROFS' : undefined,

@@ -92,6 +92,7 @@ export interface ProcessOptions {
     Host,
     | 'memory'
     | 'mountPoints'
+    | 'pathState'
     | 'devices'
     | 'detectFileSystemFailure'
     | 'kernelResources'

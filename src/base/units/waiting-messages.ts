@@ -21,6 +21,10 @@ export const missingVolumeMessage = (volume: string, machine: string): string =>
   `Next: restore the volume, or mount the disk and restart the engine. To start with an empty volume: ` +
   `jangada volume forget ${volume} --machine ${machine}`
 
+export const missingPathMessage = (volume: string, machine: string, path: string): string =>
+  `volume ${volume} is missing on ${machine}: ${path} was removed, or its disk is not mounted. ` +
+  `Next: restore it. To start with an empty directory: jangada volume forget ${volume} --machine ${machine}`
+
 export const otherVolumeOptionsMessage = (volume: string, machine: string): string =>
   `volume ${volume} exists on ${machine} with other driver options, which the engine cannot change. Next: ` +
   'write the earlier options, or give the volume a new name'

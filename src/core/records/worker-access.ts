@@ -217,9 +217,9 @@ function mayPut(
   }
   const volume = read(keyspace.volumes)
   if (volume?.before === undefined || keyspace.volumes.partsOf(key)[0] !== machine) return false
-  // The worker may change only the field `state` of a volume.
-  const { state: _before, ...before } = volume.before.value
-  const { state: _after, ...after } = volume.after
+  // The worker may change only the fields `state` and `paths` of a volume.
+  const { state: _before, paths: _pathsBefore, ...before } = volume.before.value
+  const { state: _after, paths: _pathsAfter, ...after } = volume.after
   return sameJson(before, after)
 }
 

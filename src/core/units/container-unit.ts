@@ -26,7 +26,7 @@ import {
 } from './sections/group.ts'
 import { readClusterSocket, readForwardedPorts, readOverlay } from './sections/overlay.ts'
 import { readExclusions } from './sections/exclusions.ts'
-import { withHostPaths } from './sections/host-paths.ts'
+import { readUntiedPaths, withHostPaths } from './sections/host-paths.ts'
 import { readFencing } from './sections/fencing.ts'
 import {
   replaceFlagWithKey,
@@ -190,13 +190,15 @@ function readSpec(
   if (settings.killMode === 'none' && !steps.some(({ phase }) => phase === 'stop')) {
     diagnostics.warn(killModeLine, 'KillMode=none has no effect: the container is stopped anyway')
   }
-  const runNeeds = run && withHostPaths(run, { ...settings, container: plan }, options, diagnostics)
+  const untied = readUntiedPaths(options, settings, diagnostics.error)
+  const runNeeds =
+    run && withHostPaths(run, { ...settings, ...untied, line: plan.line }, options, diagnostics)
   const needs = readNeeds(options, runNeeds ?? noNeeds, diagnostics.error)
   checkStartFirst({ ...settings, needs }, options, diagnostics.error)
   if (container === undefined || run === undefined) return undefined
   const blobs = [...run.blobMounts.map(({ digest }) => digest), blobOfImage(run.image ?? '') ?? []]
   return {
-    ...settings,
+    ...{ ...settings, ...untied },
     runsAs: 'container',
     image: run.image ?? container.words.map(formatUnexpanded).join(' '),
     registries: registriesOf(run, steps, check.resolver, settings.environmentFiles.length > 0),

@@ -262,6 +262,8 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly environmentFiles: readonly EnvironmentFile[]
   readonly placement: PlacementRules
   readonly needs: Needs
+  /** The values of `SharedPaths=` and `DisposablePaths=`. Absent if there are none. */
+  readonly untiedPaths?: readonly string[]
   /** Set if the name of a volume contains `%m` or `%H`. `needs` leaves such volumes out. */
   readonly hasPerMachineVolume?: true
   /** The names of the secrets that the unit uses. For a template, instance-specific names are omitted. */

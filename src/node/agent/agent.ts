@@ -538,9 +538,9 @@ export class Agent {
       specOf: (unit, hash) => this.#placedUnits.specOf(unit, hash),
       prepare: (...args) => this.#prepare(...args),
       beforeRemoval: (unit, id) => this.#savePreviousRun(unit, id),
-      requireStartAllowed: async (unit, container) => {
-        await this.#unlistedContainers.throwIfStillRunning(unit)
-        await this.#volumeGuard.requireVolumes(unit, container)
+      requireStartAllowed: async (spec, container) => {
+        await this.#unlistedContainers.throwIfStillRunning(spec.name)
+        await this.#volumeGuard.requireVolumes(spec, container)
       },
       secrets: this.#unitSecrets,
       ...this.#resources,

@@ -14,6 +14,7 @@ import { readDevices } from './devices.ts'
 import {
   readKernelResources,
   readMountPoints,
+  readPathState,
   reserveLocalPorts,
   detectFileSystemFailure,
 } from './limits.ts'
@@ -32,6 +33,7 @@ export function systemHost(options: HostOptions = {}): Host {
     memory: () => readHostMemory('/'),
     usage: () => readMachineUsage('/'),
     mountPoints: () => readMountPoints('/'),
+    pathState: readPathState,
     devices: () => readDevices('/'),
     detectFileSystemFailure,
     kernelResources: () => readKernelResources('/'),

@@ -2,10 +2,11 @@
  * Checks a machine's mounts, disks and kernel resources (`memory.ts` checks its memory). Reserves the ports of units
  * and of Jangada, so that no outgoing connection takes them.
  */
+import { execFile } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { access, constants, mkdir, readdir, rmdir, stat, statfs } from 'node:fs/promises'
 import path from 'node:path'
-import type { KernelResource } from '../../ports/host/host.ts'
+import type { Host, KernelResource } from '../../ports/host/host.ts'
 import type { DiskSpace } from '../../ports/engine/images.ts'
 import { readKernelFile } from './kernel-files.ts'
 
@@ -35,6 +36,17 @@ export async function readMountPoints(root: string): Promise<readonly string[] |
   }
   return points.size === 0 ? undefined : [...points]
 }
+
+/** See `Host.pathState`. A process asks, because a network file system that hangs would block a thread of this one for good. */
+export const readPathState: Host['pathState'] = (file) =>
+  new Promise((resolve) => {
+    const env = { PATH: '/usr/bin:/bin', LC_ALL: 'C' }
+    const options = { env, timeout: 5000, killSignal: 'SIGKILL' } as const
+    execFile('stat', ['-f', '-c', '%T', '--', file], options, (error, type, complaint) => {
+      if (error) resolve(complaint.endsWith('No such file or directory\n') ? 'missing' : undefined)
+      else resolve(/^(?:tmp|ram|overlay)fs$/m.test(type) ? undefined : 'durable')
+    })
+  })
 
 /**
  * The kernel's error codes for a disk or file system that has failed. A full disk or a missing permission is

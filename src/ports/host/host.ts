@@ -13,6 +13,8 @@ export interface Host {
    * does not report them.
    */
   mountPoints(): Promise<readonly string[] | undefined>
+  /** `durable`: the path exists, on a file system whose data survives a restart. Undefined if neither is known. */
+  pathState(path: string): Promise<'durable' | 'missing' | undefined>
   /**
    * The sorted paths under `/dev` that `isReportedDevice` accepts, including directories and links. Undefined if the
    * system never lists them. Rejects if they cannot be read now.

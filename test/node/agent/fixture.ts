@@ -172,6 +172,7 @@ export class AgentFixture {
         return Promise.resolve(new Set(runningIds.filter((id) => ids.includes(id))))
       },
       mountPoints: () => Promise.resolve(this.mountPoints),
+      pathState: () => Promise.resolve(undefined),
       devices: () => this.devices(),
       detectFileSystemFailure: () => this.#resolveUnlessDiskHangs(undefined),
       kernelResources: () => Promise.resolve([]),

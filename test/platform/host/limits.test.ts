@@ -5,6 +5,7 @@ import { createsIptablesRules } from '../../../src/platform/engine/firewall.ts'
 import {
   readKernelResources,
   readMountPoints,
+  readPathState,
   reserveLocalPorts,
   detectFileSystemFailure,
 } from '../../../src/platform/host/limits.ts'
@@ -113,4 +114,13 @@ t.test('an engine creates iptables rules unless it is configured not to', async 
   t.equal(createsRules(['dockerd', '--iptables=false']), false)
   t.equal(createsRules(['dockerd'], '{"iptables": false}'), false)
   t.equal(createsRules(['dockerd', '--bridge', 'none']), false)
+})
+
+t.test('a path is missing only if the kernel says so, and is not durable in memory', async (t) => {
+  const root = t.testdir({ loop: t.fixture('symlink', 'loop') })
+  t.equal(await readPathState(path.join(root, 'gone/data')), 'missing')
+  t.not(await readPathState(root), 'missing')
+  t.equal(await readPathState(path.join(root, 'loop')), undefined)
+  t.equal(await readPathState('/dev/shm'), undefined)
+  t.equal(await readPathState('/proc'), 'durable', 'any other file system counts')
 })

@@ -182,6 +182,9 @@ export const leavingSchema = Type.Object({
 })
 export type LeavingRecord = Type.Static<typeof leavingSchema>
 
+/** No unit is expected to have more writable host paths. Beyond this limit, the oldest are dropped. */
+export const volumePathsMax = 64
+
 /**
  * `/jangada/volumes/MACHINE/NAME`: the volume exists on this machine, because a unit that uses it was placed
  * there. Units that use the volume are placed on no other machine. The record is written in the transaction
@@ -196,10 +199,12 @@ export const volumeSchema = Type.Object({
   unit: text,
   sinceMs: timeMs,
   /**
-   * What the machine's agent has last seen. Absent until the engine has created the volume, and for host paths and
-   * machines without a disk. Only a volume without a state may be created.
+   * What the machine's agent has last seen. Absent until the engine has created the volume, and for machines without a
+   * disk. Only a volume without a state may be created.
    */
   state: Type.Optional(Type.Union([Type.Literal('present'), Type.Literal('missing')])),
+  /** Only for `UNIT:paths`: the host paths that have existed. Only other paths may be created. */
+  paths: Type.Optional(Type.Array(text, { maxItems: volumePathsMax })),
 })
 export type VolumeRecord = Type.Static<typeof volumeSchema>
 

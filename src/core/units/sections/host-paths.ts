@@ -6,15 +6,40 @@ import { hostPathsVolumeOf, type Needs } from '../../../base/units/resources.ts'
 import { isWithin } from '../data-paths.ts'
 import type { RunLine } from '../docker/run.ts'
 import { parseUnitName } from '../names.ts'
-import type { Diagnostics } from '../syntax/diagnostics.ts'
+import type { Diagnostics, Report } from '../syntax/diagnostics.ts'
 import type { ContainerUnitSpec, LocatedOption, ParsedUnitName } from '../types.ts'
 import { valuesOf } from './placement.ts'
 import { valuesOfKey } from './service.ts'
 
 export const hostPathKeys = ['SharedPaths', 'DisposablePaths'] as const
 
+/** `line` has the command that mounts the paths. */
 type Unit = ParsedUnitName &
-  Pick<ContainerUnitSpec, 'placement' | 'job' | 'waitsForAttach' | 'container'>
+  Pick<ContainerUnitSpec, 'placement' | 'untiedPaths'> &
+  Partial<Pick<ContainerUnitSpec, 'job' | 'waitsForAttach'>> & { readonly line: number }
+
+export function readUntiedPaths(
+  options: readonly LocatedOption[],
+  unit: ParsedUnitName,
+  report: Report,
+): Pick<ContainerUnitSpec, 'untiedPaths'> {
+  const untiedPaths = hostPathKeys
+    .flatMap((key) => valuesOfKey(options, 'X-Fleet', key))
+    .flatMap((option) => {
+      const paths = valuesOf(option, unit, report) ?? []
+      if (paths.some((path) => !path.startsWith('/')))
+        report(option.line, `${option.name}=: expected absolute paths of the machine`)
+      return paths
+    })
+  return untiedPaths.length === 0 ? {} : { untiedPaths }
+}
+
+/** The paths that are neither shared nor disposable. */
+export const tiedPathsOf = (
+  paths: readonly string[],
+  { untiedPaths = [] }: Pick<ContainerUnitSpec, 'untiedPaths'>,
+): readonly string[] =>
+  paths.filter((path) => !untiedPaths.some((directory) => isWithin(path, directory)))
 
 /**
  * The needs of the `docker run` line, with the unit's host paths if they tie it. A global unit never moves. A job
@@ -27,24 +52,16 @@ export function withHostPaths(
   options: readonly LocatedOption[],
   diagnostics: Diagnostics,
 ): Needs {
-  const exempt = hostPathKeys
-    .flatMap((key) => valuesOfKey(options, 'X-Fleet', key))
-    .flatMap((option) => {
-      const paths = valuesOf(option, unit, diagnostics.error) ?? []
-      if (paths.some((path) => !path.startsWith('/')))
-        diagnostics.error(option.line, `${option.name}=: expected absolute paths of the machine`)
-      return paths
-    })
-  const path = dataPaths.find((each) => !exempt.some((directory) => isWithin(each, directory)))
+  const [path] = tiedPathsOf(dataPaths, unit)
   const original = valuesOfKey(options, 'X-Compose', 'PathsOf').at(-1)?.value ?? ''
-  const runsOnce = unit.job !== undefined || unit.waitsForAttach
+  const runsOnce = unit.job !== undefined || unit.waitsForAttach === true
   const owner = runsOnce ? original : unit.name
   if (path === undefined && dataPaths.length > 0) return { ...needs, hasUntiedPaths: true }
   if (path === undefined || unit.placement.global || !parseUnitName(owner).ok) return needs
   // `compose up` has its own warning.
   if (unit.placement.machineId === undefined && !options.some((o) => o.section === 'X-Compose')) {
     diagnostics.warn(
-      unit.container.line,
+      unit.line,
       `${path} is a path of one machine, so the unit stays on the machine where it first runs. To let it move, name the path in SharedPaths= or DisposablePaths= of [X-Fleet]`,
     )
   }

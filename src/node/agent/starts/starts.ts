@@ -80,7 +80,7 @@ export interface StartsOptions extends ContainerContext {
   /** Called before the removal of an exited container. Never rejects. */
   readonly beforeRemoval: (unit: UnitName, containerId: string) => Promise<void>
   /** Rejects with `StartNotAllowed` while something on this machine forbids the start. */
-  readonly requireStartAllowed: (unit: UnitName, container: ContainerSpec) => Promise<void>
+  readonly requireStartAllowed: (spec: ContainerUnitSpec, container: ContainerSpec) => Promise<void>
   /** Resolves when the machine has everything that the container needs. Rejects when `signal` aborts. */
   readonly prepare: (
     unit: UnitName,
@@ -180,7 +180,7 @@ export class Starts {
       )
       // Do not stop the old container if its replacement would have to wait for a volume, a secret or its files.
       const { secrets, blobs, requireStartAllowed } = this.#options
-      await rejectOnAbort(requireStartAllowed(spec.name, container), signal)
+      await rejectOnAbort(requireStartAllowed(spec, container), signal)
       const problem =
         (await rejectOnAbort(secrets.findProblem(spec.name, ready.secrets), signal)) ??
         (await rejectOnAbort(blobs.unpack({ spec, blobMounts: ready.blobMounts }), signal))
@@ -280,7 +280,7 @@ export class Starts {
     const ready = await rejectOnAbort(containerForStart(this.#options, spec, action), signal)
     attempt.onReady(ready)
     await this.#prepare(ready.container, attempt)
-    await rejectOnAbort(this.#options.requireStartAllowed(action.unit, ready.container), signal)
+    await rejectOnAbort(this.#options.requireStartAllowed(spec, ready.container), signal)
     if (!attempt.areImagesPulled) await this.#pullBeforeStart(ready, attempt)
     const withFiles = this.#options.clusterSocket.addToContainer(
       await this.#addFiles(ready, attempt),

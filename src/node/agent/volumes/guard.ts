@@ -4,26 +4,34 @@
  * has no container while it is stopped, between two runs, and after it was unloaded. So the guard does two things:
  * - It holds volumes (`Volumes.hold`): a recorded volume until it is forgotten, and any other while its unit is here.
  * - It notes in a volume's record that the volume exists. If the volume is gone later, its units wait.
+ *
+ * The engine also creates a missing host path. So the record of `UNIT:paths` notes each path that has existed.
  */
-import type { ContainerSpec } from '../../../base/units/container-spec.ts'
+import type { ContainerSpec, HostConfig } from '../../../base/units/container-spec.ts'
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { sameJson } from '../../../base/encoding/same-json.ts'
 import { describeError, isJangadaError } from '../../../base/errors.ts'
-import type { MachineId, UnitName } from '../../../base/ids.ts'
+import type { MachineId } from '../../../base/ids.ts'
 import { isHostPathsVolume } from '../../../base/units/resources.ts'
 import {
+  missingPathMessage,
   missingVolumeMessage,
   otherVolumeOptionsMessage,
 } from '../../../base/units/waiting-messages.ts'
 import { ownerOf } from '../../../core/reconcile/labels.ts'
+import { textMax } from '../../../core/records/fields.ts'
 import { volumes } from '../../../core/records/keyspace.ts'
 import type { EventRecord } from '../../../core/records/schemas/event.ts'
-import type { VolumeRecord } from '../../../core/records/schemas/unit.ts'
+import { type VolumeRecord, volumePathsMax } from '../../../core/records/schemas/unit.ts'
 import type { Stored } from '../../../core/records/record.ts'
 import { localVolumesOf } from '../../../core/units/docker/volumes.ts'
+import { isWithin, writableDataPathsOf } from '../../../core/units/data-paths.ts'
+import { tiedPathsOf } from '../../../core/units/sections/host-paths.ts'
+import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import type { Clock, Timer } from '../../../ports/clock.ts'
 import type { ContainerFacts, Containers } from '../../../ports/engine/containers.ts'
 import type { Volumes } from '../../../ports/engine/volumes.ts'
+import type { Host } from '../../../ports/host/host.ts'
 import type { Log } from '../../../ports/log.ts'
 import type { NewEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
@@ -43,6 +51,7 @@ export interface VolumeGuardOptions {
     /** False for a machine without a disk. Such a machine loses its volumes at each restart, as expected. */
     readonly durable: boolean
   }
+  readonly host: Pick<Host, 'pathState'>
   readonly containers: Pick<Containers, 'volume'>
   readonly volumes: Pick<Volumes, 'held' | 'hold' | 'release'>
   /** The units on this machine. Undefined while they are not known. */
@@ -61,6 +70,8 @@ export class VolumeGuard {
   #timer: Timer | undefined
   /** The volumes whose labels were reported to differ from those in a unit file. */
   readonly #reportedLabels = new Set<string>()
+  /** By unit: the host paths of its last start, until all of them exist and its record says so. */
+  readonly #pathsToRecord = new Map<string, { volume: string; paths: readonly string[] }>()
 
   constructor(options: VolumeGuardOptions) {
     this.#options = options
@@ -69,12 +80,14 @@ export class VolumeGuard {
 
   /**
    * Called before a container is created, and before the container that it replaces is stopped. Rejects with
-   * `StartNotAllowed` while one of the volumes is gone, or has other options than `spec` asks for.
+   * `StartNotAllowed` while one of the volumes or host paths is gone, or has other options than `spec` asks for.
    */
-  async requireVolumes(unit: UnitName, { HostConfig = {} }: ContainerSpec): Promise<void> {
+  async requireVolumes(spec: ContainerUnitSpec, { HostConfig = {} }: ContainerSpec): Promise<void> {
     const { containers, facts, machineId: machine, onEvent } = this.#options
+    const unit = spec.name
+    if (facts.durable) await this.#requirePaths(spec, HostConfig)
     for (const name of facts.durable ? localVolumesOf(HostConfig) : []) {
-      if (!(await containers.volume(name)).exists && (await this.#hasExisted(name)))
+      if (!(await containers.volume(name)).exists && (await this.#recordOf(name))?.state)
         throw new StartNotAllowed(missingVolumeMessage(name, facts.name))
     }
     // The engine applies options and labels only when it creates a volume, and ignores them silently afterwards.
@@ -98,10 +111,28 @@ export class VolumeGuard {
     this.#checkTask.request()
   }
 
-  async #hasExisted(name: string): Promise<boolean> {
+  async #requirePaths(spec: ContainerUnitSpec, config: HostConfig): Promise<void> {
+    const { host, facts } = this.#options
+    const volume = spec.needs.volumes?.find(isHostPathsVolume)
+    if (volume === undefined) return
+    // Many systems empty `/tmp` at each boot.
+    const paths = tiedPathsOf(writableDataPathsOf(config), spec).filter(
+      (path) => !isWithin(path, '/tmp') && path.length <= textMax,
+    )
+    const isNew = !this.#pathsToRecord.has(spec.name)
+    this.#pathsToRecord.set(spec.name, { volume, paths })
+    if (isNew) this.check()
+    for (const path of paths) {
+      if ((await host.pathState(path)) !== 'missing') continue
+      if ((await this.#recordOf(volume))?.paths?.includes(path) === true)
+        throw new StartNotAllowed(missingPathMessage(volume, facts.name, path))
+    }
+  }
+
+  async #recordOf(name: string): Promise<VolumeRecord | undefined> {
     const { store, machineId, log } = this.#options
     try {
-      return (await readLocalRecord(store, volumes, machineId, name))?.value.state !== undefined
+      return (await readLocalRecord(store, volumes, machineId, name))?.value
     } catch (error) {
       log.debug('cannot read the record of a volume', { cause: describeError(error) })
       throw new StartNotAllowed(
@@ -145,7 +176,27 @@ export class VolumeGuard {
     // No unit has the empty name, so the hold for a record ends with that record.
     for (const [volume, unit] of held)
       if (!wanted.has(volume) && placed?.includes(unit) === false) await engine.release(volume)
-    return wanted.size + held.size > 0
+    for (const [unit, entry] of [...this.#pathsToRecord]) {
+      const record = records.get(entry.volume)
+      const isDone = record !== undefined && (await this.#recordPaths(record, entry.paths))
+      if ((isDone || placed?.includes(unit) === false) && this.#pathsToRecord.get(unit) === entry)
+        this.#pathsToRecord.delete(unit)
+    }
+    return wanted.size + held.size + this.#pathsToRecord.size > 0
+  }
+
+  /** Resolves with true if no path is missing, and the record is up to date. */
+  async #recordPaths(record: Stored<VolumeRecord>, paths: readonly string[]): Promise<boolean> {
+    const known = new Set(record.value.paths)
+    const missing: string[] = []
+    for (const path of paths) {
+      const state = await this.#options.host.pathState(path)
+      if (state === 'durable') known.add(path)
+      if (state === 'missing') missing.push(path)
+    }
+    const exists = !missing.some((path) => known.has(path))
+    const isWritten = await this.#writeState(record, exists, [...known].slice(-volumePathsMax))
+    return isWritten && missing.length === 0
   }
 
   /** Resolves with whether the volume exists. */
@@ -161,19 +212,26 @@ export class VolumeGuard {
     return true
   }
 
-  /** `record` must have been read before the engine was asked, because the volume may be forgotten in between. */
-  async #writeState(record: Stored<VolumeRecord>, exists: boolean): Promise<void> {
+  /**
+   * `record` must have been read before the engine was asked, because the volume may be forgotten in between. Resolves with
+   * false if the record has changed since.
+   */
+  async #writeState(record: Stored<VolumeRecord>, exists: boolean, paths?: string[]) {
     const { store, facts, machineId: machine, onEvent } = this.#options
     const { name, unit, state: before } = record.value
     const state = exists ? 'present' : before && 'missing'
-    if (!facts.durable || state === undefined || state === before) return
+    const isSame = state === before && sameJson(paths, record.value.paths)
+    if (!facts.durable || state === undefined || isSame) return true
     const { succeeded } = await store.transact({
       compare: [unchanged(record.key, record)],
-      then: [volumes.put({ ...record.value, state }, machine, name)],
+      then: [volumes.put({ ...record.value, state, ...(paths && { paths }) }, machine, name)],
       otherwise: [],
     })
-    if (!succeeded || exists) return
-    const message = missingVolumeMessage(name, facts.name)
-    onEvent({ kind: 'volume.missing', severity: 'alarm', message, unit, machine })
+    const message = paths
+      ? missingPathMessage(name, facts.name, `a host path of ${unit}`)
+      : missingVolumeMessage(name, facts.name)
+    if (succeeded && !exists && state !== before)
+      onEvent({ kind: 'volume.missing', severity: 'alarm', message, unit, machine })
+    return succeeded
   }
 }
