@@ -13,6 +13,9 @@ export function dataPathsOf({ Binds = [], Mounts = [] }: HostConfig): readonly s
   return sources.filter((source) => source.startsWith('/'))
 }
 
+/** Stands for a mount whose source only the machine knows. */
+export const unknownPath = '/…'
+
 /** Sockets, devices, and the interfaces and settings of the machine. */
 export const interfacePath =
   /^\/(?:dev|proc|sys|(?:var\/)?run(?!\/media\/)|etc\/(?:localtime|timezone))(?:\/|$)|\.sock(?:et)?$/

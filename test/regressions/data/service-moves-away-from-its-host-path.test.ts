@@ -5,7 +5,7 @@
 import t from 'tap'
 import { oneOffOf } from '../../../src/core/compose/one-off.ts'
 import { placeholders, unitFileOf } from '../../../src/core/compose/unit-file.ts'
-import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
+import { parseUnit } from '../../../src/core/units/unit.ts'
 import { composeWeb, joinLines } from '../../core/compose/helpers.ts'
 import { startCluster, timeoutMs } from '../../sim/helpers/cluster-helpers.ts'
 import {
@@ -19,7 +19,7 @@ import {
 } from '../../sim/helpers/unit-helpers.ts'
 
 function tiesOf(file: string, name = 'wiki.service'): readonly string[] {
-  const parsed = parseContainerUnit(name, file, { isNew: true })
+  const parsed = parseUnit(name, file, { isNew: true })
   if (!parsed.ok) throw new Error(parsed.problems.map(({ reason }) => reason).join('; '))
   return parsed.spec.needs.volumes ?? []
 }
@@ -112,6 +112,43 @@ t.test('a source that comes from an environment file ties a unit', async (t) => 
   ] as const) {
     const file = `[Service]\nEnvironmentFile=/etc/wiki\nExecStart=/usr/bin/docker run ${flags} busybox\n`
     t.equal(tiesOf(file).length > 0, isTied, flags)
+  }
+})
+
+t.test('a variable hides no mount from the scheduler', async (t) => {
+  const paths = ['wiki.service:paths']
+  for (const [words, ties] of [
+    ['$OPTIONS busybox', paths],
+    ['${FLAG} -v data:/d busybox', paths],
+    ['--mount ${MOUNT} busybox', paths],
+    ['--mount source=/srv/a,target=/d,type=${TYPE} busybox', paths],
+    ['-v data:${TARGET} busybox', ['data']],
+    ['--mount source=data,target=/d,readonly=${RO},volume-driver=${DRIVER} busybox', ['data']],
+    ['--mount source=data,target=/d,${MORE} busybox', ['data']],
+    ['${IMAGE}', []],
+    ['${REGISTRY}/app serve', []],
+    ['busybox $ARGUMENTS -v a:/d', []],
+    ['$OPTIONS busybox\n[X-Fleet]\nDisposablePaths=/', []],
+  ] as const) {
+    const file = `[Service]\nEnvironmentFile=/etc/wiki\nExecStart=/usr/bin/docker run ${words}\n`
+    t.same(tiesOf(file), ties, words)
+  }
+})
+
+t.test('the mounts of its containers tie a host unit', async (t) => {
+  const paths = ['db@1.service:paths']
+  for (const [script, ties, more = ''] of [
+    ['docker run -d -e A="b; c" -v /srv/db:/d busybox', paths],
+    ['docker rm -v db; docker create -v data-%i:/d busybox && docker start db', ['data-1']],
+    ['docker run --name $(hostname -s) -v \\"$(pwd)/db:/d\\" busybox', paths],
+    ['docker run $$OPTIONS busybox', paths],
+    ['docker run -v ${DATA}:/d ${IMAGE} serve', ['data'], 'Environment=DATA=data IMAGE=busybox'],
+    ['docker run -v /srv/db:/d:ro -v /run/a.sock:/s busybox socat -v TCP:a:1 -', []],
+    ['docker run -v /srv/db:/d busybox', [], '[X-Fleet]\nSharedPaths=/srv'],
+    ['docker run -v /srv/db:/d busybox', [], '[X-Fleet]\nGlobal=true'],
+  ] as const) {
+    const file = `[X-Fleet]\nRunAs=host\n[Service]\nExecStart=/bin/sh -c '${script}'\n${more}\n`
+    t.same(tiesOf(file, 'db@1.service'), ties, script)
   }
 })
 

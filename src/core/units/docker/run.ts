@@ -15,11 +15,11 @@ import { longFlag, shortFlag } from './flags.ts'
 import type { DockerFlag } from './flag-kinds.ts'
 import { newDraft, type Draft, type RunContext } from './draft.ts'
 import { containerInMode, isUserDefinedNetwork, setMount, toRecord } from './setters.ts'
-import { writableDataPathsOf } from '../data-paths.ts'
+import { unknownPath, writableDataPathsOf } from '../data-paths.ts'
 import { type SecretUse, secretConflicts } from '../secret-uses.ts'
 import { isOmittedWord, findEmptyFieldVariable, withoutMarks } from './empty-variables.ts'
 import { isReportedDevice } from '../../../base/machines/devices.ts'
-import { normalizeTarget, localVolumesOf } from './volumes.ts'
+import { isVolumeName, localVolumesOf, normalizeTarget, volumesMax } from './volumes.ts'
 import type { PullPolicy } from '../types.ts'
 import { unknownValue } from '../syntax/words.ts'
 
@@ -86,7 +86,7 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
     name: draft.name,
     pullPolicy: draft.pullPolicy,
     needs: needsOf(draft),
-    dataPaths: [draft.hostConfig, { Binds: reader.unknownBinds }].flatMap(writableDataPathsOf),
+    dataPaths: writableDataPathsOf(draft.hostConfig),
     errorsIfNew: reader.errorsIfNew,
     shellSyntaxErrors: shellInFlags(reader.values, rest?.[0]),
     unsafeEmptyVariables: reader.unsafeEmptyVariables,
@@ -111,6 +111,13 @@ export function parseDockerRun(words: readonly string[], context: RunContext): R
   const isIncomplete = command.some((word) => word.includes(unknownValue))
   const container = isIncomplete ? undefined : toContainerSpec(draft, image, command)
   return { ok: true, run: { ...partial, image, container } }
+}
+
+/** The data that the words after `docker run` mount. Ignores their mistakes. */
+export function mountsOf(words: readonly string[]): HostConfig {
+  const reader = new FlagReader(words, { variable: () => '', read: () => ({ kind: 'later' }) })
+  reader.readFlags()
+  return reader.draft.hostConfig
 }
 
 /** Undefined if a value that depends on the machine can change the registry. In `redis:${TAG}`, the value is a tag. */
@@ -150,8 +157,6 @@ class FlagReader {
    * shell in the container.
    */
   readonly values: { readonly value: string; readonly text: string }[] = []
-  /** See `unknownBindsOf`. */
-  readonly unknownBinds: string[] = []
   /** A value depends on the machine, so the draft is incomplete. */
   isIncomplete = false
   /** The name of a secret depends on the machine, or on the instance of a template. */
@@ -169,6 +174,20 @@ class FlagReader {
 
   /** Returns the image and the words after it. Undefined when the image cannot be distinguished from flags yet. */
   readFlags(): readonly string[] | undefined {
+    const rest = this.#readKnownFlags()
+    // The words that were not read may mount anything. But the last word, or one like `${REGISTRY}/app`, is the image.
+    const [word = '', next] = this.#wordsFrom(this.#at)
+    if (rest === undefined && next !== undefined && !/^[^-].*[/:]/.test(word))
+      this.#addBinds([`${unknownPath}:/`])
+    return rest
+  }
+
+  #addBinds(binds: readonly string[]): void {
+    const { hostConfig } = this.draft
+    if (binds.length > 0) hostConfig.Binds = [...(hostConfig.Binds ?? []), ...binds]
+  }
+
+  #readKnownFlags(): readonly string[] | undefined {
     for (; this.#at < this.#words.length; this.#at += 1) {
       const word = this.#words[this.#at] as string
       if (isOmittedWord(word)) continue
@@ -277,7 +296,7 @@ class FlagReader {
     // Keep the name even if it has a placeholder. It is compared with the names in the unit's kill, rm and stop
     // lines, which contain the same placeholder.
     if (isUnknown && flag.name === 'name') this.draft.name = value
-    if (isUnknown) this.unknownBinds.push(...unknownBindsOf(flag.name, value))
+    if (isUnknown) this.#addBinds(unknownBindsOf(flag.name, value))
     if (isUnknown) return true
     const refusal = flag.handling.apply(this.draft, value, this.#context)
     if (refusal !== undefined) this.reasons.push(`${written}: ${refusal}`)
@@ -287,14 +306,21 @@ class FlagReader {
 
 /**
  * Converts a value of `--volume` or `--mount` that depends on the machine to an entry of `Binds`, with `…` for each
- * unknown part. A source that is not known counts as a host path.
+ * unknown part. A source that is not known counts as a host path, and any other unknown field as absent.
  */
 function unknownBindsOf(flag: string, value: string): readonly string[] {
   const text = value.replaceAll(unknownValue, '…')
-  if (flag === 'volume') return [text.replace(/^([^/:]*…)/, '/$1')]
+  if (flag === 'volume') return [text.replace(/^(?!\/)([^:]*…)/, '/$1')]
   if (flag !== 'mount') return []
   const draft = newDraft()
-  setMount(draft, text.replaceAll('=…', '=/…'))
+  const fields = text.split(',').flatMap((field) => {
+    if (!field.includes('…')) return field
+    return /^(?:source|src)=/.test(field) ? field.replace('=…', '=/…') : []
+  })
+  // A variable in place of a whole field may be the source.
+  const source = /(?:^|,)[^=,…]*…/.test(text) ? [`source=${unknownPath}`] : []
+  if (setMount(draft, ['target=/…', ...source, ...fields].join()) !== undefined)
+    return [`${unknownPath}:/`]
   const mount = draft.hostConfig.Mounts?.[0]
   if (mount?.Source === undefined) return []
   if (mount.Type !== 'bind' && localVolumesOf(draft.hostConfig).length === 0) return []
@@ -372,9 +398,6 @@ const referenceCharactersMax = 512
 export const isImageReference = (text: string): boolean =>
   text.length <= referenceCharactersMax && (reference.test(text) || /^[0-9a-f]{64}$/.test(text))
 
-/** Limited because each volume is a separate record in the transaction that places the unit. */
-const volumesMax = 64
-
 /** Finds conflicts between several flags. */
 function conflicts(draft: Draft): string[] {
   const reasons: string[] = []
@@ -406,7 +429,7 @@ function conflicts(draft: Draft): string[] {
   const volumes = localVolumesOf(draft.hostConfig)
   if (volumes.length > volumesMax)
     reasons.push(`a unit can have at most ${volumesMax} named volumes`)
-  const bad = volumes.find((name) => !/^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$/.test(name))
+  const bad = volumes.find((name) => !isVolumeName(name))
   if (bad !== undefined) reasons.push(`${bad} is not a valid volume name`)
   if (
     draft.hostConfig.NanoCpus !== undefined &&

@@ -8,6 +8,12 @@ import type { HostConfig } from '../../../base/units/container-spec.ts'
 /** File system types that keep their data on the network. */
 const networkFileSystems = new Set(['nfs', 'nfs4', 'cifs', 'smb3', 'ceph', 'glusterfs', '9p'])
 
+/** Limited because each volume is a separate record in the transaction that places the unit. */
+export const volumesMax = 64
+
+export const isVolumeName = (name: string): boolean =>
+  /^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$/.test(name)
+
 /** Sorted, without duplicates. */
 export function localVolumesOf({ Binds = [], Mounts = [], VolumeDriver }: HostConfig): string[] {
   const fromBinds = Binds.map((bind) => bind.split(':')[0] ?? '').filter((source) => {

@@ -4,7 +4,7 @@
  * reports mistakes that systemd would only log.
  */
 import { nearestWord } from '../../../base/text/nearest.ts'
-import { noNeeds } from '../../../base/units/resources.ts'
+import { type Needs, noNeeds } from '../../../base/units/resources.ts'
 import type { Diagnostics, Report } from '../syntax/diagnostics.ts'
 import { readExclusions } from '../sections/exclusions.ts'
 import { readFencing } from '../sections/fencing.ts'
@@ -24,14 +24,16 @@ import {
 } from '../sections/service.ts'
 import type { Dependencies, HostUnitSpec, LocatedOption, ParsedUnitName } from '../types.ts'
 import { formatUnexpanded, splitWords, parseUnexpanded } from '../syntax/words.ts'
-import { hostPathKeys } from '../sections/host-paths.ts'
+import { writableDataPathsOf } from '../data-paths.ts'
+import { isVolumeName, localVolumesOf, volumesMax } from '../docker/volumes.ts'
+import { findMounts } from './mounts.ts'
+import { readUntiedPaths, withHostPaths } from '../sections/host-paths.ts'
 import { isSystemdKey, systemdKeys } from '../sections/systemd-keys.ts'
 import { findCalendarMistake } from './calendar.ts'
 
 const containerOnlyKeys: ReadonlySet<string> = new Set([
   ...groupKeys.filter((key) => key !== 'Group'),
   ...overlayKeys,
-  ...hostPathKeys,
 ])
 
 /** Each dependency costs a request to systemd when the unit is installed. */
@@ -68,6 +70,14 @@ export function readHostUnit(
     report(0, `systemd allows at most ${nameLengthMax} characters in a name: shorten it`)
   const lastServiceValue = (key: string): string | undefined =>
     valuesOfKey(options, 'Service', key).at(-1)?.value
+  const placement = {
+    ...rules,
+    ...readExclusions(options, name, report),
+    ...readExtensionRules(options, name, report),
+    ...fencing,
+    ...readGroup(options, name, rules, report),
+    needsSystemd: true as const,
+  }
   return {
     ...name,
     runsAs: 'host',
@@ -83,16 +93,25 @@ export function readHostUnit(
     ),
     activates: readActivatedUnit(options, name, type, report),
     dependencies: readDependencies(options, name, diagnostics),
-    needs: readNeeds(options, noNeeds, report),
-    placement: {
-      ...rules,
-      ...readExclusions(options, name, report),
-      ...readExtensionRules(options, name, report),
-      ...fencing,
-      ...readGroup(options, name, rules, report),
-      needsSystemd: true,
-    },
+    needs: readNeeds(options, readData(options, { ...name, placement }, diagnostics), report),
+    placement,
   }
+}
+
+/** The volumes and host paths of the unit's containers. */
+function readData(
+  options: readonly LocatedOption[],
+  unit: ParsedUnitName & Pick<HostUnitSpec, 'placement'>,
+  diagnostics: Diagnostics,
+): Needs {
+  const found = findMounts(options, (specifier) => expandUnitName(specifier, unit))
+  const names = new Set(found.flatMap(({ mounts }) => localVolumesOf(mounts)))
+  const volumes = [...names].filter(isVolumeName).slice(0, volumesMax)
+  const needs = volumes.length === 0 ? noNeeds : { ...noNeeds, volumes }
+  const dataPaths = found.flatMap(({ mounts }) => writableDataPathsOf(mounts))
+  const line = found.find(({ mounts }) => writableDataPathsOf(mounts).length > 0)?.line ?? 0
+  const untied = readUntiedPaths(options, unit, diagnostics.error)
+  return withHostPaths({ needs, dataPaths }, { ...unit, ...untied, line }, options, diagnostics)
 }
 
 function checkKey(

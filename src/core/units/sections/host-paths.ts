@@ -3,7 +3,7 @@
  * an empty directory in its place. `SharedPaths=` and `DisposablePaths=` name the paths for which that is no loss.
  */
 import { hostPathsVolumeOf, type Needs } from '../../../base/units/resources.ts'
-import { isWithin } from '../data-paths.ts'
+import { isWithin, unknownPath } from '../data-paths.ts'
 import type { RunLine } from '../docker/run.ts'
 import { parseUnitName } from '../names.ts'
 import type { Diagnostics, Report } from '../syntax/diagnostics.ts'
@@ -47,7 +47,7 @@ export const tiedPathsOf = (
  * Compose service (`PathsOf=`).
  */
 export function withHostPaths(
-  { needs, dataPaths }: RunLine,
+  { needs, dataPaths }: Pick<RunLine, 'needs' | 'dataPaths'>,
   unit: Unit,
   options: readonly LocatedOption[],
   diagnostics: Diagnostics,
@@ -62,7 +62,9 @@ export function withHostPaths(
   if (unit.placement.machineId === undefined && !options.some((o) => o.section === 'X-Compose')) {
     diagnostics.warn(
       unit.line,
-      `${path} is a path of one machine, so the unit stays on the machine where it first runs. To let it move, name the path in SharedPaths= or DisposablePaths= of [X-Fleet]`,
+      path === unknownPath
+        ? 'a variable may mount data of one machine, so the unit stays on the machine where it first runs. To let it move, add DisposablePaths=/ to [X-Fleet]'
+        : `${path} is a path of one machine, so the unit stays on the machine where it first runs. To let it move, name the path in SharedPaths= or DisposablePaths= of [X-Fleet]`,
     )
   }
   return { ...needs, volumes: [...(needs.volumes ?? []), hostPathsVolumeOf(owner)] }
