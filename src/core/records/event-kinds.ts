@@ -148,6 +148,7 @@ const eventKinds = {
 
   'secret.removed': () => 'a secret was removed',
   'secret.set': () => 'a secret was stored',
+  'service.interrupted': 'public',
   'service.paused': ({ unit }) => `the update of ${unit} has paused`,
 
   'settings.changed': () => 'a setting of the cluster was changed',

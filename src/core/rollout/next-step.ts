@@ -18,7 +18,7 @@ import { pointerOf, pointerTo, versionOf, versionOfReplica, withPointer } from '
 import { isLaunched, type Replica } from './replicas.ts'
 import { failureOf, statusOf } from './status.ts'
 import { Stopwatch } from './stopwatch.ts'
-import { chooseMoves, firstTurn, hasPassed, isTrialOpen } from './turns.ts'
+import { changesNetwork, chooseMoves, firstTurn, hasPassed, isTrialOpen } from './turns.ts'
 import type { Observations, RolloutRules, ServiceSituation, UnitSituation } from './types.ts'
 
 /** A stop waits at most this long for each service that must stop first, plus its own grace period. */
@@ -51,6 +51,8 @@ export interface Step {
   readonly status: ServiceStatus | undefined
   /** A new container has failed, and its file has `UpdateFailureAction=rollback`. */
   readonly failure: UpdateFailure | undefined
+  /** A serving unit that has start-first, but stops first in this step, because its network changes. */
+  readonly stopsFirst: string | undefined
   /** Pass these to the next step. */
   readonly observations: Observations
   /** The time of the next step, unless a record changes earlier. */
@@ -99,10 +101,16 @@ export function* nextStep(input: StepInput): Generator<undefined, Step> {
     writes: [...changes.writes, ...created],
     status: isEmpty && (counted?.desired ?? 'removed') === 'removed' ? undefined : status,
     failure: findFailure(replicas, previous?.stable),
+    stopsFirst: moves.keys().find((each) => stopsFirst(each, service))?.unit.name,
     observations: isQuiet ? new Map() : watch.observations,
     wakeAtMs: watch.wakeAtMs,
   }
 }
+
+const stopsFirst = (replica: Replica, service: ServiceSituation): boolean =>
+  replica.rules.update?.startsFirst === true &&
+  replica.servesOn !== undefined &&
+  changesNetwork(replica, service)
 
 interface Changes {
   readonly moves: ReadonlyMap<Replica, Turn | undefined>

@@ -191,18 +191,22 @@ function ruleOf(
  * uses it. And a group may have no machine for as long as its units have different placement rules. `mayRegroup`
  * is false if the update has begun on a group that served, which has then lost its machine for another reason.
  */
-function cannotWait(
-  { unit, pointer, rules, condition }: Replica,
-  service: ServiceSituation,
-  mayRegroup: boolean,
-): boolean {
+function cannotWait(replica: Replica, service: ServiceSituation, mayRegroup: boolean): boolean {
+  const { unit, pointer, rules, condition } = replica
   const old = service.rulesOf(unit.name, pointer.revision)
-  const hasOtherNetwork = Object.entries(rules.networks).some(
-    ([name, settings]) => (old.networks[name] ?? settings) !== settings,
-  )
   return (
-    hasOtherNetwork ||
+    changesNetwork(replica, service) ||
     (mayRegroup && condition.kind === 'unplaced' && old.groupPlacement !== rules.groupPlacement)
+  )
+}
+
+export function changesNetwork(
+  { unit, pointer, rules }: Replica,
+  service: ServiceSituation,
+): boolean {
+  const old = service.rulesOf(unit.name, pointer.revision).networks
+  return Object.entries(rules.networks).some(
+    ([name, settings]) => (old[name] ?? settings) !== settings,
   )
 }
 

@@ -115,7 +115,17 @@ export class PlacementEvents {
     if (reason.kind === 'preempted')
       return { ...leaves, kind: 'unit.preempted', severity: 'warning' }
     const isReplaced = reason.kind === 'obstacle' && reason.obstacle.kind === 'replaced'
-    return { ...leaves, kind: isReplaced ? 'unit.replaced' : 'unit.unplaced', severity: 'info' }
+    const kind = isReplaced ? 'unit.replaced' : 'unit.unplaced'
+    if (reason.kind !== 'obstacle' || !this.#startsFirst(unit))
+      return { ...leaves, kind, severity: 'info' }
+    const message = `${leaves.message}. It has start-first, but cannot wait there for its replacement`
+    return { ...leaves, kind, severity: 'warning', message }
+  }
+
+  #startsFirst(unit: string): boolean {
+    const record = this.#records.units.get(unit)?.value
+    const file = record?.desired === 'launched' ? unitFileOf(record) : undefined
+    return file?.update?.startsFirst === true && !file.isGlobal
   }
 
   #describeMove({ unit, machine }: Decision, fromMachine: string): NewEvent {

@@ -33,7 +33,7 @@ export function writesOf(
   writer: EventWriter,
   model: ClusterModel,
   service: ReadSituation,
-  { writes, status }: Step,
+  { writes, status, stopsFirst }: Step,
 ): readonly Writes[] {
   const { name, record, observed } = service
   const serviceKey = keyspace.services.key(name)
@@ -52,6 +52,17 @@ export function writesOf(
     guarded([unchanged(each.key, each)], keyspace.revisions.put(each.value, name, each.value.id)),
   )
   const last = statusOperations(writer, service, status && withDigest(model, service, status))
+  if (stopsFirst !== undefined) {
+    const message = `${name} has start-first, but stops first, because the settings of its network change`
+    last.push(
+      putEvent(writer, {
+        kind: 'service.interrupted',
+        severity: 'warning',
+        message,
+        unit: stopsFirst,
+      }),
+    )
+  }
   if (status === undefined && record?.kind === 'counted') last.push(remove(serviceKey))
   if (record?.kind === 'named' && record.rollback !== undefined) {
     const { rollback: _rollback, ...rest } = record
