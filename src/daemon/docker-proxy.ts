@@ -148,7 +148,8 @@ async function forward(
     if (unit === undefined)
       throw new Error('this process belongs to no host unit: unset DOCKER_HOST')
     const linked = await resolveNamesInHostConfig(engineSocket, await readJson(request))
-    body = JSON.stringify(labelHostUnitRequest(linked, unit.name, unit.owner))
+    const imageId = await imageIdOf(engineSocket, linked)
+    body = JSON.stringify(labelHostUnitRequest(linked, unit.name, unit.owner, imageId))
     delete headers['transfer-encoding']
     headers['content-length'] = String(Buffer.byteLength(body))
   }
@@ -175,6 +176,12 @@ async function forward(
   })
   if (body === undefined) request.pipe(upstream)
   else upstream.end(body)
+}
+
+/** Empty if the engine lacks the image. The request then fails, and the client repeats it after a pull. */
+async function imageIdOf(socketPath: string, { Image = '' }: { Image?: string }): Promise<string> {
+  if (!/^\w[\w.:/@+-]*$/.test(Image)) return ''
+  return (await getFromEngine<{ Id?: string }>(socketPath, `/images/${Image}/json`)).Id ?? ''
 }
 
 /**

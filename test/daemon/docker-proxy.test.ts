@@ -8,7 +8,7 @@ import { text } from 'node:stream/consumers'
 import t, { type Test } from 'tap'
 import type { HostUnitOwner } from '../../src/base/units/host-units.ts'
 import { type Generation, unitName } from '../../src/base/ids.ts'
-import { engineNameOf, writeLabels } from '../../src/core/reconcile/labels.ts'
+import { engineNameOf, hostUnitOf, writeLabels } from '../../src/core/reconcile/labels.ts'
 import { dockerProxy } from '../../src/daemon/docker-proxy.ts'
 
 const owner: HostUnitOwner = { clusterId: 'c', hash: 'h', systemdRequires: [] }
@@ -37,6 +37,7 @@ const echoEngine: http.RequestListener = (request, response) => {
   const CgroupParent = request.url?.includes('inside') ? 'jangada-f00.slice' : ''
   if (request.url?.includes('filters') === true)
     response.end(request.url.includes('web') ? JSON.stringify(namedWeb) : '[]')
+  else if (request.url === '/images/a/db:1/json') response.end('{"Id":"sha256:db"}')
   else if (request.url?.includes('/kill') === true) response.end(request.url)
   else if (request.method === 'GET') response.end(JSON.stringify({ HostConfig: { CgroupParent } }))
   else request.pipe(response)
@@ -82,11 +83,26 @@ t.test('the proxy adds the labels of the unit, and does not round 64-bit integer
   )
   t.match(
     response,
-    '"Labels":{"a":"b","jangada.kind":"unit","jangada.cluster":"c","jangada.host-unit":"a.service"}',
+    '"Labels":{"a":"b","jangada.kind":"unit","jangada.cluster":"c","jangada.host-unit-image":"","jangada.host-unit":"a.service"}',
   )
   t.match(response, '"HostConfig":{"Memory":9223372036854775807}')
   t.equal(await post('/v1.41/containers/outside/start', 'as it is'), '200 as it is')
 })
+
+t.test(
+  'a container that inherits the labels through "docker commit" has no host unit',
+  async (t) => {
+    const post = await startProxy(t, owner)
+    const response = await post('/containers/create', '{"Image":"a/db:1"}')
+    const { Labels: labels } = JSON.parse(response.slice('200 '.length)) as {
+      Labels: typeof Labels
+    }
+    const unitWith = (imageDigest: string) =>
+      hostUnitOf({ id: '1', name: 'db', labels, imageDigest })
+    t.equal(unitWith('sha256:db')?.unit, 'a.service')
+    t.equal(unitWith('sha256:committed'), undefined)
+  },
+)
 
 t.test('a fenced unit creates and starts containers only in its slice', async (t) => {
   const post = await startProxy(t, fenced)

@@ -158,6 +158,12 @@ export function readLabels(labels: Readonly<Record<string, string>>): Ownership 
 }
 
 /**
+ * The id of the image for which a host unit's labels were written, or empty if it was not known. `docker commit` copies the
+ * labels into an image with another id, so this label does not fit the containers that inherit it.
+ */
+const hostUnitImageLabel = 'jangada.host-unit-image'
+
+/**
  * Adds labels to a host unit's request to create a container. The labels let the agent stop the container together
  * with its unit. With `Fencing=stop`, this function also disables the engine's restart policy, and puts the container
  * into a cgroup where the fencer can find it.
@@ -166,11 +172,13 @@ export function labelHostUnitRequest(
   request: { readonly Labels?: object | null; readonly HostConfig?: object | null },
   unit: string,
   { clusterId, fence }: HostUnitOwner,
+  imageId: string,
 ): object {
   const Labels = {
     ...request.Labels,
     [unitContainerLabel.name]: unitContainerLabel.value,
     'jangada.cluster': clusterId,
+    [hostUnitImageLabel]: imageId,
     [hostUnitLabel]: unit,
   }
   if (fence === undefined) return { ...request, Labels }
@@ -180,13 +188,14 @@ export function labelHostUnitRequest(
 
 /** The host unit that has created a container; undefined for any other container. */
 export function hostUnitOf(
-  container: LabelledContainer,
+  container: LabelledContainer & { readonly imageDigest: string },
 ): Pick<Ownership, 'clusterId' | 'unit'> | undefined {
   const { [hostUnitLabel]: unit, 'jangada.cluster': clusterId } = container.labels
   // Ignore the label if an agent created the container. In that case the label comes from the unit file or the image.
   if (unit === undefined || clusterId === undefined || ownerOf(container) !== undefined)
     return undefined
-  return { clusterId, unit: unit as UnitName }
+  const imageId = container.labels[hostUnitImageLabel] || container.imageDigest
+  return imageId === container.imageDigest ? { clusterId, unit: unit as UnitName } : undefined
 }
 
 function readCount(text: string | undefined): number | undefined {

@@ -111,9 +111,10 @@ const fenceOptions = ({
   // Later versions of systemd do not check conditions again for `Restart=`, but they run this command.
   { section: 'Service', name: 'ExecCondition', value: `+/usr/bin/test -e ${permitFile}` },
   // A container survives when its `docker run` is killed. Kill the container before the next start, or two would run.
+  // Containers outside the slice have only inherited the label from their image.
   {
     section: 'Service',
     name: 'ExecCondition',
-    value: `-+/bin/sh -c "docker ps --quiet --filter 'label=${hostUnitLabel}=%n' | xargs -r docker kill"`,
+    value: `-+/bin/sh -c "docker ps --quiet --filter 'label=${hostUnitLabel}=%n' | xargs -r docker inspect --format '{{if eq .HostConfig.CgroupParent \`${slice}\`}}{{.Id}}{{end}}' | xargs -r docker kill"`,
   },
 ]
