@@ -61,7 +61,7 @@ export const heading = (
 ): Markup => header({ class: 'heading' }, div(h1(title), p({ class: 'details' }, details)), actions)
 
 export const card = (title: string, aside: ComponentChild, ...content: ComponentChild[]): Markup =>
-  section({ class: 'card' }, header(h2(title), div({ class: 'aside' }, aside)), ...content)
+  section({ class: 'card' }, header(h2(prose(title)), div({ class: 'aside' }, aside)), ...content)
 
 export const empty = (text: ComponentChild): Markup => p({ class: 'empty' }, text)
 

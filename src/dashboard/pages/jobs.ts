@@ -10,7 +10,7 @@ import { figures, graphsCard } from '../graphs.ts'
 import { type Markup, tags } from '../html.ts'
 import { ActionButton, age, card, empty, eventList, facts, Filter, heading } from '../parts.ts'
 import { instanceTable, jobLink, join, listTable, machineLink, mark, pager } from '../parts.ts'
-import { mayAct, note, progressBar, status, unitLink } from '../parts.ts'
+import { mayAct, note, progressBar, prose, status, unitLink } from '../parts.ts'
 import { reasonList } from './units.ts'
 
 const { b, code, div, h2, li, p, pre, section, span, ul } = tags
@@ -261,9 +261,9 @@ const failedTable = (rows: readonly FailedRow[], { name }: JobItem): Markup =>
           title: 'Reason',
           cell: ({ message, lastLine, values }) =>
             join(
-              message,
-              lastLine !== '' && join(': ', code(lastLine)),
-              values !== '' && p({ class: 'note' }, values),
+              prose(message),
+              lastLine !== '' && join(': ', code(prose(lastLine))),
+              values !== '' && p({ class: 'note' }, prose(values)),
             ),
         },
         { title: 'Machine', style: 'end', cell: ({ machine }) => machineLink(machine) },

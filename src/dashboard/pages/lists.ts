@@ -7,7 +7,7 @@ import { CurrentPage } from '../context.ts'
 import { countText, sentence, urlOf } from '../format.ts'
 import { type Markup, tags } from '../html.ts'
 import { age, card, empty, eventList, Filter, heading, join, listTable } from '../parts.ts'
-import { machineLink, note, pager, status, unitLink } from '../parts.ts'
+import { machineLink, note, pager, prose, status, unitLink } from '../parts.ts'
 
 const { a, b, code, div, h1, nav, p, pre, span } = tags
 
@@ -69,7 +69,7 @@ export function KeysList({ keys, hasMore, selected }: KeysPage): Markup {
         : listTable(keys, ({ key }) => key, [
             {
               title: 'Key',
-              cell: ({ key }) => a({ href: urlOf('keys', { ...query, name: key }) }, key),
+              cell: ({ key }) => a({ href: urlOf('keys', { ...query, name: key }) }, prose(key)),
             },
             { title: 'Version', style: 'number', cell: ({ version }) => version },
             { title: 'Revision', style: 'optional number', cell: ({ modRevision }) => modRevision },

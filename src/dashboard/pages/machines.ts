@@ -23,12 +23,12 @@ import {
   meter,
   note,
 } from '../parts.ts'
-import { pager, status, jobLink, unitSquares } from '../parts.ts'
+import { pager, prose, status, jobLink, unitSquares } from '../parts.ts'
 
 const { a, b, code, div, li, ol, p, span } = tags
 
 const labelList = (labels: readonly string[]): Markup | false =>
-  labels.length > 0 && span({ class: 'labels' }, ...labels.map((text) => code(text)))
+  labels.length > 0 && span({ class: 'labels' }, ...labels.map((text) => code(prose(text))))
 
 export const machinesPage = ({ machines }: MachinesPage): Markup =>
   join(

@@ -162,7 +162,9 @@ export async function sampleCluster(
     waitsFor: { unit: 'mail.service', hash: '', kind: 'failure', reason: failure },
   })
   await node.ask('PUT', '/v1/kv?key=/config/shop/currency', { value: 'EUR' })
-  await node.ask('PUT', '/v1/kv?key=/locks/report', { value: 'n4' })
+  await node.ask('PUT', '/v1/kv?key=/locks/reports/9f86d081884c7d659a2feaa0c55ad015a3bf4f1b', {
+    value: 'n4',
+  })
   await addJobs(node)
   addProblems(node, failure)
   return node
