@@ -277,7 +277,7 @@ export class RunningNode {
       importImage: imageImport(core, context.machineId, images),
       apiForwarder: () => (core.isThisMachineRestrictedWorker ? this.#apiForwarder : undefined),
     })
-    await this.#openListeners(core, this.#loadApi, {
+    await this.#openListeners(this.#loadApi, {
       metrics: metricsRegistry.metrics,
       isMachineAddress: (address) => core.isMachineAddress(address),
     })
@@ -793,14 +793,10 @@ export class RunningNode {
     }
   }
 
-  async #openListeners(
-    core: ClusterCore,
-    loadApi: () => Promise<Api>,
-    options: ListenerOptions,
-  ): Promise<void> {
-    // Loading the API is a quarter of a node's start, and most workers never get a request. A machine that may vote
-    // loads it now, because the pause could cause an election later.
-    const api = core.isThisMachineRestrictedWorker ? loadApi : await loadApi()
+  async #openListeners(loadApi: () => Promise<Api>, options: ListenerOptions): Promise<void> {
+    // Loading the API blocks the event loop, for seconds on a slow machine. At the first request, that could cause an
+    // election, or pause the heartbeats until the fencer kills healthy units.
+    const api = await loadApi()
     const { ports, socketPath } = this.#config
     const host = '0.0.0.0'
     const addresses: readonly ListenerAddress[] = [
@@ -813,7 +809,7 @@ export class RunningNode {
   }
 
   /**
-   * Starts the parts that a restricted worker does not run: the copies of images, network boot and the API. An operator
+   * Starts the parts that a restricted worker does not run: the copies of images and network boot. An operator
    * can allow a running worker to vote, and can take that right away again, which ends network boot.
    */
   async #runWhileAllowedToVote(
@@ -827,7 +823,6 @@ export class RunningNode {
       void images.start()
       const whileAllowed = AbortSignal.any([signal, allowed.signal])
       void this.#openBoot({ ...service, signal: whileAllowed }, assets, images)
-      for (const listener of this.#listeners) await listener.prepare()
       while (core.mayThisMachineBootOthers && !signal.aborted)
         await sleep(this.#clock, roleCheckMs, signal)
       if (signal.aborted) return

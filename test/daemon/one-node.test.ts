@@ -215,17 +215,27 @@ boot_from() {
 }
 `
 
+// Loading the API blocks the event loop, for seconds on a slow machine. At the first request, that paused the
+// heartbeats, and the fencer killed healthy units.
+t.test(
+  'a restricted worker loads its API before any request, not while its units run',
+  async (t) => {
+    const output = await runBesideNode(
+      `${joinWorkers}
+    eventually 'grep listening n2/log | grep socket'
+    grep 'API is loaded' n2/log | grep -oP '"listener":"\\K\\w+' || true`,
+    )
+    t.equal(output, 'plain\ntls\nsocket\n')
+  },
+)
+
 t.test('running workers are voters and boot nodes while they have the right to vote', async (t) => {
   const output = await runBesideNode(
     `${joinWorkers}${blankMachine}
-    loaded() { grep 'API is loaded' $1/log | grep -oP '"listener":"\\K\\w+'; }
-    echo at the start: $(loaded n2) $(loaded n3)
-    curl -s 192.0.2.2:7380/health >/dev/null; eventually 'loaded n2'; echo after a request: $(loaded n2)
     eventually 'grep "network boot is not ready" n2/log'; grep -ho '"next":"[^"]*' n?/log | grep admit
     jangada cluster member promote n2 |& grep next
 
     jangada machine admit n2 --voter >/dev/null
-    eventually 'loaded n2 | grep socket'; echo as a voter: $(loaded n2)
     eventually 'grep "network boot is ready" n2/log'; boot_from 192.0.2.2
 
     serves_dhcp() { ip netns exec n2 ss -Hlun sport 67 | grep -q .; }
@@ -244,11 +254,8 @@ t.test('running workers are voters and boot nodes while they have the right to v
     'has the kernel',
   ]
   t.same(output.trimEnd().split('\n'), [
-    'at the start:',
-    'after a request: plain',
     '"next":"allow it to vote: jangada machine admit 6a616e676164616d6163525400000002 --voter',
     'next: allow it to vote: jangada machine admit 6a616e676164616d6163525400000002 --voter',
-    'as a voter: plain tls socket',
     ...bootFrom('192.0.2.2'),
     'does not serve network boot',
     ...bootFrom('192.0.2.3'),

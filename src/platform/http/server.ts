@@ -23,7 +23,6 @@ import { createApp, registerApi } from './app.ts'
 import type { Metrics } from '../../ports/metrics.ts'
 import { reportLimits } from '../limits/client-limits.ts'
 import type { ConnectionLimits } from '../limits/connection-limits.ts'
-import { RequestHandler } from './request-handler.ts'
 import { type ResponseLimits, HttpResponses } from './responses.ts'
 import { HttpClients } from './clients.ts'
 import { LimitedServer } from '../limits/limited-server.ts'
@@ -44,8 +43,6 @@ export interface OpenListener {
   readonly port: number | undefined
   /** The number of requests that have arrived so far. */
   requestCount(): number
-  /** Loads the API now, instead of at the first request. */
-  prepare(): Promise<void>
   /** Uses a renewed certificate for new connections. Only for the TLS listener. */
   replaceIdentity(files: IdentityFiles): void
   /** Accepts no new requests, ends open streams, and cuts every connection after `graceMs`. Never rejects. */
@@ -136,14 +133,13 @@ const graceMs = 500
 const socketPathBytesMax = 107
 
 /**
- * Resolves once the listener accepts connections. If `api` is a function, the listener calls it and registers the routes
- * only when the first request arrives, which delays that request.
+ * Resolves once the listener accepts connections.
  *
  * Rejects with JGD_PORT_TAKEN, with JGD_USAGE for a socket whose path is too long, or with JGD_STATE_DIR when the
  * identity cannot be read.
  */
 export async function openListener(
-  api: Api | (() => Promise<Api>),
+  api: Api,
   address: ListenerAddress,
   log: Log,
   { limits, metrics, isMachineAddress = () => false }: ListenerOptions = {},
@@ -165,20 +161,21 @@ export async function openListener(
     () => identity,
     (socket) => limitedServer.setAuthenticated(socket),
   )
-  const handler = new RequestHandler(server, async () => {
-    const loadedApi = typeof api === 'function' ? await api() : api
-    // Each step blocks the event loop. Heartbeats are sent between the steps.
-    await setImmediate()
-    const app = await createApp(loadedApi, { serverFactory: () => server })
-    await setImmediate()
-    clients.addHooks(app)
-    limitRequests(app, limitedServer, new HttpResponses(responseLimits, onLimit))
-    const options = { listener: address.kind, clientOf: clients.clientOf, bodyDeadlineMs }
-    await registerApi(app, loadedApi, options)
-    log.debug('the API is loaded', { listener: address.kind })
-    return app
+  // Each step blocks the event loop. Heartbeats are sent between the steps.
+  await setImmediate()
+  const app = await createApp(api, { serverFactory: () => server })
+  await setImmediate()
+  clients.addHooks(app)
+  limitRequests(app, limitedServer, new HttpResponses(responseLimits, onLimit))
+  const options = { listener: address.kind, clientOf: clients.clientOf, bodyDeadlineMs }
+  await registerApi(app, api, options)
+  await app.ready()
+  log.debug('the API is loaded', { listener: address.kind })
+  let requestCount = 0
+  server.on('request', (request, response) => {
+    requestCount += 1
+    app.routing(request, response)
   })
-  if (typeof api !== 'function') await handler.prepare()
   const sockets = openSocketsOf(server)
   await listen(server, address).catch((error: unknown) => {
     throw toListenError(address, error)
@@ -189,14 +186,13 @@ export async function openListener(
   return {
     kind: address.kind,
     port,
-    requestCount: () => handler.requestCount,
-    prepare: () => handler.prepare(),
+    requestCount: () => requestCount,
     replaceIdentity: (files) => {
       assert(address.kind === 'tls', 'only the TLS listener has an identity')
       identity = new TlsIdentity(files)
       identity.applyTo(server as HttpsServer)
     },
-    close: () => close(server, handler, sockets),
+    close: () => close(server, app, sockets),
   }
 }
 
@@ -339,7 +335,7 @@ function toListenError(address: ListenerAddress, error: unknown): unknown {
 
 async function close(
   server: Server,
-  handler: RequestHandler,
+  app: FastifyInstance,
   sockets: ReadonlySet<Socket>,
 ): Promise<void> {
   const graceTimer = setTimeout(() => {
@@ -349,7 +345,7 @@ async function close(
   }, graceMs)
   const idleTimer = setInterval(() => server.closeIdleConnections(), 50)
   try {
-    await Promise.all([new Promise((resolve) => server.close(resolve)), handler.close()])
+    await Promise.all([new Promise((resolve) => server.close(resolve)), app.close()])
   } finally {
     clearTimeout(graceTimer)
     clearInterval(idleTimer)

@@ -4,7 +4,7 @@ import { request as httpRequest } from 'node:http'
 import { connect, createServer, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
-import { setImmediate as nextTurn, setTimeout as pause } from 'node:timers/promises'
+import { setTimeout as pause } from 'node:timers/promises'
 import { connect as connectTls } from 'node:tls'
 import { Readable } from 'node:stream'
 import * as consumers from 'node:stream/consumers'
@@ -91,85 +91,6 @@ async function read(response: ClientResponse): Promise<{ status: number; text: s
 
 const get = async (client: HttpClient, target: string) =>
   read(await client.request({ method: 'GET', path: target }))
-
-t.test('a listener that gets a function loads the API at its first request', async (t) => {
-  const node = await makeNode()
-  const loading = Promise.withResolvers<Node['api']>()
-  let loads = 0
-  const loadApi = () => {
-    loads += 1
-    return loading.promise
-  }
-  const listener = await openListener(loadApi, onTls(node), silentLog)
-  t.teardown(() => listener.close())
-  t.equal(loads, 0)
-
-  const client = openHttpClient(targetOf(node, listener.port))
-  const body = { kind: 'json', value: { value: 'blue' } } as const
-  const write = client.request({ method: 'PUT', path: '/v1/kv?key=colour', body }).then(read)
-  const list = get(client, '/v1/machines')
-  while (listener.requestCount() < 2) await nextTurn()
-  loading.resolve(node.api)
-  t.match(await list, { status: 200 })
-  t.match(await write, { status: 200 }, 'a request keeps its body while it waits')
-  t.equal(loads, 1)
-})
-
-t.test('a listener loads the API without a request on demand, unless it is closed', async (t) => {
-  const node = await makeNode()
-  const address = { kind: 'plain', host: '127.0.0.1', port: 0 } as const
-  let loads = 0
-  const loadApi = () => {
-    loads += 1
-    return Promise.resolve(node.api)
-  }
-  const listener = await openListener(loadApi, address, silentLog)
-  t.teardown(() => listener.close())
-  await listener.prepare()
-  t.equal(loads, 1)
-
-  const closed = await openListener(loadApi, address, silentLog)
-  await closed.close()
-  await closed.prepare()
-  t.equal(loads, 1)
-})
-
-t.test('a listener closes before and while it loads the API', async (t) => {
-  const node = await makeNode()
-  const address = { kind: 'plain', host: '127.0.0.1', port: 0 } as const
-  const unused = await openListener(() => t.fail('loaded') as never, address, silentLog)
-  await unused.close()
-
-  const loading = Promise.withResolvers<Node['api']>()
-  const listener = await openListener(() => loading.promise, address, silentLog)
-  const socket = connect({ host: address.host, port: listener.port ?? 0 }).resume()
-  socket.write('GET /status HTTP/1.1\r\nHost: node\r\n\r\n')
-  while (listener.requestCount() === 0) await nextTurn()
-  const closed = listener.close()
-  loading.resolve(node.api)
-  await Promise.all([closed, once(socket, 'close')])
-  t.pass('the connection has ended')
-})
-
-t.test('a request that arrives while the listener closes does not load the API', async (t) => {
-  const node = await makeNode()
-  const address = { kind: 'plain', host: '127.0.0.1', port: 0 } as const
-  let loads = 0
-  const loadApi = () => {
-    loads += 1
-    return Promise.resolve(node.api)
-  }
-  const listener = await openListener(loadApi, address, silentLog)
-  const socket = connect({ host: address.host, port: listener.port ?? 0 })
-  // Node itself answers an unknown expectation. The answer proves that it has read the start of the next request.
-  const start = 'GET /status HTTP/1.1\r\nHost: node\r\n'
-  socket.write(`${start}Expect: nothing\r\n\r\n${start}`)
-  await once(socket, 'data')
-  const closed = listener.close()
-  socket.write('\r\n')
-  await Promise.all([closed, once(socket, 'close')])
-  t.same({ requests: listener.requestCount(), loads }, { requests: 1, loads: 0 })
-})
 
 t.test('boot responses spell Content-Length with capitals, as GRUB requires', async (t) => {
   const responses: Readonly<Record<string, string | AsyncIterable<Uint8Array>>> = {

@@ -40,7 +40,7 @@ async function checkPort(t: Test, port: number): Promise<void> {
 
 t.test('the port of the API refuses a long chain, also with a renewed certificate', async (t) => {
   const address = { kind: 'tls', host: '127.0.0.1', port: 0, identity: files } as const
-  const listener = await openListener(() => Promise.resolve(node.api), address, silentLog)
+  const listener = await openListener(node.api, address, silentLog)
   t.teardown(() => listener.close())
   await checkPort(t, listener.port!)
   listener.replaceIdentity(files)
