@@ -442,6 +442,35 @@ t.test('an administrator admits a machine, and reads why an action has failed', 
   t.same(problems, [])
 })
 
+t.test('an alert is silenced with a reason, and the silence is ended', async (t) => {
+  const { page, problems } = await tabFor(t, node.init.adminToken)
+  await page.setViewport(screens.phone)
+  await page.goto(origin)
+  await press(page, 'Silence: n12 is lost')
+  await fill(page, '[name=reason]', 'new power supply')
+  await fill(page, '[name=hours]', '2')
+  await saveScreenshot(page, 'dashboard-silence-form-phone')
+  t.same(await accessibilityViolations(page), [])
+  await page.click('.silence .primary')
+  await seeText(page, 'New power supply')
+  const [silence] = (await node.ask('GET', '/v1/silences')).value.silences as object[]
+  t.has(silence, { matchers: { rule: 'JangadaMachineLost', machine: 'n12' }, leftMs: 7_200_000 })
+
+  // The leader marks the alert.
+  const key = ['JangadaMachineLost', idOf(12)] as const
+  const { value: alert } = (await readLocalRecord(node.store, keyspace.alerts, ...key))!
+  node.store.put(keyspace.alerts.put({ ...alert, silencedBy: 's' }, ...key))
+  await seeText(page, 'n12 is lost (silenced)')
+  await page.setViewport(screens.desktop)
+  await saveScreenshot(page, 'dashboard-silence-desktop')
+  t.same(await accessibilityViolations(page), [])
+  await press(page, 'End the silence of rule JangadaMachineLost, machine n12')
+  await confirm(page, 'End this silence?')
+  await page.waitForFunction(`!document.body.innerText.includes('New power supply')`)
+  node.store.put(keyspace.alerts.put(alert, ...key))
+  t.same(problems, [])
+})
+
 t.test('another site cannot use a signed-in browser to send an action request', async (t) => {
   const action = `${origin}/v1/machines/n4/undrain`
   await node.ask('POST', '/v1/machines/n4/drain', {})

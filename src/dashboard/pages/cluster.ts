@@ -8,7 +8,8 @@ import { countText, numberText, sizeText, sumOf, urlOf } from '../format.ts'
 import { graphsCard } from '../graphs.ts'
 import { type Markup, tags } from '../html.ts'
 import { age, card, countsText, empty, eventList, join, mark, meter } from '../parts.ts'
-import { loadText, note, prose, unitSquares } from '../parts.ts'
+import { loadText, mayAct, note, prose, unitSquares } from '../parts.ts'
+import { SilenceForm, silenceList } from '../silences.ts'
 import { serviceTable } from './applications.ts'
 import { jobTable } from './jobs.ts'
 
@@ -99,13 +100,16 @@ function numbersOf(
 }
 
 function detailsOf(
-  { alerts, racks, jobs, applications, events, graphs }: Details,
+  { alerts, silences, racks, jobs, applications, events, graphs }: Details,
   machines: number,
-  { isCounting }: PageChrome,
+  frame: PageChrome,
 ): Markup {
+  const { isCounting } = frame
+  const maySilence = mayAct(frame) && !frame.isLimited
   const isDense = machines > machineCardsMax
   return join(
-    alerts.total > 0 && alertList(alerts),
+    alerts.total > 0 && alertList(alerts, maySilence),
+    silences.total > 0 && silenceList(silences, maySilence),
     card(
       'Applications',
       applications.pages > 1 &&
@@ -137,19 +141,21 @@ function detailsOf(
   )
 }
 
-const alertList = ({ items, total }: Paged<AlertItem>): Markup =>
+const alertList = ({ items, total }: Paged<AlertItem>, maySilence: boolean): Markup =>
   section(
     { class: 'alerts', 'aria-label': 'Alerts' },
-    items.map(({ health, message, remedy, sinceMs }) =>
-      div(
-        { class: `banner ${health}` },
+    items.map((alert) => {
+      const { health, message, remedy, sinceMs, isSilenced, matchers } = alert
+      return div(
+        { key: `${matchers.rule} ${message}`, class: `banner ${isSilenced ? 'off' : health}` },
         mark(health),
         health === 'off'
           ? p(b('Recovered'), note(`the alert "${message}" ends in about a minute`))
-          : p(b(prose(withContainerNames(message))), note(remedy)),
+          : p(b(prose(withContainerNames(message))), isSilenced && ' (silenced)', note(remedy)),
         health !== 'off' && age(sinceMs, ' ago'),
-      ),
-    ),
+        maySilence && health !== 'off' && !isSilenced && h(SilenceForm, { alert }),
+      )
+    }),
     total > items.length &&
       p(
         { class: 'note' },

@@ -29,6 +29,7 @@ export class LiveCluster {
   readonly settings = this.#follow(keyspace.clusterSettings)
   readonly alerts = this.#follow(keyspace.alerts)
   readonly alertTimers = this.#follow(keyspace.alertTimers)
+  readonly silences = this.#follow(keyspace.silences)
   readonly admissions = this.#follow(keyspace.admissions)
   readonly jobs = this.#follow(keyspace.jobs)
   /**

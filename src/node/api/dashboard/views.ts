@@ -206,6 +206,17 @@ export interface AlertItem {
   readonly message: string
   readonly remedy: string
   readonly sinceMs: number
+  readonly isSilenced: boolean
+  /** The matchers of the narrowest silence that covers the alert. */
+  readonly matchers: Readonly<Record<string, string>>
+}
+
+export interface SilenceItem {
+  readonly id: string
+  readonly matchers: Readonly<Record<string, string>>
+  readonly reason: string
+  readonly by: string
+  readonly leftMs: number
 }
 
 export interface ClusterPage {
@@ -220,6 +231,8 @@ export interface ClusterPage {
   readonly details:
     | {
         readonly alerts: Paged<AlertItem>
+        /** Empty for viewers who may not list silences. */
+        readonly silences: Paged<SilenceItem>
         /**
          * The machines, with one rack per failure domain and one slot per machine. Machines without a failure domain
          * are in a rack whose name is empty.

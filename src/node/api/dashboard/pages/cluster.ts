@@ -1,7 +1,7 @@
 /** The first page: the state of the whole cluster. */
 import { isStuck } from '../../../../base/units/services.ts'
 import { failureDomainLabel } from '../../../../core/voters/domain.ts'
-import type { AlertRow, AlertsResponse } from '../../alerts/response-schemas.ts'
+import type { AlertRow, AlertsResponse, SilencesResponse } from '../../alerts/response-schemas.ts'
 import { publicAlertRow } from '../../alerts/rows.ts'
 import { memberRows } from '../../rows.ts'
 import { countHealths, machineHealthOf, problemsFirst } from '../health.ts'
@@ -16,6 +16,7 @@ import { visibilityFor, latestEvents, pageOf, type PageSource } from './source.t
 const applicationsMax = 8
 const jobsMax = 5
 const alertsMax = 5
+const silencesMax = 10
 
 export function clusterPage(source: PageSource): ClusterPage {
   const { overview, member } = source
@@ -62,7 +63,14 @@ function buildDetails(source: PageSource): NonNullable<ClusterPage['details']> {
     ({ metadata }) => metadata[failureDomainLabel] ?? '',
   )
   const racks = Array.from(byDomain, ([name, machines]) => ({ name, slots: machines.map(tileOf) }))
+  const request = {
+    url: '/v1/silences',
+    maxAgeMs: 30_000,
+    dependsOn: source.live.silences.revision,
+  }
+  const { silences = [] } = source.getCached<SilencesResponse>(request).value ?? {}
   return {
+    silences: pageOf(silences, 1, (silence) => silence, silencesMax),
     alerts: pageOf(alertsOf(source) ?? [], 1, (alert) => alert, alertsMax),
     racks: racks.toSorted(byName),
     jobs: pageOf(runningJobs(source), 1, (job) => jobItem(source, job), jobsMax),
@@ -87,10 +95,11 @@ function alertsOf(source: PageSource): AlertItem[] | undefined {
     dependsOn,
   })
   const convert = (alert: AlertRow): AlertItem => {
-    const { severity, summary, description, sinceMs, machine, unit } =
+    const { rule, severity, summary, description, sinceMs, machine, unit } =
       source.scope === 'public' ? publicAlertRow(alert) : alert
     return {
-      ...{ message: summary, remedy: description, sinceMs },
+      ...{ message: summary, remedy: description, sinceMs, isSilenced: alert.isSilenced === true },
+      matchers: { rule, ...(machine !== '' && { machine }), ...(unit !== '' && { unit }) },
       health: alert.isOver ? 'off' : severity === 'critical' ? 'bad' : 'waiting',
       about: unit !== '' ? 'unit' : machine !== '' ? 'machine' : 'cluster',
     }
