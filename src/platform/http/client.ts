@@ -167,7 +167,7 @@ function unreachableError(target: Target, error: unknown): JangadaError {
       : code === 'EACCES'
         ? 'only root may use the socket: use sudo'
         : 'start the node: "systemctl start jangada" or "jangada daemon"; a new machine needs "jangada init" or ' +
-          '"jangada join" first. To use the node of another machine: --endpoint'
+          '"jangada join" first. To use the node of another machine: "jangada context add", or --endpoint'
   return new JangadaError(
     'JGD_UNREACHABLE',
     `cannot reach ${addressText}: ${describeError(error)}`,
