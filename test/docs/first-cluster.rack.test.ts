@@ -12,6 +12,7 @@ import { repository } from './pages.ts'
 import { commandsOf, prepareDirectory, removeDirectories, runStory } from './story.ts'
 
 const commandsMax = 8
+const wordsMax = 1500
 
 t.setTimeout(600_000)
 t.teardown(removeDirectories)
@@ -30,6 +31,8 @@ function patternOf(transcript: string): RegExp {
 void t.test('the README is short', async (t) => {
   const commands = firstCluster.flatMap(commandsOf).length
   t.ok(commands <= commandsMax, `${commands} commands on all servers together`)
+  const words = read('README.md').trim().split(/\s+/).length
+  t.ok(words <= wordsMax, `${words} words`)
 })
 
 void t.test('its commands turn three servers into a cluster with an application', async (t) => {

@@ -10,6 +10,7 @@
 import { copyFileSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t, { type Test } from 'tap'
+import { programs } from '../../../src/core/conditions/checks/inspection.ts'
 import { systemClock } from '../../../src/platform/clock.ts'
 import { runCommand } from '../../../src/platform/commands.ts'
 import { version } from '../../../src/platform/version.ts'
@@ -74,11 +75,13 @@ async function inFreshDebian(t: Test, codename: string): Promise<void> {
   await t.test('apt installs every program that a node runs, and starts nothing', async (t) => {
     await sh('apt-get install --yes --no-install-recommends ./jangada_*.deb')
     t.equal(await sh('jangada --version'), `${version()}\n`)
-    const programs =
-      `dockerd docker ip ss bridge iptables iptables-save iptables-restore nft conntrack
-      systemctl journalctl dbus-daemon flock`.replace('\n', '')
+    // The package only recommends wireguard-tools, because the overlay network also works without encryption.
+    const needed = [
+      ...programs.filter((each) => each !== 'wg'),
+      ...['dockerd', 'docker', 'systemctl', 'journalctl', 'dbus-daemon'],
+    ].join(' ')
     t.equal(
-      await sh(`for each in ${programs}; do command -v $each >/dev/null || echo $each; done`),
+      await sh(`for each in ${needed}; do command -v $each >/dev/null || echo $each; done`),
       '',
     )
     t.equal(await sh('systemctl is-enabled jangada || true'), 'disabled\n')
@@ -130,6 +133,7 @@ async function deployWithClient(t: Test, rack: Rack): Promise<void> {
   t.match(await jangada('ps'), /shop.*web/)
   t.equal(await jangada('compose exec web cat /greeting'), files.greeting)
   await waitFor(rack, 'the output', async () => /built in/.test(await jangada('compose logs')))
+  t.match(await jangada('doctor'), 'checked 1 machine')
   t.match(await jangada('cluster snapshot save ../snapshot'), 'intact')
 }
 
