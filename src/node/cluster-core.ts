@@ -56,6 +56,13 @@ import { encryptSecretsAgain } from './enrol/rotate-ca.ts'
 import { ClusterKeys, sealKeysForNewVoter } from './enrol/cluster-keys.ts'
 import { restrictWorkers } from './enrol/worker-calls.ts'
 import { type KnownMember, toKnownMember } from './replica/member-directory.ts'
+import { ConsensusGate } from './replica/consensus-gate.ts'
+import {
+  oldestMemberOf,
+  searchRecoveredCluster,
+  type SecondClusterContext,
+  secondClusterMethods,
+} from './replica/second-cluster.ts'
 import { noQuorumError, notLeaderError } from './replica/errors.ts'
 import { transferLeadership } from './replica/member/leadership-transfer.ts'
 import {
@@ -178,6 +185,9 @@ export class ClusterCore {
   readonly forwarder: Forwarder
   readonly #options: ClusterCoreOptions
   readonly #replica: LocalReplica
+  readonly #gate: ConsensusGate
+  /** True if a node has passed the identity check since the kernel started, before this process. */
+  #isRestart = false
   readonly #remoteStore: RemoteStore
   readonly #listedKeys: ListedKeys
   readonly #members: RecordView<MemberRecord, [string]>
@@ -210,6 +220,7 @@ export class ClusterCore {
       log,
       onChange: options.onAddressChange,
     })
+    this.#gate = this.#createGate()
     this.#replica = this.#createReplica()
     this.#remoteStore = new RemoteStore({
       connections,
@@ -272,6 +283,24 @@ export class ClusterCore {
     })
   }
 
+  #createGate(): ConsensusGate {
+    return new ConsensusGate({
+      clock: this.#options.clock,
+      askMembers: (isStarting) => this.#checkIdentity(isStarting && this.#isRestart),
+      onRefused: (error) => this.#fail(describeError(error)),
+    })
+  }
+
+  #secondClusterContext(): SecondClusterContext {
+    const localStore = () => this.#replica.store
+    return {
+      ...this.#options,
+      localStore,
+      machines: () => this.machineRecords,
+      connections: () => this.connections,
+    }
+  }
+
   #createReplica(): LocalReplica {
     const options = this.#options
     const { clusterId, clock, entropy, log, disk, metrics } = options
@@ -283,6 +312,7 @@ export class ClusterCore {
       log,
       ...(options.memberSizes === undefined ? {} : { sizes: options.memberSizes }),
       connections: () => this.connections,
+      gate: this.#gate,
       leaderLeases: () => this.#leaderControllers?.leases,
       knownMembers: () => this.#knownMembers(),
       onLeadership: (store, leadership) => this.#onLeadershipChange(store, leadership),
@@ -313,6 +343,7 @@ export class ClusterCore {
     return merge([
       storeMethods({ store: () => this.#replica.store, clock, isRestrictedWorker }),
       this.#replica.methods(),
+      secondClusterMethods(this.#secondClusterContext()),
       this.relay.methods(),
       this.#methods(),
       this.alerting.methods(),
@@ -375,9 +406,11 @@ export class ClusterCore {
 
   /** Rejects with JGD_IDENTITY_IN_USE when another machine already runs with the same identity. */
   async start(): Promise<void> {
-    const { clock, log, listen } = this.#options
+    const { bootId, clock, disk, log, listen } = this.#options
     const { signal } = this.#stop
-    await this.#checkIdentity()
+    this.#isRestart = await hasRunSinceBoot(disk, bootId).catch(() => false)
+    // Check before listening, so that a machine with a refused identity is never reachable.
+    if (await this.#checkIdentity(this.#isRestart)) this.#gate.open()
     await this.connections.listen(listen)
     // Reading a long Raft log must not delay the heartbeats, so wait for the replica for at most `replicaWaitMs`.
     await Promise.race([this.#replica.open(), sleep(clock, replicaWaitMs, signal)])
@@ -394,6 +427,7 @@ export class ClusterCore {
       log,
       signal,
     })
+    void searchRecoveredCluster(this.#secondClusterContext(), signal)
     void leaveWhenRemoved({
       localStore: () => this.#replica.store,
       otherMembers: this.#remoteStore,
@@ -404,25 +438,31 @@ export class ClusterCore {
     })
   }
 
-  /** Runs before this machine listens for peers, so that a machine with a refused identity is never reachable. */
-  async #checkIdentity(): Promise<void> {
+  /**
+   * See `requireUnusedIdentity`. The responses also end a member that a recovery has removed. With `isRestart`, the
+   * check does not wait for slow members.
+   */
+  async #checkIdentity(isRestart: boolean): Promise<boolean> {
     const { bootId, clock, disk, log, machineId: ownMachineId } = this.#options
-    const isRestart = await hasRunSinceBoot(disk, bootId).catch(() => false)
     const otherMembers = this.#memberMachines().filter((machine) => machine !== ownMachineId)
     const ask = async (machine: string, isRefused: boolean): Promise<IdentityResponse> => {
       const calls = await this.connections.callStreamTo(machine)
-      return checkIdentityResponse(
+      const response = checkIdentityResponse(
         await calls.call('identity.ask', { isRefused }, identityTimeoutMs),
       )
+      // The response may come after the check has stopped waiting for it.
+      await this.#replica.setOldestMember(response.oldestMember)
+      return response
     }
     try {
-      await requireUnusedIdentity({
+      const isAnswered = await requireUnusedIdentity({
         bootId,
         isRestart,
         members: otherMembers,
         ask: (machine) => ask(machine, false),
         clock,
       })
+      if (!isAnswered || this.#isRestart) return isAnswered
     } catch (error) {
       // Tell the members in turn that this machine is refused, until one of them writes the alarm. A member writes
       // the alarm only if it has received heartbeats from the other machine that uses this identity.
@@ -432,23 +472,24 @@ export class ClusterCore {
       }
       throw error
     }
-    if (isRestart) return
     // Do not wait for the write. If it fails, the next start only takes longer.
     recordRunSinceBoot(disk, bootId).catch((error: unknown) => {
       log.debug('cannot write the boot id to the state directory', { cause: describeError(error) })
     })
+    return true
   }
 
   #answerIdentity(body: unknown, { peer }: CallContext): IdentityResponse {
     const { machineId: machine, remoteAddress } = peer
     const identity = isMachineId(machine) ? this.relay.bootIdentities.get(machine) : undefined
     const isLeader = this.#leaderControllers?.handleHeartbeats !== undefined
-    if (identity === undefined) return { isLeader }
+    const common = { isLeader, oldestMember: oldestMemberOf(this.#replica.store) }
+    if (identity === undefined) return common
     if (checkIdentityRequest(body).isRefused) this.#reportDuplicateIdentity(machine, remoteAddress)
     const { bootId, receivedMs, announcedStop } = identity
     const ageMs = Math.max(0, this.#options.clock.monotonicMs() - receivedMs)
     return {
-      isLeader,
+      ...common,
       lastHeartbeat: {
         bootId,
         ageMs,

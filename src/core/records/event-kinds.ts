@@ -46,6 +46,7 @@ const eventKinds = {
   'cluster.created': 'public',
   'cluster.feature-level': 'public',
   'cluster.recovered': 'public',
+  'cluster.split': 'public',
 
   'container.stuck': ({ unit, machine }) =>
     `${machine} cannot remove an earlier container of ${unit}`,

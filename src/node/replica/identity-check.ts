@@ -13,11 +13,11 @@ import { checker } from './wire-schemas.ts'
 /** How long to wait for responses. Members may be unreachable because all machines are starting at the same time. */
 const responseTimeoutMs = 1000
 /**
- * The longest wait if only the process was restarted, and not the machine. The wait is short, because the cluster may
+ * The longest wait if only the process was restarted, and for a second try. The wait is short, because the cluster may
  * need this member's vote to elect a leader. Without a leader, healthy containers with `Fencing=stop` are killed after
  * 2 s. If a copy of this machine has started in the meantime, the leader still detects it by its heartbeats.
  */
-const restartTimeoutMs = 250
+const shortTimeoutMs = 250
 /**
  * If a member received a heartbeat with this machine's current boot id within this time, only the process was
  * restarted. The check then does not wait for the other members.
@@ -47,6 +47,8 @@ const responseSchema = Type.Object({
   lastHeartbeat: Type.Optional(lastHeartbeatSchema),
   /** True on the leader, which receives every heartbeat. */
   isLeader: Type.Boolean(),
+  /** See `oldestMemberOf`. */
+  oldestMember: Type.Integer({ minimum: 0 }),
 })
 export type IdentityResponse = Type.Static<typeof responseSchema>
 export const checkIdentityResponse = checker(responseSchema)
@@ -68,17 +70,24 @@ export interface IdentityCheckOptions {
   readonly clock: Clock
 }
 
-/** Resolves when no other machine sends heartbeats with this identity. Rejects with JGD_IDENTITY_IN_USE. */
-export async function requireUnusedIdentity(options: IdentityCheckOptions): Promise<void> {
-  const { clock, bootId } = options
+/**
+ * Resolves when no other machine sends heartbeats with this identity: with true, or with false if there are members but
+ * none has answered. Rejects with JGD_IDENTITY_IN_USE.
+ */
+export async function requireUnusedIdentity(options: IdentityCheckOptions): Promise<boolean> {
+  const { clock, bootId, isRestart, members } = options
   const startMs = clock.monotonicMs()
+  let wasUnused = false
   for (;;) {
     const askedMs = clock.monotonicMs()
-    const heartbeats = (await askAll(options)).filter(
-      (each) => each.bootId !== bootId && !each.hasEnded,
+    const responses = await askAll(
+      options,
+      isRestart || wasUnused ? shortTimeoutMs : responseTimeoutMs,
     )
-    // This machine sends no heartbeats during this check, so one that arrives meanwhile is from another
-    // machine.
+    const heartbeats = responses
+      .flatMap(({ lastHeartbeat }) => lastHeartbeat ?? [])
+      .filter((each) => each.bootId !== bootId && !each.hasEnded)
+    // A heartbeat that arrives during this check is not from an earlier boot of this machine.
     const other = heartbeats.find(({ ageMs }) => askedMs - ageMs > startMs + heartbeatDelayMsMax)
     if (other !== undefined) {
       const message = `another machine, at ${other.address}, runs with the same identity as this one`
@@ -87,7 +96,13 @@ export async function requireUnusedIdentity(options: IdentityCheckOptions): Prom
         details: { address: other.address },
       })
     }
-    if (heartbeats.every(({ ageMs }) => ageMs > staleHeartbeatAgeMs)) return
+    const isUnused = heartbeats.every(({ ageMs }) => ageMs > staleHeartbeatAgeMs)
+    // A member that has not answered may just be starting or reconnecting, so it gets a second chance.
+    const isComplete =
+      responses.length === members.length || responses.some((each) => each.isLeader)
+    if (isUnused && (isComplete || isRestart || wasUnused))
+      return isComplete || responses.length > 0
+    wasUnused = isUnused
     await sleep(clock, retryMs)
   }
 }
@@ -96,15 +111,18 @@ export async function requireUnusedIdentity(options: IdentityCheckOptions): Prom
  * Resolves when one member's response is conclusive, when all members have responded, or at the
  * time limit.
  */
-function askAll({ bootId, isRestart, members, ask, clock }: IdentityCheckOptions) {
-  const heartbeats: NonNullable<IdentityResponse['lastHeartbeat']>[] = []
-  return new Promise<typeof heartbeats>((resolve) => {
+function askAll(
+  { bootId, isRestart, members, ask, clock }: IdentityCheckOptions,
+  timeoutMs: number,
+) {
+  const responses: IdentityResponse[] = []
+  return new Promise<readonly IdentityResponse[]>((resolve) => {
     let waiting = members.length
     const finish = (): void => {
       timer.cancel()
-      resolve(heartbeats)
+      resolve(responses)
     }
-    const timer = clock.after(isRestart ? restartTimeoutMs : responseTimeoutMs, finish)
+    const timer = clock.after(timeoutMs, finish)
     const settle = (isEnough: boolean): void => {
       waiting -= 1
       if (isEnough || waiting === 0) finish()
@@ -112,10 +130,11 @@ function askAll({ bootId, isRestart, members, ask, clock }: IdentityCheckOptions
     if (waiting === 0) finish()
     for (const member of members) {
       ask(member).then(
-        ({ lastHeartbeat: last, isLeader }) => {
-          if (last !== undefined) heartbeats.push(last)
+        (response) => {
+          responses.push(response)
+          const { lastHeartbeat: last, isLeader } = response
           const isOurs = last?.bootId === bootId && last.ageMs < ownHeartbeatAgeMsMax
-          settle(isOurs || (isLeader && last !== undefined))
+          settle((isRestart && isOurs) || (isLeader && last !== undefined))
         },
         () => settle(false),
       )

@@ -26,6 +26,7 @@ import type { CallContext, CallMethods, CallStream } from '../wire/calls.ts'
 import type { PeerConnections } from '../wire/peer-connections.ts'
 import type { HandshakeResult } from '../wire/handshake.ts'
 import { RaftTransport } from '../wire/raft-transport.ts'
+import type { ConsensusGate } from './consensus-gate.ts'
 import type { KnownMember } from './member-directory.ts'
 import type { FailureKind } from './errors.ts'
 import { StoppedMemberClaim } from './stopped-member-claim.ts'
@@ -61,6 +62,8 @@ export interface LocalReplicaOptions {
   readonly connections: () => PeerConnections
   /** The last known list of members, for use until the log is read. */
   readonly knownMembers: () => readonly KnownMember[]
+  /** Without a gate, the member gets all messages. */
+  readonly gate?: Pick<ConsensusGate, 'admits'>
   readonly leaderLeases: MemberStoreOptions['leaderLeases']
   readonly onLeadership: (store: MemberStore, leadership: Leadership) => void
   readonly onCommand: (committed: Committed, command: Command) => void
@@ -89,6 +92,8 @@ export class LocalReplica {
   readonly #claim: StoppedMemberClaim
   /** Settles when no change of the replica is in progress. */
   #lastChange: Promise<unknown> = Promise.resolve()
+  /** All members with a lower id have been removed (`second-cluster.ts`). */
+  #oldestMember = 0
   readonly #closing = new AbortController()
 
   constructor(options: LocalReplicaOptions) {
@@ -141,6 +146,7 @@ export class LocalReplica {
           'the log in the state directory belongs to another cluster',
         )
       }
+      if (await this.#removeIfOutdated(identity.memberId)) return false
       this.#claim.begin(identity.memberId)
       const opened = await Wal.open(disk, identity, this.#walOptions())
       for (const repair of opened.repairs) log.warn('the log was repaired', { repair })
@@ -207,6 +213,23 @@ export class LocalReplica {
     })
   }
 
+  /** Call this with the oldest member that another member knows. A member with a lower id ends, or never starts. */
+  async setOldestMember(id: number): Promise<void> {
+    if (id <= this.#oldestMember) return
+    this.#oldestMember = id
+    await this.#runExclusive(() => this.#removeIfOutdated(this.memberId))
+  }
+
+  async #removeIfOutdated(id: MemberId): Promise<boolean> {
+    if (id === 0 || id >= this.#oldestMember) return false
+    this.#options.log.warn('this machine is no longer a member: the cluster went on without it', {
+      member: id,
+    })
+    await this.#close()
+    await this.#setAside()
+    return true
+  }
+
   async #close(): Promise<void> {
     const current = this.#current
     this.#current = undefined
@@ -249,9 +272,9 @@ export class LocalReplica {
   }
 
   /**
-   * Returns true when the member here follows a live leader on a machine other than `caller`. Two old voters that
-   * return together after `jangada cluster recover` may form a cluster of their own. The recovered cluster must not replace
-   * these two members, because that would delete the writes that they acknowledged.
+   * Returns true when the member here follows a live leader on a machine other than `caller`. Former voters that
+   * cannot reach a recovered cluster may form their own (`second-cluster.ts`). The recovered cluster must not replace
+   * these members, because that would delete the writes that they acknowledged.
    */
   #followsOtherLeader(caller: string): boolean {
     const store = this.#current?.store
@@ -262,7 +285,7 @@ export class LocalReplica {
   }
 
   async #startMember(opened: OpenedWal, identity: WalIdentity): Promise<void> {
-    const { clock, entropy, log, connections, knownMembers } = this.#options
+    const { clock, entropy, log, connections, knownMembers, gate } = this.#options
     const machineOf = (other: MemberId): string | undefined =>
       this.#current?.store.machineOf(other) ??
       knownMembers().find((known) => known.id === other)?.machineId
@@ -277,7 +300,8 @@ export class LocalReplica {
       clock,
       log,
       machineOf,
-      onMessages: (messages) => member.receive(messages),
+      onMessages: (messages) =>
+        member.receive(messages.filter((each) => gate?.admits(each, member.staleForMs) ?? true)),
       onUnreachable: (other) => member.unreachable(other),
     })
     const member = new Member({

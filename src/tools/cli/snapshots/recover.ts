@@ -54,6 +54,6 @@ function resultLines({ newMember, log }: RecoveryPlan, isDone: boolean): string[
   if (!isDone) return ['nothing was changed', 'next: jangada cluster recover --yes']
   return [
     `done: member ${newMember} on this machine is the only voter; the old log ${log} was kept`,
-    'next: systemctl start jangada; then jangada cluster ca rotate --force; then start the other machines, old voters one at a time. If a worker refuses the cluster, empty its state directory and join it again',
+    'next: systemctl start jangada; then jangada cluster ca rotate --force; then start the other machines. If a worker refuses the cluster, empty its state directory and join it again',
   ]
 }
