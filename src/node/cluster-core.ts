@@ -69,6 +69,8 @@ import {
   checkIdentityResponse,
   checkIdentityRequest,
   hasRunSinceBoot,
+  IdentityClaims,
+  type IdentityRequest,
   type IdentityResponse,
   recordRunSinceBoot,
   requireUnusedIdentity,
@@ -186,6 +188,7 @@ export class ClusterCore {
   readonly #options: ClusterCoreOptions
   readonly #replica: LocalReplica
   readonly #gate: ConsensusGate
+  readonly #claims = new IdentityClaims()
   /** True if a node has passed the identity check since the kernel started, before this process. */
   #isRestart = false
   readonly #remoteStore: RemoteStore
@@ -445,10 +448,13 @@ export class ClusterCore {
   async #checkIdentity(isRestart: boolean): Promise<boolean> {
     const { bootId, clock, disk, log, machineId: ownMachineId } = this.#options
     const otherMembers = this.#memberMachines().filter((machine) => machine !== ownMachineId)
-    const ask = async (machine: string, isRefused: boolean): Promise<IdentityResponse> => {
+    const ask = async (
+      machine: string,
+      intent: IdentityRequest['intent'],
+    ): Promise<IdentityResponse> => {
       const calls = await this.connections.callStreamTo(machine)
       const response = checkIdentityResponse(
-        await calls.call('identity.ask', { isRefused }, identityTimeoutMs),
+        await calls.call('identity.ask', { bootId, intent }, identityTimeoutMs),
       )
       // The response may come after the check has stopped waiting for it.
       await this.#replica.setOldestMember(response.oldestMember)
@@ -459,7 +465,7 @@ export class ClusterCore {
         bootId,
         isRestart,
         members: otherMembers,
-        ask: (machine) => ask(machine, false),
+        ask,
         clock,
       })
       if (!isAnswered || this.#isRestart) return isAnswered
@@ -467,7 +473,7 @@ export class ClusterCore {
       // Tell the members in turn that this machine is refused, until one of them writes the alarm. A member writes
       // the alarm only if it has received heartbeats from the other machine that uses this identity.
       for (const machine of otherMembers) {
-        const response = await ask(machine, true).catch(() => undefined)
+        const response = await ask(machine, 'refused').catch(() => undefined)
         if (response?.lastHeartbeat !== undefined) break
       }
       throw error
@@ -483,11 +489,16 @@ export class ClusterCore {
     const { machineId: machine, remoteAddress } = peer
     const identity = isMachineId(machine) ? this.relay.bootIdentities.get(machine) : undefined
     const isLeader = this.#leaderControllers?.handleHeartbeats !== undefined
-    const common = { isLeader, oldestMember: oldestMemberOf(this.#replica.store) }
+    const request = checkIdentityRequest(body)
+    const nowMs = this.#options.clock.monotonicMs()
+    const claims = this.#memberMachines().includes(machine)
+      ? this.#claims.update(machine, request, nowMs)
+      : []
+    const common = { isLeader, claims, oldestMember: oldestMemberOf(this.#replica.store) }
     if (identity === undefined) return common
-    if (checkIdentityRequest(body).isRefused) this.#reportDuplicateIdentity(machine, remoteAddress)
+    if (request.intent === 'refused') this.#reportDuplicateIdentity(machine, remoteAddress)
     const { bootId, receivedMs, announcedStop } = identity
-    const ageMs = Math.max(0, this.#options.clock.monotonicMs() - receivedMs)
+    const ageMs = Math.max(0, nowMs - receivedMs)
     return {
       ...common,
       lastHeartbeat: {
@@ -631,6 +642,9 @@ export class ClusterCore {
   async #sendHeartbeat(machine: MachineId, heartbeat: Heartbeat): Promise<AgentHeartbeatResponse> {
     if (machine === this.#options.machineId) return this.relay.receive(machine, heartbeat)
     const calls = await this.connections.callStreamTo(machine)
+    // Of two copies, the leader keeps the one whose heartbeat comes first. That must be the one that passes the gate.
+    const mayBeCopy = !this.#isRestart && this.#memberMachines().includes(this.#options.machineId)
+    if (mayBeCopy && !this.#gate.hasOpened()) throw noQuorumError()
     return (await calls.call(
       'heartbeat.send',
       heartbeat,

@@ -94,6 +94,8 @@ export class RefusalLog {
       try {
         await store.transact({ compare: [], then: [event], otherwise: [] })
       } catch (error) {
+        // The cluster may have no leader yet, so the next refusal tries again.
+        this.#reported.delete(key)
         log.warn('cannot write the event about a refused request', { code, error })
       }
     }

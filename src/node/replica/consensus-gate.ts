@@ -40,12 +40,17 @@ export class ConsensusGate {
     this.#asking = undefined
   }
 
+  /** Whether the gate has opened since the node started. If not, asks the members. */
+  hasOpened(): boolean {
+    if (this.#openedMs === undefined) void this.#ask()
+    return this.#openedMs !== undefined
+  }
+
   /** `staleForMs`: the time since the member last heard from a leader. */
   admits({ kind }: Pick<Message, 'kind'>, staleForMs: number): boolean {
-    if (this.#openedMs !== undefined) {
-      if (kind !== 'preVoteRequest' || staleForMs < leaderSilentMs) return true
-      if (this.#options.clock.monotonicMs() - this.#openedMs < answersValidMs) return true
-    }
+    if (this.#openedMs === undefined) return this.hasOpened()
+    if (kind !== 'preVoteRequest' || staleForMs < leaderSilentMs) return true
+    if (this.#options.clock.monotonicMs() - this.#openedMs < answersValidMs) return true
     void this.#ask()
     return false
   }

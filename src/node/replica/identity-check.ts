@@ -2,6 +2,10 @@
  * Before a machine takes part in the cluster, it asks the members whether another machine is using its
  * identity. A copy of the machine's disk has the same key and the same member id. Two Raft members with one id can lose
  * acknowledged writes, so if the identity is in use, neither the member nor the agent may start.
+ *
+ * Two copies that start together have sent no heartbeat yet. So the question also leaves a *claim* with each member, and
+ * a machine starts only if it has claimed and seen no other claim. Of two claims at one member, at least the later one
+ * sees the earlier one. Then the higher boot id withdraws. Source: the one-bit algorithm of Burns and Lamport.
  */
 import * as Type from 'typebox'
 import { fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
@@ -34,9 +38,15 @@ const staleHeartbeatAgeMs = 750
  * sent during the check.
  */
 const heartbeatDelayMsMax = 100
+/** A claim lasts until the first heartbeat of its machine has certainly replaced it. */
+const claimMs = 5000
+/** Only the machines of members claim, and only while they start. */
+const claimsMax = 64
+
+const bootIdSchema = Type.String({ maxLength: 128 })
 
 const lastHeartbeatSchema = Type.Object({
-  bootId: Type.String({ maxLength: 128 }),
+  bootId: bootIdSchema,
   ageMs: Type.Number({ minimum: 0 }),
   /** True if the agent announced its stop. */
   hasEnded: Type.Boolean(),
@@ -47,17 +57,47 @@ const responseSchema = Type.Object({
   lastHeartbeat: Type.Optional(lastHeartbeatSchema),
   /** True on the leader, which receives every heartbeat. */
   isLeader: Type.Boolean(),
+  /** The claims of other kernels to this identity. */
+  claims: Type.Array(Type.Object({ bootId: bootIdSchema, ageMs: Type.Number({ minimum: 0 }) }), {
+    maxItems: claimsMax,
+  }),
   /** See `oldestMemberOf`. */
   oldestMember: Type.Integer({ minimum: 0 }),
 })
 export type IdentityResponse = Type.Static<typeof responseSchema>
 export const checkIdentityResponse = checker(responseSchema)
 
-/**
- * `isRefused` is true if the sender has found its identity in use and will not start. The request then only reports
- * the conflict to the cluster.
- */
-export const checkIdentityRequest = checker(Type.Object({ isRefused: Type.Boolean() }))
+const requestSchema = Type.Object({
+  bootId: bootIdSchema,
+  /**
+   * `wait` withdraws the sender's claim. So does `refused`: the sender has found its identity in use, will not start,
+   * and only reports the conflict to the cluster.
+   */
+  intent: Type.Union([Type.Literal('claim'), Type.Literal('wait'), Type.Literal('refused')]),
+})
+export type IdentityRequest = Type.Static<typeof requestSchema>
+export const checkIdentityRequest = checker(requestSchema)
+
+/** The claims that a member has received. */
+export class IdentityClaims {
+  #claims: readonly { machine: string; bootId: string; atMs: number }[] = []
+
+  /** Records or withdraws the sender's claim, and returns the other claims to the same identity. */
+  update(
+    machine: string,
+    { bootId, intent }: IdentityRequest,
+    nowMs: number,
+  ): IdentityResponse['claims'] {
+    const others = this.#claims.filter(
+      (each) => nowMs - each.atMs < claimMs && (each.machine !== machine || each.bootId !== bootId),
+    )
+    this.#claims =
+      intent === 'claim' ? [...others, { machine, bootId, atMs: nowMs }].slice(-claimsMax) : others
+    return others.flatMap((each) =>
+      each.machine === machine ? { bootId: each.bootId, ageMs: nowMs - each.atMs } : [],
+    )
+  }
+}
 
 export interface IdentityCheckOptions {
   /** The boot id of this machine's kernel. A heartbeat with this id came from this machine. */
@@ -66,24 +106,23 @@ export interface IdentityCheckOptions {
   readonly isRestart: boolean
   /** The ids of the other machines that run a Raft member. */
   readonly members: readonly string[]
-  readonly ask: (machine: string) => Promise<IdentityResponse>
+  readonly ask: (machine: string, intent: IdentityRequest['intent']) => Promise<IdentityResponse>
   readonly clock: Clock
 }
 
 /**
- * Resolves when no other machine sends heartbeats with this identity: with true, or with false if there are members but
- * none has answered. Rejects with JGD_IDENTITY_IN_USE.
+ * Resolves when no other machine claims this identity or sends heartbeats with it: with true, or with false if there
+ * are members but none has answered. Rejects with JGD_IDENTITY_IN_USE.
  */
 export async function requireUnusedIdentity(options: IdentityCheckOptions): Promise<boolean> {
   const { clock, bootId, isRestart, members } = options
   const startMs = clock.monotonicMs()
   let wasUnused = false
+  let isClaiming = true
   for (;;) {
     const askedMs = clock.monotonicMs()
-    const responses = await askAll(
-      options,
-      isRestart || wasUnused ? shortTimeoutMs : responseTimeoutMs,
-    )
+    const timeoutMs = isRestart || wasUnused ? shortTimeoutMs : responseTimeoutMs
+    const responses = await askAll(options, isClaiming ? 'claim' : 'wait', timeoutMs)
     const heartbeats = responses
       .flatMap(({ lastHeartbeat }) => lastHeartbeat ?? [])
       .filter((each) => each.bootId !== bootId && !each.hasEnded)
@@ -96,16 +135,29 @@ export async function requireUnusedIdentity(options: IdentityCheckOptions): Prom
         details: { address: other.address },
       })
     }
-    const isUnused = heartbeats.every(({ ageMs }) => ageMs > staleHeartbeatAgeMs)
+    const isSilent = heartbeats.every(({ ageMs }) => ageMs > staleHeartbeatAgeMs)
+    const rivals = rivalsIn(responses)
+    const isUnused: boolean = isClaiming && isSilent && rivals.length === 0
     // A member that has not answered may just be starting or reconnecting, so it gets a second chance.
     const isComplete =
       responses.length === members.length || responses.some((each) => each.isLeader)
     if (isUnused && (isComplete || isRestart || wasUnused))
       return isComplete || responses.length > 0
     wasUnused = isUnused
+    isClaiming = isSilent && rivals.every((rival) => rival > bootId)
     await sleep(clock, retryMs)
   }
 }
+
+/** The boot ids of the other claims. If a kernel has sent a heartbeat since its claim, only its heartbeats count. */
+const rivalsIn = (responses: readonly IdentityResponse[]): readonly string[] =>
+  responses
+    .flatMap(({ claims }) => claims)
+    .filter(
+      ({ bootId, ageMs }) =>
+        !responses.some(({ lastHeartbeat: last }) => last?.bootId === bootId && last.ageMs < ageMs),
+    )
+    .map(({ bootId }) => bootId)
 
 /**
  * Resolves when one member's response is conclusive, when all members have responded, or at the
@@ -113,6 +165,7 @@ export async function requireUnusedIdentity(options: IdentityCheckOptions): Prom
  */
 function askAll(
   { bootId, isRestart, members, ask, clock }: IdentityCheckOptions,
+  intent: IdentityRequest['intent'],
   timeoutMs: number,
 ) {
   const responses: IdentityResponse[] = []
@@ -129,7 +182,7 @@ function askAll(
     }
     if (waiting === 0) finish()
     for (const member of members) {
-      ask(member).then(
+      ask(member, intent).then(
         (response) => {
           responses.push(response)
           const { lastHeartbeat: last, isLeader } = response
