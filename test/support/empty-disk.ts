@@ -21,6 +21,13 @@ export const makeEmptyDisk = (t: Test): EmptyDisk => makeDisk(t)
 /** Creates an exact copy, which is removed when the test ends. */
 export const copyDisk = (t: Test, { file }: EmptyDisk): EmptyDisk => makeDisk(t, file)
 
+/** The same disk as another machine sees it: a second device, with its own cache and partitions. */
+export function shareDisk(t: Test, { file }: EmptyDisk): EmptyDisk {
+  const device = run('losetup', '--find', '--show', '--partscan', file)
+  t.teardown(() => void run('losetup', '--detach', device))
+  return { name: path.basename(device), file }
+}
+
 function makeDisk(t: Test, source?: string): EmptyDisk {
   const directory = mkdtempSync('/dev/shm/jangada-disk-')
   const file = path.join(directory, 'disk')

@@ -87,7 +87,7 @@ export async function setUpDisk(setup: DiskSetup): Promise<DiskReport> {
     let isDiskWorking = false
     try {
       if (kind === 'prepare') {
-        await prepareDisk(setup, name)
+        await prepareDisk(setup, name, input)
         isDiskWorking = true
       } else {
         await requireOwnDisk(setup, name, input)
@@ -150,11 +150,13 @@ function createReport(input: DiskInput, used: string | undefined, isNew: boolean
 }
 
 /** Creates the file system on an empty disk, with a copy of the node's current state. */
-async function prepareDisk(setup: DiskSetup, name: string): Promise<void> {
+async function prepareDisk(setup: DiskSetup, name: string, { disks }: DiskInput): Promise<void> {
   const { devices, host, clock, paths, request } = setup
   if (request === undefined) throw new Error('only a node that has joined may use a new disk')
   const { clusterId, machineId } = request
-  await devices.prepare(name, { clusterId, machineId, preparedMs: clock.wallMs() })
+  const label = disks.find((each) => each.name === name)?.label
+  const replaces = label?.kind === 'complete' ? label.diskId : undefined
+  await devices.prepare(name, { clusterId, machineId, preparedMs: clock.wallMs(), replaces })
   await devices.mount(name, paths.disk)
   await copyState(paths)
   await writeHardware(directoryDisk(stateOn(paths)), await host.facts())

@@ -36,6 +36,12 @@ const mark = Buffer.alloc(4096)
 mark.write('JANGADA is preparing this disk\n')
 const markAt = mebibyte / 2
 
+/** The two blocks after the mark decide which machine gets a disk that several can see (`claim`). */
+const blockBytes = 4096
+const contenderAt = markAt + blockBytes
+const ownerAt = contenderAt + blockBytes
+const claimPrefix = 'JANGADA-claim '
+
 /**
  * All known file system and partition table signatures are within this many bytes of either end of a disk, or at
  * `copiesAt`.
@@ -223,7 +229,16 @@ async function hasData(disk: FileHandle, bytes: number): Promise<boolean> {
 }
 
 const isZero = async (disk: FileHandle, at: number, length: number): Promise<boolean> =>
-  (await readBytes(disk, at, length)).equals(Buffer.alloc(length))
+  withoutClaims(await readBytes(disk, at, length), at).equals(Buffer.alloc(length))
+
+/** A claim is not data: a power cut may leave one on an empty disk. `bytes` were read at the offset `at`. */
+function withoutClaims(bytes: Buffer, at: number): Buffer {
+  for (const start of at === 0 ? [contenderAt, ownerAt] : []) {
+    const block = bytes.subarray(start, start + blockBytes)
+    if (block.toString('latin1').startsWith(claimPrefix)) block.fill(0)
+  }
+  return bytes
+}
 
 /**
  * The label of a disk that has the mark. Undefined if the disk also has content that `prepare` did not write. That
@@ -325,12 +340,15 @@ const uuidText = (hex: string): string =>
 
 async function prepare(
   name: string,
-  { clusterId, machineId, preparedMs }: Parameters<BlockDevices['prepare']>[1],
+  { clusterId, machineId, preparedMs, replaces }: Parameters<BlockDevices['prepare']>[1],
 ): Promise<void> {
   const [bios, efi, data] = partitionNames
   const bytes = await sizeOf(name)
   const flags = constants.O_RDWR | constants.O_EXCL
-  await withDevice(pathOf(name), flags, (disk) => eraseEnds(disk, bytes))
+  await withDevice(pathOf(name), flags, async (disk) => {
+    await claim(name, machineId, replaces)
+    await eraseEnds(disk, bytes)
+  })
   await runLocked(
     name,
     'sgdisk',
@@ -359,12 +377,47 @@ async function prepare(
   )
 }
 
+/**
+ * Rejects if another machine has claimed the disk, as on a shared SAS enclosure or virtual disk. At most one machine
+ * passes, whatever the timing: it has found no owner, and no contender has come after it. The claim stays on the disk,
+ * and ends only when an operator allows erasing the disk id `replaces`. Source: Lamport, "A Fast Mutual Exclusion
+ * Algorithm" (the splitter).
+ */
+async function claim(name: string, machineId: string, replaces = ''): Promise<void> {
+  // Direct I/O, because this machine's cache does not have the writes of others.
+  const dd = (script: string, at: number, text = ''): Promise<string> =>
+    run('sh', '-c', script, 'sh', pathOf(name), String(at / blockBytes), text)
+  const write = (at: number): Promise<string> =>
+    dd(
+      `printf %s "$3" | dd of="$1" bs=${blockBytes} seek="$2" iflag=fullblock oflag=direct conv=sync,notrunc,fsync status=none`,
+      at,
+      `${claimPrefix}${machineId} ${replaces}`,
+    )
+  const readRival = async (at: number) => {
+    const text = await dd(
+      `dd if="$1" bs=${blockBytes} skip="$2" count=1 iflag=direct status=none`,
+      at,
+    )
+    const [, machine, replaced] = new RegExp(`^${claimPrefix}(\\w+) (\\w*)`).exec(text) ?? []
+    return machine === undefined || machine === machineId ? undefined : { machine, replaced }
+  }
+  await write(contenderAt)
+  let rival = await readRival(ownerAt)
+  // An owner that replaced something else has created the very disk that may be erased.
+  if (rival === undefined || (replaces !== '' && rival.replaced !== replaces)) {
+    await write(ownerAt)
+    rival = await readRival(contenderAt)
+  }
+  if (rival !== undefined)
+    throw new Error(`machine ${rival.machine} has claimed it, and may share it with this one`)
+}
+
 /** Covers partition 1 and the beginning of partition 2. */
-const loadersRange = [markAt + mark.length, endBytes - markAt - mark.length] as const
+const loadersRange = [ownerAt + blockBytes, endBytes - ownerAt - blockBytes] as const
 
 /**
- * The ranges that `prepare` zeroes: both ends of the disk, except for the mark. The partition table comes last, so
- * that a power failure at any point leaves the disk either with our partitions or blank.
+ * The ranges that `prepare` zeroes: both ends of the disk, except for the mark and the claims. The partition table
+ * comes last, so that a power failure at any point leaves the disk either with our partitions or blank.
  */
 const erasedRanges = (bytes: number): readonly (readonly [at: number, length: number])[] => [
   loadersRange,

@@ -6,11 +6,17 @@ export interface BlockDevices {
   list(): Promise<readonly BlockDevice[]>
   /**
    * Deletes everything on the disk, and creates the partitions and an empty file system. The disk's label marks it as
-   * `unfinished` until `finish` is called. Rejects when the disk is in use, or when a write fails.
+   * `unfinished` until `finish` is called. Rejects when the disk is in use, when another machine has claimed it, or when
+   * a write fails. `replaces`: the id of the finished disk that an operator allows erasing.
    */
   prepare(
     name: string,
-    label: { readonly clusterId: string; readonly machineId: string; readonly preparedMs: number },
+    label: {
+      readonly clusterId: string
+      readonly machineId: string
+      readonly preparedMs: number
+      readonly replaces?: string | undefined
+    },
   ): Promise<void>
   /** Marks the disk as finished in its label. The caller must first make everything on the file system durable. */
   finish(name: string): Promise<void>

@@ -1,4 +1,5 @@
 /** A machine that boots over the network and keeps its state on a real disk (a loop device). */
+import { spawnSync } from 'node:child_process'
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -24,6 +25,7 @@ import {
   diskBytes,
   makeEmptyDisk,
   run,
+  shareDisk,
 } from '../../support/empty-disk.ts'
 import { newCluster } from '../../tools/offline/fixture.ts'
 
@@ -159,6 +161,38 @@ t.test('after a power cut during the preparation, the disk can be prepared', asy
   machine.cutPower()
   await machine.join()
   t.match(await machine.useDisk(), { isNew: true, disks: [{ status: 'used' }] })
+})
+
+/** Two machines of one cluster that see the same disk. */
+async function joinWithSharedDisk(t: Test, disk: EmptyDisk): Promise<[Machine, Machine]> {
+  const shared = shareDisk(t, disk)
+  spawnSync('partx', ['--update', `/dev/${shared.name}`])
+  const first = await new Machine(t, [disk]).join()
+  const member = { ...first.member, machineId: 'b2'.repeat(16) }
+  return [first, await new Machine(t, [shared]).join(member)]
+}
+
+// Both machines took the disk, and the later one erased the state of the earlier one.
+for (const isErasing of [false, true]) {
+  const what = isErasing ? 'a shared disk that both may erase' : 'an empty shared disk'
+  t.test(`of two machines that choose ${what}, only the first takes it`, async (t) => {
+    const disk = isErasing ? copyDisk(t, original.disk) : makeEmptyDisk(t)
+    const [first, second] = await joinWithSharedDisk(t, disk)
+    const seen = await second.devices.list()
+    const diskId = seen[0]?.label?.kind === 'complete' ? seen[0].label.diskId : undefined
+    second.devices = { ...second.devices, list: async () => seen }
+    t.match(await first.useDisk(diskId), { disks: [{ status: 'used' }] })
+    const problem = new RegExp(`machine ${first.member.machineId} has claimed it`)
+    t.match(await second.useDisk(diskId), { problem })
+    t.match(await first.devices.list(), [{ label: first.member }], 'the disk is intact')
+  })
+}
+
+t.test('of two machines that prepare a shared disk together, at most one takes it', async (t) => {
+  const machines = await joinWithSharedDisk(t, makeEmptyDisk(t))
+  const reports = await Promise.all(machines.map((machine) => machine.useDisk()))
+  t.ok(reports.filter(({ isNew }) => isNew).length <= 1)
+  t.ok(reports.some(({ problem }) => problem?.includes('has claimed it')))
 })
 
 t.test('a disk of another cluster is untouched until an operator allows erasing it', async (t) => {
