@@ -132,7 +132,7 @@ const token = /A1\.\S+/.exec(await guest.runOrThrow(`${jangada} init`, stepMsMax
 const links = served.map((vlan) => `--link ${linkOf(vlan)}`).join(' ')
 // Keep the node from raising its scheduling priority. Otherwise it would starve the clients on a slow processor.
 const asService = 'systemd-run --unit=node -p CapabilityBoundingSet=~CAP_SYS_NICE'
-await guest.runOrThrow(`${asService} ${jangada} up --address ${apiAddress} ${links}`)
+await guest.runOrThrow(`${asService} ${jangada} daemon --address ${apiAddress} ${links}`)
 
 function onLan(...command: readonly string[]): Promise<string> {
   const [program = '', ...args] = lan.commandPrefix

@@ -247,7 +247,7 @@ t.test('only root may use the socket, and a stale socket is replaced', async (t)
     .request({ method: 'GET', path: '/' })
     .catch((error: unknown) => error)
   t.ok(isJangadaError(failed, 'JGD_UNREACHABLE'))
-  t.match(failed, { hint: /jangada up/ })
+  t.match(failed, { hint: /jangada daemon/ })
 })
 
 t.test('a path that cannot become a socket is refused, and its file is kept', async (t) => {
