@@ -66,7 +66,7 @@ const turnSchema = Type.Object({
 })
 export type Turn = Type.Static<typeof turnSchema>
 
-/** `/jangada/units/NAME`. `docs/services.md` says who writes which field. */
+/** `/jangada/units/NAME`. `docs/services.md` describes the model. */
 export const unitSchema = Type.Object({
   v: version,
   name: text,

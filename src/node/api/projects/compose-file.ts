@@ -158,7 +158,7 @@ function requirePlan({ plan, errors }: ComposeFileResult): ProjectPlan {
     'JGD_COMPOSE_INVALID',
     errors.map(problemText)[0] ?? 'the file is not valid',
     {
-      hint: 'variables go into the header Compose-Variables; /docs/compose says what each key means in a cluster',
+      hint: 'variables go into the header Compose-Variables; /docs/compose-files says what each key means in a cluster',
       details: { problems: errors },
     },
   )

@@ -22,8 +22,8 @@ export const recover = defineCommand({
       .epilogue(
         'Makes the voter on this machine the only voter. Stop its node first. If several voters are ' +
           'left, recover on the voter with the highest log entry. Then rotate the CA before any other ' +
-          'machine restarts: the lost writes may include a rotation. Then start the other old voters, one ' +
-          'at a time. Each detects that it was removed, and joins as a new member.',
+          'machine restarts: the lost writes may include a rotation. Then start the other old voters. ' +
+          'Each learns of the recovery from this machine, and joins as a new member.',
       ),
   handler: async (args) => {
     const { environment, yes = false, log, json } = args
