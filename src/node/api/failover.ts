@@ -1,4 +1,5 @@
 /** The node's side of a client's failover: answers the headers of `base/network/failover.ts` on every route. */
+import { isJangadaError } from '../../base/errors.ts'
 import {
   addressesHeader,
   requireQuorumHeader,
@@ -22,6 +23,13 @@ export const withFailoverHeaders = (context: ApiContext, group: RouteGroup): Rou
         ? answerHeaders(context, request, reply).then(() => route.handler(request, reply))
         : route.handler(request, reply),
   })),
+  toErrorBody: (error, request, reply) => {
+    // A machine that is cut off or was removed cannot even check the caller, unless it has a copy of the store.
+    const isUnchecked = request.caller === undefined && isJangadaError(error) && error.status >= 500
+    if (isUnchecked && request.headers?.[requireQuorumHeader] !== undefined)
+      reply.headers({ [requireQuorumHeader]: 'refused' })
+    return group.toErrorBody(error, request, reply)
+  },
 })
 
 /** A node without a quorum sends no addresses, because its list may be older than the client's. */

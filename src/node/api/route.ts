@@ -130,7 +130,8 @@ export interface ApiRequest<
 }
 
 /** A request that failed, perhaps before its caller or its route was known. */
-export type FailedRequest = Pick<ApiRequest, 'method' | 'url' | 'client'>
+export type FailedRequest = Pick<ApiRequest, 'method' | 'url' | 'client'> &
+  Partial<Pick<ApiRequest, 'headers' | 'caller'>>
 
 export interface ApiReply {
   /** The default is 200. */

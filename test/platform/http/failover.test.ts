@@ -11,6 +11,7 @@ import { openListener } from '../../../src/platform/http/server.ts'
 import type { IdentityFiles } from '../../../src/platform/tls/identity.ts'
 import { crypto, machine, makeNode, type Node, silentLog } from '../../node/api/fixture.ts'
 import { makeTestCluster } from '../../tools/cli/fixture.ts'
+import { JangadaError } from '../../../src/base/errors.ts'
 
 function addMember({ store }: Node, number: number): void {
   const id = machineId(String(number).repeat(32))
@@ -142,6 +143,24 @@ t.test('a node without a quorum is used only if no node has one', async (t) => {
   cutOff(nodes[1]!)
   t.match(await jangada('machines'), { code: 0, err: /no contact with a quorum/ })
   t.match((await jangada('kv put a b')).err, 'JGD_NO_QUORUM')
+})
+
+t.test('a context passes over a removed machine, whose node cannot check the token', async (t) => {
+  const { jangada, nodes, whoAnswers } = await setUp(t)
+  const remove = ({ store }: Node): void => {
+    store.range = () => Promise.reject(new JangadaError('JGD_UNREACHABLE', 'no member answers'))
+  }
+  remove(nodes[0]!)
+  t.match(await jangada('kv put a b'), { code: 0 })
+  t.equal(await whoAnswers(), 'node-2')
+  nodes.forEach(remove)
+  t.match((await jangada('kv put a b')).err, 'no member answers')
+})
+
+t.test('a write that a node has begun is not repeated when it fails', async (t) => {
+  const { jangada, nodes } = await setUp(t)
+  nodes[0]!.store.transact = () => Promise.reject(new JangadaError('JGD_OUTCOME_UNKNOWN', 'late'))
+  t.match((await jangada('kv put a b')).err, 'JGD_OUTCOME_UNKNOWN')
 })
 
 t.test(
