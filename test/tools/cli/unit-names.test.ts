@@ -113,6 +113,18 @@ t.test('commands take the names that ps shows', async (t) => {
   t.match(await jangada('service history shop-web'), { code: 0 })
   t.match((await jangada('stop shop-web-1')).out, 'shop-web@1.service')
   t.match((await jangada('start shop-web-1')).out, 'shop-web@1.service launched')
+  const events = async (name: string) => (await jangada(`events --unit ${name} --json`)).out
+  t.match(await events('shop-web-2'), 'shop-web@2.service')
+  t.match(await events('shop-web'), 'shop-web@2.service')
+  t.match((await jangada('alert silence --unit shop-web --reason a')).out, 'unit=shop-web@.service')
+
+  files.set('shop-web-1@.service', unitFile())
+  await jangada('submit shop-web-1@.service')
+  for (const command of ['logs', 'destroy'])
+    t.match(await jangada(`${command} shop-web-1`), {
+      code: 2,
+      err: /shop-web-1@.service, shop-web@1.service/,
+    })
 
   await jangada('destroy shop-web')
   files.set('shop-web-2.service', unitFile())

@@ -6,6 +6,7 @@ import { agoText, durationText } from '../format.ts'
 import { openNode } from '../node-client.ts'
 import { completes, duration, tableOptions, text, word } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
+import { translateShortNames } from '../units/unit-names.ts'
 
 const shortIdOf = ({ id }: SilenceRow): string => id.slice(0, shortIdDigits)
 
@@ -24,7 +25,7 @@ const add = defineCommand({
         rule: text('Alerts of this rule, such as JangadaDiskFillingUp'),
         machine: text('Alerts about this machine, or caused by it'),
         project: { ...text('Alerts about this Compose project'), ...completes('projects') },
-        unit: text('Alerts about this unit, or about the instances of this template'),
+        unit: text('Alerts about this unit, or about the containers of this service'),
         for: { ...duration('Duration of the silence, such as 30m or 2h'), default: '1h' },
         reason: { ...text('Why the alerts are silenced'), demandOption: true },
       })
@@ -34,8 +35,10 @@ const add = defineCommand({
       ])
       .epilogue('An alert that still fires when the silence ends is sent then.'),
   handler: async (args) => {
-    const { environment, json, rule, machine, project, unit, reason } = args
-    const silence = await openNode(args).addSilence({
+    const { environment, json, rule, machine, project, reason } = args
+    const node = openNode(args)
+    const [unit] = await translateShortNames(node, [args.unit ?? []].flat(), 'template')
+    const silence = await node.addSilence({
       ...{ durationMs: args.for, reason },
       ...(rule !== undefined && { rule }),
       ...(machine !== undefined && { machine }),

@@ -6,11 +6,11 @@ import type { Colour } from '../colour.ts'
 import { defineCommand, type GlobalArguments, usageError } from '../command.ts'
 import { agoText } from '../format.ts'
 import { readEvents } from '../kv/server-sent-events.ts'
-import { openNode } from '../node-client.ts'
+import { type NodeClient, openNode } from '../node-client.ts'
 import { tableOptions, text, wholeNumber } from '../options.ts'
 import { type Column, printJson, printTable } from '../output.ts'
 import { timeOf } from '../time-argument.ts'
-import { fullNames } from '../units/unit-names.ts'
+import { fullNames, translateShortNames } from '../units/unit-names.ts'
 
 const eventsDefault = 50
 const eventsMax = 1000
@@ -72,10 +72,12 @@ export const events = defineCommand({
     const { environment, json, follow, machine } = args
     if (follow && args.fields !== undefined)
       throw usageError('--fields and --follow exclude each other')
-    const filter = { unit: args.unit === undefined ? undefined : unitPattern(args.unit), machine }
+    const node = openNode(args)
+    const unit = args.unit === undefined ? undefined : await unitPattern(node, args.unit)
+    const filter = { unit, machine }
     const since = timeOf('--since', args.since, environment.wallMs())
     const limit = args.lines ?? (since === undefined ? eventsDefault : eventsMax)
-    const response = await openNode(args).listEvents({ limit, since, ...filter })
+    const response = await node.listEvents({ limit, since, ...filter })
     if (args.lines === undefined && response.events.length === eventsMax) {
       environment.stderr(
         `jangada: only the latest ${eventsMax} events are shown; --unit and --machine find earlier ones\n`,
@@ -89,8 +91,8 @@ export const events = defineCommand({
   },
 })
 
-function unitPattern(word: string): string {
-  const [name, second] = fullNames([word])
+async function unitPattern(node: NodeClient, word: string): Promise<string> {
+  const [name, second] = fullNames(await translateShortNames(node, [word], 'instances'))
   if (name !== undefined && second === undefined) return name
   throw usageError('--unit takes one name', "use a pattern for several units, such as 'web@*'")
 }

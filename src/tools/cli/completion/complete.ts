@@ -18,6 +18,7 @@ import { findPosition, findValueOption, type Position, splitOption } from './pos
 import { splitWords, type TypedWords } from './words.ts'
 import { translateSynonyms } from '../synonyms.ts'
 import { commands } from '../commands.ts'
+import { containerNameOf } from '../../../base/units/container-name.ts'
 
 /** The maximum number of candidates to print. Shells need seconds to lay out longer lists. */
 const candidatesMax = 1000
@@ -48,7 +49,12 @@ export async function printCompletion(
 ): Promise<void> {
   const typed = splitWords(line, environment.readVariable)
   const { paths, candidates } = await complete(environment, typed)
-  const matching = candidates.filter(({ word }) => word.startsWith(typed.current))
+  const matches = ({ word }: Candidate): boolean => word.startsWith(typed.current)
+  // Only if no full name fits, so that no unit is offered twice.
+  const offered = candidates.some(matches)
+    ? candidates
+    : candidates.map(({ word }) => ({ word: containerNameOf(word) }))
+  const matching: readonly Candidate[] = offered.filter(matches)
   const sorted = [...new Map(matching.map((each) => [each.word, each])).values()].toSorted(
     (a, b) => (a.word < b.word ? -1 : 1),
   )

@@ -50,7 +50,7 @@ type ServiceMeaning = 'template' | 'instances' | 'nothing'
 
 /**
  * Translates the names that `jangada ps` shows: `shop-web-1` becomes `shop-web@1.service`. A unit that has the word as its
- * own name wins. Other words stay as they are.
+ * own name wins. Other words stay as they are. Throws JGD_USAGE if several units have the word as their short name.
  */
 export async function translateShortNames(
   node: NodeClient,
@@ -68,9 +68,12 @@ export async function translateShortNames(
   })
   const byShortName = Map.groupBy(listed?.unitFiles.map(({ name }) => name) ?? [], shortNameOf)
   return words.map((word) => {
-    const [name, other] = (mayBeShort(word) && byShortName.get(word)) || []
-    if (name === undefined || other !== undefined) return word
-    if (!isTemplate(name)) return name.includes('@') ? name : word
+    const names = (mayBeShort(word) && byShortName.get(word)) || []
+    const [name, other] = names
+    if (name === undefined || names.includes(withServiceSuffix(word))) return word
+    if (other !== undefined)
+      throw usageError(`${word} has several meanings`, `name one of them: ${names.join(', ')}`)
+    if (!isTemplate(name)) return name
     return { template: name, instances: name.replace('@', '@*'), nothing: word }[service]
   })
 }

@@ -133,6 +133,12 @@ t.test(
   },
 )
 
+t.test('the name of a container is completed too', async (t) => {
+  const { complete, submit } = await setUp(t)
+  await submit('shop-web@1.service', 'shop-web@2.service')
+  t.equal(await complete('logs shop-web-'), 'shop-web-1 shop-web-2')
+})
+
 t.test('services come from the Compose file, or from the named project', async (t) => {
   const { node, jangada, complete } = await setUp(t)
   simulateAgents(t, node)
