@@ -61,11 +61,13 @@ export async function runCli(
   let output = ''
   let command = 'jangada'
   try {
-    const { words, commands } = await loadCommand(isHelp ? [...rest, '--help'] : argv)
+    const { words, commands } = await loadCommand(isHelp ? rest : argv)
     const parser = createParser(environment.version, commands).middleware(({ _: path }) => {
       command = ['jangada', ...path].join(' ')
     })
-    await parser.parseAsync(words, context, (_error: unknown, _args: unknown, text: string) => {
+    // At the end of the line, `run` and `exec` would pass the option on to a container.
+    const line = isHelp ? ['--help', ...words] : words
+    await parser.parseAsync(line, context, (_error: unknown, _args: unknown, text: string) => {
       output = text
     })
     if (output.startsWith(programUsage)) {

@@ -90,6 +90,19 @@ t.test('plurals and the words of other tools run the command that they mean', as
   t.match(await jangada('kv get list'), { out: /^delete/ }, 'arguments are not translated')
 })
 
+t.test('"help" runs nothing, even before a command that passes its words on', async (t) => {
+  const { jangada } = await makeTestCluster(t)
+  for (const [line, command] of [
+    ['help run busybox', 'run'],
+    ['--help compose exec web ls', 'compose exec'],
+    ['help destroy -- web', 'destroy'],
+    ['help nodes', 'machine ls'],
+    ['help alert silence', 'alert silence'],
+    ['help ps', 'ps'],
+  ] as const)
+    t.same(await jangada(line), await jangada(`${command} --help`), line)
+})
+
 t.test('a word that is no command gets the commands that it may mean', async (t) => {
   const { jangada } = await makeTestCluster(t)
   for (const [line, meant] of [
