@@ -71,12 +71,14 @@ const machineSilent = finding(
   'open its TCP ports 7381 and 7382 to the other machines; if they are open, read its "journalctl -u jangada"',
 )
 
-const conditionFindings = ({ name, conditions = [] }: MachineRecord): Finding[] =>
+/** A worker is not trusted, so its remedy must not look like the cluster's own. */
+const conditionFindings = ({ name, roleCeiling, conditions = [] }: MachineRecord): Finding[] =>
   conditions.map(({ type, message }) =>
     findingOfMessage(
       errorConditions.has(type) ? 'error' : 'warning',
       cutText(type, 64),
       `${name} reports: ${message}`,
+      roleCeiling === 'worker' ? `the worker ${name} suggests: ` : '',
     ),
   )
 

@@ -18,14 +18,15 @@ export const finding = (
   next: string,
 ): Finding => ({ check, severity, problem, next, machines: [] })
 
-/** For the messages of conditions and events, which end with `. Next: REMEDY`. */
+/** For the messages of conditions and events, which end with `. Next: REMEDY`. `source` precedes that remedy. */
 export function findingOfMessage(
   severity: Finding['severity'],
   check: string,
   message: string,
+  source = '',
 ): Finding {
-  const [problem = '', next = 'jangada machines --full'] = message.split('. Next: ')
-  return finding(severity, check, problem, next)
+  const [problem = '', next] = message.split('. Next: ')
+  return finding(severity, check, problem, next ? source + next : 'jangada machines --full')
 }
 
 /** Merges the findings of each check, with the text of the first. Errors come first. */

