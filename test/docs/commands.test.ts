@@ -142,6 +142,36 @@ t.test('the parser accepts every example of the help texts', async (t) => {
   t.same(refused, [])
 })
 
+/** The commands in the strings of a source file, with `1` for each value that is filled in. */
+function suggestedCommands(source: string): string[] {
+  const strings = source
+    .replaceAll(/^\s*(?:\/\*\*|\*|\/\/).*/gm, '')
+    .replaceAll(/['`] \+\s+['`]/g, '')
+    .replaceAll(/\$\{(?:[^{}]|\{[^{}]*\})*\}/g, '1')
+  const command = /(?<![\w/.-])jangada (?!binary|or )[a-z][^"'`;)\n\\]*/g
+  const prose = /(?:[.,:]$|[.,:] | \(| (?:shows|lists|prints|waits) ).*/
+  return Array.from(strings.matchAll(command), ([text]) => text.replace(prose, ''))
+}
+
+t.test('the parser accepts every command that a hint, an alert or a page suggests', async (t) => {
+  // These files have the program's name in scripts and in cryptographic labels.
+  const exclude = ['**/completion/scripts.ts', '**/sealing.ts', '**/nonce.ts']
+  const suggested = globSync('src/**/*.ts', { cwd: repository, exclude }).flatMap((file) =>
+    suggestedCommands(readFileSync(`${repository}/${file}`, 'utf8')),
+  )
+  t.ok(suggested.length > 400)
+  const refused: string[] = []
+  for (const text of new Set(suggested)) {
+    const { refusal = '' } = await parseJangada(text)
+    const isPlaceholder = /cannot be "?(?:1|[A-Z]+)\b/.test(refusal)
+    const hasVariableVerb = /^jangada (?:job|service|compose -p 1) 1\b/.test(text)
+    const isIncomplete = refusal.endsWith(' is missing')
+    if (refusal !== '' && !isPlaceholder && !hasVariableVerb && !isIncomplete)
+      refused.push(`${text}: ${refusal}`)
+  }
+  t.same(refused, [])
+})
+
 t.test('the parser finds mistakes, even in a command without its arguments', async (t) => {
   for (const words of [
     'conjure',
