@@ -56,7 +56,7 @@ for (const [mode, more] of [
   t.test(`"run" fails if a dependency is unhealthy (${mode})`, async (t) => {
     t.match(await run(t, { web, db: withCheck('sleep 1; false') }), {
       code: 1,
-      text: /the dependency db-1 is not ready: its health check fails[^]*compose logs db/,
+      text: /the dependency \w+-db-1 is not ready: its health check fails[^]*compose logs db/,
     })
   })
 
@@ -67,7 +67,7 @@ for (const [mode, more] of [
     }
     t.match(await run(t, { web, db, migrate: { image, command: ['false'] } }), {
       code: 1,
-      text: /the dependency migrate-1 is not ready: exit code 1/,
+      text: /the dependency \w+-migrate-1 is not ready: exit code 1/,
     })
   })
 

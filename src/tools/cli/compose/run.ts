@@ -34,6 +34,7 @@ import { planForCluster, uploadOptions } from './up.ts'
 import { isStuck, serviceOf } from '../../../base/units/services.ts'
 import { byName } from '../../../core/compose/deployment.ts'
 import { containerNameOf } from '../../../base/units/container-name.ts'
+import { nameInProject } from '../../../base/units/projects.ts'
 
 /** How long to retry an unreachable node. The container keeps running while that node restarts. */
 const nodeRestartMsMax = 60_000
@@ -441,7 +442,7 @@ async function requireDependencies(
     if (status !== undefined && isStuck(status) && kind === 'failure') {
       const name = containerNameOf(unit)
       throw new JangadaError('JGD_CONFLICT', `the dependency ${name} is not ready: ${reason}`, {
-        hint: `jangada compose logs ${name.replace(/-\d+$/, '')}`,
+        hint: `jangada compose logs ${nameInProject(project, serviceOf(unit))}`,
       })
     }
     awaited = awaitedIn(reason)
