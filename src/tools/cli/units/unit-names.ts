@@ -6,6 +6,7 @@ import { usageError } from '../command.ts'
 import type { CliEnvironment } from '../environment.ts'
 import type { NodeClient } from '../node-client.ts'
 import { shortNameOf } from '../../../base/units/container-name.ts'
+import { serviceOf } from '../../../base/units/services.ts'
 
 /** The positional argument of commands that take units. */
 export const unitsPositional = {
@@ -66,7 +67,9 @@ export async function translateShortNames(
   const listed = await node.listUnitFiles().catch((error: unknown) => {
     if (!isJangadaError(error) || error.code === 'JGD_UNREACHABLE') throw error
   })
-  const byShortName = Map.groupBy(listed?.unitFiles.map(({ name }) => name) ?? [], shortNameOf)
+  // The service of a project has instances, but no template among the units.
+  const names = listed?.unitFiles.flatMap(({ name, job }) => (job ? name : [name, serviceOf(name)]))
+  const byShortName = Map.groupBy(new Set(names), shortNameOf)
   return words.map((word) => {
     const names = (mayBeShort(word) && byShortName.get(word)) || []
     const [name, other] = names

@@ -22,6 +22,19 @@ t.test('a container can be stopped by hand, but not destroyed or replaced', asyn
   t.match(await compose('stop'), { code: 0, err: 'web: stopped' })
 })
 
+t.test('other commands take the names that "ps" shows for a project', async (t) => {
+  const { write, compose, jangada } = await setUpShop(t)
+  write(web, db)
+  await compose('up')
+  t.match(await jangada('why shop-db'), { code: 0, out: 'it is placed here' })
+  for (const command of ['status -n 0', 'restart'])
+    t.match(await jangada(`${command} shop-db`), { code: 0, out: 'shop-db@1.service' }, command)
+  const silence = async (name: string) =>
+    (await jangada(`alert silence --unit ${name} --reason a`)).out
+  t.match(await silence('shop-db'), 'unit=shop-db@.service ')
+  t.match(await silence('shop-db-1'), 'unit=shop-db@1.service ')
+})
+
 t.test('"stop" stops waiting if another command starts the services again', async (t) => {
   const { write, compose } = await setUpShop(t)
   write('web: {image: "web:1", depends_on: [db]}', db)
