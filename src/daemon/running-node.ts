@@ -119,11 +119,12 @@ export interface Logging {
   readonly flush: () => void
 }
 
-/** Returns a function that loads the code of the API and creates the API, both only once. */
-function apiLoader(context: ApiContext): () => Promise<Api> {
-  let api: Promise<Api> | undefined
-  return () => (api ??= import('../node/api/api.ts').then(({ createApi }) => createApi(context)))
-}
+/**
+ * Blocks the event loop, for seconds on a slow machine. So a node calls it when it starts: at the first request, it could
+ * cause an election, or pause the heartbeats until the fencer kills healthy units.
+ */
+const loadApi = async (context: ApiContext): Promise<Api> =>
+  (await import('../node/api/api.ts')).createApi(context)
 
 export class RunningNode {
   readonly #config: UpConfig
@@ -143,7 +144,7 @@ export class RunningNode {
    */
   readonly #apiForwarder = new ApiForwarder({
     entropy: this.#entropy,
-    api: () => this.#loadApi?.(),
+    api: () => this.#api,
     connectToMember: () => this.#startedCore().connectToMember(),
   })
   readonly #etcdPorts = new EtcdPorts({
@@ -177,7 +178,7 @@ export class RunningNode {
   })
   #bootService: Awaited<ReturnType<typeof openBootService>>
   /** Undefined while the node starts. */
-  #loadApi: (() => Promise<Api>) | undefined
+  #api: Promise<Api> | undefined
   #metrics: MetricsRegistry | undefined
   #shutdownStep: string | undefined
   readonly #program: InstalledProgram | undefined
@@ -268,7 +269,7 @@ export class RunningNode {
     const assets = await openAssets(disk)
     const images = this.#startImageCopies(core, assets)
     const service = this.#bootServiceOptions(core, nodeCalls, disk, metricsRegistry)
-    this.#loadApi = apiLoader({
+    this.#api = loadApi({
       ...context,
       blobs,
       builds: engine.builds,
@@ -277,7 +278,7 @@ export class RunningNode {
       importImage: imageImport(core, context.machineId, images),
       apiForwarder: () => (core.isThisMachineRestrictedWorker ? this.#apiForwarder : undefined),
     })
-    await this.#openListeners(this.#loadApi, {
+    await this.#openListeners(await this.#api, {
       metrics: metricsRegistry.metrics,
       isMachineAddress: (address) => core.isMachineAddress(address),
     })
@@ -793,10 +794,7 @@ export class RunningNode {
     }
   }
 
-  async #openListeners(loadApi: () => Promise<Api>, options: ListenerOptions): Promise<void> {
-    // Loading the API blocks the event loop, for seconds on a slow machine. At the first request, that could cause an
-    // election, or pause the heartbeats until the fencer kills healthy units.
-    const api = await loadApi()
+  async #openListeners(api: Api, options: ListenerOptions): Promise<void> {
     const { ports, socketPath } = this.#config
     const host = '0.0.0.0'
     const addresses: readonly ListenerAddress[] = [
