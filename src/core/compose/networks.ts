@@ -6,7 +6,7 @@ import { parseServicePort, servicePortsMax } from '../units/sections/overlay.ts'
 import { builtInNetworks, declarationOf, declaredName } from './declarations.ts'
 import {
   addFlag,
-  containerNameOf,
+  replicaNameOf,
   taskSlotPlaceholder,
   joinFields,
   type NetworkPlan,
@@ -82,7 +82,7 @@ function addMode(context: ServiceContext, field: Field, flag: 'network' | 'pid' 
   if (other === undefined)
     return field.error(`this project has no ${kind} ${name}. Move that service into this file`)
   plan.dependencies.push({ service: other, kind: 'started', isBound: true })
-  return addFlag(context, field, flag, `container:${containerNameOf(project.name, other, '1')}`)
+  return addFlag(context, field, flag, `container:${replicaNameOf(project.name, other, '1')}`)
 }
 
 function joinNetwork(
@@ -131,7 +131,7 @@ function joinOverlay(
     .get('hostname')
     .texts()
     .filter((each) => /^\w[\w.-]*$/.test(each))
-  const own = containerNameOf(project.name, plan.name, taskSlotPlaceholder)
+  const own = replicaNameOf(project.name, plan.name, taskSlotPlaceholder)
   const all = [...aliases, ...use.get('aliases').texts(), ...hostname]
   const isInternal = declared.get('internal').boolean() === true
   plan.overlayNetworks.push({

@@ -2,7 +2,7 @@
  * The containers of `compose run` and `compose job`: copies of a service that run once, in addition to the project's
  * own containers.
  */
-import { containerNameOf, type Flag, taskSlotPlaceholder, type ServicePlan } from './plan.ts'
+import { type Flag, replicaNameOf, taskSlotPlaceholder, type ServicePlan } from './plan.ts'
 import { withoutOverriddenVariables } from './process.ts'
 
 export interface OneOffOptions {
@@ -36,7 +36,7 @@ export const oneOffOf = (
   service: ServicePlan,
   options: OneOffOptions,
 ): ServicePlan => ({
-  ...copyOf(project, service, containerNameOf(project, options.name, '1'), options),
+  ...copyOf(project, service, replicaNameOf(project, options.name, '1'), options),
   name: options.name,
   waitsForAttach: true,
   ...(options.autoRemoves && { autoRemoves: true }),
@@ -88,7 +88,7 @@ function copyOf(
     ...(hasTerminal ? [{ name: 'tty', value: undefined }] : []),
     ...(entrypoint === undefined ? [] : [{ name: 'entrypoint', value: entrypoint[0] ?? '' }]),
   ]
-  const replicaName = containerNameOf(project, service.name, taskSlotPlaceholder)
+  const replicaName = replicaNameOf(project, service.name, taskSlotPlaceholder)
   const entrypointWords = service.command.slice(0, service.entrypointLength ?? 0)
   const words = command.length === 0 ? service.command : [...entrypointWords, ...command]
   return {

@@ -231,5 +231,5 @@ export const joinFields = (fields: readonly string[]): string =>
   fields.map((field) => (/[",]/.test(field) ? `"${field.replaceAll('"', '""')}"` : field)).join(',')
 
 /** The `--name` of a service's container. */
-export const containerNameOf = (project: string, service: string, instance: string): string =>
+export const replicaNameOf = (project: string, service: string, instance: string): string =>
   `${project}-${service}-${instance}`

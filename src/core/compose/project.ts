@@ -21,7 +21,7 @@ import {
 } from './networks.ts'
 import {
   addFlag,
-  containerNameOf,
+  replicaNameOf,
   taskSlotPlaceholder,
   type PlanOptions,
   type ProjectPlan,
@@ -164,7 +164,7 @@ function readService(shared: ProjectContext, name: string): ServicePlan {
   const context = { ...shared, service, plan }
   if (!serviceNamePattern.test(name))
     service.error('the name of a service has only letters, digits, "_", "." and "-"')
-  addFlag(context, service, 'name', containerNameOf(project.name, name, taskSlotPlaceholder))
+  addFlag(context, service, 'name', replicaNameOf(project.name, name, taskSlotPlaceholder))
   // Proxies and dashboards read these two labels.
   addFlag(context, service, 'label', `com.docker.compose.project=${project.name}`)
   addFlag(context, service, 'label', `com.docker.compose.service=${name}`)
