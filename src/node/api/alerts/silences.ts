@@ -19,6 +19,7 @@ import type { ApiContext } from '../context.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import { type Route, route } from '../route.ts'
 import { type SilenceRow, silenceRowSchema, silencesResponseSchema } from './response-schemas.ts'
+import { badRequest } from '../errors.ts'
 
 /** The leader compares each problem with the silences. Those of drains do not count: a machine has at most one. */
 const silencesMax = 100
@@ -104,9 +105,6 @@ function writesOf(context: ApiContext, silence: SilenceRecord) {
   return { value, then: [silences.put(silence, id), event] }
 }
 
-const badRequest = (message: string, hint: string): JangadaError =>
-  new JangadaError('JGD_BAD_REQUEST', message, { hint })
-
 function requireValid({ rule, machine, project, unit, durationMs }: NewSilence): void {
   if ((rule ?? machine ?? project ?? unit) === undefined)
     throw badRequest(
@@ -135,13 +133,11 @@ async function addSilence(context: ApiContext, request: NewSilence): Promise<Sil
   const machine = request.machine && findMachine(await readCluster(store), request.machine)
   const author = context.author?.()
   const silence: SilenceRecord = {
-    ...{
-      v: 1,
-      id: toHex(entropy.bytes(16)),
-      reason,
-      createdMs: clock.wallMs(),
-      leftMs: durationMs,
-    },
+    v: 1,
+    id: toHex(entropy.bytes(16)),
+    reason,
+    createdMs: clock.wallMs(),
+    leftMs: durationMs,
     ...(rule && { rule }),
     ...(machine && { machine: { id: machine.id, name: machine.name } }),
     ...(project && { project }),

@@ -14,6 +14,7 @@ import { problemText } from '../../../core/compose/values.ts'
 import { type ProjectArguments, readState } from './project.ts'
 import { printContainers, statusText } from './ps.ts'
 import { containerNameOf } from '../../../base/units/container-name.ts'
+import { nameInProject } from '../../../base/units/projects.ts'
 
 /** A larger service gets one line with its counts, in place of a line for each container. */
 const containerLinesMax = 10
@@ -205,8 +206,7 @@ export async function waitUntilStopped(
   try {
     while (!environment.signal.aborted && !progress.isStalled(args.timeout)) {
       const { services: rows } = await node.listServices({ project })
-      const rowOf = (name: string) =>
-        rows.find((row) => row.name.replace(/@?\.service$/, '') === `${project}-${name}`)
+      const rowOf = (name: string) => rows.find((row) => nameInProject(project, row.name) === name)
       const started = services.find((name) => {
         const { phase = 'stopped', waitsFor } = { ...rowOf(name) }
         return phase === 'ready' || (waitsFor !== undefined && waitsFor.kind !== 'stop')

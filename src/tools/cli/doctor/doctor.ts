@@ -10,6 +10,7 @@ import { text } from '../options.ts'
 import { printJson } from '../output.ts'
 import { collectBundle } from './bundle.ts'
 import { findingLines, hasError } from './findings.ts'
+import { countText } from '../format.ts'
 
 type Arguments = GlobalArguments & { readonly 'state-dir'?: string | undefined }
 
@@ -80,10 +81,9 @@ async function checkAlone(args: Arguments, reason: JangadaError): Promise<Checks
 }
 
 function summaryOf({ findings, checked }: ChecksResponse): string {
-  const count = (n: number, noun: string): string => `${n} ${noun}${n === 1 ? '' : 's'}`
   const errors = findings.filter(({ severity }) => severity === 'error').length
   const isAlone =
     findings.some(({ check }) => check === 'ClusterNotChecked') && checked.length === 0
-  const subject = isAlone ? 'this machine' : count(checked.length, 'machine')
-  return `checked ${subject}: ${count(errors, 'error')}, ${count(findings.length - errors, 'warning')}`
+  const subject = isAlone ? 'this machine' : countText(checked.length, 'machine')
+  return `checked ${subject}: ${countText(errors, 'error')}, ${countText(findings.length - errors, 'warning')}`
 }

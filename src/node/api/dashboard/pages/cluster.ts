@@ -45,7 +45,7 @@ export function clusterPage(source: PageSource): ClusterPage {
             quotaBytes: quotaUsage.quotaBytes - quotaUsage.reserveBytes,
           }
         : null,
-    details: hasDetails ? buildDetails(source) : undefined,
+    details: hasDetails ? buildDetails(source, alerts ?? []) : undefined,
   }
 }
 
@@ -55,7 +55,10 @@ export function clusterPage(source: PageSource): ClusterPage {
  */
 const roundSize = (bytes: number): number => Number(bytes.toPrecision(2))
 
-function buildDetails(source: PageSource): NonNullable<ClusterPage['details']> {
+function buildDetails(
+  source: PageSource,
+  alerts: AlertItem[],
+): NonNullable<ClusterPage['details']> {
   const { overview } = source
   const tileOf = machineTileBuilder(source)
   const byDomain = Map.groupBy(
@@ -71,7 +74,7 @@ function buildDetails(source: PageSource): NonNullable<ClusterPage['details']> {
   const { silences = [] } = source.getCached<SilencesResponse>(request).value ?? {}
   return {
     silences: pageOf(silences, 1, (silence) => silence, silencesMax),
-    alerts: pageOf(alertsOf(source) ?? [], 1, (alert) => alert, alertsMax),
+    alerts: pageOf(alerts, 1, (alert) => alert, alertsMax),
     racks: racks.toSorted(byName),
     jobs: pageOf(runningJobs(source), 1, (job) => jobItem(source, job), jobsMax),
     applications: pageOf(
