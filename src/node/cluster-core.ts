@@ -62,7 +62,7 @@ import {
   searchRecoveredCluster,
   type SecondClusterContext,
   secondClusterMethods,
-} from './replica/second-cluster.ts'
+} from './leader/voters/second-cluster.ts'
 import { noQuorumError, notLeaderError } from './replica/errors.ts'
 import { transferLeadership } from './replica/member/leadership-transfer.ts'
 import {

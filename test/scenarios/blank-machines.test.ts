@@ -102,7 +102,7 @@ await t.test(
     const { machines } = JSON.parse(listed) as { machines: readonly PendingMachine[] }
     t.match(machines, [{ id: blankId, macs: [blank.mac] }], 'its id is the UUID of its firmware')
     t.equal(machines.length, 1)
-    t.match(await jangada(rack, 'n1', 'boots'), /waits for admission[^]*jangada admit/)
+    t.match(await jangada(rack, 'n1', 'boots'), /waits for admission[^]*jangada machine admit/)
     const status = await statusOf(rack, 'n1')
     t.same(readyMachines(status).toSorted(), ['n1', 'n2'])
     t.notOk(

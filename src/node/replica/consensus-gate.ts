@@ -1,6 +1,6 @@
 /**
  * A member needs only a majority, so it could go on without hearing from the one member that knows of a recovery
- * (`second-cluster.ts`) or of a copy of its disk (`identity-check.ts`). This gate drops its Raft messages until it has
+ * (`leader/voters/second-cluster.ts`) or of a copy of its disk (`identity-check.ts`). This gate drops its Raft messages until it has
  * asked all members. Raft repeats dropped messages. The gate is closed in two cases:
  *
  * - No member has answered since the node started.

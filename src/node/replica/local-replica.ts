@@ -92,7 +92,7 @@ export class LocalReplica {
   readonly #claim: StoppedMemberClaim
   /** Settles when no change of the replica is in progress. */
   #lastChange: Promise<unknown> = Promise.resolve()
-  /** All members with a lower id have been removed (`second-cluster.ts`). */
+  /** All members with a lower id have been removed (`leader/voters/second-cluster.ts`). */
   #oldestMember = 0
   readonly #closing = new AbortController()
 
@@ -273,7 +273,7 @@ export class LocalReplica {
 
   /**
    * Returns true when the member here follows a live leader on a machine other than `caller`. Former voters that
-   * cannot reach a recovered cluster may form their own (`second-cluster.ts`). The recovered cluster must not replace
+   * cannot reach a recovered cluster may form their own (`leader/voters/second-cluster.ts`). The recovered cluster must not replace
    * these members, because that would delete the writes that they acknowledged.
    */
   #followsOtherLeader(caller: string): boolean {

@@ -17,7 +17,7 @@ t.test('a copied state directory is refused until an operator accepts the hardwa
   const disk = directoryDisk(t.testdir())
   await checkAndRecordHardware(disk, id, ownHardware)
   const refused = checkAndRecordHardware(disk, id, otherHardware)
-  await t.rejects(refused, { code: 'JGD_OTHER_HARDWARE', hint: /jangada accept-hardware/ })
+  await t.rejects(refused, { code: 'JGD_OTHER_HARDWARE', hint: /jangada machine accept-hardware/ })
   await checkAndRecordHardware(disk, id, ownHardware)
   await writeHardware(disk, otherHardware)
   await checkAndRecordHardware(disk, id, otherHardware)

@@ -77,7 +77,7 @@ async function expectLogSetAside(
   t.match(after.logged.at(-1), {
     message: 'this machine continues without its member',
     code,
-    next: /log is kept as.*jangada recover/,
+    next: /log is kept as.*jangada cluster recover/,
   })
   t.match(logs(), [/^wal\.aside-\d+$/], 'the whole log is set aside')
 }

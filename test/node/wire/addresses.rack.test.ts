@@ -118,7 +118,7 @@ await t.test('a host with a copy of another host’s disk is refused, with the r
 
   const refused = await rack.exec('n4', up)
   t.equal(refused.code, 1)
-  t.match(refused.stderr, /JGD_OTHER_HARDWARE[^]*next: .*jangada accept-hardware/)
+  t.match(refused.stderr, /JGD_OTHER_HARDWARE[^]*next: .*jangada machine accept-hardware/)
 
   await rack.sh('n4', [jangadaPath, 'machine', 'accept-hardware', '--state-dir', clusterStateDir])
   const duplicate = await rack.exec('n4', up, { timeoutMs: 60_000 })

@@ -351,7 +351,7 @@ t.test('the quota is shown, set by admins, and enforced', async (t) => {
   const refused = await put(node, 'more', 'x'.repeat(200_000))
   t.match(refused, {
     status: 507,
-    value: { error: { code: 'JGD_STORE_FULL', hint: /kv del/, details: { quotaBytes: mib } } },
+    value: { error: { code: 'JGD_STORE_FULL', hint: /kv rm/, details: { quotaBytes: mib } } },
   })
   t.equal((await ask('DELETE', '/v1/kv?key=large')).value.deleted, 1)
   t.equal((await put(node, 'more', 'x'.repeat(200_000))).status, 200)

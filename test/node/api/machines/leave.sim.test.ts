@@ -77,7 +77,7 @@ for (const role of ['a follower', 'the leader'] as const) {
     const path = `/v1/machines/${machine.id}`
     await t.rejects(
       request(cluster, 'POST', `${path}/leave`),
-      /jangada drain/,
+      /jangada machine drain/,
       'a machine with units cannot leave',
     )
     await request(cluster, 'POST', `${path}/drain`, {})

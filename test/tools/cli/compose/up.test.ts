@@ -262,7 +262,7 @@ t.test('a privileged service reuses no image that an unprivileged token recorded
   t.ok(await upBuilds(), 'the image is rebuilt, although "scale" resent the forged record as root')
   t.match((await jangada('cat shop-app@1')).out, built)
 
-  await changeRevision((text) => text.replace('NET_ADMIN', 'CHOWN').replaceAll(built, foreign))
+  await changeRevision((text) => text.replaceAll('NET_ADMIN', 'CHOWN').replaceAll(built, foreign))
   write('app: {build: ./app}')
   t.notOk(await upBuilds(), 'an unprivileged service reuses the image that the token recorded')
   write('app: {build: ./app, cap_add: [NET_ADMIN]}')

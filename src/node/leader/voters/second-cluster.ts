@@ -3,20 +3,20 @@
  *
  * Member ids only grow, and a recovery skips many. So a member is no longer part of the cluster if the *oldest member*
  * in another member's store has a higher id. That needs no quorum. A former voter asks for this id before it takes part
- * in an election (`consensus-gate.ts`), and then sets its log aside.
+ * in an election (`replica/consensus-gate.ts`), and then sets its log aside.
  *
  * If the former voters cannot reach the recovered cluster, they cannot tell it from a lost voter, and form a second
  * cluster. Its writes are acknowledged, so only an operator may discard them. Both clusters raise an alarm when they meet.
  */
 import * as Type from 'typebox'
-import type { MachineRecord } from '../../core/records/schemas/machine.ts'
-import { type Clock, sleep } from '../../ports/clock.ts'
-import type { Entropy } from '../../ports/entropy.ts'
-import { putEvent } from '../cluster-state/events.ts'
-import type { CallMethods } from '../wire/calls.ts'
-import type { PeerConnections } from '../wire/peer-connections.ts'
-import type { MemberStore } from './store/member-store.ts'
-import { checker } from './wire-schemas.ts'
+import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
+import { type Clock, sleep } from '../../../ports/clock.ts'
+import type { Entropy } from '../../../ports/entropy.ts'
+import { putEvent } from '../../cluster-state/events.ts'
+import type { CallMethods } from '../../wire/calls.ts'
+import type { PeerConnections } from '../../wire/peer-connections.ts'
+import type { MemberStore } from '../../replica/store/member-store.ts'
+import { checker } from '../../replica/wire-schemas.ts'
 
 const method = 'member.is-outdated'
 const searchEveryMs = 10_000
