@@ -111,6 +111,7 @@ t.test('commands take the names that ps shows', async (t) => {
   t.match((await jangada('logs shop-web-2')).out, 'output of shop-web@2.service')
   t.match((await jangada('logs shop-web')).out, /^shop-web-1 n\d \| output/m)
   t.match(await jangada('service history shop-web'), { code: 0 })
+  t.match(await jangada('exec shop-web -- true'), { code: 2, err: /shop-web@1.*shop-web@2/ })
   t.match((await jangada('stop shop-web-1')).out, 'shop-web@1.service')
   t.match((await jangada('start shop-web-1')).out, 'shop-web@1.service launched')
   const events = async (name: string) => (await jangada(`events --unit ${name} --json`)).out

@@ -112,8 +112,12 @@ export async function resolveUnits(
 }
 
 /** Resolves a word to exactly one unit. Throws JGD_USAGE when the word names several. */
-export async function resolveUnit(node: NodeClient, word: string): Promise<string> {
-  const names = await resolveUnits(node, [word], { service: 'template' })
+export async function resolveUnit(
+  node: NodeClient,
+  word: string,
+  service: ServiceMeaning = 'template',
+): Promise<string> {
+  const names = await resolveUnits(node, [word], { service })
   const [name, second] = names
   if (name !== undefined && second === undefined) return name
   throw usageError(
