@@ -40,7 +40,13 @@ import {
 } from './history.ts'
 import { unmetCondition } from './start-conditions.ts'
 import { addressesOf, healthyContainerStartMs, servingOldContainer } from './start-first.ts'
-import { finalStateDelayMs, remainsActive, restartDelayMs, shouldRestart } from './restart.ts'
+import {
+  finalStateDelayMs,
+  isFailedPull,
+  remainsActive,
+  restartDelayMs,
+  shouldRestart,
+} from './restart.ts'
 import type {
   Action,
   ContainerToRemove,
@@ -449,7 +455,8 @@ function decideWhileNotRunning(
     reasonToWait(name, localUnits.rules.get(name) ?? fileState.rules, localUnits) ??
     (lastRun === undefined ? unmetCondition(view, fileState.rules, localUnits) : undefined)
   if (waitReason !== undefined) return { unitState: unitStates.waiting(view, waitReason) }
-  const restarts = history.restarts + (lastRun === undefined ? 0 : 1)
+  const restarts =
+    history.restarts + (lastRun === undefined || isFailedPull(lastRun.result) ? 0 : 1)
   const leftovers = view.containers.filter(isRemovable).map(({ id }) => id)
   return {
     unitState: unitStates.preparing(view),

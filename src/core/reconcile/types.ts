@@ -179,7 +179,7 @@ export interface UnitHistory {
   readonly hash: string
   /** The highest generation of this unit that the agent has seen. Invariant: >= `generation`. */
   readonly highestGeneration: Generation
-  /** The number of starts after the first one. */
+  /** The number of starts after the first one. Another attempt to pull the image does not count. */
   readonly restarts: number
   /** The number of runs in a row that ended soon after their start. The restart delay grows with it. */
   readonly shortRuns: number

@@ -204,9 +204,9 @@ export class TestMachine {
     ])
   }
 
-  failStart(unit: string, message: string): void {
+  failStart(unit: string, message: string, isImageFailure = false): void {
     const history = this.history.get(unit as UnitName) as UnitHistory
-    const failure = { timedOut: false, isImageFailure: false, message }
+    const failure = { timedOut: false, isImageFailure, message }
     const desired = { fileState: { kind: 'ready' as const, rules: defaultRules } }
     const updated = recordFailedStart(history, failure, desired, this.nowMs)
     this.history = new Map([...this.history, [unit as UnitName, updated]])

@@ -102,6 +102,18 @@ t.test('an image that could not be pulled is pulled again under every policy', a
   }
 })
 
+// The leader concludes from a restart that the unit has run, and starts the units that depend on it.
+t.test('another attempt to pull the image is no restart', async (t) => {
+  const machine = new TestMachine()
+  machine.place('db.service')
+  machine.reconcile()
+  for (const attempt of [1, 2]) {
+    machine.failStart('db.service', 'no such image', true)
+    machine.nowMs += 60_000
+    t.match(machine.reconcile(), [{ kind: 'start', restarts: 0 }], `after ${attempt} failed`)
+  }
+})
+
 t.test('restart delays double, up to a minute, and are at least 100 ms', async (t) => {
   const delayAfter = (restartDelay: number, failures: number): number =>
     restartDelayMs({ restartDelayMs: restartDelay }, failures)
