@@ -19,6 +19,9 @@ import { nameInProject } from '../../../base/units/projects.ts'
 /** A larger service gets one line with its counts, in place of a line for each container. */
 const containerLinesMax = 10
 
+/** A request may also have been slow because its machine died, and another node has answered it. */
+const pauseMsMax = 5000
+
 export const waitOptions = {
   wait: {
     type: 'boolean',
@@ -130,7 +133,8 @@ async function waitUntilReady(
       return { state, code: verdict === 'ready' ? 0 : isUnplaced ? noMachineCode : 1 }
     }
     // The status of a large project is expensive for the node.
-    await environment.sleep(Math.max(pollMs, 3 * (environment.monotonicMs() - askedMs)))
+    const pauseMs = Math.min(3 * (environment.monotonicMs() - askedMs), pauseMsMax)
+    await environment.sleep(Math.max(pollMs, pauseMs))
     if (!environment.signal.aborted) continue
     environment.stderr('interrupted; the services still start\n')
     return { state, code: 1 }

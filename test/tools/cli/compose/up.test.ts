@@ -31,6 +31,18 @@ t.test(
   },
 )
 
+t.test('"up" asks again soon after a request that has waited for a dead machine', async (t) => {
+  const { write, compose } = await setUpShop(t)
+  write(web)
+  let nowMs = 0
+  const pauses: number[] = []
+  const { code } = await compose('up', {
+    monotonicMs: () => (nowMs += 25_000),
+    sleep: async (ms) => void pauses.push(ms),
+  })
+  t.same([code, Math.max(...pauses)], [0, 5000])
+})
+
 t.test('"up --canary" updates the first containers; the next "up" updates the rest', async (t) => {
   const { write, compose, jangada } = await setUpShop(t)
   const images = () =>
