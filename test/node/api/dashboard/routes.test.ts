@@ -53,6 +53,13 @@ async function visibleTexts(
   return secrets.filter((secret) => all.includes(secret))
 }
 
+t.test('the page of a placed unit ranks the best other machine', async (t) => {
+  const node = await clusterFor(t)
+  const reader = withToken(await createTokenText(node, 'read'))
+  const { text } = await open(node, '/unit?name=mail.service', reader)
+  t.match(text, /\bn\d+: (it may run here|the first choice): /)
+})
+
 t.test('the dashboard shows each scope only what the API would return to it', async (t) => {
   const node = await clusterFor(t)
   const secrets = ['/var/lib/docker', 'hunter2', 'EUR', '7c3e7c3e', 'Placed on', '(current)']

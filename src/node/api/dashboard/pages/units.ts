@@ -111,7 +111,7 @@ function groupReasons({ machines, isPlaced, unit }: WhyResponse): PlacementReaso
   const [placed, possible] = [withVerdict('placed'), withVerdict('possible')]
   return [
     ...groupOfMachines(placed, placed.length > 1 ? '' : undefined),
-    ...groupOfMachines(possible, possible[0] && `${possible[0].name} is ${possible[0].reason}`),
+    ...groupOfMachines(possible, possible[0] && `${possible[0].name}: ${possible[0].reason}`),
     ...refusals.slice(0, refusalsMax).flatMap((group) => groupOfMachines(group)),
     ...groupOfMachines(
       refusals.slice(refusalsMax).flat(),
