@@ -78,7 +78,7 @@ export async function openLogs(
       ? `no unit matches ${unknown}`
       : `unit ${unknown} does not exist`
     throw new JangadaError('JGD_UNIT_UNKNOWN', message, {
-      hint: 'to list the units: jangada unit files',
+      hint: 'to list the names: jangada ps --all',
     })
   }
   const shared = { ...context, filter, select, tail, previous, startedMs, signal }

@@ -42,7 +42,8 @@ const advice: readonly (readonly [words: readonly string[], hint: string])[] = [
     ['inspect', 'describe'],
     'for a container: jangada status NAME; for a machine: jangada machine show NAME',
   ],
-  [['get'], 'jangada ps, or a plural such as: jangada machines'],
+  [['rollout'], 'jangada compose history, jangada compose rollback, or jangada compose restart'],
+  [['get', 'alloc'], 'jangada ps, or a plural such as: jangada machines'],
   [
     ['image', 'images'],
     'for the image of a container: jangada service pull; for the system of blank machines: jangada boot image',

@@ -109,6 +109,8 @@ t.test('a word that is no command gets the commands that it may mean', async (t)
     ['deploy', 'compose up'],
     ['up', 'compose up'],
     ['scale web=3', 'compose scale'],
+    ['rollout undo web', 'compose rollback'],
+    ['alloc status', 'ps'],
     ['inspect web', 'status'],
     ['get web', 'ps'],
     ['images', 'boot image'],

@@ -97,10 +97,11 @@ t.test('a refusal is shown, even with a lot of input', async (t) => {
   })
   node.store.put(placement('web.service', ids.n2))
   t.match(await jangada('exec web -- refuse', { terminal }), { code: 1, err: /it does not run/ })
-  t.match(await jangada('exec web'), { code: 2, err: /exec UNIT -- COMMAND/ })
+  for (const line of ['exec web', 'exec -it web sh'])
+    t.match(await jangada(line), { code: 2, err: /exec UNIT -- COMMAND/ }, line)
   t.match(await jangada('exec web ls -l'), {
     code: 2,
-    err: /unknown argument: l .*\nnext: jangada exec --help/,
+    err: /unknown argument: l .*\nnext: jangada exec UNIT -- COMMAND/,
   })
 })
 

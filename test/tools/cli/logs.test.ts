@@ -64,6 +64,7 @@ t.test('a lost machine is reported on standard error, and the rest is printed', 
   })
   const { out, err } = await jangada('logs * --json -n 1')
   t.equal(err, '')
+  t.equal((await jangada('logs * --json --tail 1')).out, out, 'as in Docker and kubectl')
   t.match(
     out
       .trimEnd()

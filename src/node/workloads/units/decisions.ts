@@ -113,7 +113,7 @@ async function readTemplate(
 
 export const unknownUnitError = (name: string): JangadaError =>
   new JangadaError('JGD_UNIT_UNKNOWN', `unit ${name} does not exist`, {
-    hint: 'to list the units: jangada unit files; to submit its file: jangada submit FILE',
+    hint: 'to list the names: jangada ps --all; to submit its file: jangada submit FILE',
   })
 
 export const templateCannotRunError = (name: string): JangadaError =>

@@ -27,6 +27,10 @@ export const exec = defineCommand({
       // The words of the command may follow without "--", if none of them looks like an option.
       .strict(false)
       .strictOptions()
+      .fail((message: string | null) => {
+        if (message?.startsWith('unknown argument') === true)
+          throw usageError(message, 'jangada exec UNIT -- COMMAND; a shell needs no -it')
+      })
       .positional('unit', { type: 'string', demandOption: true, describe: 'Name of the unit' })
       .options({
         machine: text('Id or name of the machine, if the unit runs on several'),

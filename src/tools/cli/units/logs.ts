@@ -19,7 +19,7 @@ export const logs = defineCommand({
       .options({
         follow: { alias: 'f', type: 'boolean', describe: 'Keep printing new output' },
         lines: {
-          alias: 'n',
+          alias: ['n', 'tail'],
           ...wholeNumber(
             `Number of recent lines per unit (default 10; with --since, the maximum of ${linesMax})`,
             0,
