@@ -68,8 +68,8 @@ export async function translateShortNames(
     if (!isJangadaError(error) || error.code === 'JGD_UNREACHABLE') throw error
   })
   // The service of a project has instances, but no template among the units.
-  const names = listed?.unitFiles.flatMap(({ name, job }) => (job ? name : [name, serviceOf(name)]))
-  const byShortName = Map.groupBy(new Set(names), shortNameOf)
+  const known = listed?.unitFiles.flatMap(({ name, job }) => (job ? name : [name, serviceOf(name)]))
+  const byShortName = Map.groupBy(new Set(known), shortNameOf)
   return words.map((word) => {
     const names = (mayBeShort(word) && byShortName.get(word)) || []
     const [name, other] = names
