@@ -149,11 +149,15 @@ t.test('the progress of a global service has one line for each machine', async (
     agent: { ...web(version, {}), deploy: { mode: 'global' } },
   })
   const { text } = await up(web('v1', pauses), '', agent('v1'))
-  const healthy = text.match(/(?<=^agent on )\w+(?=: running \(healthy\)$)/gm)
+  const healthy = text.match(/(?<=^shop-agent on )\w+(?=: running \(healthy\)$)/gm)
   t.same(healthy?.toSorted(), ['m1', 'm2', 'm3'])
-  t.match(text, /^agent +m1 .*\nagent +m2 .*\nagent +m3 /m, 'the table is sorted by machine')
+  t.match(
+    text,
+    /^shop-agent +m1 .*\nshop-agent +m2 .*\nshop-agent +m3 /m,
+    'the table is sorted by machine',
+  )
   const failure = await up(web('v1', pauses), '', agent('unhealthy'))
-  t.match(failure.text, /^agent on m\d has failed: its health check fails\nnext:/m)
+  t.match(failure.text, /^shop-agent on m\d has failed: its health check fails\nnext:/m)
 })
 
 t.test(
