@@ -19,13 +19,15 @@ export const logs = defineCommand({
       .options({
         follow: { alias: 'f', type: 'boolean', describe: 'Keep printing new output' },
         lines: {
-          alias: ['n', 'tail'],
+          alias: 'n',
           ...wholeNumber(
             `Number of recent lines per unit (default 10; with --since, the maximum of ${linesMax})`,
             0,
             linesMax,
           ),
         },
+        // Docker and kubectl have this name for --lines.
+        tail: { ...wholeNumber('', 0, linesMax), hidden: true },
         since: text('Oldest line: a time such as 2026-05-01T12:00Z, or a duration such as 2h'),
         until: text('Newest line, in the same form'),
         grep: text("Only lines that match this regular expression; '(?i)error' ignores case"),
@@ -66,7 +68,16 @@ export const logs = defineCommand({
     if (since !== undefined && until !== undefined && since > until) {
       throw usageError('--since is later than --until')
     }
-    const query = { unit, machine, tail: args.lines, since, until, grep, follow, previous }
+    const query = {
+      unit,
+      machine,
+      tail: args.lines ?? args.tail,
+      since,
+      until,
+      grep,
+      follow,
+      previous,
+    }
     await printLogs(environment, openNode(args), query, {
       labelOf: labels(unit),
       hasTimestamps: args.timestamps,
