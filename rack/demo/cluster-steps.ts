@@ -116,20 +116,11 @@ export async function startUnits(expected: ExpectedUnits): Promise<string> {
   const names = hostNames(rack)
   const [firstHost = ''] = names
   const files = await exampleFiles()
-  await retryJangada(rack, firstHost, 'submit', ...files.values())
+  files.set('only-here.service', await writePinnedUnit(rack, firstHost))
   for (const [name, file] of files) {
     await addExpectedUnits(units, file, name === 'hello@.service' ? helloNames : [name])
   }
-  const unitNames = [...files.keys()].filter((name) => !name.includes('@'))
-  await retryJangada(rack, firstHost, 'start', '--no-block', ...unitNames, 'hello@{1..6}')
-  await waitForUnits(expected, names)
-
-  const machine = await leastLoaded(rack, names)
-  const file = path.join(rack.spec.stateDir, 'only-here.service')
-  const template = await readFile(path.join(examplesDirectory, 'only-here.service.in'), 'utf8')
-  await writeFile(file, template.replace('@MACHINE_ID@', machine.id))
-  await addExpectedUnits(units, file, ['only-here.service'])
-  await retryJangada(rack, firstHost, 'start', '--no-block', file)
+  await retryJangada(rack, firstHost, 'start', '--no-block', ...files.values(), 'hello@{1..6}')
   const { containers } = await waitForUnits(expected, names)
   return (
     `Started ${units.size} units of examples/. The engines run them as the placement rules require:\n` +
@@ -137,16 +128,14 @@ export async function startUnits(expected: ExpectedUnits): Promise<string> {
   )
 }
 
-async function leastLoaded(
-  rack: Rack,
-  names: readonly string[],
-): Promise<{ id: string; name: string }> {
-  const { machines } = await statusOf(rack, names[0] ?? '')
-  const [least] = machines
-    .filter(({ name }) => names.includes(name))
-    .toSorted((a, b) => a.units - b.units)
-  if (least === undefined) throw rackError('there is no machine')
-  return least
+/** Resolves with the path of a unit file that may run only on `host`. */
+async function writePinnedUnit(rack: Rack, host: string): Promise<string> {
+  const machine = (await statusOf(rack, host)).machines.find(({ name }) => name === host)
+  if (machine === undefined) throw rackError(`the cluster has no machine ${host}`)
+  const file = path.join(rack.spec.stateDir, 'only-here.service')
+  const template = await readFile(path.join(examplesDirectory, 'only-here.service.in'), 'utf8')
+  await writeFile(file, template.replace('@MACHINE_ID@', machine.id))
+  return file
 }
 
 /** The host with the most containers. */

@@ -10,7 +10,8 @@ import { containersOn, isRunning, machinesOf, type ObservedContainer, statusOf }
 
 /** How long a step may take without progress. */
 export const stallMs = 60_000
-const unitsPollMs = 100
+/** Listing the containers of three engines more often would slow their starts. */
+const unitsPollMs = 250
 /** The time limit of one command. It is long, because `boot image import` sends 150 MB. */
 const commandTimeoutMs = 120_000
 

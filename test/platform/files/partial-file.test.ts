@@ -52,7 +52,7 @@ for (const signals of [['SIGTERM'], ['SIGINT', 'SIGTERM']] as const) {
     // The command reads its input twice: for the checksum, and for the archive. The pipe blocks the second read.
     const pipe = `${directory}/pipe`
     execFileSync('mkfifo', [pipe])
-    const line = 'image pack --name rescue --kernel kernel --initramfs pipe -o out'
+    const line = 'boot image pack --name rescue --kernel kernel --initramfs pipe -o out'
     const { child, ended } = startProgram(t, directory, line)
     await writeFile(pipe, 'initramfs')
     await untilWriting(directory, child)
