@@ -14,7 +14,7 @@ import { trimIcuData } from './icu-data.mjs'
 import { loaders } from './loaders.mjs'
 import { writeRackLauncher } from './rack-launcher.mjs'
 import { staticAssets } from './static-files.mjs'
-import { withoutMachineModules } from './without-machine-modules.mjs'
+import { onlyQuickCommands } from './without-modules.mjs'
 
 /** Directories whose files are embedded in the binary, under their paths in the repository. */
 const assetDirectories = ['cloud-config', 'grub', 'ipxe', 'systemd']
@@ -49,12 +49,11 @@ export const daemonV8Flags = [
  * The code caches of the program's two bundles, each with the command that the build runs to fill it. entry.cjs chooses
  * one. The commands fail in the same way on every computer, because /dev/null is neither a socket nor a directory.
  */
-const listServices = ['ps', '--endpoint', 'unix:///dev/null']
 const warmUpCommands = {
-  // Most functions that this command calls are needed by every command.
-  client: { 'client.cache': listServices },
+  quick: { 'quick.cache': ['ps', '--endpoint', 'unix:///dev/null'] },
   main: {
-    'main.cache': listServices,
+    // Most functions that this command calls are needed by every command.
+    'main.cache': ['units', '--endpoint', 'unix:///dev/null'],
     // This command loads the modules of a node, and with "=" also the CLI. Other commands would start more slowly with
     // its larger cache.
     'daemon.cache': ['daemon', '--state-dir=/dev/null'],
@@ -138,7 +137,7 @@ function makeEntry() {
 async function makeBundles() {
   const entries = [
     ['main', './src/main.ts'],
-    ['client', './src/main.ts', [withoutMachineModules]],
+    ['quick', './src/main.ts', [onlyQuickCommands]],
     ...separatePackages.map((name) => [bundleNameOf(name), name]),
   ]
   const parameters = 'exports, require, module, __filename, __dirname, loadBundle'

@@ -21,14 +21,10 @@ function loadBundle(name, cache = name) {
   return loaded.exports
 }
 
-/**
- * These commands only call a node's API. They run from a bundle without the node, which has a quarter of the size and
- * loads that much faster. Any other command line is safe with the main bundle.
- */
-const clientCommands =
-  /^(ps|status|logs|exec|why|run|compose|(re)?start|stop|submit|(un)?load|destroy|cat|kv|events|__complete|(service|unit|job|volume|secret|alert)s?)$/
+/** The commands that people type most have a small bundle of their own, which loads faster. */
+const quickCommands = ['ps', 'status', 'logs']
 
 const [, , command] = process.argv
 if (process.argv.length === 3 && command === '--version') process.stdout.write('JANGADA_VERSION\n')
-else if (clientCommands.test(command)) loadBundle('client')
+else if (quickCommands.includes(command)) loadBundle('quick')
 else loadBundle('main', command === 'daemon' ? 'daemon' : 'main')

@@ -87,7 +87,7 @@ t.test('a command that never ends by itself exits when its reader does', async (
   const output = await runBesideNode(
     `lease=$(jangada kv lease grant 1m)
     while sleep 0.2; do jangada kv put key value; jangada secret set key <log; jangada secret rm key; done &>/dev/null &
-    for command in "kv lease keepalive $lease --every 1s" 'kv watch key' {events,audit}' --follow'; do
+    for command in "kv lease keepalive $lease --every 1s" 'kv watch key' {events,'cluster audit'}' --follow'; do
       jangada $command | head -1 >/dev/null; echo codes \${PIPESTATUS[@]}
     done`,
   )

@@ -12,7 +12,10 @@ import type { ResolvedCommand } from './resolve-command.ts'
 /** The first line of yargs's own help for the program, which `overview` replaces. */
 const programUsage = 'jangada COMMAND'
 
-/** The commands that people type most. Each loads alone, because loading all commands takes longer than its request. */
+/**
+ * The commands that people type most. Each loads alone, because loading all commands takes longer than its request. In
+ * the binary, they have a bundle of their own (`scripts/lib/entry.cjs`).
+ */
 const quickCommands = new Map<string | undefined, () => Promise<CommandModule>>([
   ['ps', async () => (await import('./units/ps.ts')).ps],
   ['status', async () => (await import('./cluster/status.ts')).status],

@@ -56,7 +56,7 @@ function makeLink(t: Test) {
 function startNode(t: Test, { namespace, directory }: Host, options: string, commandLine = '') {
   writeFileSync(path.join(directory, 'cmdline'), commandLine)
   const script = `mount --bind cmdline /proc/cmdline
-exec "$0" up --state-dir state --socket api.sock --docker-socket none ${options} 2>&1`
+exec "$0" daemon --state-dir state --socket api.sock --docker-socket none ${options} 2>&1`
   const child = spawn('ip', ['netns', 'exec', namespace, 'sh', '-ec', script, jangada], {
     cwd: directory,
   })

@@ -1,8 +1,8 @@
-/** An esbuild plugin that turns the program into its client: the command line without the node. */
+/** esbuild plugins that leave parts of the program out of a bundle. */
 import path from 'node:path'
 import { inRoot, root } from './project.mjs'
 
-/** The modules that act on a machine of the cluster. Each of their exports is replaced by a function that refuses. */
+/** The modules that act on a machine of the cluster. */
 const machineModules =
   /\/src\/(daemon\/(?!config\.ts|upgrade\/program\.ts).+|tools\/image\/(build|pack)\.ts|tools\/offline\/(recover|restore)\.ts)$/
 
@@ -15,15 +15,26 @@ const refusal = `
   }
 `
 
-export const withoutMachineModules = {
-  name: 'without-machine-modules',
+/** Replaces each export of these modules by a function that refuses. */
+const without = (...patterns) => ({
+  name: 'without-modules',
   setup(build) {
     // esbuild's own filters have no lookahead.
     build.onLoad({ filter: /\.ts$/ }, async ({ path: file }) => {
-      if (!machineModules.test(`/${path.relative(root, file)}`)) return undefined
+      if (!patterns.some((each) => each.test(`/${path.relative(root, file)}`))) return undefined
       const options = { entryPoints: [file], format: 'esm', write: false, metafile: true }
       const [{ exports }] = Object.values((await build.esbuild.build(options)).metafile.outputs)
       return { contents: `${refusal} export { ${exports.map((each) => `refuse as ${each}`)} }` }
     })
   },
-}
+})
+
+/** Leaves the client: the command line without the node. */
+export const withoutMachineModules = without(machineModules)
+
+/** Leaves the `quickCommands` of `src/tools/cli/main.ts`. */
+export const onlyQuickCommands = without(
+  machineModules,
+  /\/src\/tools\/(offline\/|image\/|cli\/(resolve-command|completion\/complete)\.ts)/,
+  /\/src\/platform\/files\/(project-files|save-files)\.ts/,
+)
