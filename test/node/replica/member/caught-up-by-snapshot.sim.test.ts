@@ -131,8 +131,10 @@ t.test('a snapshot transfer resumes after a broken connection', async (t) => {
   t.ok(await cluster.runUntil(isSending, limitMs), 'the snapshot is being sent')
   t.ok(await cluster.runUntil(() => laggingMember() !== undefined, limitMs))
   const receivedBytes = recordReceivedBytes(laggingMember()!.snapshots)
+  // If only the last acknowledgement is lost, the member has nothing to resume, and the leader sends all again.
+  const hasArrived = watchLastCall(laggingMember()!.snapshots)
   let breaks = 0
-  for (; breaks < 100 && isSending(); breaks += 1) {
+  for (; breaks < 100 && isSending() && !hasArrived(); breaks += 1) {
     machine.process?.breakStreamsWith(lagging.host)
     await cluster.runFor(pauseAfterBreakMs + 30 * (breaks % 8))
   }
@@ -183,4 +185,15 @@ function recordReceivedBytes(snapshots: Snapshots): number[] {
     return response
   }
   return bytes
+}
+
+/** The returned function says whether the receiver has got the end of a snapshot. */
+function watchLastCall(snapshots: Snapshots): () => boolean {
+  let isCalled = false
+  const end = snapshots.receiveEnd.bind(snapshots)
+  snapshots.receiveEnd = (...args) => {
+    isCalled = true
+    return end(...args)
+  }
+  return () => isCalled
 }
