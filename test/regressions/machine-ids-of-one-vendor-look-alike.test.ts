@@ -68,7 +68,7 @@ t.test('suggested commands work while a similar machine waits too', async (t) =>
   node.store.put(machine(ids.n1, 'n1', { bootAddresses: ['10.77.0.1'] }))
   const followAdvice = async (command: string) => {
     const { out, err } = await jangada(command)
-    return jangada(/jangada (admit [^"\n]*)/.exec(out + err)?.[1] ?? 'no advice')
+    return jangada(/jangada (machine admit [^"\n]*)/.exec(out + err)?.[1] ?? 'no advice')
   }
   t.match((await jangada('boots')).out, /d1, d2\n.*\n.*"jangada machine admit MACHINE"/)
   const erased = await followAdvice(`machine admit ${dell(1)} --erase-disk 7750fc98`)
