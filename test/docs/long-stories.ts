@@ -21,7 +21,7 @@ const demo: readonly Story[] = [
       'curl -s 10.77.0.3': { prints: /^version 2$/m },
       'jangada compose rollback': { after: 'curl -s 10.77.0.1:8088 | grep -x "version 2"' },
       'jangada compose ps': {
-        prints: /(web-\d +n[13] .*running[^]*){3}/,
+        prints: /(web-\d +web +n[13] .*running[^]*){3}/,
         retriesUntilSuccess: true,
       },
       'jangada events': { prints: /n2.* lost/, retriesUntilSuccess: true },
