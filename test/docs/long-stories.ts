@@ -3,12 +3,18 @@
  * `story.ts`). `test/long/docs.ts` provides the rack (test cluster) that each list of stories needs.
  */
 import path from 'node:path'
+import { repository } from './pages.ts'
 import { programStories } from './program-stories.ts'
 import { firstUnits, gettingStarted } from './quick-stories.ts'
 import { blankId, situationStories, sudoOnBlank } from './situation-stories.ts'
 import { inSections, type Story } from './story.ts'
 
 const openShell = { 'dist/jangada-rack exec': { answers: { 'root@n1': 'hostname; exit' } } }
+
+/** Hosts share the directory in which their rack was started, and a story needs the whole repository. */
+const startRack = {
+  'dist/jangada-rack up': { replace: { 'dist/': `env -C ${repository} dist/` } },
+}
 
 /** These pages start the rack themselves. */
 const demo: readonly Story[] = [
@@ -30,13 +36,14 @@ const demo: readonly Story[] = [
   {
     page: 'docs/first-boot.md',
     steps: {
+      ...startRack,
       ...openShell,
       'jangada boots': { prints: /admission/, retriesUntilSuccess: true },
       'jangada machines --pending': { prints: /jangada-000101/ },
       'jangada machines': { prints: /jangada-000101 .*ready/, retriesUntilSuccess: true },
     },
   },
-  { page: firstUnits.page, steps: { ...openShell, ...firstUnits.steps } },
+  { page: firstUnits.page, steps: { ...startRack, ...openShell, ...firstUnits.steps } },
 ]
 
 const start: readonly Story[] = [{ page: 'README.md', selects: inSections('Two commands') }]
