@@ -1,6 +1,6 @@
 /**
  * A new user has three servers, the Debian package and the README, and nothing else. `testdata/first-cluster.txt` is the
- * transcript of the session. In it, `…` stands for any text within a line, and a line with only `…` for any lines.
+ * transcript of those commands. In it, `…` stands for any text within a line, and a line with only `…` for any lines.
  */
 import { readFileSync } from 'node:fs'
 import path from 'node:path'
