@@ -194,6 +194,18 @@ export const errorCodes = {
   JGD_IMAGE_MISSING: entry(404, 'import it there, or allow the pull'),
   /** The machine that has to answer this request does not answer. */
   JGD_MACHINE_UNREACHABLE: entry(502, '`jangada machines`'),
+  // volumes
+  /** The volume must stay where it is: no other machine may run its units, or they have other data on this one. */
+  JGD_VOLUME_TIED: entry(409, '`jangada docs volumes`'),
+  /** The volume's data cannot be read: its machine is not ready, or the volume is missing there. */
+  JGD_VOLUME_UNAVAILABLE: entry(409, 'bring the machine back, or `jangada volume failover NAME`'),
+  /** A failover could lose too much, or give the volume two writers. Nothing was changed. */
+  JGD_FAILOVER_REFUSED: entry(409, '`jangada volumes` shows the copies'),
+  /** A machine has too little space for the data of a volume. The volume is unchanged. */
+  JGD_VOLUME_NO_SPACE: entry(507, 'free space on that machine, or choose another one'),
+  /** An operation on a volume was cancelled or interrupted. The volume is unchanged. */
+  JGD_VOLUME_INTERRUPTED: entry(502, 'run the command again'),
+
   // certificates
   /** The uploaded certificate or its key cannot be used; the message says why. */
   JGD_CERTIFICATE_INVALID: entry(

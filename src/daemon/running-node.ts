@@ -105,6 +105,7 @@ import { shutDown } from './shutdown.ts'
 import { composeReader } from './compose/client.ts'
 import { isBinary } from '../platform/assets.ts'
 import { inspectMachine } from './machine/inspect.ts'
+import { VolumeAgent } from '../node/volumes/volume-agent.ts'
 
 const roleCheckMs = 1000
 /**
@@ -258,7 +259,7 @@ export class RunningNode {
     const nodeCalls = this.#createNodeCalls(audit)
     const { bootId } = await this.#host.facts()
     const upgrade = this.#createUpgrades(disk, bootId)
-    const { blobs, engine } = this.#openEngine(disk, nodeCalls)
+    const { blobs, engine, volumes } = this.#openEngine(disk, nodeCalls)
     const nodeMetrics = this.#createNodeMetrics(disk, metricsRegistry)
     const core = new ClusterCore({
       ...this.#identityAndDependencies(nodeMetrics),
@@ -269,7 +270,7 @@ export class RunningNode {
       onAddressChange: () => this.#agent?.factsChanged(),
       peers: await readPeers(disk),
       metrics: metricsRegistry.metrics,
-      methods: this.#methods([nodeCalls, blobs, engine.peerImages, nodeMetrics]),
+      methods: this.#methods([nodeCalls, blobs, engine.peerImages, volumes, nodeMetrics]),
       power: { machinePower: this.#power, sendWakeOnLanFrom: nodeCalls.api.sendWakeOnLanFrom },
       onFatal: (reason) => this.#exitAfterFailure(reason),
     })
@@ -297,7 +298,7 @@ export class RunningNode {
     })
     this.#etcdPorts.start(context, metricsRegistry.metrics, this.#stopController.signal)
     void upgrade?.confirm()
-    void blobs.run()
+    void Promise.all([blobs.run(), volumes.run()])
     void this.#runWhileAllowedToVote(service, assets, images)
     this.#watchLoad(core, metricsRegistry, nodeMetrics)
     void reportDisk({ ...context, signal: this.#stopController.signal })
@@ -317,7 +318,7 @@ export class RunningNode {
   #openEngine(
     disk: Disk,
     { registryCredentials }: NodeCalls,
-  ): { blobs: Blobs; engine: EngineAccess } {
+  ): { blobs: Blobs; engine: EngineAccess; volumes: VolumeAgent } {
     const shared = { clock: this.#clock, log: this.#log, signal: this.#stopController.signal }
     const node = {
       ...shared,
@@ -335,7 +336,12 @@ export class RunningNode {
       ...options,
       pullImage: (...args) => this.#startedAgent().pullImage(...args),
     })
-    return { blobs, engine }
+    const volumes = new VolumeAgent({
+      ...options,
+      data: engine.volumeStore,
+      fetchImage: (...args) => this.#startedAgent().fetchImage(...args),
+    })
+    return { blobs, engine, volumes }
   }
 
   #createNodeMetrics(disk: Disk, { render }: MetricsRegistry): NodeMetrics {

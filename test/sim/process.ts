@@ -62,6 +62,7 @@ import type { SimulatedOverlay } from './ports/overlay.ts'
 import { SimulatedStreams, type SimulatedEndpoints } from './ports/network/streams.ts'
 import { healthyInspection } from '../support/inspection.ts'
 import { NameService } from '../../src/node/agent/overlay/name-service.ts'
+import { noVolumeStore } from './ports/engine/volume-store.ts'
 
 export const peerPort = 7382
 const loopDelayIntervalMs = 1000
@@ -491,6 +492,7 @@ export class SimulatedProcess {
     return new Agent({
       networks: this.#options.networks,
       volumes: noVolumes,
+      volumeStore: noVolumeStore(),
       socketServer: this.#options.socketServer,
       overlay: this.#options.overlay,
       floatingDevice: this.#options.floatingDevice,

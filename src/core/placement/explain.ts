@@ -63,7 +63,9 @@ export class Explainer {
    * display name of a machine.
    */
   why(unit: SchedulerUnit, nameOf?: (machine: MachineId) => string): MachineReason[] {
-    return reasonsFor(this.#cluster, this.#oldCopyObstacle(unit), unit, nameOf)
+    const { lockedVolume: volume } = unit
+    const lock = volume === undefined ? undefined : ({ kind: 'volumeLocked', volume } as const)
+    return reasonsFor(this.#cluster, lock ?? this.#oldCopyObstacle(unit), unit, nameOf)
   }
 
   /**
@@ -101,10 +103,10 @@ export const withoutFaults = (snapshot: Snapshot): Snapshot => ({
   }),
 })
 
-/** `oldCopy`: an old container that must stop before the unit may start elsewhere. */
+/** `awaited`: what the unit waits for before it may start on any machine, such as the stop of an old container. */
 function reasonsFor(
   cluster: SchedulerState,
-  oldCopy: Obstacle | undefined,
+  awaited: Obstacle | undefined,
   unit: SchedulerUnit,
   nameOf?: (machine: MachineId) => string,
 ): MachineReason[] {
@@ -120,7 +122,7 @@ function reasonsFor(
     const isHere = each.units.has(unit.name)
     const obstacle =
       explainedObstacle(unit, each, cluster) ??
-      (isHere ? engineReady.findObstacle(unit, each, cluster) : oldCopy)
+      (isHere ? engineReady.findObstacle(unit, each, cluster) : awaited)
     if (unit.isJobInstance === true && unit.endedOnMachine !== undefined) {
       const verdict = isHere ? 'placed' : 'refused'
       return { machine, verdict, obstacle, text: staysForResultText, units }

@@ -53,6 +53,8 @@ export interface SchedulerUnit {
   readonly name: UnitName
   /** Whether the unit should be on a machine. */
   readonly wanted: boolean
+  /** The unit is not wanted only because an operation has locked this volume (`core/volumes`). */
+  readonly lockedVolume?: string
   readonly rules: PlacementRules
   readonly needs: Needs
   /** The unit runs a part of a batch job. It ends by itself, and a move discards its work. */

@@ -211,9 +211,14 @@ const eventKinds = {
   'user.added': () => 'a user got a certificate',
   'user.removed': () => 'a user was removed',
 
+  'volume.failed': () => 'an operation on a volume has failed',
+  'volume.failed-over': ({ machine }) => `a volume has failed over to ${machine}`,
+  'volume.finished': () => 'an operation on a volume has finished',
   'volume.forgotten': ({ machine }) => `the record of a volume on ${machine} was removed`,
   'volume.labels-kept': ({ unit }) => `the labels of a volume of ${unit} cannot be changed`,
   'volume.missing': ({ unit, machine }) => `a volume of ${unit} is missing on ${machine}`,
+  'volume.set-aside': ({ machine }) => `${machine} has set aside old data of a volume`,
+  'volume.started': () => 'an operation on a volume has started',
 
   'voters.changed': 'public',
   'voters.target-changed': 'public',

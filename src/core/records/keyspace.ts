@@ -61,6 +61,7 @@ import {
 } from './schemas/overlay.ts'
 import { upgradedSchema, upgradeSchema } from './schemas/upgrade.ts'
 import { revisionSchema, serviceSchema, serviceStatusSchema } from './schemas/service.ts'
+import { volumeOperationSchema, volumeSetSchema, volumeStoreSchema } from './schemas/volume.ts'
 
 export const systemPrefix = '/jangada/'
 
@@ -151,6 +152,23 @@ export const leavingUnits = defineRecords<typeof leavingSchema, [machineId: stri
 export const volumes = defineRecords<typeof volumeSchema, [machineId: string, name: string]>(
   'volumes',
   volumeSchema,
+)
+export const volumeOperations = defineRecords<typeof volumeOperationSchema, [id: string]>(
+  'volume-operations',
+  volumeOperationSchema,
+)
+export const volumeSets = defineRecords<typeof volumeSetSchema, [id: string]>(
+  'volume-sets',
+  volumeSetSchema,
+)
+/** No other key sorts between them, so one watch delivers an operation together with the set that it has changed. */
+export const volumeOperationsAndSets = {
+  key: volumeOperations.range.key,
+  rangeEnd: volumeSets.range.rangeEnd,
+}
+export const volumeStores = defineRecords<typeof volumeStoreSchema, [machineId: string]>(
+  'volume-stores',
+  volumeStoreSchema,
 )
 export const states = defineRecords<typeof unitStateSchema, [machineId: string, unit: string]>(
   'states',

@@ -75,12 +75,14 @@ export const mayWatch = (machine: MachineId, range: KeyRange, records: CurrentRe
 /** Whether a worker may read this range. */
 export function mayRead(machine: MachineId, range: KeyRange, records: CurrentRecords): boolean {
   if (coversRange(keyspace.caRange, range)) return true
+  if (coversRange(keyspace.volumeOperationsAndSets, range)) return true
   const ownRanges = [
     keyspace.placements.under(machine),
     keyspace.states.under(machine),
     keyspace.leavingUnits.under(machine),
     keyspace.volumes.under(machine),
     { key: keyspace.labels.key(machine) },
+    { key: keyspace.volumeStores.key(machine) },
   ]
   if (
     [...readableByAll.map((kind) => kind.range), ...ownRanges].some((readable) =>
@@ -167,7 +169,7 @@ export function withKnownRecordFields(command: Command): Command {
   if (command.kind !== 'transaction') return command
   const clean = (operation: Operation): Operation => {
     if (operation.kind !== 'put') return operation
-    const kinds = [keyspace.events, keyspace.machines, keyspace.volumes]
+    const kinds = [keyspace.events, keyspace.machines, keyspace.volumes, keyspace.volumeStores]
     const kind = kinds.find(({ prefix }) => operation.key.startsWith(prefix))
     return {
       ...operation,
@@ -221,6 +223,8 @@ function mayPut(
     const change = read<MachineRecord>(keyspace.machines)
     return change !== undefined && mayRegister(machine, change, records)
   }
+  if (key === keyspace.volumeStores.key(machine))
+    return read(keyspace.volumeStores)?.after.machine === machine
   const volume = read(keyspace.volumes)
   if (volume?.before === undefined || keyspace.volumes.partsOf(key)[0] !== machine) return false
   // The worker may change only the fields `state` and `paths` of a volume.
@@ -330,6 +334,9 @@ export const workerCalls: ReadonlySet<string> = new Set([
   'job.needsReport',
   'image.locate',
   'image.read',
+  'volume.describe',
+  'volume.read',
+  'volume.send',
   'own-image.describe',
   'api.request',
   'api.request-body',

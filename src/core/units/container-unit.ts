@@ -54,6 +54,7 @@ import {
   unknownValue,
 } from './syntax/words.ts'
 import type { Resolver } from './syntax/words.ts'
+import { readVolumePolicy } from './sections/volume-policy.ts'
 
 export interface ParseOptions {
   /** The file name to use in error messages. Default: the unit's name. */
@@ -209,6 +210,7 @@ function readSpec(
     links: run.links,
     needs,
     forwardedPorts: readForwardedPorts(options, needs, diagnostics),
+    ...readVolumePolicy(options, needs, diagnostics.error),
     ...(check.hasPerMachineVolume === true && { hasPerMachineVolume: true }),
     secrets: [...new Set(run.secrets.map((use) => use.name))],
     blobs: [...new Set(blobs.flat())],

@@ -14,6 +14,7 @@ import type {
 import type { Needs } from '../../base/units/resources.ts'
 import type { SecretUse } from './secret-uses.ts'
 import type { PinnedImage } from '../../base/units/image-digests.ts'
+import { type VolumePolicy } from '../../base/units/volume-policy.ts'
 
 /** One `name=value` line. Continued lines are joined, with a space for each backslash and newline. */
 export interface UnitOption {
@@ -266,6 +267,8 @@ export interface ContainerUnitSpec extends ParsedUnitName {
   readonly untiedPaths?: readonly string[]
   /** Set if the name of a volume contains `%m` or `%H`. `needs` leaves such volumes out. */
   readonly hasPerMachineVolume?: true
+  /** Applies to all volumes in `needs`, and to those that must stay with them. */
+  readonly volumePolicy?: VolumePolicy
   /** The names of the secrets that the unit uses. For a template, instance-specific names are omitted. */
   readonly secrets: readonly string[]
   /** The digests of the blobs that the unit uses as mounts or as its image. A blob is an archive in the cluster. */

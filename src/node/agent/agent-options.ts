@@ -27,6 +27,7 @@ import type { AgentBlobs } from './resources/blobs.ts'
 import type { UnitSecretsOptions } from './resources/secrets.ts'
 import type { NameService } from './overlay/name-service.ts'
 import type { ProxyRoutesOptions } from './overlay/proxy-routes.ts'
+import type { VolumeStore } from '../../ports/engine/volume-store.ts'
 
 /**
  * Facts about this machine that the caller passes in. The agent reads the other facts from the host and the
@@ -56,6 +57,7 @@ export interface AgentOptions extends Pick<
   readonly hostUnits: HostUnits
   readonly networks: Networks
   readonly volumes: Volumes
+  readonly volumeStore: VolumeStore
   readonly socketServer: SocketServer
   readonly overlay: OverlayDevice
   readonly floatingDevice: FloatingDevice

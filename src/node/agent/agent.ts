@@ -55,7 +55,12 @@ import { writeEvent } from './status/write-event.ts'
 import { type RetryContext, retryUntilDone } from './retry.ts'
 import { readStoredUnitNames, readReportedStates, RemovedPlacements } from './stored-units.ts'
 import { Reports } from './status/reports.ts'
-import { historyAfterStart, type StartAction, type StartOutcome } from './starts/starts.ts'
+import {
+  historyAfterStart,
+  pullLimits,
+  type StartAction,
+  type StartOutcome,
+} from './starts/starts.ts'
 import { StuckContainers } from './engine/stuck-containers.ts'
 import { stateOf } from './status/unit-state.ts'
 import { UnitEvents } from './status/unit-events.ts'
@@ -70,6 +75,7 @@ import { Attachments } from './exec/attachments.ts'
 import { PrivilegedObjects } from './resources/privileged-objects.ts'
 import { UnusedResources } from './resources/unused.ts'
 import { UnitSecrets } from './resources/secrets.ts'
+import { describeError } from '../../base/errors.ts'
 
 /** Length of the random id that distinguishes this agent process from the previous one. */
 const runIdBytes = 8
@@ -218,6 +224,19 @@ export class Agent {
    */
   readonly pullImage: Images['pull'] = (reference, options) =>
     this.#imageGc.pull(reference, options)
+
+  /** Gets the image of a unit that may come to this machine. Never rejects. */
+  readonly fetchImage = async (image: string, signal: AbortSignal): Promise<void> => {
+    const { containers, copyImage, log } = this.#options
+    const options = { limits: pullLimits, signal, onProgress: () => {} }
+    try {
+      if ((await containers.imageId(image)) !== undefined) return
+      if (!(await this.#imageGc.remembering(copyImage)(image, options)))
+        await this.#imageGc.pull(image, options)
+    } catch (error) {
+      log.info('cannot fetch an image in advance', { image, cause: describeError(error) })
+    }
+  }
 
   /** Writes this machine's record again, because facts about the machine have changed. */
   factsChanged(): void {

@@ -11,6 +11,7 @@ import {
   members,
   placements,
   states,
+  volumeStores,
   votingPreferences,
 } from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
@@ -66,6 +67,7 @@ export function revocationOf(
     { kind: 'delete', key: votingPreferences.key(id) },
     { kind: 'delete', key: labels.key(id) },
     { kind: 'delete', key: bootFiles.key(id) },
+    { kind: 'delete', key: volumeStores.key(id) },
     { kind: 'delete', ...states.under(id) },
     { kind: 'delete', ...leavingUnits.under(id) },
     putEvent(writer, { kind: 'machine.left', severity, message, machine: id }),

@@ -86,6 +86,8 @@ export class SchedulerInput {
   /** `#volumes` pairs each volume with the machines that have it, and `#volumeUsers` with the units that use it. */
   readonly #volumes = new Pairs()
   readonly #volumeUsers = new Pairs()
+  /** The pairs of `#volumes` whose record is locked. Updated at once, so that no unit is converted without its lock. */
+  readonly #locks = new Pairs()
   /** Pairs each group with its units, including unloaded units. */
   readonly #groupMembers = new Pairs()
   /**
@@ -144,6 +146,10 @@ export class SchedulerInput {
 
   volumeChanged(machine: string, name: string): void {
     this.#changed.volumes.add(volumeKey({ name, machine }))
+    const wasLocked = this.#isLocked(name)
+    this.#locks.set(name, machine, this.#records.volume(machine, name)?.isLocked === true)
+    if (this.#isLocked(name) === wasLocked) return
+    for (const unit of this.#volumeUsers.secondsOf(name)) this.unitChanged(unit)
   }
 
   #placementsChanged(unit: string): void {
@@ -189,7 +195,8 @@ export class SchedulerInput {
     const record = this.#records.unit(name)
     const isExcluded = this.#leader?.isExcluded(name) === true
     const parsed = record === undefined || isExcluded ? undefined : schedulerUnitOf(record)
-    const unit = parsed && record && withHistory(parsed, record, this.#records.crash(name), wallMs)
+    const crash = this.#records.crash(name)
+    const unit = parsed && record && this.#withLock(withHistory(parsed, record, crash, wallMs))
     const previous = this.#units.get(name)
     if (isSameUnit(previous, unit)) return
     for (const volume of previous?.needs.volumes ?? []) this.#volumeUsers.set(volume, name, false)
@@ -204,6 +211,18 @@ export class SchedulerInput {
       this.#units.set(name, unit)
       lists.units.push(unit)
     }
+  }
+
+  /** A unit leaves its machine while one of its volumes is locked. */
+  #withLock(unit: SchedulerUnit): SchedulerUnit {
+    const lockedVolume = unit.needs.volumes?.find((name) => this.#isLocked(name))
+    return unit.wanted && lockedVolume !== undefined
+      ? { ...unit, wanted: false, lockedVolume }
+      : unit
+  }
+
+  #isLocked(volume: string): boolean {
+    return [...this.#locks.secondsOf(volume)].length > 0
   }
 
   #convertMachine(id: string, wallMs: number, lists: ChangeLists): void {
@@ -385,6 +404,7 @@ const isSame = (a: unknown, b: unknown): boolean =>
 
 const isSameUnit = (a: SchedulerUnit | undefined, b: SchedulerUnit | undefined): boolean =>
   a?.wanted === b?.wanted &&
+  a?.lockedVolume === b?.lockedVolume &&
   a?.endedOnMachine === b?.endedOnMachine &&
   a?.isJobInstance === b?.isJobInstance &&
   isSame(a?.rules, b?.rules) &&

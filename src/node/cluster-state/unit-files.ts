@@ -35,6 +35,7 @@ export interface UnitFile {
   readonly needs: Needs
   /** See `ContainerUnitSpec.hasPerMachineVolume`. */
   readonly hasPerMachineVolume?: true
+  readonly volumePolicy?: ContainerUnitSpec['volumePolicy']
   /** The names of the secrets that the unit uses. */
   readonly secrets: readonly string[]
   /** The digests of the blobs that the unit uses. */
@@ -151,12 +152,13 @@ function toUnitFile(parsed: ParseResult): UnitFile {
     return { description, isGlobal: rules.global, ...noUses, needs, rules, rollout }
   }
   const { description, image, needs, secrets, blobs, placement, hasPerMachineVolume } = parsed.spec
-  const { overlay, forwardedPorts, update, registries } = parsed.spec
+  const { overlay, forwardedPorts, update, registries, volumePolicy } = parsed.spec
   const networks = createdNetworks(parsed.spec).map(({ network }) => network.Name)
   return {
     ...{ description, isGlobal: placement.global, rules: placement },
     ...{ image, registries, needs, secrets, blobs },
     ...(hasPerMachineVolume && { hasPerMachineVolume }),
+    ...(volumePolicy && { volumePolicy }),
     ...(parsed.spec.job && { job: parsed.spec.job.job }),
     ...(parsed.spec.waitsForAttach && { isOneOff: true }),
     ...(parsed.spec.autoRemoves && { autoRemoves: true }),

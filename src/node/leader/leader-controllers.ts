@@ -41,6 +41,7 @@ import type { Jobs } from './jobs/jobs.ts'
 import { PowerController, type PowerControllerOptions } from './power/power-controller.ts'
 import { ScheduleController } from './schedules/controller.ts'
 import { ProxyController } from './proxy.ts'
+import { VolumeController } from './volumes/controller.ts'
 
 const barrierRetryMs = 20
 
@@ -175,7 +176,8 @@ export class LeaderControllers {
     this.#placement = placement
     const { jobs, power } = this.#options
     const { afterPlan } = new PowerController({ ...power, context, leaderTerm, placement, jobs })
-    placement.start(afterPlan, (...args) => jobs.mayMove(...args))
+    const volumes = new VolumeController(context, leaderTerm, placement.records)
+    placement.start([afterPlan, volumes.wake], (...args) => jobs.mayMove(...args))
     const voters = new VotersController({
       ...this.#options,
       leaderTerm,

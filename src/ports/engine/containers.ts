@@ -131,6 +131,8 @@ export interface VolumeFacts {
    * be any path or device of the machine.
    */
   readonly customSetting?: string
+  /** The volume is in the pool (`VolumeStore`). The options that point there count as no `options` or `customSetting`. */
+  readonly isPooled?: true
 }
 
 export interface ExecOptions {

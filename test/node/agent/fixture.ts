@@ -34,6 +34,7 @@ import { noVolumes } from '../../sim/ports/engine/volumes.ts'
 import { LocalStore } from '../../support/local-store.ts'
 import { SimulatedFloatingDevice } from '../../sim/ports/floating-addresses.ts'
 import { NameService } from '../../../src/node/agent/overlay/name-service.ts'
+import { noVolumeStore } from '../../sim/ports/engine/volume-store.ts'
 
 export const ownId = machineId('1'.repeat(32))
 export const cluster = clusterId('c'.repeat(32))
@@ -112,6 +113,7 @@ export class AgentFixture {
     return new Agent({
       networks: this.networks,
       volumes: noVolumes,
+      volumeStore: noVolumeStore(),
       hostUnits: new SimulatedSystemd(this.time).connect(),
       overlay: new SimulatedOverlay(),
       floatingDevice: new SimulatedFloatingDevice().connect(clock),

@@ -22,6 +22,7 @@ import type { AgentOptions } from '../../../src/node/agent/agent-options.ts'
 import { ownId } from './fixture.ts'
 import { SimulatedFloatingDevice } from '../../sim/ports/floating-addresses.ts'
 import { NameService } from '../../../src/node/agent/overlay/name-service.ts'
+import { noVolumeStore } from '../../sim/ports/engine/volume-store.ts'
 
 /** `initPid` is the first process of the host. */
 export const realAgent = (
@@ -32,6 +33,7 @@ export const realAgent = (
   new Agent({
     networks: new SimulatedNetworks(),
     volumes: dockerVolumes(new DockerConnection({ socketPath: engineSocket(initPid) })),
+    volumeStore: noVolumeStore(),
     hostUnits: new SimulatedSystemd(deps.clock).connect(),
     overlay: new SimulatedOverlay(),
     floatingDevice: new SimulatedFloatingDevice().connect(deps.clock),

@@ -28,7 +28,7 @@ import { power } from './power.ts'
 import { readonlyFilesystem } from './readonly-filesystem.ts'
 import { replaces } from './replaces.ts'
 import { systemd } from './systemd.ts'
-import { volumes } from './volumes.ts'
+import { volumeLock, volumes } from './volumes.ts'
 
 /**
  * The rules that a machine must meet for every unit of a group. The crash loop rule is left out, so that a unit in
@@ -64,6 +64,7 @@ const constraints = {
   readonlyFilesystem,
   devices,
   volumes,
+  volumeLock,
   fencing,
   group: groupConstraint(memberRules),
   jobExclusion,

@@ -35,6 +35,16 @@ export const volumes: Constraint<VolumeObstacle> = {
   },
 }
 
+/** Only describes the obstacle: a unit with a locked volume is not `wanted`. */
+export const volumeLock: Constraint<{ readonly kind: 'volumeLocked'; readonly volume: string }> = {
+  enforced: 'atPlacement',
+  titles: { volumeLocked: 'volume being copied' },
+  findObstacle: () => undefined,
+  describe: ({ volume }) => `it waits while its volume ${volume} is copied`,
+  isTemporary: () => true,
+  findViolation: () => undefined,
+}
+
 /** `ownReferences`: how many of this machine's references to a volume come from the unit itself. */
 function volumeObstacle(
   { rules, needs }: SchedulerUnit,

@@ -176,6 +176,8 @@ export const machineSchema = Type.Object({
       deadlineMs: Type.Optional(timeMs),
       /** After this time, the instances of jobs move like other units. If absent, they stay until `deadlineMs`. */
       jobsDeadlineMs: Type.Optional(timeMs),
+      /** Which volumes move to other machines. If absent, only those that have a standby copy. */
+      volumes: Type.Optional(Type.Enum(['all', 'none'])),
       /** An upgrade began the drain, and will end it. If an operator drains the machine, this flag is removed. */
       byUpgrade: Type.Optional(Type.Literal(true)),
     }),

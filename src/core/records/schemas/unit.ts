@@ -188,7 +188,7 @@ export const volumePathsMax = 64
 /**
  * `/jangada/volumes/MACHINE/NAME`: the volume exists on this machine, because a unit that uses it was placed
  * there. Units that use the volume are placed on no other machine. The record is written in the transaction
- * that places the unit. Only `jangada volume forget` deletes it.
+ * that places the unit. Only a move of the volume and `jangada volume forget` delete it.
  */
 export const volumeSchema = Type.Object({
   v: version,
@@ -205,6 +205,10 @@ export const volumeSchema = Type.Object({
   state: Type.Optional(Type.Union([Type.Literal('present'), Type.Literal('missing')])),
   /** Only for `UNIT:paths`: the host paths that have existed. Only other paths may be created. */
   paths: Type.Optional(Type.Array(text, { maxItems: volumePathsMax })),
+  /** The id of the one operation that works on the volume. */
+  operation: Type.Optional(text),
+  /** The operation needs the volume for itself, so no unit that uses it is placed. */
+  isLocked: Type.Optional(Type.Literal(true)),
 })
 export type VolumeRecord = Type.Static<typeof volumeSchema>
 

@@ -4,6 +4,7 @@ import { valuesOfKey } from './service.ts'
 import { parseTimeSpan } from '../syntax/time-span.ts'
 import type { LocatedOption } from '../types.ts'
 import type { PlacementRules } from '../../../base/units/placement-rules.ts'
+import { failoverKeys } from './volume-policy.ts'
 
 export type FencingRules = Pick<PlacementRules, 'fencing' | 'fencingGraceMs'>
 
@@ -23,9 +24,15 @@ export function readFencing(
   const last = (key: string): LocatedOption | undefined =>
     valuesOfKey(options, 'X-Fleet', key).at(-1)
   const fencing = last('Fencing')
-  const isStop = fencing?.value === 'stop'
-  if (fencing !== undefined && !isStop && fencing.value !== 'keep') {
-    report(fencing.line, `Fencing=${fencing.value}: expected keep or stop`)
+  const failsOver = failoverKeys.some((key) => last(key) !== undefined)
+  const isStop = fencing?.value === 'stop' || failsOver
+  if (
+    fencing !== undefined &&
+    fencing.value !== 'stop' &&
+    (fencing.value !== 'keep' || failsOver)
+  ) {
+    const expected = failsOver ? 'stop, because its volumes fail over' : 'keep or stop'
+    report(fencing.line, `Fencing=${fencing.value}: expected ${expected}`)
   }
   if (fencing !== undefined && isStop && global) {
     report(fencing.line, 'Fencing=stop cannot be used with Global: that unit runs on every machine')

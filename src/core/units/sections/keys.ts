@@ -14,6 +14,7 @@ import { fleetKeys } from './placement.ts'
 import { containerKeyAdvice, containerKeys } from './quadlet.ts'
 import { isSystemdKey } from './systemd-keys.ts'
 import { isOldKeyName, reasonIgnored } from './ignored-keys.ts'
+import { volumePolicyKeys } from './volume-policy.ts'
 
 export const acceptedKeys: Readonly<Record<string, readonly string[]>> = {
   Unit: [
@@ -50,6 +51,7 @@ export const acceptedKeys: Readonly<Record<string, readonly string[]>> = {
     ...exclusionKeys,
     ...extensionKeys,
     ...fencingKeys,
+    ...volumePolicyKeys,
     ...groupKeys,
     ...hostPathKeys,
     ...overlayKeys,

@@ -47,7 +47,7 @@ import {
   containerForStart,
 } from '../unit-container.ts'
 
-const pullLimits: PullLimits = {
+export const pullLimits: PullLimits = {
   /** For a unit that sets no limit. */
   totalMs: 3_600_000,
   /** Equal to the default start timeout. */

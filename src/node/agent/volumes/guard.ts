@@ -38,6 +38,7 @@ import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord, unchanged } from '../../cluster-state/record-access.ts'
 import type { StoreAccess } from '../../replica/store-access.ts'
 import { StartNotAllowed } from '../fence.ts'
+import type { VolumeStore } from '../../../ports/engine/volume-store.ts'
 
 /** Time between two checks on a machine that has volumes. A check lists the records and the held volumes. */
 const checkEveryMs = 10_000
@@ -54,6 +55,7 @@ export interface VolumeGuardOptions {
   readonly host: Pick<Host, 'pathState'>
   readonly containers: Pick<Containers, 'volume'>
   readonly volumes: Pick<Volumes, 'held' | 'hold' | 'release'>
+  readonly volumeStore: Pick<VolumeStore, 'list' | 'reserve'>
   /** The units on this machine. Undefined while they are not known. */
   readonly placedUnits: () => readonly { readonly name: string }[] | undefined
   readonly lastContainerList: () => readonly ContainerFacts[] | undefined
@@ -90,6 +92,7 @@ export class VolumeGuard {
       if (!(await containers.volume(name)).exists && (await this.#recordOf(name))?.state)
         throw new StartNotAllowed(missingVolumeMessage(name, facts.name))
     }
+    await this.#requirePool(spec)
     // The engine applies options and labels only when it creates a volume, and ignores them silently afterwards.
     for (const { Source: name, VolumeOptions: wanted } of HostConfig.Mounts ?? []) {
       if (name === undefined || wanted === undefined) continue
@@ -109,6 +112,28 @@ export class VolumeGuard {
   /** Call this when the engine has connected, and when a unit has a new container with volumes. */
   check(): void {
     this.#checkTask.request()
+  }
+
+  /** A lasting unit with a policy starts only when the leader has had its volumes put into the pool. */
+  async #requirePool({
+    needs,
+    volumePolicy,
+    job,
+    waitsForAttach,
+  }: ContainerUnitSpec): Promise<void> {
+    const { containers, volumeStore } = this.#options
+    const needsPool = volumePolicy !== undefined && job === undefined && waitsForAttach !== true
+    for (const name of needs.volumes?.filter((each) => !isHostPathsVolume(each)) ?? []) {
+      const { isPooled = false } = await containers.volume(name)
+      if (!isPooled && !needsPool) continue
+      // After a boot, the pool may not be mounted yet.
+      await (isPooled ? volumeStore.list() : volumeStore.reserve(true, 0)).catch(
+        (error: unknown) => {
+          throw new StartNotAllowed(`volume ${name} needs the pool: ${describeError(error)}`)
+        },
+      )
+      if (!isPooled) throw new StartNotAllowed(`it waits until volume ${name} is in the pool`)
+    }
   }
 
   async #requirePaths(spec: ContainerUnitSpec, config: HostConfig): Promise<void> {
@@ -167,8 +192,8 @@ export class VolumeGuard {
     for (const name of records.keys()) wanted.set(name, '')
     const held = new Map((await engine.held(clusterId)).map(({ volume, unit }) => [volume, unit]))
     for (const [volume, unit] of wanted) {
-      if (isHostPathsVolume(volume)) continue
       const record = records.get(volume)
+      if (isHostPathsVolume(volume) || record?.value.isLocked === true) continue
       const exists = held.has(volume) || (await this.#hold(volume, unit))
       if (record !== undefined) await this.#writeState(record, exists)
     }

@@ -123,7 +123,7 @@ export class PlacementController {
   #decisionLimit = decisionLimitMax
   /** Undefined before the first plan. */
   #unplaced: Plan['unplaced'] | undefined
-  #afterPlan: (() => void) | undefined
+  #afterPlan: readonly (() => void)[] = []
   #mayMoveInstance: MayMoveInstance = () => true
   readonly #rateLimiter: ReplacementRateLimiter
   readonly #fences: Fences
@@ -187,8 +187,8 @@ export class PlacementController {
     }, 0)
   }
 
-  /** `afterPlan` is called after each plan, and so after each change of the records. */
-  start(afterPlan?: () => void, mayMoveInstance?: MayMoveInstance): void {
+  /** Each of `afterPlan` is called after each plan, and so after each change of the records. */
+  start(afterPlan: readonly (() => void)[] = [], mayMoveInstance?: MayMoveInstance): void {
     this.#afterPlan = afterPlan
     this.#mayMoveInstance = mayMoveInstance ?? this.#mayMoveInstance
     // Create the counter at 0. Prometheus sees the first failure as an increase only if the counter existed before.
@@ -216,7 +216,7 @@ export class PlacementController {
     try {
       await this.#planOnce()
       this.#isStuckReported = false
-      this.#afterPlan?.()
+      for (const listener of this.#afterPlan) listener()
     } catch (error) {
       if (this.#leaderTerm.signal.aborted) return
       if (error instanceof RuleViolationError && this.#excludeFromPlanning(error)) {

@@ -75,6 +75,7 @@ export class PlanWrites {
             : []),
           unitGuard,
           unchangedIn(this.#records.machines, machine),
+          ...this.#records.resources.volumeGuards(machine, this.needsOf(unit)),
         ]
       default:
         return assertNever(decision)
@@ -104,7 +105,8 @@ export class PlanWrites {
 
   /** Whether any record named in `guards` has changed. A commit with these guards would fail. */
   isOutdated(guards: readonly Compare[]): boolean {
-    const views = [this.#records.units, this.#records.machines, this.#records.placements]
+    const { resources, ...records } = this.#records
+    const views = [records.units, records.machines, records.placements, resources.volumes]
     return guards.some(({ target, key, to }) => {
       const view = views.find(({ kind }) => key.startsWith(kind.prefix))
       return target === 'modRevision' && to !== (view?.items.get(key)?.modRevision ?? 0)

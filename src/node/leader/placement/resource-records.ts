@@ -62,6 +62,12 @@ export class ResourceRecords {
     return !createsVolumes || (this.volumes.revision ?? 0) >= revision
   }
 
+  /** Guards that fail if one of the unit's volumes is locked or moved after the plan was made. */
+  volumeGuards(machine: MachineId, needs: SchedulerUnit['needs'] | undefined): Compare[] {
+    const records = (needs?.volumes ?? []).flatMap((name) => this.volumes.get(machine, name) ?? [])
+    return records.map((record) => unchanged(record.key, record))
+  }
+
   reserveUntilGone(placement: PlacementRecord): Operation[] {
     return reserveUntilGone(placement, this.#context.clock.wallMs())
   }

@@ -1,0 +1,228 @@
+/** Decides whether an operation on a bundle may begin, and on which machine its data ends up. */
+import { JangadaError } from '../../base/errors.ts'
+import type { VolumePolicy } from '../../base/units/volume-policy.ts'
+import type { VolumeRecord } from '../records/schemas/unit.ts'
+import type { VolumeOperation, VolumeSet } from '../records/schemas/volume.ts'
+import type { Bundle } from './bundles.ts'
+import { lossOf, type Machines, readyCopies } from './standbys.ts'
+
+export type OperationRequest = { readonly volume: string } & (
+  | { readonly kind: 'pool' | 'export' }
+  | { readonly kind: 'move'; readonly to?: string | undefined }
+  | { readonly kind: 'import'; readonly imported: readonly string[]; readonly isOwnerOff?: boolean }
+  | {
+      readonly kind: 'failover'
+      readonly to?: string | undefined
+      /** The operator confirms that the lost owner is switched off. */
+      readonly isOwnerOff?: boolean
+      readonly maxLossMs?: number | undefined
+    }
+)
+
+/** Whether a machine may run all units of the bundle. */
+export interface Candidate {
+  readonly machine: string
+  readonly refusal: string | undefined
+}
+
+export interface Situation extends Machines {
+  readonly bundle: Bundle
+  /** The records of the bundle's volumes, on any machine. */
+  readonly records: readonly VolumeRecord[]
+  /** The sets that have volumes of the bundle. */
+  readonly sets: readonly VolumeSet[]
+}
+
+export type NewOperation = Omit<VolumeOperation, 'v' | 'id' | 'phase' | 'startedMs' | 'sinceMs'>
+
+/** The set that has exactly the bundle's existing volumes. */
+export const wholeSetOf = ({ sets: [set, other], records }: Situation): VolumeSet | undefined =>
+  other === undefined &&
+  set?.volumes.length === records.length &&
+  records.every(({ name, machine }) => set.volumes.includes(name) && machine === set.owner)
+    ? set
+    : undefined
+
+/** Volumes keep their policy while no lasting unit uses them, as after `compose down`. */
+export function policyOf({ bundle, sets: [set] }: Situation): VolumePolicy | undefined {
+  const isUsed = bundle.users.some(({ isTransient }) => !isTransient)
+  return bundle.policy ?? (isUsed ? undefined : set?.policy)
+}
+
+export const imagesOf = ({ users }: Bundle): string[] =>
+  [...new Set(users.flatMap(({ image, isTransient }) => (isTransient || !image ? [] : image)))]
+    .filter((image) => image.length <= 256)
+    .toSorted()
+    .slice(0, 16)
+
+/** Whether `newOperation` reads its `candidates`, which are expensive to find. */
+export function changesMachine(request: OperationRequest, situation: Situation): boolean {
+  if (request.kind === 'move' || request.kind === 'failover') return true
+  const owner = situation.machine(situation.records[0]?.machine ?? '')
+  if (request.kind === 'pool') return owner?.durable === false
+  return request.kind === 'import' && owner?.status !== 'ready'
+}
+
+/**
+ * `candidates`: all machines, best first. Throws JGD_NOT_FOUND, JGD_CONFLICT, JGD_VOLUME_TIED, JGD_VOLUME_UNAVAILABLE or
+ * JGD_FAILOVER_REFUSED.
+ */
+export function newOperation(
+  request: OperationRequest,
+  situation: Situation,
+  candidates: readonly Candidate[],
+): NewOperation {
+  const { kind } = request
+  const { bundle, records, sets } = situation
+  const imported = kind === 'import' ? [...request.imported] : []
+  requireIdle(request, situation)
+  const whole = wholeSetOf(situation)
+  if (kind !== 'failover') requireReadable(situation, imported)
+  const policy = kind === 'export' || kind === 'failover' ? whole?.policy : policyOf(situation)
+  const keepsSet = whole !== undefined && policy !== undefined && !['pool', 'import'].includes(kind)
+  const owner = records[0]?.machine
+  const to =
+    owner === undefined || changesMachine(request, situation)
+      ? chooseTarget(request, situation, candidates)
+      : owner
+  return {
+    ...{ kind, imported, from: owner ?? to, to, images: imagesOf(bundle) },
+    volumes: [...new Set([...records.map(({ name }) => name), ...imported])].toSorted(),
+    unseen: records.flatMap(({ name, state }) => (state === undefined ? name : [])),
+    replaces: sets.flatMap(({ id, tree }) => (keepsSet ? [tree] : [id, tree])),
+    ...(keepsSet && { set: whole.id }),
+    ...(policy && { policy }),
+  }
+}
+
+function requireIdle({ kind, volume }: OperationRequest, { records }: Situation): void {
+  if (kind !== 'import' && !records.some(({ name }) => name === volume))
+    throw new JangadaError('JGD_NOT_FOUND', `volume ${volume} does not exist`, {
+      hint: 'jangada volumes',
+    })
+  const busy = records.find(({ operation }) => operation !== undefined)
+  if (busy !== undefined)
+    throw new JangadaError('JGD_CONFLICT', `another operation works on volume ${busy.name}`, {
+      hint: `wait for it, or run "jangada volume cancel ${busy.name}"`,
+    })
+  if (records.some(({ machine }) => machine !== records[0]?.machine))
+    throw new JangadaError(
+      'JGD_CONFLICT',
+      `volume ${volume} and the volumes that must stay with it are on several machines`,
+      { hint: '"jangada volumes" lists them. Forget those that you do not need' },
+    )
+}
+
+function requireReadable(situation: Situation, imported: readonly string[]): void {
+  for (const { name, machine, state } of situation.records) {
+    const isReady = situation.machine(machine)?.status === 'ready'
+    if (imported.includes(name) || (isReady && state !== 'missing')) continue
+    const where = nameOf(situation, machine)
+    const problem = isReady ? `is missing on ${where}` : `is on ${where}, which is not ready`
+    throw new JangadaError('JGD_VOLUME_UNAVAILABLE', `volume ${name} ${problem}`)
+  }
+}
+
+function chooseTarget(
+  request: OperationRequest,
+  situation: Situation,
+  candidates: readonly Candidate[],
+): string {
+  const { bundle, records } = situation
+  const [owner, whole] = [records[0]?.machine, wholeSetOf(situation)]
+  const refuse = (reason: string): JangadaError =>
+    new JangadaError('JGD_VOLUME_TIED', `volume ${request.volume} cannot move: ${reason}`)
+  if (bundle.tie !== undefined && owner !== undefined) throw refuse(bundle.tie)
+  if (request.kind === 'failover' || request.kind === 'import') requireOneWriter(request, situation)
+  const copies = whole === undefined ? [] : readyCopies(whole, situation)
+  const holders = copies.flatMap((copy) => candidates.filter((c) => c.machine === copy.machine))
+  const named = 'to' in request ? request.to : undefined
+  const options = (request.kind === 'failover' ? holders : [...holders, ...candidates]).filter(
+    ({ machine }) => machine !== owner && machine === (named ?? machine),
+  )
+  if (request.kind === 'failover' && options.length === 0) {
+    const where = named === undefined ? 'a ready machine' : nameOf(situation, named)
+    throw failoverRefused(`volume ${request.volume} has no complete copy on ${where}`)
+  }
+  const best = options.find(({ refusal }) => refusal === undefined)
+  if (best === undefined) {
+    const [first] = options
+    if (first !== undefined)
+      throw refuse(`on ${nameOf(situation, first.machine)}, ${first.refusal}`)
+    throw refuse(named === undefined ? 'there is no other machine' : 'it is there already')
+  }
+  const snapshot = copies.find(({ machine }) => machine === best.machine)?.snapshot
+  if (request.kind === 'failover' && snapshot !== undefined)
+    requireSmallLoss(request, situation, snapshot)
+  return best.machine
+}
+
+/** A lost machine may only be cut off, and then keeps running the units that have no fencing. */
+function requireOneWriter(
+  { kind, volume, isOwnerOff }: Extract<OperationRequest, { kind: 'failover' | 'import' }>,
+  situation: Situation,
+): void {
+  const { records, bundle } = situation
+  const owner = situation.machine(records[0]?.machine ?? '')
+  if (owner?.status === 'ready') {
+    if (records.some(({ state }) => state === 'missing')) return
+    throw failoverRefused(
+      `${owner.name} is ready, and has volume ${volume}`,
+      `"jangada volume move ${volume}" loses nothing`,
+    )
+  }
+  const unfenced = bundle.users.find(
+    ({ volumes, rules }) => volumes.length > 0 && rules.fencing !== 'stop',
+  )
+  if (owner === undefined || unfenced === undefined || isOwnerOff === true) return
+  throw failoverRefused(
+    `${unfenced.name} has no fencing, and may still write to volume ${volume} on ${owner.name}`,
+    `switch ${owner.name} off, and run "jangada volume ${kind} ${volume} --owner-is-off"`,
+  )
+}
+
+/** What a failover of the bundle to this snapshot loses. */
+export function bundleLoss(situation: Situation, snapshot: string) {
+  const { bundle, records, nowMs } = situation
+  const fencingGraceMs = Math.max(0, ...bundle.users.map(({ rules }) => rules.fencingGraceMs))
+  return lossOf(snapshot, situation.machine(records[0]?.machine ?? ''), { fencingGraceMs, nowMs })
+}
+
+function requireSmallLoss(
+  { volume, maxLossMs = Infinity }: Extract<OperationRequest, { kind: 'failover' }>,
+  situation: Situation,
+  snapshot: string,
+): void {
+  const { lossMs } = bundleLoss(situation, snapshot)
+  if (lossMs <= maxLossMs) return
+  const [loss, limit] = [lossMs, maxLossMs].map((ms) => `${Math.ceil(ms / 1000)} s`)
+  throw failoverRefused(
+    `a failover of volume ${volume} would lose the writes of ${loss}, and its limit is ${limit}`,
+    `bring its machine back, or accept the loss with "jangada volume failover ${volume}"`,
+  )
+}
+
+const failoverRefused = (message: string, hint?: string): JangadaError =>
+  new JangadaError('JGD_FAILOVER_REFUSED', message, hint === undefined ? {} : { hint })
+
+const nameOf = (machines: Machines, id: string): string => machines.machine(id)?.name ?? id
+
+/** The operation that a policy or a drain asks for now. */
+export function automaticRequest(situation: Situation): OperationRequest | undefined {
+  const { records, bundle, nowMs } = situation
+  const [first] = records
+  const owner = situation.machine(first?.machine ?? '')
+  if (first === undefined || owner === undefined) return undefined
+  const [volume, whole] = [first.name, wholeSetOf(situation)]
+  if (owner.status !== 'ready') {
+    const failover = situation.sets[0]?.policy.failover
+    if (failover === undefined || nowMs < owner.statusSinceMs + failover.afterMs) return undefined
+    return { kind: 'failover', volume, maxLossMs: failover.maxLossMs }
+  }
+  if (records.some(({ state }) => state === 'missing')) return undefined
+  const hasCopy = whole !== undefined && readyCopies(whole, situation).length > 0
+  const { drain } = owner
+  if (drain !== undefined && (drain.volumes === undefined ? hasCopy : drain.volumes === 'all'))
+    return { kind: 'move', volume }
+  return bundle.policy !== undefined && whole === undefined ? { kind: 'pool', volume } : undefined
+}

@@ -1,0 +1,111 @@
+/**
+ * Finds the volumes that must stay on one machine, a **bundle**: those of one unit, of one group, of one set, and of units
+ * that follow each other. They move and fail over together.
+ */
+import { forEachYielding } from '../../base/concurrency/parts.ts'
+import type { PlacementRules } from '../../base/units/placement-rules.ts'
+import { isHostPathsVolume } from '../../base/units/resources.ts'
+import { strictestPolicy, type VolumePolicy } from '../../base/units/volume-policy.ts'
+import type { VolumeSet } from '../records/schemas/volume.ts'
+
+/** A unit that has volumes, or is in a group. */
+export interface VolumeUser {
+  readonly name: string
+  readonly volumes: readonly string[]
+  readonly rules: Pick<PlacementRules, 'group' | 'machineOf' | 'fencing' | 'fencingGraceMs'>
+  readonly policy: VolumePolicy | undefined
+  readonly image: string
+  /** A row of a job, or the container of `compose run`. It binds no volumes together, because it ends soon. */
+  readonly isTransient: boolean
+}
+
+export interface Bundle {
+  /** Sorted, and without host paths. */
+  readonly volumes: readonly string[]
+  /** The units that use the volumes, and the other units of their groups. */
+  readonly users: readonly VolumeUser[]
+  /** Undefined if no unit asks for one. */
+  readonly policy: VolumePolicy | undefined
+  /** Why the bundle cannot leave its machine. */
+  readonly tie: string | undefined
+}
+
+/** The bundle of each volume that a unit or a set names, by the volume's name. */
+export function* bundlesYielding(
+  users: readonly VolumeUser[],
+  sets: readonly Pick<VolumeSet, 'volumes'>[],
+): Generator<undefined, ReadonlyMap<string, Bundle>> {
+  const parts = new Partition()
+  const usersByName = new Map(users.map((user) => [user.name, user]))
+  for (const { volumes } of sets) parts.join(volumes)
+  yield* forEachYielding(users, (user) => {
+    if (user.isTransient) return
+    const peers = user.volumes.length === 0 ? [] : user.rules.machineOf
+    parts.join([...keysOf(user), ...peers.flatMap((peer) => usersByName.get(peer)?.volumes ?? [])])
+  })
+  const usersByRoot = new Map<string, VolumeUser[]>()
+  yield* forEachYielding(users, (user) => {
+    for (const root of new Set(keysOf(user).map((key) => parts.rootOf(key))))
+      if (usersByRoot.get(root)?.push(user) === undefined) usersByRoot.set(root, [user])
+  })
+  const named = new Set([...users, ...sets].flatMap(({ volumes }) => volumes))
+  const bundles = new Map<string, Bundle>()
+  yield* forEachYielding(
+    Map.groupBy(named, (name) => parts.rootOf(name)),
+    ([root, all]) => {
+      const own = usersByRoot.get(root) ?? []
+      const bundle = {
+        volumes: all.filter((name) => !isHostPathsVolume(name)).toSorted(),
+        users: own,
+        policy: strictestPolicy(own.flatMap(({ policy }) => policy ?? [])),
+        tie: tieOf(own, usersByName),
+      }
+      for (const name of bundle.volumes) bundles.set(name, bundle)
+    },
+  )
+  return bundles
+}
+
+/** The bundle of a volume that nothing uses. */
+export const unusedBundle = (volume: string): Bundle => ({
+  volumes: [volume],
+  users: [],
+  policy: undefined,
+  tie: undefined,
+})
+
+/** No volume has a space in its name. */
+const keysOf = ({ volumes, rules: { group }, isTransient }: VolumeUser): readonly string[] =>
+  group === undefined || isTransient ? volumes : [...volumes, `group ${group}`]
+
+function tieOf(
+  users: readonly VolumeUser[],
+  usersByName: ReadonlyMap<string, VolumeUser>,
+): string | undefined {
+  for (const { name, volumes, rules, isTransient } of users) {
+    if (isTransient || volumes.length === 0) continue
+    if (volumes.some(isHostPathsVolume))
+      return `${name} also keeps data in a host path. Use a named volume, or declare the path shared or disposable`
+    const peer = rules.machineOf.find((each) => !usersByName.get(each)?.volumes.length)
+    if (peer !== undefined)
+      return `${name} follows ${peer}, which would not move with it. Use Group= in place of MachineOf=`
+  }
+  return undefined
+}
+
+/** Disjoint sets of strings (union-find). */
+class Partition {
+  readonly #parents = new Map<string, string>()
+
+  rootOf(key: string): string {
+    let root = key
+    for (let up = this.#parents.get(root); up !== undefined; up = this.#parents.get(root)) root = up
+    if (root !== key) this.#parents.set(key, root)
+    return root
+  }
+
+  join(keys: readonly string[]): void {
+    const [first, ...others] = new Set(keys.map((key) => this.rootOf(key)))
+    if (first !== undefined) for (const root of others) this.#parents.set(root, first)
+  }
+}

@@ -1,0 +1,130 @@
+/**
+ * Decides what a machine does with the data that the cluster no longer uses there. Data that a container may have written
+ * is only set aside. It is deleted when an operation says that its replacement has run.
+ */
+import type { VolumeOperation, VolumeSet } from '../records/schemas/volume.ts'
+import { holdsVolumes } from './next-step.ts'
+import { newestFirst, surplusSnapshots } from './snapshots.ts'
+
+export type Cleanup =
+  /** Takes the volumes out of the engine, and sets their data aside under `id`. */
+  | { readonly kind: 'release'; readonly id: string; readonly volumes: readonly string[] }
+  | { readonly kind: 'setTreeAside' | 'deleteTree' | 'deleteAside'; readonly id: string }
+  | {
+      readonly kind: 'deleteSnapshot' | 'setSnapshotAside'
+      readonly set: string
+      readonly id: string
+    }
+
+interface Tree {
+  readonly id: string
+  readonly isPooled: boolean
+  readonly volumes: readonly string[]
+  readonly wasInstalled: boolean
+}
+
+export interface CleanupInput {
+  readonly machine: string
+  readonly sets: readonly VolumeSet[]
+  readonly operations: readonly VolumeOperation[]
+  readonly trees: readonly Tree[]
+  readonly snapshots: readonly { readonly set: string; readonly id: string }[]
+  readonly aside: readonly { readonly id: string }[]
+  /** The volumes that have a record on this machine. */
+  readonly recorded: ReadonlySet<string>
+  /** The ids of the operations and sets on which this process works at the moment. */
+  readonly busy: ReadonlySet<string>
+  /** The operations whose volumes this process has released already. */
+  readonly released: ReadonlySet<string>
+  /** Whether another machine may build on the snapshot. */
+  readonly isNeeded: (set: VolumeSet, snapshot: string) => boolean
+}
+
+export const cleanupOf = (input: CleanupInput): Cleanup[] => [
+  ...input.operations.flatMap((operation) => releaseOf(operation, input)),
+  ...input.trees.flatMap((tree) => cleanupOfTree(tree, input)),
+  ...[...Map.groupBy(input.snapshots, ({ set }) => set)].flatMap(([set, all]) =>
+    cleanupOfSnapshots(
+      set,
+      all.map(({ id }) => id),
+      input,
+    ),
+  ),
+  ...input.aside.flatMap(({ id }) =>
+    isObsolete(id, input) ? { kind: 'deleteAside' as const, id } : [],
+  ),
+]
+
+const isCommitted = ({ kind, phase }: VolumeOperation): boolean =>
+  kind !== 'export' && (phase === 'starting' || phase === 'done')
+
+/** The volumes that neither belong on this machine nor are on their way here. */
+function foreign(volumes: readonly string[], { machine, recorded, operations }: CleanupInput) {
+  const arriving = operations.filter(({ to, phase }) => to === machine && holdsVolumes(phase))
+  return volumes.filter(
+    (name) => !recorded.has(name) && !arriving.some((each) => each.volumes.includes(name)),
+  )
+}
+
+/** Volumes leave the engine of the machine that they have left, and of a machine at which they have failed to arrive. */
+function releaseOf(operation: VolumeOperation, input: CleanupInput): Cleanup[] {
+  const { id, from, to, phase, startedMs } = operation
+  const { machine, trees, released, busy } = input
+  const wasInstalled = trees.some((tree) => tree.id === id && tree.wasInstalled)
+  const isLeft = isCommitted(operation) ? from === machine : phase === 'failed' && wasInstalled
+  if (!isLeft || from === to || released.has(id) || busy.has(id)) return []
+  const later = input.operations.filter((each) => each.to === machine && each.startedMs > startedMs)
+  const volumes = foreign(operation.volumes, input).filter(
+    (name) => !later.some((each) => isCommitted(each) && each.volumes.includes(name)),
+  )
+  return volumes.length === 0 ? [] : [{ kind: 'release', id, volumes }]
+}
+
+function cleanupOfTree(tree: Tree, input: CleanupInput): Cleanup[] {
+  const { id, volumes } = tree
+  const { machine, sets, operations, busy } = input
+  const phase = operations.find((each) => each.id === id)?.phase ?? 'done'
+  const isLive = sets.some((set) => set.tree === id && set.owner === machine)
+  if (isLive || holdsVolumes(phase) || phase === 'ready' || busy.has(id)) return []
+  if (!tree.wasInstalled || !tree.isPooled) return [{ kind: 'deleteTree', id }]
+  // A volume that was forgotten and then used again here still lives in its old tree.
+  const isReplaced =
+    operations.some((each) => isCommitted(each) && each.replaces.includes(id)) ||
+    volumes.every((name) => sets.some((set) => set.volumes.includes(name)))
+  const isUnused = isReplaced || foreign(volumes, input).length === volumes.length
+  return isUnused ? [{ kind: 'setTreeAside', id }] : []
+}
+
+function cleanupOfSnapshots(
+  id: string,
+  snapshots: readonly string[],
+  input: CleanupInput,
+): Cleanup[] {
+  const { machine, operations, busy } = input
+  const deletions = (ids: readonly string[]): Cleanup[] =>
+    ids.map((each) => ({ kind: 'deleteSnapshot', set: id, id: each }))
+  const set = input.sets.find((each) => each.id === id)
+  if (set !== undefined) {
+    const isTarget = operations.some(
+      (each) => each.set === id && each.to === machine && holdsVolumes(each.phase),
+    )
+    if (set.owner !== machine && !set.standbys.includes(machine) && !isTarget)
+      return busy.has(id) ? [] : deletions(snapshots)
+    return deletions(surplusSnapshots(snapshots, set.epoch, (each) => input.isNeeded(set, each)))
+  }
+  const successor = operations.find((each) => isCommitted(each) && each.replaces.includes(id))
+  if (successor?.phase === 'starting') return []
+  if (successor?.deletesOldData === true) return deletions(snapshots)
+  // The set was forgotten, or an import has replaced it. Its newest copy may be all that is left of its data.
+  const [newest = '', ...older] = snapshots.toSorted(newestFirst)
+  return busy.has(id)
+    ? []
+    : [...deletions(older), { kind: 'setSnapshotAside', set: id, id: newest }]
+}
+
+/** On another machine than `from`, an operation sets aside data that only has the same name, and that data stays. */
+const isObsolete = (aside: string, { machine, operations }: CleanupInput): boolean =>
+  operations.some(
+    ({ id, from, replaces, deletesOldData }) =>
+      deletesOldData === true && from === machine && (id === aside || replaces.includes(aside)),
+  )

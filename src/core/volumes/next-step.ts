@@ -1,0 +1,120 @@
+/**
+ * The phases of an operation on volumes. Only the machine `to` works, and only on a new tree, so until the commit a
+ * failure changes nothing.
+ *
+ * 1. `preparing`: the units run. The machine checks its space, and fetches what it can in advance.
+ * 2. `stopping`: the volumes are locked, so the scheduler takes their units off the machine `from`.
+ * 3. `copying`: the machine completes the tree.
+ * 4. `installing`: it hands the tree to its engine.
+ * 5. `starting`: one transaction has changed the owner and ended the lock. The old data is set aside.
+ * 6. `done`: the units have run, and the old data is deleted. After a failover or an import, it stays.
+ *
+ * An export is `ready` after `copying`, until its client has read it. The export of a set skips `stopping`.
+ */
+import { assertNever } from '../../base/assert.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
+import type { StepReport, VolumeOperation, VolumeProblem } from '../records/schemas/volume.ts'
+
+export type Phase = VolumeOperation['phase']
+
+export interface OperationFacts {
+  readonly from: MachineRecord | undefined
+  readonly to: MachineRecord | undefined
+  /** What the machine `to` has reported on the current phase. */
+  readonly report: StepReport | undefined
+  /** The records of all volumes still name this operation. */
+  readonly ownsVolumes: boolean
+  /** A row of a job or a one-off container works with the volumes, and would lose its work if it were stopped. */
+  readonly hasTransientUser: boolean
+  /** No unit that uses the volumes is placed on `from`, and none can still run there. */
+  readonly areUnitsStopped: boolean
+  /** At least one unit uses the volumes, and all that should run are ready. */
+  readonly areUnitsReady: boolean
+  readonly nowMs: number
+}
+
+export type Step =
+  | { readonly phase: Exclude<Phase, 'failed' | 'preparing'>; readonly deletesOldData?: true }
+  | { readonly phase: 'failed'; readonly error: VolumeProblem }
+  | { readonly phase: 'deleted' }
+
+/** A machine may be lost for this long before its operations fail. */
+const lostMsMax = 5000
+/** The units must have run for this long before the old data is deleted. */
+export const provenAfterMs = 30_000
+/** An operation waits at most this long for its units to run, or for a client to read its export. */
+const waitMsMax = 24 * 3_600_000
+/** The record of an operation stays for this long after its end. Clients and machines read the outcome meanwhile. */
+export const endedKeptMs = 600_000
+
+/** Whether the records of the volumes name the operation in this phase. */
+export const holdsVolumes = (phase: Phase | 'deleted'): boolean =>
+  ['preparing', 'stopping', 'copying', 'installing'].includes(phase)
+
+/** Whether the units of the volumes must not run in this phase. */
+export const locksVolumes = ({ kind, set }: VolumeOperation, phase: Phase): boolean =>
+  holdsVolumes(phase) && phase !== 'preparing' && !(kind === 'export' && set !== undefined)
+
+/** Undefined while the operation waits. */
+export function nextStep(operation: VolumeOperation, facts: OperationFacts): Step | undefined {
+  const { phase, kind, isCancelled } = operation
+  const error = holdsVolumes(phase) ? failureOf(operation, facts) : undefined
+  if (error !== undefined) return { phase: 'failed', error }
+  const isDone = facts.report?.isDone === true
+  // The absolute value, because an earlier leader's clock may have been ahead.
+  const ageMs = Math.abs(facts.nowMs - operation.sinceMs)
+  switch (phase) {
+    case 'preparing':
+      if (!isDone) return undefined
+      if (!locksVolumes(operation, 'stopping')) return { phase: 'copying' }
+      return facts.hasTransientUser && facts.from?.status === 'ready'
+        ? undefined
+        : { phase: 'stopping' }
+    case 'stopping':
+      return facts.areUnitsStopped ? { phase: 'copying' } : undefined
+    case 'copying':
+      return isDone ? { phase: kind === 'export' ? 'ready' : 'installing' } : undefined
+    case 'installing':
+      return isDone ? { phase: 'starting' } : undefined
+    case 'starting':
+      if (kind === 'failover' || kind === 'import' || ageMs > waitMsMax) return { phase: 'done' }
+      if (!facts.areUnitsReady || ageMs < provenAfterMs) return undefined
+      return { phase: 'done', deletesOldData: true }
+    case 'ready':
+      return isCancelled === true || ageMs > waitMsMax ? { phase: 'done' } : undefined
+    case 'done':
+    case 'failed':
+      return ageMs > endedKeptMs ? { phase: 'deleted' } : undefined
+    default:
+      return assertNever(phase)
+  }
+}
+
+function failureOf(operation: VolumeOperation, facts: OperationFacts): VolumeProblem | undefined {
+  const { kind, phase, volumes, imported } = operation
+  const interrupted = (message: string) => ({ code: 'JGD_VOLUME_INTERRUPTED', message })
+  if (!facts.ownsVolumes) return interrupted('a volume was forgotten')
+  // The machine may have replaced a part of its live data already, so the only way is forward.
+  if (phase === 'installing' && operation.from === operation.to) return undefined
+  if (operation.isCancelled === true) return interrupted('it was cancelled')
+  if (facts.report?.error !== undefined) return facts.report.error
+  const { from, to, nowMs } = facts
+  if (kind === 'failover' && from?.status === 'ready' && from.statusSinceMs > operation.startedMs)
+    return interrupted(`${from.name} is back`)
+  const readsSource = kind !== 'failover' && imported.length < volumes.length
+  for (const machine of readsSource && phase !== 'installing' ? [from, to] : [to]) {
+    if (machine === undefined) return interrupted('its machine has left')
+    if (machine.status !== 'ready' && Math.abs(nowMs - machine.statusSinceMs) > lostMsMax)
+      return interrupted(`${machine.name} is ${machine.status}`)
+  }
+  return undefined
+}
+
+/**
+ * Whether the leader must wait before it repeats an operation that has failed. The pause is long if the attempt has
+ * stopped the units, unless they are down anyway.
+ */
+export function isInBackoff({ kind, stoppedMs, sinceMs }: VolumeOperation, nowMs: number): boolean {
+  const pauseMs = kind === 'failover' ? 5000 : stoppedMs === undefined ? 15_000 : endedKeptMs
+  return Math.abs(nowMs - sinceMs) < pauseMs
+}

@@ -1,0 +1,90 @@
+/** Chooses the machines that keep copies of a set, and says how much a failover to one of them would lose. */
+import type { MachineRecord } from '../records/schemas/machine.ts'
+import type { VolumeOperation, VolumeSet, VolumeStoreReport } from '../records/schemas/volume.ts'
+import { newestFirst, parseSnapshotId } from './snapshots.ts'
+
+export interface Machines {
+  machine(id: string): MachineRecord | undefined
+  report(machine: string): VolumeStoreReport | undefined
+  domainOf(machine: MachineRecord): string
+  readonly nowMs: number
+}
+
+/** A standby is not replaced during a reboot, because its replacement would need a full copy. */
+export const replaceStandbyAfterMs = 120_000
+/** A machine counts as lost at least a second after its last heartbeat, and its fencer stops the units within three. */
+const writesAfterLostMs = 2000
+
+export const copyOn = (machines: Machines, machine: string, set: string): string | undefined =>
+  machines.report(machine)?.copies.find((copy) => copy.set === set)?.snapshot
+
+/** The standbys that are ready and have a copy, the newest copy first. */
+export const readyCopies = (set: VolumeSet, machines: Machines) =>
+  set.standbys
+    .flatMap((machine) => {
+      const snapshot = copyOn(machines, machine, set.id)
+      const isReady = machines.machine(machine)?.status === 'ready'
+      return snapshot === undefined || !isReady ? [] : [{ machine, snapshot }]
+    })
+    .toSorted((a, b) => newestFirst(a.snapshot, b.snapshot))
+
+/** What a failover to this snapshot loses. An owner that is ready has lost its data at an unknown time. */
+export function lossOf(
+  snapshot: string,
+  owner: MachineRecord | undefined,
+  { fencingGraceMs, nowMs }: { readonly fencingGraceMs: number; readonly nowMs: number },
+): NonNullable<VolumeOperation['loss']> {
+  const copyMs = parseSnapshotId(snapshot).takenMs
+  const lostMs = owner === undefined || owner.status === 'ready' ? nowMs : owner.statusSinceMs
+  const lastWriteMs = Math.min(nowMs, lostMs + writesAfterLostMs + fencingGraceMs)
+  // A copy from the future shows a wrong clock. The difference is then the best estimate.
+  return { copyMs, lossMs: copyMs > nowMs ? copyMs - nowMs : Math.max(0, lastWriteMs - copyMs) }
+}
+
+/** The standbys that count towards the policy, those with a copy first. */
+export function soundStandbys(set: VolumeSet, machines: Machines): string[] {
+  const hasCopy = (id: string): boolean => copyOn(machines, id, set.id) !== undefined
+  const sound = set.standbys.filter((id) => {
+    const machine = machines.machine(id)
+    if (machine === undefined || machine.status === 'left') return false
+    if (machine.drain !== undefined && machine.drain.byUpgrade !== true) return false
+    if (!hasCopy(id) && machines.report(id)?.poolProblem !== undefined) return false
+    const lostForMs = machine.status === 'lost' ? machines.nowMs - machine.statusSinceMs : 0
+    return lostForMs < replaceStandbyAfterMs
+  })
+  return sound.toSorted((a, b) => Number(hasCopy(b)) - Number(hasCopy(a)))
+}
+
+/**
+ * The set's next standbys. `candidates` are the machines that may run the set's units, best first. Other failure domains
+ * come first. A standby that is no longer sound stays until all others have a copy.
+ */
+export function chooseStandbys(
+  set: VolumeSet,
+  machines: Machines,
+  candidates: readonly string[],
+): string[] {
+  const wanted = set.policy.copies - 1
+  const chosen = soundStandbys(set, machines).slice(0, wanted)
+  const domainOf = (id: string): string | undefined => {
+    const machine = machines.machine(id)
+    return machine && machines.domainOf(machine)
+  }
+  const free = candidates.filter(
+    (id) =>
+      id !== set.owner &&
+      !set.standbys.includes(id) &&
+      machines.report(id)?.poolProblem === undefined,
+  )
+  while (chosen.length < wanted && free.length > 0) {
+    const used = new Set([set.owner, ...chosen].map(domainOf))
+    const apart = free.findIndex((id) => !used.has(domainOf(id)))
+    chosen.push(...free.splice(Math.max(0, apart), 1))
+  }
+  const isComplete =
+    chosen.length === wanted && chosen.every((id) => copyOn(machines, id, set.id) !== undefined)
+  const others = set.standbys.filter(
+    (id) => !chosen.includes(id) && (machines.machine(id)?.status ?? 'left') !== 'left',
+  )
+  return [...chosen, ...(isComplete ? [] : others.slice(0, wanted + 1))]
+}

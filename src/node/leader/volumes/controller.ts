@@ -1,0 +1,311 @@
+/**
+ * The volume controller. It takes each operation through its phases (`core/volumes/next-step.ts`), begins the operations
+ * that policies and drains ask for, and chooses the standbys of each set.
+ */
+import { sameJson } from '../../../base/encoding/same-json.ts'
+import { type ErrorCode, isJangadaError } from '../../../base/errors.ts'
+import { cutText } from '../../../base/text/text.ts'
+import type { Snapshot } from '../../../core/placement/types.ts'
+import * as keyspace from '../../../core/records/keyspace.ts'
+import type { Stored } from '../../../core/records/record.ts'
+import type { VolumeOperation, VolumeSet } from '../../../core/records/schemas/volume.ts'
+import {
+  automaticRequest,
+  imagesOf,
+  policyOf,
+  type Situation,
+} from '../../../core/volumes/begin.ts'
+import type { Bundle } from '../../../core/volumes/bundles.ts'
+import {
+  holdsVolumes,
+  isInBackoff,
+  nextStep,
+  type OperationFacts,
+} from '../../../core/volumes/next-step.ts'
+import { chooseStandbys, soundStandbys } from '../../../core/volumes/standbys.ts'
+import { TimeSlices } from '../../../ports/time-slices.ts'
+import { readClusterWithFiles, snapshotOf } from '../../cluster-state/cluster-records.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import { readLocalRecord, timeSlicedReader, unchanged } from '../../cluster-state/record-access.ts'
+import {
+  bundlesOf,
+  candidatesOf,
+  decideOperation,
+  readVolumeRecords,
+  VolumeModel,
+  type VolumeRecords,
+} from '../../volumes/operations.ts'
+import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
+import type { GuardedWrites } from '../placement/resource-records.ts'
+import type { SchedulerRecords } from '../placement/scheduler-updater.ts'
+import { pauseAfterPass, Runner } from '../runner.ts'
+import { refusalWrites, stepWrites } from './writes.ts'
+import { unitFileOf } from '../../cluster-state/unit-files.ts'
+import { isHostPathsVolume } from '../../../base/units/resources.ts'
+
+/** How often deadlines are checked while there are sets or operations. */
+const checkEveryMs = 1000
+/** How often the scheduler is asked again for the standbys that a set lacks. */
+const shortageCheckMs = 15_000
+/** A drain moves one bundle after the other, so that each stop is short. */
+const movesPerMachineMax = 1
+
+export class VolumeController {
+  readonly #context: ControllerContext
+  readonly #leaderTerm: LeaderTerm
+  /** The placement controller's views. They may be older or newer than those of this controller. */
+  readonly #cluster: SchedulerRecords
+  readonly #runner: Runner
+  readonly #views
+  /** These two are kept until their `key`, which is made of revisions, changes. */
+  #records: { readonly key: string; readonly value: VolumeRecords } | undefined
+  #bundles: { readonly key: string; readonly value: ReadonlyMap<string, Bundle> } | undefined
+  /** By set: when the scheduler was last asked for its standbys, on the monotonic clock. */
+  #askedMs = new Map<string, number>()
+
+  constructor(context: ControllerContext, leaderTerm: LeaderTerm, cluster: SchedulerRecords) {
+    this.#context = context
+    this.#leaderTerm = leaderTerm
+    this.#cluster = cluster
+    const retry = { message: 'cannot update the records of volumes', afterMs: 200 }
+    this.#runner = new Runner(context, leaderTerm, { pass: () => this.#pass(), retry })
+    const { wake } = this
+    this.#views = {
+      sets: watchRecords(context, keyspace.volumeSets, leaderTerm, wake),
+      operations: watchRecords(context, keyspace.volumeOperations, leaderTerm, wake),
+      reports: watchRecords(context, keyspace.volumeStores, leaderTerm, wake),
+    }
+  }
+
+  /** Call this when units, placements, machines or volumes have changed. */
+  readonly wake = (): void => this.#runner.wake()
+
+  async #pass(): Promise<void> {
+    const { clock } = this.#context
+    const { machines, units, resources } = this.#cluster
+    const views = [...Object.values(this.#views), machines, units, resources.volumes]
+    if (views.some(({ revision }) => revision === undefined)) return
+    const hasRecords = this.#views.sets.items.size + this.#views.operations.items.size > 0
+    if (!hasRecords && resources.volumes.items.size === 0) return
+    const model = await this.#readModel()
+    const readSnapshot = once(async () =>
+      snapshotOf(await readClusterWithFiles(this.#context), clock),
+    )
+    for (const operation of model.records.operations) await this.#advance(operation, model)
+    await this.#beginAutomatic(model, readSnapshot)
+    for (const set of model.records.sets) await this.#updateSet(set, model, readSnapshot)
+    const ids = new Set(model.records.sets.map(({ value }) => value.id))
+    this.#askedMs = new Map([...this.#askedMs].filter(([id]) => ids.has(id)))
+    this.#runner.wakeAfter(hasRecords ? checkEveryMs : Infinity)
+    const work = { units: model.records.volumes.length, computedMs: 0 }
+    await pauseAfterPass(clock, work, this.#leaderTerm.signal)
+  }
+
+  /** Volumes, sets and operations change together, so they are read at one revision and not taken from the views. */
+  async #readModel(): Promise<VolumeModel> {
+    const { store, clock } = this.#context
+    const { machines, units, resources } = this.#cluster
+    const { sets, operations, reports } = this.#views
+    const revisions = [resources.volumes, sets, operations].map(({ revision }) => revision).join()
+    if (this.#records?.key !== revisions)
+      this.#records = {
+        key: revisions,
+        value: await readVolumeRecords(timeSlicedReader({ store, clock })),
+      }
+    const records = { ...this.#records.value, reports: [...reports.items.values()] }
+    const key = JSON.stringify([units.revision, records.sets.map(({ value }) => value.id)])
+    if (this.#bundles?.key !== key) {
+      const slices = new TimeSlices(clock, this.#leaderTerm.signal)
+      this.#bundles = { key, value: await slices.runToEnd(bundlesOf(units.values, records.sets)) }
+    }
+    const machine = (id: string) => machines.get(id)?.value
+    return new VolumeModel(records, this.#bundles.value, { machine, nowMs: clock.wallMs() })
+  }
+
+  async #advance(stored: Stored<VolumeOperation>, model: VolumeModel): Promise<void> {
+    const facts = await this.#factsOf(stored.value, model)
+    const step = nextStep(stored.value, facts)
+    if (step !== undefined)
+      await this.#commit(stepWrites(this.#context, model, stored, step, facts))
+  }
+
+  async #factsOf(operation: VolumeOperation, model: VolumeModel): Promise<OperationFacts> {
+    const { id, phase, volumes } = operation
+    const { machine, report, nowMs } = model.machines
+    const records = model.recordsOf(volumes).map(({ value }) => value)
+    const users = volumes
+      .flatMap((name) => model.situationOf(name).bundle.users)
+      .filter((user) => user.volumes.some((name) => volumes.includes(name)))
+    const launched = users.filter(({ name }) => {
+      const unit = this.#cluster.units.get(name)?.value
+      return unit?.desired === 'launched' && unit.ended === undefined
+    })
+    const lasting = launched.flatMap(({ name, isTransient }) => (isTransient ? [] : name))
+    const from = machine(operation.from)
+    return {
+      ...{ from, to: machine(operation.to), nowMs },
+      report: report(operation.to)?.steps.find(
+        (step) => step.operation === id && step.phase === phase,
+      ),
+      ownsVolumes: records.filter((record) => record.operation === id).length === volumes.length,
+      hasTransientUser: launched.some(
+        ({ name, isTransient }) =>
+          isTransient && this.#cluster.placements.get(operation.from, name) !== undefined,
+      ),
+      areUnitsStopped:
+        phase === 'stopping' && (await this.#areStopped(operation, from?.status === 'ready')),
+      areUnitsReady: phase === 'starting' && (await this.#areReady(lasting, records[0]?.machine)),
+    }
+  }
+
+  /**
+   * Reads the store, which has applied the lock, because a view might lack a placement from just before it. A machine
+   * that is not ready reports no stop: its units are fenced, or an operator has confirmed that it is off.
+   */
+  async #areStopped({ from, volumes }: VolumeOperation, isReady: boolean): Promise<boolean> {
+    const { store } = this.#context
+    const kinds = isReady ? [keyspace.placements, keyspace.leavingUnits] : [keyspace.placements]
+    for (const kind of kinds) {
+      for (const { value } of await listRecords<{ unit: string }>(store, kind, 'local', {
+        under: [from],
+      })) {
+        const unit = this.#cluster.units.get(value.unit)?.value
+        // The file of a unit that was just destroyed is not known any more.
+        const used = unit === undefined ? volumes : (unitFileOf(unit).needs.volumes ?? [])
+        if (used.some((name) => volumes.includes(name))) return false
+      }
+    }
+    return true
+  }
+
+  async #areReady(units: readonly string[], machine: string | undefined): Promise<boolean> {
+    if (machine === undefined) return false
+    for (const unit of units) {
+      const state = (await readLocalRecord(this.#context.store, keyspace.states, machine, unit))
+        ?.value
+      if (state?.active !== 'active' || (state.health ?? 'healthy') !== 'healthy') return false
+    }
+    return units.length > 0
+  }
+
+  async #beginAutomatic(model: VolumeModel, readSnapshot: () => Promise<Snapshot>): Promise<void> {
+    const { volumes, operations } = model.records
+    const moving = operations.flatMap(({ value }) =>
+      value.kind === 'move' && holdsVolumes(value.phase) ? value.from : [],
+    )
+    for (const { value: record } of volumes) {
+      if (record.operation !== undefined || isHostPathsVolume(record.name)) continue
+      const situation = model.situationOf(record.name)
+      const request = situation.records[0] === record ? automaticRequest(situation) : undefined
+      if (request === undefined) continue
+      const failed = operations.findLast(
+        ({ value }) =>
+          value.phase === 'failed' &&
+          value.isAutomatic === true &&
+          value.kind === request.kind &&
+          value.volumes.includes(record.name),
+      )
+      if (failed !== undefined && isInBackoff(failed.value, situation.nowMs)) continue
+      if (
+        request.kind === 'move' &&
+        moving.filter((id) => id === record.machine).length >= movesPerMachineMax
+      )
+        continue
+      const writes = await decideOperation(
+        this.#context,
+        model,
+        { ...request, isAutomatic: true },
+        readSnapshot,
+      ).then(
+        ({ compare, then }) => {
+          if (request.kind === 'move') moving.push(record.machine)
+          return { compare, then }
+        },
+        (error: unknown) => {
+          if (!isJangadaError(error) || !refusals.includes(error.code)) throw error
+          return refusalWrites(this.#context, situation, request.kind, error, failed?.value)
+        },
+      )
+      const deletion = failed === undefined ? [] : [{ kind: 'delete', key: failed.key } as const]
+      await this.#commit({ ...writes, then: [...deletion, ...writes.then] })
+    }
+  }
+
+  async #updateSet(
+    stored: Stored<VolumeSet>,
+    model: VolumeModel,
+    readSnapshot: () => Promise<Snapshot>,
+  ): Promise<void> {
+    const { key, value: set } = stored
+    const situation = model.situationOf(set.volumes[0] ?? '')
+    const own = situation.records.filter(({ name }) => set.volumes.includes(name))
+    const compare = [unchanged(key, stored)]
+    if (own.length < set.volumes.length || own.some(({ machine }) => machine !== set.owner))
+      return this.#commit({ compare, then: [{ kind: 'delete', key }] })
+    // While the owner's data is in doubt, the standbys may have the last copies.
+    const isSound =
+      situation.machine(set.owner)?.status === 'ready' &&
+      own.every(({ state }) => state !== 'missing')
+    if (!isSound || own.some(({ operation }) => operation !== undefined)) return
+    const policy = policyOf(situation) ?? { copies: 1, intervalMs: set.policy.intervalMs }
+    const next = await this.#withStandbys(
+      { ...set, policy, images: imagesOf(situation.bundle) },
+      situation,
+      readSnapshot,
+    )
+    if (!sameJson(next, set))
+      await this.#commit({ compare, then: [keyspace.volumeSets.put(next, set.id)] })
+  }
+
+  async #withStandbys(
+    set: VolumeSet,
+    situation: Situation,
+    readSnapshot: () => Promise<Snapshot>,
+  ): Promise<VolumeSet> {
+    const { clock } = this.#context
+    const { shortage: _shortage, ...rest } = set
+    const isShort = (each: VolumeSet) =>
+      soundStandbys(each, situation).length < set.policy.copies - 1
+    if (!isShort(set)) return { ...rest, standbys: chooseStandbys(set, situation, []) }
+    if (clock.monotonicMs() < (this.#askedMs.get(set.id) ?? -Infinity) + shortageCheckMs) return set
+    const slices = new TimeSlices(clock, this.#leaderTerm.signal)
+    const { tie } = situation.bundle
+    const all = await slices.runToEnd(candidatesOf(situation, await readSnapshot()))
+    const fit = all.flatMap(({ machine, refusal }) =>
+      (tie ?? refusal) === undefined ? machine : [],
+    )
+    const next = { ...rest, standbys: chooseStandbys(set, situation, fit) }
+    if (!isShort(next)) return next
+    this.#askedMs.set(set.id, clock.monotonicMs())
+    const reasons = all.flatMap(({ machine, refusal = situation.report(machine)?.poolProblem }) =>
+      machine === set.owner || refusal === undefined
+        ? []
+        : `on ${situation.machine(machine)?.name}, ${refusal}`,
+    )
+    return {
+      ...next,
+      shortage: cutText(tie ?? reasons[0] ?? 'the cluster has too few machines', 1000),
+    }
+  }
+
+  /** A transaction that fails has met a newer record, whose arrival causes the next pass. */
+  async #commit({ compare, then }: GuardedWrites): Promise<void> {
+    const { term } = this.#leaderTerm
+    await this.#context.store.transact({ compare, then, otherwise: [], term })
+    this.#records = undefined
+  }
+}
+
+/** The errors with which `decideOperation` refuses a request. */
+const refusals: readonly ErrorCode[] = [
+  'JGD_CONFLICT',
+  'JGD_TOO_MANY',
+  'JGD_VOLUME_TIED',
+  'JGD_VOLUME_UNAVAILABLE',
+  'JGD_FAILOVER_REFUSED',
+]
+
+function once<T>(read: () => Promise<T>): () => Promise<T> {
+  let result: Promise<T> | undefined
+  return () => (result ??= read())
+}

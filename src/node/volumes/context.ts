@@ -1,0 +1,59 @@
+/** What the parts that handle a machine's volume data share. */
+import type { MachineId } from '../../base/ids.ts'
+import { volumeOperations, volumeSets } from '../../core/records/keyspace.ts'
+import type { Revision } from '../../base/ids.ts'
+import type { KeyValue, StoreEvent } from '../../core/store/types.ts'
+import type { Clock } from '../../ports/clock.ts'
+import type { VolumeStore } from '../../ports/engine/volume-store.ts'
+import type { Entropy } from '../../ports/entropy.ts'
+import type { Log } from '../../ports/log.ts'
+import type { PeerIdentity } from '../../ports/network/streams.ts'
+import type { RangeCopy } from '../cluster-state/follow.ts'
+import { RecordView } from '../cluster-state/record-view.ts'
+import type { StoreAccess } from '../replica/store-access.ts'
+import type { PeerConnections } from '../wire/peer-connections.ts'
+
+export interface VolumeAgentOptions {
+  readonly machineId: MachineId
+  /** The parts of `ClusterCore` that are needed. Called only after the node has started. */
+  readonly core: () => {
+    readonly store: StoreAccess
+    readonly connections: Pick<PeerConnections, 'openTransferTo'>
+    isRestrictedWorker(peer: PeerIdentity): boolean
+  }
+  readonly data: VolumeStore
+  /** Gets a container image if the machine lacks it. Never rejects: the unit's start tries again. */
+  readonly fetchImage: (image: string, signal: AbortSignal) => Promise<void>
+  readonly clock: Clock
+  readonly entropy: Entropy
+  readonly log: Log
+  readonly signal: AbortSignal
+}
+
+/**
+ * The sets and the operations, at one revision. The copy begins with a linearizable read, and the machine changes its data
+ * only as the copy says. So the copy may lag, but is never older than the data.
+ */
+export class VolumePlans implements RangeCopy {
+  readonly sets = new RecordView(volumeSets, () => {})
+  readonly operations = new RecordView(volumeOperations, () => {})
+  readonly #onChange: () => void
+
+  constructor(onChange: () => void) {
+    this.#onChange = onChange
+  }
+
+  reset(items: readonly KeyValue[], at: Revision): void {
+    for (const view of [this.sets, this.operations]) view.reset(items, at)
+    this.#onChange()
+  }
+
+  change(events: readonly StoreEvent[], at: Revision): void {
+    for (const view of [this.sets, this.operations]) view.change(events, at)
+    this.#onChange()
+  }
+}
+
+export interface VolumeContext extends VolumeAgentOptions {
+  readonly plans: VolumePlans
+}

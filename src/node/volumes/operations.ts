@@ -1,0 +1,266 @@
+/** Reads the situation of volumes from the records, and begins operations on them. The API and the leader both do that. */
+import { forEachYielding } from '../../base/concurrency/parts.ts'
+import { toHex } from '../../base/encoding/bytes.ts'
+import { JangadaError } from '../../base/errors.ts'
+import type { MachineId } from '../../base/ids.ts'
+import { Explainer } from '../../core/placement/explain.ts'
+import type { Snapshot } from '../../core/placement/types.ts'
+import * as keyspace from '../../core/records/keyspace.ts'
+import type { Stored } from '../../core/records/record.ts'
+import type { MachineRecord } from '../../core/records/schemas/machine.ts'
+import type { UnitRecord, VolumeRecord } from '../../core/records/schemas/unit.ts'
+import {
+  type VolumeOperation,
+  volumeOperationsMax,
+  type VolumeSet,
+  volumeSetsMax,
+  type VolumeStoreReport,
+  volumesTogetherMax,
+} from '../../core/records/schemas/volume.ts'
+import {
+  type Candidate,
+  changesMachine,
+  newOperation,
+  type OperationRequest,
+  type Situation,
+} from '../../core/volumes/begin.ts'
+import {
+  type Bundle,
+  bundlesYielding,
+  unusedBundle,
+  type VolumeUser,
+} from '../../core/volumes/bundles.ts'
+import { holdsVolumes } from '../../core/volumes/next-step.ts'
+import { failureDomain } from '../../core/voters/domain.ts'
+import { TimeSlices } from '../../ports/time-slices.ts'
+import { readClusterWithFiles, snapshotOf } from '../cluster-state/cluster-records.ts'
+import { putEvent } from '../cluster-state/events.ts'
+import { listRecords } from '../cluster-state/follow.ts'
+import {
+  commitAndAwaitApplied,
+  type Decision,
+  type RecordReader,
+  type StoreContext,
+  unchanged,
+} from '../cluster-state/record-access.ts'
+import { schedulerUnitOf, unitFileOf } from '../cluster-state/unit-files.ts'
+
+/** The records about volumes, as of one moment. */
+export interface VolumeRecords {
+  readonly volumes: readonly Stored<VolumeRecord>[]
+  readonly sets: readonly Stored<VolumeSet>[]
+  readonly operations: readonly Stored<VolumeOperation>[]
+  readonly reports: readonly Stored<VolumeStoreReport>[]
+}
+
+export async function readVolumeRecords(store: RecordReader): Promise<VolumeRecords> {
+  const { revision: at } = await store.range({ key: keyspace.volumes.prefix }, 'local')
+  return {
+    volumes: await listRecords<VolumeRecord>(store, keyspace.volumes, 'local', { at }),
+    sets: await listRecords<VolumeSet>(store, keyspace.volumeSets, 'local', { at }),
+    operations: await listRecords<VolumeOperation>(store, keyspace.volumeOperations, 'local', {
+      at,
+    }),
+    reports: await listRecords<VolumeStoreReport>(store, keyspace.volumeStores, 'local', { at }),
+  }
+}
+
+export function* bundlesOf(
+  units: Iterable<UnitRecord>,
+  sets: readonly Stored<VolumeSet>[],
+): Generator<undefined, ReadonlyMap<string, Bundle>> {
+  const users: VolumeUser[] = []
+  yield* forEachYielding(units, (unit) => {
+    const { needs, rules, volumePolicy: policy, image, job, isOneOff } = unitFileOf(unit)
+    const { volumes = [] } = needs
+    if (rules === undefined || rules.global || (volumes.length === 0 && rules.group === undefined))
+      return
+    const isTransient = job !== undefined || isOneOff === true
+    if (schedulerUnitOf(unit) !== undefined)
+      users.push({ name: unit.name, volumes, rules, policy, image, isTransient })
+  })
+  return yield* bundlesYielding(
+    users,
+    sets.map(({ value }) => value),
+  )
+}
+
+/** Answers questions about the volumes at one moment. */
+export class VolumeModel {
+  readonly records: VolumeRecords
+  readonly #bundles: ReadonlyMap<string, Bundle>
+  readonly #byName: ReadonlyMap<string, readonly Stored<VolumeRecord>[]>
+  readonly #setByVolume: ReadonlyMap<string, VolumeSet>
+  readonly machines: Omit<Situation, 'bundle' | 'records' | 'sets'>
+
+  constructor(
+    records: VolumeRecords,
+    bundles: ReadonlyMap<string, Bundle>,
+    { machine, nowMs }: { machine(id: string): MachineRecord | undefined; readonly nowMs: number },
+  ) {
+    this.records = records
+    this.#bundles = bundles
+    this.#byName = Map.groupBy(records.volumes, ({ value }) => value.name)
+    this.#setByVolume = new Map(
+      records.sets.flatMap(({ value }) => value.volumes.map((name) => [name, value] as const)),
+    )
+    const reports = new Map(records.reports.map(({ value }) => [value.machine, value]))
+    this.machines = { machine, nowMs, report: (id) => reports.get(id), domainOf: failureDomain }
+  }
+
+  /** The records of these volumes, on any machine. */
+  recordsOf(volumes: readonly string[]): Stored<VolumeRecord>[] {
+    return volumes.flatMap((name) => this.#byName.get(name) ?? [])
+  }
+
+  situationOf(volume: string): Situation {
+    const bundle = this.#bundles.get(volume) ?? unusedBundle(volume)
+    const sets = new Set(bundle.volumes.flatMap((name) => this.#setByVolume.get(name) ?? []))
+    const records = this.recordsOf(bundle.volumes).map(({ value }) => value)
+    return { ...this.machines, bundle, records, sets: [...sets] }
+  }
+}
+
+/** Reads the whole cluster, linearizably. */
+export async function readVolumeModel(context: Pick<StoreContext, 'store' | 'clock'>) {
+  const { store, clock } = context
+  const cluster = await readClusterWithFiles(context, 'linearizable')
+  const records = await readVolumeRecords(store)
+  const bundles = await new TimeSlices(clock).runToEnd(
+    bundlesOf(cluster.units.values(), records.sets),
+  )
+  const machine = (id: string) => cluster.machines.get(id)
+  return { cluster, model: new VolumeModel(records, bundles, { machine, nowMs: clock.wallMs() }) }
+}
+
+/** Asks the scheduler which machines could run the bundle's units if its volumes were there. The best one comes first. */
+export function* candidatesOf(
+  { bundle, machine: recordOf }: Situation,
+  snapshot: Snapshot,
+): Generator<undefined, Candidate[]> {
+  const names = new Set(bundle.users.flatMap(({ name, isTransient }) => (isTransient ? [] : name)))
+  const moving = snapshot.units
+    .filter(
+      ({ name, wanted, lockedVolume }) => names.has(name) && (wanted || lockedVolume !== undefined),
+    )
+    .map(({ name, needs: { volumes: _volumes, ...needs }, rules }) => {
+      return { name, wanted: true, needs, rules: { ...rules, machineOf: [] } }
+    })
+  const explainer = yield* Explainer.fromSnapshotYielding({
+    ...snapshot,
+    units: [...snapshot.units.filter(({ name }) => !names.has(name)), ...moving],
+    placements: snapshot.placements.filter(({ unit }) => !names.has(unit)),
+    leaving: snapshot.leaving?.filter(({ unit }) => !names.has(unit)) ?? [],
+  })
+  const nameOf = (id: MachineId): string => recordOf(id)?.name ?? id
+  const refusals = new Map<string, string | undefined>()
+  for (const unit of moving) {
+    yield undefined
+    for (const { machine, verdict, text } of explainer.why(unit, nameOf)) {
+      const refusal = verdict === 'refused' ? `${unit.name} may not run: ${text}` : undefined
+      refusals.set(machine, refusals.get(machine) ?? refusal)
+    }
+  }
+  for (const { id, status, drain } of snapshot.machines) {
+    const hasDisk = recordOf(id)?.durable === true
+    const state = status !== 'ready' ? 'is not ready' : drain !== 'none' ? 'is drained' : undefined
+    const problem = state ?? (hasDisk ? undefined : 'has no disk')
+    refusals.set(id, problem === undefined ? refusals.get(id) : `the machine ${problem}`)
+  }
+  return [...refusals].map(([machine, refusal]) => ({ machine, refusal }))
+}
+
+/** The writes that begin an operation. Throws like `newOperation`, and JGD_TOO_MANY. */
+export async function decideOperation(
+  context: Pick<StoreContext, 'clock' | 'entropy' | 'author'>,
+  model: VolumeModel,
+  request: OperationRequest & { readonly isAutomatic?: true },
+  readSnapshot: () => Promise<Snapshot>,
+): Promise<Decision<VolumeOperation>> {
+  const { clock, entropy } = context
+  const situation = model.situationOf(request.volume)
+  const candidates = changesMachine(request, situation)
+    ? await new TimeSlices(clock).runToEnd(candidatesOf(situation, await readSnapshot()))
+    : []
+  const [id, nowMs] = [toHex(entropy.bytes(8)), clock.wallMs()]
+  const operation: VolumeOperation = {
+    ...newOperation(request, situation, candidates),
+    ...{ v: 1, id, phase: 'preparing', startedMs: nowMs, sinceMs: nowMs },
+    ...(request.isAutomatic && { isAutomatic: true }),
+  }
+  requireWithinLimits(operation, model.records)
+  const { volumes, from: machine } = operation
+  const stored = volumes.map((name) => model.recordsOf([name])[0])
+  // A unit must not start with an empty volume while the first data of that volume is imported.
+  const unborn = {
+    v: 1,
+    machine,
+    driver: 'local',
+    unit: '',
+    sinceMs: nowMs,
+    state: 'missing',
+  } as const
+  const message = `${describeOperation(operation, situation)} has started`
+  const event = {
+    kind: 'volume.started',
+    severity: 'info',
+    message,
+    machine: operation.to,
+  } as const
+  return {
+    value: operation,
+    compare: volumes.map((name, at) => unchanged(keyspace.volumes.key(machine, name), stored[at])),
+    then: [
+      keyspace.volumeOperations.put(operation, id),
+      ...volumes.map((name, at) =>
+        keyspace.volumes.put(
+          { ...(stored[at]?.value ?? unborn), name, operation: id },
+          machine,
+          name,
+        ),
+      ),
+      ...(request.isAutomatic ? [] : [putEvent(context, event)]),
+    ],
+  }
+}
+
+/** Begins an operation for a client. Rejects like `decideOperation`. */
+export const beginOperation = (
+  context: StoreContext,
+  request: OperationRequest,
+): Promise<VolumeOperation> =>
+  commitAndAwaitApplied(context.store, async () => {
+    const { cluster, model } = await readVolumeModel(context)
+    return decideOperation(context, model, request, () => snapshotOf(cluster, context.clock))
+  })
+
+function requireWithinLimits(
+  operation: VolumeOperation,
+  { sets, operations }: VolumeRecords,
+): void {
+  const open = operations.filter(
+    ({ value }) => holdsVolumes(value.phase) || value.phase === 'ready',
+  )
+  const addsSet = operation.policy !== undefined && operation.replaces.length === 0
+  const limits = [
+    [operation.volumes.length, volumesTogetherMax, 'volumes that stay together'],
+    [open.length + 1, volumeOperationsMax, 'operations on volumes at a time'],
+    [addsSet ? sets.length + 1 : 0, volumeSetsMax, 'sets of volumes with copies'],
+  ] as const
+  for (const [count, max, what] of limits)
+    if (count > max) throw new JangadaError('JGD_TOO_MANY', `the limit is ${max} ${what}`)
+}
+
+/** Such as `the move of volume data from n1 to n2`. */
+export function describeOperation(
+  { kind, volumes, imported, from, to }: VolumeOperation,
+  machines: Pick<Situation, 'machine'>,
+): string {
+  const [source, target] = [from, to].map((id) => machines.machine(id)?.name ?? id)
+  const [first, ...others] = kind === 'import' ? imported : volumes
+  const names = `volume ${first}${others.length === 0 ? '' : ` and ${others.length} more`}`
+  const place = from === to ? `on ${target}` : `from ${source} to ${target}`
+  return kind === 'pool'
+    ? `the move of ${names} into the pool ${place}`
+    : `the ${kind} of ${names} ${place}`
+}

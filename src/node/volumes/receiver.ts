@@ -1,0 +1,245 @@
+/** Fetches volume data for this machine: the rounds of a standby, and the work of each phase of an operation. */
+import * as Type from 'typebox'
+import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
+import { fromUtf8 } from '../../base/encoding/bytes.ts'
+import { isJangadaError, JangadaError } from '../../base/errors.ts'
+import { count, labels } from '../../core/records/fields.ts'
+import {
+  snapshotId,
+  type VolumeOperation,
+  type VolumeSet,
+} from '../../core/records/schemas/volume.ts'
+import { parseSnapshotId } from '../../core/volumes/snapshots.ts'
+import { sleep } from '../../ports/clock.ts'
+import type { Bytes, VolumeDescription } from '../../ports/engine/volume-store.ts'
+import { onlyBytes } from '../blobs/limits.ts'
+import { checker } from '../replica/wire-schemas.ts'
+import type { VolumeContext } from './context.ts'
+import {
+  offeredMax,
+  requireUnused,
+  type SendRequest,
+  snapshotsOf,
+  type VolumeSource,
+} from './source.ts'
+
+/** Measuring a volume walks all its files. */
+const describeTimeoutMs = 600_000
+/** A move repeats its rounds until one is this short, because the units stop for the last one. */
+const shortRoundMs = 1000
+const roundsMax = 5
+/** An import fails if its client sends nothing for this long. */
+const uploadIdleMs = 120_000
+
+const checkSnapshotId = checker(snapshotId)
+const checkDescription = checker(
+  Type.Object({
+    found: Type.Optional(
+      Type.Object({
+        labels,
+        bytes: count,
+        containers: Type.Array(
+          Type.Object({ name: Type.String({ maxLength: 256 }), isRunning: Type.Boolean() }),
+        ),
+      }),
+    ),
+  }),
+)
+
+/** The state of one phase's work. The work updates it, and the machine reports it. */
+export interface Progress {
+  bytes: number
+  totalBytes?: number
+  snapshot?: string
+  readonly signal: AbortSignal
+}
+
+export class VolumeReceiver {
+  /** Why the pool could not be used at the last attempt. */
+  poolProblem: string | undefined
+  readonly #context: VolumeContext
+  readonly #source: VolumeSource
+  readonly #rounds = new KeyedQueues()
+
+  constructor(context: VolumeContext, source: VolumeSource) {
+    this.#context = context
+    this.#source = source
+  }
+
+  /** Fetches a new snapshot from the owner, and resolves with its id. `operation`: see `SendRequest`. */
+  round(set: VolumeSet, progress: Progress, operation?: string): Promise<string> {
+    const { data } = this.#context
+    return this.#rounds.run(set.id, async () => {
+      await this.reserve(true, 0)
+      const has = (await snapshotsOf(data, set.id)).slice(0, offeredMax)
+      const request: SendRequest = {
+        set: set.id,
+        epoch: set.epoch,
+        has,
+        ...(operation && { operation }),
+      }
+      const stream = this.#stream(set.owner, 'volume.send', request, progress)
+      try {
+        const id = checkSnapshotId(fromUtf8((await stream.next()).value ?? new Uint8Array()))
+        if (parseSnapshotId(id).epoch !== set.epoch || has.includes(id))
+          throw new JangadaError('JGD_BAD_REQUEST', `the owner has sent the wrong snapshot ${id}`)
+        await data.receive({ set: set.id, id }, stream, progress.signal)
+        return id
+      } finally {
+        await stream.return(undefined)
+      }
+    })
+  }
+
+  async reserve(isPooled: boolean, bytes: number): Promise<void> {
+    try {
+      await this.#context.data.reserve(isPooled, bytes)
+      if (isPooled) this.poolProblem = undefined
+    } catch (error) {
+      if (isPooled && bytes === 0 && isJangadaError(error)) this.poolProblem = error.message
+      throw error
+    }
+  }
+
+  /** The phase `preparing`. It finds the reasons for a failure while the units still run. */
+  async prepare(operation: VolumeOperation, progress: Progress): Promise<void> {
+    const { data, fetchImage } = this.#context
+    const { kind, from, to, volumes, imported } = operation
+    const set = this.#setOf(operation)
+    if (kind === 'export' && set !== undefined) return
+    if (from !== to)
+      for (const name of volumes) requireUnused(name, await data.describe(name, false), 'any')
+    const hasCopy = set !== undefined && (await snapshotsOf(data, set.id)).length > 0
+    if (kind === 'failover' && hasCopy) return
+    if (kind === 'failover')
+      throw new JangadaError('JGD_FAILOVER_REFUSED', 'the standby has lost its copy')
+    let totalBytes = 0
+    for (const name of hasCopy ? [] : volumes)
+      totalBytes += imported.includes(name)
+        ? 0
+        : ((await this.#describe(operation, name, true))?.bytes ?? 0)
+    if (totalBytes > 0) progress.totalBytes = totalBytes
+    await this.reserve(operation.policy !== undefined, totalBytes)
+    for (const image of from === to ? [] : operation.images)
+      await fetchImage(image, progress.signal)
+    if (imported.length > 0) await this.#awaitUploads(operation, progress)
+    if (set !== undefined) await this.#catchUp(set, progress)
+  }
+
+  async #catchUp(set: VolumeSet, progress: Progress): Promise<void> {
+    const { clock } = this.#context
+    for (let round = 0, tookMs = Infinity; round < roundsMax && tookMs > shortRoundMs; round += 1) {
+      const startMs = clock.monotonicMs()
+      await this.round(set, progress)
+      tookMs = clock.monotonicMs() - startMs
+    }
+  }
+
+  /** The phase `copying`. */
+  async copy(operation: VolumeOperation, progress: Progress): Promise<void> {
+    const { data } = this.#context
+    const { id, kind, from, to } = operation
+    const set = this.#setOf(operation)
+    if (set !== undefined) {
+      const snapshot = await (kind === 'move'
+        ? this.round(set, progress, id)
+        : kind === 'export'
+          ? this.#source.snapshotOf(set)
+          : this.#rounds.run(set.id, async () => (await snapshotsOf(data, set.id))[0] ?? ''))
+      await data.createTree(id, { set: set.id, id: snapshot })
+      progress.snapshot = snapshot
+      return
+    }
+    const tree = { id, isPooled: operation.policy !== undefined }
+    const which = from === to && kind !== 'export' ? 'any' : 'running'
+    for (const name of operation.volumes) {
+      if (operation.imported.includes(name)) {
+        requireUnused(name, await data.describe(name, false), 'any')
+        continue
+      }
+      const found = await this.#describe(operation, name, false)
+      requireUnused(name, found, which)
+      const remote = () =>
+        this.#stream(from, 'volume.read', { operation: id, volume: name }, progress)
+      const content = found === undefined ? 'empty' : from === to ? 'engine' : remote()
+      await data.writeVolume(tree, { name, labels: found?.labels ?? {} }, content, progress.signal)
+    }
+  }
+
+  /** Stores the archive of one volume of an import, during its phase `preparing`. */
+  async upload(
+    operation: VolumeOperation,
+    name: string,
+    archive: Bytes,
+    progress: Progress,
+  ): Promise<void> {
+    const { data } = this.#context
+    const tree = { id: operation.id, isPooled: operation.policy !== undefined }
+    await this.reserve(tree.isPooled, 0)
+    const volume = { name, labels: (await data.describe(name, false))?.labels ?? {} }
+    await data.writeVolume(tree, volume, counted(archive, progress), progress.signal)
+  }
+
+  async #awaitUploads({ id, imported }: VolumeOperation, progress: Progress): Promise<void> {
+    const { data, clock } = this.#context
+    for (let last = { bytes: -1, atMs: 0 }; ;) {
+      progress.signal.throwIfAborted()
+      const tree = (await data.list()).trees.find((each) => each.id === id)
+      if (imported.every((name) => tree?.volumes.includes(name))) return
+      if (progress.bytes !== last.bytes) last = { bytes: progress.bytes, atMs: clock.monotonicMs() }
+      if (clock.monotonicMs() - last.atMs > uploadIdleMs)
+        throw new JangadaError('JGD_VOLUME_INTERRUPTED', 'the upload has stopped')
+      await sleep(clock, 200, progress.signal)
+    }
+  }
+
+  #setOf({ set: id }: VolumeOperation): VolumeSet | undefined {
+    const set = id === undefined ? undefined : this.#context.plans.sets.get(id)?.value
+    if (id === undefined || set !== undefined) return set
+    throw new JangadaError('JGD_VOLUME_INTERRUPTED', 'a volume was forgotten')
+  }
+
+  /** The volume on the machine `from`. Undefined only if it has never existed. */
+  async #describe(
+    { id: operation, from, unseen }: VolumeOperation,
+    volume: string,
+    measures: boolean,
+  ): Promise<VolumeDescription | undefined> {
+    const { core, data, machineId } = this.#context
+    const ask = async () => {
+      const calls = await core().connections.openTransferTo(from)
+      const response = calls.call(
+        'volume.describe',
+        { volume, measures, operation },
+        describeTimeoutMs,
+      )
+      return checkDescription(await response.finally(() => calls.close())).found
+    }
+    const found = await (from === machineId ? data.describe(volume, measures) : ask())
+    if (found !== undefined || unseen.includes(volume)) return found
+    throw new JangadaError('JGD_VOLUME_UNAVAILABLE', `volume ${volume} is missing on its machine`)
+  }
+
+  async *#stream(
+    machine: string,
+    method: string,
+    body: unknown,
+    progress: Progress,
+  ): AsyncGenerator<Uint8Array, undefined> {
+    const calls = await this.#context.core().connections.openTransferTo(machine)
+    try {
+      yield* counted(onlyBytes(calls.streamingCall(method, body, progress.signal)), progress)
+    } finally {
+      calls.close()
+    }
+  }
+}
+
+async function* counted(chunks: Bytes, progress: Progress): Bytes {
+  for await (const chunk of chunks) {
+    progress.bytes += chunk.length
+    yield chunk
+  }
+  // An aborted call ends like a complete one.
+  progress.signal.throwIfAborted()
+}
