@@ -15,9 +15,16 @@ export interface VolumePolicy {
 }
 
 export const copiesMax = 5
-export const copyIntervalMsMin = 1000
 export const defaultCopyIntervalMs = 10_000
 export const defaultFailover = { afterMs: 30_000, maxLossMs: 60_000 }
+/** A failover loses the writes of one interval, of one round, and of the time until the owner is fenced. */
+export const lossMarginMs = 5000
+const timeMsMax = 7 * 24 * 3_600_000
+
+export const isPolicyTime = (ms: number): boolean => ms >= 1000 && ms <= timeMsMax
+
+export const defaultMaxLossMs = (intervalMs: number): number =>
+  Math.min(timeMsMax, Math.max(defaultFailover.maxLossMs, 3 * intervalMs))
 
 /** Combines the policies of volumes that stay together: the most copies, the shortest interval and the least loss. */
 export function strictestPolicy(policies: readonly VolumePolicy[]): VolumePolicy | undefined {

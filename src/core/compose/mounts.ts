@@ -10,6 +10,7 @@ import { sha1 } from '../../base/encoding/sha1.ts'
 import type { LocalComputer } from '../../base/units/projects.ts'
 import { interfacePath, isWithin, mayHoldData } from '../units/data-paths.ts'
 import { parseBytes } from '../units/docker-values.ts'
+import { copyKeys } from './copies.ts'
 import { declarationOf, declaredName } from './declarations.ts'
 import { isDockerSocket, useClusterSocket, wantsClusterSocket } from './docker-socket.ts'
 import { lacksFiles, type LoadedProject, lookupAt } from './load.ts'
@@ -231,6 +232,8 @@ function addDeclaredVolume(context: ServiceContext, mount: Mount): void {
     declared.get('driver_opts'),
   ]
   const labels = declared.get('labels').pairs()
+  // `copies.ts` reads these keys. Marking them makes them suggestions for unknown ones.
+  for (const key of copyKeys) declared.get(key)
   declared.rejectOtherKeys()
   if (isExternal && !context.options.existingVolumes.has(name)) {
     declared.warn(`the cluster does not know the volume ${name}, so it starts empty`)

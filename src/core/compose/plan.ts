@@ -7,6 +7,7 @@ import { longFlag } from '../units/docker/flags.ts'
 import type { RestartPolicy } from '../units/types.ts'
 import type { LoadedProject } from './load.ts'
 import type { Field, SourceLocation, Report } from './values.ts'
+import type { VolumePolicy } from '../../base/units/volume-policy.ts'
 
 export interface ProjectPlan {
   readonly name: string
@@ -109,6 +110,8 @@ export interface ServicePlan {
   replicasPerMachineMax?: number
   /** The unit file gets `Fencing=stop`. */
   isFenced?: true
+  /** The policy of the group's volumes. The unit file has it only if the container mounts a named volume. */
+  volumePolicy?: VolumePolicy
 }
 
 /** A flag of `docker run`, without its dashes. */
@@ -241,3 +244,12 @@ export const joinFields = (fields: readonly string[]): string =>
 /** The `--name` of a service's container. */
 export const replicaNameOf = (project: string, service: string, instance: string): string =>
   `${project}-${service}-${instance}`
+
+/** The named volumes that are on the service's machine, and must stay with it. */
+export const namedVolumesOf = ({ flags }: ServicePlan): string[] =>
+  flags.flatMap(({ name: flag, value = '' }) => {
+    // A volume with options or another driver is usually on a file server, which all machines reach.
+    const isLocal = /,volume-driver=local(?:,|$)/.test(value) && !value.includes('volume-opt=')
+    if (flag === 'mount' && isLocal) return /source=([^,]+)/.exec(value)?.[1] ?? []
+    return flag === 'volume' ? (/^[^/:][^:]*/.exec(value)?.[0] ?? []) : []
+  })

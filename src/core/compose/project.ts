@@ -8,6 +8,7 @@ import { firstUnitOf } from '../../base/units/projects.ts'
 import { parseContainerUnit } from '../units/container-unit.ts'
 import { isPrivilegedUnit } from '../units/privileged-settings.ts'
 import { readImage } from './build.ts'
+import { assignCopies } from './copies.ts'
 import { checkDefaultRestart, checkExclusions, readDeploy, readPullPolicy } from './deploy.ts'
 import { assignFencing } from './fencing.ts'
 import type { LoadedProject } from './load.ts'
@@ -53,9 +54,18 @@ export function planProject(
   const fieldOf = ({ name }: ServicePlan): Field => root.get('services').get(name)
   for (const service of services)
     keepUsableDependencies(service, services, fieldOf(service), isSpread)
-  const groups = groupsOfFile(shared, services)
+  let all: readonly ServicePlan[] | undefined
+  const readAll = () => (all ??= servicesOfFile(shared, services))
+  const groups = isSpread ? groupsOf(project.name, readAll()) : oneGroupOf(shared, services)
   for (const service of services) service.group = groups.get(service.name)
   assignFencing(root, services, groups)
+  assignCopies(project.name, root, services, (service) =>
+    service.group === undefined
+      ? [service]
+      : readAll().filter(
+          ({ name, replicas }) => replicas !== 'global' && groups.get(name) === service.group,
+        ),
+  )
   const advise: ConflictAdvice = isSpread ? () => '' : spreadAdvice(project.name, root, services)
   for (const [group, members] of Map.groupBy(services, (each) => each.group))
     if (group !== undefined) checkOneMachine(members, fieldOf, isSpread, advise)
@@ -193,32 +203,33 @@ function keepUsableDependencies(
   service.dependencies.splice(0, Infinity, ...usable)
 }
 
-/**
- * Returns the group of each service that must share a machine with others. The groups cover the whole file, not only
- * the chosen services, so that "up SERVICE" does not move a service away from the others.
- */
-function groupsOfFile(
-  shared: ProjectContext,
+/** The group of each service of a project that is not spread. */
+function oneGroupOf(
+  { project, root }: ProjectContext,
   services: readonly ServicePlan[],
 ): ReadonlyMap<string, string> {
-  const { project, root, isSpread } = shared
-  if (!isSpread) {
-    const group = singleMachineGroupOf(project.name, services, root)
-    const globals = services.flatMap(({ name, replicas }) => (replicas === 'global' ? name : []))
-    const names = root
-      .get('services')
-      .entries()
-      .map(([name]) => name)
-    return new Map(names.filter((name) => !globals.includes(name)).map((name) => [name, group]))
-  }
+  const group = singleMachineGroupOf(project.name, services, root)
+  const globals = services.flatMap(({ name, replicas }) => (replicas === 'global' ? name : []))
+  const names = root
+    .get('services')
+    .entries()
+    .map(([name]) => name)
+  return new Map(names.filter((name) => !globals.includes(name)).map((name) => [name, group]))
+}
+
+/**
+ * The chosen `services`, and the others of the file. Groups cover the whole file, so that "up SERVICE" does not move a
+ * service away from the others.
+ */
+function servicesOfFile(shared: ProjectContext, services: readonly ServicePlan[]): ServicePlan[] {
+  const { project, root } = shared
   // A separate report discards the problems of services that were not chosen.
   const report = new Report()
   const quiet = { ...shared, report, root: new Field(project.root, project.root.at, '', report) }
-  const all = root
+  return root
     .get('services')
     .entries()
     .map(([name]) => services.find((each) => each.name === name) ?? readService(quiet, name))
-  return groupsOf(project.name, all)
 }
 
 function checkOneMachine(

@@ -4,7 +4,7 @@
  */
 import { isDockerSocket, joinsOverlay, wantsClusterSocket } from './docker-socket.ts'
 import { declaredName } from './declarations.ts'
-import { taskSlotPlaceholder, type PlanOptions, type ServicePlan } from './plan.ts'
+import { namedVolumesOf, taskSlotPlaceholder, type PlanOptions, type ServicePlan } from './plan.ts'
 import type { Field } from './values.ts'
 
 interface Obstacle {
@@ -236,16 +236,13 @@ export const spreadAdvice =
     return '. To run them on different machines, use --spread'
   }
 
-function shareableResourcesOf({ name, flags, dependencies }: ServicePlan): readonly string[] {
-  const volumes = flags.flatMap(({ name: flag, value = '' }) => {
-    // A volume with options or another driver is usually on a file server, which all machines reach.
-    const isLocal = /,volume-driver=local(?:,|$)/.test(value) && !value.includes('volume-opt=')
-    if (flag === 'mount' && isLocal) return /source=([^,]+)/.exec(value)?.[1] ?? []
-    return flag === 'volume' ? (/^[^/:][^:]*/.exec(value)?.[0] ?? []) : []
-  })
-  const owners = dependencies.flatMap(({ service, isBound }) => (isBound ? service : []))
+function shareableResourcesOf(service: ServicePlan): readonly string[] {
+  const { name, dependencies } = service
+  const owners = dependencies.flatMap((each) => (each.isBound ? each.service : []))
   return [
-    ...volumes.map((volume) => `volume ${volume.replaceAll(taskSlotPlaceholder, '1')}`),
-    ...[name, ...owners].map((service) => `container ${service}`),
+    ...namedVolumesOf(service).map(
+      (volume) => `volume ${volume.replaceAll(taskSlotPlaceholder, '1')}`,
+    ),
+    ...[name, ...owners].map((each) => `container ${each}`),
   ]
 }

@@ -5,6 +5,7 @@ import {
   type BuildPlan,
   type Flag,
   joinFields,
+  namedVolumesOf,
   type ProjectPlan,
   type SecretPlan,
   type ServicePlan,
@@ -150,6 +151,7 @@ function placementSection(
     ...(isGlobal ? ['Global=true'] : []),
     ...(group === undefined ? [] : [`Group=${group}`]),
     ...(service.isFenced ? ['Fencing=stop'] : []),
+    ...volumePolicyLines(service),
     ...(machine === undefined ? [] : [`MachineID=${resolved.machineIdsOf(machine)[0]}`]),
     ...[...labels].map(
       ([label, value]) => `MachineMetadata="${`${label}=${value}`.replaceAll('%', '%%')}"`,
@@ -171,6 +173,24 @@ function placementSection(
     ...(service.autoRemoves ? ['AutoRemove=true'] : []),
     ...updateLines(service),
     ...(project.isSpread ? spreadLines(service) : []),
+  ]
+}
+
+function volumePolicyLines(service: ServicePlan): string[] {
+  // A unit file does not count the volumes that are named after their machine.
+  const hasVolume = namedVolumesOf(service).some((name) => !name.includes('.Node.'))
+  if (service.volumePolicy === undefined || !hasVolume) return []
+  const { copies, intervalMs, failover } = service.volumePolicy
+  const time = (ms: number): string => (ms % 1000 === 0 ? `${ms / 1000}s` : `${ms}ms`)
+  return [
+    `VolumeCopies=${copies}`,
+    `VolumeCopyInterval=${time(intervalMs)}`,
+    ...(failover === undefined
+      ? []
+      : [
+          `VolumeFailoverAfter=${time(failover.afterMs)}`,
+          `VolumeFailoverMaxLoss=${time(failover.maxLossMs)}`,
+        ]),
   ]
 }
 

@@ -210,7 +210,7 @@ function readSpec(
     links: run.links,
     needs,
     forwardedPorts: readForwardedPorts(options, needs, diagnostics),
-    ...readVolumePolicy(options, needs, diagnostics.error),
+    ...readVolumePolicy(options, needs, settings.placement.global, diagnostics.error),
     ...(check.hasPerMachineVolume === true && { hasPerMachineVolume: true }),
     secrets: [...new Set(run.secrets.map((use) => use.name))],
     blobs: [...new Set(blobs.flat())],

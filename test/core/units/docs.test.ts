@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs'
 import t from 'tap'
 import { dockerFlags } from '../../../src/core/units/docker/flags.ts'
 import { acceptedKeys } from '../../../src/core/units/sections/keys.ts'
+import { volumePolicyKeys } from '../../../src/core/units/sections/volume-policy.ts'
 import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
 import {
   withoutBackquotes,
@@ -30,7 +31,7 @@ const withPorts = (_section: string, line: string): string =>
 const withAttach = (section: string, line: string): string =>
   plainUnitWith(section, `${line}\nWaitForAttach=true`)
 
-/** The keys about host paths need such a path, and `PathsOf=` needs a one-off container. */
+/** The keys about host paths and volumes need such a mount, and `PathsOf=` needs a one-off container. */
 const withPath =
   (path: string, rules = '') =>
   (section: string, line: string): string =>
@@ -46,6 +47,7 @@ const unitsForKey: Readonly<Record<string, typeof withPorts>> = {
   AutoRemove: withAttach,
   SharedPaths: withPath('/mnt/nfs'),
   DisposablePaths: withPath('/var/cache/app'),
+  ...Object.fromEntries(volumePolicyKeys.map((key) => [key, withPath('data')])),
   PathsOf: withPath('/srv', 'WaitForAttach=true'),
 }
 

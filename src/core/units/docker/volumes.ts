@@ -6,7 +6,15 @@
 import type { HostConfig } from '../../../base/units/container-spec.ts'
 
 /** File system types that keep their data on the network. */
-const networkFileSystems = new Set(['nfs', 'nfs4', 'cifs', 'smb3', 'ceph', 'glusterfs', '9p'])
+export const networkFileSystems = new Set([
+  'nfs',
+  'nfs4',
+  'cifs',
+  'smb3',
+  'ceph',
+  'glusterfs',
+  '9p',
+])
 
 /** Limited because each volume is a separate record in the transaction that places the unit. */
 export const volumesMax = 64

@@ -1,0 +1,144 @@
+/** `x-copies`, `x-copy-interval` and `x-failover` of a top-level volume give services the `Volume…=` keys of a unit file. */
+import { nearestWord } from '../../base/text/nearest.ts'
+import {
+  copiesMax,
+  defaultCopyIntervalMs,
+  defaultFailover,
+  defaultMaxLossMs,
+  isPolicyTime,
+  lossMarginMs,
+  strictestPolicy,
+  type VolumePolicy,
+} from '../../base/units/volume-policy.ts'
+import { networkFileSystems } from '../units/docker/volumes.ts'
+import { declaredName } from './declarations.ts'
+import { type Flag, namedVolumesOf, type ServicePlan } from './plan.ts'
+import { durationMs } from './process.ts'
+import type { Field } from './values.ts'
+
+export const copyKeys = ['x-copies', 'x-copy-interval', 'x-failover']
+
+/** A volume that asks for copies. */
+interface Request {
+  readonly key: string
+  readonly name: string
+  readonly policy: VolumePolicy
+}
+
+/**
+ * The volumes of a group are copied together, so each of its services gets the strictest of their policies.
+ * `companionsOf` returns a service and the others of its group in the whole file, so that the result does not depend on
+ * which `services` were chosen.
+ */
+export function assignCopies(
+  project: string,
+  root: Field,
+  services: readonly ServicePlan[],
+  companionsOf: (service: ServicePlan) => readonly ServicePlan[],
+): void {
+  const requests = root
+    .get('volumes')
+    .entries()
+    .flatMap(([key, declared]) => readRequest(project, key, declared) ?? [])
+  for (const service of services) {
+    const field = root.get('services').get(service.name)
+    for (const key of copyKeys) field.get(key).rejectIfSet('write it in a volume at the top level')
+    const mounted = requests.length === 0 ? [] : companionsOf(service).flatMap(namedVolumesOf)
+    const causes = requests.filter(({ name }) => mounted.includes(name))
+    const policy = strictestPolicy(causes.map((each) => each.policy))
+    if (policy === undefined) continue
+    service.volumePolicy = policy
+    checkService(service, field, causes)
+  }
+}
+
+function checkService(service: ServicePlan, field: Field, causes: readonly Request[]): void {
+  const { replicas, machine, hasHostPathData, update } = service
+  const copied = causes.find(({ policy }) => policy.copies > 1)?.key
+  const failsOver = causes.find(({ policy }) => policy.failover !== undefined)?.key
+  const refuse = (at: Field, reason: string): void =>
+    at.error(`the volume ${copied ?? causes[0]?.key} cannot have copies, because ${reason}`)
+  if (replicas === 'global')
+    return refuse(field.get('deploy').get('mode'), 'a global service has one on each machine')
+  if (copied !== undefined && hasHostPathData)
+    refuse(
+      field.get('volumes'),
+      'a writable host path ties it to one machine. Use a named volume, add :ro, or list the path under x-shared-paths or x-disposable-paths',
+    )
+  if (service.flags.some(isLocalWithOptions))
+    refuse(
+      field.get('volumes'),
+      'it must stay with a volume that has driver_opts, and is not on the network. For a tmpfs, use "type: tmpfs"',
+    )
+  if (copied !== undefined && machine !== undefined)
+    refuse(
+      field.get('deploy').get('placement').get('constraints'),
+      `it must stay on ${machine}. Use a label that several machines have`,
+    )
+  if (failsOver === undefined || namedVolumesOf(service).length === 0) return
+  if (field.get('x-fencing').text() === 'keep')
+    field.get('x-fencing').warnIfSet(`x-failover of the volume ${failsOver} needs fencing`)
+  if (update?.startsFirst !== true) return
+  const order = field.get('deploy').get('update_config').get('order')
+  order.error(
+    `x-failover of the volume ${failsOver} does not let this service run twice. Use stop-first`,
+  )
+}
+
+const isLocalWithOptions = ({ name, value = '' }: Flag): boolean =>
+  name === 'mount' &&
+  /,volume-driver=local,.*volume-opt=/.test(value) &&
+  !networkFileSystems.has(/volume-opt=type=(\w+)/.exec(value)?.[1] ?? '')
+
+function readRequest(project: string, key: string, declared: Field): Request | undefined {
+  // Other extensions are ignored, but a typing mistake would silently leave the data without copies.
+  for (const [other, field] of declared.entries()) {
+    if (!other.startsWith('x-') || copyKeys.includes(other)) continue
+    const similar =
+      nearestWord(other, copyKeys) ?? copyKeys.find((each) => other.startsWith(each.slice(0, 5)))
+    if (similar !== undefined) field.error(`Jangada has no such key: did you mean ${similar}?`)
+  }
+  const policy = readPolicy(declared)
+  if (policy === undefined) return undefined
+  const { name, isExternal } = declaredName(project, key, declared)
+  const refuse = (at: string, reason: string) => declared.get(at).error(reason)
+  if (isExternal)
+    return refuse('external', 'only the project that owns a volume can ask for copies. Use "name"')
+  if ((declared.get('driver').text() ?? 'local') !== 'local')
+    return refuse('driver', 'only a volume of the driver "local" can have copies')
+  if (declared.get('driver_opts').isSet)
+    return refuse(
+      'driver_opts',
+      'a volume with options is stored elsewhere, and cannot have copies',
+    )
+  if (name.includes('.Node.'))
+    return refuse('name', 'each machine has its own volume of this name, which cannot have copies')
+  return { key, name, policy }
+}
+
+function readPolicy(declared: Field): VolumePolicy | undefined {
+  const [count, interval] = [declared.get('x-copies'), declared.get('x-copy-interval')]
+  const failover = declared.get('x-failover')
+  const failsOver = failover.isMapping || failover.boolean() === true
+  if (!count.isSet && !interval.isSet && !failsOver) return undefined
+  const copies = count.count() ?? 2
+  if (copies < 1 || copies > copiesMax) count.error(`expected a number from 1 to ${copiesMax}`)
+  const intervalMs = timeOf(interval) ?? defaultCopyIntervalMs
+  if (!failsOver) return { copies, intervalMs }
+  if (copies === 1) failover.error('a failover needs x-copies of 2 or more')
+  const [after, maxLoss] = failover.isMapping
+    ? [failover.get('after'), failover.get('max-loss')]
+    : []
+  if (failover.isMapping) failover.rejectOtherKeys()
+  const afterMs = (after && timeOf(after)) ?? defaultFailover.afterMs
+  const maxLossMs = (maxLoss && timeOf(maxLoss)) ?? defaultMaxLossMs(intervalMs)
+  if (maxLossMs < intervalMs + lossMarginMs)
+    maxLoss?.error(`expected at least ${lossMarginMs / 1000}s more than x-copy-interval`)
+  return { copies, intervalMs, failover: { afterMs, maxLossMs } }
+}
+
+function timeOf(field: Field): number | undefined {
+  const ms = durationMs(field)
+  if (ms === undefined) return undefined
+  return isPolicyTime(ms) ? Math.round(ms) : field.error('expected a time from 1s to 168h')
+}
