@@ -47,6 +47,7 @@ import type { ApiContext } from '../node/api/context.ts'
 import { noQuorumError } from '../node/replica/errors.ts'
 import { SnapshotSaver } from '../node/replica/store/snapshot-save.ts'
 import { checker } from '../node/replica/wire-schemas.ts'
+import { VolumeClient } from '../node/volumes/client.ts'
 import type { CallHandler, CallMethods, StreamingHandler } from '../node/wire/calls.ts'
 import { type Clock, sleep } from '../ports/clock.ts'
 import type { Entropy } from '../ports/entropy.ts'
@@ -93,6 +94,14 @@ export class NodeCalls {
   readonly #registries = new Map<string, { revision: number; login: RegistryLogin }>()
   /** Callers share the inspection in progress. It starts programs, and a disk that hangs ties up a thread. */
   #inspection: Promise<Inspection> | undefined
+  readonly #volumeClient = new VolumeClient({
+    store: () => this.#options.core().store,
+    connect: (machine) => {
+      const { forwarder, connections } = this.#options.core()
+      const isOwn = machine === this.#options.machineId
+      return isOwn ? forwarder.connect(machine) : connections.openTransferTo(machine)
+    },
+  })
 
   constructor(options: NodeCallsOptions) {
     this.#options = options
@@ -125,6 +134,7 @@ export class NodeCalls {
       streamingCalls: new Map<string, StreamingHandler>([
         ['agent.exec', (body, _context, signal) => agent().exec.run(body, signal)],
         ['store.save', (_body, _context, signal) => this.#save(signal)],
+        ...this.#volumeClient.methods().streamingCalls,
       ]),
     }
   }
@@ -159,6 +169,7 @@ export class NodeCalls {
     unitExec: (...args) => this.#exec(...args),
     saveSnapshot: (signal) => this.#saveSnapshot(signal),
     transferLeader: (to) => this.#transferLeader(to),
+    volumeClient: this.#volumeClient,
   } satisfies Partial<ApiContext>
 
   #inspect(): Promise<Inspection> {

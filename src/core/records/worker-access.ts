@@ -334,6 +334,7 @@ export const workerCalls: ReadonlySet<string> = new Set([
   'job.needsReport',
   'image.locate',
   'image.read',
+  'volume.archive',
   'volume.describe',
   'volume.read',
   'volume.send',

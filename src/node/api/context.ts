@@ -41,6 +41,7 @@ import type { Renderer } from './dashboard/views.ts'
 import type { Forwarder } from './route.ts'
 import type { Containers } from '../../ports/engine/containers.ts'
 import type { Inspection } from '../../core/conditions/checks/inspection.ts'
+import type { VolumeClient } from '../volumes/client.ts'
 
 export interface ComposeFileResult extends StandalonePlan {
   /** The blob of each config whose content is in the file. */
@@ -126,6 +127,8 @@ export interface ApiContext {
   ) => ReturnType<typeof relayExec>
   /** The resources that a machine's units use. Rejects with JGD_MACHINE_UNREACHABLE or JGD_ENGINE_DOWN. */
   readonly unitUsage: (machine: MachineId) => Promise<readonly UnitUsage[]>
+  /** Measures, reads and writes the data of volumes on any machine. */
+  readonly volumeClient: Pick<VolumeClient, 'measure' | 'read' | 'upload'>
   /** The cluster's state as a file; see `SnapshotSaver`. Absent on a node that cannot make a snapshot. */
   readonly saveSnapshot?: (signal: AbortSignal) => AsyncIterable<Uint8Array>
   /** The network boots that the node on `machine` has observed. Rejects with JGD_MACHINE_UNREACHABLE. */

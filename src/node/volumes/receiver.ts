@@ -24,7 +24,7 @@ import {
 } from './source.ts'
 
 /** Measuring a volume walks all its files. */
-const describeTimeoutMs = 600_000
+export const describeTimeoutMs = 600_000
 /** A move repeats its rounds until one is this short, because the units stop for the last one. */
 const shortRoundMs = 1000
 const roundsMax = 5

@@ -23,10 +23,12 @@ import { type Cleanup, cleanupOf } from '../../core/volumes/cleanup.ts'
 import { newestFirst } from '../../core/volumes/snapshots.ts'
 import { pollUntil, sleep, type Timer } from '../../ports/clock.ts'
 import type { Bytes, StoredData } from '../../ports/engine/volume-store.ts'
+import { onlyBytes } from '../blobs/limits.ts'
 import { reportAction } from '../cluster-state/events.ts'
 import { follow, listRecords } from '../cluster-state/follow.ts'
 import { decideAndCommit, readRecord, unchanged } from '../cluster-state/record-access.ts'
-import type { CallMethods } from '../wire/calls.ts'
+import type { CallContext, CallMethods, StreamingHandler } from '../wire/calls.ts'
+import { checkArchive, unlessAborted } from './client.ts'
 import { type VolumeAgentOptions, type VolumeContext, VolumePlans } from './context.ts'
 import { type Progress, VolumeReceiver } from './receiver.ts'
 import { VolumeSource } from './source.ts'
@@ -93,7 +95,17 @@ export class VolumeAgent {
   }
 
   methods(): CallMethods {
-    return this.#source.methods()
+    const { calls, streamingCalls } = this.#source.methods()
+    const upload: StreamingHandler = (...args) => this.#fetchArchive(...args)
+    return { calls, streamingCalls: new Map([...streamingCalls, ['volume.upload', upload]]) }
+  }
+
+  /** Only a trusted machine may call this. It is a streaming call without items, because those have no time limit. */
+  async *#fetchArchive(body: unknown, { callsToPeer }: CallContext, signal: AbortSignal) {
+    const { operation, volume } = checkArchive(body)
+    const items = callsToPeer.streamingCall('volume.archive', { operation, volume }, signal)
+    await this.upload(operation, volume, onlyBytes(unlessAborted(items, signal)))
+    yield* []
   }
 
   /** Stores the tar archive of one volume of an import. A failure also ends the operation. */

@@ -28,6 +28,7 @@ import { reusedIdentity } from '../../support/reused-identity.ts'
 import { SimulatedDisk } from '../../sim/ports/disk/disk.ts'
 import { inject } from './shared-app.ts'
 import { healthyInspection } from '../../support/inspection.ts'
+import { VolumeClient } from '../../../src/node/volumes/client.ts'
 
 export const silentLog: Log = {
   debug: () => undefined,
@@ -155,6 +156,10 @@ export async function makeNode(
       throw new Error('this test runs no command')
     },
     unitUsage: () => Promise.resolve([]),
+    volumeClient: new VolumeClient({
+      store: () => store,
+      connect: () => Promise.reject(new JangadaError('JGD_UNREACHABLE', 'this test has one node')),
+    }),
     readBoots: async () => ({ wallMs: 0, boots: [] }),
     sendWakeOnLanFrom: async () => [],
     autoscalers: {
