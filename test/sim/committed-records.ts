@@ -6,7 +6,17 @@ import { createHash } from 'node:crypto'
 import { assert } from '../../src/base/assert.ts'
 import { bytesEqual } from '../../src/base/encoding/bytes.ts'
 import { revision } from '../../src/base/ids.ts'
-import { crashes, machines, placements, revisions, units } from '../../src/core/records/keyspace.ts'
+import {
+  crashes,
+  machines,
+  placements,
+  revisions,
+  units,
+  volumeOperations,
+  volumes,
+  volumeSets,
+  volumeStores,
+} from '../../src/core/records/keyspace.ts'
 import type { RecordKind, Stored } from '../../src/core/records/record.ts'
 import type { MachineRecord } from '../../src/core/records/schemas/machine.ts'
 import type {
@@ -74,6 +84,14 @@ export class CommittedRecords {
   })
   readonly placements = new RecordsOfKind<PlacementRecord, [string, string]>(placements)
   readonly crashes = new RecordsOfKind<CrashRecord, [string]>(crashes)
+  readonly volumes = new RecordsOfKind(volumes)
+  readonly volumeSets = new RecordsOfKind(volumeSets)
+  readonly volumeOperations = new RecordsOfKind(volumeOperations)
+  readonly volumeStores = new RecordsOfKind(volumeStores)
+  readonly #kinds = [
+    ...[this.machines, this.units, this.placements, this.crashes],
+    ...[this.volumes, this.volumeSets, this.volumeOperations, this.volumeStores],
+  ]
   readonly #revisions = new Map<number, CommittedRevision>()
   readonly #items = new Map<string, KeyValue>()
   readonly #versions = new Map<string, KeyVersion[]>()
@@ -172,7 +190,7 @@ export class CommittedRecords {
     const versions = this.#versions.get(key)
     if (versions === undefined) this.#versions.set(key, [{ revision: at, item }])
     else versions.push({ revision: at, item })
-    for (const records of [this.machines, this.units, this.placements, this.crashes]) {
+    for (const records of this.#kinds) {
       if (records.apply(event)) return
     }
   }

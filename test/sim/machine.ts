@@ -52,6 +52,8 @@ import type { SimulatedEndpoints } from './ports/network/streams.ts'
 import type { Timeline } from './timeline.ts'
 import { pulledImage } from './actors/unit-files.ts'
 import { proxySettingsOf } from '../../src/core/records/settings.ts'
+import { SimulatedVolumeStore } from './ports/engine/volume-store.ts'
+import { holdsOn } from './ports/engine/volumes.ts'
 
 /** The time after which systemd restarts a process that has ended by itself. */
 const restartAfterMs = 500
@@ -271,6 +273,8 @@ export class SimulatedMachine {
       }),
       hostUnits: this.systemd.connect(() => this.#untilRunning(newProcess)),
       networks: this.networks,
+      volumes: holdsOn(() => this.engine.volumes),
+      volumeStore: new SimulatedVolumeStore(this.engine, clock, this.#random.fork()),
       archives: this.engine.imageStore.archives(clock),
       fencer: this.fencer.connect(
         clock,
@@ -376,13 +380,14 @@ export class SimulatedMachine {
     this.fencer.crash()
   }
 
-  /** Replaces the disk while the machine is off. The new disk has no state and no containers. */
+  /** Replaces the disk while the machine is off. The new disk has no state, no containers and no volumes. */
   replaceDisk(): void {
     assert(!this.#hasPower, 'a disk is replaced while the machine is off')
     this.disk.wipe()
     this.#smbiosUuid = this.id
     this.#isCopy = false
     for (const { id } of this.engine.all) this.engine.removeContainer(id)
+    this.engine.wipeVolumes()
   }
 
   /**

@@ -57,12 +57,13 @@ import { simulatedBroadcasts } from './ports/network/broadcasts.ts'
 import type { SocketServer } from '../../src/ports/engine/cluster-socket.ts'
 import { PeerImages, type PeerImagesOptions } from '../../src/node/peer-images/peer-images.ts'
 import { noBlobs, type SimulatedNetworks } from './ports/engine/networks.ts'
-import { noVolumes } from './ports/engine/volumes.ts'
 import type { SimulatedOverlay } from './ports/overlay.ts'
 import { SimulatedStreams, type SimulatedEndpoints } from './ports/network/streams.ts'
 import { healthyInspection } from '../support/inspection.ts'
 import { NameService } from '../../src/node/agent/overlay/name-service.ts'
-import { noVolumeStore } from './ports/engine/volume-store.ts'
+import { VolumeAgent } from '../../src/node/volumes/volume-agent.ts'
+import type { VolumeStore } from '../../src/ports/engine/volume-store.ts'
+import type { Volumes } from '../../src/ports/engine/volumes.ts'
 
 export const peerPort = 7382
 const loopDelayIntervalMs = 1000
@@ -83,6 +84,8 @@ export interface ProcessOptions {
   readonly overlay: SimulatedOverlay
   readonly floatingDevice: FloatingDevice
   readonly networks: SimulatedNetworks
+  readonly volumes: Volumes
+  readonly volumeStore: VolumeStore
   readonly secretFiles: SecretFiles
   readonly proxyFiles: SecretFiles
   readonly resultDirectories: ResultDirectories
@@ -140,6 +143,7 @@ export class SimulatedProcess {
   readonly blobs: Blobs
   readonly transfers: Transfers
   readonly logs: NodeLogs
+  readonly volumes: VolumeAgent
   readonly #options: ProcessOptions
   readonly #log: Log
   readonly #audit: AuditLog
@@ -174,6 +178,7 @@ export class SimulatedProcess {
     })
     this.transfers = this.#createTransfers()
     this.blobs = this.#createBlobs()
+    this.volumes = this.#createVolumes()
     this.#peerImages = new PeerImages({
       ...options,
       machineId: options.machine.id,
@@ -231,6 +236,16 @@ export class SimulatedProcess {
       members: () => this.#core!.membersByReadiness(),
       isThisMachineRestrictedWorker: () => this.#core!.isThisMachineRestrictedWorker,
       transfers: this.transfers,
+      signal: new AbortController().signal,
+    })
+  }
+
+  #createVolumes(): VolumeAgent {
+    const { machine, volumeStore: data, clock, entropy } = this.#options
+    return new VolumeAgent({
+      ...{ machineId: machine.id, data, clock, entropy, log: this.#log },
+      core: () => this.#core!,
+      fetchImage: (...args) => this.#agent!.fetchImage(...args),
       signal: new AbortController().signal,
     })
   }
@@ -360,6 +375,7 @@ export class SimulatedProcess {
     }
     this.#startCertificateRenewal(core, files, key, nodeCalls)
     void this.#upgrade?.confirm()
+    void this.volumes.run()
     this.#options.onApiOpen()
   }
 
@@ -457,6 +473,7 @@ export class SimulatedProcess {
       nodeCalls.methods(),
       this.#apiForwarder.methods(),
       this.blobs.methods(),
+      this.volumes.methods(),
       this.#peerImages.methods(),
       this.logs.methods(),
       this.#metrics.methods(),
@@ -491,8 +508,8 @@ export class SimulatedProcess {
     const { machine, disk, clock, entropy, containers, featureLevel, system } = this.#options
     return new Agent({
       networks: this.#options.networks,
-      volumes: noVolumes,
-      volumeStore: noVolumeStore(),
+      volumes: this.#options.volumes,
+      volumeStore: this.#options.volumeStore,
       socketServer: this.#options.socketServer,
       overlay: this.#options.overlay,
       floatingDevice: this.#options.floatingDevice,

@@ -20,6 +20,7 @@ import { placementRules } from './placement-rules.ts'
 import { pulledFirst } from './pulled-first.ts'
 import { stateMachineSafety } from './state-machine-safety.ts'
 import { stateOrdering } from './state-ordering.ts'
+import { volumeData } from './volume-data.ts'
 
 /** State-machine safety comes first, because it collects the committed records that the other invariants use. */
 export const clusterInvariants: readonly MakeInvariant[] = [
@@ -40,4 +41,5 @@ export const clusterInvariants: readonly MakeInvariant[] = [
   neverTwice,
   eventsKept,
   pulledFirst,
+  volumeData,
 ]

@@ -1,9 +1,11 @@
-/** The programs that simulated containers can run. Busybox can run the same commands. */
+/** The programs that simulated containers can run. Busybox can run the same commands, except `append`. */
 
 export type ProgramStep =
   | { readonly kind: 'sleep'; readonly ms: number }
   | { readonly kind: 'echo'; readonly text: string }
   | { readonly kind: 'write'; readonly path: string; readonly text: string }
+  /** `append SECONDS` adds a numbered line to each volume at this interval, until it is stopped. */
+  | { readonly kind: 'append'; readonly everyMs: number }
   | { readonly kind: 'exit'; readonly code: number }
 
 /** Whether these are the arguments of the managed proxy. */
@@ -28,6 +30,8 @@ function readStep([program, ...rest]: readonly string[]): ProgramStep | undefine
   switch (program) {
     case 'sleep':
       return { kind: 'sleep', ms: Number(rest[0]) * 1000 }
+    case 'append':
+      return { kind: 'append', everyMs: Number(rest[0]) * 1000 }
     case 'echo':
       return rest.at(-2) === '>'
         ? { kind: 'write', path: rest.at(-1) ?? '', text: `${rest.slice(0, -2).join(' ')}\n` }

@@ -28,6 +28,8 @@ import { SimulatedResultDirectories } from './result-directories.ts'
 import { SimulatedOutput } from './output.ts'
 import { requireFreePorts } from './published-ports.ts'
 import { isProxy, readProgram, type ProgramStep } from './engine-programs.ts'
+import { VolumeTools } from './volume-store.ts'
+import { type Directories, VolumeDisk } from './volumes.ts'
 
 /**
  * - `always` acts like SIGSTOP to dockerd: the engine answers no request.
@@ -61,6 +63,8 @@ interface SimulatedContainer {
   readonly startedAtMs: number | undefined
   readonly finishedAtMs: number | undefined
   timer: Timer | undefined
+  /** The data of its volumes, as mounted at its last start. */
+  mounts?: Directories
   readonly health?: ContainerHealth
   isOutOfMemory?: true
 }
@@ -91,6 +95,9 @@ export class SimulatedEngine implements Containers {
   /** The images of the engine, and the disk that holds them. */
   readonly imageStore: SimulatedImages
   readonly resultDirectories = new SimulatedResultDirectories()
+  readonly volumeTools = new VolumeTools()
+  /** Called when the program `append` starts, and after each of its writes. */
+  onAppend: (step: 'start' | 'write', mounts: Directories, id: string) => void = () => undefined
   /** If this function returns a program, the container runs it instead of its usual one. */
   programOf: (spec: ContainerSpec) => readonly ProgramStep[] | undefined = () => undefined
   readonly #containers = new Map<string, SimulatedContainer>()
@@ -111,7 +118,7 @@ export class SimulatedEngine implements Containers {
   /** Containers whose removal fails. Docker gives them the state `dead`. */
   readonly unremovable = new Set<string>()
   /** The named volumes on each disk. */
-  readonly #volumes = new Map<string, Set<string>>()
+  readonly #volumes = new Map<string, VolumeDisk>()
   /** The disk that currently holds the engine's data directory. */
   #volumesDisk = 'first'
   /** Caches `running`, because tests read that list after every event. Undefined after a container has changed. */
@@ -190,6 +197,7 @@ export class SimulatedEngine implements Containers {
     }
     this.crash()
     this.#instance += 1
+    if (this.volumes.pool === 'mounted') this.volumes.pool = 'unmounted'
   }
 
   /**
@@ -220,16 +228,29 @@ export class SimulatedEngine implements Containers {
 
   /** Same as `cp -a` while the engine is down. */
   copyVolumesTo(disk: string): void {
-    this.#volumes.set(disk, new Set(this.#volumesOnDisk))
+    this.#volumes.set(disk, this.volumes.copy())
   }
 
   /** Same as `docker volume rm`. */
   removeVolume(name: string): void {
-    this.#volumesOnDisk.delete(name)
+    this.volumes.remove(name)
   }
 
-  get #volumesOnDisk(): Set<string> {
-    const volumes = this.#volumes.get(this.#volumesDisk) ?? new Set()
+  /** The disk loses all volumes, and the pool. */
+  wipeVolumes(): void {
+    this.#volumes.delete(this.#volumesDisk)
+  }
+
+  /** The containers that mount the volume. Throws while the engine is down. */
+  usersOf(volume: string): { name: string; isRunning: boolean }[] {
+    if (!this.#reportsEvents) throw engineDownError()
+    return [...this.#containers.values()]
+      .filter(({ spec }) => localVolumesOf(spec.HostConfig ?? {}).includes(volume))
+      .map(({ name, state }) => ({ name, isRunning: state === 'running' }))
+  }
+
+  get volumes(): VolumeDisk {
+    const volumes = this.#volumes.get(this.#volumesDisk) ?? new VolumeDisk()
     this.#volumes.set(this.#volumesDisk, volumes)
     return volumes
   }
@@ -397,7 +418,7 @@ export class SimulatedEngine implements Containers {
       if ([...this.#containers.values()].some((each) => each.name === name)) {
         throw new EngineRefusal('JGD_CONFLICT', `the name ${name} is taken`)
       }
-      for (const volume of localVolumesOf(spec.HostConfig ?? {})) this.#volumesOnDisk.add(volume)
+      for (const volume of localVolumesOf(spec.HostConfig ?? {})) this.volumes.create(volume)
       const id = Buffer.from(this.#random.bytes(32)).toString('hex')
       const container: SimulatedContainer = {
         id,
@@ -431,6 +452,8 @@ export class SimulatedEngine implements Containers {
         container.spec,
         others.map((each) => each.spec),
       )
+      const names = localVolumesOf(container.spec.HostConfig ?? {})
+      container.mounts = new Map(names.map((name) => [name, this.volumes.mount(name)]))
       this.starts += 1
       this.#update(container, {
         state: 'running',
@@ -522,7 +545,8 @@ export class SimulatedEngine implements Containers {
 
   volume(name: string): Promise<VolumeFacts> {
     return this.#execute(1, 3, () => {
-      return { exists: this.#volumesOnDisk.has(name) }
+      const volume = this.volumes.volumes.get(name)
+      return { exists: volume !== undefined, ...(volume?.tree !== undefined && { isPooled: true }) }
     })
   }
 
@@ -721,9 +745,23 @@ export class SimulatedEngine implements Containers {
     } else if (step.kind === 'write') {
       this.resultDirectories.write(container.spec, step.path, step.text)
       this.#run(container, rest)
+    } else if (step.kind === 'append') {
+      this.onAppend('start', container.mounts ?? new Map(), container.id)
+      this.#append(container, step.everyMs)
     } else {
       container.timer = this.#time.after(step.ms, () => this.#run(container, rest))
     }
+  }
+
+  /** A line has its number, the simulated time and the writer. On a full disk, nothing is written. */
+  #append(container: SimulatedContainer, everyMs: number): void {
+    const { id, mounts = new Map() as Directories } = container
+    if (this.volumes.freeBytes > 0) {
+      const suffix = `${Math.floor(this.#time.nowMs)} ${id.slice(0, 6)}`
+      for (const { lines } of mounts.values()) lines.push(`${lines.length + 1} ${suffix}`)
+      this.onAppend('write', mounts, id)
+    }
+    container.timer = this.#time.after(everyMs, () => this.#append(container, everyMs))
   }
 
   /**
