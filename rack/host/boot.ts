@@ -45,7 +45,7 @@ mount -t devpts -o newinstance,gid=5,mode=620,ptmxmode=666 devpts /dev/pts
 ln -s pts/ptmx /dev/ptmx
 mount -t tmpfs -o mode=1777 tmpfs /dev/shm
 # The kernel adds a loop device when all are in use, but only to the computer's /dev.
-spare=8 number=0
+spare=32 number=0
 while [ $spare -gt 0 ]; do
   mknod -m 660 /dev/loop$number b 7 $number
   [ -e /sys/block/loop$number/loop ] || spare=$((spare - 1))

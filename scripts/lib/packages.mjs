@@ -46,6 +46,8 @@ const forTests = [
   ['sgdisk', 'gdisk', 'partitions on the disks of blank machines'],
   ['mkfs.ext4', 'e2fsprogs', 'file systems with a size, for full disks'],
   ['sfdisk', 'fdisk', 'the partitions of a disk from which a virtual machine starts'],
+  ['btrfs', 'btrfs-progs', 'the pool of volumes with copies'],
+  ['setfattr', 'attr', 'extended attributes of files in volumes'],
   ['xfs_io', 'xfsprogs', 'shuts a file system down, as a power cut would'],
   ['stress-ng', 'stress-ng', 'uses all processors, for the bench `stability`'],
   ['openssl', 'openssl', 'the other side of the TLS tests'],

@@ -176,6 +176,7 @@ export const groups = [
       'test/systemd/',
       'test/docs/real-',
       'test/contract/containers',
+      'test/contract/volume-store',
       'test/tools/cli/completion/real-shells',
       'test/platform/network/container-firewall',
       'test/contract/docker-run',

@@ -30,7 +30,7 @@ import type { OverlayDevice } from '../ports/network/overlay.ts'
 import type { RegistryCredentials } from '../ports/engine/registry-auth.ts'
 import type { ResultDirectories } from '../ports/files/result-directories.ts'
 import type { UpConfig } from './config.ts'
-import { systemVolumeStore } from '../platform/volumes/volume-store.ts'
+import { SystemVolumeStore } from '../platform/volumes/volume-store.ts'
 import type { VolumeStore } from '../ports/engine/volume-store.ts'
 
 export interface EngineAccess {
@@ -85,7 +85,7 @@ export function openEngine(
     }),
     networks: dockerNetworks(connection),
     volumes: dockerVolumes(connection),
-    volumeStore: systemVolumeStore(),
+    volumeStore: new SystemVolumeStore({ connection, signal }),
     socketServer: socketServer(path.join(path.dirname(socketPath), 'cluster-socket'), connection),
     overlay: new KernelOverlay(),
     resultDirectories: resultDirectories(path.join(stateDirectory, 'results')),

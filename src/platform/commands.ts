@@ -159,7 +159,7 @@ export async function hasProgram(program: string): Promise<boolean> {
   return false
 }
 
-const searchPath = (): string =>
+export const searchPath = (): string =>
   [process.env['PATH'] ?? '', '/usr/local/sbin', '/usr/sbin', '/sbin', '/usr/bin', '/bin']
     .filter((part) => part !== '')
     .join(':')

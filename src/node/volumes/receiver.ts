@@ -2,6 +2,7 @@
 import * as Type from 'typebox'
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { fromUtf8 } from '../../base/encoding/bytes.ts'
+import { sameJson } from '../../base/encoding/same-json.ts'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import { count, labels } from '../../core/records/fields.ts'
 import {
@@ -147,6 +148,13 @@ export class VolumeReceiver {
           ? this.#source.snapshotOf(set)
           : this.#rounds.run(set.id, async () => (await snapshotsOf(data, set.id))[0] ?? ''))
       await data.createTree(id, { set: set.id, id: snapshot })
+      // Another machine has written the snapshot. Its tree must not replace other volumes when it is installed.
+      const found = (await data.list()).trees.find((each) => each.id === id)?.volumes ?? []
+      if (!sameJson(found.toSorted(), set.volumes.toSorted()))
+        throw new JangadaError(
+          'JGD_VOLUME_UNAVAILABLE',
+          `the snapshot ${snapshot} has other volumes`,
+        )
       progress.snapshot = snapshot
       return
     }

@@ -35,6 +35,7 @@ import { DockerLogs } from './logs.ts'
 import { jsonLines } from './streams.ts'
 import { ContainerUsageReader } from '../host/kernel-usage.ts'
 import { engineError, isNotFoundError, isRuntimeUnavailable, statusOf } from './errors.ts'
+import { factsOf } from './volumes.ts'
 
 export interface DockerOptions {
   readonly socketPath?: string
@@ -413,18 +414,11 @@ class DockerEngine implements Containers {
 
   async volume(name: string): Promise<VolumeFacts> {
     try {
-      const { Driver, Options, Labels } = await this.#connection.read((docker, abortSignal) =>
-        docker.getVolume(name).inspect({ abortSignal }),
+      return factsOf(
+        await this.#connection.read((docker, abortSignal) =>
+          docker.getVolume(name).inspect({ abortSignal }),
+        ),
       )
-      const [option] = Object.keys(Options ?? {})
-      const customSetting =
-        Driver === 'local' ? option && `the option ${option}` : `the driver ${Driver}`
-      return {
-        exists: true,
-        ...(customSetting && { customSetting }),
-        ...(option && Options && { options: Options }),
-        ...(Object.keys(Labels ?? {}).length > 0 && { labels: Labels }),
-      }
     } catch (error) {
       if (!isNotFoundError(error)) throw error
       return { exists: false }

@@ -1,4 +1,8 @@
 /** Implements `ports/Volumes` with a Docker engine. */
+import path from 'node:path'
+import type Docker from 'dockerode'
+import { sameJson } from '../../base/encoding/same-json.ts'
+import type { VolumeFacts } from '../../ports/engine/containers.ts'
 import type { Volumes } from '../../ports/engine/volumes.ts'
 import type { DockerConnection } from './connection.ts'
 import { isNotFoundError, statusOf } from './errors.ts'
@@ -7,12 +11,43 @@ import { isNotFoundError, statusOf } from './errors.ts'
  * A volume is held by a container that never runs, and so needs no image. The engine's API accepts a container without
  * an image (moby/moby#14342; tried with Docker 20.10 and 28.5).
  */
-const holderName = (volume: string): string => `jangada_keeps_${volume}`
+export const holderName = (volume: string): string => `jangada_keeps_${volume}`
 const [clusterLabel, volumeLabel, unitLabel] = [
   'jangada.keeps.cluster',
   'jangada.keeps.volume',
   'jangada.keeps.unit',
 ]
+
+/** The directory of `platform/volumes`, within the engine's directory. */
+export const storeDirectoryName = 'jangada'
+
+export const bindOptions = (device: string) => ({ type: 'none', o: 'bind', device })
+
+/**
+ * A volume is in the pool if it binds the directory of its own name in a tree. No label decides that, because a user
+ * without privileges may set labels.
+ */
+function isInPool({ Name, Driver, Options, Mountpoint }: Docker.VolumeInspectInfo): boolean {
+  const [, tree] = /\/trees\/([0-9a-f]{16})\/data\/[^/]+$/.exec(Options?.['device'] ?? '') ?? []
+  if (Driver !== 'local' || tree === undefined) return false
+  const pool = path.join(Mountpoint, '../../..', storeDirectoryName, 'pool')
+  return sameJson(Options, bindOptions(path.join(pool, 'trees', tree, 'data', Name)))
+}
+
+export function factsOf(volume: Docker.VolumeInspectInfo): VolumeFacts {
+  const { Driver, Options, Labels } = volume
+  const isPooled = isInPool(volume)
+  const [option] = isPooled ? [] : Object.keys(Options ?? {})
+  const customSetting =
+    Driver === 'local' ? option && `the option ${option}` : `the driver ${Driver}`
+  return {
+    exists: true,
+    ...(isPooled && { isPooled }),
+    ...(customSetting && { customSetting }),
+    ...(option && Options && { options: Options }),
+    ...(Object.keys(Labels ?? {}).length > 0 && { labels: Labels }),
+  }
+}
 
 export function dockerVolumes(connection: DockerConnection): Volumes {
   return {

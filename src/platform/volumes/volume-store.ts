@@ -1,16 +1,352 @@
-/** Implements `VolumeStore` with btrfs, tar and a Docker engine. */
-import { JangadaError } from '../../base/errors.ts'
-import type { VolumeStore } from '../../ports/engine/volume-store.ts'
+/** Implements `VolumeStore` with btrfs, GNU tar and a Docker engine. `area.ts` describes the files. */
+import { randomUUID } from 'node:crypto'
+import { access, chmod, constants, lstat, readdir, readFile, realpath } from 'node:fs/promises'
+import { rename, rmdir, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
+import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
+import type * as Port from '../../ports/engine/volume-store.ts'
+import type { DockerConnection } from '../docker/connection.ts'
+import { storeDirectoryName } from '../docker/volumes.ts'
+import { Area, directoriesIn, exists, ifMissing, makeDirectory, move } from './area.ts'
+import { type EngineVolume, EngineVolumes } from './engine-volumes.ts'
+import { createSubvolume, Pool, requireSpace, spareSpaceOf } from './pool.ts'
+import { failure, requireProgram, runScript, streamScript } from './scripts.ts'
 
-export function systemVolumeStore(): VolumeStore {
-  const refuse = (): never => {
-    throw new JangadaError('JGD_NOT_FOUND', 'this node cannot copy volumes')
+/** ACLs travel as extended attributes, which have numbers. `--acls` would write the names of this machine's users. */
+const tar = `tar -f - -C "$1" -b 256 --numeric-owner --xattrs --xattrs-include='*'`
+const pack = `exec ${tar} -c --sparse --sort=name --format=posix --pax-option=delete=atime,delete=ctime .`
+/** tar accepts an archive that ends between two members. With `-R`, it says whether it has seen the end marker. */
+const unpack = `end=$(${tar} -xpR)
+case $end in *'Block of NULs'*) ;; *) echo 'the archive is cut short' >&2; exit 1 ;; esac
+cat >/dev/null; sync -f "$1"`
+const copy = 'cp -aT --reflink=auto "$2" "$1"; sync -f "$1"'
+/** `-m`: btrfs finds the parent snapshot from there, even if the pool is below a bind mount. */
+const receive = 'btrfs -q receive --chroot -m "$2" "$1"; sync -f "$1"'
+/** A stream waits for the pool to grow after each such part. */
+const growEveryBytes = 64 * 2 ** 20
+const labelsBytesMax = 2 ** 20
+
+export interface VolumeStoreOptions {
+  readonly connection: DockerConnection
+  /** A directory on btrfs in which to create the pool. */
+  readonly poolDirectory?: string | undefined
+  readonly signal: AbortSignal
+}
+
+export class SystemVolumeStore implements Port.VolumeStore {
+  readonly #options: VolumeStoreOptions
+  readonly #engine: EngineVolumes
+  readonly #trees = new KeyedQueues()
+  /** Known once the engine has named its directory. */
+  #areas: { readonly plain: Area; readonly pool: Pool } | undefined
+  #hasSwept = false
+
+  constructor(options: VolumeStoreOptions) {
+    this.#options = options
+    this.#engine = new EngineVolumes(options.connection)
   }
-  return {
-    list: async () => ({ trees: [], snapshots: [], aside: [] }),
-    ...{ reserve: refuse, describe: refuse, readVolume: refuse, writeVolume: refuse },
-    ...{ install: refuse, release: refuse, setTreeAside: refuse, deleteTree: refuse },
-    ...{ deleteAside: refuse, takeSnapshot: refuse, createTree: refuse, send: refuse },
-    ...{ receive: refuse, deleteSnapshot: refuse },
+
+  async list(): Promise<Port.StoredData> {
+    const { plain, pool } = await this.#locate()
+    const usage = await pool.open()
+    const [trees, aside]: [Port.StoredTree[], Port.AsideData[]] = [[], []]
+    for (const area of usage === undefined ? [plain] : [plain, pool]) {
+      if (!this.#hasSwept) void area.sweep()
+      for (const id of await directoriesIn(area.at('trees'))) {
+        const volumes = await directoriesIn(area.at('trees', id, 'data'))
+        const wasInstalled = await exists(area.at('trees', id, 'installed'))
+        trees.push({ id, isPooled: area.isPooled, volumes, wasInstalled })
+      }
+      for (const id of await directoriesIn(area.at('aside'))) {
+        const data = area.at('aside', id, 'data')
+        const volumes = await directoriesIn(data)
+        if (volumes.length > 0) aside.push({ id, path: data, volumes })
+      }
+    }
+    this.#hasSwept = true
+    const snapshots = (await directoriesIn(pool.at('snapshots'))).map((name) => {
+      const [set = '', id = ''] = name.split('_')
+      return { set, id }
+    })
+    return { trees, snapshots, aside, ...(usage && { pool: usage }) }
+  }
+
+  reserve(isPooled: boolean, bytes: number): Promise<void> {
+    return coded('reserve space', async () => {
+      const { plain, pool } = await this.#locate()
+      await requireProgram('tar', 'tar')
+      if (isPooled) await pool.create()
+      const directory = isPooled ? pool.path : path.dirname(plain.path)
+      const usage = await (isPooled ? pool.open(bytes) : spareSpaceOf(directory))
+      requireSpace(bytes, usage?.freeBytes ?? 0, directory)
+    })
+  }
+
+  async describe(name: string, measures: boolean): Promise<Port.VolumeDescription | undefined> {
+    const volume = await this.#engine.find(name)
+    if (volume === undefined) return undefined
+    // Files of a running container may vanish during the walk.
+    const text = 'test -d "$1"; du -sxB1 "$1" || true'
+    const args = measures ? [await this.#dataOf(name)] : []
+    const what = `measure volume ${name}`
+    const size = measures ? await runScript({ what, text, args, isUnprivileged: true }) : '0'
+    const containers = await this.#engine.containersOf(name)
+    return { labels: volume.labels, bytes: Number.parseInt(size), containers }
+  }
+
+  async *readVolume(name: string, tree: string | undefined, signal: AbortSignal): Port.Bytes {
+    const args = [await this.#dataOf(name, tree)]
+    yield* streamScript({ what: `read volume ${name}`, text: pack, args, signal })
+  }
+
+  writeVolume(
+    ...[tree, { name, labels }, content, signal]: Parameters<Port.VolumeStore['writeVolume']>
+  ) {
+    const what = `write volume ${name}`
+    return coded(what, async () => {
+      const data = await this.#ensureTree(tree)
+      // A rename cannot leave a subvolume, so the volume is built in its tree.
+      const partial = path.join(data, '.partial', randomUUID())
+      const [built, target] = [path.join(partial, 'new'), path.join(data, name)]
+      try {
+        await makeDirectory(built)
+        await chmod(built, 0o755)
+        await makeDirectory(path.join(data, '.labels'))
+        await writeFile(path.join(partial, 'labels'), JSON.stringify(labels), { flush: true })
+        if (content === 'engine')
+          await runScript({ what, text: copy, args: [built, await this.#dataOf(name)], signal })
+        else if (content !== 'empty') {
+          const input = tree.isPooled ? this.#makingRoom(content) : content
+          await runScript({ what, text: unpack, args: [built], input, writesOnly: built, signal })
+        }
+        await rename(target, path.join(partial, 'old')).catch(ifMissing)
+        await move(path.join(partial, 'labels'), path.join(data, '.labels', name))
+        await move(built, target)
+      } finally {
+        await rmdir(partial).catch(() => removeAll(partial).catch(() => {}))
+      }
+    })
+  }
+
+  install(id: string): Promise<void> {
+    return coded('install the volumes', async () => {
+      const [area, { plain }] = [await this.#areaOf(id), await this.#locate()]
+      const data = area.at('trees', id, 'data')
+      const partial = path.join(data, '.partial')
+      if (await exists(partial)) await rmdir(partial).catch(() => removeAll(partial))
+      const [missing, others]: [[string, EngineVolume['labels']][], EngineVolume[]] = [[], []]
+      for (const name of await directoriesIn(data)) {
+        const found = await this.#engine.find(name)
+        if (found?.path === path.join(data, name)) continue
+        missing.push([name, await readLabels(data, name)])
+        if (found !== undefined) others.push(found)
+      }
+      await writeFile(area.at('trees', id, 'installed'), '', { flush: true })
+      await this.#engine.remove(others, plain.at('aside', id, 'data'))
+      for (const [name, labels] of missing)
+        await this.#engine.add(name, labels, path.join(data, name), area.isPooled)
+    })
+  }
+
+  release(names: readonly string[], id: string): Promise<void> {
+    return coded('release the volumes', async () => {
+      const { plain } = await this.#locate()
+      const found = await Promise.all(names.map((name) => this.#engine.find(name)))
+      await this.#engine.remove(
+        found.filter((each) => each !== undefined),
+        plain.at('aside', id, 'data'),
+      )
+    })
+  }
+
+  setTreeAside(id: string): Promise<void> {
+    return coded('set the volumes aside', async () => {
+      const pool = await this.#openPool()
+      const data = pool.at('trees', id, 'data')
+      if (!(await exists(data))) return
+      const names: string[] = []
+      for (const name of await directoriesIn(data)) {
+        const found = await this.#engine.find(name).catch((error: unknown) => {
+          if (!isJangadaError(error, 'JGD_VOLUME_TIED')) throw error
+        })
+        if (found?.path === path.join(data, name)) names.push(name)
+      }
+      await this.release(names, id)
+      await move(pool.at('trees', id), pool.at('aside', id))
+    })
+  }
+
+  deleteTree(id: string): Promise<void> {
+    return this.#discard('trees', id)
+  }
+
+  deleteAside(id: string): Promise<void> {
+    return this.#discard('aside', id)
+  }
+
+  deleteSnapshot(snapshot: Port.SnapshotName): Promise<void> {
+    return this.#discard('snapshots', nameOf(snapshot))
+  }
+
+  takeSnapshot(tree: string, snapshot: Port.SnapshotName): Promise<void> {
+    return this.#addSnapshot('take a snapshot', snapshot, (what, pool, directory) => {
+      const args = [pool.at('trees', tree, 'data'), path.join(directory, nameOf(snapshot))]
+      return runScript({
+        what,
+        text: 'exec btrfs subvolume snapshot -r "$@"',
+        args,
+        isUnprivileged: true,
+      })
+    })
+  }
+
+  createTree(id: string, from: Port.SnapshotName): Promise<void> {
+    const what = 'restore a snapshot'
+    return coded(what, async () => {
+      const pool = await this.#openPool()
+      if (await exists(pool.at('trees', id, 'installed')))
+        throw new JangadaError('JGD_CONFLICT', `the tree ${id} is in use`)
+      await pool.build(pool.at('trees', id), (directory) => {
+        const args = [pathOf(pool, from), path.join(directory, 'data')]
+        return runScript({
+          what,
+          text: 'exec btrfs subvolume snapshot "$@"',
+          args,
+          isUnprivileged: true,
+        })
+      })
+    })
+  }
+
+  async *send(snapshot: Port.SnapshotName, parent: string | undefined, signal: AbortSignal) {
+    const pool = await this.#openPool()
+    const base = parent === undefined ? [] : ['-p', pathOf(pool, { ...snapshot, id: parent })]
+    const args = [...base, pathOf(pool, snapshot)]
+    yield* streamScript({ what: 'send a snapshot', text: 'exec btrfs -q send "$@"', args, signal })
+  }
+
+  receive(snapshot: Port.SnapshotName, stream: Port.Bytes, signal: AbortSignal): Promise<void> {
+    return this.#addSnapshot('receive a snapshot', snapshot, async (what, pool, directory) => {
+      const args = [await realpath(directory), await realpath(pool.path)]
+      await runScript({ what, text: receive, args, input: this.#makingRoom(stream), signal })
+      const [first, ...others] = await readdir(directory, { withFileTypes: true })
+      const isOnly = first?.name === nameOf(snapshot) && first.isDirectory() && others.length === 0
+      // btrfs makes a subvolume read-only when it is complete.
+      if (!isOnly || (await isWritable(path.join(directory, first.name))))
+        throw failure(what, `the stream is not the snapshot ${snapshot.id}`)
+    })
+  }
+
+  #addSnapshot(
+    what: string,
+    snapshot: Port.SnapshotName,
+    fill: (what: string, pool: Pool, directory: string) => Promise<unknown>,
+  ): Promise<void> {
+    return coded(what, async () => {
+      const pool = await this.#openPool()
+      await pool.build(pool.at('snapshots', nameOf(snapshot)), (directory) =>
+        fill(what, pool, directory),
+      )
+    })
+  }
+
+  #discard(kind: string, name: string): Promise<void> {
+    return coded('delete old data', async () => {
+      const { plain, pool } = await this.#locate()
+      await pool.open()
+      for (const area of [plain, pool]) await area.discard(area.at(kind, name))
+    })
+  }
+
+  async #locate() {
+    const { connection, poolDirectory, signal } = this.#options
+    if (this.#areas !== undefined) return this.#areas
+    const home = path.join(String((await connection.info())['DockerRootDir']), storeDirectoryName)
+    return (this.#areas ??= {
+      plain: new Area(home, false),
+      pool: new Pool(home, poolDirectory, signal),
+    })
+  }
+
+  async #openPool(): Promise<Pool> {
+    const { pool } = await this.#locate()
+    await pool.create()
+    await pool.open()
+    return pool
+  }
+
+  async #areaOf(tree: string): Promise<Area> {
+    const { plain, pool } = await this.#locate()
+    if (await exists(plain.at('trees', tree))) return plain
+    if ((await pool.open()) !== undefined && (await exists(pool.at('trees', tree)))) return pool
+    throw failure(`find the tree ${tree}`, 'it is not on this machine')
+  }
+
+  /** Resolves with the directory of the tree's volumes. */
+  #ensureTree({ id, isPooled }: Port.TreeName): Promise<string> {
+    return this.#trees.run(id, async () => {
+      const area = isPooled ? await this.#openPool() : (await this.#locate()).plain
+      const create = isPooled ? createSubvolume : makeDirectory
+      if (!(await exists(area.at('trees', id))))
+        await area.build(area.at('trees', id), (directory) => create(path.join(directory, 'data')))
+      return area.at('trees', id, 'data')
+    })
+  }
+
+  /** The directory of a volume in the engine, or in a tree. */
+  async #dataOf(name: string, tree?: string): Promise<string> {
+    if (tree === undefined) {
+      const volume = await this.#engine.find(name)
+      if (volume !== undefined && volume.path !== volume.mountPoint) await this.#openPool()
+      if (volume !== undefined) return volume.path
+    } else {
+      const data = (await this.#areaOf(tree)).at('trees', tree, 'data')
+      if ((await directoriesIn(data)).includes(name)) return path.join(data, name)
+    }
+    throw failure(`read volume ${name}`, 'it is not on this machine')
+  }
+
+  async *#makingRoom(chunks: Port.Bytes): Port.Bytes {
+    let bytes = 0
+    for await (const chunk of chunks) {
+      yield chunk
+      bytes += chunk.length
+      if (bytes < growEveryBytes) continue
+      bytes = 0
+      await this.#openPool()
+    }
+  }
+}
+
+const nameOf = ({ set, id }: Port.SnapshotName): string => `${set}_${id}`
+const pathOf = (pool: Pool, snapshot: Port.SnapshotName): string =>
+  pool.at('snapshots', nameOf(snapshot), nameOf(snapshot))
+
+const removeAll = (directory: string): Promise<string> =>
+  runScript({ what: 'delete partial data', text: 'exec rm -rf -- "$1"', args: [directory] })
+
+const isWritable = (file: string): Promise<boolean> =>
+  access(file, constants.W_OK).then(
+    () => true,
+    () => false,
+  )
+
+/** The file may come from another machine, so it may be anything. */
+async function readLabels(data: string, volume: string): Promise<EngineVolume['labels']> {
+  const file = path.join(data, '.labels', volume)
+  const [directory, found] = [await lstat(path.dirname(file)), await lstat(file)]
+  if (!directory.isDirectory() || !found.isFile() || found.size > labelsBytesMax)
+    throw failure(`read the labels of volume ${volume}`, 'they are not a small file')
+  // The engine checks the types.
+  return JSON.parse(await readFile(file, 'utf8')) as EngineVolume['labels']
+}
+
+/** Gives the errors of the file system a code. */
+async function coded(what: string, action: () => Promise<void>): Promise<void> {
+  try {
+    await action()
+  } catch (error) {
+    throw error instanceof Error && 'syscall' in error ? failure(what, describeError(error)) : error
   }
 }

@@ -1,0 +1,176 @@
+/**
+ * Creates, mounts and grows the pool (docs/volume-pool.md). Its path is always `pool` in the store's directory. That is the
+ * mount point of the file `pool.img`, a subvolume of the engine's own file system, or a link to a subvolume elsewhere.
+ */
+import { open, readFile, stat, statfs, symlink } from 'node:fs/promises'
+import path from 'node:path'
+import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
+import { JangadaError } from '../../base/errors.ts'
+import type { StoredData } from '../../ports/engine/volume-store.ts'
+import { Area, exists, ifMissing, makeDirectory, syncFile } from './area.ts'
+import { requireProgram, runScript } from './scripts.ts'
+
+const mebibyte = 2 ** 20
+const btrfsMagic = 0x9123683e
+/** The place of the file system's UUID in the first superblock. */
+const uuidOffset = 0x10020
+const fileBytesMin = 256 * mebibyte
+/** A file grows when less than this, or a tenth of its size, is free. It then gets twice as much room. */
+const roomBytesMin = 512 * mebibyte
+/** A container can fill that room in about a second. */
+const checkEveryMs = 500
+const retryMs = 10_000
+
+/** The mount frees its loop device when it ends. Discards would give the file's reserved space away. */
+const mountScript = `cd "$1"
+if [ ! -e pool.img ]; then
+  rm -f pool.new
+  (umask 077; fallocate -l "$2" pool.new)
+  mkfs.btrfs -q -K -m single pool.new >/dev/null
+  sync pool.new; mv pool.new pool.img; sync .
+fi
+mkdir -p pool
+mountpoint -q pool || mount -t btrfs -o loop,noatime,nodiscard "$1/pool.img" "$1/pool"`
+
+const growScript = `fallocate -l "$2" "$1/pool.img"; sync "$1/pool.img"
+losetup -c "$(findmnt -fno SOURCE "$1/pool")"
+btrfs filesystem resize max "$1/pool"`
+
+type Usage = NonNullable<StoredData['pool']>
+
+export class Pool extends Area {
+  readonly #home: string
+  readonly #file: string
+  readonly #named: string | undefined
+  readonly #signal: AbortSignal
+  readonly #turns = new KeyedQueues()
+  /** Set while a mounted file is watched. */
+  #timer: NodeJS.Timeout | undefined
+  #growsAfterMs = 0
+
+  /** `named` is a directory on btrfs for a pool that does not exist yet. */
+  constructor(home: string, named: string | undefined, signal: AbortSignal) {
+    super(path.join(home, 'pool'), true)
+    this.#home = home
+    this.#file = path.join(home, 'pool.img')
+    this.#named = named
+    this.#signal = signal
+  }
+
+  /** Mounts the pool, and makes room for `bytes` more if it can. Undefined if there is no pool. */
+  open(bytes = 0): Promise<Usage | undefined> {
+    return this.#turns.run('', async () => {
+      if (await exists(this.#file)) return this.#openFile(bytes)
+      if (!(await exists(this.path))) return undefined
+      await requireBtrfs(this.path)
+      return spaceOf(this.path)
+    })
+  }
+
+  create(): Promise<void> {
+    return this.#turns.run('', async () => {
+      await requireProgram('btrfs', 'btrfs-progs')
+      if ((await exists(this.#file)) || (await exists(this.path))) return
+      await makeDirectory(this.#home)
+      if (this.#named !== undefined) {
+        await requireBtrfs(this.#named)
+        const subvolume = path.join(this.#named, 'jangada-pool')
+        if (!(await exists(subvolume))) await createSubvolume(subvolume)
+        await symlink(subvolume, this.path)
+      } else if (await isBtrfs(this.#home)) await createSubvolume(this.path)
+      else {
+        const { freeBytes } = await spareSpaceOf(this.#home)
+        requireSpace(fileBytesMin, freeBytes, this.#home)
+        await this.#mount(Math.min(2 * roomBytesMin, freeBytes))
+      }
+      await syncFile(this.#home)
+    })
+  }
+
+  async #mount(bytes: number): Promise<void> {
+    const args = [this.#home, String(bytes)]
+    await runScript({ what: 'mount the pool', text: mountScript, args })
+  }
+
+  async #openFile(bytes: number): Promise<Usage> {
+    const [file, top] = [await stat(this.#file), await stat(this.path).catch(ifMissing)]
+    if (top === undefined || top.dev === (await stat(this.#home)).dev) await this.#mount(0)
+    if (this.#timer === undefined) this.#watch()
+    const [inside, outside] = [await spaceOf(this.path), await spareSpaceOf(this.#home)]
+    const unwritten = Math.min(inside.freeBytes, await this.#unwrittenBytes())
+    const room = Math.max(roomBytesMin, file.size / 10)
+    const free = inside.freeBytes - unwritten
+    // The file never shrinks, so it must not grow for data that cannot fit.
+    const left = free - (bytes <= free + outside.freeBytes ? bytes : 0)
+    const more = left < room ? wholeMebibytes(Math.min(2 * room - left, outside.freeBytes)) : 0
+    // `fstrim` punches holes into the file.
+    const holes = file.size - file.blocks * 512
+    const needsWork = more >= 16 * mebibyte || (holes > 0 && holes <= outside.freeBytes)
+    if (needsWork && performance.now() >= this.#growsAfterMs) {
+      const args = [this.#home, String(file.size + more)]
+      await runScript({ what: 'grow the pool', text: growScript, args }).catch(() => {
+        this.#growsAfterMs = performance.now() + retryMs
+      })
+    }
+    const growth = performance.now() >= this.#growsAfterMs ? outside.freeBytes : 0
+    return { usedBytes: inside.usedBytes + unwritten, freeBytes: free + growth }
+  }
+
+  /** `statfs` does not count data that is still in the page cache, which can be more than the whole pool. */
+  async #unwrittenBytes(): Promise<number> {
+    const file = await open(this.#file)
+    const { buffer } = await file
+      .read(Buffer.alloc(16), 0, 16, uuidOffset)
+      .finally(() => file.close())
+    const uuid = buffer.toString('hex').replace(/(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-')
+    const counter = `/sys/fs/btrfs/${uuid}/allocation/data/bytes_may_use`
+    return Number(await readFile(counter, 'utf8').catch(() => 0))
+  }
+
+  #watch(): void {
+    const check = (): void => {
+      if (this.#signal.aborted) return
+      this.open().then(
+        () => this.#watch(),
+        () => (this.#timer = undefined),
+      )
+    }
+    this.#timer = setTimeout(check, checkEveryMs).unref()
+  }
+}
+
+const wholeMebibytes = (bytes: number): number => Math.floor(bytes / mebibyte) * mebibyte
+
+const isBtrfs = async (directory: string): Promise<boolean> =>
+  (await statfs(directory).catch(ifMissing))?.type === btrfsMagic
+
+async function requireBtrfs(directory: string): Promise<void> {
+  if (await isBtrfs(directory)) return
+  throw new JangadaError('JGD_COMMAND_FAILED', `${directory} is not on a btrfs file system`, {
+    hint: 'mount the file system of the pool: `jangada docs volume-pool`',
+  })
+}
+
+export async function createSubvolume(directory: string): Promise<void> {
+  const text = 'umask 077; btrfs subvolume create "$1"'
+  await runScript({ what: 'create a subvolume', text, args: [directory], isUnprivileged: true })
+}
+
+async function spaceOf(directory: string): Promise<Usage> {
+  const { blocks, bfree, bavail, bsize } = await statfs(directory)
+  return { usedBytes: (blocks - bfree) * bsize, freeBytes: bavail * bsize }
+}
+
+/** Leaves a tenth of the file system, and at most 20 GiB, to the rest of the machine. */
+export async function spareSpaceOf(directory: string): Promise<Usage> {
+  const { usedBytes, freeBytes } = await spaceOf(directory)
+  const reserve = Math.min((usedBytes + freeBytes) / 10, 20 * 2 ** 30)
+  return { usedBytes, freeBytes: wholeMebibytes(Math.max(0, freeBytes - reserve)) }
+}
+
+export function requireSpace(bytes: number, freeBytes: number, directory: string): void {
+  if (bytes <= freeBytes) return
+  const [needed, free] = [Math.ceil(bytes / mebibyte), Math.floor(freeBytes / mebibyte)]
+  const message = `${directory} has room for ${free} MiB, but ${needed} MiB are needed`
+  throw new JangadaError('JGD_VOLUME_NO_SPACE', message)
+}

@@ -1,0 +1,121 @@
+/**
+ * Runs the shell scripts that handle volume data. They need all of root's rights: to mount, to send snapshots, and to
+ * restore any owner, mode and attribute. The node's unit denies it these rights, and hides its mounts from the engine. So
+ * systemd runs each script as a transient service, with the node's pipes as its input and output.
+ */
+import { spawn } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
+import { once } from 'node:events'
+import { readFileSync } from 'node:fs'
+import { pipeline } from 'node:stream/promises'
+import { describeError, JangadaError } from '../../base/errors.ts'
+import type { Bytes } from '../../ports/engine/volume-store.ts'
+import { hasProgram, runCommand, searchPath } from '../commands.ts'
+
+/** The first error is the cause of the others. */
+const errorCharactersMax = 600
+const capSysAdmin = 1n << 21n
+
+export interface Script {
+  /** For messages: `cannot WHAT`. */
+  readonly what: string
+  /** For `sh -e`. Everything that varies is in `args`. */
+  readonly text: string
+  readonly args: readonly string[]
+  readonly input?: Bytes
+  readonly signal?: AbortSignal
+  /** The node's own rights are enough, which saves the start of a service. */
+  readonly isUnprivileged?: true
+  /** As a service, the script can write only to this directory. */
+  readonly writesOnly?: string
+}
+
+/** Resolves with the script's output, which must be short. */
+export async function runScript(script: Script): Promise<string> {
+  let output = ''
+  for await (const chunk of streamScript(script)) output += Buffer.from(chunk).toString()
+  return output
+}
+
+/** Throws after the last byte if the script or its input has failed. The script has ended when the iteration ends. */
+export async function* streamScript(script: Script): Bytes {
+  const { what, input, signal } = script
+  signal?.throwIfAborted()
+  const { child, stop } = start(script)
+  let errors = ''
+  const inputErrors: unknown[] = []
+  child.stderr.on('data', (text: Buffer) => {
+    errors = (errors + text.toString()).slice(0, errorCharactersMax)
+  })
+  const closed = once(child, 'close').then(
+    ([code]) => code === 0,
+    (error: unknown) => void (errors = describeError(error)),
+  )
+  const watched = async function* (): Bytes {
+    try {
+      yield* input ?? []
+    } catch (error) {
+      inputErrors.push(error)
+      stop()
+    }
+  }
+  // A script that stops reading has failed, and says why.
+  pipeline(watched, child.stdin).catch(() => {})
+  signal?.addEventListener('abort', stop)
+  let hasEnded = false
+  try {
+    yield* child.stdout
+    hasEnded = true
+  } finally {
+    if (!hasEnded) stop()
+    await closed
+    signal?.removeEventListener('abort', stop)
+  }
+  signal?.throwIfAborted()
+  if (inputErrors.length > 0) throw inputErrors[0]
+  if (!(await closed)) throw failure(what, errors.trim())
+}
+
+function start({ text, args, isUnprivileged, writesOnly }: Script) {
+  const shell = ['/bin/sh', '-ec', text, 'sh', ...args]
+  const unit = isUnprivileged || isPrivileged() ? undefined : `jangada-volume-${randomUUID()}`
+  const sandbox = ['ProtectSystem=strict', `ReadWritePaths=${JSON.stringify(writesOnly)}`]
+  const settings = [
+    ...['DefaultDependencies=no', 'IgnoreSIGPIPE=no', 'LogLevelMax=notice', 'Environment=LC_ALL=C'],
+    ...(writesOnly === undefined ? [] : sandbox),
+  ]
+  const service = [
+    ...['systemd-run', '--quiet', '--pipe', '--collect', `--unit=${unit}`],
+    ...settings.map((setting) => `--property=${setting}`),
+    ...shell.map((word) => word.split('$').join('$$')),
+  ]
+  const [program = '', ...words] = unit === undefined ? shell : service
+  const child = spawn(program, words, { env: { PATH: searchPath(), LC_ALL: 'C' }, detached: true })
+  const stop = (): void => {
+    // This also ends a service that systemd has not started yet.
+    child.stdin.destroy()
+    if (child.pid === undefined || child.exitCode !== null || child.signalCode !== null) return
+    if (unit === undefined) process.kill(-child.pid, 'SIGKILL')
+    else runCommand('systemctl', ['stop', unit], { timeoutMs: 60_000 }).catch(() => {})
+  }
+  return { child, stop }
+}
+
+function isPrivileged(): boolean {
+  const [, mask = '0'] = /^CapEff:\s*(\w+)/m.exec(readFileSync('/proc/self/status', 'utf8')) ?? []
+  return (BigInt(`0x${mask}`) & capSysAdmin) !== 0n
+}
+
+export function failure(what: string, cause: string): JangadaError {
+  const isFull = /No space left|quota exceeded|Wrote only|ENOSPC|EDQUOT/i.test(cause)
+  const code = isFull ? 'JGD_VOLUME_NO_SPACE' : 'JGD_COMMAND_FAILED'
+  return new JangadaError(code, `cannot ${what}: ${cause}`)
+}
+
+export async function requireProgram(program: string, debianPackage: string): Promise<void> {
+  if (await hasProgram(program)) return
+  const message = `the program ${program} is missing: install the package ${debianPackage}`
+  throw new JangadaError('JGD_TOOL_MISSING', message, {
+    hint: `on that machine: apt-get install ${debianPackage}`,
+  })
+}
