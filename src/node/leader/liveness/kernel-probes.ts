@@ -97,15 +97,17 @@ export class KernelProbes {
 
   /**
    * Records how long a machine was silent, once its heartbeats have resumed without a reboot. If the probe
-   * got no response, the whole machine was paused or partitioned. Otherwise only its agent was slow.
+   * got no response, the whole machine was paused or partitioned. Otherwise only its agent was slow. A registration
+   * does not end the silence: it can come before the first heartbeat, which tells whether the machine has rebooted.
    */
   #recordSilence(machine: MachineId, { beganMs, responded, lastHeartbeatMs, bootId }: Probe): void {
-    const { context, table, bootIdentities } = this.#options
-    const backAtMs = table.lastHeartbeatMs(machine) ?? -Infinity
+    const { context, bootIdentities } = this.#options
+    const latest = bootIdentities.get(machine)
+    const backAtMs = latest?.receivedMs ?? -Infinity
     const isTooOld = context.clock.monotonicMs() - beganMs > pauseMsMax
     if (backAtMs > beganMs || isTooOld) this.#probes.delete(machine)
     if (backAtMs <= beganMs) return
-    const isRestarted = bootIdentities.get(machine)?.bootId !== bootId
+    const isRestarted = latest?.bootId !== bootId
     if (responded === undefined || isRestarted || lastHeartbeatMs === undefined) return
     const silences = responded ? this.#agentSilences : this.#pauses
     silences.add(machine, backAtMs - lastHeartbeatMs, backAtMs)

@@ -1,0 +1,46 @@
+/** A machine that has paused gets more time before it is lost. A machine that has rebooted must not. */
+import t from 'tap'
+import { machineId } from '../../../../src/base/ids.ts'
+import { BootIdentities } from '../../../../src/core/liveness/boot-identities.ts'
+import { HeartbeatTable } from '../../../../src/core/liveness/heartbeat-table.ts'
+import {
+  KernelProbes,
+  type KernelProbesOptions,
+} from '../../../../src/node/leader/liveness/kernel-probes.ts'
+
+const machine = machineId('a'.repeat(32))
+
+/** The machine answers nothing for 20 s. Then it registers, and only afterwards sends a heartbeat. */
+async function pauseMsAfterSilence(nextBootId: string): Promise<number> {
+  let nowMs = 0
+  const [table, bootIdentities] = [new HeartbeatTable(), new BootIdentities(() => 3000)]
+  const store = { member: { status: () => ({ config: { voters: [] } }) }, knownMembers: () => [] }
+  const probes = new KernelProbes({
+    context: { clock: { monotonicMs: () => nowMs }, store },
+    connections: () => ({ probeKernel: async () => false }),
+    ...{ table, bootIdentities },
+  } as unknown as KernelProbesOptions)
+  const sendHeartbeat = (bootId: string): void => {
+    table.record(machine, nowMs)
+    bootIdentities.check(machine, { bootId, receivedMs: nowMs, announcedStop: false, address: '' })
+  }
+  sendHeartbeat('first')
+  nowMs = 500
+  probes.probe(new Set([machine]))
+  while (probes.didRespond(machine) === undefined) await new Promise(setImmediate)
+  nowMs = 19_900
+  table.record(machine, nowMs)
+  probes.probe(new Set())
+  nowMs = 20_000
+  sendHeartbeat(nextBootId)
+  probes.probe(new Set())
+  return probes.pauseMs(machine)
+}
+
+t.test('a silence of the same kernel is a pause', async (t) => {
+  t.equal(await pauseMsAfterSilence('first'), 20_000)
+})
+
+t.test('a reboot is no pause, even if the machine registers before its heartbeat', async (t) => {
+  t.equal(await pauseMsAfterSilence('second'), 0)
+})
