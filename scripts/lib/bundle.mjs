@@ -61,6 +61,10 @@ const packagesPlugin = {
       path,
       namespace: 'stub',
     }))
+    // acme-client needs asn1js only for the challenge TLS-ALPN-01.
+    build.onResolve({ filter: exactly(['asn1js']) }, ({ path, importer }) =>
+      importer.includes('/acme-client/') ? { path, namespace: 'stub' } : undefined,
+    )
     build.onResolve({ filter: exactly(['string-width']) }, () => ({
       path: inRoot('scripts/lib/string-width.mjs'),
     }))
@@ -68,6 +72,10 @@ const packagesPlugin = {
       kind === 'entry-point' ? undefined : { path, namespace: 'separate' },
     )
     build.onResolve({ filter: /.*/ }, dropUnusedModules(build))
+    // axios 1.23 looks for the classes of `fetch` when it loads, and Node then loads all of undici. It uses `node:http`.
+    build.onLoad({ filter: /\/axios\.cjs$/ }, ({ path }) => {
+      return { contents: `'use strict'; const globalThis = { BigInt };${readFileSync(path)}` }
+    })
     build.onLoad({ filter: /.*/, namespace: 'stub' }, ({ path }) => {
       return { contents: stubSource(path), loader: 'js' }
     })

@@ -8,8 +8,11 @@
  */
 'use strict'
 
-/** Runs a bundle, and returns its exports. */
+const bundles = new Map()
+
+/** Runs a bundle once, and returns its exports. */
 function loadBundle(name, cache = name) {
+  if (bundles.has(name)) return bundles.get(name).exports
   const { getRawAsset } = require('node:sea')
   const { Script } = require('node:vm')
   const script = new Script(Buffer.from(getRawAsset(`${name}.cjs`)).latin1Slice(), {
@@ -17,6 +20,7 @@ function loadBundle(name, cache = name) {
     cachedData: Buffer.from(getRawAsset(`${cache}.cache`)),
   })
   const loaded = { exports: {} }
+  bundles.set(name, loaded)
   script.runInThisContext()(loaded.exports, require, loaded, __filename, __dirname, loadBundle)
   return loaded.exports
 }

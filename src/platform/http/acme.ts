@@ -26,7 +26,7 @@ let loading: Promise<Library> | undefined
  */
 async function loadLibrary(): Promise<Library> {
   await import('../crypto/reflect-metadata.ts')
-  // Each of the two takes most of an election timeout to load, so let the leader send its heartbeats between them.
+  // Each of the two takes tens of milliseconds to load, so let the leader send its heartbeats between them.
   await import('@peculiar/x509')
   await setTimeout(1)
   const { default: library } = await import('acme-client')
