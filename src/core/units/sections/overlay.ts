@@ -41,6 +41,8 @@ export const overlayKeys: readonly string[] = [
 const namesMax = 256
 export const servicePortsMax = 256
 const hostsMax = 100
+/** Each instance has records of its own for these networks, even if it does not run. */
+const instanceNetworksMax = 4
 
 /** Undefined for a unit that is not in the overlay. */
 export function readOverlay(
@@ -66,6 +68,11 @@ export function readOverlay(
   const [networkLine, portLine = 0] = overlayKeys.map(lineOf)
   if (networks.flatMap((each) => [each.name, ...each.aliases]).length > namesMax)
     report(networkLine ?? 0, `OverlayNetwork=: a unit can have at most ${namesMax} names`)
+  const written = valuesOfKey(options, 'X-Fleet', 'OverlayNetwork').flatMap(({ value }) =>
+    value.split('"').filter((each) => /^[^:]*%/.test(each)),
+  )
+  if (written.length > instanceNetworksMax)
+    report(networkLine ?? 0, `at most ${instanceNetworksMax} networks can have a specifier`)
   if (ports.length > servicePortsMax)
     report(portLine, `ServicePort=: a unit can have at most ${servicePortsMax} ports`)
   else if (new Set(ports.map((each) => `${portKey(each)} ${each.hostAddress}`)).size < ports.length)

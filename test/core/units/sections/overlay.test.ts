@@ -47,6 +47,10 @@ t.test('only ports that are published on all addresses are forwarded', async (t)
 t.test('settings that cannot work are refused', async (t) => {
   for (const [rules, reason, flags] of [
     ['ServicePort=80:80', /needs OverlayNetwork=/],
+    [
+      'OverlayNetwork="a%i" "b%i" "c%i" "d%i"\nOverlayNetwork=e%i:x',
+      /at most 4 networks can have a/,
+    ],
     ['OverlayNetwork=a:b/c', /expected NETWORK/],
     ['OverlayNetwork=a\nServicePort=80', /expected \[ADDRESS:\]PORT/],
     ['OverlayNetwork=a\nServicePort=127.0.0.2:80:80', /only loopback address/],

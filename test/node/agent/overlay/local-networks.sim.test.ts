@@ -141,9 +141,11 @@ t.test('a node that restarts while its engine hangs withdraws no container', asy
 
 t.test('a machine refuses more networks than its connection can watch', async (t) => {
   const { cluster, worker, runUntil } = await startShop()
-  const networks = Array.from({ length: 256 }, (_, at) => `OverlayNetwork=net-%i-${at}`)
-  const file = unitFile(`MachineID=${worker.id}\n${networks.join('\n')}`)
-  for (const name of ['a', 'b', 'c', 'd']) await startUnit(cluster, `wide@${name}.service`, file)
+  for (const name of ['a', 'b', 'c', 'd']) {
+    const networks = Array.from({ length: 256 }, (_, at) => `OverlayNetwork=net-${name}-${at}`)
+    const file = unitFile(`MachineID=${worker.id}\n${networks.join('\n')}`)
+    await startUnit(cluster, `wide-${name}.service`, file)
+  }
   const isRefused = (): boolean =>
     worker.process!.agent!.unitStates().some(({ message }) => /1024 networks/.test(message))
   t.ok(await cluster.runUntil(isRefused, 10_000))
