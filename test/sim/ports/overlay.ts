@@ -30,6 +30,8 @@ export class SimulatedOverlay implements OverlayDevice, NameServer {
   routes: readonly Subnet[] = []
   /** Whether a firewall drops the overlay's packets that arrive. */
   isPortBlocked = false
+  /** While set, the rules of the networks wait for it, as on an overloaded machine. */
+  busyUntil: Promise<void> | undefined
   /** Larger packets do not arrive. */
   packetBytesMax = Infinity
   /** The device of the machine with this address, if the network carries packets there and back. */
@@ -60,6 +62,7 @@ export class SimulatedOverlay implements OverlayDevice, NameServer {
   }
 
   async applyNetworks(tables: NetworkTables): Promise<void> {
+    if (this.busyUntil !== undefined) await this.busyUntil
     this.networks = tables
   }
 

@@ -30,7 +30,7 @@ export interface LocalNetworksOptions {
   readonly view: () => LocalView
   /** Called when a container or a network may have changed. */
   readonly onChange: () => void
-  /** Called when `appliedEndpointsOf` may have changed. */
+  /** Called when the kernel has new rules. */
   readonly onNetworksApplied: () => void
 }
 
@@ -124,9 +124,14 @@ export class LocalNetworks {
     return waiter.promise
   }
 
-  /** The containers of a network that the kernel's rules already let this machine reach. Undefined while unknown. */
+  /**
+   * The containers of a network that the kernel's rules already let this machine reach. Undefined while unknown. Only a
+   * new address waits for the kernel: a container that is about to stop leaves at once.
+   */
   appliedEndpointsOf(name: string): Network['endpoints'] | undefined {
-    return this.#applied.find((each) => each.name === name)?.endpoints
+    const applied = this.#applied.find((each) => each.name === name)?.table
+    const reachable = new Set(applied?.destinations)
+    return applied && this.listedNetwork(name)?.endpoints.filter((e) => reachable.has(e.address))
   }
 
   /** Whether the cluster's records have a container with this address. */

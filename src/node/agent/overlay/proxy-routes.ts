@@ -6,11 +6,11 @@
 import { CoalescedTask } from '../../../base/concurrency/coalesced-task.ts'
 import { utf8 } from '../../../base/encoding/bytes.ts'
 import { describeError } from '../../../base/errors.ts'
-import { isProxyUnit, proxyService } from '../../../base/network/proxy.ts'
+import { isProxyUnit, proxyNetwork, proxyService } from '../../../base/network/proxy.ts'
 import type { ContainerSpec, Mount } from '../../../base/units/container-spec.ts'
+import { overlayAddressOf, subnetsContaining } from '../../../core/network/subnets.ts'
 import { proxyUser, routesFile, routesText } from '../../../core/proxy/traefik.ts'
 import { hosts } from '../../../core/records/keyspace.ts'
-import type { EndpointRecord } from '../../../core/records/schemas/overlay.ts'
 import { pollUntil, sleep } from '../../../ports/clock.ts'
 import type { SecretFiles } from '../../../ports/files/secret-files.ts'
 import {
@@ -20,6 +20,7 @@ import {
 import { follow } from '../../cluster-state/follow.ts'
 import { RecordView } from '../../cluster-state/record-view.ts'
 import { StartNotAllowed } from '../fence.ts'
+import { applyEveryMs, type LocalNetworks } from './local-networks.ts'
 
 /** How long a start waits for the first file, before it fails and says why. */
 const firstFileMsMax = 5000
@@ -28,9 +29,7 @@ const retryMs = 1000
 export interface ProxyRoutesOptions extends Omit<ProxyCertificatesOptions, 'onChange'> {
   readonly proxyFiles: SecretFiles
   readonly plainPort: number
-  /** The containers on the proxy's network, and this machine's address in the overlay. Undefined while unknown. */
-  readonly network: () =>
-    { readonly endpoints: readonly EndpointRecord[]; readonly address: string } | undefined
+  readonly localNetworks: Pick<LocalNetworks, 'watch' | 'appliedEndpointsOf' | 'clients'>
 }
 
 export class ProxyRoutes {
@@ -57,7 +56,7 @@ export class ProxyRoutes {
     this.#task.request()
   }
 
-  /** Call this when `network` may have changed. */
+  /** Call this when the kernel has new rules. */
   refresh(): void {
     if (this.#inputs !== undefined) this.#task.request()
   }
@@ -91,17 +90,19 @@ export class ProxyRoutes {
   }
 
   async #write(): Promise<void> {
-    const { proxyFiles, plainPort } = this.#options
-    const [inputs, network] = [this.#inputs, this.#options.network()]
+    const { proxyFiles, plainPort, localNetworks, clock, signal } = this.#options
+    const [inputs, endpoints] = [this.#inputs, localNetworks.appliedEndpointsOf(proxyNetwork)]
+    const own = [...localNetworks.clients.values()].findLast(({ unit }) => isProxyUnit(unit))
+    const [subnet] = subnetsContaining(own ? [own.address] : [])
     const certificates = inputs?.certificates.current
-    if (inputs?.hosts.revision === undefined || !certificates || !network) return
-    const { endpoints, address } = network
-    const node = `${address}:${plainPort}`
+    if (inputs?.hosts.revision === undefined || !certificates || !endpoints || !subnet) return
+    const node = `${overlayAddressOf(subnet)}:${plainPort}`
     const text = routesText({ hosts: inputs.hosts.values, endpoints, certificates, node })
     if (text === this.#written?.text) return
     const file = { name: routesFile.name, bytes: utf8(text), uid: proxyUser, gid: 0, mode: 0o440 }
     // All proxies of a machine share the directory of their service.
     this.#written = { text, directory: await proxyFiles.write(proxyService, [file]) }
+    await sleep(clock, applyEveryMs, signal)
   }
 }
 
@@ -111,6 +112,7 @@ function followInputs(options: ProxyRoutesOptions, onChange: () => void) {
   const copy = new RecordView(hosts, onChange)
   // A local read could be older than the file that the proxy already has.
   void follow({ ...options, range: hosts.range, copy, signal, consistency: 'linearizable' })
+  options.localNetworks.watch([proxyNetwork], onChange, signal)
   const certificates = new ProxyCertificates({ ...options, signal, onChange })
   return { stop, hosts: copy, certificates }
 }

@@ -18,7 +18,7 @@ import {
   unknownUsesOf,
 } from '../../../core/network/bridges.ts'
 import { emptyView, type LocalView } from '../../../core/network/local-view.ts'
-import { overlayAddressOf, subnetsContaining } from '../../../core/network/subnets.ts'
+import { overlayAddressOf } from '../../../core/network/subnets.ts'
 import { overlayLabels, ownerOf } from '../../../core/reconcile/labels.ts'
 import type { EncryptionRecord } from '../../../core/records/schemas/overlay.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
@@ -32,7 +32,6 @@ import { StartNotAllowed } from '../fence.ts'
 import { readNameServers } from '../name-servers.ts'
 import { LocalNetworks } from './local-networks.ts'
 import { MachineOverlay, type MachineOverlayOptions } from './machine-overlay.ts'
-import { proxyNetwork } from '../../../base/network/proxy.ts'
 import { ProxyRoutes, type ProxyRoutesOptions } from './proxy-routes.ts'
 
 /**
@@ -92,13 +91,13 @@ export class UnitAddresses {
     this.#startedMs = options.clock.monotonicMs()
     this.#view = emptyView(options.machineId)
     const view = (): LocalView => this.#view
-    this.proxyRoutes = new ProxyRoutes({ ...options, network: () => this.#proxyNetwork() })
     this.#localNetworks = new LocalNetworks({
       ...options,
       view,
       onChange: () => this.#updateNames(),
       onNetworksApplied: () => this.proxyRoutes.refresh(),
     })
+    this.proxyRoutes = new ProxyRoutes({ ...options, localNetworks: this.#localNetworks })
     this.#machineOverlay = new MachineOverlay({
       ...options,
       view,
@@ -261,13 +260,6 @@ export class UnitAddresses {
   #setMachines(key: 'unreachableMachines' | 'silentMachines', machines: ReadonlySet<string>): void {
     if (machines.symmetricDifference(this.#view[key]).size > 0)
       this.#setView({ ...this.#view, [key]: machines })
-  }
-
-  #proxyNetwork(): ReturnType<ProxyRoutesOptions['network']> {
-    const endpoints = this.#localNetworks.appliedEndpointsOf(proxyNetwork)
-    const own = this.#containers.findLast(({ networks }) => networks.includes(proxyNetwork))
-    const [subnet] = subnetsContaining(own ? [own.address] : [])
-    return endpoints && subnet ? { endpoints, address: overlayAddressOf(subnet) } : undefined
   }
 
   #setView(view: LocalView): void {
