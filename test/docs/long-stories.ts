@@ -272,7 +272,7 @@ const production: readonly Story[] = [
     page: 'docs/production.md',
     steps: {
       'jangada compose up': {
-        prints: /^db cannot move .* volume shop_db .*\nweb: https:\/\/shop.example.com \(/m,
+        prints: /^no failover for db: the volume shop_db .*\nweb: https:\/\/shop.example.com \(/m,
       },
       'jangada secret': { prints: /shop.example.com .* valid until/, retriesUntilSuccess: true },
       curl: {

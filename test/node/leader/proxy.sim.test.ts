@@ -82,12 +82,16 @@ t.test('the proxy comes with the first host name, and goes with the last', async
   const services = { web: web(['shop.test:8000']), db, backup: db, pinned }
   const { text } = await up('shop', services, { volumes: { data: {} } })
   t.match(text, /\nshop-web-1 .* https:\/\/shop.test /)
-  t.match(text, /\ndb cannot move to another machine, because its volume shop_data is on one/)
   t.match(
-    text,
-    /\npinned cannot move .* allow only one machine\nweb: https:\/\/shop.test \(no cert.*\n/,
+    text.split('\n').slice(-5),
+    [
+      /^warning: .* not encrypted/,
+      'no failover for backup, db: the volume shop_data has no standby copy (see x-copies)',
+      'no failover for pinned: the constraints allow only one machine',
+      /^web: https:\/\/shop.test \(no cert/,
+    ],
+    'the URL comes last',
   )
-  t.notMatch(text, /web cannot move/)
   t.ok(await untilServed('shop.test', 2))
   const addresses = containersOf(cluster, 'shop-web').map(({ address }) => address!)
   for (const { overlay } of proxies()) {
@@ -124,6 +128,16 @@ t.test('the proxy comes with the first host name, and goes with the last', async
   t.same([proxies().length, cluster.records.get(hosts.key('shop.test'))], [0, undefined])
 })
 
+t.test('"up" names what does not fail over, also without a host name', async (t) => {
+  const { up } = await start(t)
+  const db = { image, restart: 'always', volumes: ['data:/data'] }
+  const services = { app: { image, restart: 'always' }, db }
+  const plain = await up('plain', services, { volumes: { data: {} } })
+  t.match(plain.text, /\nno failover for app: on one machine with db\nno failover for db: .*\n$/)
+  const copied = await up('copied', services, { volumes: { data: { 'x-copies': 2 } } })
+  t.match(copied, { code: 0, text: /\ncopied-db-1 .* running\n$/ })
+})
+
 t.test('a route has only healthy containers, and the port of their own file', async (t) => {
   const { cluster, up, proxies, until, untilServed, check } = await start(t)
   await up('shop', { web: web(['shop.test:8000', 'old.test:8000']) })
@@ -152,6 +166,23 @@ t.test('a route has only healthy containers, and the port of their own file', as
   machine.start()
   await cluster.runFor(10_000)
   t.same([[...faults], files.size], [[], 1], 'a restart of the node does not change the file')
+})
+
+t.test('a container leaves the routes before it stops, even while nft is slow', async (t) => {
+  const { cluster, cli, up, proxies, untilServed, check } = await start(t)
+  await up('shop', { web: web(['shop.test:8000']) })
+  await untilServed('shop.test', 2)
+  const { promise, resolve } = Promise.withResolvers<void>()
+  for (const { overlay } of proxies()) overlay.busyUntil = promise
+  let listsStopped = false
+  check(() => {
+    const { length } = containersOf(cluster, 'shop-web')
+    listsStopped ||= proxies().some((each) => backendsOn(each, 'shop.test')!.length > length)
+  })
+  await cli('compose scale web=1')
+  await cluster.runFor(5000)
+  resolve()
+  t.same([containersOf(cluster, 'shop-web').length, listsStopped], [1, false])
 })
 
 t.test('without a quorum, a proxy follows the containers of its machine', async (t) => {

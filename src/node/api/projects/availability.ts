@@ -1,6 +1,6 @@
-/** Where the services of a project answer, and which of them cannot move to another machine. */
+/** Where the services of a project answer, and which of them do not survive the loss of their machine. */
 import { urlOfHost } from '../../../base/network/proxy.ts'
-import { describeVolume } from '../../../base/units/resources.ts'
+import { isHostPathsVolume } from '../../../base/units/resources.ts'
 import { proxySettingsOf } from '../../../core/records/settings.ts'
 import { coversMachine } from '../../../core/trust/token-limits.ts'
 import { readCertificateStates } from '../../certificates/states.ts'
@@ -20,7 +20,8 @@ export async function readAvailability(
   const namesOf = ({ overlay }: UnitFile) => overlay?.hosts?.map(({ host }) => host) ?? []
   const states = await readCertificateStates(context, [...files.values()].flatMap(namesOf))
   const { ports } = proxySettingsOf(records.settings)
-  const ties = new Map([...files].map(([service, file]) => [service, tieOf(file, records)]))
+  const copied = [...files.values()].filter(({ volumePolicy }) => Number(volumePolicy?.copies) > 1)
+  const ties = new Map([...files].map(([name, file]) => [name, tieOf(file, copied, records)]))
   const tiedMemberOf = (group: string | undefined): string | undefined =>
     group && files.keys().find((each) => files.get(each)?.rules?.group === group && ties.get(each))
   return new Map(
@@ -30,22 +31,30 @@ export async function readAvailability(
         return certificate ? { url: urlOfHost(host, ports), certificate } : []
       })
       const member = tiedMemberOf(file.rules?.group)
-      const tiedBy = ties.get(service) ?? (member && `it runs together with ${member}`)
+      const tiedBy = ties.get(service) ?? (member && `on one machine with ${member}`)
       return [service, { ...(hosts.length > 0 && { hosts }), ...(tiedBy && { tiedBy }) }]
     }),
   )
 }
 
-function tieOf({ needs, rules }: UnitFile, { machines }: ClusterRecords): string | undefined {
+/** `copied` are the files that ask for standby copies. The other volumes of their groups get copies too. */
+function tieOf(
+  { needs: { volumes = [] }, rules }: UnitFile,
+  copied: readonly UnitFile[],
+  { machines }: ClusterRecords,
+): string | undefined {
   if (rules === undefined || rules.global) return undefined
-  const [volume] = needs.volumes ?? []
-  if (volume !== undefined) return `its ${describeVolume(volume)} is on one machine`
+  if (volumes.some(isHostPathsVolume)) return 'the data in a host path is on one machine'
+  const copies = ({ needs, rules: other }: UnitFile): boolean =>
+    other?.group === (rules.group ?? '') || volumes.some((each) => needs.volumes?.includes(each))
+  if (volumes.length > 0 && !copied.some(copies))
+    return `the volume ${volumes[0]} has no standby copy (see x-copies)`
   const allowed = machines
     .values()
     .filter((each) => each.status !== 'left')
     .filter(({ metadata }) => coversMachine({ machines: rules.metadata }, metadata))
   const hasLabels = Object.keys(rules.metadata).length > 0
   return rules.machineId !== undefined || (hasLabels && allowed.take(2).toArray().length === 1)
-    ? 'its constraints allow only one machine'
+    ? 'the constraints allow only one machine'
     : undefined
 }

@@ -60,7 +60,7 @@ const projectRowSchema = namedSchema('ProjectRow', 'A set of units that are depl
           "The URLs under which the cluster's proxy serves it.",
         ),
       ),
-      tiedBy: Type.Optional(string('Why it cannot move to another machine.')),
+      tiedBy: Type.Optional(string('Why it cannot run elsewhere if its machine is lost.')),
     }),
     'The status of each service, including those that are being removed.',
   ),

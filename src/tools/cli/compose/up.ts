@@ -13,7 +13,7 @@ import {
   specOf,
   warningsInFile,
 } from '../../../core/compose/deployment.ts'
-import type { RevisionResponse } from '../../../node/api/projects/response-schemas.ts'
+import type { ProjectRow, RevisionResponse } from '../../../node/api/projects/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { encryptionWarnings } from '../network/encryption.ts'
 import { openNode } from '../node-client.ts'
@@ -150,14 +150,28 @@ export const up = defineCommand({
       .catch((error: unknown) => rethrowInFile(plan, error))
     const warnings = warningsInFile(plan, response.warnings)
     const result = { project: plan.name, response: { ...response, warnings }, start }
-    await (isAttached ? runUntilExit(args, chosen, result) : finishDeployment(args, node, result))
-    if (!plan.isSpread) return
+    const ready = await (isAttached
+      ? runUntilExit(args, chosen, result)
+      : finishDeployment(args, node, result))
     // The machines set up encryption between them only when the first project is spread over several machines.
-    const isSetUp = current.machines.some(({ overlay }) => overlay !== undefined)
-    const { machines } = isSetUp ? current : await node.listMachines().catch(() => current)
-    args.environment.stderr(encryptionWarnings(machines))
+    const isKnown = !plan.isSpread || current.machines.some(({ overlay }) => overlay !== undefined)
+    const { machines } = isKnown ? current : await node.listMachines().catch(() => current)
+    if (plan.isSpread) args.environment.stderr(encryptionWarnings(machines))
+    if (ready) args.environment.stderr(lastLines(ready, machines.length))
   },
 })
+
+/** What the loss of a machine would take down, unless the cluster has only one. Then the URLs. */
+function lastLines({ services }: ProjectRow, machines: number): readonly string[] {
+  const tied = services.filter(({ tiedBy }) => tiedBy !== undefined && machines > 1)
+  const notes = [...Map.groupBy(tied, ({ tiedBy }) => tiedBy)].map(
+    ([reason, all]) => `no failover for ${all.map(({ service }) => service).join(', ')}: ${reason}`,
+  )
+  const urls = services.flatMap(({ service, hosts = [] }) =>
+    hosts.map(({ url, certificate }) => `${service}: ${url} (${certificate.message})`),
+  )
+  return [...notes, ...urls]
+}
 
 const orphanWarning = (name: string): string =>
   `warning: the service ${name} is no longer in the file, and keeps running. To remove it: --remove-orphans`

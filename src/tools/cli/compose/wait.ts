@@ -78,12 +78,15 @@ class Progress {
   }
 }
 
-/** Waits for the deployment unless `--no-wait` is given, prints the containers, and sets the exit code. */
+/**
+ * Waits for the deployment unless `--no-wait` is given, prints the containers, and sets the exit code. Resolves with the
+ * project if it is ready, and was printed as a table.
+ */
 export async function finishDeployment(
   args: WaitArguments,
   node: NodeClient,
   rollout: Rollout,
-): Promise<void> {
+): Promise<ProjectRow | void> {
   const { environment, json, setExitCode } = args
   const { project, response } = rollout
   environment.stderr((response.warnings ?? []).map((each) => `warning: ${problemText(each)}`))
@@ -99,18 +102,7 @@ export async function finishDeployment(
     { environment, legend: true, full: false, fields: 'name,machine,ports,status' },
     state,
   )
-  if (code === 0) environment.stderr(siteLines(state))
-}
-
-/** For a project with host names: what the loss of a machine would take down, and the URLs. */
-function siteLines({ services }: ProjectRow): readonly string[] {
-  const urls = services.flatMap(({ service, hosts = [] }) =>
-    hosts.map(({ url, certificate }) => `${service}: ${url} (${certificate.message})`),
-  )
-  const tied = services.flatMap(({ service, tiedBy }) =>
-    tiedBy === undefined ? [] : `${service} cannot move to another machine, because ${tiedBy}`,
-  )
-  return urls.length === 0 ? [] : [...tied, ...urls]
+  return code === 0 ? state : undefined
 }
 
 async function waitUntilReady(

@@ -2528,7 +2528,7 @@ export interface ProjectRow {
       url: string
       certificate: CertificateState
     }[]
-    /** Why it cannot move to another machine. */
+    /** Why it cannot run elsewhere if its machine is lost. */
     tiedBy?: string
   }[]
   /** The networks of its units. */
