@@ -203,7 +203,7 @@ export class Agent {
     void this.floatingAddresses.run()
     this.#hostUnits.start()
     void this.#placedUnits.run(signal)
-    void this.#resources.addresses.run()
+    void this.#resources.addresses.machineOverlay.run()
     void retryUntilDone(this.#options, 'cannot read the last unit states', async () => {
       // The first report may quote the output of a container. Load the secrets first, so that they can be
       // redacted from that output.
@@ -412,7 +412,7 @@ export class Agent {
       machineDevices: this.#devices,
       floatingSubnets: () => this.floatingAddresses.subnets,
       engineInfo: () => this.#engineInfo,
-      encryption: () => this.#resources.addresses.encryption,
+      encryption: () => this.#resources.addresses.machineOverlay.encryption,
       // Send a heartbeat now: heartbeats are acknowledged only after the registration, and the fencer's deadline may
       // be near.
       onRegistered: () => this.#heartbeatLoop.sendSoon(),
@@ -479,7 +479,7 @@ export class Agent {
       unsupportedEngine: () => this.#engineInfo?.unsupported,
       missingMounts: () => this.#dataMounts.missingMounts(),
       unitsWithOldNameServers: () => this.#unitsWithOldNameServers(),
-      overlayConditions: () => this.#resources.addresses.conditions,
+      overlayConditions: () => this.#resources.addresses.machineOverlay.conditions,
       unlistedForMs: () => this.#engineWatch.unlistedForMs,
       onEvent: (event) => void this.#writeEvent(event),
       onEngineUnresponsive: () => void this.#exitsWhileEngineDown.check(this.#runningContainerIds),

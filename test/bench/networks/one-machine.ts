@@ -246,11 +246,11 @@ function start(): MachineOverlay {
       })),
   )
   return new MachineOverlay({
-    ...{ ...shared, names, setUnreachableMachines: ignore },
+    ...{ ...shared, names },
     ...{
       lastAckedSentAtMs: () => undefined,
       usedMachines: () => new Set<string>(),
-      setSilentMachines: ignore,
+      avoid: ignore,
     },
   })
 }

@@ -53,8 +53,6 @@ export interface MachineOverlayOptions extends PeerProbesOptions {
   readonly log: Log
   readonly view: () => LocalView
   readonly names: NameService
-  /** Called with the machines whose containers this machine must avoid. */
-  readonly setUnreachableMachines: (machines: ReadonlySet<string>) => void
   /** Configures the bridges that the engine has for the overlay. */
   readonly prepareBridges: () => void
   readonly onEncryptionChange: () => void
@@ -102,6 +100,7 @@ export class MachineOverlay {
     return this.#status
   }
 
+  /** The agent publishes it in the machine's record. Undefined while the machine is not in the overlay. */
   get encryption(): EncryptionRecord | undefined {
     return this.#encryption
   }
@@ -200,7 +199,7 @@ export class MachineOverlay {
       setupError = error
     })
     const overlapping = await this.#findMachinesToLeaveOut()
-    this.#options.setUnreachableMachines(overlapping)
+    this.#options.avoid('unreachableMachines', overlapping)
     const all = asSeenLocally(this.#backends.values, view())
     const listeningPorts = await this.#takenPorts(
       new Set(all.flatMap(({ ports }) => ports.map(portKey))),

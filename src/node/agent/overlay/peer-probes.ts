@@ -31,8 +31,8 @@ export interface PeerProbesOptions {
   readonly lastAckedSentAtMs: () => number | undefined
   /** The machines to whose containers this machine sends connections. */
   readonly usedMachines: () => ReadonlySet<string>
-  /** Called after each round, with the machines that do not answer. */
-  readonly setSilentMachines: (machines: ReadonlySet<string>) => void
+  /** Replaces one of the sets of machines in the `LocalView`. */
+  readonly avoid: (key: 'unreachableMachines' | 'silentMachines', ids: ReadonlySet<string>) => void
 }
 
 interface Peer {
@@ -80,7 +80,7 @@ export class PeerProbes {
 
   /** Runs until the signal aborts. Never rejects. */
   async run(): Promise<void> {
-    const { clock, signal, usedMachines, setSilentMachines } = this.#options
+    const { clock, signal, usedMachines, avoid } = this.#options
     const sleeper = new Sleeper(clock, signal)
     while (!signal.aborted) {
       const sentMs = clock.monotonicMs()
@@ -91,7 +91,7 @@ export class PeerProbes {
       await Promise.all(chosen.map((peer) => this.#probe(peer, sentMs)))
       if (signal.aborted) return
       const silent = this.#peers.entries().filter(([, { path }]) => isSilent(path))
-      setSilentMachines(new Set(silent.map(([id]) => id)))
+      avoid('silentMachines', new Set(silent.map(([id]) => id)))
       const pauseMs = chosen.some(({ path }) => isSuspect(path)) ? probeTimeoutMs : roundEveryMs
       await sleeper.sleep(Math.max(0, sentMs + pauseMs - clock.monotonicMs()))
     }

@@ -20,7 +20,6 @@ import {
 import { emptyView, type LocalView } from '../../../core/network/local-view.ts'
 import { overlayAddressOf } from '../../../core/network/subnets.ts'
 import { overlayLabels, ownerOf } from '../../../core/reconcile/labels.ts'
-import type { EncryptionRecord } from '../../../core/records/schemas/overlay.ts'
 import type { UnitStateRecord } from '../../../core/records/schemas/unit.ts'
 import type { ContainerUnitSpec } from '../../../core/units/types.ts'
 import { pollUntil, sleep } from '../../../ports/clock.ts'
@@ -48,10 +47,7 @@ const projectLabel = 'com.docker.compose.project'
 
 export interface UnitAddressesOptions
   extends
-    Omit<
-      MachineOverlayOptions,
-      'view' | 'setUnreachableMachines' | 'setSilentMachines' | 'usedMachines' | 'prepareBridges'
-    >,
+    Omit<MachineOverlayOptions, 'view' | 'avoid' | 'usedMachines' | 'prepareBridges'>,
     Pick<ProxyRoutesOptions, 'fetchCertificate' | 'proxyFiles' | 'plainPort'> {
   readonly entropy: Entropy
   readonly networks: Networks
@@ -60,9 +56,9 @@ export interface UnitAddressesOptions
 
 export class UnitAddresses {
   readonly proxyRoutes: ProxyRoutes
+  readonly machineOverlay: MachineOverlay
+  readonly localNetworks: LocalNetworks
   readonly #options: UnitAddressesOptions
-  readonly #machineOverlay: MachineOverlay
-  readonly #localNetworks: LocalNetworks
   /** By address. Invariant: the keys are addresses of this machine's present or earlier subnets. */
   readonly #uses = new Map<string, AddressUse>()
   /**
@@ -73,7 +69,7 @@ export class UnitAddresses {
   /** The addresses of the containers that the engine last listed. They are kept while the engine does not answer. */
   #listed: ReadonlySet<string> | undefined
   #engineNameServers: readonly string[] = []
-  /** What `#localNetworks` was told last. */
+  /** What `localNetworks` was told last. */
   #containers: readonly AddressUse[] = []
   #view: LocalView
   /** When the node started. Undefined once the addresses of its previous run are in quarantine. */
@@ -91,48 +87,29 @@ export class UnitAddresses {
     this.#startedMs = options.clock.monotonicMs()
     this.#view = emptyView(options.machineId)
     const view = (): LocalView => this.#view
-    this.#localNetworks = new LocalNetworks({
+    this.localNetworks = new LocalNetworks({
       ...options,
       view,
       onChange: () => this.#updateNames(),
       onNetworksApplied: () => this.proxyRoutes.refresh(),
     })
-    this.proxyRoutes = new ProxyRoutes({ ...options, localNetworks: this.#localNetworks })
-    this.#machineOverlay = new MachineOverlay({
+    this.proxyRoutes = new ProxyRoutes({ ...options, localNetworks: this.localNetworks })
+    this.machineOverlay = new MachineOverlay({
       ...options,
       view,
-      setUnreachableMachines: (machines) => this.#setMachines('unreachableMachines', machines),
-      setSilentMachines: (machines) => this.#setMachines('silentMachines', machines),
-      usedMachines: () => this.#localNetworks.machines(),
+      avoid: (key, machines) => {
+        if (machines.symmetricDifference(this.#view[key]).size > 0)
+          this.#setView({ ...this.#view, [key]: machines })
+      },
+      usedMachines: () => this.localNetworks.machines(),
       prepareBridges: () => this.#prepareTask.request(),
     })
-  }
-
-  /** Runs until the signal aborts. Never rejects. */
-  run(): Promise<void> {
-    return this.#machineOverlay.run()
-  }
-
-  /**
-   * The encryption status of the overlay, which the agent publishes in the machine's record. Undefined while the
-   * machine is not in the overlay.
-   */
-  get encryption(): EncryptionRecord | undefined {
-    return this.#machineOverlay.encryption
-  }
-
-  get conditions(): MachineOverlay['conditions'] {
-    return this.#machineOverlay.conditions
-  }
-
-  get localNetworks(): Pick<LocalNetworks, 'watch'> {
-    return this.#localNetworks
   }
 
   /** Call this when the agent has connected to the engine, which may have restarted. */
   onEngineConnected({ nameServers }: EngineInfo): void {
     this.#engineNameServers = nameServers
-    if (this.#machineOverlay.status.kind === 'ready') this.#prepareTask.request()
+    if (this.machineOverlay.status.kind === 'ready') this.#prepareTask.request()
   }
 
   /**
@@ -192,7 +169,7 @@ export class UnitAddresses {
         'JGD_UNIT_UNSUPPORTED',
         '--network cannot be used with OverlayNetwork=',
       )
-    const { status } = this.#machineOverlay
+    const { status } = this.machineOverlay
     if (status.kind === 'waiting')
       throw new StartNotAllowed(`it waits for the overlay network: ${status.reason}`)
     const { isInternal = false } = overlay
@@ -207,7 +184,7 @@ export class UnitAddresses {
     const address = this.#reserve(status.subnet, request, container.Labels?.[projectLabel])
     const network = engineNetworkOf(address)
     const created = this.#networkChanges.run(() => this.#createNetwork(network))
-    const applied = this.#localNetworks.untilApplied(request.networks).catch((error: unknown) => {
+    const applied = this.localNetworks.untilApplied(request.networks).catch((error: unknown) => {
       throw new StartNotAllowed(`it waits for the overlay network: ${describeError(error)}`)
     })
     await Promise.all([created, applied])
@@ -237,12 +214,12 @@ export class UnitAddresses {
   async waitUntilWithdrawn(address: string, signal: AbortSignal): Promise<void> {
     const { clock } = this.#options
     const isWithdrawn = (): boolean =>
-      !this.#localNetworks.hasEndpointAt(address) && !this.#machineOverlay.hasBackendAt(address)
+      !this.localNetworks.hasEndpointAt(address) && !this.machineOverlay.hasBackendAt(address)
     await pollUntil({ clock, signal }, isWithdrawn, { msMax: withdrawalMsMax })
     const withdrawnMs = clock.monotonicMs()
     await sleep(clock, propagationMs, signal)
     const haveProxiesLearnt = (): boolean =>
-      clock.monotonicMs() >= withdrawnMs + this.#localNetworks.proxyLagMs(address)
+      clock.monotonicMs() >= withdrawnMs + this.localNetworks.proxyLagMs(address)
     await pollUntil({ clock, signal }, haveProxiesLearnt, { everyMs: proxyPollMs })
   }
 
@@ -254,18 +231,13 @@ export class UnitAddresses {
   }
 
   #updateNames(): void {
-    if (this.#listed !== undefined) this.#options.names.update(this.#localNetworks)
-  }
-
-  #setMachines(key: 'unreachableMachines' | 'silentMachines', machines: ReadonlySet<string>): void {
-    if (machines.symmetricDifference(this.#view[key]).size > 0)
-      this.#setView({ ...this.#view, [key]: machines })
+    if (this.#listed !== undefined) this.#options.names.update(this.localNetworks)
   }
 
   #setView(view: LocalView): void {
     this.#view = view
-    this.#localNetworks.refresh()
-    this.#machineOverlay.refresh()
+    this.localNetworks.refresh()
+    this.machineOverlay.refresh()
   }
 
   /** Releases the addresses of the containers that have ended. */
@@ -286,7 +258,7 @@ export class UnitAddresses {
     )
     if (sameJson(containers, this.#containers)) return
     this.#containers = containers
-    this.#localNetworks.setContainers(containers)
+    this.localNetworks.setContainers(containers)
   }
 
   async #quarantineUnknownAddresses(releasedMs: number): Promise<void> {
