@@ -3,7 +3,7 @@ import { JangadaError } from '../../base/errors.ts'
 import type { VolumePolicy } from '../../base/units/volume-policy.ts'
 import type { VolumeRecord } from '../records/schemas/unit.ts'
 import type { VolumeOperation, VolumeSet } from '../records/schemas/volume.ts'
-import type { Bundle } from './bundles.ts'
+import type { Bundle, VolumeUser } from './bundles.ts'
 import { lossOf, type Machines, readyCopies } from './standbys.ts'
 
 export type OperationRequest = { readonly volume: string } & (
@@ -157,6 +157,9 @@ function chooseTarget(
   return best.machine
 }
 
+const isUnfenced = ({ volumes, rules }: VolumeUser): boolean =>
+  volumes.length > 0 && rules.fencing !== 'stop'
+
 /** A lost machine may only be cut off, and then keeps running the units that have no fencing. */
 function requireOneWriter(
   { kind, volume, isOwnerOff }: Extract<OperationRequest, { kind: 'failover' | 'import' }>,
@@ -171,9 +174,7 @@ function requireOneWriter(
       `"jangada volume move ${volume}" loses nothing`,
     )
   }
-  const unfenced = bundle.users.find(
-    ({ volumes, rules }) => volumes.length > 0 && rules.fencing !== 'stop',
-  )
+  const unfenced = bundle.users.find(isUnfenced)
   if (owner === undefined || unfenced === undefined || isOwnerOff === true) return
   throw failoverRefused(
     `${unfenced.name} has no fencing, and may still write to volume ${volume} on ${owner.name}`,
@@ -184,7 +185,11 @@ function requireOneWriter(
 /** What a failover of the bundle to this snapshot loses. */
 export function bundleLoss(situation: Situation, snapshot: string) {
   const { bundle, records, nowMs } = situation
-  const fencingGraceMs = Math.max(0, ...bundle.users.map(({ rules }) => rules.fencingGraceMs))
+  // A unit without fencing may have written until the operator switched its machine off.
+  const fencingGraceMs = bundle.users.reduce(
+    (ms, user) => Math.max(ms, isUnfenced(user) ? Infinity : user.rules.fencingGraceMs),
+    0,
+  )
   return lossOf(snapshot, situation.machine(records[0]?.machine ?? ''), { fencingGraceMs, nowMs })
 }
 
@@ -219,7 +224,11 @@ export function automaticRequest(situation: Situation): OperationRequest | undef
     if (failover === undefined || nowMs < owner.statusSinceMs + failover.afterMs) return undefined
     return { kind: 'failover', volume, maxLossMs: failover.maxLossMs }
   }
-  if (records.some(({ state }) => state === 'missing')) return undefined
+  // The owner has lost its disk, and was back before the policy's time was over.
+  if (records.some(({ state }) => state === 'missing')) {
+    const maxLossMs = whole && bundle.policy?.failover?.maxLossMs
+    return maxLossMs === undefined ? undefined : { kind: 'failover', volume, maxLossMs }
+  }
   const hasCopy = whole !== undefined && readyCopies(whole, situation).length > 0
   const { drain } = owner
   if (drain !== undefined && (drain.volumes === undefined ? hasCopy : drain.volumes === 'all'))

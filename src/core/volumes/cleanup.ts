@@ -3,7 +3,7 @@
  * is only set aside. It is deleted when an operation says that its replacement has run.
  */
 import type { VolumeOperation, VolumeSet } from '../records/schemas/volume.ts'
-import { holdsVolumes } from './next-step.ts'
+import { holdsVolumes, isCommitted } from './next-step.ts'
 import { newestFirst, surplusSnapshots } from './snapshots.ts'
 
 export type Cleanup =
@@ -32,8 +32,10 @@ export interface CleanupInput {
   readonly aside: readonly { readonly id: string }[]
   /** The volumes that have a record on this machine. */
   readonly recorded: ReadonlySet<string>
-  /** The ids of the operations and sets on which this process works at the moment. */
+  /** The operations on which this process works at the moment. */
   readonly busy: ReadonlySet<string>
+  /** The sets that it still copies. They are apart from `busy`, because a set has the id of its first tree. */
+  readonly copied: ReadonlySet<string>
   /** The operations whose volumes this process has released already. */
   readonly released: ReadonlySet<string>
   /** Whether another machine may build on the snapshot. */
@@ -54,9 +56,6 @@ export const cleanupOf = (input: CleanupInput): Cleanup[] => [
     isObsolete(id, input) ? { kind: 'deleteAside' as const, id } : [],
   ),
 ]
-
-const isCommitted = ({ kind, phase }: VolumeOperation): boolean =>
-  kind !== 'export' && (phase === 'starting' || phase === 'done')
 
 /** The volumes that neither belong on this machine nor are on their way here. */
 function foreign(volumes: readonly string[], { machine, recorded, operations }: CleanupInput) {
@@ -100,7 +99,7 @@ function cleanupOfSnapshots(
   snapshots: readonly string[],
   input: CleanupInput,
 ): Cleanup[] {
-  const { machine, operations, busy } = input
+  const { machine, operations, copied } = input
   const deletions = (ids: readonly string[]): Cleanup[] =>
     ids.map((each) => ({ kind: 'deleteSnapshot', set: id, id: each }))
   const set = input.sets.find((each) => each.id === id)
@@ -109,15 +108,16 @@ function cleanupOfSnapshots(
       (each) => each.set === id && each.to === machine && holdsVolumes(each.phase),
     )
     if (set.owner !== machine && !set.standbys.includes(machine) && !isTarget)
-      return busy.has(id) ? [] : deletions(snapshots)
+      return copied.has(id) ? [] : deletions(snapshots)
     return deletions(surplusSnapshots(snapshots, set.epoch, (each) => input.isNeeded(set, each)))
   }
   const successor = operations.find((each) => isCommitted(each) && each.replaces.includes(id))
   if (successor?.phase === 'starting') return []
-  if (successor?.deletesOldData === true) return deletions(snapshots)
+  // The old owner has set its tree aside, which is newer than its snapshots.
+  if (successor?.deletesOldData === true || successor?.from === machine) return deletions(snapshots)
   // The set was forgotten, or an import has replaced it. Its newest copy may be all that is left of its data.
   const [newest = '', ...older] = snapshots.toSorted(newestFirst)
-  return busy.has(id)
+  return copied.has(id)
     ? []
     : [...deletions(older), { kind: 'setSnapshotAside', set: id, id: newest }]
 }

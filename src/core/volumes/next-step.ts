@@ -24,11 +24,15 @@ export interface OperationFacts {
   readonly report: StepReport | undefined
   /** The records of all volumes still name this operation. */
   readonly ownsVolumes: boolean
+  /** One of them says that its volume is missing. */
+  readonly isDataMissing: boolean
+  /** Since the commit, a volume was forgotten, imported or failed over. So the units may run without some old data. */
+  readonly isSuperseded: boolean
   /** A row of a job or a one-off container works with the volumes, and would lose its work if it were stopped. */
   readonly hasTransientUser: boolean
   /** No unit that uses the volumes is placed on `from`, and none can still run there. */
   readonly areUnitsStopped: boolean
-  /** At least one unit uses the volumes, and all that should run are ready. */
+  /** At least one unit uses the volumes, and all that should run are ready. A set that replaces another one has a copy. */
   readonly areUnitsReady: boolean
   readonly nowMs: number
 }
@@ -55,6 +59,13 @@ export const holdsVolumes = (phase: Phase | 'deleted'): boolean =>
 export const locksVolumes = ({ kind, set }: VolumeOperation, phase: Phase): boolean =>
   holdsVolumes(phase) && phase !== 'preparing' && !(kind === 'export' && set !== undefined)
 
+export const isCommitted = ({ kind, phase }: VolumeOperation): boolean =>
+  kind !== 'export' && (phase === 'starting' || phase === 'done')
+
+/** Whether the new tree may lack data of the old one. */
+export const losesData = ({ kind }: VolumeOperation): boolean =>
+  kind === 'failover' || kind === 'import'
+
 /** Undefined while the operation waits. */
 export function nextStep(operation: VolumeOperation, facts: OperationFacts): Step | undefined {
   const { phase, kind, isCancelled } = operation
@@ -77,7 +88,7 @@ export function nextStep(operation: VolumeOperation, facts: OperationFacts): Ste
     case 'installing':
       return isDone ? { phase: 'starting' } : undefined
     case 'starting':
-      if (kind === 'failover' || kind === 'import' || ageMs > waitMsMax) return { phase: 'done' }
+      if (losesData(operation) || facts.isSuperseded || ageMs > waitMsMax) return { phase: 'done' }
       if (!facts.areUnitsReady || ageMs < provenAfterMs) return undefined
       return { phase: 'done', deletesOldData: true }
     case 'ready':
@@ -99,7 +110,7 @@ function failureOf(operation: VolumeOperation, facts: OperationFacts): VolumePro
   if (operation.isCancelled === true) return interrupted('it was cancelled')
   if (facts.report?.error !== undefined) return facts.report.error
   const { from, to, nowMs } = facts
-  if (kind === 'failover' && from?.status === 'ready' && from.statusSinceMs > operation.startedMs)
+  if (kind === 'failover' && from?.status === 'ready' && !facts.isDataMissing)
     return interrupted(`${from.name} is back`)
   const readsSource = kind !== 'failover' && imported.length < volumes.length
   for (const machine of readsSource && phase !== 'installing' ? [from, to] : [to]) {
@@ -112,9 +123,9 @@ function failureOf(operation: VolumeOperation, facts: OperationFacts): VolumePro
 
 /**
  * Whether the leader must wait before it repeats an operation that has failed. The pause is long if the attempt has
- * stopped the units, unless they are down anyway.
+ * stopped the units, unless they are down anyway: they wait for a failover, or for the pool.
  */
 export function isInBackoff({ kind, stoppedMs, sinceMs }: VolumeOperation, nowMs: number): boolean {
-  const pauseMs = kind === 'failover' ? 5000 : stoppedMs === undefined ? 15_000 : endedKeptMs
+  const pauseMs = kind !== 'move' ? 5000 : stoppedMs === undefined ? 15_000 : endedKeptMs
   return Math.abs(nowMs - sinceMs) < pauseMs
 }

@@ -43,16 +43,20 @@ export function lossOf(
 
 /** The standbys that count towards the policy, those with a copy first. */
 export function soundStandbys(set: VolumeSet, machines: Machines): string[] {
-  const hasCopy = (id: string): boolean => copyOn(machines, id, set.id) !== undefined
-  const sound = set.standbys.filter((id) => {
+  return copiesFirst(set, machines).filter((id) => {
     const machine = machines.machine(id)
     if (machine === undefined || machine.status === 'left') return false
     if (machine.drain !== undefined && machine.drain.byUpgrade !== true) return false
-    if (!hasCopy(id) && machines.report(id)?.poolProblem !== undefined) return false
+    if (machines.report(id)?.poolProblem !== undefined && !copyOn(machines, id, set.id))
+      return false
     const lostForMs = machine.status === 'lost' ? machines.nowMs - machine.statusSinceMs : 0
     return lostForMs < replaceStandbyAfterMs
   })
-  return sound.toSorted((a, b) => Number(hasCopy(b)) - Number(hasCopy(a)))
+}
+
+function copiesFirst(set: VolumeSet, machines: Machines): string[] {
+  const rank = (id: string): number => (copyOn(machines, id, set.id) === undefined ? 1 : 0)
+  return set.standbys.toSorted((a, b) => rank(a) - rank(b))
 }
 
 /**
@@ -83,7 +87,7 @@ export function chooseStandbys(
   }
   const isComplete =
     chosen.length === wanted && chosen.every((id) => copyOn(machines, id, set.id) !== undefined)
-  const others = set.standbys.filter(
+  const others = copiesFirst(set, machines).filter(
     (id) => !chosen.includes(id) && (machines.machine(id)?.status ?? 'left') !== 'left',
   )
   return [...chosen, ...(isComplete ? [] : others.slice(0, wanted + 1))]

@@ -31,6 +31,7 @@ const shortRoundMs = 1000
 const roundsMax = 5
 /** An import fails if its client sends nothing for this long. */
 const uploadIdleMs = 120_000
+const poolProblemMs = 60_000
 
 const checkSnapshotId = checker(snapshotId)
 const checkDescription = checker(
@@ -56,8 +57,7 @@ export interface Progress {
 }
 
 export class VolumeReceiver {
-  /** Why the pool could not be used at the last attempt. */
-  poolProblem: string | undefined
+  #poolProblem: { readonly message: string; readonly atMs: number } | undefined
   readonly #context: VolumeContext
   readonly #source: VolumeSource
   readonly #rounds = new KeyedQueues()
@@ -65,6 +65,12 @@ export class VolumeReceiver {
   constructor(context: VolumeContext, source: VolumeSource) {
     this.#context = context
     this.#source = source
+  }
+
+  /** Why the pool could not be used at the last attempt. It expires, or the machine would never be chosen again. */
+  get poolProblem(): string | undefined {
+    const { message, atMs = 0 } = this.#poolProblem ?? {}
+    return this.#context.clock.monotonicMs() - atMs < poolProblemMs ? message : undefined
   }
 
   /** Fetches a new snapshot from the owner, and resolves with its id. `operation`: see `SendRequest`. */
@@ -95,9 +101,10 @@ export class VolumeReceiver {
   async reserve(isPooled: boolean, bytes: number): Promise<void> {
     try {
       await this.#context.data.reserve(isPooled, bytes)
-      if (isPooled) this.poolProblem = undefined
+      if (isPooled) this.#poolProblem = undefined
     } catch (error) {
-      if (isPooled && bytes === 0 && isJangadaError(error)) this.poolProblem = error.message
+      if (isPooled && bytes === 0 && isJangadaError(error))
+        this.#poolProblem = { message: error.message, atMs: this.#context.clock.monotonicMs() }
       throw error
     }
   }
@@ -142,11 +149,11 @@ export class VolumeReceiver {
     const { id, kind, from, to } = operation
     const set = this.#setOf(operation)
     if (set !== undefined) {
-      const snapshot = await (kind === 'move'
-        ? this.round(set, progress, id)
-        : kind === 'export'
-          ? this.#source.snapshotOf(set)
-          : this.#rounds.run(set.id, async () => (await snapshotsOf(data, set.id))[0] ?? ''))
+      // A failover does not wait for a round, which may hang until the connection to the lost owner times out.
+      const [snapshot = ''] =
+        kind === 'failover'
+          ? await snapshotsOf(data, set.id)
+          : [await (kind === 'move' ? this.round(set, progress, id) : this.#source.snapshotOf(set))]
       await data.createTree(id, { set: set.id, id: snapshot })
       // Another machine has written the snapshot. Its tree must not replace other volumes when it is installed.
       const found = (await data.list()).trees.find((each) => each.id === id)?.volumes ?? []
@@ -160,11 +167,12 @@ export class VolumeReceiver {
     }
     const tree = { id, isPooled: operation.policy !== undefined }
     const which = from === to && kind !== 'export' ? 'any' : 'running'
+    // An earlier process may have reported the tree as complete, so nothing in it is replaced.
+    const arrived = (await data.list()).trees.find((each) => each.id === id)?.volumes ?? []
     for (const name of operation.volumes) {
-      if (operation.imported.includes(name)) {
-        requireUnused(name, await data.describe(name, false), 'any')
-        continue
-      }
+      const isImported = operation.imported.includes(name)
+      if (isImported) requireUnused(name, await data.describe(name, false), 'any')
+      if (isImported || arrived.includes(name)) continue
       const found = await this.#describe(operation, name, false)
       requireUnused(name, found, which)
       const remote = () =>

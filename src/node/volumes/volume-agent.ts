@@ -128,14 +128,13 @@ export class VolumeAgent {
     for (const operation of plans.operations.values)
       if (operation.to === machineId && !this.#work.has(operation.id)) this.#begin(operation)
     const sets = plans.sets.values.filter(({ standbys }) => standbys.includes(machineId))
-    for (const [id, { epoch, abort }] of this.#standbys)
-      if (!sets.some((set) => set.id === id && set.epoch === epoch)) abort.abort()
+    const epochs = new Map(sets.map(({ id, epoch }) => [id, epoch]))
+    for (const [id, { epoch, abort }] of this.#standbys) if (epochs.get(id) !== epoch) abort.abort()
     for (const set of sets) if (!this.#standbys.has(set.id)) void this.#keepCopy(set)
     const isSource = plans.operations.values.some(({ from }) => from === machineId)
     const isBusy = this.#work.size > 0
     this.#timer?.cancel()
-    const hasReport =
-      this.#reported === undefined || this.#reported.steps.length + this.#reported.copies.length > 0
+    const hasReport = !sameJson(this.#reported, emptyReport(machineId))
     if (!this.#hasData && !isBusy && !isSource && !hasReport && this.#standbys.size === 0) return
     this.#timer = clock.after(isBusy ? busyEveryMs : idleEveryMs, () => this.#update())
     this.#reportTask.request()
@@ -193,7 +192,7 @@ export class VolumeAgent {
     }
   }
 
-  /** Rounds begin at multiples of the interval, so that the standbys of a set ask at the same time. */
+  /** The standbys of a set ask at the same time, and so share a snapshot. Other sets have other times. */
   async #keepCopy({ id, epoch }: VolumeSet): Promise<void> {
     const { plans, clock, fetchImage } = this.#context
     const standby: Standby = { epoch, abort: new AbortController() }
@@ -214,7 +213,8 @@ export class VolumeAgent {
       this.#update()
       for (const image of images) if (!fetched.includes(image)) void fetchImage(image, signal)
       fetched = images
-      const untilNextMs = policy.intervalMs - (clock.wallMs() % policy.intervalMs)
+      const offsetMs = Number.parseInt(id.slice(0, 8), 16)
+      const untilNextMs = policy.intervalMs - ((clock.wallMs() + offsetMs) % policy.intervalMs)
       await sleep(
         clock,
         Math.min(untilNextMs, standby.error === undefined ? Infinity : 5 * retryMs),
@@ -320,7 +320,8 @@ export class VolumeAgent {
     return cleanupOf({
       ...{ ...stored, machine, sets: plans.sets.values, operations: plans.operations.values },
       recorded: new Set(recorded),
-      busy: new Set([...this.#work.keys(), ...this.#standbys.keys()]),
+      busy: new Set(this.#work.keys()),
+      copied: new Set(this.#standbys.keys()),
       released: this.#released,
       isNeeded: (set, snapshot) => this.#source.isNeeded(set, snapshot),
     })

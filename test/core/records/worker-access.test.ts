@@ -15,6 +15,7 @@ import { admittedRecord } from '../../../src/core/trust/admission.ts'
 import { mayRead, mayWatch, mayWrite } from '../../../src/core/records/worker-access.ts'
 import { LocalStore } from '../../support/local-store.ts'
 import fc from '../../support/fast-check.ts'
+import * as volumeRecords from '../volumes/fixture.ts'
 
 const worker = machineId('a'.repeat(32))
 const other = machineId('b'.repeat(32))
@@ -436,3 +437,34 @@ t.test('no allowed write changes other records or the worker’s protected field
   t.ok(allowed > 50, `${allowed} writes were allowed`)
   t.end()
 })
+
+t.test(
+  'a worker reads sets and operations, and writes only its own report on volumes',
+  async (t) => {
+    const localStore = cluster()
+    const { operation, record, set } = volumeRecords
+    const { store } = localStore
+    const may = (put: Operation): boolean => mayWrite(worker, guarded(localStore, put), store)
+    const report = (machine: string) => ({
+      v: 1 as const,
+      machine,
+      copies: [],
+      steps: [],
+      aside: [],
+    })
+    t.ok(mayWatch(worker, keyspace.volumeOperationsAndSets, store))
+    t.ok(mayRead(worker, { key: keyspace.volumeStores.key(worker) }, store))
+    t.notOk(mayRead(worker, { key: keyspace.volumeStores.key(other) }, store))
+    t.notOk(mayRead(worker, keyspace.volumeStores.range, store))
+    t.ok(may(keyspace.volumeStores.put(report(worker), worker)))
+    t.notOk(may(keyspace.volumeStores.put(report(other), worker)))
+    t.notOk(may(keyspace.volumeStores.put(report(worker), other)))
+    t.notOk(may(keyspace.volumeSets.put(set({ owner: worker }), set().id)))
+    t.notOk(may(keyspace.volumeOperations.put(operation({ to: worker }), operation().id)))
+    const free = record({ machine: worker })
+    localStore.put(
+      keyspace.volumes.put({ ...free, operation: 'move', isLocked: true }, worker, 'data'),
+    )
+    t.notOk(may(keyspace.volumes.put(free, worker, 'data')), 'it cannot end a lock')
+  },
+)

@@ -3,7 +3,11 @@ import { machineId, unitName } from '../../../src/base/ids.ts'
 import type { Decision } from '../../../src/core/placement/decisions.ts'
 import { violationsOf } from '../../../src/core/placement/verify.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
-import type { PlacementRecord, UnitRecord } from '../../../src/core/records/schemas/unit.ts'
+import type {
+  PlacementRecord,
+  UnitRecord,
+  VolumeRecord,
+} from '../../../src/core/records/schemas/unit.ts'
 import { plan } from '../../../src/core/placement/plan.ts'
 import { runWithoutYielding } from '../../../src/base/concurrency/parts.ts'
 import {
@@ -136,4 +140,36 @@ t.test('the verifier refuses a plan that places a group away from its volume', a
     )
     t.same(violationDetails(id, db, { volume: 'data' }), [])
   }
+})
+
+t.test('a unit is not wanted while its volume is locked', async (t) => {
+  const db = unit('db.service', '[Service]\nExecStart=docker run -v data:/data busybox', 'launched')
+  let volume: VolumeRecord = {
+    v: 1,
+    name: 'data',
+    machine: id,
+    driver: 'local',
+    unit: db.name,
+    sinceMs: 1,
+  }
+  const input = new SchedulerInput({
+    ...{ machine: () => machine, unit: () => db, volume: () => volume },
+    ...{ crash: () => undefined, placement: () => undefined, leaving: () => undefined },
+  })
+  const unitAfter = (changes: Partial<VolumeRecord>) => {
+    const { isLocked: _isLocked, ...free } = volume
+    volume = { ...free, ...changes }
+    input.volumeChanged(id, 'data')
+    input.takeChanges(Infinity, 0)
+    const decisions: Decision[] = [
+      { kind: 'place', unit: unitName(db.name), machine: machineId(id) },
+    ]
+    return runWithoutYielding(input.snapshotAround(decisions, 0)).units[0]
+  }
+  input.machineChanged(id)
+  input.unitChanged(db.name)
+  const locked = { wanted: false, lockedVolume: 'data' }
+  t.match(unitAfter({ isLocked: true }), locked, 'a new leader reads the lock with the unit')
+  t.match(unitAfter({ operation: 'move' }), { wanted: true, lockedVolume: undefined })
+  t.match(unitAfter({ isLocked: true }), locked)
 })

@@ -14,7 +14,7 @@ import { beginOperation } from '../../../src/node/volumes/operations.ts'
 import { SimulatedCluster } from '../cluster.ts'
 import { clusterInvariants } from '../invariants/all.ts'
 import type { SimulatedMachine } from '../machine.ts'
-import { startUnit, unitFile } from './unit-helpers.ts'
+import { request, unitFile } from './unit-helpers.ts'
 
 const waitMsMax = 90_000
 
@@ -35,14 +35,22 @@ export const writerFile = (rules = '', volumes: readonly string[] = ['data']): s
     command: 'append 0.2',
   })
 
-/** Starts or changes `db.service`, and resolves with its machine when it writes. */
+/** Starts or changes `db.service`. */
+export const deployWriter = (cluster: SimulatedCluster, rules = '', volumes?: readonly string[]) =>
+  request(cluster, 'PUT', '/v1/units/db.service', {
+    file: writerFile(rules, volumes),
+    desired: 'launched',
+    replace: true,
+  })
+
+/** Like `deployWriter`. Resolves with the machine on which the last of the volumes is written. */
 export async function startWriter(
   cluster: SimulatedCluster,
   rules = '',
-  volumes: readonly string[] = ['data'],
-): Promise<SimulatedMachine> {
-  await startUnit(cluster, 'db.service', writerFile(rules, volumes))
-  return untilWritten(cluster, volumes.at(-1))
+  volumes?: readonly string[],
+) {
+  await deployWriter(cluster, rules, volumes)
+  return untilWritten(cluster, volumes?.at(-1))
 }
 
 /** Runs the cluster until `find` returns something other than false or undefined. Throws if that takes too long. */
@@ -112,9 +120,9 @@ export async function settled<T>(cluster: SimulatedCluster, promise: Promise<T>)
   return promise
 }
 
-export async function begin(cluster: SimulatedCluster, request: OperationRequest) {
+export async function begin(cluster: SimulatedCluster, wanted: OperationRequest) {
   await until(cluster, 'there is a leader', () => cluster.leader)
-  return settled(cluster, beginOperation(storeContextOf(cluster), request))
+  return settled(cluster, beginOperation(storeContextOf(cluster), wanted))
 }
 
 export const operationOf = ({ records }: SimulatedCluster, { id }: { readonly id: string }) =>
@@ -131,14 +139,6 @@ export const untilPhase = (
     return [...phases, 'done', 'failed'].includes(now?.phase ?? '') && now
   })
 
-export const cancel = ({ store }: StoreContext, id: string): Promise<void> =>
-  decideAndCommit(store, async () => {
-    const stored = await readRecord(store, keyspace.volumeOperations, id)
-    const then = stored && keyspace.volumeOperations.put({ ...stored.value, isCancelled: true }, id)
-    const compare = [unchanged(keyspace.volumeOperations.key(id), stored)]
-    return { value: undefined, compare, then: then ? [then] : [] }
-  })
-
 /** Sets or ends the drain in the machine's record. */
 export const setDrain = ({ store }: StoreContext, id: string, drain: MachineRecord['drain']) =>
   decideAndCommit(store, async () => {
@@ -147,6 +147,13 @@ export const setDrain = ({ store }: StoreContext, id: string, drain: MachineReco
     const then = [keyspace.machines.put({ ...rest, ...(drain && { drain }) }, id)]
     return { value: undefined, compare: [unchanged(stored.key, stored)], then }
   })
+
+export const untilLost = (cluster: SimulatedCluster, { id, name }: SimulatedMachine) =>
+  until(
+    cluster,
+    `${name} is lost`,
+    () => cluster.records.machines.items.get(keyspace.machines.key(id))?.value.status === 'lost',
+  )
 
 /** Cuts all paths between this machine and the others. */
 export function isolate({ network, machines }: SimulatedCluster, { host }: SimulatedMachine): void {

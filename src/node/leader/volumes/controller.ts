@@ -18,11 +18,13 @@ import {
 import type { Bundle } from '../../../core/volumes/bundles.ts'
 import {
   holdsVolumes,
+  isCommitted,
   isInBackoff,
+  losesData,
   nextStep,
   type OperationFacts,
 } from '../../../core/volumes/next-step.ts'
-import { chooseStandbys, soundStandbys } from '../../../core/volumes/standbys.ts'
+import { chooseStandbys, readyCopies, soundStandbys } from '../../../core/volumes/standbys.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { readClusterWithFiles, snapshotOf } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
@@ -56,24 +58,31 @@ export class VolumeController {
   /** The placement controller's views. They may be older or newer than those of this controller. */
   readonly #cluster: SchedulerRecords
   readonly #runner: Runner
+  readonly #slices: TimeSlices
   readonly #views
   /** These two are kept until their `key`, which is made of revisions, changes. */
   #records: { readonly key: string; readonly value: VolumeRecords } | undefined
   #bundles: { readonly key: string; readonly value: ReadonlyMap<string, Bundle> } | undefined
   /** By set: when the scheduler was last asked for its standbys, on the monotonic clock. */
   #askedMs = new Map<string, number>()
+  /** False only after a pass that saw no open operation. */
+  #awaitsReports = true
 
   constructor(context: ControllerContext, leaderTerm: LeaderTerm, cluster: SchedulerRecords) {
     this.#context = context
     this.#leaderTerm = leaderTerm
     this.#cluster = cluster
+    this.#slices = new TimeSlices(context.clock, leaderTerm.signal)
     const retry = { message: 'cannot update the records of volumes', afterMs: 200 }
     this.#runner = new Runner(context, leaderTerm, { pass: () => this.#pass(), retry })
     const { wake } = this
     this.#views = {
       sets: watchRecords(context, keyspace.volumeSets, leaderTerm, wake),
       operations: watchRecords(context, keyspace.volumeOperations, leaderTerm, wake),
-      reports: watchRecords(context, keyspace.volumeStores, leaderTerm, wake),
+      reports: watchRecords(context, keyspace.volumeStores, leaderTerm, () => {
+        // Each round of each standby changes a report. Only an operation cannot wait for the timer.
+        if (this.#awaitsReports) wake()
+      }),
     }
   }
 
@@ -82,6 +91,7 @@ export class VolumeController {
 
   async #pass(): Promise<void> {
     const { clock } = this.#context
+    this.#awaitsReports = true
     const { machines, units, resources } = this.#cluster
     const views = [...Object.values(this.#views), machines, units, resources.volumes]
     if (views.some(({ revision }) => revision === undefined)) return
@@ -93,9 +103,13 @@ export class VolumeController {
     )
     for (const operation of model.records.operations) await this.#advance(operation, model)
     await this.#beginAutomatic(model, readSnapshot)
-    for (const set of model.records.sets) await this.#updateSet(set, model, readSnapshot)
+    for (const set of model.records.sets) {
+      if (this.#slices.isSliceOver) await this.#slices.yieldToEventLoop()
+      await this.#updateSet(set, model, readSnapshot)
+    }
     const ids = new Set(model.records.sets.map(({ value }) => value.id))
     this.#askedMs = new Map([...this.#askedMs].filter(([id]) => ids.has(id)))
+    this.#awaitsReports = model.records.operations.some(({ value }) => holdsVolumes(value.phase))
     this.#runner.wakeAfter(hasRecords ? checkEveryMs : Infinity)
     const work = { units: model.records.volumes.length, computedMs: 0 }
     await pauseAfterPass(clock, work, this.#leaderTerm.signal)
@@ -114,47 +128,62 @@ export class VolumeController {
       }
     const records = { ...this.#records.value, reports: [...reports.items.values()] }
     const key = JSON.stringify([units.revision, records.sets.map(({ value }) => value.id)])
-    if (this.#bundles?.key !== key) {
-      const slices = new TimeSlices(clock, this.#leaderTerm.signal)
-      this.#bundles = { key, value: await slices.runToEnd(bundlesOf(units.values, records.sets)) }
-    }
+    if (this.#bundles?.key !== key)
+      this.#bundles = {
+        key,
+        value: await this.#slices.runToEnd(bundlesOf(units.values, records.sets)),
+      }
     const machine = (id: string) => machines.get(id)?.value
     return new VolumeModel(records, this.#bundles.value, { machine, nowMs: clock.wallMs() })
   }
 
   async #advance(stored: Stored<VolumeOperation>, model: VolumeModel): Promise<void> {
-    const facts = await this.#factsOf(stored.value, model)
+    const facts = await this.#factsOf(stored, model)
     const step = nextStep(stored.value, facts)
     if (step !== undefined)
       await this.#commit(stepWrites(this.#context, model, stored, step, facts))
   }
 
-  async #factsOf(operation: VolumeOperation, model: VolumeModel): Promise<OperationFacts> {
+  async #factsOf(
+    { value: operation, createRevision }: Stored<VolumeOperation>,
+    model: VolumeModel,
+  ): Promise<OperationFacts> {
     const { id, phase, volumes } = operation
     const { machine, report, nowMs } = model.machines
     const records = model.recordsOf(volumes).map(({ value }) => value)
-    const users = volumes
-      .flatMap((name) => model.situationOf(name).bundle.users)
-      .filter((user) => user.volumes.some((name) => volumes.includes(name)))
+    const situation = model.situationOf(volumes[0] ?? '')
+    const users = [
+      ...new Set(volumes.flatMap((name) => model.situationOf(name).bundle.users)),
+    ].filter((user) => user.volumes.some((name) => volumes.includes(name)))
     const launched = users.filter(({ name }) => {
       const unit = this.#cluster.units.get(name)?.value
       return unit?.desired === 'launched' && unit.ended === undefined
     })
     const lasting = launched.flatMap(({ name, isTransient }) => (isTransient ? [] : name))
     const from = machine(operation.from)
+    const isLossy = ({ value, createRevision: begun }: Stored<VolumeOperation>): boolean =>
+      begun > createRevision &&
+      isCommitted(value) &&
+      losesData(value) &&
+      value.volumes.some((name) => volumes.includes(name))
     return {
       ...{ from, to: machine(operation.to), nowMs },
       report: report(operation.to)?.steps.find(
         (step) => step.operation === id && step.phase === phase,
       ),
       ownsVolumes: records.filter((record) => record.operation === id).length === volumes.length,
+      isDataMissing: records.some(({ state }) => state === 'missing'),
+      isSuperseded:
+        phase === 'starting' &&
+        (records.filter(({ sinceMs }) => sinceMs <= operation.sinceMs).length < volumes.length ||
+          model.records.operations.some(isLossy)),
       hasTransientUser: launched.some(
         ({ name, isTransient }) =>
           isTransient && this.#cluster.placements.get(operation.from, name) !== undefined,
       ),
       areUnitsStopped:
         phase === 'stopping' && (await this.#areStopped(operation, from?.status === 'ready')),
-      areUnitsReady: phase === 'starting' && (await this.#areReady(lasting, records[0]?.machine)),
+      areUnitsReady: phase === 'starting' && (await this.#areReady(lasting, operation, situation)),
     }
   }
 
@@ -178,8 +207,16 @@ export class VolumeController {
     return true
   }
 
-  async #areReady(units: readonly string[], machine: string | undefined): Promise<boolean> {
-    if (machine === undefined) return false
+  async #areReady(
+    units: readonly string[],
+    { id, replaces }: VolumeOperation,
+    situation: Situation,
+  ): Promise<boolean> {
+    const machine = situation.records[0]?.machine ?? ''
+    if (situation.machine(machine)?.status !== 'ready') return false
+    // Until a new set has a copy, the copies of the old set are the only ones.
+    const set = situation.sets.find((each) => each.id === id && replaces.length > 0)
+    if (set && set.policy.copies > 1 && readyCopies(set, situation).length === 0) return false
     for (const unit of units) {
       const state = (await readLocalRecord(this.#context.store, keyspace.states, machine, unit))
         ?.value
@@ -194,6 +231,7 @@ export class VolumeController {
       value.kind === 'move' && holdsVolumes(value.phase) ? value.from : [],
     )
     for (const { value: record } of volumes) {
+      if (this.#slices.isSliceOver) await this.#slices.yieldToEventLoop()
       if (record.operation !== undefined || isHostPathsVolume(record.name)) continue
       const situation = model.situationOf(record.name)
       const request = situation.records[0] === record ? automaticRequest(situation) : undefined
@@ -238,9 +276,11 @@ export class VolumeController {
   ): Promise<void> {
     const { key, value: set } = stored
     const situation = model.situationOf(set.volumes[0] ?? '')
-    const own = situation.records.filter(({ name }) => set.volumes.includes(name))
+    const own = situation.records.filter(
+      ({ name, machine }) => machine === set.owner && set.volumes.includes(name),
+    )
     const compare = [unchanged(key, stored)]
-    if (own.length < set.volumes.length || own.some(({ machine }) => machine !== set.owner))
+    if (own.length < set.volumes.length)
       return this.#commit({ compare, then: [{ kind: 'delete', key }] })
     // While the owner's data is in doubt, the standbys may have the last copies.
     const isSound =
@@ -268,9 +308,8 @@ export class VolumeController {
       soundStandbys(each, situation).length < set.policy.copies - 1
     if (!isShort(set)) return { ...rest, standbys: chooseStandbys(set, situation, []) }
     if (clock.monotonicMs() < (this.#askedMs.get(set.id) ?? -Infinity) + shortageCheckMs) return set
-    const slices = new TimeSlices(clock, this.#leaderTerm.signal)
     const { tie } = situation.bundle
-    const all = await slices.runToEnd(candidatesOf(situation, await readSnapshot()))
+    const all = await this.#slices.runToEnd(candidatesOf(situation, await readSnapshot()))
     const fit = all.flatMap(({ machine, refusal }) =>
       (tie ?? refusal) === undefined ? machine : [],
     )

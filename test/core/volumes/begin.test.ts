@@ -1,0 +1,135 @@
+import t from 'tap'
+import {
+  automaticRequest,
+  bundleLoss,
+  newOperation,
+  type OperationRequest,
+} from '../../../src/core/volumes/begin.ts'
+import {
+  a,
+  b,
+  c,
+  copy,
+  d,
+  lost,
+  nowMs,
+  policy,
+  record,
+  set,
+  setId,
+  situation,
+  type SituationOptions,
+  treeId,
+  user,
+} from './fixture.ts'
+
+const anyMachine = [d, c, b, a].map((machine) => ({ machine, refusal: undefined }))
+const begin = (request: OperationRequest, options: SituationOptions = {}) =>
+  newOperation(request, situation(options), anyMachine)
+const move = { kind: 'move', volume: 'data' } as const
+const failover = { kind: 'failover', volume: 'data' } as const
+const ownerLost = { machines: { [a]: lost(5000) } }
+const unfenced = { users: [user('db.service', ['data'], { rules: { fencing: 'keep' } })] }
+const missing = { records: [record({ state: 'missing' })] }
+
+t.test(
+  'a move goes to the named machine, else to a standby, else to the best machine',
+  async (t) => {
+    t.match(begin({ ...move, to: c }), { from: a, to: c, set: setId, replaces: [treeId] })
+    t.equal(begin(move).to, b)
+    const plain = begin(move, { sets: [] })
+    t.same([plain.to, plain.set, plain.policy], [d, undefined, undefined])
+  },
+)
+
+t.test('a volume that no longer asks for copies leaves the pool when it moves', async (t) => {
+  const { set: kept, policy: next, replaces } = begin(move, { bundle: { policy: undefined } })
+  t.same([kept, next, replaces], [undefined, undefined, [setId, treeId]])
+  t.equal(
+    begin(move, { bundle: { policy: undefined, users: [] } }).set,
+    setId,
+    'unless it is unused',
+  )
+})
+
+t.test('a move that cannot work is refused with the reason', async (t) => {
+  const refusals: [SituationOptions, string][] = [
+    [{ records: [] }, 'JGD_NOT_FOUND'],
+    [{ records: [record({ operation: 'other' })] }, 'JGD_CONFLICT'],
+    [{ records: [record(), record({ name: 'log', machine: b })] }, 'JGD_CONFLICT'],
+    [ownerLost, 'JGD_VOLUME_UNAVAILABLE'],
+    [missing, 'JGD_VOLUME_UNAVAILABLE'],
+    [{ bundle: { tie: 'a host path' } }, 'JGD_VOLUME_TIED'],
+  ]
+  for (const [options, code] of refusals) t.throws(() => begin(move, options), { code })
+  t.throws(() => begin({ ...move, to: a }), /it is there already/)
+  const full = [{ machine: b, refusal: 'too little memory' }]
+  t.throws(() => newOperation(move, situation(), full), /on b, too little memory/)
+})
+
+t.test('a failover takes the newest copy on a ready machine', async (t) => {
+  const options = {
+    sets: [set({ standbys: [b, c, d] })],
+    reports: { [b]: copy(9000), [c]: copy(8000), [d]: copy(7000) },
+  }
+  t.equal(begin(failover, { ...options, machines: { [a]: lost(5000), [d]: lost(1) } }).to, c)
+  t.throws(() => begin(failover, { ...ownerLost, reports: {} }), /no complete copy/)
+  t.throws(() => begin({ ...failover, to: c }, ownerLost), /no complete copy on c/)
+  const records = [record(), record({ name: 'log' })]
+  t.throws(
+    () => begin(failover, { ...ownerLost, records }),
+    /no complete copy/,
+    'a volume is not in the set',
+  )
+})
+
+t.test('a failover or an import is refused while the owner may write', async (t) => {
+  t.throws(() => begin(failover), /a is ready/)
+  t.equal(begin(failover, missing).to, b)
+  const options = { ...ownerLost, bundle: unfenced }
+  for (const request of [
+    failover,
+    { kind: 'import', volume: 'data', imported: ['data'] },
+  ] as const) {
+    t.throws(() => begin(request, options), /db.service has no fencing/)
+    t.equal(begin({ ...request, isOwnerOff: true }, options).to, b)
+  }
+})
+
+t.test(
+  'the loss ends when fencing has stopped the units, and without fencing only now',
+  async (t) => {
+    const snapshot = `1-1-${nowMs - 70_000}`
+    const machines = { [a]: lost(60_000) }
+    t.same(bundleLoss(situation({ machines }), snapshot), {
+      copyMs: nowMs - 70_000,
+      lossMs: 12_000,
+    })
+    t.equal(bundleLoss(situation({ machines, bundle: unfenced }), snapshot).lossMs, 70_000)
+    t.equal(begin({ ...failover, maxLossMs: 7000 }, ownerLost).to, b)
+    t.throws(
+      () => begin({ ...failover, maxLossMs: 6000 }, ownerLost),
+      /writes of 7 s, and its limit is 6 s/,
+    )
+  },
+)
+
+t.test('the leader begins what a policy or a drain asks for', async (t) => {
+  const kind = (options: SituationOptions) => automaticRequest(situation(options))?.kind
+  const sets = [set({ policy: { ...policy, failover: { afterMs: 5000, maxLossMs: 60_000 } } })]
+  t.equal(kind({}), undefined)
+  t.equal(kind({ sets: [], bundle: { policy } }), 'pool')
+  t.equal(kind({ records: [record(), record({ name: 'log' })] }), 'pool')
+  t.equal(kind(ownerLost), undefined)
+  t.equal(kind({ sets, machines: { [a]: lost(4999) } }), undefined)
+  t.equal(kind({ sets, ...ownerLost }), 'failover')
+  t.equal(kind(missing), undefined)
+  t.equal(kind({ sets, ...missing }), 'failover')
+  const drained = (volumes?: 'all' | 'none') => ({
+    machines: { [a]: { drain: { sinceMs: 0, ...(volumes && { volumes }) } } },
+  })
+  t.equal(kind(drained()), 'move')
+  t.equal(kind({ ...drained(), reports: {} }), undefined)
+  t.equal(kind({ ...drained('all'), sets: [] }), 'move')
+  t.equal(kind(drained('none')), undefined)
+})

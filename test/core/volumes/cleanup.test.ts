@@ -1,0 +1,77 @@
+import t from 'tap'
+import { type CleanupInput, cleanupOf } from '../../../src/core/volumes/cleanup.ts'
+import { a, b, c, nowMs, operation, operationId, set, setId, treeId } from './fixture.ts'
+
+/** What machine `a` does. */
+const cleanup = (input: Partial<CleanupInput>): string[] =>
+  cleanupOf({
+    ...{ machine: a, sets: [], operations: [], trees: [], snapshots: [], aside: [] },
+    ...{ recorded: new Set(), busy: new Set(), copied: new Set(), released: new Set() },
+    isNeeded: () => false,
+    ...input,
+  }).map(({ kind, id }) => `${kind} ${id}`)
+const tree = { id: treeId, isPooled: true, wasInstalled: true, volumes: ['data'] }
+const snapshots = ['1-1-1', '1-2-2'].map((id) => ({ set: setId, id }))
+
+t.test(
+  'a volume leaves the engine after the commit of its move, unless it has come back',
+  async (t) => {
+    const moved = operation({ phase: 'starting' })
+    t.same(cleanup({ operations: [operation({ phase: 'installing' })] }), [])
+    t.same(cleanup({ operations: [operation({ phase: 'failed' })] }), [])
+    t.same(cleanup({ operations: [moved] }), [`release ${operationId}`])
+    t.same(cleanup({ operations: [moved], recorded: new Set(['data']) }), [])
+    for (const phase of ['installing', 'starting'] as const) {
+      const back = operation({ id: treeId, from: b, to: a, phase, startedMs: nowMs + 1 })
+      t.same(cleanup({ operations: [moved, back] }), [])
+    }
+  },
+)
+
+t.test('a tree that may have been written is only set aside', async (t) => {
+  t.same(cleanup({ trees: [tree], sets: [set()] }), [])
+  t.same(cleanup({ trees: [tree] }), [`setTreeAside ${treeId}`])
+  t.same(cleanup({ trees: [tree], recorded: new Set(['data']) }), [], 'it is in use without a set')
+  t.same(cleanup({ trees: [{ ...tree, wasInstalled: false }] }), [`deleteTree ${treeId}`])
+  for (const phase of ['copying', 'ready'] as const)
+    t.same(
+      cleanup({
+        trees: [{ ...tree, wasInstalled: false }],
+        operations: [operation({ id: treeId, phase })],
+      }),
+      [],
+    )
+})
+
+t.test(
+  'the first owner of a set gives up its tree, which has the id of the set, as a standby',
+  async (t) => {
+    const input = { trees: [{ ...tree, id: setId }], sets: [set({ owner: b, standbys: [a] })] }
+    t.same(cleanup({ ...input, copied: new Set([setId]) }), [`setTreeAside ${setId}`])
+  },
+)
+
+t.test('old data is deleted only on the word of the operation that has replaced it', async (t) => {
+  const input = { aside: [{ id: treeId }, { id: setId }], released: new Set([operationId]) }
+  const done = operation({ phase: 'done', replaces: [treeId] })
+  t.same(cleanup(input), [])
+  t.same(cleanup({ ...input, operations: [done] }), [])
+  t.same(cleanup({ ...input, operations: [{ ...done, deletesOldData: true }] }), [
+    `deleteAside ${treeId}`,
+  ])
+  t.same(cleanup({ ...input, operations: [{ ...done, deletesOldData: true, from: c }] }), [])
+})
+
+t.test(
+  'a former standby deletes its snapshots, but keeps the last copy of a forgotten set',
+  async (t) => {
+    t.same(cleanup({ snapshots, sets: [set({ owner: b, standbys: [a] })] }), [])
+    t.same(cleanup({ snapshots, sets: [set({ owner: b, standbys: [c] })] }), [
+      'deleteSnapshot 1-1-1',
+      'deleteSnapshot 1-2-2',
+    ])
+    t.same(cleanup({ snapshots }), ['deleteSnapshot 1-1-1', 'setSnapshotAside 1-2-2'])
+    const successor = operation({ kind: 'pool', from: b, phase: 'starting', replaces: [setId] })
+    t.same(cleanup({ snapshots, operations: [successor] }), [])
+  },
+)

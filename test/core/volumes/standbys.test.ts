@@ -1,0 +1,60 @@
+import t from 'tap'
+import {
+  chooseStandbys,
+  lossOf,
+  replaceStandbyAfterMs,
+} from '../../../src/core/volumes/standbys.ts'
+import {
+  a,
+  b,
+  c,
+  copy,
+  d,
+  lost,
+  machine,
+  nowMs,
+  set,
+  situation,
+  type SituationOptions,
+} from './fixture.ts'
+
+const choose = (standbys: string[], options: SituationOptions = {}): string =>
+  chooseStandbys(set({ standbys }), situation(options), [a, b, c, d])
+    .map((id) => id[0])
+    .join('')
+const inRack = { metadata: { 'failure-domain': 'one' } }
+const longLost = { [b]: lost(replaceStandbyAfterMs) }
+
+t.test('a standby is in another failure domain if possible, and can have a pool', async (t) => {
+  t.equal(choose([]), 'b')
+  t.equal(choose([], { machines: { [a]: inRack, [b]: inRack } }), 'c')
+  t.equal(choose([], { machines: { [a]: inRack, [b]: inRack, [c]: inRack, [d]: inRack } }), 'b')
+  t.equal(choose([], { reports: { [b]: { poolProblem: 'no btrfs' } } }), 'c')
+})
+
+t.test(
+  'a standby stays during a reboot and an upgrade, and until its replacement has a copy',
+  async (t) => {
+    t.equal(choose([b], { machines: { [b]: lost(replaceStandbyAfterMs - 1) } }), 'b')
+    t.equal(choose([b], { machines: { [b]: { drain: { sinceMs: 0, byUpgrade: true } } } }), 'b')
+    t.equal(choose([b], { machines: { [b]: { drain: { sinceMs: 0 } } } }), 'cb')
+    t.equal(choose([b], { machines: longLost }), 'cb')
+    t.equal(choose([c, b], { machines: longLost, reports: { [b]: copy(1), [c]: copy(1) } }), 'c')
+    t.equal(choose([b], { machines: { [b]: { status: 'left' } } }), 'c')
+  },
+)
+
+t.test('replacements that fail do not push out the only copy', async (t) => {
+  const problem = { poolProblem: 'no btrfs' }
+  const reports = { [b]: copy(1), [c]: problem, [d]: problem }
+  t.match(choose([d, c, b], { machines: longLost, reports }), 'b')
+})
+
+t.test(
+  'a copy from the future, or an owner without its data, does not make the loss look small',
+  async (t) => {
+    const times = { fencingGraceMs: 0, nowMs }
+    t.equal(lossOf(`1-1-${nowMs + 90_000}`, machine(a, lost(1)), times).lossMs, 90_000)
+    t.equal(lossOf(`1-1-${nowMs - 90_000}`, machine(a), times).lossMs, 90_000)
+  },
+)

@@ -1,0 +1,206 @@
+/** Volumes move, and are imported and exported. `test/sim/invariants/volume-data.ts` checks the data at every start. */
+import t from 'tap'
+import type { VolumeOperation } from '../../../src/core/records/schemas/volume.ts'
+import { cancelOperation } from '../../../src/node/volumes/client.ts'
+import type { SimulatedCluster } from '../../sim/cluster.ts'
+import { eventMessages } from '../../sim/helpers/cluster-helpers.ts'
+import {
+  explainPlacement,
+  machinesRunning,
+  request,
+  runningContainers,
+  startUnit,
+  unitFile,
+} from '../../sim/helpers/unit-helpers.ts'
+import {
+  begin,
+  machineWithId,
+  ownerOf,
+  setDrain,
+  setOf,
+  settled,
+  startVolumeCluster,
+  startWriter,
+  storeContextOf,
+  until,
+  untilCopied,
+  untilLost,
+  untilPhase,
+  untilWritten,
+  writerFile,
+} from '../../sim/helpers/volume-helpers.ts'
+import { archiveOf } from '../../sim/ports/engine/volume-store.ts'
+
+const move = { kind: 'move', volume: 'data' } as const
+const cancel = (cluster: SimulatedCluster, { id }: VolumeOperation) =>
+  settled(cluster, cancelOperation(storeContextOf(cluster).store, id))
+
+function upload(cluster: SimulatedCluster, { id, to }: VolumeOperation, archive: Uint8Array) {
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    yield archive
+  }
+  return settled(cluster, machineWithId(cluster, to)!.process!.volumes.upload(id, 'data', chunks()))
+}
+
+t.test('a plain volume moves, and its old data stays until the service has run', async (t) => {
+  const cluster = await startVolumeCluster()
+  const from = await startWriter(cluster)
+  const to = cluster.machines.find((machine) => machine !== from)!
+  await cluster.runFor(2000)
+  const moving = await begin(cluster, { ...move, to: to.id })
+  t.match(await untilPhase(cluster, moving, 'starting'), { phase: 'starting' })
+  t.equal((await untilWritten(cluster)).name, to.name)
+  const old = from.engine.volumes
+  await until(cluster, 'the old data is set aside', () => old.read('data') === undefined)
+  const [aside = []] = old.readAside('data')
+  t.ok(aside.length > 10)
+  t.same(to.engine.volumes.read('data')?.slice(0, aside.length), aside)
+  t.match(await untilPhase(cluster, moving, 'done'), { phase: 'done', deletesOldData: true })
+  await until(cluster, 'the old data is deleted', () => old.aside.size === 0)
+  t.same([...to.engine.volumes.trees.keys()], [])
+  t.match(await eventMessages(cluster, 'volume.finished'), [/move of volume data from m\d to m\d/])
+})
+
+t.test('a move to a full disk stops nothing, and a cancelled move changes nothing', async (t) => {
+  const cluster = await startVolumeCluster()
+  const from = await startWriter(cluster)
+  const to = cluster.machines.find((machine) => machine !== from)!
+  const before = runningContainers(cluster.machines)
+  to.engine.volumes.capacityBytes = 0
+  const refused = await begin(cluster, { ...move, to: to.id })
+  t.match(await untilPhase(cluster, refused), { error: { code: 'JGD_VOLUME_NO_SPACE' } })
+  t.same(runningContainers(cluster.machines), before)
+  to.engine.volumes.capacityBytes = 2 ** 40
+  to.engine.volumeTools.stepMsMax = 1000
+  const slow = await begin(cluster, { ...move, to: to.id })
+  await untilPhase(cluster, slow, 'copying')
+  await t.rejects(begin(cluster, move), { code: 'JGD_CONFLICT' })
+  t.match(
+    JSON.stringify(await explainPlacement(cluster, 'db.service')),
+    'its volume data is copied',
+  )
+  await untilPhase(cluster, slow, 'installing')
+  await cancel(cluster, slow)
+  t.match(await untilPhase(cluster, slow), { error: { message: 'it was cancelled' } })
+  t.equal((await untilWritten(cluster)).name, from.name)
+  const { volumes, trees } = to.engine.volumes
+  await cluster.runFor(2000)
+  await until(cluster, 'the target has cleaned up', () => volumes.size + trees.size === 0)
+})
+
+t.test(
+  'a drain moves a volume that has a standby, and a plain one only if it says so',
+  async (t) => {
+    const cluster = await startVolumeCluster()
+    const from = await startWriter(cluster, 'VolumeCopies=2')
+    await startUnit(cluster, 'files.service', writerFile('', ['files']))
+    if ((await untilWritten(cluster, 'files')) !== from)
+      await untilPhase(
+        cluster,
+        await begin(cluster, { kind: 'move', volume: 'files', to: from.id }),
+        'starting',
+      )
+    const [standby] = await untilCopied(cluster)
+    await settled(cluster, setDrain(storeContextOf(cluster), from.id, { sinceMs: 0 }))
+    await until(cluster, 'data has moved', () => ownerOf(cluster) === standby)
+    t.equal((await untilWritten(cluster)).name, standby?.name)
+    t.not((await untilCopied(cluster))[0]?.name, from.name, 'a drained machine is no standby')
+    t.equal((await untilWritten(cluster, 'files')).name, from.name)
+    await settled(
+      cluster,
+      setDrain(storeContextOf(cluster), from.id, { sinceMs: 0, volumes: 'all' }),
+    )
+    await until(cluster, 'files has moved', () => ownerOf(cluster, 'files') !== from)
+    t.not((await untilWritten(cluster, 'files')).name, from.name)
+  },
+)
+
+t.test('a group moves and fails over with its sidecar and its ended init container', async (t) => {
+  const cluster = await startVolumeCluster()
+  const init = { service: 'Restart=no', command: 'sleep 0.1', flags: '-v data:/data' }
+  const rules = 'Group=shop\nVolumeCopyInterval=1s\nVolumeFailoverAfter=1s'
+  await startUnit(cluster, 'init.service', unitFile(rules, init))
+  await startUnit(cluster, 'sidecar.service', unitFile('Group=shop'))
+  const first = await startWriter(cluster, `${rules}\nDependsOn=init.service:completed`)
+  await untilCopied(cluster)
+  await untilPhase(cluster, await begin(cluster, move), 'starting')
+  const second = await untilWritten(cluster)
+  t.not(second.name, first.name)
+  const sidecar = (): string => machinesRunning(cluster, 'sidecar.service').join()
+  await until(cluster, 'the sidecar has followed', () => sidecar() === second.name)
+  await untilCopied(cluster)
+  second.losePower()
+  const third = await untilWritten(cluster)
+  await until(cluster, 'the sidecar has followed again', () => sidecar() === third.name)
+})
+
+t.test(
+  'an export of a set stops nothing, and that of a plain volume only while it is copied',
+  async (t) => {
+    for (const rules of ['VolumeCopies=1', '']) {
+      const cluster = await startVolumeCluster()
+      const { volumes } = (await startWriter(cluster, rules)).engine
+      const before = runningContainers(cluster.machines).join()
+      const exporting = await begin(cluster, { kind: 'export', volume: 'data' })
+      t.match(await untilPhase(cluster, exporting, 'ready'), { phase: 'ready' })
+      const frozen = volumes.trees.get(exporting.id)!.directories.get('data')!.lines
+      await untilWritten(cluster)
+      t.ok(frozen.length > 0 && frozen.length < volumes.read('data')!.length)
+      t.equal(runningContainers(cluster.machines).join() === before, rules !== '')
+      await cancel(cluster, exporting)
+      await until(cluster, 'the export is deleted', () => !volumes.trees.has(exporting.id))
+    }
+  },
+)
+
+t.test('an import replaces one volume of a set, and a cut archive replaces nothing', async (t) => {
+  const cluster = await startVolumeCluster()
+  const { volumes } = (await startWriter(cluster, 'VolumeCopies=2', ['data', 'log'])).engine
+  await untilCopied(cluster)
+  const [oldData, oldLog] = [volumes.read('data')!, volumes.read('log')!]
+  const wanted = { kind: 'import', volume: 'data', imported: ['data'] } as const
+  const cut = await begin(cluster, wanted)
+  await t.rejects(upload(cluster, cut, archiveOf(['imported']).subarray(0, 5)))
+  t.match(await untilPhase(cluster, cut), { phase: 'failed', stoppedMs: undefined })
+  const whole = await begin(cluster, wanted)
+  await upload(cluster, whole, archiveOf(['imported']))
+  await untilPhase(cluster, whole)
+  await untilWritten(cluster)
+  t.equal(volumes.read('data')?.[0], 'imported')
+  t.same(volumes.read('log')?.slice(0, oldLog.length), oldLog)
+  t.same(volumes.readAside('data'), [oldData])
+  await untilCopied(cluster)
+  t.equal(setOf(cluster)?.id, whole.id)
+})
+
+t.test('a service waits for the import of its new volume', async (t) => {
+  const cluster = await startVolumeCluster()
+  const importing = await begin(cluster, { kind: 'import', volume: 'data', imported: ['data'] })
+  await startUnit(cluster, 'db.service', writerFile())
+  await cluster.runFor(2000)
+  t.same(machinesRunning(cluster, 'db.service'), [])
+  await upload(cluster, importing, archiveOf(['imported']))
+  t.equal((await untilWritten(cluster)).engine.volumes.read('data')?.[0], 'imported')
+})
+
+t.test(
+  'when a volume is forgotten, its service starts empty, and no old data is deleted',
+  async (t) => {
+    const cluster = await startVolumeCluster()
+    const first = await startWriter(cluster, 'VolumeCopies=2')
+    const moving = await begin(cluster, move)
+    await untilPhase(cluster, moving, 'starting')
+    const second = await untilWritten(cluster)
+    await untilCopied(cluster)
+    second.losePower()
+    await untilLost(cluster, second)
+    await request(cluster, 'DELETE', '/v1/volumes/data')
+    t.equal((await untilWritten(cluster)).engine.volumes.read('data')?.length, 1)
+    t.match(await untilPhase(cluster, moving), { deletesOldData: undefined })
+    await until(
+      cluster,
+      'the old tree and the last copy are aside',
+      () => first.engine.volumes.readAside('data').length === 2,
+    )
+  },
+)
