@@ -33,6 +33,8 @@ export interface PowerFacts {
   readonly volume?: string | undefined
   /** A volume on the machine that a loaded or launched unit uses. Absent if the volumes were not read. */
   readonly usedVolume?: string | undefined
+  /** A volume that is copied from or to the machine. Absent if the volumes were not read. */
+  readonly copiedVolume?: string | undefined
 }
 
 /** A machine's report on whether it can be woken. */
@@ -85,10 +87,11 @@ export function whyShutdownIsUnsafe({
 
 /** Why the leader does not switch the machine off by itself, as far as the records show. */
 export function whyStaysOn(facts: PowerFacts): string | undefined {
-  const { machine, unit, usedVolume } = facts
+  const { machine, unit, usedVolume, copiedVolume } = facts
   const { name, value } = staysOnLabel
   if (unit !== undefined) return `${unit} is placed there`
   if (usedVolume !== undefined) return `a unit uses its volume ${usedVolume}`
+  if (copiedVolume !== undefined) return `it has a copy of volume ${copiedVolume}`
   if (machine.metadata[name] === value) return `it has the label ${name}=${value}`
   // A drained machine stays on, because an operator is probably working on it.
   if (machine.drain !== undefined) return 'it is drained'

@@ -33,6 +33,7 @@ t.test('an empty machine stays on if the cluster needs it, or if it would lose d
   t.equal(why({ volume: 'data' }), undefined, 'an unused volume on a disk survives a power-off')
   t.match(why({ volume: 'data' }, { durable: false }), 'data would be deleted')
   t.match(why({ volume: 'data', usedVolume: 'data' }), 'uses its volume data')
+  t.match(why({ copiedVolume: 'data' }), 'has a copy of volume data')
   t.match(why({ upgrade: { state: 'running', absent: [] } }), 'upgrade')
   const missed = { state: 'done' as const, absent: [own.id] }
   t.match(why({ upgrade: missed }), 'upgrade')

@@ -12,6 +12,7 @@ import { findUnitVolume } from '../upgrade/machines.ts'
 import { findJobThatNeeds } from './job-copies.ts'
 import { readUnit } from '../../cluster-state/units.ts'
 import { listUnits } from '../../cluster-state/units.ts'
+import { holdsVolumes } from '../../../core/volumes/next-step.ts'
 
 /**
  * Returns a unit that keeps the machine on, if there is one (`PowerFacts.unit`). It reads few records, so it is cheap
@@ -36,6 +37,7 @@ const keepsMachineOn = (unit: UnitRecord): boolean =>
 export class PowerFactsReader {
   readonly #store: RecordReader
   #volumes: Promise<readonly VolumeRecord[]> | undefined
+  #copies: Promise<ReadonlyMap<string, string | undefined>> | undefined
   #usedVolumes: Promise<ReadonlySet<string>> | undefined
 
   /** `store` should be a `timeSlicedReader`, so that long lists do not block the event loop. */
@@ -66,7 +68,8 @@ export class PowerFactsReader {
 
   async readWithVolumes(machine: MachineRecord): Promise<PowerFacts> {
     const store = this.#store
-    const facts = await this.readWithoutVolumes(machine)
+    const copiedVolume = (await (this.#copies ??= readCopies(store))).get(machine.id)
+    const facts = { ...(await this.readWithoutVolumes(machine)), copiedVolume }
     const volumes = await (this.#volumes ??= readVolumes(store))
     const names = volumes.filter((each) => each.machine === machine.id).map(({ name }) => name)
     if (names.length === 0) return { ...facts, volume: await findUnitVolume(store, machine.id) }
@@ -77,6 +80,17 @@ export class PowerFactsReader {
 
 const readVolumes = async (store: RecordReader): Promise<readonly VolumeRecord[]> =>
   (await listRecords(store, keyspace.volumes, 'local')).map(({ value }) => value)
+
+/** By machine: a volume that it sends or receives, for a set or an operation. */
+async function readCopies(store: RecordReader) {
+  const copies = new Map<string, string | undefined>()
+  for (const { value } of await listRecords(store, keyspace.volumeSets, 'local'))
+    for (const id of [value.owner, ...value.standbys]) copies.set(id, value.volumes[0])
+  for (const { value } of await listRecords(store, keyspace.volumeOperations, 'local'))
+    if (holdsVolumes(value.phase) || value.phase === 'ready')
+      for (const id of [value.from, value.to]) copies.set(id, value.volumes[0])
+  return copies
+}
 
 async function readUsedVolumes(store: RecordReader): Promise<ReadonlySet<string>> {
   const units = (await listUnits(store)).map(({ value }) => value)
