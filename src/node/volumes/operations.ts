@@ -18,6 +18,7 @@ import {
   volumesTogetherMax,
 } from '../../core/records/schemas/volume.ts'
 import {
+  automaticRequest,
   type Candidate,
   changesMachine,
   newOperation,
@@ -118,6 +119,22 @@ export class VolumeModel {
     const sets = new Set(bundle.volumes.flatMap((name) => this.#setByVolume.get(name) ?? []))
     const records = this.recordsOf(bundle.volumes).map(({ value }) => value)
     return { ...this.machines, bundle, records, sets: [...sets] }
+  }
+
+  /** A volume that an operation copies from or to the machine, or that its drain will move. A failed move is left out. */
+  findMovingVolume(machine: string): string | undefined {
+    const all = this.records.operations.map(({ value }) => value)
+    const open = all.find(
+      ({ phase, from, to }) => holdsVolumes(phase) && [from, to].includes(machine),
+    )
+    const failed = new Set(
+      all.flatMap((each) => (each.kind === 'move' && each.error ? each.volumes : [])),
+    )
+    const owned = this.records.sets.flatMap(({ value }) =>
+      value.owner === machine ? value.volumes : [],
+    )
+    const isDue = (name: string) => automaticRequest(this.situationOf(name))?.kind === 'move'
+    return open?.volumes[0] ?? owned.find((name) => !failed.has(name) && isDue(name))
   }
 }
 

@@ -47,6 +47,13 @@ import {
   unitFile,
   waitUntilUnitsRunExactlyOnce,
 } from '../../sim/helpers/unit-helpers.ts'
+import {
+  begin,
+  ownerOf,
+  startWriter,
+  untilCopied,
+  untilPhase,
+} from '../../sim/helpers/volume-helpers.ts'
 
 const [oldRoot, nextRoot] = [rootImageOf(old.manifest)!, rootImageOf(next.manifest)!]
 const nextContent = encodeURIComponent(imageContentOf(next.manifest))
@@ -286,6 +293,24 @@ t.test(
     t.match(plan.machines, [{ skipReason: /would delete its volume for data.service/ }])
   },
 )
+
+t.test('a machine reboots only when its volumes have moved to their standbys', async (t) => {
+  const cluster = await startCluster({ seed: 41, size: 4, netbooted: [3] })
+  const worker = cluster.machines[3]!
+  await startWriter(cluster, 'VolumeCopies=2')
+  await untilCopied(cluster)
+  if (ownerOf(cluster) !== worker)
+    await untilPhase(
+      cluster,
+      await begin(cluster, { kind: 'move', volume: 'data', to: worker.id }),
+      'starting',
+    )
+  await untilCopied(cluster)
+  worker.engine.volumeTools.stepMsMax = 500
+  await startUpgrade(cluster)
+  t.ok(await cluster.runUntil(() => !worker.hasPower, upgradeTimeoutMs))
+  t.not(ownerOf(cluster)?.name, worker.name)
+})
 
 t.test('a rollback waits for a rebooting machine, and then reboots it again', async (t) => {
   const cluster = await startCluster({ seed: 38, size: 4, netbooted: [3] })

@@ -28,7 +28,7 @@ import {
 } from '../../../core/upgrade/image-turn.ts'
 import { toImageIdentity } from '../../../core/upgrade/image-versions.ts'
 import { findRebootObstacle, type UpgradeMachine } from '../../../core/upgrade/next-step.ts'
-import { readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
+import { readVolumeModel } from '../../volumes/operations.ts'
 import { findDrainObstacle } from '../../cluster-state/drain-progress.ts'
 import { putEvent } from '../../cluster-state/events.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
@@ -205,10 +205,12 @@ export class ImageSteps {
   }
 
   async #findDrainObstacle(machine: MachineRecord): Promise<string | undefined> {
-    const { store, clock } = this.#options.context
+    const { context } = this.#options
     const waitsForJobs = this.#drains.leftMs(machine, 'jobsDeadlineMs') > 0
-    const records = await readClusterWithFiles({ store, clock })
-    return findDrainObstacle(records, machine, { clock, waitsForJobs })
+    const { cluster, model } = await readVolumeModel(context)
+    const volume = model.findMovingVolume(machine.id)
+    if (volume !== undefined) return `volume ${volume} is being copied from or to ${machine.name}`
+    return findDrainObstacle(cluster, machine, { clock: context.clock, waitsForJobs })
   }
 
   async #findObstacle(
