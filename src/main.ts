@@ -207,12 +207,13 @@ async function environment(interrupt: AbortController): Promise<CliEnvironment> 
 
 /** Works on snapshot files and on the directory of a stopped node, so it needs no running node. */
 const offline: CliEnvironment['offline'] = async () => {
-  const { saveSnapshot } = await import('./tools/offline/save.ts')
+  const { saveFile, saveSnapshot } = await import('./tools/offline/save.ts')
   const { verifySnapshot } = await import('./tools/offline/snapshot-file.ts')
   const { planRestore } = await import('./tools/offline/restore.ts')
   const { planRecovery, recover } = await import('./tools/offline/recover.ts')
   return {
     save: saveSnapshot,
+    saveFile,
     verify: verifySnapshot,
     restore: async (file, config) => {
       const { initCluster } = await import('./daemon/membership.ts')

@@ -48,7 +48,8 @@ import { upgradeRoutes } from './cluster/upgrade.ts'
 import { userRoutes } from './cluster/users.ts'
 import { usageRoutes } from './units/usage.ts'
 import { unitRoutes } from './units/units.ts'
-import { volumeRoutes } from './units/volumes.ts'
+import { volumeArchiveRoutes, volumeOperationRoutes } from './volumes/operations.ts'
+import { volumeRoutes } from './volumes/volumes.ts'
 import { serviceRoutes } from './services/services.ts'
 import { manyUnitsRoutes } from './units/many.ts'
 import { unitWriteRoutes } from './units/writes.ts'
@@ -130,6 +131,8 @@ const mainRoutes = [
   profileRoutes,
   leaseRoutes,
   volumeRoutes,
+  volumeOperationRoutes,
+  volumeArchiveRoutes,
   registryRoutes,
   secretRoutes,
   caRoutes,

@@ -9,6 +9,7 @@ import { concat, utf8 } from '../../base/encoding/bytes.ts'
 import { JangadaError } from '../../base/errors.ts'
 import { cutText } from '../../base/text/text.ts'
 import { checker } from '../replica/wire-schemas.ts'
+import { unlessAborted } from '../volumes/client.ts'
 import type { CallMethods } from '../wire/calls.ts'
 import type { Api } from './api.ts'
 import { callRoute, type RouteResponse } from './call-route.ts'
@@ -125,7 +126,9 @@ export class ApiForwarder implements Forwarder {
     const { status, type, headers } = checkResponse(first.value)
     if (route.access !== 'open' && status !== 401) client.markAuthenticated?.()
     reply.code(status).headers(headers).type(type)
-    return reply.stream(chunks as AsyncIterable<Uint8Array | string>)
+    const isFile = type === 'application/octet-stream'
+    const body = isFile ? unlessAborted(chunks, client.disconnectSignal) : chunks
+    return reply.stream(body as AsyncIterable<Uint8Array | string>)
   }
 
   /**

@@ -14,6 +14,11 @@ import { boolean, namedSchema, fieldsOf, flag, integer, list, map } from './fiel
 import { number, oneOf, string, strings, time } from './fields.ts'
 import { withDescription, nullable, type Shape } from './responses.ts'
 import { unitVerdicts } from '../../core/rollout/unit-verdict.ts'
+import {
+  volumeCopiesSchema,
+  volumeOperationRowSchema,
+  volumeStoreRowSchema,
+} from './volumes/response-schemas.ts'
 
 export const machineIdField = string('The id of the machine: 32 hex digits.')
 export const machineNameField = string('The name of the machine.')
@@ -303,6 +308,7 @@ export const drainSchema = nullable(
     sinceMs: time('When the drain began.'),
     deadlineMs: Type.Optional(time('Units wait for their replacements until this time.')),
     jobsDeadlineMs: Type.Optional(time('After this time, unfinished job instances move too.')),
+    volumes: Type.Optional(oneOf(['all', 'none'], 'By default, only volumes with a copy move.')),
     byUpgrade: flag('An upgrade started the drain, and will undrain the machine.'),
   }),
   { description: 'Null if the machine is not draining.' },
@@ -826,12 +832,20 @@ export const volumeRowSchema = namedSchema('VolumeRow', 'A named volume on one m
   driver: string('The volume driver of the engine, or `host-path`.'),
   units: strings('The units that use the volume, on any machine.'),
   sinceMs: time('When the first unit with the volume was placed on the machine.'),
+  copies: Type.Optional(volumeCopiesSchema),
+  operation: Type.Optional(
+    withDescription(volumeOperationRowSchema, 'An operation that runs, or has failed recently.'),
+  ),
 })
 export type VolumeRow = Shape<typeof volumeRowSchema>
 
 export const volumesResponseSchema = namedSchema('VolumesResponse', 'All named volumes.', {
   ...listing,
   volumes: list(volumeRowSchema),
+  stores: list(
+    volumeStoreRowSchema,
+    'Pools, and data that was set aside. Empty for a limited token.',
+  ),
 })
 export type VolumesResponse = Shape<typeof volumesResponseSchema>
 

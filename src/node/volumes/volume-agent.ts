@@ -120,13 +120,15 @@ export class VolumeAgent {
   #update(): void {
     const { plans, machineId, signal, clock } = this.#context
     if (signal.aborted || plans.sets.revision === undefined) return
+    const before = new Map(this.#work)
     for (const [id, work] of this.#work) {
       if (plans.operations.get(id)?.value.phase === work.phase) continue
       work.abort.abort()
       if (work.running === 0) this.#work.delete(id)
     }
     for (const operation of plans.operations.values)
-      if (operation.to === machineId && !this.#work.has(operation.id)) this.#begin(operation)
+      if (operation.to === machineId && !this.#work.has(operation.id))
+        this.#begin(operation, before.get(operation.id))
     const sets = plans.sets.values.filter(({ standbys }) => standbys.includes(machineId))
     const epochs = new Map(sets.map(({ id, epoch }) => [id, epoch]))
     for (const [id, { epoch, abort }] of this.#standbys) if (epochs.get(id) !== epoch) abort.abort()
@@ -141,12 +143,13 @@ export class VolumeAgent {
     this.#cleanupTask.request()
   }
 
-  #begin(operation: VolumeOperation): void {
+  #begin(operation: VolumeOperation, previous: Work | undefined): void {
     const { id, phase } = operation
     if (phase !== 'preparing' && phase !== 'copying' && phase !== 'installing') return
     const abort = new AbortController()
     const signal = AbortSignal.any([abort.signal, this.#context.signal])
     const work: Work = { phase, abort, signal, running: 0, bytes: 0, isDone: false }
+    if (previous?.totalBytes && operation.set === undefined) work.totalBytes = previous.totalBytes
     this.#work.set(id, work)
     const steps = {
       preparing: () => this.#receiver.prepare(operation, work),

@@ -62,7 +62,7 @@ import { unitFiles } from './units/unit-files.ts'
 import { units } from './units/units.ts'
 import { verify } from './units/verify.ts'
 import { autoscale } from './autoscale/autoscale.ts'
-import { volume } from './units/volumes.ts'
+import { volume } from './volumes/volume.ts'
 import { why } from './units/why.ts'
 import { upgrade } from './upgrade/upgrade.ts'
 

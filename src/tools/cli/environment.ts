@@ -14,6 +14,7 @@ import type { HttpClient, NodeTarget } from '../../ports/network/http-client.ts'
 import type { Terminal } from '../../ports/terminal.ts'
 import type { RecoveryPlan } from '../offline/recover.ts'
 import type { RestorePlan } from '../offline/restore.ts'
+import type { saveFile } from '../offline/save.ts'
 import type { SnapshotReport } from '../offline/snapshot-file.ts'
 
 /** The exit code when a unit is waiting because no machine can run it now. */
@@ -146,6 +147,7 @@ export interface OfflineAccess {
     chunks: AsyncIterable<Uint8Array>,
     options: { readonly replace: boolean },
   ) => Promise<SnapshotReport>
+  readonly saveFile: typeof saveFile
   readonly verify: (path: string) => Promise<SnapshotReport>
   /** Creates a new cluster on this machine from a snapshot. Rejects like `init` and `verify`. */
   readonly restore: (path: string, config: MachineConfig) => Promise<RestoredCluster>

@@ -90,6 +90,9 @@ export function durationMs(value: string): number {
   return Number(match?.[1]) * unitMs
 }
 
+/** For a command that calls `confirm`. */
+export const yesOption = { yes: { type: 'boolean', describe: 'Do not ask on a terminal' } } as const
+
 /** Options of every command that prints a table. */
 export const tableOptions = {
   full: { alias: 'l', type: 'boolean', describe: 'Show all columns and complete ids' },

@@ -17,7 +17,7 @@ Applications: jangada NOUN VERB
   service      ls, history, rollback, pull, autoscale
   unit         ls, files, verify, plan, rebalance
   job          ls, show, start, wait, stop, results, rm, schedule, ...
-  volume       ls, forget
+  volume       ls, move, export, import, failover, cancel, forget
   address      ls, add, rm: addresses that move between machines
   secret       ls, set, allow, rm, registry, certificate
   alert        ls, silence, receiver

@@ -14,7 +14,8 @@ export const reportItemsMax = 128
 export const volumeImagesMax = 16
 
 /** The patterns are strict, because machines use these values as file names. */
-export const volumeName = Type.String({ pattern: '^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$' })
+export const volumeNamePattern = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$/
+export const volumeName = Type.String({ pattern: volumeNamePattern.source })
 /** The id of an operation. The tree and the set that an operation creates have its id. */
 export const operationId = Type.String({ pattern: '^[0-9a-f]{16}$' })
 /** See `core/volumes/snapshots.ts`. */

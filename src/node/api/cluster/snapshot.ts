@@ -1,6 +1,6 @@
 /** A snapshot of the cluster's state, made while the cluster runs. */
 import { JangadaError } from '../../../base/errors.ts'
-import { resumeStream } from '../units/resume-stream.ts'
+import { awaitFirstChunk } from '../units/resume-stream.ts'
 import type { ApiContext } from '../context.ts'
 import { type Route, route } from '../route.ts'
 import { bytes } from '../responses.ts'
@@ -27,13 +27,3 @@ export const snapshotRoutes = ({ saveSnapshot }: ApiContext): Route[] => [
     },
   }),
 ]
-
-/** Waits for the first chunk, so that an early error becomes an error response instead of a broken stream. */
-async function awaitFirstChunk(
-  chunks: AsyncIterable<Uint8Array>,
-): Promise<AsyncIterable<Uint8Array>> {
-  const iterator = chunks[Symbol.asyncIterator]()
-  const first = iterator.next()
-  await first
-  return resumeStream(iterator, first)
-}

@@ -28,3 +28,13 @@ export function resumeStream<T>(
     },
   }
 }
+
+/** Waits for the first chunk, so that an early error becomes an error response instead of a broken stream. */
+export async function awaitFirstChunk(
+  chunks: AsyncIterable<Uint8Array>,
+): Promise<AsyncIterable<Uint8Array>> {
+  const iterator = chunks[Symbol.asyncIterator]()
+  const first = iterator.next()
+  await first
+  return resumeStream(iterator, first)
+}

@@ -1,6 +1,6 @@
 /** Asks the user questions on the terminal. */
 import { fromUtf8 } from '../../../base/encoding/bytes.ts'
-import { usageError } from '../command.ts'
+import { type GlobalArguments, usageError } from '../command.ts'
 import type { CommandEnvironment } from '../output-filter.ts'
 
 const answerBytesMax = 8192
@@ -16,6 +16,17 @@ type Ask = (question: string, options: { readonly echo: boolean }) => Promise<st
 /** Asks one question; see `Ask`. */
 export const prompt = (environment: PromptEnvironment, ...question: Parameters<Ask>) =>
   dialogue(environment, (ask) => ask(...question))
+
+/** Asks whether to go on, but only a person at a terminal. Throws JGD_USAGE unless the answer is yes. */
+export async function confirm({
+  environment,
+  json,
+  yes,
+}: GlobalArguments & { readonly yes?: boolean | undefined }): Promise<void> {
+  if (yes || json || !environment.terminal.isInputTty || !environment.isErrorTty) return
+  const answer = await prompt(environment, 'Continue? [y/N] ', { echo: true })
+  if (!/^y(es)?$/i.test(answer?.trim() ?? '')) throw usageError('cancelled; nothing was changed')
+}
 
 /**
  * Runs `talk`, which asks questions one after the other. The user may paste all answers at once: input that follows one

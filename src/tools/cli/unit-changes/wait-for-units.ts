@@ -8,8 +8,10 @@ import { type CheckOutcome, isLost } from './outcomes.ts'
 import { SlowUnitReporter } from './slow-units.ts'
 import { UnplacedUnitWatch } from './unplaced-units.ts'
 
+type AwaitedUnit = Pick<UnitChangeResponse, 'name' | 'isGlobal' | 'desired'>
+
 export interface UnitWait {
-  readonly units: readonly UnitChangeResponse[]
+  readonly units: readonly AwaitedUnit[]
   readonly checkOutcome: CheckOutcome
   /** The command to suggest when the time is up. The default is `status` or `why` for the first remaining unit. */
   readonly nextCommand?: string | undefined
@@ -76,7 +78,7 @@ export async function waitForUnits(
 /** The command does not wait for a global unit on a lost machine, unless the unit should stay and has no other. */
 function awaitedRows(
   rows: readonly UnitRow[],
-  { isGlobal, desired }: UnitChangeResponse,
+  { isGlobal, desired }: AwaitedUnit,
 ): readonly UnitRow[] {
   const reachable = isGlobal ? rows.filter((row) => !isLost(row)) : rows
   return reachable.length > 0 || desired === 'inactive' ? reachable : rows
