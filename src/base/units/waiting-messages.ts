@@ -18,7 +18,7 @@ export const isStoppedRequirementMessage = (message: string): boolean =>
 
 export const missingVolumeMessage = (volume: string, machine: string): string =>
   `volume ${volume} is missing on ${machine}: it was removed, or the container engine has started without its disk. ` +
-  `Next: restore the volume, or mount the disk and restart the engine. To start with an empty volume: ` +
+  `Next: mount the disk and restart the engine, or use "jangada volume failover" or "jangada volume import". To start with an empty volume: ` +
   `jangada volume forget ${volume} --machine ${machine}`
 
 export const missingPathMessage = (volume: string, machine: string, path: string): string =>

@@ -133,6 +133,9 @@ export const leaveResponseSchema = namedSchema(
           'Unless `force` is set, the machine leaves only after they are copied.',
       ),
     ),
+    copies: Type.Optional(
+      integer('The number of volumes whose standby copy another machine has to take over first.'),
+    ),
     isMember: boolean('The machine is still a member of the Raft group.'),
     isDone: boolean('The machine has left, and its key is revoked.'),
   },

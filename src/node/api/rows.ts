@@ -6,7 +6,12 @@ import { jobNameOf } from '../../base/units/jobs.ts'
 import { statusOf } from '../../base/machines/status.ts'
 import { plainReasons } from '../../base/network/overlay.ts'
 import { forEachYielding, runWithoutYielding } from '../../base/concurrency/parts.ts'
-import { describeVolume, type Capacity, noNeeds } from '../../base/units/resources.ts'
+import {
+  describeVolume,
+  isHostPathsVolume,
+  type Capacity,
+  noNeeds,
+} from '../../base/units/resources.ts'
 import { publicMessageOf } from '../../core/records/event-kinds.ts'
 import { generationOf } from '../../core/records/keyspace.ts'
 import type { PowerRecord } from '../../core/records/schemas/power.ts'
@@ -405,7 +410,7 @@ function placedRow(
     const volumeNote =
       volume === undefined
         ? ''
-        : `; the unit waits for its ${describeVolume(volume.name)}, which is on that machine. To start without it: jangada volume forget ${volume.name}`
+        : `; the unit waits for its ${describeVolume(volume.name)}, which is on that machine. ${isHostPathsVolume(volume.name) ? '' : `If it has a copy: jangada volume failover ${volume.name}. `}To start without it: jangada volume forget ${volume.name}`
     const message = `${lostMessage}${volumeNote}`
     return { ...common, active: 'unknown', sub: 'lost', restarts: 0, message }
   }

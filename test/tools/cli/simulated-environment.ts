@@ -1,19 +1,38 @@
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
+import { JangadaError } from '../../../src/base/errors.ts'
+import type { ApiClient } from '../../../src/node/api/route.ts'
 import type { CliEnvironment } from '../../../src/tools/cli/environment.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'
-import { requestFrom } from '../../sim/helpers/unit-helpers.ts'
+import { settled } from '../../sim/helpers/volume-helpers.ts'
+import { callApi } from '../../support/call-api.ts'
 
-/** Commands talk to the first machine, and use the clock of the simulation. */
-export const simulatedEnvironment = (cluster: SimulatedCluster): Partial<CliEnvironment> => ({
+/** Commands talk to one machine, by default to the first and as root, and use the clock of the simulation. */
+export const simulatedEnvironment = (
+  cluster: SimulatedCluster,
+  machine = cluster.machines[0]!,
+  client: Partial<ApiClient> = cluster.rootOn(machine),
+): Partial<CliEnvironment> => ({
   monotonicMs: () => cluster.time.nowMs,
   sleep: (ms) => cluster.runFor(Math.max(ms, 250)),
   timeout: () => new AbortController().signal,
   openNode: () => ({
-    request: async ({ method, path: url, body }) => {
-      const json = body?.kind === 'json' ? JSON.parse(JSON.stringify(body.value)) : undefined
-      const { status, value } = await requestFrom(cluster, cluster.machines[0]!, method, url, json)
-      async function* chunks() {
-        yield value instanceof Uint8Array ? value : utf8(JSON.stringify(value ?? {}))
+    request: async ({ method, path: url, body: given, signal }) => {
+      const api = machine.process?.server?.api
+      if (api === undefined) throw new Error(`${machine.name} has no API`)
+      if (signal?.aborted) throw new JangadaError('JGD_UNREACHABLE', 'the request was aborted')
+      const body = given?.kind === 'json' ? JSON.parse(JSON.stringify(given.value)) : given?.chunks
+      const response = await settled(cluster, callApi(api, { method, url, body, client }))
+      const { status, value } = response
+      const source = response.chunks?.[Symbol.asyncIterator]()
+      async function* chunks(): AsyncGenerator<Uint8Array> {
+        if (source === undefined)
+          return yield value instanceof Uint8Array ? value : utf8(JSON.stringify(value ?? {}))
+        try {
+          for (let next; !(next = await settled(cluster, source.next())).done;)
+            yield typeof next.value === 'string' ? utf8(next.value) : next.value
+        } finally {
+          await settled(cluster, Promise.resolve(source.return?.()))
+        }
       }
       return { status, chunks: chunks() }
     },

@@ -90,7 +90,7 @@ class Transcript {
       case 'crash':
         return machine().losePower()
       case 'boot':
-        return machine().start()
+        return machine().restorePower()
       case 'kill':
         for (const { unit, engine, id } of this.#running())
           if (unit === name) engine.killContainer(id)

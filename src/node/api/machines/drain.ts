@@ -29,6 +29,12 @@ const drainSchema = Type.Object({
       description: 'The time limit of the drain, from now. By default there is no limit.',
     }),
   ),
+  volumes: Type.Optional(
+    Type.Enum(['all', 'none'], {
+      description:
+        'Which volumes move. Their units stop for that. By default, only those with a standby copy move.',
+    }),
+  ),
   leaves: Type.Optional(
     Type.Boolean({
       description:
@@ -57,13 +63,14 @@ export function drainRoutes(context: ApiContext): Route[] {
         body: drainSchema,
         responses: { 200: drainResponseSchema },
       },
-      handler: async ({ params: { id }, body: { deadlineMs, leaves } }) => {
+      handler: async ({ params: { id }, body: { deadlineMs, volumes, leaves } }) => {
         if (leaves === true) await checkLeave(context, id)
         const sinceMs = context.clock.wallMs()
+        const drain = { sinceMs, ...(volumes && { volumes }) }
         if (deadlineMs !== undefined)
-          return setDrain(id, { sinceMs, deadlineMs: sinceMs + deadlineMs })
+          return setDrain(id, { ...drain, deadlineMs: sinceMs + deadlineMs })
         return setDrain(id, {
-          sinceMs,
+          ...drain,
           ...(leaves === true && { jobsDeadlineMs: sinceMs + drainWaitsForJobsMs }),
         })
       },

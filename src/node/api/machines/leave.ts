@@ -1,6 +1,7 @@
 /**
  * Removes a machine from the cluster. Its status becomes `left` when other members have copies of all its blobs
- * (uploaded files, built images and job data). Then its remaining units move to other machines, and another machine
+ * (uploaded files, built images and job data), and other machines have its volumes and standby copies.
+ * Then its remaining units move to other machines, and another machine
  * replaces it as voter. Once the machine has no units and is no longer a Raft member, its key is revoked. The client
  * repeats the request until the response has `isDone: true`. If the client stops earlier, the leader revokes the key
  * (`leader/housekeeping.ts`).
@@ -8,10 +9,12 @@
 import * as Type from 'typebox'
 import { JangadaError } from '../../../base/errors.ts'
 import { shellSafeMachineName } from '../../../base/machines/argument.ts'
+import { isHostPathsVolume } from '../../../base/units/resources.ts'
 import {
   admissions,
   generationOf,
   machines,
+  volumeSets,
   votingPreferences,
 } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
@@ -21,6 +24,7 @@ import {
   readClusterWithFiles,
 } from '../../cluster-state/cluster-records.ts'
 import { putEvent } from '../../cluster-state/events.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
 import { forgetUnitsOn, needsAgentReport, revocationOf } from '../../cluster-state/left-machines.ts'
 import {
   commitAndAwaitApplied,
@@ -88,8 +92,10 @@ async function decideLeave(
   if (!force) {
     requireDrained(records, machine)
     const blobs = await countUncopiedBlobs(context, records, machine, rows)
-    if (blobs > 0) {
-      const value = { ...responseOf(machine, unitsOn(records, machine), rows), blobs }
+    const copies = await countCopiesToReplace(context, records, machine)
+    if (blobs + copies > 0) {
+      const waits = { ...(blobs > 0 && { blobs }), ...(copies > 0 && { copies }) }
+      const value = { ...responseOf(machine, unitsOn(records, machine), rows), ...waits }
       return { value, compare: [], then: [] }
     }
   }
@@ -167,6 +173,15 @@ async function requireMayLeave(
 }
 
 function requireDrained(records: ClusterRecords, machine: MachineRecord): void {
+  const volume = records.volumes.find(
+    (each) =>
+      each.machine === machine.id && each.state !== 'missing' && !isHostPathsVolume(each.name),
+  )
+  if (volume !== undefined && machine.drain?.volumes !== 'none') {
+    throw new JangadaError('JGD_CONFLICT', `${machine.name} still has volume ${volume.name}`, {
+      hint: `"jangada machine drain ${shellSafeMachineName(machine)}" moves it; --keep-volumes leaves it behind`,
+    })
+  }
   const remainingUnits = unitsToMove(records, machine.id)
   if (remainingUnits === 0) return
   throw new JangadaError(
@@ -176,6 +191,37 @@ function requireDrained(records: ClusterRecords, machine: MachineRecord): void {
       hint: `run "jangada machine drain ${shellSafeMachineName(machine)}" first, or use --force to stop the units there before they start elsewhere`,
     },
   )
+}
+
+/**
+ * Counts the volumes whose standby the machine still is. The leader removes a drained standby once its replacement has a
+ * copy. Throws JGD_CONFLICT if that cannot happen.
+ */
+async function countCopiesToReplace(
+  { store }: ApiContext,
+  { machines: all, volumes }: ClusterRecords,
+  { id, name, drain }: MachineRecord,
+): Promise<number> {
+  const sets = await listRecords(store, volumeSets, 'local')
+  const held = sets.flatMap(({ value }) => (value.standbys.includes(id) ? value : []))
+  for (const { owner, shortage, volumes: names } of held) {
+    const refuse = (problem: string, remedy: string): never => {
+      const message = `${name} has a copy of volume ${names[0]}, ${problem}`
+      throw new JangadaError('JGD_CONFLICT', message, {
+        hint: `${remedy}; --force gives the copy up`,
+      })
+    }
+    const isMissing = volumes.some((each) => names.includes(each.name) && each.state === 'missing')
+    if (isMissing || all.get(owner)?.status !== 'ready')
+      refuse('which is unavailable', `bring it back, or run "jangada volume failover ${names[0]}"`)
+    if (drain === undefined) refuse('and is not drained', 'drain it first')
+    if (shortage !== undefined)
+      refuse(
+        `and no machine can take it over: ${shortage}`,
+        'add a machine, or ask for fewer copies',
+      )
+  }
+  return held.flatMap((set) => set.volumes).length
 }
 
 /** Counts the blobs that the machine has, and that no ready member has copied yet. */

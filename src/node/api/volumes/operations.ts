@@ -1,6 +1,6 @@
 /** Moves, fails over, exports and imports volumes. A client begins an operation, and the leader carries it on. */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
-import { machines, volumeStores } from '../../../core/records/keyspace.ts'
+import { machines, projects, volumeStores } from '../../../core/records/keyspace.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import { type VolumeOperation, volumeNamePattern } from '../../../core/records/schemas/volume.ts'
 import { coversResourceName, noAccessProblem } from '../../../core/trust/token-limits.ts'
@@ -8,6 +8,7 @@ import { bundleLoss, type OperationRequest } from '../../../core/volumes/begin.t
 import { locksVolumes } from '../../../core/volumes/next-step.ts'
 import { copyOn, type Machines } from '../../../core/volumes/standbys.ts'
 import { snapshotOf } from '../../cluster-state/cluster-records.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
 import { commitAndAwaitApplied, readLocalRecord } from '../../cluster-state/record-access.ts'
 import { awaitOperation, cancelOperation, readOperation } from '../../volumes/client.ts'
 import { decideOperation, readVolumeModel } from '../../volumes/operations.ts'
@@ -74,7 +75,7 @@ export const volumeOperationRoutes = (context: ApiContext): Route[] => [
       responses,
     },
     handler: async (request) => {
-      const { row } = await find(context, request)
+      const { row } = await find(context, request, 'operation')
       await cancelOperation(context.store, row.id)
       return row
     },
@@ -149,14 +150,21 @@ export function operationRow(
   }
 }
 
-/** Reads only the records of one operation, because clients ask several times a second. */
-async function find({ store }: ApiContext, { params, caller }: OperationCall, kind?: string) {
+/** Without `kind`, the caller only looks. It does so several times a second, so the cluster is not read for that. */
+async function find(
+  context: ApiContext,
+  { params, caller }: OperationCall,
+  kind?: 'export' | 'import' | 'operation',
+) {
+  const [{ store }, permissions] = [context, permissionsOf(caller)]
+  if (kind !== undefined && permissions.limits) await readCovered(context, permissions, params.name)
   const { value: operation } = await readOperation(store, params.id)
   const [from, to] = await Promise.all(
     [operation.from, operation.to].map((id) => readLocalRecord(store, machines, id)),
   )
-  requireCovered(permissionsOf(caller), params.name, operation.volumes, [from?.value, to?.value])
-  if (!operation.volumes.includes(params.name) || operation.kind !== (kind ?? operation.kind))
+  requireCovered(permissions, params.name, operation.volumes, [from?.value, to?.value])
+  const isOtherKind = (kind === 'export' || kind === 'import') && operation.kind !== kind
+  if (isOtherKind || !operation.volumes.includes(params.name))
     throw new JangadaError(
       'JGD_NOT_FOUND',
       `volume ${params.name} has no such ${kind ?? 'operation'}`,
@@ -184,6 +192,24 @@ function requireCovered(
   throw new JangadaError('JGD_FORBIDDEN', message, { hint })
 }
 
+/** Reads the cluster, and checks the caller's access to the volume's bundle and to its units. */
+async function readCovered(context: ApiContext, permissions: Permissions, volume: string) {
+  const { cluster, model } = await readVolumeModel(context)
+  const visibility = visibleTo(permissions, cluster)
+  const situation = model.situationOf(volume)
+  const { volumes, users } = situation.bundle
+  // The name of a volume of the project `shop_eu` also begins with `shop_`.
+  const { project } = permissions.limits ?? {}
+  const others = project === undefined ? [] : await listRecords(context.store, projects, 'local')
+  const isForeign = others.some(
+    ({ value: { name } }) => name !== project && volume.startsWith(`${name}_`),
+  )
+  const coversUnits =
+    users.length === 0 ? !isForeign : users.every(({ name }) => visibility.isVisible(name))
+  requireCovered(permissions, volume, volumes, [], coversUnits)
+  return { cluster, model, situation, ...visibility }
+}
+
 /** An export needs no such check: whoever may deploy a unit with the volume can read it that way. */
 function requireMayImport({ isPrivileged }: Permissions): void {
   if (isPrivileged) return
@@ -198,12 +224,11 @@ async function decide(context: ApiContext, volume: string, query: OperationQuery
   if (kind === 'import') requireMayImport(permissions)
   if (!volumeNamePattern.test(volume))
     throw badRequest(`${volume} is not the name of a volume`, 'host paths cannot be copied')
-  const { cluster, model } = await readVolumeModel(context)
-  const { visible, isVisible, redactOthers } = visibleTo(permissions, cluster)
-  const situation = model.situationOf(volume)
-  const { volumes, users } = situation.bundle
-  const coversUnits = users.every(({ name }) => isVisible(name))
-  requireCovered(permissions, volume, volumes, [], coversUnits)
+  const { cluster, model, situation, visible, redactOthers } = await readCovered(
+    context,
+    permissions,
+    volume,
+  )
   const to = machine === undefined ? undefined : findMachine(visible, machine).id
   const request: OperationRequest =
     kind === 'import'
@@ -216,7 +241,7 @@ async function decide(context: ApiContext, volume: string, query: OperationQuery
     throw JangadaError.fromBody({ ...error.toBody(), message: redactOthers(error.message) })
   })
   const places = [decision.value.from, decision.value.to].map((id) => cluster.machines.get(id))
-  requireCovered(permissions, volume, volumes, places)
+  requireCovered(permissions, volume, [], places)
   return { decision, situation, cluster }
 }
 

@@ -789,6 +789,8 @@ export interface Drain {
   deadlineMs?: number
   /** After this time, unfinished job instances move too. In Unix milliseconds. */
   jobsDeadlineMs?: number
+  /** By default, only volumes with a copy move. */
+  volumes?: 'all' | 'none'
   /** An upgrade started the drain, and will undrain the machine. */
   byUpgrade?: true
 }
@@ -800,6 +802,8 @@ export interface DrainMachineRequest {
    * @max 604800000
    */
   deadlineMs?: number
+  /** Which volumes move. Their units stop for that. By default, only those with a standby copy move. */
+  volumes?: 'all' | 'none'
   /** The client will remove the machine from the cluster after the drain. If the machine would not be allowed to leave, the drain is refused. */
   leaves?: boolean
 }
@@ -1688,6 +1692,8 @@ export interface LeaveResponse {
   units: number
   /** The number of results, tables, files and images that no other member has yet. Unless `force` is set, the machine leaves only after they are copied. */
   blobs?: number
+  /** The number of volumes whose standby copy another machine has to take over first. */
+  copies?: number
   /** The machine is still a member of the Raft group. */
   isMember: boolean
   /** The machine has left, and its key is revoked. */
@@ -4165,6 +4171,129 @@ export interface VersionResponse {
   } | null
 }
 
+/** The copies of a pooled volume. */
+export interface VolumeCopies {
+  /** The volumes that are copied together. */
+  volumes: readonly string[]
+  policy: {
+    /** The number of machines that should hold the data, with the owner. */
+    copies: number
+    /** The time between two rounds of copying. */
+    intervalMs: number
+    failover?: {
+      afterMs: number
+      maxLossMs: number
+    }
+  }
+  /** Why there are fewer standbys than the policy asks for. */
+  shortage?: string
+  /** The newest copy comes first. */
+  standbys: readonly {
+    /** The id of the machine. */
+    machine: string
+    /** Its name. */
+    machineName: string
+    /** The machine is ready. */
+    isReady: boolean
+    /** The time of its copy; absent until the first one is complete. In Unix milliseconds. */
+    takenMs?: number
+    /** The age of that copy. */
+    ageMs?: number
+    /** Why the last round has failed. */
+    error?: string
+  }[]
+}
+
+/** A change of volumes. */
+export interface VolumeOperation {
+  /**
+   * The id of the operation.
+   * @pattern ^[0-9a-f]{16}$
+   */
+  id: string
+  /** `pool` moves volumes into the pool, where they can have standby copies. */
+  kind: 'move' | 'failover' | 'pool' | 'import' | 'export'
+  /** An export can be read when it is `ready`. From `starting` on, the change is made. */
+  phase:
+    'preparing' | 'copying' | 'installing' | 'stopping' | 'starting' | 'ready' | 'done' | 'failed'
+  /**
+   * The volumes that stay together.
+   * @maxItems 48
+   * @minItems 1
+   */
+  volumes: readonly string[]
+  /** A policy or a drain has begun the operation. */
+  isAutomatic?: true
+  /**
+   * When the operation began, in Unix milliseconds.
+   * @min 0
+   */
+  startedMs: number
+  /**
+   * When the units were told to stop, in Unix milliseconds.
+   * @min 0
+   */
+  stoppedMs?: number
+  /**
+   * When they were allowed to start again, in Unix milliseconds.
+   * @min 0
+   */
+  resumedMs?: number
+  /** A failover loses the writes after `copyMs`. They span at most `lossMs`. */
+  loss?: {
+    /** @min 0 */
+    copyMs: number
+    /** @min 0 */
+    lossMs: number
+  }
+  /** Why the operation has failed. */
+  error?: {
+    /** @maxLength 1024 */
+    code: string
+    /** @maxLength 1024 */
+    message: string
+    /** @maxLength 1024 */
+    hint?: string
+  }
+  /** The name of the machine that had the volumes. */
+  from: string
+  /** The name of the machine that gets them. */
+  to: string
+  /** The bytes that have arrived in this phase. */
+  bytes: number
+  /** An estimate of their total. */
+  totalBytes?: number
+}
+
+/** What an operation would do. */
+export interface VolumePlan {
+  /** `pool` moves volumes into the pool, where they can have standby copies. */
+  kind: 'move' | 'failover' | 'pool' | 'import' | 'export'
+  /**
+   * The volumes that stay together.
+   * @maxItems 48
+   * @minItems 1
+   */
+  volumes: readonly string[]
+  /** A failover loses the writes after `copyMs`. They span at most `lossMs`. */
+  loss?: {
+    /** @min 0 */
+    copyMs: number
+    /** @min 0 */
+    lossMs: number
+  }
+  /** The name of the machine that had the volumes. */
+  from: string
+  /** The name of the machine that gets them. */
+  to: string
+  /** The size of the data that is copied. 0 for a failover. */
+  bytes: number
+  /** The data is copied while the units run. */
+  usesSnapshot: boolean
+  /** The units that would stop. */
+  units: readonly string[]
+}
+
 /** A named volume on one machine. */
 export interface VolumeRow {
   /** The name of the volume, or `UNIT:paths` for the writable host paths of a unit. */
@@ -4181,6 +4310,29 @@ export interface VolumeRow {
   units: readonly string[]
   /** When the first unit with the volume was placed on the machine. In Unix milliseconds. */
   sinceMs: number
+  /** The copies of a pooled volume. */
+  copies?: VolumeCopies
+  /** An operation that runs, or has failed recently. */
+  operation?: VolumeOperation
+}
+
+/** The data on one machine. */
+export interface VolumeStore {
+  /** The id of the machine. */
+  machine: string
+  /** Its name. */
+  machineName: string
+  pool?: {
+    usedBytes: number
+    freeBytes: number
+  }
+  /** Why the machine cannot use a pool. */
+  poolProblem?: string
+  /** Old data that was set aside. Each directory has a subdirectory for each volume. */
+  aside: readonly {
+    path: string
+    volumes: readonly string[]
+  }[]
 }
 
 /** The records were removed. The data stays on its machine. */
@@ -4195,6 +4347,8 @@ export interface VolumesResponse {
   /** False when the response is current; otherwise its age. */
   stale: Staleness
   volumes: readonly VolumeRow[]
+  /** Pools, and data that was set aside. Empty for a limited token. */
+  stores: readonly VolumeStore[]
 }
 
 /** Which machines may run a unit, and why. */
@@ -5715,12 +5869,87 @@ export abstract class Operations {
     query?: Loose<{
       /** For a volume on several machines: the name or id of one. */
       machine?: string
+      /** Even if a copy could replace the volume. */
+      force?: boolean
     }>,
   ): Promise<VolumesForgotten> {
     return this.requestJson({
       method: 'DELETE',
       path: `/v1/volumes/${encodeURIComponent(name)}`,
       query,
+    })
+  }
+
+  /** Says what an operation on a volume would copy, stop and lose. */
+  planVolumeOperation(
+    name: string,
+    query: Loose<{
+      kind: 'move' | 'failover' | 'export' | 'import'
+      /** The target of a move or a failover. By default, the best machine. */
+      machine?: string
+      /** Confirms that the lost machine with the volume is switched off. */
+      isOwnerOff?: boolean
+    }>,
+  ): Promise<VolumePlan> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/volumes/${encodeURIComponent(name)}/plan`,
+      query,
+    })
+  }
+
+  /** Begins a move, a failover, an export or an import. */
+  beginVolumeOperation(
+    name: string,
+    query: Loose<{
+      kind: 'move' | 'failover' | 'export' | 'import'
+      /** The target of a move or a failover. By default, the best machine. */
+      machine?: string
+      /** Confirms that the lost machine with the volume is switched off. */
+      isOwnerOff?: boolean
+    }>,
+  ): Promise<VolumeOperation> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/volumes/${encodeURIComponent(name)}/operations`,
+      query,
+    })
+  }
+
+  /** An operation on a volume. */
+  getVolumeOperation(name: string, id: string): Promise<VolumeOperation> {
+    return this.requestJson({
+      method: 'GET',
+      path: `/v1/volumes/${encodeURIComponent(name)}/operations/${encodeURIComponent(id)}`,
+    })
+  }
+
+  /** Cancels an operation, unless it has changed its volumes already. */
+  cancelVolumeOperation(name: string, id: string): Promise<VolumeOperation> {
+    return this.requestJson({
+      method: 'DELETE',
+      path: `/v1/volumes/${encodeURIComponent(name)}/operations/${encodeURIComponent(id)}`,
+    })
+  }
+
+  /** Waits for an export, sends the volume, and ends the export. */
+  readVolumeArchive(name: string, id: string): Promise<AsyncIterable<Uint8Array>> {
+    return this.requestStream({
+      method: 'GET',
+      path: `/v1/volumes/${encodeURIComponent(name)}/operations/${encodeURIComponent(id)}/archive`,
+    })
+  }
+
+  /** Uploads the tar archive of an import. */
+  writeVolumeArchive(
+    name: string,
+    id: string,
+    body: AsyncIterable<Uint8Array>,
+  ): Promise<VolumeOperation> {
+    return this.requestJson({
+      method: 'PUT',
+      path: `/v1/volumes/${encodeURIComponent(name)}/operations/${encodeURIComponent(id)}/archive`,
+      body,
     })
   }
 

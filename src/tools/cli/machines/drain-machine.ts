@@ -6,11 +6,19 @@ import {
   staysForResultText,
   staysToFinishText,
 } from '../../../base/text/reasons.ts'
-import type { MachineDetails, UnitRow, WhyResponse } from '../../../node/api/response-schemas.ts'
+import type {
+  MachineDetails,
+  UnitRow,
+  VolumeRow,
+  WhyResponse,
+} from '../../../node/api/response-schemas.ts'
 import { type GlobalArguments, usageError } from '../command.ts'
 import { countText, durationText } from '../format.ts'
-import type { NodeClient } from '../node-client.ts'
+import { ProgressLine } from '../jobs/progress.ts'
+import { type NodeClient, openNode } from '../node-client.ts'
 import { remedyLines } from '../units/remedies.ts'
+import { awaitUnits, isRunning, phaseText } from '../volumes/operation.ts'
+import { announceMoves, volumesOn, whyVolumeStays } from './drain-volumes.ts'
 
 const pollMs = 500
 /** When no unit has left the machine within this time, the command prints why the remaining units stay. */
@@ -19,25 +27,34 @@ export const stuckMs = 10_000
 const requestsMax = 20
 const reasonsMax = 5
 
-interface DrainRequest {
+type DrainArguments = GlobalArguments & {
   /** Undefined means no time limit. */
-  readonly deadlineMs: number | undefined
-  /**
-   * True if the machine is to leave the cluster after the drain. If the machine may not leave, the request is refused
-   * before the drain begins.
-   */
-  readonly leavesCluster?: boolean
+  readonly deadline?: number | undefined
+  readonly 'keep-volumes'?: boolean | undefined
 }
 
-export const requestDrain = (
-  node: NodeClient,
+interface Drain {
+  readonly id: string
+  readonly name: string
+  /** The units that stop while their volumes move. */
+  readonly restarting: readonly string[]
+}
+
+/** With `leaves`, the request is refused before the drain begins if the machine may not leave the cluster. */
+export async function requestDrain(
+  args: DrainArguments,
   machine: string,
-  { deadlineMs, leavesCluster = false }: DrainRequest,
-): Promise<{ id: string; name: string }> =>
-  node.drainMachine(machine, {
+  { leaves = false } = {},
+): Promise<Drain> {
+  const { deadline: deadlineMs, 'keep-volumes': keepsVolumes = false } = args
+  const restarting = keepsVolumes ? [] : await announceMoves(args, machine)
+  const { id, name } = await openNode(args).drainMachine(machine, {
+    volumes: keepsVolumes ? 'none' : 'all',
     ...(deadlineMs === undefined ? {} : { deadlineMs }),
-    ...(leavesCluster && { leaves: leavesCluster }),
+    ...(leaves && { leaves }),
   })
+  return { id, name, restarting }
+}
 
 export async function findMachine(node: NodeClient, id: string): Promise<MachineDetails> {
   const { machines } = await node.listMachines()
@@ -47,75 +64,105 @@ export async function findMachine(node: NodeClient, id: string): Promise<Machine
 }
 
 /**
- * Waits until the machine has no units to move. Resolves with false if the wait was interrupted, if the drain was
- * cancelled, or if the machine is lost and the deadline has passed.
+ * Waits until the machine has no units and volumes to move. Resolves with false if the wait was interrupted, if the drain
+ * was cancelled, if it cannot finish any more, or if a unit does not start with its moved volume.
  */
 export async function waitForDrain(
-  { environment, json = false }: GlobalArguments,
-  node: NodeClient,
-  id: string,
+  args: GlobalArguments,
+  { id, restarting }: Drain,
 ): Promise<boolean> {
-  const { stderr, monotonicMs, sleep, signal } = environment
-  const print = (line: string): void => {
-    if (!json) environment.printLines(`${line}\n`)
+  const { environment, json = false } = args
+  const { monotonicMs, sleep, signal } = environment
+  const [node, line] = [openNode(args), new ProgressLine(environment)]
+  const print = (text: string): void => {
+    line.clear()
+    if (!json) environment.printLines(`${text}\n`)
   }
   const startedMs = monotonicMs()
+  const said = new Set<string>()
   let reported = ''
   let changedMs = startedMs
   let hasExplained = false
   for (;;) {
     const machine = await findMachine(node, id)
-    const { name, drain, unitsToMove, status } = machine
+    const { name, drain, unitsToMove } = machine
+    const volumes = drain?.volumes === 'all' ? await volumesOn(args, id) : []
     const nowMs = monotonicMs()
-    if (drain === null) {
-      stderr(`the drain of ${name} was cancelled; the machine accepts units again\n`)
-      return false
-    }
-    if (unitsToMove === 0) {
+    if (drain !== null && unitsToMove + volumes.length === 0) {
       print(`${name} is drained`)
-      return true
+      return awaitUnits(args, restarting)
     }
-    const limitMs = (drain.deadlineMs ?? Infinity) - drain.sinceMs
-    if (status === 'lost' && nowMs - startedMs >= limitMs) {
-      stderr([
-        `${name} is lost and still has ${countText(unitsToMove, 'unit')}`,
-        `next: if it does not come back: jangada machine rm ${shellSafeMachineName(machine)} --force`,
-      ])
+    const failure = failureOf(machine, volumes, nowMs - startedMs, signal.aborted)
+    if (failure !== undefined) {
+      line.print(failure)
       return false
     }
-    if (progressText(machine) !== reported) {
-      reported = progressText(machine)
+    const moving = volumes.find(({ operation }) => operation && isRunning(operation))
+    if (moving !== undefined) changedMs = nowMs
+    if (progressText(machine, volumes.length) !== reported) {
+      reported = progressText(machine, volumes.length)
       print(`${name}: ${reported}`)
       changedMs = nowMs
       hasExplained = false
     } else if (!json && !hasExplained && nowMs - changedMs >= stuckMs) {
       hasExplained = true
-      for (const line of await remainingUnits(node, id)) print(`  ${line}`)
-      const limit = drain.deadlineMs === undefined ? '; --deadline limits the time' : ''
-      print(`waiting for these units${limit}. Ctrl-C stops waiting; the drain continues`)
+      for (const text of await remainingUnits(node, id)) print(`  ${text}`)
+      const what = unitsToMove > 0 ? 'units' : 'volumes'
+      const limit = drain?.deadlineMs === undefined ? '; --deadline limits the time' : ''
+      const keep = volumes.length > 0 ? '; --keep-volumes leaves the volumes' : ''
+      print(`waiting for these ${what}${limit}${keep}. Ctrl-C stops waiting; the drain continues`)
     }
-    if (signal.aborted) {
-      stderr([
-        'interrupted; the drain continues',
-        `next: to cancel it: jangada machine undrain ${shellSafeMachineName(machine)}`,
-      ])
-      return false
-    }
+    for (const reason of volumes.flatMap((volume) => whyVolumeStays(volume) ?? []))
+      if (said.size < said.add(reason).size) print(`  ${reason}`)
+    if (moving?.operation && !json)
+      line.show(`volume ${moving.name}: ${phaseText(moving.operation)}`)
     await sleep(pollMs)
   }
 }
 
+/** Why the wait ends although something is left on the machine. */
+function failureOf(
+  machine: MachineDetails,
+  volumes: readonly VolumeRow[],
+  waitedMs: number,
+  isInterrupted: boolean,
+): string[] | undefined {
+  const { name, drain, unitsToMove, status } = machine
+  const argument = shellSafeMachineName(machine)
+  if (drain === null) return [`the drain of ${name} was cancelled; the machine accepts units again`]
+  if (isInterrupted)
+    return [
+      'interrupted; the drain continues',
+      `next: to cancel it: jangada machine undrain ${argument}`,
+    ]
+  const isLate = waitedMs >= (drain.deadlineMs ?? Infinity) - drain.sinceMs
+  if (unitsToMove > 0) {
+    if (status !== 'lost' || !isLate) return undefined
+    return [
+      `${name} is lost and still has ${countText(unitsToMove, 'unit')}`,
+      `next: if it does not come back: jangada machine rm ${argument} --force`,
+    ]
+  }
+  const reasons = volumes.flatMap((volume) => whyVolumeStays(volume) ?? [])
+  if (reasons.length < volumes.length || (status === 'ready' && !isLate)) return undefined
+  return [...reasons, 'next: to leave the volumes there, add --keep-volumes']
+}
+
 /** For example `2 units to move, 1 job instance to finish`. */
-function progressText({ unitsToMove, jobInstances, drain, status }: MachineDetails): string {
+function progressText(
+  { unitsToMove, jobInstances, drain, status }: MachineDetails,
+  volumes: number,
+): string {
   const finishing = status === 'ready' ? jobInstances : 0
-  const moving = `${countText(unitsToMove - finishing, 'unit')} to move`
+  const andVolumes = volumes === 0 ? '' : ` and ${countText(volumes, 'volume')}`
+  const moving = `${countText(unitsToMove - finishing, 'unit')}${andVolumes} to move`
   if (finishing === 0) return moving
   const limit =
     drain?.jobsDeadlineMs === undefined
       ? ''
       : ` within ${durationText(drain.jobsDeadlineMs - drain.sinceMs)}`
   const instances = `${countText(finishing, 'job instance')} to finish${limit}`
-  return finishing === unitsToMove ? instances : `${moving}, ${instances}`
+  return finishing === unitsToMove + volumes ? instances : `${moving}, ${instances}`
 }
 
 /** Lists the units that remain on a draining machine, each with the reason why it stays. */

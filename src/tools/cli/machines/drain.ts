@@ -3,16 +3,18 @@ import { openNode } from '../node-client.ts'
 import { duration } from '../options.ts'
 import { printJson } from '../output.ts'
 import { findMachine, requestDrain, waitForDrain } from './drain-machine.ts'
+import { drainVolumeOptions } from './drain-volumes.ts'
 import { machinePositional } from './machine-positional.ts'
 
 export const drain = defineCommand({
   command: 'drain <machine>',
-  describe: 'Move all units off a machine',
+  describe: 'Move all units and volumes off a machine',
   builder: (yargs) =>
     yargs
       .positional('machine', machinePositional)
       .options({
         deadline: duration('Stop the remaining units after this time, such as 30s or 10m'),
+        ...drainVolumeOptions,
         block: {
           type: 'boolean',
           default: true,
@@ -26,14 +28,16 @@ export const drain = defineCommand({
       .epilogue(
         'Each unit stops only when its replacement runs on another machine. Units that fit no other ' +
           'machine stay until the deadline, and so do unfinished job instances. Global units always stay. ' +
+          'Volumes move one after the other, and their units stop for that. ' +
           'The machine gets no new units, even after a reboot, until "jangada machine undrain". ' +
           'Its alerts are silenced for an hour, and for another hour when it is switched off.',
       ),
   handler: async (args) => {
-    const { environment, machine, deadline: deadlineMs, block, json, setExitCode } = args
+    const { environment, machine, block, json, setExitCode } = args
     const node = openNode(args)
-    const { id, name } = await requestDrain(node, machine, { deadlineMs })
-    const hasSucceeded = !block || (await waitForDrain(args, node, id))
+    const begun = await requestDrain(args, machine)
+    const { id, name } = begun
+    const hasSucceeded = !block || (await waitForDrain(args, begun))
     if (json) printJson(environment, await findMachine(node, id))
     else if (!block) environment.printLines(`${name} is draining\n`)
     if (!hasSucceeded) setExitCode(1)

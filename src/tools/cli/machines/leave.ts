@@ -10,6 +10,7 @@ import { type NodeClient, openNode } from '../node-client.ts'
 import { duration } from '../options.ts'
 import { printJson } from '../output.ts'
 import { requestDrain, waitForDrain } from './drain-machine.ts'
+import { drainVolumeOptions } from './drain-volumes.ts'
 import { machinePositional } from './machine-positional.ts'
 
 const pollMs = 500
@@ -25,6 +26,7 @@ const volumesMax = 10
 
 const options = {
   deadline: duration('Time limit of the drain, such as 30s or 10m; then all units are stopped'),
+  ...drainVolumeOptions,
   force: {
     type: 'boolean',
     describe: 'Stop the units without a drain, even if the machine is lost',
@@ -48,7 +50,7 @@ export const rm = defineCommand({
         ['$0 machine rm n2 --force', 'n2 will not come back'],
       ])
       .epilogue(
-        'The units of the machine move to other machines, another machine replaces it as voter, and the ' +
+        'The units and volumes of the machine move to other machines, another machine replaces it as voter, and the ' +
           'cluster no longer accepts its key. Before you use --force for a lost machine, make sure that it is off: its ' +
           'containers may still run. With an empty state directory, the machine can join again and gets its ' +
           'labels back.',
@@ -74,8 +76,7 @@ async function drainAndRemove(
   }
   if (!force) {
     await requireNotLost(node, machine)
-    const { id } = await requestDrain(node, machine, { deadlineMs, leavesCluster: true })
-    if (!(await waitForDrain(args, node, id))) {
+    if (!(await waitForDrain(args, await requestDrain(args, machine, { leaves: true })))) {
       setExitCode(1)
       return
     }
@@ -100,12 +101,16 @@ async function drainAndRemove(
 
 /** Lists the volumes on the machine that has left. Units that use these volumes cannot run anywhere else. */
 function volumesLines(volumes: readonly VolumeRow[], { id, name }: LeaveResponse): string[] {
-  const names = volumes.filter(({ machine }) => machine === id).map((volume) => volume.name)
+  const left = volumes.filter(({ machine }) => machine === id)
+  const names = left.map((volume) => volume.name)
   if (names.length === 0) return []
   const listed = names.slice(0, volumesMax).join(', ')
   const more = names.length > volumesMax ? ` and ${names.length - volumesMax} more` : ''
   return [
     `units wait for volumes that are on ${name}: ${listed}${more}`,
+    ...(left.some(({ copies }) => copies?.standbys.length)
+      ? ['next, to continue with a copy: jangada volume failover VOLUME']
+      : []),
     'next, to start such a unit elsewhere with an empty volume: jangada volume forget VOLUME',
   ]
 }
@@ -183,7 +188,9 @@ const interruptionLines = (response: LeaveResponse): string[] =>
         `next: jangada machine rm ${shellSafeMachineName(response)}`,
       ]
 
-function progressText({ blobs, units, isMember }: LeaveResponse): string {
+function progressText({ blobs, copies, units, isMember }: LeaveResponse): string {
+  if (copies !== undefined)
+    return `waiting until other machines have replaced its copies of ${countText(copies, 'volume')}; --force would not wait`
   if (blobs !== undefined) {
     return `waiting until another member has copied ${countText(blobs, 'file')} of jobs and projects; --force would not wait`
   }

@@ -104,6 +104,20 @@ export async function begin(args: VolumeArguments, query: OperationQuery): Promi
   return { plan, id: (await openNode(args).beginVolumeOperation(volume, query)).id }
 }
 
+/** Resolves with whether all the units run again. */
+export async function awaitUnits(
+  args: GlobalArguments,
+  units: readonly string[],
+): Promise<boolean> {
+  if (units.length === 0) return true
+  const limits = { block: true, timeout: waitOptions.timeout.default, 'block-attempts': undefined }
+  const result = await waitForUnits({ ...args, ...limits }, openNode(args), {
+    units: units.map((name) => ({ name, isGlobal: false, desired: 'launched' })),
+    checkOutcome: launchOutcome([]),
+  })
+  return result === 'succeeded'
+}
+
 /** Waits for the operation and its units. Rejects with the operation's error. Sets the exit code if a unit does not start. */
 export async function finish(args: VolumeArguments, { id, plan: { units } }: Begun) {
   const { environment, json } = args
@@ -116,14 +130,10 @@ export async function finish(args: VolumeArguments, { id, plan: { units } }: Beg
   const sinceMs = environment.monotonicMs()
   const say = (text: string): void => (json ? undefined : environment.printLines([text]))
   if (loss !== undefined) say(`The failover has lost ${lossText(loss)}`)
-  const waitArgs = { ...args, block: true, timeout: waitOptions.timeout.default }
-  const result = await waitForUnits({ ...waitArgs, 'block-attempts': undefined }, openNode(args), {
-    units: units.map((name) => ({ name, isGlobal: false, desired: 'launched' })),
-    checkOutcome: launchOutcome([]),
-  })
+  const areRunning = await awaitUnits(args, units)
   const downMs = Math.round(resumedMs - stoppedMs + environment.monotonicMs() - sinceMs)
-  if (result !== 'succeeded') args.setExitCode(1)
-  if (result !== 'succeeded' || units.length === 0) return operation
+  if (!areRunning) args.setExitCode(1)
+  if (!areRunning || units.length === 0) return operation
   const since = kind === 'failover' ? ' since the failover began' : ''
   say(`${listNames(units)} stood still for ${(downMs / 1000).toFixed(1)} s${since}`)
   return { ...operation, downMs }

@@ -1,0 +1,56 @@
+/** The part of `drain` and `leave` that concerns volumes: the leader moves them, and the command reports on that. */
+import { isJangadaError } from '../../../base/errors.ts'
+import type { VolumeRow } from '../../../node/api/response-schemas.ts'
+import { confirm } from '../cluster/prompt.ts'
+import type { GlobalArguments } from '../command.ts'
+import { openNode } from '../node-client.ts'
+import { yesOption } from '../options.ts'
+import { planLines } from '../volumes/operation.ts'
+
+export const drainVolumeOptions = {
+  'keep-volumes': {
+    type: 'boolean',
+    describe: 'Leave the volumes on the machine; their units then stay too, or wait',
+  },
+  ...yesOption,
+} as const
+
+/** The volumes with data that a drain takes along. `machine` is a name, an id, or the beginning of an id. */
+export async function volumesOn(args: GlobalArguments, machine: string): Promise<VolumeRow[]> {
+  const { volumes } = await openNode(args).listVolumes()
+  return volumes.filter(
+    (each) =>
+      (each.machineName === machine || (machine.length >= 4 && each.machine.startsWith(machine))) &&
+      each.driver !== 'host-path' &&
+      !['missing', 'left'].includes(each.status),
+  )
+}
+
+/** Says what the moves will cost, and asks. Resolves with the units that they stop. */
+export async function announceMoves(args: GlobalArguments, machine: string): Promise<string[]> {
+  const [planned, units] = [new Set<string>(), [] as string[]]
+  for (const { name } of await volumesOn(args, machine)) {
+    if (planned.has(name)) continue
+    // `waitForDrain` reports why a volume cannot move. That may change during the drain.
+    const plan = await openNode(args)
+      .planVolumeOperation(name, { kind: 'move' })
+      .catch((error: unknown) => {
+        if (!isJangadaError(error) || error.code === 'JGD_UNREACHABLE') throw error
+      })
+    if (plan === undefined) continue
+    for (const volume of plan.volumes) planned.add(volume)
+    units.push(...plan.units)
+    if (!args.json) args.environment.printLines(planLines(plan))
+  }
+  if (planned.size > 0) await confirm(args)
+  return units
+}
+
+/** Undefined if the volume is moving, or waits for its turn. */
+export function whyVolumeStays({ name, status, operation }: VolumeRow): string | undefined {
+  const error = operation?.kind === 'move' && operation.isAutomatic ? operation.error : undefined
+  const reason = status === 'ready' ? error?.message : `its machine is ${status}`
+  return reason?.includes('cannot move') === false
+    ? `volume ${name} cannot move: ${reason}`
+    : reason
+}
