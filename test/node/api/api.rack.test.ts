@@ -3,6 +3,7 @@
  * status, a media type or a field that the served document does not declare. The last test fails when an operation
  * has no successful call. The tests share the cluster and run in order.
  */
+import { execFileSync } from 'node:child_process'
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import path from 'node:path'
@@ -133,6 +134,19 @@ await t.test('volumes', async (t) => {
   await callUntil('listUnits', {}, ({ units }) =>
     units.every(({ name }: Value) => name !== 'store.service'),
   )
+  const move = { path: ['data'], query: { kind: 'move' } }
+  t.match(await api.call('planVolumeOperation', move), { volumes: ['data'], units: [] })
+  const begin = async (kind: string) => {
+    const { id } = await api.call('beginVolumeOperation', { path: ['data'], query: { kind } })
+    return { path: ['data', id] }
+  }
+  const imported = await begin('import')
+  const archive = execFileSync('tar', ['-c', '-C', import.meta.dirname, 'fixture.ts'])
+  await api.call('writeVolumeArchive', { ...imported, body: archive })
+  await callUntil('getVolumeOperation', imported, ({ phase }) => phase === 'done')
+  const exported = await begin('export')
+  t.match(await api.call('readVolumeArchive', exported), 'fixture.ts')
+  await api.call('cancelVolumeOperation', exported)
   t.equal((await api.call('forgetVolume', { path: ['data'] })).volumes.length, 1)
 })
 

@@ -181,6 +181,7 @@ class Transcript {
         .replaceAll(/\d{4}-\d\d-\d\d[ T]\d\d:\d\d(?::\d\d(?:\.\d+)?)?Z?/g, 'TIME')
         .replaceAll(/\b\d\w*(?: (?:ms|s|min))? ago\b/g, 'AGE ago')
         .replaceAll(/\b\d+(?:\.\d+)? (?:ms|s|min|seconds?|minutes?)\b/g, 'N s')
+        .replaceAll(/\b\d+s old\b/g, 'Ns old')
         .replaceAll(/\b[\da-f]{7,}\b/g, 'ID'),
     )
   }

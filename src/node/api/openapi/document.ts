@@ -79,6 +79,7 @@ const pathParameters: Readonly<Record<string, string>> = {
   leases: 'For a store lease, its id. For a DHCP lease, its MAC address or IP address.',
   addresses: 'The IPv4 address.',
   volumes: 'The name of the volume.',
+  operations: 'The id of the operation on the volume.',
   registries: 'The host of the registry, with its port if it has one.',
   secrets: 'The name of the secret.',
   certificates: 'The first DNS name of the certificate; for a renewal, the host name.',

@@ -2,7 +2,7 @@
 import * as Type from 'typebox'
 import { volumeOperationSchema } from '../../../core/records/schemas/volume.ts'
 import { boolean, fieldsOf, integer, list, namedSchema, number } from '../fields.ts'
-import { string, strings, time } from '../fields.ts'
+import { oneOf, string, strings, time } from '../fields.ts'
 import type { Shape } from '../responses.ts'
 
 const { Optional } = Type
@@ -67,7 +67,7 @@ export const volumeStoreRowSchema = namedSchema('VolumeStore', 'The data on one 
 })
 
 export const operationQuery = Type.Object({
-  kind: Type.Enum(['move', 'failover', 'export', 'import']),
+  kind: oneOf(['move', 'failover', 'export', 'import'], 'What to do with the volume.'),
   machine: Optional(string('The target of a move or a failover. By default, the best machine.')),
   isOwnerOff: Optional(boolean('Confirms that the lost machine with the volume is switched off.')),
 })

@@ -5884,6 +5884,7 @@ export abstract class Operations {
   planVolumeOperation(
     name: string,
     query: Loose<{
+      /** What to do with the volume. */
       kind: 'move' | 'failover' | 'export' | 'import'
       /** The target of a move or a failover. By default, the best machine. */
       machine?: string
@@ -5902,6 +5903,7 @@ export abstract class Operations {
   beginVolumeOperation(
     name: string,
     query: Loose<{
+      /** What to do with the volume. */
       kind: 'move' | 'failover' | 'export' | 'import'
       /** The target of a move or a failover. By default, the best machine. */
       machine?: string
