@@ -1,15 +1,6 @@
 /** Implements `ports/SecretFiles` with a directory on a file system in memory. */
-import {
-  chmod,
-  chown,
-  mkdir,
-  readdir,
-  readFile,
-  rename,
-  rm,
-  statfs,
-  writeFile,
-} from 'node:fs/promises'
+import { chmodSync, chownSync, mkdirSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { mkdir, readdir, readFile, rm, statfs } from 'node:fs/promises'
 import path from 'node:path'
 import { DiskError } from '../../ports/files/disk.ts'
 import type { SecretFiles } from '../../ports/files/secret-files.ts'
@@ -47,23 +38,25 @@ export function directorySecretFiles(
     write: async (unit, files) => {
       await mkdir(top, { recursive: true, mode: directoryMode })
       await requireMemoryFileSystem(top)
-      await mkdir(pathOf(unit), { recursive: true, mode: directoryMode })
-      await chmod(pathOf(unit), unitDirectoryMode)
       const existing = await namesIn(pathOf(unit))
+      // Calls on memory do not block, but each turn through the thread pool is slow on an overloaded machine. A proxy
+      // must have its routes before a container stops.
+      mkdirSync(pathOf(unit), { recursive: true, mode: directoryMode })
+      chmodSync(pathOf(unit), unitDirectoryMode)
       for (const { name, bytes, uid, gid, mode } of files) {
         const file = path.join(pathOf(unit), name)
         const temporary = `${file}.new`
-        await rm(temporary, { force: true })
-        await writeFile(temporary, bytes, { mode: 0o600, flag: 'wx' })
+        rmSync(temporary, { force: true })
+        writeFileSync(temporary, bytes, { mode: 0o600, flag: 'wx' })
         // Set the mode with `chmod`, because the process's umask restricts the mode of a new file. Set the
         // owner last: the node is not allowed to change the mode of another user's file.
-        await chmod(temporary, mode)
-        await chown(temporary, uid, gid)
-        await rename(temporary, file)
+        chmodSync(temporary, mode)
+        chownSync(temporary, uid, gid)
+        renameSync(temporary, file)
       }
       const names = new Set(files.map(({ name }) => name))
       for (const name of existing.filter((each) => !names.has(each))) {
-        await rm(path.join(pathOf(unit), name), { force: true })
+        rmSync(path.join(pathOf(unit), name), { force: true })
       }
       return path.join(directory, directoryNameOf(unit))
     },
