@@ -50,6 +50,8 @@ export interface UpConfig extends MachineConfig {
   readonly dockerSocket: string
   /** If false, a deadlocked container engine is only reported. */
   readonly allowsEngineRestart: boolean
+  /** A directory on btrfs in which to create the pool of volumes. */
+  readonly volumePool?: string | undefined
   readonly metadata: Readonly<Record<string, string>>
   /** The interfaces on which this node serves network boot; empty disables network boot. */
   readonly bootLinks: readonly string[]

@@ -62,7 +62,7 @@ interface EngineOptions extends Pick<
 }
 
 export function openEngine(
-  { dockerSocket, allowsEngineRestart, socketPath, stateDirectory }: UpConfig,
+  { dockerSocket, allowsEngineRestart, socketPath, stateDirectory, volumePool }: UpConfig,
   { blobs, registryCredentials, pullImage, signal, ...node }: EngineOptions,
 ): EngineAccess {
   const ownCredentials = dockerConfigCredentials()
@@ -85,7 +85,7 @@ export function openEngine(
     }),
     networks: dockerNetworks(connection),
     volumes: dockerVolumes(connection),
-    volumeStore: new SystemVolumeStore({ connection, signal }),
+    volumeStore: new SystemVolumeStore({ connection, poolDirectory: volumePool, signal }),
     socketServer: socketServer(path.join(path.dirname(socketPath), 'cluster-socket'), connection),
     overlay: new KernelOverlay(),
     resultDirectories: resultDirectories(path.join(stateDirectory, 'results')),

@@ -16,7 +16,8 @@ export interface EmptyDisk {
 }
 
 /** Creates an empty disk, which is removed when the test ends. */
-export const makeEmptyDisk = (t: Test): EmptyDisk => makeDisk(t)
+export const makeEmptyDisk = (t: Test, bytes = diskBytes): EmptyDisk =>
+  makeDisk(t, undefined, bytes)
 
 /** Creates an exact copy, which is removed when the test ends. */
 export const copyDisk = (t: Test, { file }: EmptyDisk): EmptyDisk => makeDisk(t, file)
@@ -28,12 +29,12 @@ export function shareDisk(t: Test, { file }: EmptyDisk): EmptyDisk {
   return { name: path.basename(device), file }
 }
 
-function makeDisk(t: Test, source?: string): EmptyDisk {
+function makeDisk(t: Test, source?: string, bytes = diskBytes): EmptyDisk {
   const directory = mkdtempSync('/dev/shm/jangada-disk-')
   const file = path.join(directory, 'disk')
   if (source === undefined) {
     writeFileSync(file, '')
-    truncateSync(file, diskBytes)
+    truncateSync(file, bytes)
   } else run('cp', '--sparse=always', source, file)
   const device = run('losetup', '--find', '--show', '--partscan', file)
   // The exit code is ignored, because `partx` fails if the copy has no partition table.

@@ -27,6 +27,7 @@ import {
   readIdentity,
 } from '../../node/enrol/identity-files.ts'
 import { runCommand } from '../../platform/commands.ts'
+import { storeDirectoryName } from '../../platform/docker/volumes.ts'
 import { directoryDisk } from '../../platform/files/disk.ts'
 import { fileExists } from '../../platform/files/file-tree.ts'
 import type { BlockDevices } from '../../ports/host/block-devices.ts'
@@ -95,6 +96,9 @@ export async function setUpDisk(setup: DiskSetup): Promise<DiskReport> {
       await devices.mount(name, paths.disk)
       isDiskWorking = true
       await useMountedDisk(setup)
+      // The machine can work without its pool. The node reports a pool that is not mounted.
+      const pool = `${paths.engine}/${storeDirectoryName}/pool`
+      await devices.mountPool(name, `${paths.disk}-pool`, pool).catch(() => {})
       return createReport(input, name, kind === 'prepare')
     } catch (error) {
       const isMoved = isJangadaError(error, 'JGD_OTHER_HARDWARE')

@@ -1,11 +1,12 @@
 /**
- * Implements `ports/BlockDevices` with the programs of util-linux, gdisk and e2fsprogs.
+ * Implements `ports/BlockDevices` with the programs of util-linux, gdisk, e2fsprogs and btrfs-progs.
  *
  * | partition | content |
  * |---|---|
  * | 1, 1 MiB | reserved for GRUB, for BIOS boot |
  * | 2, 64 MiB | reserved for the loaders that UEFI starts |
  * | 3, the rest | ext4 with the label `JANGADA` |
+ * | 4, half of a large disk | btrfs with the label `JANGADA-POOL`, for volumes with copies |
  *
  * The partition table's GUID is the cluster id, and the GUID of partition 3 is the machine id.
  * So the owner of a disk is known without mounting it. The GUID of partition 1 encodes the time at which the disk was
@@ -26,7 +27,14 @@ const sectorBytes = 512
 const commandMsMax = 10 * 60_000
 const dataPartition = 3
 const fileSystemLabel = 'JANGADA'
-const partitionNames = ['BIOS', 'EFI', fileSystemLabel] as const
+const poolPartition = 4
+const poolLabel = 'JANGADA-POOL'
+const partitionNames = ['BIOS', 'EFI', fileSystemLabel, poolLabel] as const
+/** A smaller disk needs its space for boot slots and container images. Its pool is a file. */
+const poolDiskBytesMin = 16 * 2 ** 30
+
+const partitionNamesOf = (bytes: number): readonly string[] =>
+  partitionNames.slice(0, bytes < poolDiskBytesMin ? dataPartition : poolPartition)
 
 /**
  * This mark is on the disk while the disk is being prepared. It is written first and removed last, so that a power cut
@@ -73,6 +81,7 @@ export function systemBlockDevices({ names }: BlockDevicesOptions = {}): BlockDe
     prepare,
     finish: (name) => withDevice(pathOf(name), constants.O_WRONLY, removeMark),
     mount,
+    mountPool,
     mountReadOnly: async (name, directory) => {
       await makeDirectories(directory, 0o700)
       const device = partitionPath(name, dataPartition)
@@ -254,7 +263,7 @@ async function readUnfinishedLabel(
   if (!signatures.every((type) => type === 'gpt' || type === 'PMBR')) return undefined
   const hasTable = signatures.includes('gpt') && signatures.includes('PMBR')
   const isOurs = hasTable
-    ? await hasOnlyOwnPartitions(name)
+    ? await hasOnlyOwnPartitions(name, partitionNamesOf(bytes))
     : await hasOnlyPartsOfOwnTable(disk, bytes)
   return isOurs ? { kind: 'unfinished' } : undefined
 }
@@ -266,42 +275,41 @@ async function hasOnlyPartsOfOwnTable(disk: FileHandle, bytes: number): Promise<
     const range = await readBytes(disk, at, length)
     for (let offset = 0; offset < length; offset += sectorBytes) {
       const sector = range.subarray(offset, offset + sectorBytes)
-      if (!sector.equals(blank) && !isSectorOfOwnTable(sector)) return false
+      if (!sector.equals(blank) && !isSectorOfOwnTable(sector, partitionNamesOf(bytes)))
+        return false
     }
   }
   return true
 }
 
 /** A protective MBR, a GPT header, or the entries of our partitions (UEFI specification, sections 5.2.3 and 5.3). */
-function isSectorOfOwnTable(sector: Buffer): boolean {
+function isSectorOfOwnTable(sector: Buffer, names: readonly string[]): boolean {
   const isProtectiveMbr = isBootSector(sector) && sector[450] === 0xee
   const nameOf = (entry: number): string =>
     sector.toString('utf16le', entry * 128 + 56, (entry + 1) * 128).replaceAll('\0', '')
   return (
     isProtectiveMbr ||
     sector.toString('latin1', 0, 8) === 'EFI PART' ||
-    [...partitionNames, ''].every((name, entry) => nameOf(entry) === name)
+    [0, 1, 2, 3].every((entry) => nameOf(entry) === (names[entry] ?? ''))
   )
 }
 
 const isBootSector = (sector: Buffer): boolean => sector[510] === 0x55 && sector[511] === 0xaa
 
 /** Whether the disk has exactly the partitions that `prepare` creates, and they contain no foreign data. */
-async function hasOnlyOwnPartitions(name: string): Promise<boolean> {
+async function hasOnlyOwnPartitions(name: string, names: readonly string[]): Promise<boolean> {
   const partitions = await run('partx', '--noheadings', '--raw', '--output=NR,NAME', pathOf(name))
-  if (partitions.trim() !== partitionNames.map((each, index) => `${index + 1} ${each}`).join('\n'))
+  if (partitions.trim() !== names.map((each, index) => `${index + 1} ${each}`).join('\n'))
     return false
-  for (const [index, expected] of partitionNames.entries()) {
+  for (const [index, expected] of names.entries()) {
     const device = partitionPath(name, index + 1)
     const found = await probe(device)
     // If `PART_ENTRY_NAME` is missing, `blkid` has failed and the content is unknown.
     if (found.get('PART_ENTRY_NAME') !== expected) return false
     const isBlank = [...found.keys()].every((key) => /^(PART_ENTRY_.*|DEVNAME|)$/.test(key))
-    const isOwnFileSystem =
-      expected === fileSystemLabel &&
-      found.get('TYPE') === 'ext4' &&
-      found.get('LABEL') === fileSystemLabel
-    if (isOwnFileSystem) continue
+    const type = { [fileSystemLabel]: 'ext4', [poolLabel]: 'btrfs' }[expected]
+    if (type !== undefined && found.get('TYPE') === type && found.get('LABEL') === expected)
+      continue
     // The first block must also be all zeros, to rule out encrypted data, which can lack a signature. An interrupted
     // mkfs.ext4 passes this test, because it writes the first block last.
     const isZeroed = await withDevice(device, constants.O_RDONLY, (each) => isZero(each, 0, 4096))
@@ -344,6 +352,7 @@ async function prepare(
 ): Promise<void> {
   const [bios, efi, data] = partitionNames
   const bytes = await sizeOf(name)
+  const hasPool = bytes >= poolDiskBytesMin
   const flags = constants.O_RDWR | constants.O_EXCL
   await withDevice(pathOf(name), flags, async (disk) => {
     await claim(name, machineId, replaces)
@@ -356,8 +365,10 @@ async function prepare(
     ...['--new=1:2048:+1M', '--typecode=1:ef02', `--change-name=1:${bios}`],
     `--partition-guid=1:${uuidText(preparedMs.toString(16).padStart(32, '0'))}`,
     ...['--new=2:0:+64M', '--typecode=2:ef00', `--change-name=2:${efi}`],
-    ...['--new=3:0:0', '--typecode=3:8300', `--change-name=3:${data}`],
+    `--new=3:0:${hasPool ? `+${Math.floor(bytes / 2 / mebibyte)}M` : 0}`,
+    ...['--typecode=3:8300', `--change-name=3:${data}`],
     `--partition-guid=3:${uuidText(machineId)}`,
+    ...(hasPool ? ['--new=4:0:0', '--typecode=4:8300', `--change-name=4:${poolLabel}`] : []),
     pathOf(name),
   )
   const escaped = [...fallbackBootCode].map((byte) => `\\${byte.toString(8)}`).join('')
@@ -375,6 +386,8 @@ async function prepare(
     ...['-O', '^metadata_csum_seed,^orphan_file'],
     partitionPath(name, dataPartition),
   )
+  const pool = partitionPath(name, poolPartition)
+  if (hasPool) await runLocked(name, 'mkfs.btrfs', '-q', '-f', '-L', poolLabel, pool)
 }
 
 /**
@@ -455,4 +468,14 @@ async function mount(name: string, directory: string): Promise<void> {
   await runLocked(name, 'sh', '-c', 'e2fsck -p "$1" || [ $? = 1 ]', 'sh', device)
   await makeDirectories(directory, 0o700)
   await runLocked(name, 'mount', '-t', 'ext4', device, directory)
+}
+
+async function mountPool(name: string, directory: string, link: string): Promise<void> {
+  const device = partitionPath(name, poolPartition)
+  if ((await probe(device)).get('PART_ENTRY_NAME') !== poolLabel) return
+  await makeDirectories(directory, 0o700)
+  await makeDurablePath(path.dirname(link), 0o700)
+  const script = '[ -L "$2" ] || { ln -sT "$1" "$2" && sync "${2%/*}"; }'
+  await run('sh', '-c', script, 'sh', directory, link)
+  await runLocked(name, 'mount', '-t', 'btrfs', '-o', 'noatime', device, directory)
 }

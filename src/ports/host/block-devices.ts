@@ -26,6 +26,11 @@ export interface BlockDevices {
    */
   mount(name: string, directory: string): Promise<void>
   /**
+   * Mounts the partition for the pool of volumes, if the disk has one. Creates `directory`, and the symbolic link `link` to
+   * it. The link is made first, so that a pool that cannot be mounted is not taken for a missing one.
+   */
+  mountPool(name: string, directory: string, link: string): Promise<void>
+  /**
    * Mounts the file system without any write, so that a machine that is currently using it is not disturbed.
    * The last changes before a power cut may be missing. Creates `directory`.
    */

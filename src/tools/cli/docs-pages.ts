@@ -85,6 +85,7 @@ export const documentationSections: Readonly<Record<string, readonly Page[]>> = 
     page('units', 'Unit files', 'Unit files: all keys and flags of "docker run"'),
     page('conditions', 'Conditions', 'The problems that a machine reports'),
     page('files-and-ports', 'Files and ports', 'The state directory, the ports, and their limits'),
+    page('volume-pool', 'The pool', 'Where volumes with copies are stored'),
     page('metrics', 'Metrics', 'Prometheus, Grafana, and the day of history in the cluster'),
     page('api', 'HTTP API', 'The HTTP API and its OpenAPI document'),
     page('kv', 'Keys and values', 'Keys and values for programs'),

@@ -31,6 +31,10 @@ export const rootPackages = [
   // A machine uses these tools to partition and format its own disk.
   'gdisk',
   'e2fsprogs',
+  // The pool of volumes with copies. A voter makes backups, also over SFTP.
+  'btrfs-progs',
+  'restic',
+  'openssh-client',
   // A machine's boot settings (`jangada boot profiles`) can include a cloud-config. The remaining packages apply it.
   'cloud-init',
   'openssh-server',

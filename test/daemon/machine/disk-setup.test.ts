@@ -95,7 +95,7 @@ class Machine {
 
   /** Everything that is not on a disk is lost. */
   cutPower(): void {
-    for (const name of ['state', 'engine', 'disk']) {
+    for (const name of ['state', 'engine', 'disk', 'disk-pool']) {
       if (isMounted(this.pathOf(name))) run('umount', this.pathOf(name))
       rmSync(this.pathOf(name), { recursive: true, force: true })
     }
@@ -137,6 +137,22 @@ t.test('the state and the data of containers survive a power cut', async (t) => 
   t.match(await machine.boot(), { isNew: false, problem: undefined, disks: [{ status: 'used' }] })
   t.match(readFileSync(machine.pathOf('state/identity.json'), 'utf8'), machine.member.clusterId)
   t.equal(readFileSync(machine.pathOf('engine/volume'), 'utf8'), 'data of a container')
+  t.notOk(existsSync(machine.pathOf('engine/jangada')), 'a small disk has no partition for a pool')
+})
+
+t.test('half of a large disk is a btrfs pool, also after an interrupted attempt', async (t) => {
+  const machine = await new Machine(t, [makeEmptyDisk(t, 16 * 2 ** 30)]).join()
+  const { devices } = machine
+  machine.devices = { ...devices, finish: () => Promise.reject(new Error('the power is cut')) }
+  t.match(await machine.useDisk(), { problem: /the power is cut/ })
+  machine.devices = devices
+  t.match(await machine.useDisk(), { disks: [{ status: 'used' }] })
+  const pool = machine.pathOf('engine/jangada/pool')
+  writeFileSync(`${pool}/copy`, 'data')
+  machine.cutPower()
+  await machine.boot()
+  t.equal(readFileSync(`${pool}/copy`, 'utf8'), 'data')
+  t.match(run('df', '-BG', '--output=fstype,size', `${pool}/`), /btrfs +8G/)
 })
 
 t.test('without a permission, an empty disk stays empty', async (t) => {

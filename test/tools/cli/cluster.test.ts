@@ -322,13 +322,14 @@ t.test('init, join and up get the options of the command line', async (t) => {
   t.same(up?.dockerSocket, '/var/run/docker.sock')
   const line =
     'daemon --link eth0 --link eth1.5 --link eth0 --metadata disk=ssd --metadata a=b=c --join h --token-file join-token ' +
-    '--docker-socket /d --socket /x --log-level debug --port-api 17381 --no-engine-restart'
+    '--docker-socket /d --socket /x --log-level debug --port-api 17381 --no-engine-restart --volume-pool /p'
   t.equal((await jangada(line, env)).code, 0)
   t.match(up, {
     bootLinks: ['eth0', 'eth1.5'],
     metadata: { disk: 'ssd', a: 'b=c' },
     join: { host: 'h' },
     dockerSocket: '/d',
+    volumePool: '/p',
     socketPath: '/x',
     logLevel: 'debug',
     allowsEngineRestart: false,

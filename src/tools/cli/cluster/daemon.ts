@@ -29,6 +29,7 @@ export const daemon = defineCommand({
           default: true,
           describe: 'Restart a deadlocked dockerd; --no-engine-restart only reports it',
         },
+        'volume-pool': text('Directory on btrfs for volumes with copies (default: a file)'),
         socket: text('Socket on which the node serves the CLI (default /run/jangada/jangada.sock)'),
         'log-level': {
           default: 'info' as const,
@@ -65,6 +66,7 @@ export const daemon = defineCommand({
       socketPath: absolutePathOf(args, 'socket') ?? defaults.socketPath,
       dockerSocket: absolutePathOf(args, 'docker-socket') ?? defaults.dockerSocket,
       allowsEngineRestart: args['engine-restart'],
+      volumePool: absolutePathOf(args, 'volume-pool'),
       metadata: parseLabels(args.metadata ?? []),
       bootLinks,
       kernelArguments: args['kernel-argument'] ?? [],
