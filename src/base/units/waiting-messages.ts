@@ -29,8 +29,17 @@ export const otherVolumeOptionsMessage = (volume: string, machine: string): stri
   `volume ${volume} exists on ${machine} with other driver options, which the engine cannot change. Next: ` +
   'write the earlier options, or give the volume a new name'
 
+export const noPoolMessage = (volume: string, cause: string): string =>
+  `volume ${volume} needs the pool: ${cause}`
+
+/** This wait ends without an operator. */
+export const lockedVolumeMessage = (volume: string): string =>
+  `it waits while its volume ${volume} is copied`
+
 /** Whether an agent has reported one of these messages. */
 export const waitsForOperator = (message: string): boolean =>
   isStoppedRequirementMessage(message) ||
-  /^volume \S+ (?:is missing on|exists on \S+ with other driver options,) /.test(message) ||
+  /^volume \S+ (?:is missing on|needs the pool:|exists on \S+ with other driver options,) /.test(
+    message,
+  ) ||
   /^(?:needs \S+ on this machine|cannot activate the container unit \S+): /.test(message)

@@ -1,4 +1,5 @@
 /** Judges one replica from its placements and from what their agents report. */
+import { lockedVolumeMessage } from '../../base/units/waiting-messages.ts'
 import type { CrashRecord, FinalStateRecord, UnitStateRecord } from '../records/schemas/unit.ts'
 import type { Copy } from './types.ts'
 
@@ -24,9 +25,11 @@ interface Facts {
   /** The placed copies. A unit has several while it moves. */
   readonly copies: readonly Copy[]
   readonly isOnLostMachine: boolean
+  readonly lockedVolume: string | undefined
 }
 
-export function conditionOf({ hash, ended, crash, copies, isOnLostMachine }: Facts): Condition {
+export function conditionOf(facts: Facts): Condition {
+  const { hash, ended, crash, copies, isOnLostMachine, lockedVolume } = facts
   if (ended !== undefined)
     return ended.active === 'inactive'
       ? { kind: 'completed' }
@@ -38,6 +41,8 @@ export function conditionOf({ hash, ended, crash, copies, isOnLostMachine }: Fac
     )
     .toSorted((a, b) => bestFirst.indexOf(a.kind) - bestFirst.indexOf(b.kind))
   if (best !== undefined) return best
+  if (lockedVolume !== undefined)
+    return { kind: 'starting', reason: lockedVolumeMessage(lockedVolume) }
   if (isOnLostMachine) return { kind: 'unplaced', reason: 'its machine is lost' }
   return crash?.hash === hash
     ? { kind: 'failed', reason: crash.message }

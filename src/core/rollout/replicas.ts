@@ -103,7 +103,7 @@ export function ignoresSecrets(
 
 function replicasOfUnit(
   service: ServiceSituation,
-  { copies, crash, lostMachines }: UnitSituation,
+  { copies, crash, lostMachines, lockedVolume }: UnitSituation,
   unit: StoredUnit,
 ): Replica[] {
   const wanted = wantedPointer(service, unit)
@@ -119,7 +119,7 @@ function replicasOfUnit(
     return {
       ...{ unit, machine, pointer, wanted, rules, change: changeBetween(pointer, wanted) },
       turn: hasTurn ? unit.turn : undefined,
-      condition: conditionOf({ hash, ended, crash, copies: own, isOnLostMachine }),
+      condition: conditionOf({ hash, ended, crash, copies: own, isOnLostMachine, lockedVolume }),
       servesOn: own.find(({ state }) => state !== undefined && hasHealthyContainer(state))?.machine,
       restartedMs: own.find(({ state }) => state?.hash === hash && state.restarts > 0)?.state
         ?.sinceMs,

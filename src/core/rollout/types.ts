@@ -40,6 +40,8 @@ export interface UnitSituation {
   /** The lost machines on which the unit is still placed. */
   readonly lostMachines: readonly string[]
   readonly crash: CrashRecord | undefined
+  /** The unit is not placed, because an operation has locked this volume. */
+  readonly lockedVolume?: string | undefined
 }
 
 export interface ServiceSituation {

@@ -48,6 +48,7 @@ import type {
 } from './response-schemas.ts'
 import { pointerOn, serviceOf } from '../../base/units/services.ts'
 import { waitsForTurn } from '../../core/rollout/pointer.ts'
+import { lockedVolumeMessage } from '../../base/units/waiting-messages.ts'
 
 export const stalenessOf = (view: MemberView): Staleness =>
   view.hasQuorum ? false : { forMs: Math.round(view.staleForMs) }
@@ -247,7 +248,7 @@ export function* unitRowsYielding(
       unitPlacements.length > 0 &&
       unitPlacements.every(({ value }) => value.displaced === true)
     if (rows.length === rowsBefore || hasFailedReplacement) {
-      rows.push(unplacedRow(unit, crash, volumeText(records, unit)))
+      rows.push(unplacedRow(records, unit, crash))
     }
     const job = jobOfUnit(records, unit.name)
     if (job !== undefined) rows.push(...rows.splice(rowsBefore).map((row) => ({ ...row, job })))
@@ -377,8 +378,7 @@ function volumeOf(records: ClusterRecords, unit: UnitRecord): VolumeRecord | und
   return named && records.volumes.find(({ name }) => named.includes(name))
 }
 
-function volumeText(records: ClusterRecords, unit: UnitRecord): string {
-  const volume = volumeOf(records, unit)
+function volumeText(records: ClusterRecords, volume: VolumeRecord | undefined): string {
   if (volume === undefined) return ''
   const machine = records.machines.get(volume.machine)
   const status =
@@ -469,10 +469,11 @@ function stateRow(records: ClusterRecords, unit: UnitRecord, state: UnitStateRec
 }
 
 function unplacedRow(
-  { name, desired, hash, ended }: UnitRecord,
+  records: ClusterRecords,
+  unit: UnitRecord,
   crash: CrashRecord | undefined,
-  volumeNote: string,
 ): UnitRow {
+  const { name, desired, hash, ended } = unit
   const isWanted = desired !== 'inactive'
   const common = {
     name,
@@ -485,9 +486,14 @@ function unplacedRow(
   }
   if (!isWanted) return { ...common, active: 'inactive', sub: 'dead', message: '' }
   if (ended !== undefined) return { ...common, ...endFields(ended) }
+  const volume = volumeOf(records, unit)
+  if (volume?.isLocked === true && desired === 'launched') {
+    const message = lockedVolumeMessage(volume.name)
+    return { ...common, active: 'activating', sub: 'waiting', message }
+  }
   if (crash?.hash !== hash) {
     // Only the scheduler can tell whether a machine may run the unit, and listing units does not run the scheduler.
-    const message = `it is not placed${volumeNote}. For the reason, run "jangada why ${name}"`
+    const message = `it is not placed${volumeText(records, volume)}. For the reason, run "jangada why ${name}"`
     return { ...common, active: 'inactive', sub: 'unplaced', message }
   }
   if (crash.startLimitHit) {

@@ -38,6 +38,7 @@ export class ClusterModel implements RangeCopy {
   readonly secrets = this.#add(keyspace.secrets)
   readonly settings = this.#add(keyspace.clusterSettings)
   readonly hosts = this.#add(keyspace.hosts)
+  readonly volumes = this.#add(keyspace.volumes)
   /** Undefined while the records are being listed. Do not read the model then. */
   revision: Revision | undefined
   /** Pairs each service with its units that have a record, a placement or a state. */
@@ -45,6 +46,8 @@ export class ClusterModel implements RangeCopy {
   /** Pairs each machine with the units that have a placement or a state there. */
   readonly #machineUnits = new Pairs()
   readonly #serviceRevisions = new Pairs()
+  /** Pairs each volume with the machines on which its record is locked. */
+  readonly #locks = new Pairs()
   readonly #listeners: ModelListener[] = []
   #waiters: { readonly at: number; readonly resolve: () => void }[] = []
 
@@ -71,6 +74,7 @@ export class ClusterModel implements RangeCopy {
   unitsOn = (machine: string): Iterable<string> => this.#machineUnits.secondsOf(machine)
   machinesOf = (unit: string): Iterable<string> => this.#machineUnits.firstsOf(unit)
   revisionsOf = (service: string): Iterable<string> => this.#serviceRevisions.secondsOf(service)
+  isLocked = (volume: string): boolean => [...this.#locks.secondsOf(volume)].length > 0
 
   /** The unit with the pointer and the file that apply on `machine`. */
   unitOn(name: string, machine: string): UnitRecord | undefined {
@@ -130,6 +134,12 @@ export class ClusterModel implements RangeCopy {
     const [first = '', second = ''] = view.kind.partsOf(key)
     if (view === this.revisions)
       return this.#serviceRevisions.set(first, second, view.items.has(key))
+    if (view === this.volumes)
+      return this.#locks.set(
+        second,
+        first,
+        this.volumes.get(first, second)?.value.isLocked === true,
+      )
     const isOnMachine = view === this.placements || view === this.states
     if (!isOnMachine && view !== this.units) return
     const unit = isOnMachine ? second : first

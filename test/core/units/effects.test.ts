@@ -6,6 +6,7 @@ import t from 'tap'
 import { dockerFlags } from '../../../src/core/units/docker/flags.ts'
 import type { ContainerParseResult } from '../../../src/core/units/types.ts'
 import { parseContainerUnit } from '../../../src/core/units/container-unit.ts'
+import { volumePolicyKeys } from '../../../src/core/units/sections/volume-policy.ts'
 import { readSources } from '../../tidy/source.ts'
 import { withoutBackquotes, keyRows, unitWith } from './doc-rows.ts'
 import { expandContainer } from './helpers.ts'
@@ -78,10 +79,11 @@ const effects = (text: string): string =>
 
 const mounting = (path: string) => (text: string) =>
   text.replace(' busybox', ` -v ${path}:/data busybox`)
-/** These keys have an effect only on a unit that mounts a host path. */
+/** These keys have an effect only on a unit that mounts a host path, or a volume. */
 const unitsWithHostPath: Readonly<Record<string, (text: string) => string>> = {
   SharedPaths: mounting('/mnt/nfs'),
   DisposablePaths: mounting('/var/cache/app'),
+  ...Object.fromEntries(volumePolicyKeys.map((key) => [key, mounting('data')])),
   PathsOf: (text) => `${mounting('/srv')(text)}\n[X-Fleet]\nWaitForAttach=true\n`,
 }
 

@@ -5,6 +5,7 @@
  */
 import type { MachineId } from '../../../base/ids.ts'
 import { describeVolume, isHostPathsVolume } from '../../../base/units/resources.ts'
+import { lockedVolumeMessage } from '../../../base/units/waiting-messages.ts'
 import type { SchedulerView, MachineState } from '../scheduler-view.ts'
 import type { SchedulerUnit, SchedulerVolume } from '../types.ts'
 import type { Constraint } from './constraint.ts'
@@ -41,7 +42,7 @@ export const volumeLock: Constraint<{ readonly kind: 'volumeLocked'; readonly vo
   enforced: 'atPlacement',
   titles: { volumeLocked: 'volume being copied' },
   findObstacle: () => undefined,
-  describe: ({ volume }) => `it waits while its volume ${volume} is copied`,
+  describe: ({ volume }) => lockedVolumeMessage(volume),
   isTemporary: () => true,
   findViolation: () => undefined,
 }

@@ -16,6 +16,7 @@ import { isHostPathsVolume } from '../../../base/units/resources.ts'
 import {
   missingPathMessage,
   missingVolumeMessage,
+  noPoolMessage,
   otherVolumeOptionsMessage,
 } from '../../../base/units/waiting-messages.ts'
 import { ownerOf } from '../../../core/reconcile/labels.ts'
@@ -129,7 +130,7 @@ export class VolumeGuard {
       // After a boot, the pool may not be mounted yet.
       await (isPooled ? volumeStore.list() : volumeStore.reserve(true, 0)).catch(
         (error: unknown) => {
-          throw new StartNotAllowed(`volume ${name} needs the pool: ${describeError(error)}`)
+          throw new StartNotAllowed(noPoolMessage(name, describeError(error)))
         },
       )
       if (!isPooled) throw new StartNotAllowed(`it waits until volume ${name} is in the pool`)

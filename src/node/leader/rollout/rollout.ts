@@ -10,6 +10,7 @@ import { runWithoutYielding } from '../../../base/concurrency/parts.ts'
 import type { MachineRecord } from '../../../core/records/schemas/machine.ts'
 import type { ProjectRecord } from '../../../core/records/schemas/project.ts'
 import type { SecretRecord } from '../../../core/records/schemas/trust.ts'
+import type { VolumeRecord } from '../../../core/records/schemas/unit.ts'
 import { Dependencies } from '../../../core/rollout/dependencies.ts'
 import { nextStep, type Step, type UpdateFailure } from '../../../core/rollout/next-step.ts'
 import { type Replica, replicasOf } from '../../../core/rollout/replicas.ts'
@@ -66,12 +67,18 @@ export class RolloutController {
     const model = this.#model
     const [first = '', second = first] = view.kind.partsOf(key)
     const after = view.items.get(key)?.value
-    const differs = (field: keyof MachineRecord | keyof SecretRecord): boolean =>
-      Reflect.get(before ?? {}, field) !== Reflect.get(after ?? {}, field)
+    const differs = (
+      field: keyof MachineRecord | keyof VolumeRecord | keyof SecretRecord,
+    ): boolean => Reflect.get(before ?? {}, field) !== Reflect.get(after ?? {}, field)
     if (view === model.settings || view === model.hosts) return []
     if (view === model.revisions) return [first]
     if (view === model.machines)
       return differs('status') ? Array.from(model.unitsOn(first), serviceOf) : []
+    // A ready service gets its step when the lock has removed a placement.
+    if (view === model.volumes)
+      return differs('isLocked')
+        ? model.statuses.values.flatMap(({ service, phase }) => (phase === 'ready' ? [] : service))
+        : []
     if (view === model.secrets) {
       const isAsked = after !== undefined && differs('restartVersion')
       return isAsked && model.revision !== undefined

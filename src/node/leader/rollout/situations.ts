@@ -64,9 +64,12 @@ function unitSituationOf(model: ClusterModel, name: string): UnitSituation {
     const isCurrent = placement === undefined || reported?.generation === generationOf(placement)
     copies.push({ machine, placement: placement?.value, state: isCurrent ? reported : undefined })
   }
+  const record = model.units.get(name)?.value
+  const isPlaced = copies.some(({ placement }) => placement !== undefined)
+  const { volumes = [] } = isPlaced || record?.file === undefined ? {} : unitFileOf(record).needs
   return {
     ...{ name, lostMachines, copies: copies.toSorted((a, b) => byInstance(a.machine, b.machine)) },
-    record: model.units.get(name)?.value,
+    ...{ record, lockedVolume: volumes.find(model.isLocked) },
     crash: model.crashes.get(name)?.value,
   }
 }
