@@ -123,3 +123,5 @@ export const jobReplacedError = (name: string): JangadaError =>
   new JangadaError('JGD_NOT_FOUND', `the job ${name} was removed, and another job has its name`, {
     hint: `jangada job show ${name}`,
   })
+
+export const jobDefaults = { attempts: 1, retentionMs: 7 * 86_400_000 }

@@ -30,6 +30,9 @@ export function requireUnitCount(
 export const templateOfService = (project: string, service: string): string =>
   `${project}-${service}@.service`
 
+export const scheduleOfService = (project: string, service: string): string =>
+  `${project}-${service}`
+
 /** The name that a service of a project has in the cluster. */
 export const serviceNameOf = (
   project: string,

@@ -218,11 +218,11 @@ function readRestart({ service, plan }: ServiceContext, policy: Field): void {
 export function checkDefaultRestart(root: Field, services: readonly ServicePlan[]): void {
   if (!isWrittenForSwarm(root)) return
   const fieldOf = (name: string): Field => root.get('services').get(name)
-  const names = services.flatMap(({ name, replicas }) => {
+  const names = services.flatMap(({ name, replicas, schedule }) => {
     const deploy = fieldOf(name).get('deploy')
     const hasPolicy = fieldOf(name).get('restart').isSet || deploy.get('restart_policy').isSet
     const isJob = deploy.get('mode').text()?.endsWith('-job') === true
-    return hasPolicy || isJob || replicas === 0 ? [] : name
+    return hasPolicy || isJob || schedule || replicas === 0 ? [] : name
   })
   if (names[0] === undefined) return
   fieldOf(names[0]).warn(

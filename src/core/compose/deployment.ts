@@ -1,6 +1,7 @@
 /** Turns the plan of a project into a deployment. `compose up` and the API's route for Compose files both use it. */
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { LoadedProject } from './load.ts'
+import { deployedPlanOf } from './one-off.ts'
 import type { PlanOptions, ProjectPlan, ServicePlan } from './plan.ts'
 import {
   changesNetwork,
@@ -33,9 +34,13 @@ export const clusterOptionsOf = ({
 
 /** The service as the API takes it. Without `resolved`, it has placeholders: use it for checks, and never deploy it. */
 export function specOf(plan: ProjectPlan, service: ServicePlan, resolved = placeholders) {
-  const { name, replicas, ports, composeText } = service
-  const file = unitFileOf(plan, service, resolved)
-  return { name, replicas, ports, file, ...(composeText !== undefined && { composeText }) }
+  const [deployed, { name, composeText, schedule }] = [deployedPlanOf(plan.name, service), service]
+  const { replicas, ports } = deployed
+  return {
+    ...{ name, replicas, ports, file: unitFileOf(plan, deployed, resolved) },
+    ...(composeText !== undefined && { composeText }),
+    ...(schedule && { schedule }),
+  }
 }
 
 /** The name under which a client stores a secret of the plan. */
@@ -117,7 +122,7 @@ export const warningsInFile = <Warning extends Problem & { readonly service: str
 
 /** The same for a refusal. Always throws. */
 export function rethrowInFile(plan: ProjectPlan, error: unknown): never {
-  if (!isJangadaError(error, 'JGD_CONFLICT')) throw error
+  if (!isJangadaError(error)) throw error
   const { code, hint, details } = error
   const { service, reason } = (details ?? {}) as { service?: string; reason?: string }
   const place = placeOf(plan, service)

@@ -46,6 +46,7 @@ interface Service {
   readonly file: string
   readonly replicas: number | 'global'
   readonly canary?: { readonly replicas: number }
+  readonly schedule?: object
 }
 
 /** The texts of a revision by their titles. A revision with one part needs no title. */
@@ -78,11 +79,12 @@ export const causeText = (entry: { readonly cause: string; readonly restores?: n
 
 /** A secret appears with its stored name, which changes with its value. */
 function describeService(service: Service): readonly string[] {
-  const { file, replicas, canary } = service
+  const { file, replicas, canary, schedule = {} } = service
   const lines = file.split('\n').filter((line) => !boilerplate.test(line))
   return [
     replicas === 'global' ? 'deploy.mode: global' : `deploy.replicas: ${replicas}`,
     ...(canary ? [`canaries: ${canary.replicas}`] : []),
+    ...Object.entries(schedule).map(([key, value]) => `x-schedule.${key}: ${value}`),
     ...lines.flatMap((line) => describeLine(line.replaceAll('%%', '%'))),
   ]
 }

@@ -5,6 +5,7 @@
 import { type Flag, replicaNameOf, taskSlotPlaceholder, type ServicePlan } from './plan.ts'
 import { withoutOverriddenVariables } from './process.ts'
 import { serviceLabelPrefix } from '../../base/protocols/docker-api.ts'
+import { scheduleOfService } from '../../base/units/projects.ts'
 
 export interface OneOffOptions {
   /** Unique among the services and the other one-off containers of the project. */
@@ -57,13 +58,21 @@ export function jobOf(project: string, service: ServicePlan, options: JobOptions
   return { ...copy, job, group: isAlone ? undefined : copy.group }
 }
 
+/** The plan of the containers that the project runs for this service. */
+export function deployedPlanOf(project: string, service: ServicePlan): ServicePlan {
+  if (service.schedule === undefined) return service
+  const job = scheduleOfService(project, service.name)
+  const options = { job, command: [], flags: [], skipsDependencies: false, isAlone: false }
+  return { ...jobOf(project, service, options), replicas: 0 }
+}
+
 /**
  * As in Docker Compose, the copy has neither the published ports nor the network aliases of the service, so no request
  * reaches it. `usesAliases` keeps the aliases.
  */
 function copyOf(
   project: string,
-  { update: _update, hasVirtualAddress: _hasVirtualAddress, ...service }: ServicePlan,
+  { update: _update, hasVirtualAddress: _vip, schedule: _schedule, ...service }: ServicePlan,
   containerName: string,
   options: Omit<OneOffOptions, 'name'>,
 ): ServicePlan {

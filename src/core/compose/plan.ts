@@ -8,6 +8,7 @@ import type { RestartPolicy } from '../units/types.ts'
 import type { LoadedProject } from './load.ts'
 import type { Field, SourceLocation, Report } from './values.ts'
 import type { VolumePolicy } from '../../base/units/volume-policy.ts'
+import type { ServiceSchedule } from '../records/schemas/project.ts'
 
 export interface ProjectPlan {
   readonly name: string
@@ -75,6 +76,8 @@ export interface ServicePlan {
    * is not part of a project revision.
    */
   readonly job?: string
+  /** The service runs only as the job of this schedule. */
+  schedule?: ServiceSchedule
   readonly dependencies: Dependency[]
   /**
    * The published ports as `docker ps` shows them. A service port begins with `*`, and then has its address, if any.

@@ -24,6 +24,7 @@ import {
   type ServicePlan,
 } from './plan.ts'
 import { readProcess } from './process.ts'
+import { readSchedule } from './schedule.ts'
 import { type ConflictAdvice, decideSpread, groupsOf, spreadAdvice } from './spread.ts'
 import { withFittingTexts } from './texts.ts'
 import { placeholders, unitFileOf } from './unit-file.ts'
@@ -175,6 +176,7 @@ function readService(shared: ProjectContext, name: string): ServicePlan {
   for (const read of [readImage, readPullPolicy, readNetworks, readMounts, readProcess, readDeploy])
     read(context)
   readHosts(context)
+  readSchedule(context)
   plan.forwardsPorts = canForwardPorts(context)
   service.get('profiles')
   service.rejectOtherKeys()
@@ -194,6 +196,8 @@ function keepUsableDependencies(
     if (isBound && (isEverywhere || service.replicas === 'global')) {
       field.error(`a global service cannot share a namespace, as ${service.name} and ${name} do`)
     }
+    if (other?.schedule !== undefined)
+      field.error(`the service cannot depend on ${name}, which runs only on its schedule`)
     if (other === undefined || other.replicas === 0) return false
     if (isSpread || service.replicas !== 'global' || isEverywhere) return true
     return (

@@ -212,6 +212,23 @@ const failoverRefused = (message: string, hint?: string): JangadaError =>
 
 const nameOf = (machines: Machines, id: string): string => machines.machine(id)?.name ?? id
 
+/**
+ * The volumes that a scheduled service would create at its first run. They get their records now, because a later volume
+ * needs a new set, and so stops the bundle's units once more.
+ */
+export function awaitedVolumes({ bundle, records, sets, machine }: Situation): VolumeRecord[] {
+  const [first] = records
+  const owner = machine(first?.machine ?? '')
+  if (!first || !bundle.policy || owner?.status !== 'ready' || owner.drain !== undefined) return []
+  if (records.some((each) => each.operation !== undefined || each.machine !== owner.id)) return []
+  const known = [...records.map(({ name }) => name), ...sets.flatMap(({ volumes }) => volumes)]
+  return bundle.volumes.flatMap((name) => {
+    const unit = bundle.users.find((each) => each.isScheduled && each.volumes.includes(name))?.name
+    if (unit === undefined || known.includes(name)) return []
+    return { v: 1, machine: owner.id, name, driver: 'local', unit, sinceMs: first.sinceMs }
+  })
+}
+
 /** The operation that a policy or a drain asks for now. */
 export function automaticRequest(situation: Situation): OperationRequest | undefined {
   const { records, bundle, nowMs } = situation

@@ -17,6 +17,8 @@ export interface VolumeUser {
   readonly image: string
   /** A row of a job, or the container of `compose run`. It binds no volumes together, because it ends soon. */
   readonly isTransient: boolean
+  /** No unit, but a scheduled service of a project. Its volumes must follow its group between two runs too. */
+  readonly isScheduled?: true
 }
 
 export interface Bundle {

@@ -36,7 +36,14 @@ export async function parseCalendar({
   }
 }
 
-export const expressionError = (expression: string, problem: string): JangadaError =>
+/** The first run after `nowMs`. Rejects with JGD_BAD_REQUEST if there is none, and like `parseCalendar`. */
+export async function requireNextRun(settings: ScheduleSettings, nowMs: number): Promise<number> {
+  const nextMs = (await parseCalendar(settings)).next(nowMs)
+  if (nextMs === undefined) throw expressionError(settings.cron, 'no date matches it')
+  return nextMs
+}
+
+const expressionError = (expression: string, problem: string): JangadaError =>
   new JangadaError(
     'JGD_BAD_REQUEST',
     `cannot use the cron expression ${JSON.stringify(expression)}: ${problem}`,

@@ -20,7 +20,6 @@ import {
   type RecordReader,
   unchanged,
 } from '../cluster-state/record-access.ts'
-import type { DecisionContext } from '../jobs/decisions.ts'
 import { jobEvent } from '../jobs/events.ts'
 
 export interface FoundSchedule {
@@ -77,22 +76,24 @@ function skipEarlierRuns({ schedule, status }: FoundSchedule): Operation[] {
   return [scheduleStatuses.put(rest, schedule.value.name)]
 }
 
-/** Creates a schedule, or replaces `found`. A paused schedule stays paused. Throws JGD_TOO_MANY. */
-export async function decidePut(
-  context: DecisionContext,
+/** Creates a schedule, or replaces `found`. By default, a paused schedule stays paused. Call `requireCapacity` first. */
+export function decidePut(
+  context: EventWriter,
   fields: Omit<ScheduleRecord, 'v' | 'isPaused' | 'activeSinceMs'>,
   found: FoundSchedule | undefined,
-): Promise<Decision<ScheduleRecord>> {
+  isPaused = found?.schedule.value.isPaused ?? false,
+): Decision<ScheduleRecord> {
   const { name, settings } = fields
-  await requireCapacity(context.store, name, retainedJobsMax(settings))
   const before = found?.schedule.value
   const hasSameTimes =
-    before?.settings.cron === settings.cron && before.settings.timeZone === settings.timeZone
+    before?.settings.cron === settings.cron &&
+    before.settings.timeZone === settings.timeZone &&
+    before.isPaused === isPaused
   const activeSinceMs = hasSameTimes ? before.activeSinceMs : context.clock.wallMs()
   const schedule: ScheduleRecord = {
     v: 1,
     ...fields,
-    isPaused: before?.isPaused ?? false,
+    isPaused,
     activeSinceMs,
   }
   return {
@@ -106,11 +107,16 @@ export async function decidePut(
   }
 }
 
-async function requireCapacity(store: RecordReader, name: string, needed: number): Promise<void> {
+/** Rejects with JGD_TOO_MANY if the cluster has no room for these new or changed schedules. */
+export async function requireCapacity(
+  store: RecordReader,
+  changed: readonly Pick<ScheduleRecord, 'name' | 'settings'>[],
+): Promise<void> {
   const all = await listRecords(store, schedules, 'local')
   const kept = sumOf(all, ({ value }) =>
-    value.name === name ? 0 : retainedJobsMax(value.settings),
+    changed.some(({ name }) => name === value.name) ? 0 : retainedJobsMax(value.settings),
   )
+  const needed = sumOf(changed, ({ settings }) => retainedJobsMax(settings))
   if (kept + needed <= scheduleLimits.keptByAll) return
   const message = `all schedules together may keep ${scheduleLimits.keptByAll} jobs. The other schedules reserve ${kept}, and this one needs ${needed}`
   throw new JangadaError('JGD_TOO_MANY', message, {

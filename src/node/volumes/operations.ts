@@ -8,6 +8,7 @@ import type { Snapshot } from '../../core/placement/types.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
 import type { MachineRecord } from '../../core/records/schemas/machine.ts'
+import type { ScheduleRecord } from '../../core/records/schemas/schedule.ts'
 import type { UnitRecord, VolumeRecord } from '../../core/records/schemas/unit.ts'
 import {
   type VolumeOperation,
@@ -69,6 +70,7 @@ export async function readVolumeRecords(store: RecordReader): Promise<VolumeReco
 export function* bundlesOf(
   units: Iterable<UnitRecord>,
   sets: readonly Stored<VolumeSet>[],
+  schedules: Iterable<Stored<ScheduleRecord>>,
 ): Generator<undefined, ReadonlyMap<string, Bundle>> {
   const users: VolumeUser[] = []
   yield* forEachYielding(units, (unit) => {
@@ -79,6 +81,13 @@ export function* bundlesOf(
     const isTransient = job !== undefined || isOneOff === true
     if (schedulerUnitOf(unit) !== undefined)
       users.push({ name: unit.name, volumes, rules, policy, image, isTransient })
+  })
+  yield* forEachYielding(schedules, ({ value: { name: schedule, project, spec } }) => {
+    if (project === undefined) return
+    const [name, { file }] = [`${schedule}@1.service`, spec]
+    const { needs, rules, volumePolicy: policy, image } = unitFileOf({ name, file, hash: file })
+    const user = { name, volumes: needs.volumes ?? [], policy, image, isTransient: false }
+    if (rules !== undefined) users.push({ ...user, rules, isScheduled: true })
   })
   return yield* bundlesYielding(
     users,
@@ -144,7 +153,11 @@ export async function readVolumeModel(context: Pick<StoreContext, 'store' | 'clo
   const cluster = await readClusterWithFiles(context, 'linearizable')
   const records = await readVolumeRecords(store)
   const bundles = await new TimeSlices(clock).runToEnd(
-    bundlesOf(cluster.units.values(), records.sets),
+    bundlesOf(
+      cluster.units.values(),
+      records.sets,
+      await listRecords(store, keyspace.schedules, 'local'),
+    ),
   )
   const machine = (id: string) => cluster.machines.get(id)
   return { cluster, model: new VolumeModel(records, bundles, { machine, nowMs: clock.wallMs() }) }

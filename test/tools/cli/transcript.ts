@@ -179,6 +179,8 @@ class Transcript {
         )
         .replaceAll(/\bleader m\d/g, 'leader mN')
         .replaceAll(/\d{4}-\d\d-\d\d[ T]\d\d:\d\d(?::\d\d(?:\.\d+)?)?Z?/g, 'TIME')
+        .replaceAll(/\d{8}T\d{6}Z/g, 'TIME')
+        .replaceAll(/(?<=TIME \S+, in )[\w ]+/g, 'SPAN')
         .replaceAll(/\b\d\w*(?: (?:ms|s|min))? ago\b/g, 'AGE ago')
         .replaceAll(/\b\d+(?:\.\d+)? (?:ms|s|min|seconds?|minutes?)\b/g, 'N s')
         .replaceAll(/\b\d+s old\b/g, 'Ns old')

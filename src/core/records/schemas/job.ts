@@ -73,6 +73,7 @@ export type JobSpec = Type.Static<typeof jobSpecSchema>
 const limitsSchema = Type.Object({
   units: Type.Optional(Type.Array(text)),
   machines: Type.Optional(Type.Record(Type.String(), Type.Array(text))),
+  project: Type.Optional(text),
 })
 
 /** The permissions of the user who started a job. The leader checks each instance against them. */

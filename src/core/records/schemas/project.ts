@@ -6,8 +6,20 @@ import {
   projectUnitsMax,
 } from '../../../base/units/projects.ts'
 import { digest, text, version } from '../fields.ts'
+import { jobSpecSchema } from './job.ts'
+import { scheduleSettingsSchema } from './schedule.ts'
 import { historyEntrySchema } from './service.ts'
 import { versionSchema } from './unit.ts'
+
+/** When a scheduled service runs. Absent fields have the defaults of schedules and jobs. */
+const serviceScheduleSchema = Type.Object({
+  cron: scheduleSettingsSchema.properties.cron,
+  timeZone: Type.Optional(scheduleSettingsSchema.properties.timeZone),
+  missed: Type.Optional(scheduleSettingsSchema.properties.missed),
+  attempts: Type.Optional(jobSpecSchema.properties.attempts),
+  timeoutMs: jobSpecSchema.properties.timeoutMs,
+})
+export type ServiceSchedule = Type.Static<typeof serviceScheduleSchema>
 
 /** A service as it was deployed. */
 export const deployedServiceSchema = Type.Object({
@@ -25,6 +37,8 @@ export const deployedServiceSchema = Type.Object({
       other: versionSchema,
     }),
   ),
+  /** The project has a schedule, whose jobs run the file of `target`. */
+  schedule: Type.Optional(serviceScheduleSchema),
   /** The published ports as the client shows them, such as `8080->80/tcp`. */
   ports: Type.Array(text, { maxItems: 256 }),
   /**

@@ -24,6 +24,14 @@ export const scheduleSettingsSchema = Type.Object({
 })
 export type ScheduleSettings = Type.Static<typeof scheduleSettingsSchema>
 
+export function withScheduleDefaults(
+  given: Partial<ScheduleSettings> & Pick<ScheduleSettings, 'cron'>,
+): ScheduleSettings {
+  const { cron, timeZone = 'UTC', missed = 'skip', graceMs = 300_000 } = given
+  const { overlap = 'forbid', keep = 5 } = given
+  return { cron: cron.trim().replaceAll(/\s+/g, ' '), timeZone, missed, graceMs, overlap, keep }
+}
+
 /** `/jangada/schedules/NAME`: the schedule's specification. Only the API writes it. */
 export const scheduleSchema = Type.Object({
   v: version,
@@ -32,6 +40,8 @@ export const scheduleSchema = Type.Object({
   /** Each job gets a copy of `spec` and `permissions`. */
   spec: jobSpecSchema,
   permissions: jobPermissionsSchema,
+  /** The project whose deployments write this schedule, for one of its services. */
+  project: Type.Optional(text),
   isPaused: Type.Boolean(),
   /**
    * When the schedule was created or resumed, or its cron expression or time zone was changed. It comes from the clock

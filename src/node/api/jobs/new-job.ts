@@ -2,18 +2,16 @@
  * Checks the unit file and the table of a new job. A job runs once for each row of its table of parameters. The check
  * is used both to start a job and to store a schedule.
  */
-import { utf8 } from '../../../base/encoding/bytes.ts'
 import { JangadaError } from '../../../base/errors.ts'
-import { jobLimits, jobNamePattern, type JobRow, resultsPath } from '../../../base/units/jobs.ts'
+import { jobDefaults, jobNamePattern, type JobRow } from '../../../base/units/jobs.ts'
 import type { CallerPermissions } from '../../../core/records/schemas/autoscale.ts'
 import type { JobPermissions, JobSpec } from '../../../core/records/schemas/job.ts'
 import { parseContainerUnit } from '../../../core/units/container-unit.ts'
-import { jobSection, jobSectionRefusal } from '../../../core/units/sections/job-instance.ts'
-import { parseOptions } from '../../../core/units/syntax/options.ts'
-import { mountTargets, type ParsedFile } from '../../../core/units/privileged-settings.ts'
+import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
 import { valuesOfKey } from '../../../core/units/sections/service.ts'
 import type { UnitWarning } from '../../../core/units/types.ts'
 import { requireValidTable, sampleInstance } from '../../jobs/decisions.ts'
+import { parseSample } from '../../jobs/sample.ts'
 import { requireCapacityForTable } from '../../jobs/table-quota.ts'
 import { TableReader } from '../../jobs/tables.ts'
 import type { ApiContext } from '../context.ts'
@@ -33,8 +31,6 @@ import {
 } from '../../workloads/units/decisions.ts'
 import { requireJobAccess, tableOwnerOf } from './access.ts'
 import { type JobSettings, jobSettingsSchema, type NewJob } from './response-schemas.ts'
-
-const defaults = { attempts: 1, retentionMs: 7 * 86_400_000 }
 
 export interface CheckedJob {
   /** `spec` and `permissions` go into the job's record. */
@@ -98,7 +94,7 @@ export function requireJobName(name: string): void {
 
 /** Picks the known settings and adds the defaults. A request may contain arbitrary other fields, which are dropped. */
 export const settingsOf = (given: Partial<JobSettings>): JobSettings => ({
-  ...defaults,
+  ...jobDefaults,
   ...Object.fromEntries(
     Object.entries(given).filter(([name]) => Object.hasOwn(jobSettingsSchema.properties, name)),
   ),
@@ -161,32 +157,6 @@ async function requireBlocks(context: ApiContext, { table }: JobSpec): Promise<v
       hint: 'upload the table again: the cluster removes it after an hour unless a job uses it',
     })
   }
-}
-
-/** Parses `sample`, an instance made from `file`. Throws an error that lists the problems of `file`. */
-function parseSample(sample: { name: string; file: string }, file: string, fileName: string) {
-  const refusal = (line: number, reason: string): JangadaError =>
-    unitFileError(fileName, [{ file: fileName, line, reason, code: 'JGD_UNIT_UNSUPPORTED' }])
-  if (utf8(file).length > jobLimits.fileBytes) {
-    const limit = `${jobLimits.fileBytes / 1024} KiB`
-    throw new JangadaError('JGD_TOO_LARGE', `${fileName}: the file of a job can have ${limit}`)
-  }
-  const { options } = parseOptions(file)
-  const reserved = options.find(({ section }) => section === jobSection)
-  if (reserved !== undefined) throw refusal(reserved.line, jobSectionRefusal)
-  const runAs = valuesOfKey(options, 'X-Fleet', 'RunAs').at(-1)
-  if (runAs?.value === 'host') throw refusal(runAs.line, 'a job runs containers: remove RunAs=host')
-  const parsed = parseContainerUnit(sample.name, sample.file, {
-    file: fileName,
-    isNew: true,
-    allowsShellSyntax: true,
-  })
-  if (!parsed.ok) throw unitFileError(fileName, parsed.problems)
-  if (mountTargets(parsed).some((target) => /^\/+results\/*$/.test(target))) {
-    const reason = `the job mounts its own directory at ${resultsPath}: choose another path`
-    throw refusal(parsed.spec.container.line, reason)
-  }
-  return parsed
 }
 
 /**

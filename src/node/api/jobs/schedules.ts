@@ -2,7 +2,10 @@
 import { JangadaError } from '../../../base/errors.ts'
 import { scheduledJobName, scheduleNamePattern } from '../../../base/units/schedules.ts'
 import { jobStatuses, schedules, scheduleStatuses } from '../../../core/records/keyspace.ts'
-import type { ScheduleRecord, ScheduleSettings } from '../../../core/records/schemas/schedule.ts'
+import {
+  type ScheduleRecord,
+  withScheduleDefaults,
+} from '../../../core/records/schemas/schedule.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
   commitAndAwaitApplied,
@@ -10,13 +13,14 @@ import {
   readLocalRecord,
   type RecordReader,
 } from '../../cluster-state/record-access.ts'
-import { parseCalendar, expressionError } from '../../schedules/calendar.ts'
+import { parseCalendar, requireNextRun } from '../../schedules/calendar.ts'
 import {
   decidePause,
   decidePut,
   decideRemoveSchedule,
   type FoundSchedule,
   readSchedule,
+  requireCapacity,
 } from '../../schedules/decisions.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
@@ -26,7 +30,6 @@ import { requireJobAccess, requireMayRerun } from './access.ts'
 import { checkNewJob } from './new-job.ts'
 import { readRevisionAndStaleness } from './reads.ts'
 import {
-  type NewSchedule,
   newScheduleSchema,
   scheduleChangeSchema,
   type ScheduleRow,
@@ -63,7 +66,10 @@ export const scheduleRoutes = (context: ApiContext): Route[] => [
     url: '/v1/schedules/:name',
     operationId: 'removeSchedule',
     summary: 'Removes a schedule, and keeps its jobs',
-    decide: (found) => decideRemoveSchedule(context, found),
+    decide: (found) => {
+      requireNoProject(found)
+      return decideRemoveSchedule(context, found)
+    },
   }),
 ]
 
@@ -83,7 +89,7 @@ const listRoute = (context: ApiContext): Route =>
       const rows: ScheduleRow[] = []
       for (const { value } of await listRecords(store, schedules, 'local')) {
         if (!hasJobAccess(permissionsOf(caller), allJobsOf(value.name), value)) continue
-        rows.push(await readRow(store, value, context.clock.wallMs()))
+        rows.push(await readScheduleRow(store, value, context.clock.wallMs()))
       }
       return { ...listing, schedules: rows }
     },
@@ -105,9 +111,8 @@ const putRoute = (context: ApiContext): Route =>
       const { store, clock } = context
       const callerPermissions = permissionsOf(caller)
       requireNameAndAccess(callerPermissions, name)
-      const settings = settingsOf(body)
-      const nextMs = (await parseCalendar(settings)).next(clock.wallMs())
-      if (nextMs === undefined) throw expressionError(settings.cron, 'no date matches it')
+      const settings = withScheduleDefaults(body)
+      const nextMs = await requireNextRun(settings, clock.wallMs())
       const given = { fileName: `${name}.service`, ...body.job }
       const firstJob = scheduledJobName(name, nextMs)
       const { warnings, ...job } = await checkNewJob(
@@ -119,14 +124,12 @@ const putRoute = (context: ApiContext): Route =>
       )
       const schedule = await commitAndAwaitApplied(store, async () => {
         const found = await readAccessibleSchedule(store, callerPermissions, name)
+        if (found !== undefined) requireNoProject(found)
         if (found !== undefined && body.replace !== true) throw nameTakenError(name)
-        return decidePut(
-          { ...context, store: timeSlicedReader(context) },
-          { name, settings, ...job },
-          found,
-        )
+        await requireCapacity(timeSlicedReader(context), [{ name, settings }])
+        return decidePut(context, { name, settings, ...job }, found)
       })
-      return { schedule: await readRow(store, schedule, clock.wallMs()), warnings }
+      return { schedule: await readScheduleRow(store, schedule, clock.wallMs()), warnings }
     },
   })
 
@@ -160,7 +163,7 @@ const changeRoute = (
           hint: 'see "jangada job schedule ls"',
         })
       })
-      return { schedule: await readRow(store, schedule, clock.wallMs()) }
+      return { schedule: await readScheduleRow(store, schedule, clock.wallMs()) }
     },
   })
 
@@ -191,13 +194,15 @@ const nameTakenError = (name: string): JangadaError =>
     hint: 'add --replace, or choose another name with --name',
   })
 
-function settingsOf(given: NewSchedule): ScheduleSettings {
-  const { cron, timeZone = 'UTC', missed = 'skip', graceMs = 300_000 } = given
-  const { overlap = 'forbid', keep = 5 } = given
-  return { cron: cron.trim().replaceAll(/\s+/g, ' '), timeZone, missed, graceMs, overlap, keep }
+function requireNoProject({ schedule: { value } }: FoundSchedule): void {
+  if (value.project === undefined) return
+  const message = `the schedule ${value.name} belongs to the project ${value.project}`
+  throw new JangadaError('JGD_CONFLICT', message, {
+    hint: 'change or remove x-schedule in its Compose file, and run "jangada compose up"',
+  })
 }
 
-async function readRow(
+export async function readScheduleRow(
   store: RecordReader,
   { name, settings, isPaused }: ScheduleRecord,
   nowMs: number,

@@ -48,6 +48,7 @@ import {
   unknownProjectError,
 } from '../../workloads/projects/project-state.ts'
 import { oneOffRemovals } from '../../workloads/projects/one-offs.ts'
+import { removeScheduledJobs } from '../../workloads/projects/schedules.ts'
 import { decideSecretRemoval } from '../../workloads/projects/secrets.ts'
 import { rollbackRequestSchema } from '../services/response-schemas.ts'
 import { parseServiceFiles, type ServiceFile } from '../../workloads/projects/service-files.ts'
@@ -371,7 +372,8 @@ async function removeProject(
   }: { readonly stopGraceMs?: number; readonly removeOrphans?: boolean },
 ): Promise<DeploymentResponse> {
   const { store } = context
-  const { stored, records } = await readProject(store, project)
+  const { stored, records, deployed } = await readProject(store, project)
+  await removeScheduledJobs(context, project, deployed)
   // `compose run` works without a deployed project.
   const removals = await commitTogether(context, [
     ...(removeOrphans ? await oneOffRemovals(context, project, request.stopGraceMs) : []),

@@ -1,16 +1,16 @@
 /** Reads projects for clients: their list, the verdict on one of them, and the inputs of its next deployment. */
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { listNames } from '../../../base/text/text.ts'
-import { isProjectName, nameInProject } from '../../../base/units/projects.ts'
+import { isProjectName, nameInProject, scheduleOfService } from '../../../base/units/projects.ts'
 import { byInstance, serviceOf } from '../../../base/units/services.ts'
-import { projects } from '../../../core/records/keyspace.ts'
-import type { ProjectRecord } from '../../../core/records/schemas/project.ts'
+import { projects, schedules } from '../../../core/records/keyspace.ts'
+import type { DeployedService, ProjectRecord } from '../../../core/records/schemas/project.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { unplacedUnitOf, verdictOf } from '../../../core/rollout/verdict.ts'
 import { sleep } from '../../../ports/clock.ts'
 import { type ClusterRecords, readClusterWithFiles } from '../../cluster-state/cluster-records.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
-import { readRecord, timeSlicedReader } from '../../cluster-state/record-access.ts'
+import { readLocalRecord, readRecord, timeSlicedReader } from '../../cluster-state/record-access.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { readOutcome } from '../../workloads/history.ts'
 import {
@@ -27,6 +27,8 @@ import {
   unknownProjectError,
 } from '../../workloads/projects/project-state.ts'
 import type { ApiContext } from '../context.ts'
+import type { ScheduleRow } from '../jobs/schedule-response-schemas.ts'
+import { readScheduleRow } from '../jobs/schedules.ts'
 import type { UnitRow } from '../response-schemas.ts'
 import { machineRows, stalenessOf, unitRows } from '../rows.ts'
 import type { ServiceRow } from '../services/response-schemas.ts'
@@ -93,6 +95,7 @@ async function projectRow(
     return unit ? [[nameInProject(name, row.name), unitFileOf(unit)] as const] : []
   })
   const availability = await readAvailability(context, records, new Map(files))
+  const scheduled = await readScheduleRows(context, name, history.at(-1)?.services ?? [])
   const services = statuses.map((row) => {
     const service = nameInProject(name, row.name)
     const {
@@ -101,7 +104,7 @@ async function projectRow(
       canary,
     } = { ...history.at(-1)?.services.find((each) => each.name === service) }
     return {
-      ...{ ...row, service, ports, ...availability.get(service) },
+      ...{ ...row, service, ports, ...availability.get(service), ...scheduled.get(service) },
       ...(builtImageName !== undefined && { builtImageName }),
       ...(canary && { canaries: canary.replicas }),
     }
@@ -125,6 +128,20 @@ async function projectRow(
     networks: networksOf(rows.flatMap((row) => units.get(row.name) ?? [])),
     units: rows,
   }
+}
+
+async function readScheduleRows(
+  { store, clock }: ApiContext,
+  project: string,
+  services: readonly DeployedService[],
+) {
+  const rows = new Map<string, { readonly schedule: ScheduleRow }>()
+  for (const { name } of services.filter(({ schedule }) => schedule !== undefined)) {
+    const found = await readLocalRecord(store, schedules, scheduleOfService(project, name))
+    if (found)
+      rows.set(name, { schedule: await readScheduleRow(store, found.value, clock.wallMs()) })
+  }
+  return rows
 }
 
 function networksOf(units: readonly UnitRecord[]): ProjectRow['networks'] {

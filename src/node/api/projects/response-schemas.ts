@@ -10,6 +10,7 @@ import { unitText } from '../../../core/records/fields.ts'
 import { historyRowSchema, serviceRowSchema } from '../services/response-schemas.ts'
 import { verdicts } from '../../../core/rollout/verdict.ts'
 import { certificateStateSchema } from '../../../core/certificates/host-state.ts'
+import { scheduleRowSchema } from '../jobs/schedule-response-schemas.ts'
 
 const serviceNameField = string('The name of the service.')
 const revisionNumberField = integer('The number of the revision. The first one is 1.')
@@ -20,6 +21,9 @@ export const serviceSchema = namedSchema('ServiceSpec', 'A service of a project.
   ...fieldsOf(records.deployedServiceSchema, {
     name: 'The name of the service.',
     replicas: 'The number of instances, or `global` for one unit that runs on every machine.',
+    schedule:
+      'A schedule runs `file` as a job: `cron`, `timeZone` and `missed` are those of a schedule, `attempts` and ' +
+      '`timeoutMs` those of a job. Set `replicas` to 0.',
     ports: 'The published ports as the client shows them, such as `8080->80/tcp`.',
     build:
       'Only if the cluster builds the image. The image is not rebuilt while `inputs` is ' +
@@ -60,6 +64,7 @@ const projectRowSchema = namedSchema('ProjectRow', 'A set of units that are depl
           "The URLs under which the cluster's proxy serves it.",
         ),
       ),
+      schedule: Type.Optional(scheduleRowSchema),
       tiedBy: Type.Optional(string('Why it cannot run elsewhere if its machine is lost.')),
     }),
     'The status of each service, including those that are being removed.',

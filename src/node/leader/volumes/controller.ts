@@ -11,6 +11,7 @@ import type { Stored } from '../../../core/records/record.ts'
 import type { VolumeOperation, VolumeSet } from '../../../core/records/schemas/volume.ts'
 import {
   automaticRequest,
+  awaitedVolumes,
   imagesOf,
   policyOf,
   type Situation,
@@ -79,6 +80,7 @@ export class VolumeController {
     this.#views = {
       sets: watchRecords(context, keyspace.volumeSets, leaderTerm, wake),
       operations: watchRecords(context, keyspace.volumeOperations, leaderTerm, wake),
+      schedules: watchRecords(context, keyspace.schedules, leaderTerm, wake),
       reports: watchRecords(context, keyspace.volumeStores, leaderTerm, () => {
         // Each round of each standby changes a report. Only an operation cannot wait for the timer.
         if (this.#awaitsReports) wake()
@@ -119,7 +121,7 @@ export class VolumeController {
   async #readModel(): Promise<VolumeModel> {
     const { store, clock } = this.#context
     const { machines, units, resources } = this.#cluster
-    const { sets, operations, reports } = this.#views
+    const { sets, operations, reports, schedules } = this.#views
     const revisions = [resources.volumes, sets, operations].map(({ revision }) => revision).join()
     if (this.#records?.key !== revisions)
       this.#records = {
@@ -127,11 +129,17 @@ export class VolumeController {
         value: await readVolumeRecords(timeSlicedReader({ store, clock })),
       }
     const records = { ...this.#records.value, reports: [...reports.items.values()] }
-    const key = JSON.stringify([units.revision, records.sets.map(({ value }) => value.id)])
+    const key = JSON.stringify([
+      units.revision,
+      schedules.revision,
+      records.sets.map(({ value }) => value.id),
+    ])
     if (this.#bundles?.key !== key)
       this.#bundles = {
         key,
-        value: await this.#slices.runToEnd(bundlesOf(units.values, records.sets)),
+        value: await this.#slices.runToEnd(
+          bundlesOf(units.values, records.sets, [...schedules.items.values()]),
+        ),
       }
     const machine = (id: string) => machines.get(id)?.value
     return new VolumeModel(records, this.#bundles.value, { machine, nowMs: clock.wallMs() })
@@ -234,7 +242,8 @@ export class VolumeController {
       if (this.#slices.isSliceOver) await this.#slices.yieldToEventLoop()
       if (record.operation !== undefined || isHostPathsVolume(record.name)) continue
       const situation = model.situationOf(record.name)
-      const request = situation.records[0] === record ? automaticRequest(situation) : undefined
+      if (situation.records[0] !== record || (await this.#addAwaited(situation))) continue
+      const request = automaticRequest(situation)
       if (request === undefined) continue
       const failed = operations.findLast(
         ({ value }) =>
@@ -267,6 +276,18 @@ export class VolumeController {
       const deletion = failed === undefined ? [] : [{ kind: 'delete', key: failed.key } as const]
       await this.#commit({ ...writes, then: [...deletion, ...writes.then] })
     }
+  }
+
+  /** Resolves with true if the bundle lacks such records. */
+  async #addAwaited(situation: Situation): Promise<boolean> {
+    const awaited = awaitedVolumes(situation)
+    if (awaited.length === 0) return false
+    const { volumes } = keyspace
+    await this.#commit({
+      compare: awaited.map(({ machine, name }) => unchanged(volumes.key(machine, name), undefined)),
+      then: awaited.map((each) => volumes.put(each, each.machine, each.name)),
+    })
+    return true
   }
 
   async #updateSet(

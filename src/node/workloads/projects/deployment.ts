@@ -39,7 +39,7 @@ import {
 } from '../../../core/rollout/history.ts'
 import { versionOfReplica } from '../../../core/rollout/pointer.ts'
 import { faultOfTransaction } from '../../../core/store/check.ts'
-import type { Compare, Operation } from '../../../core/store/types.ts'
+import type { Operation } from '../../../core/store/types.ts'
 import { parseOptions, unitHash } from '../../../core/units/syntax/options.ts'
 import { TimeSlices } from '../../../ports/time-slices.ts'
 import { type NewEvent, putEvent } from '../../cluster-state/events.ts'
@@ -66,6 +66,7 @@ import {
   unknownProjectError,
 } from './project-state.ts'
 import type { DeploymentResponse, ServiceChange, ServiceSpec } from '../types.ts'
+import { decideScheduleRequest, decideSchedules, type Writes } from './schedules.ts'
 import { findUnusedSecrets, withDeletions } from './secrets.ts'
 import { parseServiceFiles, type ServiceFile } from './service-files.ts'
 import { requireSpaceForReplicas } from '../store-space.ts'
@@ -156,26 +157,48 @@ export async function decideDeployment(
     ...(warnings[0] && { warnings }),
     ...(restores && { restored: restores.number }),
   }
+  const schedules = await scheduleWrites(context, project, current, { deployed, specs, decisions })
   if (
     current.stored !== undefined &&
     sameJson(withoutTexts(deployed), withoutTexts(current.deployed))
   )
-    return combine(context, project, current, response, all, [])
+    return combine(context, project, current, response, all, schedules)
   const entry = entryOf(context, deployment, current, deployed, files)
   const outcome = await readOutcome(context, targetsOf(project, current.deployed))
   const history = withEntry(current.history, entry, outcome, historyLength)
-  const writes = [
-    ...putRevisions(project, current, specs),
-    projects.put({ v: 1, name: project, history }, project),
-    ...claims.then,
-  ]
+  const record = projects.put({ v: 1, name: project, history }, project)
+  const own = { compare: [], then: [...putRevisions(project, current, specs), record] }
   const value = { ...response, number: entry.number }
   const kept = history.flatMap((each) => each.secrets)
-  const unused = await findUnusedSecrets(context, project, kept)
   return withDeletions(
-    combine(context, project, current, value, all, writes, claims.compare),
-    unused,
+    combine(context, project, current, value, all, [own, claims, ...schedules]),
+    await findUnusedSecrets(context, project, kept),
   )
+}
+
+/** The three lists have the same order. A schedule is paused while its service is stopped. */
+async function scheduleWrites(
+  context: ProjectContext,
+  project: string,
+  current: ProjectState,
+  after: {
+    readonly deployed: readonly DeployedService[]
+    readonly specs: readonly ServiceSpec[]
+    readonly decisions: readonly ServiceDecision[]
+  },
+): Promise<readonly Writes[]> {
+  const wanted = after.deployed.flatMap(({ name, target, schedule }, at) => {
+    const { found, record = found?.value } = after.decisions[at] as ServiceDecision
+    const isStopped = record?.desired !== 'launched'
+    const isPaused = isStopped || (record?.desired === found?.value.desired ? undefined : false)
+    const { file } = after.specs[at] as ServiceSpec
+    return schedule === undefined ? [] : { name, target, schedule, file, isPaused }
+  })
+  const dropped = current.deployed.filter(({ name }) => !wanted.some((each) => each.name === name))
+  return [
+    ...(await decideSchedules(context, project, wanted)),
+    ...(await decideScheduleRequest(context, project, dropped, 'removed')),
+  ]
 }
 
 /** Returns the claims of the host names. Rejects like `claimHosts` and `requireNoClash`. */
@@ -366,7 +389,9 @@ async function decideService(
   await checkUnits(context, record, old, spec)
   const changes = {
     created: old === undefined,
-    updated: isUpdated,
+    updated:
+      isUpdated ||
+      !sameJson(spec.schedule, current.deployed.find((each) => each.name === name)?.schedule),
     restarted: isRestarted,
     scaled: replicas !== old?.replicas,
     started: isStarted,
@@ -577,8 +602,10 @@ export async function decideProjectRequest(
     decisions.push(isDone ? { ...decision, change: 'none', record: undefined } : decision)
   }
   const value = { number: isRemoved ? 0 : current.number, services: decisions.map(changeOf) }
-  const writes = isRemoved ? [{ kind: 'delete', key: current.stored.key } as const] : []
-  return combine(context, project, current, value, decisions, writes)
+  const then = isRemoved ? [{ kind: 'delete', key: current.stored.key } as const] : []
+  const request = isRemoved ? change : change === 'stopped' ? 'paused' : 'resumed'
+  const schedules = await decideScheduleRequest(context, project, chosen, request)
+  return combine(context, project, current, value, decisions, [{ compare: [], then }, ...schedules])
 }
 
 /** The services that an earlier deployment has dropped, and that have not stopped yet. */
@@ -595,11 +622,10 @@ function combine(
   current: ProjectState,
   value: DeploymentResponse,
   decisions: readonly ServiceDecision[],
-  writes: readonly Operation[],
-  guards: readonly Compare[] = [],
+  writes: readonly Writes[],
 ): Decision<DeploymentResponse> {
   const changes = [
-    ...writes,
+    ...writes.flatMap((each) => each.then),
     ...decisions.flatMap(({ key, record }) => (record ? services.put(record, key) : [])),
   ]
   if (changes.length === 0) return { value, compare: [], then: [] }
@@ -608,7 +634,7 @@ function combine(
     ...eventsOf(project, current, value, decisions).map((each) => putEvent(context, each)),
   ]
   const compare = [
-    ...guards,
+    ...writes.flatMap((each) => each.compare),
     unchanged(projects.key(project), current.stored),
     ...decisions.map(({ key, found }) => unchanged(services.key(key), found)),
   ]
@@ -634,7 +660,10 @@ function eventsOf(
     number === 0
       ? (['project.removed', `the project ${project} was removed`] as const)
       : number === current.number
-        ? (['project.changed', `in the project ${project}: ${summary}`] as const)
+        ? ([
+            'project.changed',
+            `in the project ${project}: ${summary || 'a schedule has changed'}`,
+          ] as const)
         : ([
             'project.deployed',
             `revision ${number} of the project ${project} was deployed${rollback}: ${summary || 'no service has changed'}`,

@@ -30,7 +30,7 @@ export async function findUnusedSecrets(
   // Jobs and schedules need their secrets even while they have no units, such as between two instances of a job, or
   // before a rerun.
   for (const { value } of [
-    ...(await listRecords(store, jobs, 'local')),
+    ...(await listRecords(store, jobs, 'local')).filter((job) => job.value.desired !== 'removed'),
     ...(await listRecords(store, schedules, 'local')),
   ]) {
     for (const name of value.permissions.secrets ?? []) used.add(name)

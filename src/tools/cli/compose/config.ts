@@ -1,7 +1,7 @@
-import { serviceNameOf } from '../../../base/units/projects.ts'
+import { scheduleOfService, serviceNameOf } from '../../../base/units/projects.ts'
+import { specOf } from '../../../core/compose/deployment.ts'
 import { planProject } from '../../../core/compose/project.ts'
 import { asSingleFile } from '../../../core/compose/single-file.ts'
-import { placeholders, unitFileOf } from '../../../core/compose/unit-file.ts'
 import { Field, Report, toPlainData } from '../../../core/compose/values.ts'
 import { toYaml } from '../../../core/compose/yaml.ts'
 import { defineCommand } from '../command.ts'
@@ -82,10 +82,12 @@ export const config = defineCommand({
     )
     if (list !== undefined) environment.printLines(lists[list])
     else if (args.units) {
-      const files = plan.services.map(
-        (each) =>
-          `# ${replicaNames(serviceNameOf(plan.name, each), each.replicas).join(', ')}\n${unitFileOf(plan, each, placeholders)}`,
-      )
+      const files = plan.services.map((each) => {
+        const names = each.schedule
+          ? [`the jobs of the schedule ${scheduleOfService(plan.name, each.name)}`]
+          : replicaNames(serviceNameOf(plan.name, each), each.replicas)
+        return `# ${names.join(', ')}\n${specOf(plan, each).file}`
+      })
       environment.printText(files.join('\n'))
     } else if (args.json || args.format === 'json') printJson(environment, document)
     else environment.printText(toYaml(document))

@@ -4,6 +4,7 @@ import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type { ProjectRow } from '../../../node/api/projects/response-schemas.ts'
 import { defineCommand, usageError } from '../command.ts'
 import { agoText } from '../format.ts'
+import { runsText } from '../jobs/schedule.ts'
 import { openNode } from '../node-client.ts'
 import { repeatableText, tableOptions, text } from '../options.ts'
 import { type Column, printJson, printTable, type TableArguments } from '../output.ts'
@@ -31,7 +32,7 @@ function stateText(row: UnitRow): string {
   if (active === 'deactivating') return 'stopping'
   if (desired !== 'launched' && active === 'inactive') return 'stopped'
   if (hasEnded(row)) return 'completed'
-  if (machine === null) return 'waiting for a machine'
+  if (machine === null && sub !== 'waiting') return 'waiting for a machine'
   if (isRestarting(row)) return 'restarting'
   const words: Readonly<Record<string, string>> = {
     'start-pre': 'starting',
@@ -47,7 +48,9 @@ export const statusText = (row: UnitRow): string => {
     row.message !== '' &&
     !['completed', 'waiting for a machine'].includes(state) &&
     !/not reported|not confirmed/.test(row.message)
-  return showsMessage ? `${state}: ${row.message}`.replace(/^waiting: waits /, 'waiting ') : state
+  return showsMessage
+    ? `${state}: ${row.message}`.replace(/^waiting: (?:it )?waits /, 'waiting ')
+    : state
 }
 
 /** The exit code of a container that has ended, or 1 if it failed without an exit code. Otherwise undefined. */
@@ -149,7 +152,10 @@ export function printContainers(
     ),
   )
   printTable(args, columns, rows, emptyMessage)
-  if (args.legend) args.environment.stderr(canaryLines(project))
+  const runs = project.services.flatMap(({ schedule }) =>
+    schedule === undefined ? [] : runsText(schedule, args.environment.wallMs()),
+  )
+  if (args.legend) args.environment.stderr([...canaryLines(project), ...runs])
   const example = rows.find(
     (row) => row.machineAddress !== null && row.sub !== 'lost' && portsOf(row).includes('*'),
   )

@@ -2534,6 +2534,8 @@ export interface ProjectRow {
       url: string
       certificate: CertificateState
     }[]
+    /** A schedule with its next and last run. */
+    schedule?: Schedule
     /** Why it cannot run elsewhere if its machine is lost. */
     tiedBy?: string
   }[]
@@ -3252,6 +3254,24 @@ export interface ServiceSpec {
   name: string
   /** The number of instances, or `global` for one unit that runs on every machine. */
   replicas: number | 'global'
+  /** A schedule runs `file` as a job: `cron`, `timeZone` and `missed` are those of a schedule, `attempts` and `timeoutMs` those of a job. Set `replicas` to 0. */
+  schedule?: {
+    /** @maxLength 256 */
+    cron: string
+    /** @maxLength 64 */
+    timeZone?: string
+    missed?: 'skip' | 'run-once'
+    /**
+     * @min 1
+     * @max 100
+     */
+    attempts?: number
+    /**
+     * @min 1
+     * @max 31622400000
+     */
+    timeoutMs?: number
+  }
   /**
    * The published ports as the client shows them, such as `8080->80/tcp`.
    * @maxItems 256

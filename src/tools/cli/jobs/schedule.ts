@@ -64,6 +64,15 @@ function stateText(schedule: Schedule, nowMs: number): string {
 const resultOf = ({ lastRun, lastJob }: Schedule): string =>
   (lastRun?.outcome === 'started' ? lastJob?.state : undefined) ?? lastRun?.outcome ?? ''
 
+/** The next and the last run, in one line. */
+export function runsText(schedule: Schedule, nowMs: number): string {
+  const { lastRun, lastJob } = schedule
+  if (lastRun === null) return stateText(schedule, nowMs)
+  const detail = lastRun.reason || (lastJob && `jangada job show ${lastJob.name}`)
+  const last = `${agoText(lastRun.scheduledMs, nowMs)}: ${resultOf(schedule)}`
+  return `${stateText(schedule, nowMs)}. Last run ${last}${detail ? ` (${detail})` : ''}`
+}
+
 const columns = (nowMs: number): readonly Column<Schedule>[] => [
   { name: 'schedule', cell: ({ name }) => name },
   { name: 'cron', cell: ({ cron }) => cron },
