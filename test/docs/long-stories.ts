@@ -5,7 +5,7 @@
 import path from 'node:path'
 import { repository } from './pages.ts'
 import { programStories } from './program-stories.ts'
-import { firstUnits, gettingStarted } from './quick-stories.ts'
+import { firstUnits, gettingStarted, volumeArchives } from './quick-stories.ts'
 import { blankId, situationStories, sudoOnBlank } from './situation-stories.ts'
 import { inSections, type Story } from './story.ts'
 
@@ -289,7 +289,30 @@ const production: readonly Story[] = [
   },
 ]
 
+const standbyCopies: readonly Story[] = [
+  volumeArchives,
+  {
+    page: 'docs/volumes.md',
+    selects: inSections('Keep standby copies'),
+    steps: { 'jangada volumes': { prints: /\(\d+s old\)/, retriesUntilSuccess: true } },
+    cleanUp: `jangada volumes | grep -q '^shop_pgdata  *n2' || jangada volume move shop_pgdata n2
+      eventually sh -c 'jangada volumes | grep "s old"'`,
+  },
+]
+
+/** n2 has lost its power. */
+const failover: readonly Story[] = [
+  {
+    page: 'docs/volumes.md',
+    selects: inSections('Fail over'),
+    prepare: `eventually sh -c 'jangada volumes | grep "^shop_pgdata.* lost"'`,
+    steps: { jangada: { answers: { 'Continue?': 'y' }, prints: /has lost the writes after/ } },
+  },
+]
+
 export const longStories = {
+  standbyCopies,
+  failover,
   production,
   fleet,
   jobs,

@@ -113,6 +113,18 @@ const kv: Story = {
   steps: { 'jangada kv watch': { outputTrigger: 'jangada kv set app/x 1', prints: /app\/x/ } },
 }
 
+/** `long-stories.ts` runs the sections that need a pool. */
+export const volumeArchives: Story = {
+  page: 'docs/volumes.md',
+  selects: inSections('Move a volume', 'Export and import a volume'),
+  prepare: 'jangada start examples/db-a.service; jangada exec db-a -- touch /var/lib/db/table',
+  steps: {
+    'jangada volume move': { prints: /stood still for/ },
+    'jangada volume export': { after: 'tar -t -f db.tar | grep table' },
+    'jangada volume import': { after: 'jangada exec db-a -- ls /var/lib/db/table' },
+  },
+}
+
 const operations: readonly Story[] = [
   { page: 'docs/maintenance.md' },
   { page: 'docs/backup.md' },
@@ -121,11 +133,7 @@ const operations: readonly Story[] = [
     prepare: 'jangada start examples/{web-cache,web,node-agent}.service',
     steps: { 'jangada exec web': { answers: { '/ #': 'expr 40 + 2; exit' }, prints: /42/ } },
   },
-  {
-    page: 'docs/volumes.md',
-    prepare: 'jangada start examples/db-a.service',
-    steps: { 'jangada exec': { after: 'tar -t -f db.tar' } },
-  },
+  volumeArchives,
   {
     page: 'docs/audit.md',
     steps: { 'jangada cluster audit --follow': { outputTrigger: 'jangada kv set x 1' } },

@@ -135,6 +135,16 @@ async function production(t: Test): Promise<void> {
   await runStories(t, longStories.production, rack, 180_000)
 }
 
+async function volumes(t: Test): Promise<void> {
+  const rack = await startRack(t, { hosts: 3, cluster: {} })
+  // busybox stands in for the database.
+  const build = `printf 'FROM busybox:jangada\\nSTOPSIGNAL SIGKILL\\nCMD sleep inf' | docker build -qt postgres:17 -`
+  for (const { name } of rack.spec.hosts) await rack.sh(name, ['sh', '-ec', build])
+  await runStories(t, longStories.standbyCopies, rack, 180_000)
+  await rack.powerOff('n2')
+  await runStories(t, longStories.failover, rack, 180_000)
+}
+
 async function jobs(t: Test): Promise<void> {
   const rack = await startRack(t, { hosts: 2, cluster: {} })
   const tag = ['docker', 'tag', 'busybox:jangada', 'busybox']
@@ -224,6 +234,7 @@ const parts: Readonly<Record<string, (t: Test) => Promise<void>>> = {
     runStories(t, longStories.images, await startRack(t, { hosts: 1, cluster: {} })),
   postgresql,
   production,
+  volumes,
   fleet,
   jobs,
   'load-test': loadTest,

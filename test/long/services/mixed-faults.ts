@@ -144,7 +144,7 @@ const faults: Record<string, Fault> = {
     await rack.heal()
   },
   drain: async (host, meanwhile, second) => {
-    await orUndefined(jangada(second, 'machine', 'drain', host, '--no-block'))
+    await orUndefined(jangada(second, 'machine', 'drain', host, '--no-block', '--keep-volumes'))
     await meanwhile()
     await waitFor(
       rack,
