@@ -49,7 +49,11 @@ export async function saveFile<T>(
         for await (const chunk of chunks) await handle.writeFile(chunk)
         await handle.sync()
       }
-      return fill(writeAll, partialFile).finally(() => handle.close())
+      try {
+        return await fill(writeAll, partialFile)
+      } finally {
+        await handle.close()
+      }
     })
     await syncDirectory(path.dirname(path.resolve(file)))
     return result

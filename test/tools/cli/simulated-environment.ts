@@ -25,8 +25,10 @@ export const simulatedEnvironment = (
       const { status, value } = response
       const source = response.chunks?.[Symbol.asyncIterator]()
       async function* chunks(): AsyncGenerator<Uint8Array> {
-        if (source === undefined)
-          return yield value instanceof Uint8Array ? value : utf8(JSON.stringify(value ?? {}))
+        if (source === undefined) {
+          yield value instanceof Uint8Array ? value : utf8(JSON.stringify(value ?? {}))
+          return
+        }
         try {
           for (let next; !(next = await settled(cluster, source.next())).done;)
             yield typeof next.value === 'string' ? utf8(next.value) : next.value

@@ -87,7 +87,7 @@ async function readRows(context: ApiContext, all: ClusterRecords, permissions: P
     new Set(visible.volumes.map(({ name }) => name)),
     latestOperations(records),
   ]
-  const own = (volumes: readonly string[]) => volumes.filter((name) => names.has(name))
+  const own = (some: readonly string[]) => some.filter((name) => names.has(name))
   const rows = visible.volumes.map((record): VolumeRow => {
     const set = model.situationOf(record.name).sets.find(({ owner }) => owner === record.machine)
     const latest = operations.get(record.name)
