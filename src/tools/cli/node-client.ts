@@ -2,7 +2,7 @@
  * The API client that the commands use. Its methods are generated from the OpenAPI document, and this file sends their
  * requests. Error responses become a `JangadaError`.
  */
-import { type ErrorBody, JangadaError } from '../../base/errors.ts'
+import { type ErrorBody, isJangadaError, JangadaError } from '../../base/errors.ts'
 import type { Listing } from '../../node/api/response-schemas.ts'
 import type { ClientRequest, ClientResponse, HttpClient } from '../../ports/network/http-client.ts'
 import type { GlobalArguments } from './command.ts'
@@ -15,6 +15,16 @@ export type QueryOf<Name extends keyof Operations> = NonNullable<Parameters<Oper
 
 /** Larger than any response, even a list of 100,000 units with long names. */
 const responseBytesMax = 256 * 1024 * 1024
+
+const outageCodes = new Set([
+  'JGD_UNREACHABLE',
+  'JGD_NO_QUORUM',
+  'JGD_OVERLOADED',
+  'JGD_SHUTTING_DOWN',
+])
+/** Whether the same request may succeed after an election, or after the node has restarted. */
+export const isOutage = (error: unknown): boolean =>
+  isJangadaError(error) && outageCodes.has(error.code)
 
 export class NodeClient extends Operations {
   readonly #open: () => Promise<HttpClient>

@@ -1,12 +1,12 @@
 /** Waits until the leader says that the services of a project are ready or stopped, and prints each step. */
-import { isJangadaError } from '../../../base/errors.ts'
+import { describeError, isJangadaError } from '../../../base/errors.ts'
 import type {
   DeploymentResponse,
   ProjectRow,
   ProjectStatus,
 } from '../../../node/api/projects/response-schemas.ts'
 import { noMachineCode } from '../environment.ts'
-import type { NodeClient } from '../node-client.ts'
+import { isOutage, type NodeClient } from '../node-client.ts'
 import { wholeNumber } from '../options.ts'
 import { printJson } from '../output.ts'
 import { pollMs } from '../unit-changes/options.ts'
@@ -21,6 +21,7 @@ const containerLinesMax = 10
 
 /** A request may also have been slow because its machine died, and another node has answered it. */
 const pauseMsMax = 5000
+const outagePauseMs = 1000
 
 export const waitOptions = {
   wait: {
@@ -72,6 +73,20 @@ class Progress {
     }
   }
 
+  /** Repeats `request` during an outage, until the wait is stalled. The cluster carries on without this command. */
+  async read<T>(request: () => Promise<T>): Promise<T> {
+    const { environment } = this.#args
+    for (let isFirst = true; ; isFirst = false) {
+      try {
+        return await request()
+      } catch (error) {
+        if (!isOutage(error) || environment.signal.aborted || this.isStalled()) throw error
+        if (isFirst) environment.stderr(`warning: ${describeError(error)}. Still waiting\n`)
+      }
+      await environment.sleep(outagePauseMs)
+    }
+  }
+
   isStalled(extraSeconds = 0): boolean {
     const { environment, 'wait-timeout': seconds } = this.#args
     return environment.monotonicMs() - this.#changedMs >= (seconds + extraSeconds) * 1000
@@ -116,7 +131,7 @@ async function waitUntilReady(
   const query = { service: [...start], number: response.number }
   for (let known = response.status; ; known = undefined) {
     const askedMs = environment.monotonicMs()
-    const status = known ?? (await node.getProjectStatus(project, query))
+    const status = known ?? (await progress.read(() => node.getProjectStatus(project, query)))
     const { project: state, verdict } = status
     const { rollbackCause, restores } =
       state.history.find(({ number }) => number === response.number + 1) ?? {}
@@ -212,7 +227,7 @@ export async function waitUntilStopped(
   let remaining = services
   try {
     while (!environment.signal.aborted && !progress.isStalled(args.timeout)) {
-      const { services: rows } = await node.listServices({ project })
+      const { services: rows } = await progress.read(() => node.listServices({ project }))
       const rowOf = (name: string) => rows.find((row) => nameInProject(project, row.name) === name)
       const started = services.find((name) => {
         const { phase = 'stopped', waitsFor } = { ...rowOf(name) }

@@ -8,12 +8,12 @@ import type { UnitRow } from '../../../node/api/response-schemas.ts'
 import type { GlobalArguments } from '../command.ts'
 import { interruptedCode, noMachineCode } from '../environment.ts'
 import type { JobResult, JobSummary } from '../generated/api.ts'
-import { openNode } from '../node-client.ts'
+import { isOutage, openNode } from '../node-client.ts'
 import { UnplacedUnitWatch } from '../unit-changes/unplaced-units.ts'
 import { runInContainer } from '../units/exec.ts'
 import { explainStall } from './problems.ts'
 import { readResults } from './result-stream.ts'
-import { followJob, openNodeWithTimeout, isOutage, StallWatch } from './wait.ts'
+import { followJob, openNodeWithTimeout, StallWatch } from './wait.ts'
 
 export interface AttachOptions {
   readonly hasTerminal: boolean

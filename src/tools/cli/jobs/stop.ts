@@ -5,11 +5,11 @@
 import { defineCommand } from '../command.ts'
 import { interruptedCode } from '../environment.ts'
 import type { JobSummary } from '../generated/api.ts'
-import { openNode } from '../node-client.ts'
+import { isOutage, openNode } from '../node-client.ts'
 import { pollMs, timeoutMsOf, type WaitArguments, waitOptions } from '../unit-changes/options.ts'
 import { jobPositional } from './job-positional.ts'
 import { ProgressLine, progressText } from './progress.ts'
-import { followJob, openNodeWithTimeout, isOutage, printJob, StallWatch } from './wait.ts'
+import { followJob, openNodeWithTimeout, printJob, StallWatch } from './wait.ts'
 
 export const stop = defineCommand({
   command: 'stop <job>',

@@ -1,11 +1,11 @@
 /** Waits for a job. The wait survives leader changes and node restarts. */
-import { isJangadaError, JangadaError } from '../../../base/errors.ts'
+import { JangadaError } from '../../../base/errors.ts'
 import { jobReplacedError } from '../../../base/units/jobs.ts'
 import type { GlobalArguments } from '../command.ts'
 import { interruptedCode } from '../environment.ts'
 import { durationText } from '../format.ts'
 import type { JobSummary } from '../generated/api.ts'
-import { type NodeClient, openNode } from '../node-client.ts'
+import { isOutage, type NodeClient, openNode } from '../node-client.ts'
 import { printJson } from '../output.ts'
 import {
   attemptLines,
@@ -25,15 +25,6 @@ const requestTimeoutMs = 15_000
 const outageMsMax = 300_000
 /** The initial and the maximum delay before `StallWatch` checks why a job makes no progress. */
 const stallMs = { first: 2000, max: 60_000 }
-
-const outageCodes = new Set([
-  'JGD_UNREACHABLE',
-  'JGD_NO_QUORUM',
-  'JGD_OVERLOADED',
-  'JGD_SHUTTING_DOWN',
-])
-export const isOutage = (error: unknown): boolean =>
-  isJangadaError(error) && outageCodes.has(error.code)
 
 /** A client for a few short requests. It gives up after `requestTimeoutMs`, and does not warn about stale responses. */
 export function openNodeWithTimeout(args: GlobalArguments): NodeClient {

@@ -11,7 +11,7 @@ import { createToken } from '../../../../src/node/enrol/tokens.ts'
 import { fixedLogs, linesOf } from '../../../support/fixed-logs.ts'
 import { ids, machine, type Node, putUnitState } from '../../../node/api/fixture.ts'
 import { memoryBlobs } from '../../../node/jobs/memory-blobs.ts'
-import { pipedTerminal } from '../fixture.ts'
+import { pipedTerminal, testEnvironment } from '../fixture.ts'
 import { db, setUpShop, web } from './shop.ts'
 
 t.test(
@@ -41,6 +41,30 @@ t.test('"up" asks again soon after a request that has waited for a dead machine'
     sleep: async (ms) => void pauses.push(ms),
   })
   t.same([code, Math.max(...pauses)], [0, 5000])
+})
+
+t.test('"up" waits through a loss of the quorum, up to --wait-timeout', async (t) => {
+  const { node, socket, write, compose, jangada } = await setUpShop(t)
+  // Unlike other credentials, a token for a project needs a quorum to read.
+  const token = (await jangada('token add --scope deploy --project shop')).out.trim()
+  const defaults = { ...testEnvironment(socket, new Map()).defaults, token }
+  /** The quorum is lost at the command's first pause, and is back after `pauses` more. */
+  const withOutage = (line: string, pauses: number) => {
+    let [count, nowMs] = [0, 0]
+    return compose(line, {
+      defaults,
+      monotonicMs: () => nowMs,
+      sleep: async (ms) => {
+        nowMs += ms
+        node.store.leadership = { ...node.store.leadership, hasQuorum: count++ >= pauses }
+      },
+    })
+  }
+  write(web)
+  const { code, err } = await withOutage('up', 3)
+  t.same([code, err.match(/JGD_NO_QUORUM.*Still waiting/g)?.length], [0, 1])
+  write(web, db)
+  t.match(await withOutage('up --wait-timeout 5', 100), { code: 1, err: /\(JGD_NO_QUORUM\)/ })
 })
 
 t.test('"up --canary" updates the first containers; the next "up" updates the rest', async (t) => {
