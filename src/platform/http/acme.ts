@@ -53,7 +53,8 @@ const isOutage = (error: unknown): error is Error & { readonly code?: string } =
 function causeOf(error: unknown): string {
   if (!isOutage(error)) return describeError(error)
   if (error.code === 'ERR_CANCELED') return `no response in ${requestTimeoutMs / 1000} s`
-  return error.message || String(error.code)
+  // Node adds advice about its own options, which a user of the binary cannot give.
+  return error.message.replace(/; if the root CA .*/, '') || String(error.code)
 }
 
 export class NetworkAcme implements Acme {

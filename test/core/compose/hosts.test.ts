@@ -33,6 +33,7 @@ t.test('a bad name is refused with its reason', async (t) => {
     ['a..test:80', /only letters/],
     ['a`)||Host(`b.test:80', /only letters/],
     ['bücher.test:80', /Punycode/],
+    ['shop.test.:80', /leave out the dot/],
     ['a.test:0', /add the port/],
   ] as const)
     t.match(web(`x-hosts: ["${name}"]`).errors, [reason], name)

@@ -110,6 +110,7 @@ export function parseServiceHost(value: string): readonly ServiceHost[] | string
   if (value.includes('/')) return 'expected NAME:PORT, without "https://" and without a path'
   if (host.includes('*')) return 'a wildcard is not supported. List each name'
   if (/(?:^|\.)\d+$/.test(host)) return 'expected a host name, not an address or a port'
+  if (host.endsWith('.')) return 'leave out the dot at the end of the name'
   if (host.length > 253 || !host.split('.').every(isLabel))
     return 'a host name has only letters, digits, "-" and ".". Write other letters as Punycode (xn--…)'
   const port = parseInteger(portText ?? '', 1, 65_535)
