@@ -73,7 +73,7 @@ export async function* streamScript(script: Script): Bytes {
   }
   signal?.throwIfAborted()
   if (inputErrors.length > 0) throw inputErrors[0]
-  if (!(await closed)) throw failure(what, errors.trim())
+  if (!(await closed)) throw failure(what, [...new Set(errors.trim().split('\n'))].join('; '))
 }
 
 function start({ text, args, isUnprivileged, writesOnly }: Script) {
