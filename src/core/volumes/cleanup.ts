@@ -122,9 +122,14 @@ function cleanupOfSnapshots(
     : [...deletions(older), { kind: 'setSnapshotAside', set: id, id: newest }]
 }
 
-/** On another machine than `from`, an operation sets aside data that only has the same name, and that data stays. */
-const isObsolete = (aside: string, { machine, operations }: CleanupInput): boolean =>
-  operations.some(
-    ({ id, from, replaces, deletesOldData }) =>
-      deletesOldData === true && from === machine && (id === aside || replaces.includes(aside)),
-  )
+/**
+ * On another machine than `from`, an operation sets aside data that only has the same name, and that data stays. The tree
+ * that an operation has built in the pool is set aside under the operation's id too, but later, and with newer data.
+ */
+const isObsolete = (aside: string, { machine, operations, sets }: CleanupInput): boolean =>
+  operations.some(({ id, from, to, policy, replaces, deletesOldData }) => {
+    const mayBeTree =
+      to === machine && policy !== undefined && !sets.some(({ tree }) => tree === id)
+    const isReplaced = (id === aside && !mayBeTree) || replaces.includes(aside)
+    return deletesOldData === true && from === machine && isReplaced
+  })

@@ -62,6 +62,16 @@ t.test('old data is deleted only on the word of the operation that has replaced 
   t.same(cleanup({ ...input, operations: [{ ...done, deletesOldData: true, from: c }] }), [])
 })
 
+t.test('a move into the pool does not delete its own tree after a failover', async (t) => {
+  const pooled = { kind: 'pool', phase: 'done', from: a, to: a, policy: set().policy } as const
+  const input = {
+    aside: [{ id: operationId }],
+    operations: [operation({ ...pooled, deletesOldData: true })],
+  }
+  t.same(cleanup({ ...input, sets: [set({ tree: operationId })] }), [`deleteAside ${operationId}`])
+  t.same(cleanup({ ...input, sets: [set({ owner: b })] }), [])
+})
+
 t.test(
   'a former standby deletes its snapshots, but keeps the last copy of a forgotten set',
   async (t) => {
