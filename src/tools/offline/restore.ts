@@ -20,6 +20,7 @@ import {
   settingsOf,
   type StateReport,
 } from './snapshot-file.ts'
+import type { RecordKind } from '../../core/records/record.ts'
 
 /** The old cluster's machine-related records, admissions and credentials. */
 const notRestoredPrefixes: Readonly<Record<string, string>> = {
@@ -37,6 +38,8 @@ const notRestoredPrefixes: Readonly<Record<string, string>> = {
   // The CA, and the data that only its key can decrypt: secrets, registry credentials and certificates.
   trust: keyspace.caCertificate.prefix,
 }
+
+const epochsSkipped = 1_000_000
 
 export interface RestorePlan {
   readonly report: StateReport
@@ -70,6 +73,23 @@ function savedLabels(store: Store): Operation[] {
   })
 }
 
+/**
+ * The machines' data may be newer than the snapshot. So no operation on volumes goes on, and each set skips the epochs
+ * that the old cluster may have used since: their copies would count as the newest ones forever.
+ */
+function resetVolumes(store: Store): void {
+  for (const { prefix } of [keyspace.volumeOperations, keyspace.volumeStores])
+    deletePrefix(store, prefix)
+  const all = <T>(kind: Pick<RecordKind<T, []>, 'prefix' | 'read'>): T[] =>
+    [...keysUnder(store, kind.prefix)].flatMap((key) => kind.read(store.get(key)!)?.value ?? [])
+  for (const { operation, isLocked: _isLocked, ...free } of all(keyspace.volumes))
+    if (operation) applyOperations(store, [keyspace.volumes.put(free, free.machine, free.name)])
+  for (const set of all(keyspace.volumeSets))
+    applyOperations(store, [
+      keyspace.volumeSets.put({ ...set, epoch: set.epoch + epochsSkipped }, set.id),
+    ])
+}
+
 function countBlobs(store: Store): number {
   const digests = [...keysUnder(store, keyspace.projects.prefix)].flatMap((key) => {
     const item = store.get(key)
@@ -89,6 +109,7 @@ export async function planRestore(path: string): Promise<RestorePlan> {
   const settings = settingsOf(store)
   // Apply each record separately: together they may exceed the size limit of a transaction.
   for (const label of savedLabels(store)) applyOperations(store, [label])
+  resetVolumes(store)
   const counts = Object.entries(notRestoredPrefixes).map(([name, prefix]) => [
     name,
     deletePrefix(store, prefix),

@@ -14,6 +14,9 @@ import {
   members,
   projects,
   tokens,
+  volumeOperations,
+  volumes,
+  volumeSets,
 } from '../../../src/core/records/keyspace.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import { SeededRandom } from '../../../src/base/random.ts'
@@ -23,6 +26,8 @@ import { saveSnapshot } from '../../../src/tools/offline/save.ts'
 import { verifySnapshot } from '../../../src/tools/offline/snapshot-file.ts'
 import { clock, digestsOf, machineIn, newCluster, put, startMember, readText } from './fixture.ts'
 import { SimulatedClock, SimulatedTime } from '../../sim/ports/clock.ts'
+import * as sample from '../../core/volumes/fixture.ts'
+import { readRecord } from '../../../src/node/cluster-state/record-access.ts'
 
 const partialFiles = (): string[] =>
   readdirSync(at('')).filter((name) => /\.\w{12}\.part$/.test(name))
@@ -73,7 +78,12 @@ const history = [1, 2].map((number) => ({
   secrets: [],
 }))
 const project = projects.put({ v: 1, name: 'shop', history }, 'shop')
-await store.transact({ compare: [], then: [project], otherwise: [] })
+const moving = [
+  volumes.put(sample.record({ operation: sample.operationId, isLocked: true }), sample.a, 'data'),
+  volumeOperations.put(sample.operation({ phase: 'installing' }), sample.operationId),
+  volumeSets.put(sample.set(), sample.setId),
+]
+await store.transact({ compare: [], then: [project, ...moving], otherwise: [] })
 const saver = new SnapshotSaver(() => clusterId(old.clusterId), clock)
 
 t.test('a snapshot has all writes made before the save began, and no later ones', async (t) => {
@@ -212,6 +222,9 @@ t.test('a restored snapshot is a new cluster with the same state', async (t) => 
   t.equal(await countOf(admissions.range), 1)
   t.equal(await countOf(machines.range), 0)
   t.equal(await countOf(projects.range), 1)
+  t.equal(await countOf(volumeOperations.range), 0)
+  t.same((await readRecord(restored.store, volumes, sample.a, 'data'))?.value, sample.record())
+  t.equal((await readRecord(restored.store, volumeSets, sample.setId))?.value.epoch, 1_000_001)
   const labelsOfAbsentMachines = await restored.store.range(labels.range, 'linearizable')
   t.match(
     labelsOfAbsentMachines.items.map((item) => labels.read(item)?.value),
