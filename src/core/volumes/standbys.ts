@@ -61,7 +61,7 @@ function copiesFirst(set: VolumeSet, machines: Machines): string[] {
 
 /**
  * The set's next standbys. `candidates` are the machines that may run the set's units, best first. Other failure domains
- * come first. A standby that is no longer sound stays until all others have a copy.
+ * come first, and then machines with few copies. A standby that is no longer sound stays until all others have a copy.
  */
 export function chooseStandbys(
   set: VolumeSet,
@@ -74,12 +74,15 @@ export function chooseStandbys(
     const machine = machines.machine(id)
     return machine && machines.domainOf(machine)
   }
-  const free = candidates.filter(
-    (id) =>
-      id !== set.owner &&
-      !set.standbys.includes(id) &&
-      machines.report(id)?.poolProblem === undefined,
-  )
+  const copiesOn = (id: string): number => machines.report(id)?.copies.length ?? 0
+  const free = candidates
+    .toSorted((a, b) => copiesOn(a) - copiesOn(b))
+    .filter(
+      (id) =>
+        id !== set.owner &&
+        !set.standbys.includes(id) &&
+        machines.report(id)?.poolProblem === undefined,
+    )
   while (chosen.length < wanted && free.length > 0) {
     const used = new Set([set.owner, ...chosen].map(domainOf))
     const apart = free.findIndex((id) => !used.has(domainOf(id)))

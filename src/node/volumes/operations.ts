@@ -46,6 +46,7 @@ import {
   unchanged,
 } from '../cluster-state/record-access.ts'
 import { schedulerUnitOf, unitFileOf } from '../cluster-state/unit-files.ts'
+import type { Capacity } from '../../base/units/resources.ts'
 
 /** The records about volumes, as of one moment. */
 export interface VolumeRecords {
@@ -163,32 +164,40 @@ export async function readVolumeModel(context: Pick<StoreContext, 'store' | 'clo
   return { cluster, model: new VolumeModel(records, bundles, { machine, nowMs: clock.wallMs() }) }
 }
 
-/** Asks the scheduler which machines could run the bundle's units if its volumes were there. The best one comes first. */
+/** The leader asks about many bundles with one snapshot, for example after the loss of a machine. */
+const explainers = new WeakMap<Snapshot, Explainer>()
+
+/** Asks the scheduler which other machines could run the bundle's units if its volumes were there, the best one first. */
 export function* candidatesOf(
   { bundle, machine: recordOf }: Situation,
   snapshot: Snapshot,
 ): Generator<undefined, Candidate[]> {
+  const explainer = explainers.get(snapshot) ?? (yield* Explainer.fromSnapshotYielding(snapshot))
+  explainers.set(snapshot, explainer)
   const names = new Set(bundle.users.flatMap(({ name, isTransient }) => (isTransient ? [] : name)))
-  const moving = snapshot.units
-    .filter(
-      ({ name, wanted, lockedVolume }) => names.has(name) && (wanted || lockedVolume !== undefined),
-    )
-    .map(({ name, needs: { volumes: _volumes, ...needs }, rules }) => {
-      return { name, wanted: true, needs, rules: { ...rules, machineOf: [] } }
-    })
-  const explainer = yield* Explainer.fromSnapshotYielding({
-    ...snapshot,
-    units: [...snapshot.units.filter(({ name }) => !names.has(name)), ...moving],
-    placements: snapshot.placements.filter(({ unit }) => !names.has(unit)),
-    leaving: snapshot.leaving?.filter(({ unit }) => !names.has(unit)) ?? [],
-  })
+  const moving = snapshot.units.filter(
+    ({ name, wanted, lockedVolume }) => names.has(name) && (wanted || lockedVolume !== undefined),
+  )
+  const sum = (key: keyof Capacity): number =>
+    moving.reduce((all, { needs }) => all + needs[key], 0)
+  const total = { memoryBytes: sum('memoryBytes'), nanoCpus: sum('nanoCpus'), volumes: [] }
   const nameOf = (id: MachineId): string => recordOf(id)?.name ?? id
   const refusals = new Map<string, string | undefined>()
-  for (const unit of moving) {
+  for (const { name, needs, rules } of moving) {
     yield undefined
-    for (const { machine, verdict, text } of explainer.why(unit, nameOf)) {
-      const refusal = verdict === 'refused' ? `${unit.name} may not run: ${text}` : undefined
-      refusals.set(machine, refusals.get(machine) ?? refusal)
+    // Each unit stands for all: it needs the capacity of all, and nothing holds it where it is.
+    const unit = {
+      name,
+      wanted: true,
+      needs: { ...needs, ...total },
+      rules: { ...rules, group: undefined, machineOf: [] },
+    }
+    for (const { machine, verdict, obstacle, text } of explainer.why(unit, nameOf)) {
+      const isRefused = verdict === 'refused' && obstacle?.kind !== 'oldCopy'
+      refusals.set(
+        machine,
+        refusals.get(machine) ?? (isRefused ? `${name} may not run: ${text}` : undefined),
+      )
     }
   }
   for (const { id, status, drain } of snapshot.machines) {

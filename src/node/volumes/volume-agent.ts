@@ -13,6 +13,7 @@ import {
   reportItemsMax,
   type StepReport,
   type VolumeOperation,
+  volumeOperationsMax,
   type VolumeProblem,
   type VolumeSet,
   type VolumeStoreReport,
@@ -282,7 +283,7 @@ export class VolumeAgent {
         const [snapshot] = (bySet.get(set) ?? []).map(({ id }) => id).toSorted(newestFirst)
         return { set, ...(snapshot && { snapshot }), ...(error && { error }) }
       }),
-      steps,
+      steps: steps.slice(0, volumeOperationsMax),
       aside: aside
         .slice(0, reportItemsMax)
         .map(({ path, volumes }) => ({ path, volumes: volumes.slice(0, volumesTogetherMax) })),

@@ -26,9 +26,13 @@ const inRack = { metadata: { 'failure-domain': 'one' } }
 const longLost = { [b]: lost(replaceStandbyAfterMs) }
 
 t.test('a standby is in another failure domain if possible, and can have a pool', async (t) => {
-  t.equal(choose([]), 'b')
-  t.equal(choose([], { machines: { [a]: inRack, [b]: inRack } }), 'c')
-  t.equal(choose([], { machines: { [a]: inRack, [b]: inRack, [c]: inRack, [d]: inRack } }), 'b')
+  t.equal(choose([]), 'c', 'b has a copy already')
+  t.equal(choose([], { reports: {} }), 'b')
+  t.equal(choose([], { reports: {}, machines: { [a]: inRack, [b]: inRack } }), 'c')
+  t.equal(
+    choose([], { reports: {}, machines: { [a]: inRack, [b]: inRack, [c]: inRack, [d]: inRack } }),
+    'b',
+  )
   t.equal(choose([], { reports: { [b]: { poolProblem: 'no btrfs' } } }), 'c')
 })
 

@@ -9,8 +9,10 @@ import {
   machinesRunning,
   request,
   runningContainers,
+  setMetadata,
   startUnit,
   unitFile,
+  waitUntilUnitsRunExactlyOnce,
 } from '../../sim/helpers/unit-helpers.ts'
 import {
   begin,
@@ -204,3 +206,14 @@ t.test(
     )
   },
 )
+
+t.test('a volume does not move to a machine that has room for only one of its units', async (t) => {
+  const cluster = await startVolumeCluster()
+  const file = unitFile('', { flags: '-v data:/data --memory 1g' })
+  for (const name of ['a.service', 'b.service']) await startUnit(cluster, name, file)
+  await waitUntilUnitsRunExactlyOnce(cluster, 'a.service', 'b.service')
+  const [small, large] = cluster.machines.filter((machine) => machine !== ownerOf(cluster))
+  await setMetadata(cluster, small!, { 'capacity.memory': '1500m' })
+  await t.rejects(begin(cluster, { ...move, to: small!.id }), { code: 'JGD_VOLUME_TIED' })
+  t.equal((await begin(cluster, move)).to, large?.id)
+})

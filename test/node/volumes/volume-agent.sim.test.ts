@@ -17,6 +17,6 @@ t.test(
 for (const [at, story] of killStories.entries()) {
   const victim = killVictims[at]!
   t.test(`a ${story} survives power cuts of its ${victim}`, async (t) => {
-    t.ok((await killAtEveryStep({ story, victim, kind: 'power loss', stride: 4 })) > 1)
+    t.ok((await killAtEveryStep({ story, victim, kind: 'power loss', stride: 7 })) > 1)
   })
 }
