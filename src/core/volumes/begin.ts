@@ -157,15 +157,18 @@ function chooseTarget(
   return best.machine
 }
 
-const isUnfenced = ({ volumes, rules }: VolumeUser): boolean =>
+export const isUnfenced = ({ volumes, rules }: VolumeUser): boolean =>
   volumes.length > 0 && rules.fencing !== 'stop'
+
+const unfencedOf = ({ bundle, sets }: Situation): string | undefined =>
+  bundle.users.find(isUnfenced)?.name ?? sets.find(({ unfenced }) => unfenced)?.unfenced
 
 /** A lost machine may only be cut off, and then keeps running the units that have no fencing. */
 function requireOneWriter(
   { kind, volume, isOwnerOff }: Extract<OperationRequest, { kind: 'failover' | 'import' }>,
   situation: Situation,
 ): void {
-  const { records, bundle } = situation
+  const { records } = situation
   const owner = situation.machine(records[0]?.machine ?? '')
   if (owner?.status === 'ready') {
     if (records.some(({ state }) => state === 'missing')) return
@@ -174,10 +177,10 @@ function requireOneWriter(
       `"jangada volume move ${volume}" loses nothing`,
     )
   }
-  const unfenced = bundle.users.find(isUnfenced)
+  const unfenced = unfencedOf(situation)
   if (owner === undefined || unfenced === undefined || isOwnerOff === true) return
   throw failoverRefused(
-    `${unfenced.name} has no fencing, and may still write to volume ${volume} on ${owner.name}`,
+    `${unfenced} has no fencing, and may still write to volume ${volume} on ${owner.name}`,
     `switch ${owner.name} off, and run "jangada volume ${kind} ${volume} --owner-is-off"`,
   )
 }
@@ -186,10 +189,8 @@ function requireOneWriter(
 export function bundleLoss(situation: Situation, snapshot: string) {
   const { bundle, records, nowMs } = situation
   // A unit without fencing may have written until the operator switched its machine off.
-  const fencingGraceMs = bundle.users.reduce(
-    (ms, user) => Math.max(ms, isUnfenced(user) ? Infinity : user.rules.fencingGraceMs),
-    0,
-  )
+  const graces = bundle.users.map(({ rules }) => rules.fencingGraceMs)
+  const fencingGraceMs = unfencedOf(situation) ? Infinity : Math.max(0, ...new Set(graces))
   return lossOf(snapshot, situation.machine(records[0]?.machine ?? ''), { fencingGraceMs, nowMs })
 }
 

@@ -35,7 +35,7 @@ for (let seed = first; part !== 'kills' && seed < first + count; seed += 1) {
   for (const [what, times] of (await runVolumeSeed(seed).catch(fail(`seed ${seed}`))) ?? [])
     totals.set(what, (totals.get(what) ?? 0) + times)
   const done = seed - first + 1
-  if (done % 50 === 0 || done === count)
+  if (done % 20 === 0 || done === count)
     say(
       `${done} seeds, ${failures} failed: ${[...totals]
         .map((each) => each.join(' '))

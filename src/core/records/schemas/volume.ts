@@ -50,6 +50,8 @@ export const volumeSetSchema = Type.Object({
   standbys: Type.Array(hexId, { maxItems: 2 * copiesMax }),
   /** Why there are fewer standbys than the policy asks for. */
   shortage: Type.Optional(text),
+  /** A unit that had no fencing when the owner was last ready. A lost owner has not seen later unit files. */
+  unfenced: Type.Optional(text),
   policy,
   images,
   /** When the epoch began. */

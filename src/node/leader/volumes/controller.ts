@@ -13,6 +13,7 @@ import {
   automaticRequest,
   awaitedVolumes,
   imagesOf,
+  isUnfenced,
   policyOf,
   type Situation,
 } from '../../../core/volumes/begin.ts'
@@ -309,8 +310,10 @@ export class VolumeController {
       own.every(({ state }) => state !== 'missing')
     if (!isSound || own.some(({ operation }) => operation !== undefined)) return
     const policy = policyOf(situation) ?? { copies: 1, intervalMs: set.policy.intervalMs }
+    const { unfenced: _unfenced, ...rest } = set
+    const user = situation.bundle.users.find((each) => !each.isTransient && isUnfenced(each))
     const next = await this.#withStandbys(
-      { ...set, policy, images: imagesOf(situation.bundle) },
+      { ...rest, policy, images: imagesOf(situation.bundle), ...(user && { unfenced: user.name }) },
       situation,
       readSnapshot,
     )

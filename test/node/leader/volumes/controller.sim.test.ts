@@ -191,3 +191,24 @@ t.test('a standby is in another failure domain, and is replaced when it stays aw
   far!.restorePower()
   await until(cluster, 'it has deleted its copy', () => far!.engine.volumes.snapshots.size === 0)
 })
+
+t.test('fencing does not count if it was added after the owner was cut off', async (t) => {
+  const cluster = await startVolumeCluster()
+  await startWriter(cluster, copies)
+  await untilCopied(cluster)
+  const owner = cluster.machines.at(-1)!
+  if (ownerOf(cluster) !== owner)
+    await untilPhase(
+      cluster,
+      await begin(cluster, { kind: 'move', volume: 'data', to: owner.id }),
+      'starting',
+    )
+  await untilWritten(cluster)
+  await untilCopied(cluster)
+  isolate(cluster, owner)
+  await untilLost(cluster, owner)
+  await cluster.runFor(1000)
+  await deployWriter(cluster, `${copies}\nFencing=stop`)
+  await cluster.runFor(1000)
+  await t.rejects(begin(cluster, failover), /may still write/)
+})
