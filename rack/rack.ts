@@ -42,6 +42,7 @@ import type { BlankSpec, HostSpec, MachineSpec, RackSpec } from './spec.ts'
 import { readBoot, readJson, writeJson } from './spec.ts'
 import * as systemd from './host/systemd.ts'
 import { ProgramFailed, type RackDependencies } from './until.ts'
+import { withPoolCut } from './host/pool.ts'
 
 export interface PowerCut {
   /**
@@ -161,14 +162,16 @@ export class Rack {
   async powerOff(name: string, onCut?: (atMs: number) => void): Promise<PowerCut> {
     const machine = this.machine(name)
     const init = await this.#findInit(machine)
-    if (init !== undefined) await setPort(this.spec.switch.pid, name, false)
-    const cutAtMs = this.clock.monotonicMs()
-    onCut?.(cutAtMs)
-    await killAll(this.#deps, this.#layout, cgroupName(this.spec.name, name), init)
-    const deadAtMs = this.clock.monotonicMs()
+    const cut = await withPoolCut(init?.pid, async () => {
+      if (init !== undefined) await setPort(this.spec.switch.pid, name, false)
+      const cutAtMs = this.clock.monotonicMs()
+      onCut?.(cutAtMs)
+      await killAll(this.#deps, this.#layout, cgroupName(this.spec.name, name), init)
+      return { cutAtMs, deadAtMs: this.clock.monotonicMs() }
+    })
     await removePort(this.spec.switch.pid, name)
     await rm(path.join(this.#directory(machine), 'boot.json'), { force: true })
-    return { cutAtMs, deadAtMs }
+    return cut
   }
 
   /** Cuts the power of a host. For an orderly shutdown, run `systemctl poweroff` on it. */

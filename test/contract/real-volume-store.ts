@@ -213,6 +213,13 @@ async function* large(mebibytes: number): Bytes {
   yield Buffer.alloc(1024)
 }
 
+await t.test('the pool grows ahead of a container that writes', async (t) => {
+  const { size } = await stat(`${home}/pool.img`)
+  const script = `fallocate -l 600M "$1/pool/filler"
+    until [ "$(df -B1 --output=size "$1/pool" | tail -n 1)" -gt "$2" ]; do sleep 0.1; done`
+  await t.resolves(sh(script, home, String(size)))
+})
+
 await t.test('the pool grows until the disk has only its reserve', async (t) => {
   const disk = '/var/lib/docker/small'
   await sh('mkdir "$1"; mount -t tmpfs -o size=800M none "$1"; fallocate -l 450M "$1/other"', disk)

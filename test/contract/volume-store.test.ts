@@ -3,6 +3,12 @@ import path from 'node:path'
 import t from 'tap'
 import { rackDown, rackUp } from '../../rack/lifecycle/lifecycle.ts'
 import { rackDependencies } from '../rack/dependencies.ts'
+import { SeededRandom } from '../../src/base/random.ts'
+import { SimulatedClock, SimulatedTime } from '../sim/ports/clock.ts'
+import { SimulatedEngine } from '../sim/ports/engine/engine.ts'
+import { archiveOf, linesOf, SimulatedVolumeStore } from '../sim/ports/engine/volume-store.ts'
+import { volumeStoreContract } from './volume-store.ts'
+import { runOrThrow } from '../../rack/processes/processes.ts'
 
 t.setTimeout(300_000)
 
@@ -15,6 +21,26 @@ async function hardening(): Promise<string[]> {
   const merged = settings.join('\n').replace(/(BoundingSet=.*)\nCapabilityBoundingSet=/, '$1 ')
   return merged.split('\n').map((line) => `--property=${line}`)
 }
+
+await t.test('the simulated store', async (t) => {
+  const random = new SeededRandom(1)
+  const time = new SimulatedTime(random.fork())
+  const storeOf = (engine = new SimulatedEngine({ time, random })) =>
+    new SimulatedVolumeStore(engine, new SimulatedClock(time, random.fork()), random.fork())
+  const engine = new SimulatedEngine({ time, random })
+  engine.imageStore.add('busybox')
+  await volumeStoreContract(t, {
+    stores: [storeOf(engine), storeOf(), storeOf()],
+    run: (promise) => time.runUntilSettled(promise, 3_600_000),
+    pack: async (lines) => archiveOf(lines),
+    unpack: async (archive) => linesOf(archive),
+    use: async (volume) => {
+      const HostConfig = { Binds: [`${volume}:/data`] }
+      const id = await engine.create('user', { Image: 'busybox', HostConfig })
+      return () => engine.remove(id)
+    },
+  })
+})
 
 await t.test('btrfs, tar and Docker, with the rights of the node', async (t) => {
   const deps = rackDependencies()
@@ -30,4 +56,17 @@ await t.test('btrfs, tar and Docker, with the rights of the node', async (t) => 
     { timeoutMs: 280_000 },
   )
   t.equal(code, 0, 'fulfils the contract', { stdout, stderr })
+
+  await t.test('a power cut frees the loop devices, and keeps what was flushed', async (t) => {
+    const sh = (script: string) =>
+      rack.sh('n1', ['sh', '-ec', `cd /var/lib/docker/jangada; ${script}`])
+    const loopFiles = () => runOrThrow(['losetup', '--noheadings', '--raw', '--output=BACK-INO'])
+    const file = new RegExp(`^${(await sh('stat -c %i pool.img')).trim()}$`, 'm')
+    t.match(await loopFiles(), file)
+    await sh('echo kept >pool/flushed; sync pool/flushed')
+    await rack.powerOff('n1')
+    t.notMatch(await loopFiles(), file)
+    await rack.hostUp('n1')
+    t.equal((await sh('mount -o loop pool.img pool; cat pool/flushed')).trim(), 'kept')
+  })
 })

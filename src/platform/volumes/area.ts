@@ -11,7 +11,7 @@
  * | `aside/ID/data/VOLUME` | old data |
  */
 import { randomUUID } from 'node:crypto'
-import { lstat, mkdir, open, readdir, rename } from 'node:fs/promises'
+import { type FileHandle, lstat, mkdir, open, readdir, rename } from 'node:fs/promises'
 import path from 'node:path'
 import { runScript } from './scripts.ts'
 
@@ -19,11 +19,15 @@ import { runScript } from './scripts.ts'
 const removal = `for dir; do btrfs subvolume delete "$dir"/* >/dev/null 2>&1 || true; done
 rm -rf -- "$@"`
 
+/** One script deletes the snapshots of several rounds, because its start costs as much as a round. */
+const sweepDelayMs = 30_000
+
 export class Area {
   readonly path: string
   readonly isPooled: boolean
   /** The entries of `tmp` that this process is building or removing. All others are garbage. */
   readonly #inUse = new Set<string>()
+  #sweepTimer: NodeJS.Timeout | undefined
 
   constructor(directory: string, isPooled: boolean) {
     this.path = directory
@@ -45,18 +49,22 @@ export class Area {
       await move(directory, target)
     } finally {
       this.#inUse.delete(directory)
-      await this.sweep()
+      if (await exists(directory)) await this.sweep()
     }
   }
 
-  async discard(directory: string): Promise<void> {
+  /** The directory is gone at once. `frees` says when its space is. */
+  async discard(directory: string, frees: 'now' | 'soon' = 'now'): Promise<void> {
     if (!(await exists(directory))) return
     await move(directory, this.at('tmp', randomUUID()))
-    await this.sweep()
+    if (frees === 'now') await this.sweep()
+    else this.#sweepTimer ??= setTimeout(() => void this.sweep(), sweepDelayMs).unref()
   }
 
   /** Never rejects: the next sweep tries again. A snapshot cannot be deleted while it is sent, for example. */
   async sweep(): Promise<void> {
+    clearTimeout(this.#sweepTimer)
+    this.#sweepTimer = undefined
     const names = await directoriesIn(this.at('tmp')).catch(() => [])
     const args = names.map((name) => this.at('tmp', name)).filter((each) => !this.#inUse.has(each))
     if (args.length === 0) return
@@ -81,10 +89,16 @@ export async function directoriesIn(directory: string): Promise<string[]> {
   return entries.flatMap((each) => (each.isDirectory() && each.name[0] !== '.' ? each.name : []))
 }
 
-export async function syncFile(file: string): Promise<void> {
+export async function withFile<T>(file: string, use: (handle: FileHandle) => Promise<T>) {
   const handle = await open(file)
-  await handle.sync().finally(() => handle.close())
+  try {
+    return await use(handle)
+  } finally {
+    await handle.close()
+  }
 }
+
+export const syncFile = (file: string): Promise<void> => withFile(file, (handle) => handle.sync())
 
 export const makeDirectory = (directory: string): Promise<unknown> =>
   mkdir(directory, { recursive: true, mode: 0o700 })

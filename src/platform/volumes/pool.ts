@@ -2,12 +2,13 @@
  * Creates, mounts and grows the pool (docs/volume-pool.md). Its path is always `pool` in the store's directory. That is the
  * mount point of the file `pool.img`, a subvolume of the engine's own file system, or a link to a subvolume elsewhere.
  */
-import { open, readFile, stat, statfs, symlink } from 'node:fs/promises'
+import { existsSync, readFileSync, statfsSync, type StatsFs } from 'node:fs'
+import { stat, statfs, symlink } from 'node:fs/promises'
 import path from 'node:path'
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { JangadaError } from '../../base/errors.ts'
 import type { StoredData } from '../../ports/engine/volume-store.ts'
-import { Area, exists, ifMissing, makeDirectory, syncFile } from './area.ts'
+import { Area, exists, ifMissing, makeDirectory, syncFile, withFile } from './area.ts'
 import { requireProgram, runScript } from './scripts.ts'
 
 const mebibyte = 2 ** 20
@@ -20,6 +21,7 @@ const roomBytesMin = 512 * mebibyte
 /** A container can fill that room in about a second. */
 const checkEveryMs = 500
 const retryMs = 10_000
+const refillEveryMs = 3_600_000
 
 /** The mount frees its loop device when it ends. Discards would give the file's reserved space away. */
 const mountScript = `cd "$1"
@@ -44,9 +46,11 @@ export class Pool extends Area {
   readonly #named: string | undefined
   readonly #signal: AbortSignal
   readonly #turns = new KeyedQueues()
-  /** Set while a mounted file is watched. */
   #timer: NodeJS.Timeout | undefined
   #growsAfterMs = 0
+  #refillsAfterMs = 0
+  /** The kernel's count of the bytes that are still in the page cache. */
+  #counterFile: string | undefined
 
   /** `named` is a directory on btrfs for a pool that does not exist yet. */
   constructor(home: string, named: string | undefined, signal: AbortSignal) {
@@ -63,7 +67,7 @@ export class Pool extends Area {
       if (await exists(this.#file)) return this.#openFile(bytes)
       if (!(await exists(this.path))) return undefined
       await requireBtrfs(this.path)
-      return spaceOf(this.path)
+      return usageOf(await statfs(this.path))
     })
   }
 
@@ -95,48 +99,52 @@ export class Pool extends Area {
   async #openFile(bytes: number): Promise<Usage> {
     const [file, top] = [await stat(this.#file), await stat(this.path).catch(ifMissing)]
     if (top === undefined || top.dev === (await stat(this.#home)).dev) await this.#mount(0)
-    if (this.#timer === undefined) this.#watch()
-    const [inside, outside] = [await spaceOf(this.path), await spareSpaceOf(this.#home)]
-    const unwritten = Math.min(inside.freeBytes, await this.#unwrittenBytes())
+    this.#counterFile ??= await counterFileOf(this.#file)
+    const [inside, outside] = [this.#usage(), await spareSpaceOf(this.#home)]
+    const free = inside.freeBytes
     const room = Math.max(roomBytesMin, file.size / 10)
-    const free = inside.freeBytes - unwritten
+    this.#watch(room)
     // The file never shrinks, so it must not grow for data that cannot fit.
     const left = free - (bytes <= free + outside.freeBytes ? bytes : 0)
     const more = left < room ? wholeMebibytes(Math.min(2 * room - left, outside.freeBytes)) : 0
-    // `fstrim` punches holes into the file.
-    const holes = file.size - file.blocks * 512
-    const needsWork = more >= 16 * mebibyte || (holes > 0 && holes <= outside.freeBytes)
-    if (needsWork && performance.now() >= this.#growsAfterMs) {
+    // `fstrim` punches holes into the file. On a file system that compresses, they cannot be filled.
+    const [holes, nowMs] = [file.size - file.blocks * 512, performance.now()]
+    const refills = holes > 0 && holes <= outside.freeBytes && nowMs >= this.#refillsAfterMs
+    if (refills) this.#refillsAfterMs = nowMs + refillEveryMs
+    if ((more >= 16 * mebibyte || refills) && nowMs >= this.#growsAfterMs) {
       const args = [this.#home, String(file.size + more)]
       await runScript({ what: 'grow the pool', text: growScript, args }).catch(() => {
         this.#growsAfterMs = performance.now() + retryMs
       })
     }
     const growth = performance.now() >= this.#growsAfterMs ? outside.freeBytes : 0
-    return { usedBytes: inside.usedBytes + unwritten, freeBytes: free + growth }
+    return { ...inside, freeBytes: free + growth }
   }
 
-  /** `statfs` does not count data that is still in the page cache, which can be more than the whole pool. */
-  async #unwrittenBytes(): Promise<number> {
-    const file = await open(this.#file)
-    const { buffer } = await file
-      .read(Buffer.alloc(16), 0, 16, uuidOffset)
-      .finally(() => file.close())
-    const uuid = buffer.toString('hex').replace(/(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-')
-    const counter = `/sys/fs/btrfs/${uuid}/allocation/data/bytes_may_use`
-    return Number(await readFile(counter, 'utf8').catch(() => 0))
+  /** Reads only the kernel's memory. `statfs` does not count cached data, which can be more than the whole pool. */
+  #usage(): Usage {
+    const { usedBytes, freeBytes } = usageOf(statfsSync(this.path))
+    const file = this.#counterFile ?? ''
+    const cached = Math.min(freeBytes, existsSync(file) ? Number(readFileSync(file, 'utf8')) : 0)
+    return { usedBytes: usedBytes + cached, freeBytes: freeBytes - cached }
   }
 
-  #watch(): void {
-    const check = (): void => {
+  /** After a failure, the next `open` starts the watch again. */
+  #watch(room: number): void {
+    const check = async (): Promise<void> => {
       if (this.#signal.aborted) return
-      this.open().then(
-        () => this.#watch(),
-        () => (this.#timer = undefined),
-      )
+      if (this.#usage().freeBytes < room) await this.open()
+      else this.#watch(room)
     }
-    this.#timer = setTimeout(check, checkEveryMs).unref()
+    clearTimeout(this.#timer)
+    this.#timer = setTimeout(() => void check().catch(() => {}), checkEveryMs).unref()
   }
+}
+
+async function counterFileOf(image: string): Promise<string> {
+  const { buffer } = await withFile(image, (file) => file.read(Buffer.alloc(16), 0, 16, uuidOffset))
+  const uuid = buffer.toString('hex').replace(/(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-')
+  return `/sys/fs/btrfs/${uuid}/allocation/data/bytes_may_use`
 }
 
 const wholeMebibytes = (bytes: number): number => Math.floor(bytes / mebibyte) * mebibyte
@@ -156,15 +164,15 @@ export async function createSubvolume(directory: string): Promise<void> {
   await runScript({ what: 'create a subvolume', text, args: [directory], isUnprivileged: true })
 }
 
-async function spaceOf(directory: string): Promise<Usage> {
-  const { blocks, bfree, bavail, bsize } = await statfs(directory)
-  return { usedBytes: (blocks - bfree) * bsize, freeBytes: bavail * bsize }
-}
+const usageOf = ({ blocks, bfree, bavail, bsize }: StatsFs): Usage => ({
+  usedBytes: (blocks - bfree) * bsize,
+  freeBytes: bavail * bsize,
+})
 
-/** Leaves a tenth of the file system, and at most 20 GiB, to the rest of the machine. */
+/** Leaves a tenth of the file system to the rest of the machine, so that no disk pressure arises. */
 export async function spareSpaceOf(directory: string): Promise<Usage> {
-  const { usedBytes, freeBytes } = await spaceOf(directory)
-  const reserve = Math.min((usedBytes + freeBytes) / 10, 20 * 2 ** 30)
+  const { usedBytes, freeBytes } = usageOf(await statfs(directory))
+  const reserve = (usedBytes + freeBytes) / 10
   return { usedBytes, freeBytes: wholeMebibytes(Math.max(0, freeBytes - reserve)) }
 }
 

@@ -44,13 +44,13 @@ export async function* streamScript(script: Script): Bytes {
   const { child, stop } = start(script)
   let errors = ''
   const inputErrors: unknown[] = []
-  child.stderr.on('data', (text: Buffer) => {
-    errors = (errors + text.toString()).slice(0, errorCharactersMax)
-  })
   const closed = once(child, 'close').then(
     ([code]) => code === 0,
     (error: unknown) => void (errors = describeError(error)),
   )
+  child.stderr.on('data', (text: Buffer) => {
+    errors = (errors + text.toString()).slice(0, errorCharactersMax)
+  })
   const watched = async function* (): Bytes {
     try {
       yield* input ?? []
@@ -95,8 +95,9 @@ function start({ text, args, isUnprivileged, writesOnly }: Script) {
     // This also ends a service that systemd has not started yet.
     child.stdin.destroy()
     if (child.pid === undefined || child.exitCode !== null || child.signalCode !== null) return
-    if (unit === undefined) process.kill(-child.pid, 'SIGKILL')
-    else runCommand('systemctl', ['stop', unit], { timeoutMs: 60_000 }).catch(() => {})
+    const [killer = '', ...target] =
+      unit === undefined ? ['sh', '-c', `kill -KILL -${child.pid}`] : ['systemctl', 'stop', unit]
+    runCommand(killer, target, { timeoutMs: 60_000 }).catch(() => {})
   }
   return { child, stop }
 }

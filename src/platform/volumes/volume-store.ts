@@ -1,7 +1,7 @@
 /** Implements `VolumeStore` with btrfs, GNU tar and a Docker engine. `area.ts` describes the files. */
 import { randomUUID } from 'node:crypto'
 import { access, chmod, constants, lstat, readdir, readFile, realpath } from 'node:fs/promises'
-import { rename, rmdir, writeFile } from 'node:fs/promises'
+import { rename, rmdir, stat, writeFile } from 'node:fs/promises'
 import path from 'node:path'
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
@@ -78,6 +78,8 @@ export class SystemVolumeStore implements Port.VolumeStore {
       await requireProgram('tar', 'tar')
       if (isPooled) await pool.create()
       const directory = isPooled ? pool.path : path.dirname(plain.path)
+      if (!isPooled && (await stat(directory)).dev !== (await stat(`${directory}/volumes`)).dev)
+        throw failure('move a volume here', `${directory}/volumes is on a file system of its own`)
       const usage = await (isPooled ? pool.open(bytes) : spareSpaceOf(directory))
       requireSpace(bytes, usage?.freeBytes ?? 0, directory)
     })
@@ -186,7 +188,7 @@ export class SystemVolumeStore implements Port.VolumeStore {
   }
 
   deleteSnapshot(snapshot: Port.SnapshotName): Promise<void> {
-    return this.#discard('snapshots', nameOf(snapshot))
+    return this.#discard('snapshots', nameOf(snapshot), 'soon')
   }
 
   takeSnapshot(tree: string, snapshot: Port.SnapshotName): Promise<void> {
@@ -251,11 +253,11 @@ export class SystemVolumeStore implements Port.VolumeStore {
     })
   }
 
-  #discard(kind: string, name: string): Promise<void> {
+  #discard(kind: string, name: string, frees?: 'soon'): Promise<void> {
     return coded('delete old data', async () => {
       const { plain, pool } = await this.#locate()
       await pool.open()
-      for (const area of [plain, pool]) await area.discard(area.at(kind, name))
+      for (const area of [plain, pool]) await area.discard(area.at(kind, name), frees)
     })
   }
 
@@ -271,8 +273,7 @@ export class SystemVolumeStore implements Port.VolumeStore {
 
   async #openPool(): Promise<Pool> {
     const { pool } = await this.#locate()
-    await pool.create()
-    await pool.open()
+    if ((await pool.open()) === undefined) await pool.create()
     return pool
   }
 
