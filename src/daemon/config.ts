@@ -51,7 +51,7 @@ export interface UpConfig extends MachineConfig {
   /** If false, a deadlocked container engine is only reported. */
   readonly allowsEngineRestart: boolean
   /** A directory on btrfs in which to create the pool of volumes. */
-  readonly volumePool?: string | undefined
+  readonly volumePool?: string
   readonly metadata: Readonly<Record<string, string>>
   /** The interfaces on which this node serves network boot; empty disables network boot. */
   readonly bootLinks: readonly string[]

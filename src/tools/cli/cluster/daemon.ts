@@ -61,12 +61,13 @@ export const daemon = defineCommand({
         'use another machine for the other links',
       )
     }
+    const volumePool = absolutePathOf(args, 'volume-pool')
     await runNode({
       ...machineConfig(args),
       socketPath: absolutePathOf(args, 'socket') ?? defaults.socketPath,
       dockerSocket: absolutePathOf(args, 'docker-socket') ?? defaults.dockerSocket,
       allowsEngineRestart: args['engine-restart'],
-      volumePool: absolutePathOf(args, 'volume-pool'),
+      ...(volumePool && { volumePool }),
       metadata: parseLabels(args.metadata ?? []),
       bootLinks,
       kernelArguments: args['kernel-argument'] ?? [],
