@@ -57,7 +57,8 @@ const forTests = [
   ['zsh', 'zsh', 'completes commands in the tests of the binary'],
   ['fish', 'fish', 'completes commands in the tests of the binary'],
   ['script', 'bsdutils', 'a terminal for these shells'],
-  ['ssh-keygen', 'openssh-client', 'signs a release'],
+  ['ssh-keygen', 'openssh-client', 'signs a release; backups over SFTP'],
+  ['restic', 'restic', 'backups'],
   ['/usr/lib/chromium/chromium-headless-shell', 'chromium-headless-shell', 'a real browser'],
 ]
 

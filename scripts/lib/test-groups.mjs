@@ -125,6 +125,7 @@ export const groups = [
       'test/daemon/machine/disk-setup',
       'test/platform/host/block-devices',
       'test/tools/offline/recover-fails',
+      'test/contract/repository',
     ],
   },
   {

@@ -194,6 +194,34 @@ export const errorCodes = {
   JGD_IMAGE_MISSING: entry(404, 'import it there, or allow the pull'),
   /** The machine that has to answer this request does not answer. */
   JGD_MACHINE_UNREACHABLE: entry(502, '`jangada machines`'),
+  // backups
+  /** The passphrase does not open the repository. */
+  JGD_BACKUP_PASSPHRASE: entry(400, 'give the passphrase with which the repository was created'),
+  /** The target can be reached, but has no repository. */
+  JGD_BACKUP_NO_REPOSITORY: entry(
+    404,
+    'check the path, and that its disk is mounted on that machine',
+  ),
+  /** The target of a backup is full. Earlier backups are unchanged. */
+  JGD_BACKUP_NO_SPACE: entry(507, 'free space there, or keep fewer backups'),
+  /** restic cannot use the target. The message has its last output. */
+  JGD_BACKUP_TARGET: entry(
+    502,
+    'check the address and the keys, and that the voters reach the target',
+  ),
+  /** Data of a backup is missing or damaged, or is from a newer release. A restore installs no damaged volume. */
+  JGD_BACKUP_DAMAGED: entry(
+    502,
+    'choose another backup with `--backup ID`, and make a new one in a new repository',
+  ),
+  /** A backup, a verification or a restore was cancelled, or was interrupted too often. */
+  JGD_BACKUP_INTERRUPTED: entry(502, 'run the command again'),
+  /** A restore would replace the data of a volume, and has changed nothing. */
+  JGD_VOLUME_EXISTS: entry(
+    409,
+    'add `--existing replace`, which sets the data aside, or `--existing keep`',
+  ),
+
   // volumes
   /** The volume must stay where it is: no other machine may run its units, or they have other data on this one. */
   JGD_VOLUME_TIED: entry(409, '`jangada docs volumes`'),

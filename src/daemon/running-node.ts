@@ -106,6 +106,8 @@ import { composeReader } from './compose/client.ts'
 import { isBinary } from '../platform/assets.ts'
 import { inspectMachine } from './machine/inspect.ts'
 import { VolumeAgent } from '../node/volumes/volume-agent.ts'
+import { BackupWorker } from '../node/backups/worker.ts'
+import { resticRepository } from '../platform/files/restic.ts'
 
 const roleCheckMs = 1000
 /**
@@ -259,7 +261,7 @@ export class RunningNode {
     const nodeCalls = this.#createNodeCalls(audit)
     const { bootId } = await this.#host.facts()
     const upgrade = this.#createUpgrades(disk, bootId)
-    const { blobs, engine, volumes } = this.#openEngine(disk, nodeCalls)
+    const { blobs, engine, volumes, backups } = this.#openEngine(disk, nodeCalls)
     const nodeMetrics = this.#createNodeMetrics(disk, metricsRegistry)
     const core = new ClusterCore({
       ...this.#identityAndDependencies(nodeMetrics),
@@ -270,7 +272,7 @@ export class RunningNode {
       onAddressChange: () => this.#agent?.factsChanged(),
       peers: await readPeers(disk),
       metrics: metricsRegistry.metrics,
-      methods: this.#methods([nodeCalls, blobs, engine.peerImages, volumes, nodeMetrics]),
+      methods: this.#methods([nodeCalls, blobs, engine.peerImages, volumes, backups, nodeMetrics]),
       power: { machinePower: this.#power, sendWakeOnLanFrom: nodeCalls.api.sendWakeOnLanFrom },
       onFatal: (reason) => this.#exitAfterFailure(reason),
     })
@@ -284,8 +286,7 @@ export class RunningNode {
     const images = this.#startImageCopies(core, assets)
     const service = this.#bootServiceOptions(core, nodeCalls, disk, metricsRegistry)
     this.#api = loadApi({
-      ...context,
-      blobs,
+      ...{ ...context, blobs, backups },
       builds: engine.builds,
       staticFiles: embeddedStaticFiles(),
       dashboard: { loadRenderer, stopSignal: this.#stopController.signal },
@@ -315,10 +316,7 @@ export class RunningNode {
     return { clusterId, machineId, roleCeiling, acme: new NetworkAcme(), ...ports }
   }
 
-  #openEngine(
-    disk: Disk,
-    { registryCredentials }: NodeCalls,
-  ): { blobs: Blobs; engine: EngineAccess; volumes: VolumeAgent } {
+  #openEngine(disk: Disk, { registryCredentials, api: { volumeClient } }: NodeCalls) {
     const shared = { clock: this.#clock, log: this.#log, signal: this.#stopController.signal }
     const node = {
       ...shared,
@@ -341,7 +339,12 @@ export class RunningNode {
       data: engine.volumeStore,
       fetchImage: (...args) => this.#startedAgent().fetchImage(...args),
     })
-    return { blobs, engine, volumes }
+    const openRepository = resticRepository({
+      cache: path.join(this.#config.stateDirectory, 'backup-cache'),
+      secrets: path.dirname(this.#config.socketPath),
+    })
+    const backups = new BackupWorker({ ...node, blobs, volumeClient, openRepository })
+    return { blobs, engine, volumes, backups }
   }
 
   #createNodeMetrics(disk: Disk, { render }: MetricsRegistry): NodeMetrics {

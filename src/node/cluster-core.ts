@@ -787,6 +787,7 @@ export class ClusterCore {
       machineId: this.#options.machineId,
       memberMachines: () => this.#memberMachines(),
       encryptSecretsAgain: () => encryptSecretsAgain(this.enrol),
+      askForBackupWork: (id) => this.forwarder.call(id, 'backup.work', {}, quorumTimeoutMs),
       upgradeMachine: (machine, request) => this.#upgradeMachine(machine, request),
       sendImageRequest: (machine, request) => this.#sendImageRequest(machine, request),
     })

@@ -25,6 +25,9 @@ export const metricHelp = {
   /** `result` is `accepted`, `refused` or `unavailable`. */
   jangada_alert_notifications_total: 'Attempts of this node to send a notification, by result.',
   jangada_alerts_firing: 'Alerts that fire, by rule. Only the leader reports more than 0.',
+  /** The label `target` is a hash of the target's URL. The value is 0 before the first one. */
+  jangada_backup_last_success_timestamp_seconds:
+    'When the last complete backup began. Only the leader has this metric.',
   jangada_boot_duration_seconds:
     'Time from the first DHCP packet of a machine until its system starts.',
   /**

@@ -281,6 +281,8 @@ const production: readonly Story[] = [
         prints: /version 1/,
         retriesUntilSuccess: true,
       },
+      // The story of `docs/backup.md` has an S3 server.
+      'jangada backup add': { replace: { 's3://shop-backups': '/srv/backups <<<secret' } },
       'VERSION=2': {
         after:
           'curl -sk --resolve shop.example.com:443:10.77.0.50 https://shop.example.com/ | grep "version 2"',
@@ -310,9 +312,44 @@ const failover: readonly Story[] = [
   },
 ]
 
+/** The test starts the servers. `servers.sh` has the keys for S3, and the URL for SFTP. */
+const backup: readonly Story[] = [
+  {
+    page: 'docs/backup.md',
+    prepare: `source servers.sh; echo secret >passphrase.txt; cp sftp/key .
+      echo 'services: { db: { image: "busybox:jangada", command: sleep 1d, init: true, volumes: ["db:/db"] } }
+      volumes: { db: }' | sed 's/^ *//' >compose.yaml
+      jangada compose -p shop up; jangada exec shop-db@1 -- touch /db/saved`,
+    steps: {
+      'jangada backup add /': {
+        answers: { 'passphrase (not': 'secret', 'passphrase again': 'secret' },
+        prints: /stops shop-db@1.service for about/,
+      },
+      'jangada backup restore --volume': {
+        before: 'eventually jangada exec shop-db@1 -- rm /db/saved',
+        answers: { '[y/N]': 'y' },
+        after: 'eventually jangada exec shop-db@1 -- ls /db/saved',
+      },
+      'jangada backup restore /': {
+        before: 'jangada compose -p shop down; jangada volume forget shop_db',
+        after: 'eventually jangada exec shop-db@1 -- ls /db/saved',
+      },
+      mkdir: { after: 'ls db/saved' },
+      'export AWS': { replace: { '=KEY': '=$keyId', '=SECRET': '=$secretKey' } },
+      'jangada backup add s3': {
+        before: 'eventually curl -q -s 10.77.0.1:8333',
+        replace: { 'https://s3.example.com': 'http://10.77.0.1:8333' },
+      },
+      'ssh-keyscan': { replace: { 'vault.example.com': '-p 2222 10.77.0.1' } },
+      'jangada backup add sftp': { replace: { 'sftp://backup@vault.example.com/srv': '$sftp' } },
+    },
+  },
+]
+
 export const longStories = {
   standbyCopies,
   failover,
+  backup,
   production,
   fleet,
   jobs,

@@ -127,7 +127,7 @@ export const volumeArchives: Story = {
 
 const operations: readonly Story[] = [
   { page: 'docs/maintenance.md' },
-  { page: 'docs/backup.md' },
+  { page: 'docs/snapshots.md' },
   {
     page: 'docs/troubleshooting.md',
     prepare: 'jangada start examples/{web-cache,web,node-agent}.service',

@@ -4,7 +4,7 @@
  *
  *     npm run test:long -- docs [PART…]     (as root)
  */
-import { cpSync, existsSync, mkdirSync, rmSync, symlinkSync } from 'node:fs'
+import { cpSync, existsSync, mkdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import path from 'node:path'
 import t, { type Test } from 'tap'
 import { systemBlockDevices } from '../../src/platform/host/block-devices.ts'
@@ -28,6 +28,7 @@ import { deriveImage } from './machines/derived-image.ts'
 import { debianWithPackages } from './machines/base-images.ts'
 import { buildLoadTestImage, loadTestBase } from './machines/load-test-image.ts'
 import * as site from './machines/https-site.ts'
+import { prepareS3, prepareSftp } from '../support/backup-servers.ts'
 
 const commandMsMax = 900_000
 const shortCommandMsMax = 60_000
@@ -145,6 +146,19 @@ async function volumes(t: Test): Promise<void> {
   await runStories(t, longStories.failover, rack, 180_000)
 }
 
+async function backup(t: Test): Promise<void> {
+  const directory = prepareDirectory('docs/backup.md')
+  for (const name of ['sftp', 's3']) mkdirSync(path.join(directory, name))
+  const sftp = await prepareSftp(`${directory}/sftp`, '10.77.0.1', 2222, '/srv/sftp')
+  const { command, s3 } = await prepareS3(`${directory}/s3`, '10.77.0.1')
+  const variables = `sftp=${sftp.url} keyId=${s3.keyId} secretKey=${s3.secretKey}`
+  writeFileSync(path.join(directory, 'servers.sh'), variables)
+  const rack = await startRack(t, { hosts: 1, cluster: {} })
+  await rack.sh('n1', ['mount', '--mkdir', '--bind', `${directory}/sftp`, '/srv/sftp'])
+  for (const server of [sftp.command, command]) await rack.sh('n1', ['systemd-run', ...server])
+  await runStories(t, longStories.backup, rack, 180_000)
+}
+
 async function jobs(t: Test): Promise<void> {
   const rack = await startRack(t, { hosts: 2, cluster: {} })
   const tag = ['docker', 'tag', 'busybox:jangada', 'busybox']
@@ -235,6 +249,7 @@ const parts: Readonly<Record<string, (t: Test) => Promise<void>>> = {
   postgresql,
   production,
   volumes,
+  backup,
   fleet,
   jobs,
   'load-test': loadTest,

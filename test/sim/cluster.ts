@@ -34,6 +34,7 @@ import { peerPort } from './process.ts'
 import { type Shape, chooseShape, memberSizesOf, type VoterTarget } from './shape.ts'
 import { SimulatedEndpoints } from './ports/network/streams.ts'
 import { Timeline } from './timeline.ts'
+import { SimulatedRepositories } from './ports/repository.ts'
 
 const tokenUses = 1000
 const tokenLifetimeMs = 30 * 86_400_000
@@ -91,6 +92,7 @@ interface ObservedMember {
 export class SimulatedCluster {
   readonly receivers = new SimulatedReceivers()
   readonly ca = new SimulatedCa()
+  readonly repositories = new SimulatedRepositories()
   readonly urls = new SimulatedUrls()
   readonly seed: number
   readonly random: SeededRandom
@@ -332,6 +334,7 @@ export class SimulatedCluster {
       {
         network: this.network,
         receivers: this.receivers,
+        repositories: this.repositories,
         urls: this.urls,
         ca: this.ca,
         endpoints,

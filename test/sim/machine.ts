@@ -54,6 +54,7 @@ import { pulledImage } from './actors/unit-files.ts'
 import { proxySettingsOf } from '../../src/core/records/settings.ts'
 import { SimulatedVolumeStore } from './ports/engine/volume-store.ts'
 import { holdsOn } from './ports/engine/volumes.ts'
+import type { SimulatedRepositories } from './ports/repository.ts'
 
 /** The time after which systemd restarts a process that has ended by itself. */
 const restartAfterMs = 500
@@ -64,6 +65,7 @@ export interface MachineEnvironment {
   readonly endpoints: SimulatedEndpoints
   readonly crypto: Crypto
   readonly receivers: SimulatedReceivers
+  readonly repositories: SimulatedRepositories
   readonly urls: SimulatedUrls
   readonly ca: SimulatedCa
   readonly memberSizes: MemberSizes
@@ -317,6 +319,7 @@ export class SimulatedMachine {
         return new Set(this.engine.running.flatMap(({ id }) => (ids.includes(id) ? [id] : [])))
       },
       agentMetrics: this.counters,
+      openRepository: this.#environment.repositories.connect(this.name, clock),
       notifier: this.#environment.receivers.connect(this.name, clock),
       acme: this.#environment.ca.connect(clock),
       urlReader: this.#environment.urls.connect(clock),

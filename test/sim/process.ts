@@ -64,6 +64,8 @@ import { NameService } from '../../src/node/agent/overlay/name-service.ts'
 import { VolumeAgent } from '../../src/node/volumes/volume-agent.ts'
 import type { VolumeStore } from '../../src/ports/engine/volume-store.ts'
 import type { Volumes } from '../../src/ports/engine/volumes.ts'
+import type { OpenRepository } from '../../src/ports/files/repository.ts'
+import { BackupWorker } from '../../src/node/backups/worker.ts'
 
 export const peerPort = 7382
 const loopDelayIntervalMs = 1000
@@ -122,6 +124,7 @@ export interface ProcessOptions {
   readonly agentMetrics: Metrics
   readonly recordsMetrics: boolean
   readonly notifier: Notifier
+  readonly openRepository: OpenRepository
   readonly acme: Acme
   readonly syslog: Syslog
   readonly urlReader: UrlReader
@@ -161,6 +164,7 @@ export class SimulatedProcess {
   readonly #reboot: MachineReboot | undefined
   readonly #power: MachinePower
   #names: NameService | undefined
+  #backups: BackupWorker | undefined
   readonly #apiForwarder: ApiForwarder
 
   constructor(options: ProcessOptions) {
@@ -352,6 +356,10 @@ export class SimulatedProcess {
     if (!this.#isAlive) return
     this.#certificatePem = files.certificatePem
     const nodeCalls = this.#createNodeCalls(files)
+    this.#backups = new BackupWorker({
+      ...{ ...this.#options, log: this.#log, signal: new AbortController().signal },
+      ...{ core: () => this.#core!, blobs: this.blobs, volumeClient: nodeCalls.api.volumeClient },
+    })
     const core = this.#makeCore(files, key, await readPeers(disk), nodeCalls)
     this.#core = core
     await core.start()
@@ -474,6 +482,7 @@ export class SimulatedProcess {
       this.#apiForwarder.methods(),
       this.blobs.methods(),
       this.volumes.methods(),
+      this.#backups!.methods(),
       this.#peerImages.methods(),
       this.logs.methods(),
       this.#metrics.methods(),
@@ -585,6 +594,7 @@ export class SimulatedProcess {
       quorum: () => core.quorum(),
       logs: this.logs,
       blobs: this.blobs,
+      backups: this.#backups!,
       unitExec: () => {
         throw new Error('the simulation runs no commands')
       },

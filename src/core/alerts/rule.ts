@@ -1,5 +1,6 @@
 /** The form of an alert rule, and the facts about the cluster that rules read. */
 import type { AlertRecord } from '../records/schemas/alert.ts'
+import type { BackupTarget } from '../records/schemas/backup.ts'
 import type { SubnetRecord } from '../records/schemas/boot.ts'
 import type { FloatingAddressRecord } from '../records/schemas/floating-address.ts'
 import type { AcmeAttemptsRecord, CertificateRecord } from '../records/schemas/certificate.ts'
@@ -53,6 +54,10 @@ export interface ClusterFacts {
   }[]
   readonly subnets: readonly SubnetRecord[]
   readonly addresses: readonly FloatingAddressRecord[]
+  /** `key` does not reveal the target's URL. */
+  readonly backupTargets: readonly (Pick<BackupTarget, 'dueMs' | 'success' | 'failure'> & {
+    readonly key: string
+  })[]
   readonly isStoreFull: boolean
   readonly jobs: readonly JobFacts[]
   /** The schedules that are not paused. */

@@ -1,4 +1,5 @@
 /** The rules that the leader evaluates, the most urgent first. `docs/alerts.md` has a row for each. */
+import { backupFailed, backupOverdue } from './backup-rules.ts'
 import {
   addressUnassigned,
   certificateExpiring,
@@ -28,6 +29,8 @@ export const rules: readonly AlertRule[] = [
   unitFailing,
   unitNotPlaced,
   hostCertificateExpiring,
+  backupOverdue,
+  backupFailed,
   jobBlocked,
   jobFailed,
   jobNotPlaced,

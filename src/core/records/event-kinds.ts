@@ -41,6 +41,10 @@ const eventKinds = {
   'autoscaler.set': 'public',
   'autoscaler.stalled': 'public',
 
+  'backup.failed': () => 'a backup, its verification or its restore has failed',
+  'backup.finished': () => 'a backup, its verification or its restore has finished',
+  'backup.target-changed': () => 'a target of backups was added, changed or removed',
+
   'boot.dhcp-mode': ({ machine }) =>
     `${machine} has changed its DHCP mode, or cannot look for other DHCP servers`,
   'boot.foreign-dhcp': 'public',

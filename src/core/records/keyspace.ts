@@ -10,6 +10,7 @@ import {
   silenceSchema,
 } from './schemas/alert.ts'
 import { autoscalerSchema } from './schemas/autoscale.ts'
+import { backupTargetSchema, backupTaskSchema } from './schemas/backup.ts'
 import * as certificateSchemas from './schemas/certificate.ts'
 import { etcdV2NodeSchema } from './schemas/etcd-v2.ts'
 import { floatingAddressSchema } from './schemas/floating-address.ts'
@@ -313,6 +314,14 @@ export const notifications = defineRecords<typeof notificationSchema, [id: strin
 export const receivers = defineRecords<typeof receiverSchema, [name: string]>(
   'trust/receivers',
   receiverSchema,
+)
+export const backupTargets = defineRecords<typeof backupTargetSchema, [hashOfUrl: string]>(
+  'trust/backup-targets',
+  backupTargetSchema,
+)
+export const backupTasks = defineRecords<typeof backupTaskSchema, [name: 'current']>(
+  'trust/backup-tasks',
+  backupTaskSchema,
 )
 export const deliveries = defineRecords<typeof deliverySchema, [receiver: string]>(
   'deliveries',

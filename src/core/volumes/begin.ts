@@ -6,7 +6,7 @@ import type { VolumeOperation, VolumeSet } from '../records/schemas/volume.ts'
 import type { Bundle, VolumeUser } from './bundles.ts'
 import { lossOf, type Machines, readyCopies } from './standbys.ts'
 
-export type OperationRequest = { readonly volume: string } & (
+export type OperationRequest = { readonly volume: string; readonly backupTask?: string } & (
   | { readonly kind: 'pool' | 'export' }
   | { readonly kind: 'move'; readonly to?: string | undefined }
   | { readonly kind: 'import'; readonly imported: readonly string[]; readonly isOwnerOff?: boolean }
@@ -55,6 +55,18 @@ export const imagesOf = ({ users }: Bundle): string[] =>
     .toSorted()
     .slice(0, 16)
 
+/**
+ * An import leaves out the other volumes of its bundle if they are on a machine that the cluster does not know, as after
+ * the restore of a backup that lacks them. Their units go on waiting for them.
+ */
+export function situationFor(request: OperationRequest, situation: Situation): Situation {
+  if (request.kind !== 'import') return situation
+  const records = situation.records.filter(
+    ({ name, machine }) => request.imported.includes(name) || situation.machine(machine),
+  )
+  return { ...situation, records }
+}
+
 /** Whether `newOperation` reads its `candidates`, which are expensive to find. */
 export function changesMachine(request: OperationRequest, situation: Situation): boolean {
   if (request.kind === 'move' || request.kind === 'failover') return true
@@ -92,6 +104,7 @@ export function newOperation(
     replaces: sets.flatMap(({ id, tree }) => (keepsSet ? [tree] : [id, tree])),
     ...(keepsSet && { set: whole.id }),
     ...(policy && { policy }),
+    ...(request.backupTask && { backupTask: request.backupTask }),
   }
 }
 
@@ -132,7 +145,7 @@ function chooseTarget(
   const [owner, whole] = [records[0]?.machine, wholeSetOf(situation)]
   const refuse = (reason: string): JangadaError =>
     new JangadaError('JGD_VOLUME_TIED', `volume ${request.volume} cannot move: ${reason}`)
-  if (bundle.tie !== undefined && owner !== undefined) throw refuse(bundle.tie)
+  if (bundle.tie !== undefined && situation.machine(owner ?? '')) throw refuse(bundle.tie)
   if (request.kind === 'failover' || request.kind === 'import') requireOneWriter(request, situation)
   const copies = whole === undefined ? [] : readyCopies(whole, situation)
   const holders = copies.flatMap((copy) => candidates.filter((c) => c.machine === copy.machine))

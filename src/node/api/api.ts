@@ -68,6 +68,7 @@ import { openApiRoute } from './openapi/openapi.ts'
 import { publicRoutes } from './status/public.ts'
 import { docsRoutes } from './static/docs.ts'
 import { compileSchema } from './validator.ts'
+import { backupRoutes } from './cluster/backups.ts'
 
 export type { RouteGroup } from './route.ts'
 
@@ -122,6 +123,7 @@ const mainRoutes = [
   auditRoutes,
   imageRoutes,
   snapshotRoutes,
+  backupRoutes,
   upgradeRoutes,
   memberRoutes,
   quorumRoutes,

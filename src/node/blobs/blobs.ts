@@ -515,4 +515,7 @@ export const blocksOf = ({ table }: JobSpec): readonly string[] =>
   table?.kind === 'blocks' ? table.blocks.map(({ digest }) => digest) : []
 
 /** The blocks of a job's table, and the blobs that the job's file mounts or runs. */
-const blobsOfJob = (spec: JobSpec): readonly string[] => [...blocksOf(spec), ...(spec.blobs ?? [])]
+export const blobsOfJob = (spec: JobSpec): readonly string[] => [
+  ...blocksOf(spec),
+  ...(spec.blobs ?? []),
+]

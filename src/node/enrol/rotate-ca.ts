@@ -8,6 +8,8 @@ import {
   acmeOrders,
   admissions,
   autoscalers,
+  backupTargets,
+  backupTasks,
   caCertificate,
   certificates,
   machines,
@@ -170,6 +172,9 @@ export async function encryptSecretsAgain(
   await reencryptRecords(context, acmeAccount)
   await reencryptRecords(context, acmeOrders)
   await reencryptRecords(context, certificates)
+  // A task gets its passphrase from a target, so the targets come first.
+  await reencryptRecords(context, backupTargets)
+  await reencryptRecords(context, backupTasks)
   const then = [caCertificate.put(current, 'authority')]
   // If the CA's record has changed meanwhile, this writes nothing, and the caller retries.
   await context.store.transact({ compare: [unchanged(found.key, found)], then, otherwise: [] })

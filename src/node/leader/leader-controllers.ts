@@ -42,10 +42,11 @@ import { PowerController, type PowerControllerOptions } from './power/power-cont
 import { ScheduleController } from './schedules/controller.ts'
 import { ProxyController } from './proxy.ts'
 import { VolumeController } from './volumes/controller.ts'
+import { type BackupControllerOptions, runBackups } from './backups.ts'
 
 const barrierRetryMs = 20
 
-export interface LeaderControllersOptions {
+export interface LeaderControllersOptions extends BackupControllerOptions {
   readonly context: ControllerContext
   readonly term: Term
   readonly table: HeartbeatTable
@@ -64,7 +65,6 @@ export interface LeaderControllersOptions {
   readonly send: Send
   /** The calls that switch machines on and off. */
   readonly power: Pick<PowerControllerOptions, 'machinePower' | 'sendWakeOnLanFrom'>
-  readonly machineId: string
   readonly memberMachines: () => readonly string[]
   readonly sendImageRequest: UpgradeControllerOptions['sendImageRequest']
 }
@@ -214,6 +214,7 @@ export class LeaderControllers {
     new AlertController(context, leaderTerm, { ...sources, certificates }).start()
     jobs.lead(context, leaderTerm, clocks)
     void new ScheduleController(context, leaderTerm, clocks)
+    runBackups(context, leaderTerm, clocks, this.#options)
     new Housekeeping(context, leaderTerm).start()
     new QuotaAlarm(context, leaderTerm).start()
     reencryptAfterCaRotations(context, leaderTerm, this.#options.encryptSecretsAgain)

@@ -5,7 +5,7 @@
 import * as Type from 'typebox'
 import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import { finestStepMs } from '../../core/metrics/series.ts'
-import { clusterSettings, jobStatuses } from '../../core/records/keyspace.ts'
+import { backupTargets, clusterSettings, jobStatuses } from '../../core/records/keyspace.ts'
 import type { ClusterSettingsRecord } from '../../core/records/schemas/cluster.ts'
 import { defaults } from '../../core/records/settings.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
@@ -146,7 +146,13 @@ export class NodeMetrics {
     const statuses = (await listRecords(reader, jobStatuses, 'local')).map(({ value }) => value)
     const { resultsQuotaMib = defaults.resultsQuotaMib } =
       this.#settings.get('cluster')?.value ?? {}
+    const targets = await listRecords(store, backupTargets, 'local')
     return [
+      ...targets.map(({ key, value: { success } }): Sample => ({
+        name: 'jangada_backup_last_success_timestamp_seconds',
+        labels: { target: backupTargets.partsOf(key)[0] },
+        value: (success?.startedMs ?? 0) / 1000,
+      })),
       ...jobTotalSamples(statuses, resultsQuotaMib * 2 ** 20),
       ...(detail === 'full' ? statuses.flatMap(jobRowSamples) : []),
     ]

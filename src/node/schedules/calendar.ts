@@ -37,7 +37,10 @@ export async function parseCalendar({
 }
 
 /** The first run after `nowMs`. Rejects with JGD_BAD_REQUEST if there is none, and like `parseCalendar`. */
-export async function requireNextRun(settings: ScheduleSettings, nowMs: number): Promise<number> {
+export async function requireNextRun(
+  settings: Pick<ScheduleSettings, 'cron' | 'timeZone'>,
+  nowMs: number,
+): Promise<number> {
   const nextMs = (await parseCalendar(settings)).next(nowMs)
   if (nextMs === undefined) throw expressionError(settings.cron, 'no date matches it')
   return nextMs

@@ -25,6 +25,7 @@ import {
   newOperation,
   type OperationRequest,
   type Situation,
+  situationFor,
 } from '../../core/volumes/begin.ts'
 import {
   type Bundle,
@@ -217,7 +218,7 @@ export async function decideOperation(
   readSnapshot: () => Promise<Snapshot>,
 ): Promise<Decision<VolumeOperation>> {
   const { clock, entropy } = context
-  const situation = model.situationOf(request.volume)
+  const situation = situationFor(request, model.situationOf(request.volume))
   const candidates = changesMachine(request, situation)
     ? await new TimeSlices(clock).runToEnd(candidatesOf(situation, await readSnapshot()))
     : []

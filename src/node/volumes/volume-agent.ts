@@ -6,7 +6,7 @@ import { CoalescedTask } from '../../base/concurrency/coalesced-task.ts'
 import { KeyedQueues } from '../../base/concurrency/keyed-queues.ts'
 import { toHex } from '../../base/encoding/bytes.ts'
 import { sameJson } from '../../base/encoding/same-json.ts'
-import { describeError, isJangadaError, JangadaError } from '../../base/errors.ts'
+import { describeError, type ErrorCode, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { cutText } from '../../base/text/text.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import {
@@ -376,11 +376,15 @@ const emptyReport = (machine: string): VolumeStoreReport => ({
   aside: [],
 })
 
-function problemOf(error: unknown): VolumeProblem {
+/** An error without a code of its own gets `code`. */
+export function problemOf(
+  error: unknown,
+  code: ErrorCode = 'JGD_VOLUME_INTERRUPTED',
+): VolumeProblem {
   const isBroken =
     !isJangadaError(error) || ['JGD_OUTCOME_UNKNOWN', 'JGD_UNREACHABLE'].includes(error.code)
   const message = cutText(isJangadaError(error) ? error.message : describeError(error), 500)
-  if (isBroken || !isJangadaError(error)) return { code: 'JGD_VOLUME_INTERRUPTED', message }
+  if (isBroken || !isJangadaError(error)) return { code, message }
   return {
     code: error.code,
     message,

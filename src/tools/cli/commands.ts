@@ -41,6 +41,7 @@ import { quorum } from './members/quorum.ts'
 import { address } from './network/addresses.ts'
 import { leases } from './network/leases.ts'
 import { subnets } from './network/subnets.ts'
+import { backup } from './snapshots/backup.ts'
 import { recover } from './snapshots/recover.ts'
 import { snapshot } from './snapshots/snapshot.ts'
 import { destroy } from './unit-changes/destroy.ts'
@@ -103,7 +104,7 @@ const cluster = defineGroup('cluster', 'Configure, upgrade and repair the cluste
 export const commands: readonly CommandModule[] = [
   ...[compose, ps, status, logs, exec, why, run],
   ...[start, stop, restart, submit, load, unload, destroy, cat],
-  ...[service, unit, job, volume, address, secret, alert],
+  ...[service, unit, job, volume, backup, address, secret, alert],
   ...[init, join, doctor, daemon, machine, boot, token, cluster, kv],
   ...[context, completion, docs],
 ]

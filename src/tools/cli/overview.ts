@@ -18,6 +18,7 @@ Applications: jangada NOUN VERB
   unit         ls, files, verify, plan, rebalance
   job          ls, show, start, wait, stop, results, rm, schedule, ...
   volume       ls, move, export, import, failover, cancel, forget
+  backup       add, ls, run, verify, restore, cancel, rm
   address      ls, add, rm: addresses that move between machines
   secret       ls, set, allow, rm, registry, certificate
   alert        ls, silence, receiver

@@ -21,23 +21,12 @@ import {
   type StateReport,
 } from './snapshot-file.ts'
 import type { RecordKind } from '../../core/records/record.ts'
+import { restoredKinds } from '../../core/records/restored-kinds.ts'
 
-/** The old cluster's machine-related records, admissions and credentials. */
-const notRestoredPrefixes: Readonly<Record<string, string>> = {
-  machines: keyspace.machines.prefix,
-  placements: keyspace.placements.prefix,
-  leaving: keyspace.leavingUnits.prefix,
-  states: keyspace.states.prefix,
-  members: keyspace.members.prefix,
-  admissions: keyspace.admissions.prefix,
-  images: keyspace.systemImages.prefix,
-  'boot files': keyspace.bootFiles.prefix,
-  tokens: keyspace.tokens.prefix,
-  users: keyspace.users.prefix,
-  nonces: keyspace.nonces.prefix,
-  // The CA, and the data that only its key can decrypt: secrets, registry credentials and certificates.
-  trust: keyspace.caCertificate.prefix,
-}
+/** The first parts of the keys that a snapshot does not restore, such as `tokens` and `trust`. */
+const notRestoredNames = new Set(
+  [...restoredKinds.backup, ...restoredKinds.neither].map(({ prefix }) => prefix.split('/')[2]),
+)
 
 const epochsSkipped = 1_000_000
 
@@ -78,8 +67,6 @@ function savedLabels(store: Store): Operation[] {
  * that the old cluster may have used since: their copies would count as the newest ones forever.
  */
 function resetVolumes(store: Store): void {
-  for (const { prefix } of [keyspace.volumeOperations, keyspace.volumeStores])
-    deletePrefix(store, prefix)
   const all = <T>(kind: Pick<RecordKind<T, []>, 'prefix' | 'read'>): T[] =>
     [...keysUnder(store, kind.prefix)].flatMap((key) => kind.read(store.get(key)!)?.value ?? [])
   for (const { operation, isLocked: _isLocked, ...free } of all(keyspace.volumes))
@@ -110,9 +97,9 @@ export async function planRestore(path: string): Promise<RestorePlan> {
   // Apply each record separately: together they may exceed the size limit of a transaction.
   for (const label of savedLabels(store)) applyOperations(store, [label])
   resetVolumes(store)
-  const counts = Object.entries(notRestoredPrefixes).map(([name, prefix]) => [
+  const counts = [...notRestoredNames].map((name) => [
     name,
-    deletePrefix(store, prefix),
+    deletePrefix(store, `${keyspace.systemPrefix}${name}/`),
   ])
   const blobCount = countBlobs(store)
   if (blobCount > 0) counts.push(['files and images of projects', blobCount])

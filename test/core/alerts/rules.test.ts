@@ -32,6 +32,7 @@ const healthy: ClusterFacts = {
   hosts: [],
   subnets: [],
   addresses: [],
+  backupTargets: [],
   isStoreFull: false,
   jobs: [],
   schedules: [],

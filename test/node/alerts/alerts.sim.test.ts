@@ -5,6 +5,7 @@ import { keepFiringMs } from '../../../src/core/alerts/evaluate.ts'
 import type { alertmanagerPayload } from '../../../src/core/alerts/formats.ts'
 import { rules } from '../../../src/core/alerts/rules.ts'
 import {
+  backupTargets,
   floatingAddresses,
   alertTimers,
   notifications,
@@ -30,6 +31,8 @@ import {
   startUnit,
   unitFile,
 } from '../../sim/helpers/unit-helpers.ts'
+import { addTarget, backUp } from '../backups/fixture.ts'
+import { listRecords } from '../../../src/node/cluster-state/follow.ts'
 
 t.setTimeout(240_000)
 
@@ -130,6 +133,11 @@ async function causeProblems(
     cluster,
     floatingAddresses.put({ v: 1, address: '10.9.0.50', sinceMs: 0 }, '10.9.0.50'),
   )
+  await addTarget(cluster)
+  await cluster.runFor(1000)
+  const [target] = await listRecords(cluster.leader!.store, backupTargets, 'local')
+  const failed = { ...target!.value, dueMs: 0, failure: { code: 'JGD_BACKUP_TARGET', message: '' } }
+  await write(cluster, backupTargets.put(failed, ...backupTargets.partsOf(target!.key)))
   sick.stepWallClock(60_000)
   sick.overlay.routes = [parseSubnet('10.192.0.0/16')!]
   const lifetime = { createdMs: lost.wallMs - 360 * dayMs, expiresMs: lost.wallMs + 5 * dayMs }
@@ -151,6 +159,7 @@ async function solveProblems(cluster: SimulatedCluster, sick: SimulatedMachine):
   for (const name of ['full', 'broken', 'stuck']) await changeJob(cluster, name, decideRemove)
   await request(cluster, 'POST', '/v1/schedules/hung/pause')
   await request(cluster, 'DELETE', '/v1/users/alice')
+  await backUp(cluster)
   await request(cluster, 'DELETE', '/v1/addresses/10.9.0.50')
   sick.engine.imageStore.otherInodes = 0
   sick.engine.imageStore.isReadOnly = false
@@ -172,6 +181,8 @@ t.test('every rule fires once and is resolved once', async (t) => {
   await cluster.runUntil(() => acceptedBy(cluster, 'ops').length >= rules.length, limitMs)
   const problems = [
     'JangadaAddressUnassigned: no machine can hold 10.9.0.50',
+    'JangadaBackupFailed: a backup has failed',
+    'JangadaBackupOverdue: a backup is overdue',
     'JangadaCertificateExpiring: the certificate of a user expires soon',
     'JangadaCertificateOrderFailing: the orders of a certificate keep failing',
     `JangadaClockSkew: the clock of ${sick.name} is wrong`,

@@ -150,6 +150,20 @@ await t.test('volumes', async (t) => {
   t.equal((await api.call('forgetVolume', { path: ['data'] })).volumes.length, 1)
 })
 
+await t.test('backups', async (t) => {
+  const source = { url: '/run/backups', passphrase: 'correct horse' }
+  const keep = { last: 1, daily: 0, weekly: 0, monthly: 0 }
+  const settings = { cron: '0 0 1 6 *', timeZone: 'UTC', keep, volumes: [], excluded: [] }
+  await api.call('addBackupTarget', { body: { source, settings } })
+  t.same(await api.call('listBackups', { body: { source } }), { backups: [] })
+  await api.call('startBackupTask', { body: { source, request: { kind: 'backup' } } })
+  await api.call('cancelBackupTask')
+  t.match(await api.call('getBackupStatus'), {
+    task: { error: { code: 'JGD_BACKUP_INTERRUPTED' } },
+  })
+  await api.call('deleteBackupTarget', { query: { url: source.url } })
+})
+
 await t.test('status, for each audience', async (t) => {
   t.ok((await api.call('getHealth', { transport: plain })).ok)
   t.same(await api.call('getOpenApiDocument', { transport: plain }), document)

@@ -24,8 +24,12 @@ export const snapshotId = Type.String({ pattern: '^\\d{1,15}-\\d{1,15}-\\d{1,15}
 const volumeNames = Type.Array(volumeName, { minItems: 1, maxItems: volumesTogetherMax })
 /** The container images of the volumes' units. A machine that may take over fetches them in advance. */
 const images = Type.Array(text, { maxItems: volumeImagesMax })
-const problem = Type.Object({ code: text, message: text, hint: Type.Optional(text) })
-export type VolumeProblem = Type.Static<typeof problem>
+export const volumeProblemSchema = Type.Object({
+  code: text,
+  message: text,
+  hint: Type.Optional(text),
+})
+export type VolumeProblem = Type.Static<typeof volumeProblemSchema>
 
 const policy = Type.Object({
   copies: count,
@@ -94,6 +98,8 @@ export const volumeOperationSchema = Type.Object({
   images,
   /** The leader has begun the operation, for a policy or a drain. */
   isAutomatic: Type.Optional(Type.Literal(true)),
+  /** The id of the task of backups that has begun the operation. The operation ends with that task. */
+  backupTask: Type.Optional(text),
   /** A client has cancelled the operation, or has finished reading an export. */
   isCancelled: Type.Optional(Type.Literal(true)),
   startedMs: timeMs,
@@ -106,7 +112,7 @@ export const volumeOperationSchema = Type.Object({
   loss: Type.Optional(Type.Object({ copyMs: timeMs, lossMs: timeMs })),
   /** The units have run with the new tree, so the machines delete what it has replaced. */
   deletesOldData: Type.Optional(Type.Literal(true)),
-  error: Type.Optional(problem),
+  error: Type.Optional(volumeProblemSchema),
 })
 export type VolumeOperation = Type.Static<typeof volumeOperationSchema>
 
@@ -119,7 +125,7 @@ const stepReport = Type.Object({
   totalBytes: Type.Optional(count),
   /** The snapshot that the tree was made from. */
   snapshot: Type.Optional(snapshotId),
-  error: Type.Optional(problem),
+  error: Type.Optional(volumeProblemSchema),
 })
 export type StepReport = Type.Static<typeof stepReport>
 

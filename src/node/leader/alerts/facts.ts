@@ -7,6 +7,7 @@ import type { ClusterFacts } from '../../../core/alerts/rule.ts'
 import { hostFactsOf } from '../../../core/certificates/host-state.ts'
 import { describeObstacleCounts } from '../../../core/placement/explain.ts'
 import {
+  backupTargets,
   floatingAddresses,
   jobs,
   jobStatuses,
@@ -25,6 +26,7 @@ import type { CertificateController } from '../certificates.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
 import type { PlacementController } from '../placement/placement.ts'
 import type { QuorumReport } from '../voters/quorum-report.ts'
+import { targetKeyOf } from '../../backups/tasks.ts'
 
 /** `jangada run` writes this line into the job's unit file, unless the command runs detached. */
 const attachedLine = /^WaitForAttach=true$/m
@@ -57,6 +59,7 @@ export class FactSource {
       users: watchRecords(context, users, leaderTerm, ignoreChange),
       subnets: watchRecords(context, subnets, leaderTerm, ignoreChange),
       addresses: watchRecords(context, floatingAddresses, leaderTerm, ignoreChange),
+      backupTargets: watchRecords(context, backupTargets, leaderTerm, ignoreChange),
       jobs: watchRecords(context, jobs, leaderTerm, ignoreChange),
       jobStatuses: watchRecords(context, jobStatuses, leaderTerm, ignoreChange),
       schedules: watchRecords(context, schedules, leaderTerm, ignoreChange),
@@ -95,6 +98,10 @@ export class FactSource {
       hosts: hostFactsOf(certificates),
       subnets: this.#views.subnets.values,
       addresses: this.#views.addresses.values,
+      backupTargets: this.#views.backupTargets.values.map((each) => ({
+        ...each,
+        key: targetKeyOf(each.url),
+      })),
       isStoreFull: this.#views.quota.get('alarm') !== undefined,
       jobs: this.#jobs(),
       schedules: this.#schedules(),

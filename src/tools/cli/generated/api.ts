@@ -14,6 +14,43 @@ export type KvEncoding = 'utf8' | 'base64'
 /** `inactive`: only submitted. `loaded`: placed on a machine. `launched`: started. */
 export type DesiredState = 'inactive' | 'loaded' | 'launched'
 
+export interface AddBackupTargetRequest {
+  /** A target of this cluster needs only `url`. */
+  source: BackupSource
+  settings: {
+    /** @maxLength 256 */
+    cron: string
+    /** @maxLength 64 */
+    timeZone: string
+    keep: {
+      /**
+       * @min 0
+       * @max 1000
+       */
+      last: number
+      /**
+       * @min 0
+       * @max 1000
+       */
+      daily: number
+      /**
+       * @min 0
+       * @max 1000
+       */
+      weekly: number
+      /**
+       * @min 0
+       * @max 1000
+       */
+      monthly: number
+    }
+    /** @maxItems 64 */
+    volumes: readonly string[]
+    /** @maxItems 64 */
+    excluded: readonly string[]
+  }
+}
+
 export interface AddCertificateRequest {
   /**
    * The certificate, followed by its intermediate certificates.
@@ -96,6 +133,21 @@ export interface AddUserRequest {
   csrPem: string
   /** Replace an existing user with this name, which revokes the old certificate. */
   replace?: boolean
+}
+
+/** What a backup to the target will do. */
+export interface AddedBackupTarget {
+  /** A repository to which the cluster writes. */
+  target: BackupTarget
+  /** The volumes that a backup has now. */
+  volumes: readonly string[]
+  /** The units that keep data in host paths, which no backup has. */
+  hostPaths: readonly string[]
+  /** These units have no pool, and stop while their machine copies `bytes`. */
+  stops: readonly {
+    units: readonly string[]
+    bytes?: number
+  }[]
 }
 
 /** An admitted machine. */
@@ -379,6 +431,187 @@ export interface AutoscalerSettings {
 export interface AutoscalersResponse {
   /** `lastRound` is null until the current leader has run a round, and while no leader is reachable. */
   autoscalers: readonly AutoscalerRow[]
+}
+
+export interface Backup {
+  id: string
+  clusterId: string
+  startedMs: number
+  isComplete: boolean
+  volumes: number
+  /** Before compression and deduplication. */
+  bytes: number
+}
+
+/** A target of this cluster needs only `url`. */
+export interface BackupSource {
+  /**
+   * `/DIRECTORY`, `s3://BUCKET[/PATH]` or `sftp://USER@HOST[:PORT]/DIRECTORY`.
+   * @maxLength 512
+   */
+  url: string
+  /** The voter with the directory, or `*`. By default, this node. */
+  machine?: string
+  /**
+   * @minLength 1
+   * @maxLength 8192
+   * @pattern ^[^\0]*$
+   */
+  passphrase?: string
+  s3?: {
+    /**
+     * @maxLength 256
+     * @pattern ^https?://[\w.:-]+$
+     */
+    endpoint: string
+    /** @pattern ^[\w-]{0,64}$ */
+    region: string
+    /**
+     * @minLength 1
+     * @maxLength 8192
+     * @pattern ^[^\0]*$
+     */
+    keyId: string
+    /**
+     * @minLength 1
+     * @maxLength 8192
+     * @pattern ^[^\0]*$
+     */
+    secretKey: string
+  }
+  ssh?: {
+    /**
+     * @minLength 1
+     * @maxLength 8192
+     * @pattern ^[^\0]*$
+     */
+    privateKey: string
+    /**
+     * @maxItems 8
+     * @minItems 1
+     */
+    hostKeys: readonly string[]
+  }
+}
+
+/** The targets, and the running or last task. */
+export interface BackupStatus {
+  targets: readonly BackupTarget[]
+  /** It has ended when it has `endedMs`. */
+  task?: BackupTask
+}
+
+/** A repository to which the cluster writes. */
+export interface BackupTarget {
+  /** @maxLength 1024 */
+  url: string
+  /** @pattern ^[0-9a-f]{32}$ */
+  machine?: string
+  settings: {
+    /** @maxLength 256 */
+    cron: string
+    /** @maxLength 64 */
+    timeZone: string
+    keep: {
+      /**
+       * @min 0
+       * @max 1000
+       */
+      last: number
+      /**
+       * @min 0
+       * @max 1000
+       */
+      daily: number
+      /**
+       * @min 0
+       * @max 1000
+       */
+      weekly: number
+      /**
+       * @min 0
+       * @max 1000
+       */
+      monthly: number
+    }
+    /** @maxItems 64 */
+    volumes: readonly string[]
+    /** @maxItems 64 */
+    excluded: readonly string[]
+  }
+  /** @min 0 */
+  dueMs: number
+  success?: {
+    /** @min 0 */
+    startedMs: number
+    /** @min 0 */
+    endedMs: number
+  }
+  failure?: {
+    /** @maxLength 1024 */
+    code: string
+    /** @maxLength 1024 */
+    message: string
+    /** @maxLength 1024 */
+    hint?: string
+  }
+}
+
+/** It has ended when it has `endedMs`. */
+export interface BackupTask {
+  /** @maxLength 1024 */
+  id: string
+  kind: 'backup' | 'verify' | 'restore'
+  /**
+   * By default the newest complete backup.
+   * @maxLength 64
+   */
+  backup?: string
+  /**
+   * Restores only this.
+   * @maxLength 64
+   */
+  project?: string
+  /**
+   * Restores only this.
+   * @pattern ^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$
+   */
+  volume?: string
+  /** Without it, a restore that meets existing volumes changes nothing. */
+  existing?: 'keep' | 'replace'
+  /** The lost machines with existing volumes are switched off. */
+  isOwnerOff?: boolean
+  /** @maxLength 1024 */
+  url: string
+  /** @pattern ^[0-9a-f]{32}$ */
+  machine?: string
+  isPinned: boolean
+  /** @min 0 */
+  attempts: number
+  /** @min 0 */
+  startedMs: number
+  /** @maxLength 1024 */
+  step: string
+  /** @min 0 */
+  bytes: number
+  restored: readonly string[]
+  /** @maxItems 32 */
+  notes: readonly string[]
+  /** @min 0 */
+  endedMs?: number
+  error?: {
+    /** @maxLength 1024 */
+    code: string
+    /** @maxLength 1024 */
+    message: string
+    /** @maxLength 1024 */
+    hint?: string
+  }
+}
+
+/** Of any cluster. */
+export interface Backups {
+  backups: readonly Backup[]
 }
 
 /** Whether the cluster has a blob. */
@@ -1698,6 +1931,11 @@ export interface LeaveResponse {
   isMember: boolean
   /** The machine has left, and its key is revoked. */
   isDone: boolean
+}
+
+export interface ListBackupsRequest {
+  /** A target of this cluster needs only `url`. */
+  source: BackupSource
 }
 
 export interface LogLine {
@@ -3524,6 +3762,33 @@ export type Staleness =
       /** The data is at least this old. */
       forMs: number
     }
+
+export interface StartBackupTaskRequest {
+  /** A target of this cluster needs only `url`. */
+  source: BackupSource
+  request: {
+    kind: 'backup' | 'verify' | 'restore'
+    /**
+     * By default the newest complete backup.
+     * @maxLength 64
+     */
+    backup?: string
+    /**
+     * Restores only this.
+     * @maxLength 64
+     */
+    project?: string
+    /**
+     * Restores only this.
+     * @pattern ^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$
+     */
+    volume?: string
+    /** Without it, a restore that meets existing volumes changes nothing. */
+    existing?: 'keep' | 'replace'
+    /** The lost machines with existing volumes are switched off. */
+    isOwnerOff?: boolean
+  }
+}
 
 export interface StartProjectRequest {
   /**
@@ -5640,6 +5905,49 @@ export abstract class Operations {
   /** A snapshot of the cluster's state. */
   getSnapshot(): Promise<AsyncIterable<Uint8Array>> {
     return this.requestStream({ method: 'GET', path: `/v1/snapshot` })
+  }
+
+  /** The targets of backups, and the current task. */
+  getBackupStatus(): Promise<BackupStatus> {
+    return this.requestJson({ method: 'GET', path: `/v1/backup` })
+  }
+
+  /** Checks or creates a repository, and makes backups to it. */
+  addBackupTarget(body: Loose<AddBackupTargetRequest>): Promise<AddedBackupTarget> {
+    return this.requestJson({
+      method: 'POST',
+      path: `/v1/backup/targets`,
+      body,
+    })
+  }
+
+  /** Ends the backups to a target, and leaves its repository as it is. */
+  deleteBackupTarget(
+    query: Loose<{
+      /** The target. */
+      url: string
+    }>,
+  ): Promise<BackupStatus> {
+    return this.requestJson({
+      method: 'DELETE',
+      path: `/v1/backup/targets`,
+      query,
+    })
+  }
+
+  /** Lists the backups in a repository, the newest first. */
+  listBackups(body: Loose<ListBackupsRequest>): Promise<Backups> {
+    return this.requestJson({ method: 'POST', path: `/v1/backup/list`, body })
+  }
+
+  /** Begins to make, verify or restore a backup. */
+  startBackupTask(body: Loose<StartBackupTaskRequest>): Promise<BackupTask> {
+    return this.requestJson({ method: 'POST', path: `/v1/backup/task`, body })
+  }
+
+  /** Cancels the task that runs. */
+  cancelBackupTask(): Promise<BackupStatus> {
+    return this.requestJson({ method: 'DELETE', path: `/v1/backup/task` })
   }
 
   /** The last upgrade, with the machines in upgrade order. */

@@ -12,6 +12,11 @@ import { snapshotLines, stateLines } from './state-text.ts'
 
 const filePositional = word('Path of the snapshot')
 
+const omissions = [
+  'A cluster restored from it has no data of volumes, secrets, certificates, uploaded files, built images, tokens,',
+  'users or receivers of alerts. "jangada backup add" saves all of that.',
+]
+
 const save = defineCommand({
   command: 'save <file>',
   describe: 'Save the state of the cluster to a file',
@@ -30,7 +35,7 @@ const save = defineCommand({
     const offline = await environment.offline()
     const report = await offline.save(file, chunks, { replace })
     if (json) printJson(environment, report)
-    else environment.printLines(snapshotLines(report))
+    else environment.printLines([...snapshotLines(report), ...omissions])
   },
 })
 

@@ -1,0 +1,88 @@
+/** The records of backups. `docs/backup.md` describes what users see. */
+import * as Type from 'typebox'
+import { count, hexId, text, timeMs, version } from '../fields.ts'
+import { scheduleSettingsSchema, scheduleStatusSchema } from './schedule.ts'
+import { volumeName, volumeProblemSchema } from './volume.ts'
+
+export const backupTargetsMax = 8
+/** A task keeps only its first notes. */
+export const notesMax = 32
+
+const kept = Type.Integer({ minimum: 0, maximum: 1000 })
+const patterns = Type.Array(Type.String({ maxLength: 255 }), { maxItems: 64 })
+/** A `RepositoryAccess`, encrypted for the CA's key, in base64. */
+const sealed = Type.String({ maxLength: 65_536 })
+
+export const backupSettingsSchema = Type.Object({
+  ...Type.Pick(scheduleSettingsSchema, ['cron', 'timeZone']).properties,
+  /** The number of the newest backups to keep, and of the days, weeks and months whose last backup is kept. */
+  keep: Type.Object({ last: kept, daily: kept, weekly: kept, monthly: kept }),
+  /** A backup has the volumes that match a pattern of `volumes`, and none of `excluded`. */
+  volumes: patterns,
+  excluded: patterns,
+})
+export type BackupSettings = Type.Static<typeof backupSettingsSchema>
+
+/**
+ * `/jangada/trust/backup-targets/HASH`: a restic repository to which the cluster writes. The API writes the settings,
+ * the leader the progress of the schedule, and the end of a task the rest.
+ */
+export const backupTargetSchema = Type.Object({
+  v: version,
+  url: text,
+  /** The only machine that has the directory. */
+  machine: Type.Optional(hexId),
+  settings: backupSettingsSchema,
+  sealed,
+  activeSinceMs: timeMs,
+  ...Type.Pick(scheduleStatusSchema, ['checkedMs', 'handledRanges']).properties,
+  /** The first scheduled time after the last complete backup, or after `activeSinceMs`. */
+  dueMs: timeMs,
+  success: Type.Optional(Type.Object({ startedMs: timeMs, endedMs: timeMs })),
+  /** Why the last backup has failed. */
+  failure: Type.Optional(volumeProblemSchema),
+})
+export type BackupTarget = Type.Static<typeof backupTargetSchema>
+
+export const backupRequestSchema = Type.Object({
+  kind: Type.Enum(['backup', 'verify', 'restore']),
+  backup: Type.Optional(
+    Type.String({ maxLength: 64, description: 'By default the newest complete backup.' }),
+  ),
+  project: Type.Optional(Type.String({ maxLength: 64, description: 'Restores only this.' })),
+  volume: Type.Optional(Type.With(volumeName, { description: 'Restores only this.' })),
+  existing: Type.Optional(
+    Type.Enum(['keep', 'replace'], {
+      description: 'Without it, a restore that meets existing volumes changes nothing.',
+    }),
+  ),
+  isOwnerOff: Type.Optional(
+    Type.Boolean({ description: 'The lost machines with existing volumes are switched off.' }),
+  ),
+})
+
+/** `/jangada/trust/backup-tasks/current`: the one task that runs, or the last one. A voter does its work. */
+export const backupTaskSchema = Type.Object({
+  v: version,
+  id: text,
+  ...backupRequestSchema.properties,
+  url: text,
+  /** Deleted when the task ends. */
+  sealed: Type.Optional(sealed),
+  /** The leader chooses the machine, and another one if it stops answering, unless the task `isPinned`. */
+  machine: Type.Optional(hexId),
+  isPinned: Type.Boolean(),
+  /** How often a node has begun the work. */
+  attempts: count,
+  startedMs: timeMs,
+  /** What the task does now, and the bytes that it has carried. */
+  step: text,
+  bytes: count,
+  /** A later attempt does not replace these volumes again. */
+  restored: Type.Array(volumeName),
+  /** What the operator should know. */
+  notes: Type.Array(text, { maxItems: notesMax }),
+  endedMs: Type.Optional(timeMs),
+  error: Type.Optional(volumeProblemSchema),
+})
+export type BackupTask = Type.Static<typeof backupTaskSchema>

@@ -1,0 +1,170 @@
+/**
+ * Does the work of the task of backups, on the voter that the leader has chosen. Only voters can decrypt the passphrase.
+ * The work goes on when the leader changes, and stops when the task's record no longer names this machine.
+ */
+import * as Type from 'typebox'
+import { fromBase64, fromUtf8 } from '../../base/encoding/bytes.ts'
+import { sameJson } from '../../base/encoding/same-json.ts'
+import { describeError, JangadaError } from '../../base/errors.ts'
+import { cutText } from '../../base/text/text.ts'
+import { textMax } from '../../core/records/fields.ts'
+import { backupTasks } from '../../core/records/keyspace.ts'
+import type { Stored } from '../../core/records/record.ts'
+import { type BackupTask, notesMax } from '../../core/records/schemas/backup.ts'
+import { type Clock, sleep } from '../../ports/clock.ts'
+import type { OpenRepository, RepositoryAccess } from '../../ports/files/repository.ts'
+import type { Log } from '../../ports/log.ts'
+import {
+  type Decision,
+  decideAndCommit,
+  readRecord,
+  unchanged,
+} from '../cluster-state/record-access.ts'
+import type { EnrolContext } from '../enrol/context.ts'
+import { checker } from '../replica/wire-schemas.ts'
+import type { CallHandler, CallMethods } from '../wire/calls.ts'
+import type { Forwarder } from '../wire/forwarder.ts'
+import { backUp, verify } from './backup.ts'
+import { type Backup, Backups, backupSchema, backupsOf } from './manifests.ts'
+import { restore } from './restore.ts'
+import { decideEnd, releaseOperations } from './tasks.ts'
+import { isTransient, type Work } from './work.ts'
+
+const attemptsMax = 3
+const progressEveryMs = 1000
+/** restic tries an unreachable server for a quarter of an hour, but a client waits for the list. */
+const listTimeoutMs = 60_000
+
+const checkList = checker(Type.Object({ sealed: Type.String(), creates: Type.Boolean() }))
+const checkBackups = checker(Type.Array(backupSchema))
+
+export interface BackupWorkerOptions extends Pick<Work, 'blobs' | 'volumeClient' | 'signal'> {
+  readonly core: () => {
+    readonly store: Work['store']
+    readonly enrol: EnrolContext
+    readonly forwarder: Forwarder
+  }
+  readonly openRepository: OpenRepository
+  readonly clock: Clock
+  readonly log: Log
+}
+
+export class BackupWorker {
+  readonly #options: BackupWorkerOptions
+  #isWorking = false
+
+  constructor(options: BackupWorkerOptions) {
+    this.#options = options
+  }
+
+  methods(): CallMethods {
+    const calls = new Map<string, CallHandler>([
+      ['backup.work', () => this.#start()],
+      ['backup.list', (body) => this.#list(checkList(body))],
+    ])
+    return { calls, streamingCalls: new Map() }
+  }
+
+  /** Asks a voter for the backups in a repository, which it first creates if `creates`. Rejects like `Repository`. */
+  async listOn(machine: string, sealed: string, creates = false): Promise<Backup[]> {
+    const { forwarder } = this.#options.core()
+    const body = { sealed, creates }
+    return checkBackups(await forwarder.call(machine, 'backup.list', body, listTimeoutMs + 10_000))
+  }
+
+  async #list({ sealed, creates }: { sealed: string; creates: boolean }): Promise<Backup[]> {
+    const timeout = new AbortController()
+    const timer = this.#options.clock.after(listTimeoutMs, () => timeout.abort())
+    try {
+      const repository = await this.#open(sealed, timeout.signal)
+      if (creates) await repository.create()
+      return creates ? [] : backupsOf(await repository.list())
+    } finally {
+      timer.cancel()
+    }
+  }
+
+  async #open(sealed: string, signal: AbortSignal) {
+    const { core, openRepository } = this.#options
+    const plain = await core().enrol.clusterKeys.decrypt(fromBase64(sealed) ?? new Uint8Array())
+    if (plain === undefined)
+      throw new JangadaError('JGD_BACKUP_PASSPHRASE', 'the stored passphrase cannot be decrypted')
+    return openRepository(JSON.parse(fromUtf8(plain)) as RepositoryAccess, signal)
+  }
+
+  /** The leader repeats this call until the task has ended. */
+  async #start(): Promise<object> {
+    await this.#options.core().enrol.clusterKeys.requireCa()
+    if (this.#isWorking) return {}
+    this.#isWorking = true
+    void this.#attempt()
+      .catch((error: unknown) =>
+        this.#options.log.info('a backup task was interrupted', { cause: describeError(error) }),
+      )
+      .finally(() => (this.#isWorking = false))
+    return {}
+  }
+
+  async #attempt(): Promise<void> {
+    const { core, clock, blobs, volumeClient } = this.#options
+    const { store, enrol } = core()
+    const found = await readRecord(store, backupTasks, 'current')
+    if (found?.value.machine !== enrol.machineId || found.value.endedMs !== undefined) return
+    const task = { ...found.value, attempts: found.value.attempts + 1 }
+    const stop = new AbortController()
+    const signal = AbortSignal.any([stop.signal, this.#options.signal])
+    const notes: string[] = []
+    const update = (fields: Partial<BackupTask>): Promise<void> =>
+      this.#commit(task, stop, async (stored) => {
+        const shown = notes.slice(0, notesMax).map((note) => cutText(note, textMax))
+        const next = { ...stored.value, ...fields, notes: shown }
+        const then = sameJson(next, stored.value) ? [] : [backupTasks.put(next, 'current')]
+        return { value: undefined, compare: [unchanged(stored.key, stored)], then }
+      })
+    let cause: unknown
+    try {
+      await update({ attempts: task.attempts })
+      if (task.attempts > attemptsMax)
+        throw new JangadaError('JGD_BACKUP_INTERRUPTED', `it was interrupted ${attemptsMax} times`)
+      await releaseOperations(store)
+      const backups = new Backups(await this.#open(task.sealed ?? '', signal), enrol.clusterId)
+      const report = async (): Promise<void> => {
+        for (; !signal.aborted; await sleep(clock, progressEveryMs, signal))
+          await update({ bytes: backups.bytes }).catch(() => {})
+      }
+      void report()
+      const work = { ...enrol, store, task, backups, blobs, volumeClient, signal, notes, update }
+      await { backup: backUp, verify, restore }[task.kind](work)
+    } catch (error) {
+      if (signal.aborted || isTransient(error)) return stop.abort()
+      cause = error
+    }
+    await update({})
+      .then(() => this.#commit(task, stop, (stored) => decideEnd(enrol, stored, cause)))
+      .finally(() => stop.abort())
+  }
+
+  /** Waits for a quorum. Aborts `stop` and rejects if the task is no longer this machine's. */
+  async #commit(
+    { id, machine }: BackupTask,
+    stop: AbortController,
+    decide: (stored: Stored<BackupTask>) => Promise<Decision<undefined>>,
+  ): Promise<void> {
+    const { core, clock, signal } = this.#options
+    const { store } = core()
+    for (; ; await sleep(clock, progressEveryMs, signal)) {
+      try {
+        return await decideAndCommit(store, async () => {
+          const stored = await readRecord(store, backupTasks, 'current')
+          const { value } = stored ?? {}
+          if (value?.id !== id || value.machine !== machine || value.endedMs !== undefined)
+            stop.abort()
+          stop.signal.throwIfAborted()
+          return decide(stored as Stored<BackupTask>)
+        })
+      } catch (error) {
+        if (!isTransient(error) || signal.aborted || stop.signal.aborted) throw error
+      }
+    }
+  }
+}

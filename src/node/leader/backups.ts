@@ -1,0 +1,104 @@
+/** Begins the backups that are due, and keeps a voter working on the task until it has ended. */
+import { describeError, JangadaError } from '../../base/errors.ts'
+import { backupTargets, backupTasks } from '../../core/records/keyspace.ts'
+import type { Stored } from '../../core/records/record.ts'
+import type { BackupTarget, BackupTask } from '../../core/records/schemas/backup.ts'
+import { findDue } from '../../core/schedules/due.ts'
+import { decideBegin, decideEnd, readyVoters, releaseOperations } from '../backups/tasks.ts'
+import { listRecords } from '../cluster-state/follow.ts'
+import { type Decision, readLocalRecord, unchanged } from '../cluster-state/record-access.ts'
+import { parseCalendar } from '../schedules/calendar.ts'
+import { type ControllerContext, type LeaderTerm, watchRecords } from './context.ts'
+import type { MemberClocks } from './member-clocks.ts'
+import { Runner } from './runner.ts'
+
+/** Also the pause after a task, in which its client reads the outcome. */
+const checkEveryMs = 5000
+/** Long enough for a restart of the voter's node. */
+const silentMsMax = 30_000
+
+export interface BackupControllerOptions {
+  readonly machineId: string
+  /** Calls `backup.work` on the machine. */
+  readonly askForBackupWork: (machine: string) => Promise<unknown>
+}
+
+export function runBackups(
+  context: ControllerContext,
+  leaderTerm: LeaderTerm,
+  clocks: Pick<MemberClocks, 'wallMs'>,
+  { machineId, askForBackupWork }: BackupControllerOptions,
+): void {
+  const { store, clock } = context
+  /** The last time at which a task was running, and the last at which its machine answered or was chosen. */
+  let [busyMs, answeredMs] = [-Infinity, clock.monotonicMs()]
+  const commit = async ({ compare, then }: Omit<Decision<unknown>, 'value'>) =>
+    void (await store.transact({ compare, then, otherwise: [], term: leaderTerm.term }))
+
+  async function supervise(stored: Stored<BackupTask>): Promise<void> {
+    const { machine, isPinned } = stored.value
+    const failure =
+      machine && (await askForBackupWork(machine).then(() => undefined, describeError))
+    if (machine && failure === undefined) answeredMs = clock.monotonicMs()
+    const isSilent = clock.monotonicMs() - answeredMs >= silentMsMax
+    if (machine && !isSilent) return
+    // The leader comes last, because the data passes through the voter's event loop.
+    const voters = (await readyVoters(store)).filter((id) => !isPinned && id !== machine)
+    const other = voters.find((id) => id !== machineId) ?? voters[0]
+    if (other === undefined && !isSilent) return
+    answeredMs = clock.monotonicMs()
+    const message = `its machine does not answer, or is no voter: ${failure ?? 'none is ready'}`
+    if (other === undefined)
+      return commit(
+        await decideEnd(context, stored, new JangadaError('JGD_BACKUP_TARGET', message)),
+      )
+    const then = [backupTasks.put({ ...stored.value, machine: other }, 'current')]
+    await commit({ compare: [unchanged(stored.key, stored)], then })
+  }
+
+  async function pass(): Promise<void> {
+    const last = await readLocalRecord(store, backupTasks, 'current')
+    const targets = await listRecords(store, backupTargets, 'local')
+    runner.wakeAfter(last === undefined && targets.length === 0 ? Infinity : checkEveryMs)
+    const running = last?.value.endedMs === undefined ? last : undefined
+    if (last !== undefined) await releaseOperations(store, running?.value.id ?? '')
+    if (running !== undefined) {
+      busyMs = clock.monotonicMs()
+      return supervise(running)
+    }
+    answeredMs = clock.monotonicMs()
+    const nowMs = clocks.wallMs()
+    if (nowMs === undefined || clock.monotonicMs() - busyMs < checkEveryMs) return
+    // The longest wait first, so that a target whose backups outlast their interval does not starve the others.
+    for (const target of targets.toSorted((a, b) => a.value.dueMs - b.value.dueMs)) {
+      const decision = await decideDue(context, target, last, nowMs)
+      if (decision !== undefined) return commit(decision)
+    }
+  }
+
+  const retry = { message: 'cannot run the backups', afterMs: 1000 }
+  const runner = new Runner(context, leaderTerm, { pass, retry })
+  watchRecords(context, backupTargets, leaderTerm, runner.wake)
+  watchRecords(context, backupTasks, leaderTerm, runner.wake)
+}
+
+/** A backup that was missed runs once, however late. */
+async function decideDue(
+  context: ControllerContext,
+  stored: Stored<BackupTarget>,
+  last: Stored<BackupTask> | undefined,
+  nowMs: number,
+) {
+  const { key, value: target } = stored
+  const { url, sealed, machine, settings, activeSinceMs } = target
+  const timing = { missed: 'run-once', graceMs: Infinity, activeSinceMs } as const
+  const due = findDue(timing, target, await parseCalendar(settings), nowMs)
+  if (due === undefined) return undefined
+  const fields = { kind: 'backup', url, sealed, ...(machine && { machine }) } as const
+  const begin = due.runMs === undefined ? undefined : decideBegin(context, last, fields)
+  const put = backupTargets.put({ ...target, ...due.progress }, ...backupTargets.partsOf(key))
+  return {
+    compare: [unchanged(key, stored), ...(begin?.compare ?? [])],
+    then: [put, ...(begin?.then ?? [])],
+  }
+}

@@ -1,0 +1,174 @@
+/** Implements `Repository` with restic 0.14 or newer. Secrets reach it through its environment, and ssh through files. */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdtemp, rm, writeFile } from 'node:fs/promises'
+import path from 'node:path'
+import { text } from 'node:stream/consumers'
+import { pipeline } from 'node:stream/promises'
+import { type ErrorCode, JangadaError } from '../../base/errors.ts'
+import type { Bytes } from '../../ports/engine/volume-store.ts'
+import type { OpenRepository, RepositoryAccess } from '../../ports/files/repository.ts'
+import { hasProgram } from '../commands.ts'
+
+const stderrCharactersMax = 16_384
+/** After SIGINT, restic has this long to remove its lock. */
+const killAfterMs = 5000
+/** restic forgets at most this many snapshots in one call, so that the command line stays short. */
+const forgottenMax = 10_000
+
+export interface ResticDirectories {
+  /** For restic's encrypted cache. */
+  readonly cache: string
+  /** In memory, and only for root. */
+  readonly secrets: string
+}
+
+export const resticRepository =
+  (directories: ResticDirectories): OpenRepository =>
+  (access, signal) => {
+    const stream = (args: readonly string[], input?: Input): Bytes =>
+      runRestic({ ...directories, access, signal }, args, input)
+    const run = (...args: readonly string[]): Promise<string> => text(stream(args))
+    return {
+      create: async () => void (await run('init')),
+      list: async () => {
+        type Listed = readonly { short_id: string; hostname: string; tags?: string[] }[] | null
+        const all = JSON.parse(await run('snapshots', '--json', '--no-lock')) as Listed
+        return (all ?? []).map(({ short_id: id, hostname: host, tags = [] }) => ({
+          id,
+          host,
+          tags,
+        }))
+      },
+      write: async (file, { host, tags }, content) => {
+        const isWhole = content instanceof Uint8Array
+        const source = isWhole ? [file] : ['--stdin', `--stdin-filename=${file}`]
+        const args = [
+          'backup',
+          '--force',
+          '--json',
+          '--quiet',
+          '--host',
+          host,
+          '--tag',
+          tags.join(),
+        ]
+        const output = stream(
+          [...args, ...source],
+          isWhole ? { file, content } : { stdin: content },
+        )
+        const [, id] = /"snapshot_id":"(\w{8})/.exec(await text(output)) ?? []
+        if (id !== undefined) return id
+        throw new JangadaError('JGD_BACKUP_TARGET', `restic has not stored ${file}`)
+      },
+      read: (file, id) => stream(['dump', '--no-lock', id, `/${file}`]),
+      unlock: async () => void (await run('unlock')),
+      forget: async (ids) => void (await run('forget', '--prune', ...ids.slice(0, forgottenMax))),
+      check: async () => void (await run('check', '--no-lock')),
+    }
+  }
+
+/** Standard input, or a file in the working directory. */
+type Input = Partial<{ stdin: Bytes; file: string; content: Uint8Array }>
+
+interface Call extends ResticDirectories {
+  readonly access: RepositoryAccess
+  readonly signal: AbortSignal
+}
+
+/** Yields the standard output, and ends without an error only if restic has succeeded and has got all of `input`. */
+async function* runRestic(call: Call, args: readonly string[], input: Input = {}): Bytes {
+  const { access, signal } = call
+  await requirePrograms(access)
+  const cwd = await mkdtemp(path.join(call.secrets, 'restic-'))
+  try {
+    const { options, env } = await connectionOf(access, cwd)
+    if (input.file) await writeFile(path.join(cwd, input.file), input.content ?? '')
+    const cache = ['--cache-dir', call.cache, '--cleanup-cache']
+    const child = spawn('restic', [...cache, ...options, ...args], { cwd, env })
+    const stop = (): void => {
+      child.kill('SIGINT')
+      child.stdin.destroy()
+      setTimeout(() => child.kill('SIGKILL'), killAfterMs).unref()
+    }
+    signal.addEventListener('abort', stop)
+    if (signal.aborted) stop()
+    let stderr = ''
+    child.stderr.on('data', (more) => (stderr = `${stderr}${more}`.slice(-stderrCharactersMax)))
+    const ended = once(child, 'close').catch(() => [undefined])
+    const written = pipeline(input.stdin ?? [], child.stdin).catch((error: unknown) => ({ error }))
+    try {
+      yield* child.stdout
+      const [code] = (await ended) as [unknown]
+      if (code !== 0) throw failureOf(access, args[0], stderr)
+      const failure = await written
+      if (failure !== undefined) throw failure.error
+    } finally {
+      signal.removeEventListener('abort', stop)
+      if (child.exitCode === null) stop()
+    }
+  } finally {
+    await rm(cwd, { recursive: true, force: true })
+  }
+}
+
+async function requirePrograms({ ssh }: RepositoryAccess): Promise<void> {
+  const needed = { restic: 'restic', ...(ssh && { ssh: 'openssh-client' }) }
+  for (const [program, name] of Object.entries(needed)) {
+    if (await hasProgram(program)) continue
+    const hint = `on each voter: apt install ${name}`
+    throw new JangadaError('JGD_TOOL_MISSING', `backups need the program ${program}`, { hint })
+  }
+}
+
+/** Writes the files for ssh into `cwd`. ssh trusts only the given host keys, and reads no configuration. */
+async function connectionOf({ url, passphrase, s3, ssh }: RepositoryAccess, cwd: string) {
+  const env = { ...process.env, RESTIC_PASSWORD: passphrase }
+  if (s3 !== undefined) {
+    const keys = { AWS_ACCESS_KEY_ID: s3.keyId, AWS_SECRET_ACCESS_KEY: s3.secretKey }
+    const options = ['--repo', `s3:${s3.endpoint}/${url.slice('s3://'.length)}`]
+    return { options, env: { ...env, ...keys, AWS_DEFAULT_REGION: s3.region } }
+  }
+  if (ssh === undefined) return { options: ['--repo', url], env }
+  const { username, hostname, port, pathname } = new URL(url)
+  await writeFile(path.join(cwd, 'key'), `${ssh.privateKey.trim()}\n`, { mode: 0o600 })
+  await writeFile(
+    path.join(cwd, 'hosts'),
+    ssh.hostKeys.map((key) => `backup ${key}\n`),
+  )
+  const settings = [
+    ...['BatchMode=yes', 'IdentitiesOnly=yes', 'ConnectTimeout=20', 'ServerAliveInterval=20'],
+    ...['StrictHostKeyChecking=yes', 'HostKeyAlias=backup', 'UserKnownHostsFile=hosts'],
+    'GlobalKnownHostsFile=/dev/null',
+  ].map((each) => `-o ${each}`)
+  const command = `ssh -F /dev/null ${settings.join(' ')} -i key -p ${port || 22} -l ${username} ${hostname} -s sftp`
+  const repository = `sftp:${hostname}:${pathname.replace(/^\/~\//, '')}`
+  return { options: ['--repo', repository, '-o', `sftp.command=${command}`], env }
+}
+
+/** restic has exit codes for the first two only since 0.17. It may drop the last lines of ssh. */
+const failures: readonly (readonly [RegExp, ErrorCode, string])[] = [
+  [/wrong password/, 'JGD_BACKUP_PASSPHRASE', 'the passphrase is wrong for'],
+  [
+    /unable to open config file.*(no such file|does not exist)/,
+    'JGD_BACKUP_NO_REPOSITORY',
+    'there is no repository in',
+  ],
+  [/no space left|quota exceeded/i, 'JGD_BACKUP_NO_SPACE', 'there is no space for a backup to'],
+  [
+    /Host key verification failed|HOST IDENTIFICATION|ssh: @@@/,
+    'JGD_BACKUP_TARGET',
+    'the given host key is not that of',
+  ],
+  [/contains errors|verification failed/, 'JGD_BACKUP_DAMAGED', 'data is damaged or missing in'],
+]
+
+function failureOf({ url }: RepositoryAccess, command = '', stderr: string): JangadaError {
+  const [, code = 'JGD_BACKUP_TARGET', what = `restic ${command} has failed for`] =
+    failures.find(([pattern]) => pattern.test(stderr)) ?? []
+  // Stack traces follow some errors.
+  const lines = stderr.split('\n').filter((line) => /^\S+ /.test(line))
+  const cause = [...new Set(lines)].slice(-3).join(' ').replaceAll(/\s+/g, ' ')
+  const isPlain = code === 'JGD_BACKUP_PASSPHRASE' || code === 'JGD_BACKUP_NO_REPOSITORY'
+  return new JangadaError(code, `${what} ${url}${isPlain ? '' : `: ${cause || 'no response'}`}`)
+}

@@ -1,0 +1,31 @@
+/** Which backups stay. */
+import t from 'tap'
+import { keptBackups } from '../../../src/core/backups/retention.ts'
+
+const nothing = { last: 0, daily: 0, weekly: 0, monthly: 0 }
+
+/** A time that ends with `?` is that of a partial backup. */
+function kept(times: readonly string[], keep: Partial<typeof nothing>): string[] {
+  const all = times.map((time) => {
+    const startedMs = Date.parse(`${time.replace('?', '')}:00Z`)
+    return { time, startedMs, isComplete: !time.endsWith('?') }
+  })
+  return [...keptBackups(all, { ...nothing, ...keep })].map(({ time }) => time).toSorted()
+}
+
+void t.test('the last backup of each day, week and month stays', async (t) => {
+  // The 1st of March is a Monday.
+  const days = ['2027-01-31', '2027-02-27', '2027-02-28', '2027-03-01', '2027-03-02']
+  const times = days.flatMap((day) => [`${day}T00`, `${day}T23`])
+  t.same(kept(times, { last: 2 }), ['2027-03-02T00', '2027-03-02T23'])
+  t.same(kept(times, { daily: 2 }), ['2027-03-01T23', '2027-03-02T23'])
+  t.same(kept(times, { weekly: 2 }), ['2027-02-28T23', '2027-03-02T23'])
+  t.same(kept(times, { monthly: 9 }), ['2027-01-31T23', '2027-02-28T23', '2027-03-02T23'])
+  t.same(kept(times, {}), ['2027-03-02T23'], 'the newest one always stays')
+})
+
+void t.test('partial backups displace no complete one, and go when one is newer', async (t) => {
+  const times = ['2027-03-01T03', '2027-03-02T03?', '2027-03-03T03?', '2027-03-04T03?']
+  t.same(kept(times, { daily: 2 }), ['2027-03-01T03', '2027-03-03T03?', '2027-03-04T03?'])
+  t.same(kept([...times, '2027-03-05T03'], { daily: 2 }), ['2027-03-01T03', '2027-03-05T03'])
+})

@@ -1,0 +1,170 @@
+/** Backups in a simulated cluster: their schedule, their retention, and what happens when something fails. */
+import t from 'tap'
+import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
+import { listAll } from '../../../src/node/cluster-state/follow.ts'
+import { machinesRunning, request, requestFrom, startUnit } from '../../sim/helpers/unit-helpers.ts'
+import * as volumes from '../../sim/helpers/volume-helpers.ts'
+import * as f from './fixture.ts'
+
+t.setTimeout(300_000)
+
+void t.test('a wrong target changes nothing, and the store never has the passphrase', async (t) => {
+  const cluster = await volumes.startVolumeCluster()
+  const { repositories } = cluster
+  const last = cluster.machines[2]!.name
+  repositories.failure = (_call, machine) => (machine === last ? 'JGD_TOOL_MISSING' : undefined)
+  await t.rejects(f.addTarget(cluster), new RegExp(`JGD_TOOL_MISSING.*on ${last}, `))
+  repositories.failure = () => undefined
+  await t.rejects(f.addTarget(cluster, { cron: '0 0 30 2 *' }), /no date matches/)
+  const ssh = { privateKey: 'key', hostKeys: ['ssh-ed25519 AAAA'] }
+  for (const url of ['sftp://-oProxyCommand=x@host/a', 'sftp://ada:secret@host/a', 'b2:bucket'])
+    await t.rejects(f.addTarget(cluster, {}, { url, passphrase: 'x', ssh }), /target is not valid/)
+  t.equal(repositories.all.size, 0)
+  t.same((await f.statusOf(cluster)).targets, [])
+
+  await f.addTarget(cluster)
+  const wrong = { ...f.source, passphrase: 'wrong' }
+  await t.rejects(f.addTarget(cluster, {}, wrong), /JGD_BACKUP_PASSPHRASE/)
+  // The key of a CA is kept for one rotation.
+  for (const _ of [1, 2]) {
+    await request(cluster, 'POST', '/v1/ca/rotation', { force: true })
+    await cluster.runFor(3000)
+  }
+  t.equal((await f.backUp(cluster)).error, undefined, 'the passphrase survives rotations of the CA')
+  const { store } = volumes.storeContextOf(cluster)
+  const { items } = await listAll(store, { key: '/', rangeEnd: '0' }, 'local')
+  t.notMatch(items.map(({ value }) => fromUtf8(value)).join(), /correct horse|opensesame/)
+})
+
+void t.test('backups run on their schedule, stop only what has no pool, and expire', async (t) => {
+  const cluster = await volumes.startVolumeCluster()
+  const owner = await volumes.startWriter(cluster, 'VolumeCopies=2')
+  await startUnit(cluster, 'plain.service', volumes.writerFile('', ['files', 'cache']))
+  await volumes.untilWritten(cluster, 'files')
+  const containerOf = () => owner.engine.running.find(({ name }) => name.includes('db'))?.id
+  const before = containerOf()
+  const keep = { ...f.settings.keep, last: 2 }
+  const added = await f.addTarget(cluster, { cron: '*/20 * * * * *', keep, excluded: ['ca*'] })
+  t.same(added.volumes.toSorted(), ['data', 'files'])
+  t.match(added.stops, [{ units: ['plain.service'], bytes: Number }])
+  t.equal(added.stops.length, 1)
+
+  const ids: string[] = []
+  while (ids.length < 3) {
+    const task = await f.untilTask(cluster, ({ id, endedMs }) => !!endedMs && !ids.includes(id))
+    t.match(task.notes, [/^Backup \w+ is complete$/, /^The units of files were stopped for /])
+    ids.push(task.id)
+  }
+  t.equal(f.backupsIn(cluster).length, 2)
+  t.same(Object.keys(f.newestManifest(cluster).parts).toSorted(), [
+    'data.tar',
+    'files.tar',
+    'records.jsonl',
+  ])
+  t.equal(f.snapshotsIn(cluster).length, 2 * 4, 'the parts of the oldest backup are gone')
+  t.equal(containerOf(), before)
+  await volumes.untilWritten(cluster, 'files')
+  t.same(f.openOperations(cluster), [])
+
+  const { value } = await requestFrom(cluster, cluster.leader!.machine, 'GET', '/v1/backup')
+  t.match(value, { targets: [{ success: { startedMs: Number } }] })
+  const metrics = await request(
+    cluster,
+    'GET',
+    `/v1/machines/${cluster.leader!.machine.id}/metrics`,
+  )
+  t.match(metrics, /jangada_backup_last_success_timestamp_seconds \w+/)
+  await request(cluster, 'DELETE', `/v1/backup/targets?url=${f.url}`)
+  await cluster.runFor(30_000)
+  t.equal((await f.statusOf(cluster)).task?.id, ids.at(-1), 'a removed target gets no backup')
+})
+
+void t.test('a backup outlives the leader, and the machine that makes it', async (t) => {
+  const cluster = await volumes.startVolumeCluster(4, 1)
+  await volumes.startWriter(cluster, `MachineID=${cluster.machines[3]!.id}`)
+  await f.addTarget(cluster)
+  cluster.repositories.callMs = 3000
+  const untilExported = async () => {
+    await f.startTask(cluster, { kind: 'backup' })
+    await volumes.until(
+      cluster,
+      'an export is ready',
+      () => f.openOperations(cluster)[0]?.phase === 'ready',
+    )
+    return volumes.machineWithId(cluster, (await f.statusOf(cluster)).task?.machine)!
+  }
+  await untilExported()
+  const leader = cluster.leader!.machine
+  leader.losePower()
+  t.match(await f.untilTask(cluster), { attempts: 1, error: undefined })
+  leader.restorePower()
+  await cluster.runFor(5000)
+
+  const worker = await untilExported()
+  worker.losePower()
+  const task = await f.untilTask(cluster)
+  t.match(task, { attempts: 2, error: undefined })
+  t.not(task.machine, worker.id)
+  t.equal(f.snapshotsIn(cluster).length, 2 * 3, 'the parts of the lost attempt are gone')
+  worker.restorePower()
+  await cluster.runFor(5000)
+
+  await untilExported()
+  await request(cluster, 'DELETE', '/v1/backup/task')
+  await cluster.runFor(20_000)
+  t.same(f.openOperations(cluster), [], 'every export was released')
+  t.equal(f.backupsIn(cluster).length, 2)
+  t.same(await f.alertsOf(cluster), [], 'a cancelled backup raises no alert')
+  t.equal(machinesRunning(cluster, 'db.service').length, 1)
+})
+
+void t.test('a partial or failed backup is no success, and raises alerts', async (t) => {
+  const cluster = await volumes.startVolumeCluster(4, 1)
+  const owner = await volumes.startWriter(cluster, `MachineID=${cluster.machines[3]!.id}`)
+  await startUnit(
+    cluster,
+    'other.service',
+    volumes.writerFile(`MachineID=${cluster.machines[0]!.id}`, ['files']),
+  )
+  await volumes.untilWritten(cluster, 'files')
+  await f.addTarget(cluster, { keep: { ...f.settings.keep, last: 1 } })
+  await f.backUp(cluster)
+  const [{ success } = {}] = (await f.statusOf(cluster)).targets
+
+  cluster.repositories.callMs = 1000
+  await f.startTask(cluster, { kind: 'backup' })
+  const isReady = () =>
+    f.openOperations(cluster).some((each) => each.phase === 'ready' && each.to === owner.id)
+  await volumes.until(cluster, 'the export is ready', isReady)
+  owner.losePower()
+  t.match((await f.untilTask(cluster)).error, {
+    message: /^backup \w+ is partial, and lacks data: /,
+  })
+  t.match(f.backupsIn(cluster), [
+    { isComplete: false, volumes: 1 },
+    { isComplete: true, volumes: 2 },
+  ])
+  t.notOk(f.newestManifest(cluster).parts['data.tar'], 'no manifest names the stream that was cut')
+  const verified = await f.runTask(cluster, { kind: 'verify' })
+  t.match(verified.notes, [new RegExp(`^Backup ${f.backupsIn(cluster)[1]!.id} of .* is intact$`)])
+
+  owner.restorePower()
+  await volumes.untilWritten(cluster)
+  cluster.repositories.failure = (call, _machine, file) =>
+    call === 'write' && file === 'files.tar' ? 'JGD_BACKUP_NO_SPACE' : undefined
+  t.equal((await f.backUp(cluster)).error?.code, 'JGD_BACKUP_NO_SPACE')
+  t.equal(f.backupsIn(cluster).length, 2)
+  await cluster.runFor(15_000)
+  t.same(f.openOperations(cluster), [])
+  t.same((await f.statusOf(cluster)).targets[0]?.success, success)
+  t.same(await f.alertsOf(cluster), ['JangadaBackupFailed'])
+
+  for (const machine of cluster.machines) machine.stepWallClock(5 * 3_600_000)
+  await cluster.runFor(40_000)
+  t.same((await f.alertsOf(cluster)).toSorted(), ['JangadaBackupFailed', 'JangadaBackupOverdue'])
+  cluster.repositories.failure = () => undefined
+  await f.backUp(cluster)
+  t.match(f.backupsIn(cluster), { length: 1, 0: { isComplete: true } })
+  const [target] = (await f.statusOf(cluster)).targets
+  t.match(target, { failure: undefined, dueMs: Date.parse('2026-01-02T03:00Z') })
+})

@@ -1,0 +1,164 @@
+/** Restores in a simulated cluster: into a new cluster, and over existing data. */
+import t from 'tap'
+import { fromUtf8 } from '../../../src/base/encoding/bytes.ts'
+import * as keyspace from '../../../src/core/records/keyspace.ts'
+import { openReceiver } from '../../../src/node/alerts/receivers.ts'
+import { listRecords } from '../../../src/node/cluster-state/follow.ts'
+import type { SimulatedCluster } from '../../sim/cluster.ts'
+import { putKey, settingsOf, write } from '../../sim/helpers/cluster-helpers.ts'
+import * as units from '../../sim/helpers/unit-helpers.ts'
+import * as volumes from '../../sim/helpers/volume-helpers.ts'
+import * as f from './fixture.ts'
+
+const { request, machinesRunning, unitFile } = units
+t.setTimeout(300_000)
+
+/** `web` depends on `db`, and needs a secret. */
+async function deployShop(cluster: SimulatedCluster, rules = '', names = ['data']) {
+  await request(cluster, 'PUT', '/v1/secrets/password', { value: 'sesame' })
+  const web = unitFile('OrderScope=cluster\nDependsOn=shop-db@.service:started', {
+    flags: '--secret password',
+  })
+  const services = Object.entries({ db: volumes.writerFile(rules, names), web }).map(
+    ([name, file]) => ({ name, file, replicas: 1, ports: [] }),
+  )
+  await request(cluster, 'PUT', '/v1/projects/shop', { services, start: ['db', 'web'], basedOn: 0 })
+  const owner = await volumes.untilWritten(cluster)
+  await cluster.runFor(2000)
+  return { owner, lines: [...owner.engine.volumes.read('data')!] }
+}
+
+/** The new cluster has the machines 1 to 3, with the ids that they had in the old one. */
+async function newCluster({ repositories }: SimulatedCluster): Promise<SimulatedCluster> {
+  const cluster = await volumes.startVolumeCluster(3, 0, 2)
+  cluster.repositories.all.set(f.url, repositories.all.get(f.url)!)
+  return cluster
+}
+
+const isRunning = (cluster: SimulatedCluster, name: string): boolean =>
+  machinesRunning(cluster, `shop-${name}@1.service`).length > 0
+
+for (const at of [1, 3]) {
+  const which = at === 3 ? 'is gone' : 'returns with an empty disk'
+  void t.test(`a new cluster gets everything, when the volume's machine ${which}`, async (t) => {
+    const old = await volumes.startVolumeCluster(4)
+    await units.setMetadata(old, old.machines[at]!, { db: 'yes' })
+    const { lines } = await deployShop(old, 'MachineMetadata=db=yes')
+    const receiver = { kind: 'webhook', url: 'https://pager.test/key' }
+    await request(old, 'PUT', '/v1/receivers/pager', receiver)
+    await request(old, 'PATCH', '/v1/settings', { settings: { status: 'off', 'host-units': 'on' } })
+    await write(old, putKey('colour', 'blue'))
+    const newToken = (role: string) => request<{ id: string }>(old, 'POST', '/v1/tokens', { role })
+    const oldTokens = [await newToken('read'), await newToken('machine')]
+    await f.addTarget(old)
+    await f.backUp(old)
+
+    const cluster = await newCluster(old)
+    const wrong = await f.runTask(cluster, { kind: 'restore' }, { ...f.source, passphrase: 'no' })
+    t.equal(wrong.error?.code, 'JGD_BACKUP_PASSPHRASE')
+    if (at === 3) {
+      const { error } = await f.runTask(cluster, { kind: 'restore' })
+      t.match(error, { message: /^cannot restore data: .*db=yes/ })
+      await cluster.runFor(5000)
+      t.notOk(isRunning(cluster, 'db') || isRunning(cluster, 'web'), 'the units wait')
+    }
+    await units.setMetadata(cluster, cluster.machines[1]!, { db: 'yes' })
+    cluster.repositories.callMs = 2000
+    await f.startTask(cluster, { kind: 'restore' })
+    await volumes.until(cluster, 'an import runs', () => f.openOperations(cluster).length > 0)
+    t.notOk(isRunning(cluster, 'db') || isRunning(cluster, 'web'), 'nothing starts before its data')
+    const worker = volumes.machineWithId(cluster, (await f.statusOf(cluster)).task?.machine)!
+    worker.crash()
+    await cluster.runFor(3000)
+    worker.startIfStopped()
+    t.match(await f.untilTask(cluster), { attempts: 2, error: undefined, restored: ['data'] })
+
+    const owner = await volumes.untilWritten(cluster, 'data').then(async (machine) => {
+      await volumes.until(cluster, 'web runs, with its secret', () => isRunning(cluster, 'web'))
+      return machine
+    })
+    t.same(owner.engine.volumes.read('data')?.slice(0, lines.length), lines)
+    const { enrol, store } = cluster.leader!.machine.process!.core!
+    const [pager] = await listRecords(store, keyspace.receivers, 'local')
+    t.same(await volumes.settled(cluster, openReceiver(enrol, pager!.value)), receiver)
+    t.equal(fromUtf8((await store.range({ key: 'colour' }, 'local')).items[0]!.value), 'blue')
+    t.match(settingsOf(cluster), { status: 'off', hostUnits: true, clusterId: enrol.clusterId })
+    const tokens = (await listRecords(store, keyspace.tokens, 'local')).map(({ value }) => value)
+    const ofOld = tokens.filter(({ id }) => oldTokens.some((each) => each.id === id))
+    t.same(
+      ofOld.map(({ scope }) => scope),
+      ['read'],
+      'API tokens come back, join tokens do not',
+    )
+
+    t.same((await f.statusOf(cluster)).targets, [], 'it does not write to the repository unasked')
+    cluster.repositories.callMs = 20
+    await f.addTarget(cluster, { keep: { ...f.settings.keep, last: 1 } })
+    for (const _ of [1, 2]) await f.backUp(cluster)
+    const clusters = f.backupsIn(cluster).map(({ clusterId }) => clusterId === enrol.clusterId)
+    t.same(clusters.toSorted(), [false, true], 'it removes only its own backups')
+  })
+}
+
+void t.test(
+  'a unit waits for a volume that the backup lacks, and gets its pool again',
+  async (t) => {
+    const old = await volumes.startVolumeCluster(4)
+    for (const machine of old.machines.slice(0, 3))
+      await request(old, 'POST', `/v1/machines/${machine.id}/drain`, {})
+    const { lines } = await deployShop(old, 'VolumeCopies=2', ['cache', 'data'])
+    await units.startUnit(old, 'other.service', unitFile(''))
+    await f.addTarget(old, { excluded: ['cache'] })
+    await f.backUp(old)
+
+    const cluster = await newCluster(old)
+    const task = await f.runTask(cluster, { kind: 'restore', project: 'shop' })
+    t.match(task, { error: undefined, notes: [/is restored/, /^The backup lacks cache\./] })
+    await cluster.runFor(5000)
+    t.same(units.runningContainers(cluster.machines), [])
+    await request(cluster, 'DELETE', '/v1/volumes/cache')
+    await volumes.until(cluster, 'web runs', () => isRunning(cluster, 'web'))
+    await volumes.untilCopied(cluster)
+    t.same(volumes.ownerOf(cluster)?.engine.volumes.read('data')?.slice(0, lines.length), lines)
+    t.same(machinesRunning(cluster, 'other.service'), [], 'only the project is restored')
+  },
+)
+
+void t.test('existing data is replaced only on request, and is set aside', async (t) => {
+  const cluster = await volumes.startVolumeCluster()
+  const { owner } = await deployShop(cluster)
+  const { id } = await request<{ id: string }>(cluster, 'POST', '/v1/tokens', { role: 'admin' })
+  await f.addTarget(cluster)
+  await f.backUp(cluster)
+  await request(cluster, 'DELETE', `/v1/tokens/${id}`)
+  await volumes.untilWritten(cluster)
+  const disk = owner.engine.volumes
+  const late = disk.read('data')!.at(-1)!
+  const restore = (asked: object) =>
+    f.runTask(cluster, { kind: 'restore', ...asked }, { url: f.url })
+
+  t.equal((await restore({ volume: 'data' })).error?.code, 'JGD_VOLUME_EXISTS')
+  t.equal((await restore({ volume: 'other' })).error?.code, 'JGD_NOT_FOUND')
+  t.match(await restore({ existing: 'keep' }), { error: undefined, restored: { length: 0 } })
+  const { tokens } = await request<{ tokens: { id: string }[] }>(cluster, 'GET', '/v1/tokens')
+  t.notOk(
+    tokens.some((each) => each.id === id),
+    'a revoked token stays revoked',
+  )
+
+  const { snapshot } = f.newestManifest(cluster).parts['data.tar']!
+  const { chunks } = f.snapshotsIn(cluster).find((each) => each.id === snapshot)!
+  const tail = chunks.pop()!
+  t.equal((await f.runTask(cluster, { kind: 'verify' })).error?.code, 'JGD_BACKUP_DAMAGED')
+  t.equal(
+    (await restore({ volume: 'data', existing: 'replace' })).error?.code,
+    'JGD_BACKUP_DAMAGED',
+  )
+  t.ok(disk.read('data')?.includes(late), 'so far, the data is unchanged')
+
+  chunks.push(tail)
+  t.equal((await restore({ volume: 'data', existing: 'replace' })).error, undefined)
+  await volumes.untilWritten(cluster)
+  t.notOk(disk.read('data')?.includes(late))
+  t.ok(disk.readAside('data')[0]?.includes(late))
+})

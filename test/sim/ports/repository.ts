@@ -1,0 +1,65 @@
+/** restic repositories in memory. As in restic, a stream that was cut is stored as a good snapshot. */
+import { concat } from '../../../src/base/encoding/bytes.ts'
+import { type ErrorCode, JangadaError } from '../../../src/base/errors.ts'
+import { type Clock, sleep } from '../../../src/ports/clock.ts'
+import type { OpenRepository, RepositorySnapshot } from '../../../src/ports/files/repository.ts'
+
+export interface StoredRepository {
+  readonly passphrase: string
+  lastId: number
+  snapshots: (RepositorySnapshot & { readonly file: string; readonly chunks: Uint8Array[] })[]
+}
+
+export class SimulatedRepositories {
+  /** By URL. Two clusters can share a repository. */
+  readonly all = new Map<string, StoredRepository>()
+  /** The time that each call takes. */
+  callMs = 20
+  /** The error of a call, if it fails. `file` is empty except for `write` and `read`. */
+  failure: (call: string, machine: string, file: string) => ErrorCode | undefined = () => undefined
+
+  connect(machine: string, clock: Clock): OpenRepository {
+    return ({ url, passphrase }, signal) => {
+      const begin = async (call: string, file = ''): Promise<void> => {
+        await sleep(clock, this.callMs, signal)
+        const code = signal.aborted ? 'JGD_BACKUP_TARGET' : this.failure(call, machine, file)
+        if (code !== undefined) throw new JangadaError(code, `${call} has failed`)
+      }
+      const open = async (call: string, file = ''): Promise<StoredRepository> => {
+        await begin(call, file)
+        const found = this.all.get(url)
+        if (found?.passphrase === passphrase) return found
+        const code = found ? 'JGD_BACKUP_PASSPHRASE' : 'JGD_BACKUP_NO_REPOSITORY'
+        throw new JangadaError(code, `cannot open ${url}`)
+      }
+      return {
+        create: async () => {
+          await begin('create')
+          if (this.all.has(url)) throw new JangadaError('JGD_BACKUP_TARGET', `${url} exists`)
+          this.all.set(url, { passphrase, lastId: 0, snapshots: [] })
+        },
+        list: async () =>
+          (await open('list')).snapshots.map(({ id, host, tags }) => ({ id, host, tags })),
+        write: async (file, about, content) => {
+          const [repository, chunks] = [await open('write', file), [] as Uint8Array[]]
+          const id = (repository.lastId += 1).toString(16).padStart(8, '0')
+          repository.snapshots.push({ ...about, id, file, chunks })
+          if (content instanceof Uint8Array) chunks.push(content)
+          else for await (const chunk of content) chunks.push(chunk)
+          return id
+        },
+        async *read(file, id) {
+          const found = (await open('read', file)).snapshots.find((each) => each.id === id)
+          if (found?.file !== file) throw new JangadaError('JGD_BACKUP_DAMAGED', `no ${file}`)
+          yield concat(found.chunks)
+        },
+        unlock: async () => void (await open('unlock')),
+        forget: async (ids) => {
+          const repository = await open('forget')
+          repository.snapshots = repository.snapshots.filter(({ id }) => !ids.includes(id))
+        },
+        check: async () => void (await open('check')),
+      }
+    }
+  }
+}
