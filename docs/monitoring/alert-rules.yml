@@ -173,6 +173,20 @@ groups:
           severity: warning
         annotations:
           summary: 'The results of jobs use more than 80 % of their quota. Remove jobs with "jangada job rm".'
+      - alert: JangadaVolumeCopyStale
+        expr: max by (job, set, unit) (jangada_volume_copies_missing) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The volumes of {{ $labels.unit }} lack a recent copy. See "jangada volumes".'
+      - alert: JangadaPoolFillingUp
+        expr: max by (job, machine) (jangada_pool_used_bytes / (jangada_pool_used_bytes + jangada_pool_free_bytes)) > 0.85
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The pool of {{ $labels.machine }} is filling up. See "jangada volumes".'
       - alert: JangadaBootsFailing
         expr: sum by (job, reason) (increase(jangada_boot_failures_total[15m])) > 5
         for: 5m

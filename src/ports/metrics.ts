@@ -101,6 +101,11 @@ export const metricHelp = {
   jangada_placement_plan_duration_seconds: 'Time that the leader needs for one placement plan.',
   jangada_placement_unplaced_units:
     'Units that need a machine but cannot be placed. Only the leader has this metric.',
+  /** `machine` names the machine. */
+  jangada_pool_free_bytes:
+    'Free space of a pool, with the space into which it can grow. Only the leader has this metric.',
+  jangada_pool_used_bytes:
+    'Size of the volumes and standby copies in a pool. Only the leader has this metric.',
   jangada_raft_applied_index: 'Index of the last entry that this member has applied.',
   jangada_raft_commit_index: 'Index of the last entry that this member knows to be committed.',
   /** `member` names the follower. */
@@ -134,6 +139,11 @@ export const metricHelp = {
   jangada_unit_out_of_memory_total:
     'Times that the kernel killed a process of a unit for lack of memory.',
   jangada_unit_starts_total: 'Attempts to start a container, by outcome.',
+  /** `set` identifies volumes that are copied together, and `unit` has created the first of them. */
+  jangada_volume_copies_missing:
+    'Standby copies of a set that are too old or do not exist. Only the leader has this metric.',
+  /** Also has the label `standby`. Absent until the first copy is complete. */
+  jangada_volume_copy_age_seconds: 'Age of a standby copy. Only the leader has this metric.',
   jangada_wal_sync_duration_seconds: "Time for one write to this member's log and its sync.",
   jangada_wal_writes_total: "Writes to this member's log, each with one sync.",
   jangada_wal_written_bytes_total: "Bytes written to this member's log.",

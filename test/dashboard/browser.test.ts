@@ -70,7 +70,7 @@ const pages = {
   events: ['/events', 'no heartbeat'],
   members: ['/members', 'up to date'],
   boots: ['/boots', '7c3e7c3e'],
-  volumes: ['/volumes', 'available'],
+  volumes: ['/volumes', 'first copy'],
   keys: ['/keys?name=/config/shop/currency', 'EUR'],
   settings: ['/settings', 'admission'],
 } as const

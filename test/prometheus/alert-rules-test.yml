@@ -328,3 +328,26 @@ tests:
           - exp_labels: { job: jangada, severity: warning }
             exp_annotations:
               summary: 'The results of jobs use more than 80 % of their quota. Remove jobs with "jangada job rm".'
+  - interval: 1m
+    input_series:
+      - series: 'jangada_volume_copies_missing{job="jangada",instance="n1",set="a",unit="db.service"}'
+        values: 0x5 1x30
+      - series: 'jangada_pool_used_bytes{job="jangada",instance="n1",machine="n2"}'
+        values: 50x5 90x30
+      - series: 'jangada_pool_free_bytes{job="jangada",instance="n1",machine="n2"}'
+        values: 50x5 10x30
+    alert_rule_test:
+      - { alertname: JangadaVolumeCopyStale, eval_time: 15m, exp_alerts: [] }
+      - { alertname: JangadaPoolFillingUp, eval_time: 5m, exp_alerts: [] }
+      - alertname: JangadaVolumeCopyStale
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: jangada, severity: warning, set: a, unit: db.service }
+            exp_annotations:
+              summary: 'The volumes of db.service lack a recent copy. See "jangada volumes".'
+      - alertname: JangadaPoolFillingUp
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: { job: jangada, severity: warning, machine: n2 }
+            exp_annotations:
+              summary: 'The pool of n2 is filling up. See "jangada volumes".'

@@ -9,6 +9,15 @@ export const missedPolicies = ['skip', 'run-once'] as const
 /** The policies for a run that is due while an earlier job still runs. Same as a CronJob's `concurrencyPolicy`. */
 export const overlapPolicies = ['forbid', 'allow', 'replace'] as const
 
+/** When a service of a project runs. Absent fields have the defaults of schedules and jobs. */
+export interface ServiceSchedule {
+  readonly cron: string
+  readonly timeZone?: string
+  readonly missed?: (typeof missedPolicies)[number]
+  readonly attempts?: number
+  readonly timeoutMs?: number
+}
+
 export const scheduleLimits = {
   /** The number of ended jobs that one schedule keeps, besides its last successful job. */
   keep: 100,

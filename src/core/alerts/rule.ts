@@ -9,6 +9,7 @@ import type { ScheduleStatusRecord } from '../records/schemas/schedule.ts'
 import type { MachineRecord } from '../records/schemas/machine.ts'
 import type { UserRecord } from '../records/schemas/trust.ts'
 import type { ServiceStatus } from '../records/schemas/service.ts'
+import type { VolumeFacts } from '../volumes/copies.ts'
 
 export interface JobFacts extends JobStatusRecord {
   /** The schedule that has created the job. */
@@ -66,6 +67,7 @@ export interface ClusterFacts {
   readonly unplacedUnits: Iterable<UnplacedUnit>
   readonly unplacedInstances: Iterable<UnplacedUnit & { readonly job: string }>
   readonly services: readonly ServiceStatus[]
+  readonly volumes: VolumeFacts
   readonly projectOf: (service: string) => string | undefined
 }
 

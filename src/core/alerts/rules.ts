@@ -20,11 +20,21 @@ import {
 } from './machine-rules.ts'
 import type { AlertRule } from './rule.ts'
 import { unitFailing, unitNotPlaced } from './unit-rules.ts'
+import {
+  poolFillingUp,
+  volumeCopyStale,
+  volumeFailedOver,
+  volumeFailoverRefused,
+  volumeFirstCopySlow,
+  volumeOperationFailing,
+} from './volume-rules.ts'
 
 export const rules: readonly AlertRule[] = [
   quorumAtRisk,
   addressUnassigned,
   machineLost,
+  volumeFailoverRefused,
+  volumeFailedOver,
   engineFailing,
   unitFailing,
   unitNotPlaced,
@@ -36,6 +46,10 @@ export const rules: readonly AlertRule[] = [
   jobNotPlaced,
   scheduleStalled,
   diskFillingUp,
+  poolFillingUp,
+  volumeCopyStale,
+  volumeOperationFailing,
+  volumeFirstCopySlow,
   nearLimit,
   clockSkew,
   overlayFailing,

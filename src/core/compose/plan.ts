@@ -8,7 +8,7 @@ import type { RestartPolicy } from '../units/types.ts'
 import type { LoadedProject } from './load.ts'
 import type { Field, SourceLocation, Report } from './values.ts'
 import type { VolumePolicy } from '../../base/units/volume-policy.ts'
-import type { ServiceSchedule } from '../records/schemas/project.ts'
+import type { ServiceSchedule } from '../../base/units/schedules.ts'
 
 export interface ProjectPlan {
   readonly name: string

@@ -1,8 +1,7 @@
 /** `x-schedule`: the service has no containers of its own, and runs as a job at the times of a cron expression. */
 import { jobLimits } from '../../base/units/jobs.ts'
-import { missedPolicies } from '../../base/units/schedules.ts'
+import { missedPolicies, type ServiceSchedule } from '../../base/units/schedules.ts'
 import { nearestWord } from '../../base/text/nearest.ts'
-import type { ServiceSchedule } from '../records/schemas/project.ts'
 import type { ServiceContext } from './plan.ts'
 import { durationMs } from './process.ts'
 import type { Field } from './values.ts'

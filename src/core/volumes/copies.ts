@@ -1,5 +1,8 @@
 /** Summarizes the standby copies of a set, for lists, alerts and metrics. */
-import type { VolumeSet } from '../records/schemas/volume.ts'
+import { defaultMaxLossMs, type VolumePolicy } from '../../base/units/volume-policy.ts'
+import type { MachineRecord } from '../records/schemas/machine.ts'
+import type { VolumeRecord } from '../records/schemas/unit.ts'
+import type { VolumeOperation, VolumeSet, VolumeStoreReport } from '../records/schemas/volume.ts'
 import { parseSnapshotId } from './snapshots.ts'
 import type { Machines } from './standbys.ts'
 
@@ -33,3 +36,53 @@ export const copiesOf = (
       }
     })
     .toSorted((a, b) => (b.takenMs ?? 0) - (a.takenMs ?? 0))
+
+interface Copies {
+  readonly policy: VolumePolicy
+  readonly standbys: readonly CopySummary[]
+}
+
+/** An older copy is too old. A policy would not fail over to it. */
+export const copyAgeMsMax = ({ failover, intervalMs }: VolumePolicy): number =>
+  failover?.maxLossMs ?? defaultMaxLossMs(intervalMs)
+
+/** How many of the copies that the policy asks for are too old, or do not exist. */
+export function missingCopiesOf({ policy, standbys }: Copies): number {
+  const recent = standbys.filter(({ ageMs = Infinity }) => ageMs <= copyAgeMsMax(policy))
+  return Math.max(0, policy.copies - 1 - recent.length)
+}
+
+export type CopyState = 'recent' | 'first-copy' | 'too-few' | 'stale'
+
+export function copyStateOf(copies: Copies): CopyState {
+  const { policy, standbys } = copies
+  const missing = missingCopiesOf(copies)
+  if (missing === 0) return 'recent'
+  const arriving = standbys.filter(
+    ({ isReady, ageMs, error }) => isReady && (ageMs ?? error) === undefined,
+  )
+  if (arriving.length >= missing) return 'first-copy'
+  return standbys.length < policy.copies - 1 ? 'too-few' : 'stale'
+}
+
+/** What alerts and metrics read. `unitOf` returns the unit that has created the first of these volumes, or ''. */
+export function volumeFactsOf(records: {
+  readonly volumes: readonly VolumeRecord[]
+  readonly sets: readonly VolumeSet[]
+  readonly operations: readonly VolumeOperation[]
+  readonly reports: readonly VolumeStoreReport[]
+  readonly machines: readonly MachineRecord[]
+  readonly nowMs: number
+}) {
+  const { sets, operations, reports, nowMs } = records
+  const machines = new Map(records.machines.map((each) => [each.id, each]))
+  const byMachine = new Map(reports.map((each) => [each.machine, each]))
+  const units = new Map(records.volumes.map(({ name, unit }) => [name, unit]))
+  return {
+    ...{ sets, operations, reports, nowMs },
+    machine: (id: string) => machines.get(id),
+    report: (id: string) => byMachine.get(id),
+    unitOf: ([first = '']: readonly string[]) => units.get(first) ?? '',
+  }
+}
+export type VolumeFacts = ReturnType<typeof volumeFactsOf>

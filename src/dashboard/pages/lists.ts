@@ -25,7 +25,15 @@ export const volumeTable = (volumes: VolumesPage['volumes']['items'], isWide = t
   listTable(volumes, ({ name, machine }) => `${name} ${machine.id}`, [
     { title: 'Volume', cell: ({ name }) => span({ class: 'label', title: name }, name) },
     { title: 'Machine', cell: ({ machine }) => machineLink(machine) },
-    { title: 'State', cell: ({ health, state }) => status(health, state) },
+    { title: 'State', cell: (each) => join(status(each.health, each.state), note(each.note)) },
+    volumes.some(({ copies }) => copies.length > 0) && {
+      title: 'Copies',
+      style: 'optional',
+      cell: ({ copies }) =>
+        copies.map(({ machine, takenMs }) =>
+          div(machineLink(machine), ' ', takenMs === null ? 'none yet' : age(takenMs, ' old')),
+        ),
+    },
     {
       title: 'Used by',
       style: 'optional',

@@ -7,7 +7,9 @@ import { isJangadaError, JangadaError } from '../../base/errors.ts'
 import { finestStepMs } from '../../core/metrics/series.ts'
 import { backupTargets, clusterSettings, jobStatuses } from '../../core/records/keyspace.ts'
 import type { ClusterSettingsRecord } from '../../core/records/schemas/cluster.ts'
+import type { Stored } from '../../core/records/record.ts'
 import { defaults } from '../../core/records/settings.ts'
+import { volumeFactsOf } from '../../core/volumes/copies.ts'
 import { type Clock, sleep } from '../../ports/clock.ts'
 import type { Host } from '../../ports/host/host.ts'
 import type { Sample } from '../../ports/metrics.ts'
@@ -15,6 +17,7 @@ import type { Agent } from '../agent/agent.ts'
 import { follow, listRecords } from '../cluster-state/follow.ts'
 import { RecordView } from '../cluster-state/record-view.ts'
 import { checker } from '../replica/wire-schemas.ts'
+import { readVolumeRecords } from '../volumes/operations.ts'
 import type { CallMethods } from '../wire/calls.ts'
 import { HistoryKeeper, type HistoryKeeperOptions } from './history-keeper.ts'
 import { jobRowSamples, jobTotalSamples, JobUsage } from './jobs.ts'
@@ -28,6 +31,7 @@ import {
   unitSamples,
 } from './samples.ts'
 import { timeSlicedReader } from '../cluster-state/record-access.ts'
+import { volumeSamples } from './volumes.ts'
 
 /**
  * How long a measurement or a rendered scrape response is cached, so that any number of scrapes costs as much as one.
@@ -117,6 +121,7 @@ export class NodeMetrics {
   async #samples(detail: Detail): Promise<readonly Sample[]> {
     const { machine, containers, unitCounts } = await this.#measure()
     const jobs = await this.#jobSamples(detail)
+    const volumes = detail === 'full' ? await this.#volumeSamples() : []
     const { memberStore, leaderControllers, machineRecords } = this.#options.core()
     const named = [
       ...containers.filter(({ job }) => job === undefined),
@@ -135,6 +140,7 @@ export class NodeMetrics {
       ...(detail === 'off' ? [] : counts),
       ...(detail === 'full' ? named.flatMap(containerSamples) : []),
       ...jobs,
+      ...volumes,
     ]
   }
 
@@ -156,6 +162,18 @@ export class NodeMetrics {
       ...jobTotalSamples(statuses, resultsQuotaMib * 2 ** 20),
       ...(detail === 'full' ? statuses.flatMap(jobRowSamples) : []),
     ]
+  }
+
+  async #volumeSamples(): Promise<readonly Sample[]> {
+    const { clock, core } = this.#options
+    const { memberStore: store, leaderControllers, machineRecords: machines } = core()
+    if (store === undefined || leaderControllers === undefined) return []
+    const { volumes, sets, reports } = await readVolumeRecords(timeSlicedReader({ store, clock }))
+    const valuesOf = <T>(all: readonly Stored<T>[]): T[] => all.map(({ value }) => value)
+    const records = { volumes: valuesOf(volumes), sets: valuesOf(sets), reports: valuesOf(reports) }
+    return volumeSamples(
+      volumeFactsOf({ ...records, operations: [], machines, nowMs: clock.wallMs() }),
+    )
   }
 
   async #measureNow(): Promise<Measurement> {

@@ -214,7 +214,7 @@ export function* candidatesOf(
 export async function decideOperation(
   context: Pick<StoreContext, 'clock' | 'entropy' | 'author'>,
   model: VolumeModel,
-  request: OperationRequest & { readonly isAutomatic?: true },
+  request: OperationRequest & Pick<VolumeOperation, 'isAutomatic' | 'earlierFailures'>,
   readSnapshot: () => Promise<Snapshot>,
 ): Promise<Decision<VolumeOperation>> {
   const { clock, entropy } = context
@@ -226,7 +226,10 @@ export async function decideOperation(
   const operation: VolumeOperation = {
     ...newOperation(request, situation, candidates),
     ...{ v: 1, id, phase: 'preparing', startedMs: nowMs, sinceMs: nowMs },
-    ...(request.isAutomatic && { isAutomatic: true }),
+    ...(request.isAutomatic && {
+      isAutomatic: true,
+      earlierFailures: request.earlierFailures ?? 0,
+    }),
   }
   requireWithinLimits(operation, model.records)
   const { volumes, from: machine } = operation

@@ -20,6 +20,7 @@ import { unitFailing } from '../../../src/core/alerts/unit-rules.ts'
 import type { MachineRecord } from '../../../src/core/records/schemas/machine.ts'
 import type { UserRecord } from '../../../src/core/records/schemas/trust.ts'
 import type { ServiceStatus } from '../../../src/core/records/schemas/service.ts'
+import { volumeFactsOf } from '../../../src/core/volumes/copies.ts'
 
 const dayMs = 86_400_000
 const wallMs = 1000 * dayMs
@@ -39,6 +40,14 @@ const healthy: ClusterFacts = {
   unplacedUnits: [],
   unplacedInstances: [],
   services: [],
+  volumes: volumeFactsOf({
+    volumes: [],
+    sets: [],
+    operations: [],
+    reports: [],
+    machines: [],
+    nowMs: wallMs,
+  }),
   projectOf: () => undefined,
 }
 

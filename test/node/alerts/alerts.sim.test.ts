@@ -3,7 +3,7 @@ import t from 'tap'
 import { parseSubnet } from '../../../src/base/network/ipv4.ts'
 import { keepFiringMs } from '../../../src/core/alerts/evaluate.ts'
 import type { alertmanagerPayload } from '../../../src/core/alerts/formats.ts'
-import { rules } from '../../../src/core/alerts/rules.ts'
+import { rules as allRules } from '../../../src/core/alerts/rules.ts'
 import {
   backupTargets,
   floatingAddresses,
@@ -40,6 +40,9 @@ t.setTimeout(240_000)
 await parseCalendar({ cron: '@daily', timeZone: 'UTC' })
 
 type Payload = ReturnType<typeof alertmanagerPayload>
+
+/** `volumes.sim.test.ts` causes the problems of volumes. */
+const rules = allRules.filter(({ name }) => !/Volume|Pool/.test(name))
 
 const dayMs = 86_400_000
 const limitMs = 600_000

@@ -11,7 +11,7 @@ import { scheduleSettingsSchema } from './schedule.ts'
 import { historyEntrySchema } from './service.ts'
 import { versionSchema } from './unit.ts'
 
-/** When a scheduled service runs. Absent fields have the defaults of schedules and jobs. */
+/** See `ServiceSchedule`. */
 const serviceScheduleSchema = Type.Object({
   cron: scheduleSettingsSchema.properties.cron,
   timeZone: Type.Optional(scheduleSettingsSchema.properties.timeZone),
@@ -19,7 +19,6 @@ const serviceScheduleSchema = Type.Object({
   attempts: Type.Optional(jobSpecSchema.properties.attempts),
   timeoutMs: jobSpecSchema.properties.timeoutMs,
 })
-export type ServiceSchedule = Type.Static<typeof serviceScheduleSchema>
 
 /** A service as it was deployed. */
 export const deployedServiceSchema = Type.Object({

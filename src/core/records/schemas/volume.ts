@@ -100,6 +100,8 @@ export const volumeOperationSchema = Type.Object({
   isAutomatic: Type.Optional(Type.Literal(true)),
   /** The id of the task of backups that has begun the operation. The operation ends with that task. */
   backupTask: Type.Optional(text),
+  /** How many attempts of the leader have failed just before this one. */
+  earlierFailures: Type.Optional(count),
   /** A client has cancelled the operation, or has finished reading an export. */
   isCancelled: Type.Optional(Type.Literal(true)),
   startedMs: timeMs,

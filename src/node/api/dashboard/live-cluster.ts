@@ -39,6 +39,8 @@ export class LiveCluster {
    */
   readonly jobStatuses = this.#add(new RecordView(keyspace.jobStatuses, () => undefined))
   readonly jobHistories = this.#add(new RecordView(keyspace.jobHistories, () => undefined))
+  /** Changes with each round of each standby. */
+  readonly volumeStores = this.#add(new RecordView(keyspace.volumeStores, () => undefined))
   readonly #leaving = this.#add(
     new ChangeTrackingView(keyspace.leavingUnits, () => this.#update.request()),
   )

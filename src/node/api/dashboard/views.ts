@@ -524,6 +524,9 @@ export interface VolumesPage {
     readonly machine: MachineLink
     readonly health: Health
     readonly state: string
+    readonly note: string
+    /** `takenMs` is null until the first copy is complete. */
+    readonly copies: readonly { readonly machine: MachineLink; readonly takenMs: number | null }[]
     readonly driver: string
     readonly units: readonly string[]
     readonly sinceMs: number

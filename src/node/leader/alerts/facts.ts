@@ -19,8 +19,12 @@ import {
   serviceStatuses,
   subnets,
   users,
+  volumeOperations,
   volumes,
+  volumeSets,
+  volumeStores,
 } from '../../../core/records/keyspace.ts'
+import { volumeFactsOf } from '../../../core/volumes/copies.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import type { CertificateController } from '../certificates.ts'
 import { type ControllerContext, type LeaderTerm, watchRecords } from '../context.ts'
@@ -55,6 +59,9 @@ export class FactSource {
       services: watchRecords(context, services, leaderTerm, ignoreChange),
       serviceStatuses: watchRecords(context, serviceStatuses, leaderTerm, ignoreChange),
       volumes: watchRecords(context, volumes, leaderTerm, ignoreChange),
+      sets: watchRecords(context, volumeSets, leaderTerm, ignoreChange),
+      operations: watchRecords(context, volumeOperations, leaderTerm, ignoreChange),
+      reports: watchRecords(context, volumeStores, leaderTerm, ignoreChange),
       members: watchRecords(context, members, leaderTerm, ignoreChange),
       users: watchRecords(context, users, leaderTerm, ignoreChange),
       subnets: watchRecords(context, subnets, leaderTerm, ignoreChange),
@@ -108,6 +115,11 @@ export class FactSource {
       unplacedUnits: this.#unplaced().filter(({ job }) => job === ''),
       unplacedInstances: this.#unplaced().filter(({ job }) => job !== ''),
       services: this.#views.serviceStatuses.values,
+      volumes: volumeFactsOf({
+        ...{ volumes: this.#views.volumes.values, sets: this.#views.sets.values },
+        ...{ operations: this.#views.operations.values, reports: this.#views.reports.values },
+        ...{ machines: records.machines.values, nowMs: wallMs - clockAheadMs },
+      }),
       projectOf: (name) => {
         const service = name === '' ? undefined : this.#views.services.get(name)?.value
         return service?.kind === 'counted' ? service.project : undefined

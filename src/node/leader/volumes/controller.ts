@@ -43,7 +43,7 @@ import { type ControllerContext, type LeaderTerm, watchRecords } from '../contex
 import type { GuardedWrites } from '../placement/resource-records.ts'
 import type { SchedulerRecords } from '../placement/scheduler-updater.ts'
 import { pauseAfterPass, Runner } from '../runner.ts'
-import { refusalWrites, stepWrites } from './writes.ts'
+import { failuresAfter, refusalWrites, stepWrites } from './writes.ts'
 import { unitFileOf } from '../../cluster-state/unit-files.ts'
 import { isHostPathsVolume } from '../../../base/units/resources.ts'
 
@@ -262,7 +262,7 @@ export class VolumeController {
       const writes = await decideOperation(
         this.#context,
         model,
-        { ...request, isAutomatic: true },
+        { ...request, isAutomatic: true, earlierFailures: failuresAfter(failed?.value) },
         readSnapshot,
       ).then(
         ({ compare, then }) => {

@@ -118,6 +118,9 @@ function eventOf(operation: VolumeOperation, situation: Situation): NewEvent | u
   return { kind: 'volume.finished', severity: 'info', message, machine }
 }
 
+export const failuresAfter = (previous: VolumeOperation | undefined): number =>
+  previous === undefined ? 0 : (previous.earlierFailures ?? 0) + 1
+
 /** Records that an automatic operation could not begin, as one that has failed. Only a new reason causes an event. */
 export function refusalWrites(
   context: ControllerContext,
@@ -132,6 +135,7 @@ export function refusalWrites(
     ...{ v: 1, id, kind, phase: 'failed', from: machine, to: machine, isAutomatic: true },
     ...{ imported: [], unseen: [], replaces: [], images: [], startedMs: nowMs, sinceMs: nowMs },
     volumes: records.map(({ name }) => name).slice(0, volumesTogetherMax),
+    earlierFailures: failuresAfter(previous),
     error: { code, message: cutText(message, 1000), ...(hint !== undefined && { hint }) },
   }
   const event = previous?.error?.code === code ? undefined : eventOf(operation, situation)

@@ -3,10 +3,14 @@ import { sameJson } from '../../../base/encoding/same-json.ts'
 import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { jobDefaults } from '../../../base/units/jobs.ts'
 import { scheduleOfService } from '../../../base/units/projects.ts'
-import { scheduledJobName, scheduleNamePattern } from '../../../base/units/schedules.ts'
+import {
+  scheduledJobName,
+  scheduleNamePattern,
+  type ServiceSchedule,
+} from '../../../base/units/schedules.ts'
 import { jobs } from '../../../core/records/keyspace.ts'
 import type { JobPermissions } from '../../../core/records/schemas/job.ts'
-import type { DeployedService, ServiceSchedule } from '../../../core/records/schemas/project.ts'
+import type { DeployedService } from '../../../core/records/schemas/project.ts'
 import { withScheduleDefaults } from '../../../core/records/schemas/schedule.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import {
@@ -32,7 +36,7 @@ import { requireSecretAccess } from '../units/decisions.ts'
 
 export type Writes = Omit<Decision<unknown>, 'value'>
 
-export interface ScheduledService extends Pick<DeployedService, 'name' | 'target'> {
+interface ScheduledService extends Pick<DeployedService, 'name' | 'target'> {
   readonly schedule: ServiceSchedule
   readonly file: string
   /** Undefined keeps the schedule as it is, so that a deployment does not end an operator's pause. */

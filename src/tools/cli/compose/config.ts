@@ -83,10 +83,10 @@ export const config = defineCommand({
     if (list !== undefined) environment.printLines(lists[list])
     else if (args.units) {
       const files = plan.services.map((each) => {
-        const names = each.schedule
+        const units = each.schedule
           ? [`the jobs of the schedule ${scheduleOfService(plan.name, each.name)}`]
           : replicaNames(serviceNameOf(plan.name, each), each.replicas)
-        return `# ${names.join(', ')}\n${specOf(plan, each).file}`
+        return `# ${units.join(', ')}\n${specOf(plan, each).file}`
       })
       environment.printText(files.join('\n'))
     } else if (args.json || args.format === 'json') printJson(environment, document)

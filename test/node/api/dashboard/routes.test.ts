@@ -60,6 +60,13 @@ t.test('the page of a placed unit ranks the best other machine', async (t) => {
   t.match(text, /\bn\d+: (it may run here|the first choice): /)
 })
 
+t.test('the list of volumes shows the age of each copy', async (t) => {
+  const node = await clusterFor(t)
+  const { text } = await open(node, '/volumes', withToken(await createTokenText(node, 'read')))
+  const [shown = ''] = text.replaceAll(/<script[^]*?<\/script>|<[^>]*>/g, ' ').match(/ db .*/) ?? []
+  t.match(shown, /first copy +n3 .*\d.* old +n4 +none yet/)
+})
+
 t.test('the dashboard shows each scope only what the API would return to it', async (t) => {
   const node = await clusterFor(t)
   const secrets = ['/var/lib/docker', 'hunter2', 'EUR', '7c3e7c3e', 'Placed on', '(current)']

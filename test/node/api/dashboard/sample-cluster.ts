@@ -138,6 +138,7 @@ export async function sampleCluster(
   node.store.put(
     keyspace.volumes.put({ v: 1, ...volume, sinceMs: clock.wallMs() - 9e8 }, idOf(2), 'db'),
   )
+  putCopies(node)
   await submit('mail.service', {
     file: fileOf('Mail', 'exim:4 --password hunter2'),
     desired: 'launched',
@@ -417,4 +418,15 @@ export async function createTokenText(
   limits: object = {},
 ): Promise<string> {
   return (await node.ask('POST', '/v1/tokens', { role, ...limits })).value.token
+}
+
+/** The volume `db` has a recent copy on one standby. Its second standby is receiving the first one. */
+function putCopies({ store }: Node): void {
+  const [id, standbys] = ['1'.repeat(16), [idOf(3), idOf(4)]]
+  const policy = { copies: 3, intervalMs: 3_600_000 }
+  const set = { id, tree: id, volumes: ['db'], owner: idOf(2), epoch: 1, standbys, policy }
+  store.put(keyspace.volumeSets.put({ v: 1, ...set, images: [], sinceMs: 0 }, id))
+  const copies = [{ set: id, snapshot: `1-1-${Math.floor(clock.wallMs()) - 4000}` }]
+  const report = { machine: idOf(3), copies, steps: [], aside: [] }
+  store.put(keyspace.volumeStores.put({ v: 1, ...report }, idOf(3)))
 }

@@ -1,5 +1,6 @@
 /** The pages that show one list: events, boots, volumes, keys and settings. */
 import { withContainerNames } from '../../../../base/units/container-name.ts'
+import { copyStateOf } from '../../../../core/volumes/copies.ts'
 import type {
   BootRow,
   BootsResponse,
@@ -75,23 +76,54 @@ export function bootsPage(source: PageSource): Page {
   }
 }
 
-const volumeHealth = ({ status }: VolumeRow): Health =>
-  status === 'ready' ? 'good' : status === 'off' ? 'off' : 'bad'
+const copyStates = {
+  recent: ['good', 'available'],
+  'first-copy': ['waiting', 'first copy'],
+  'too-few': ['bad', 'too few standbys'],
+  stale: ['bad', 'no recent copy'],
+} as const
+
+function volumeState({ status, copies, operation }: VolumeRow): readonly [Health, string] {
+  if (operation !== undefined && operation.phase !== 'failed' && operation.phase !== 'ready')
+    return ['waiting', `${operation.kind}: ${operation.phase}`]
+  if (status === 'missing') return ['bad', status]
+  if (status !== 'ready') return [status === 'off' ? 'off' : 'bad', `machine ${status}`]
+  return copyStates[copies === undefined ? 'recent' : copyStateOf(copies)]
+}
+
+const volumeHealth = (volume: VolumeRow): Health => volumeState(volume)[0]
+
+function volumeNote({ copies, operation }: VolumeRow): string {
+  if (operation === undefined || operation.phase === 'ready') return copies?.shortage ?? ''
+  const { kind, from, to, error, bytes, totalBytes } = operation
+  if (error !== undefined) return `the last ${kind} has failed: ${error.message}`
+  const share = totalBytes ? `, ${Math.min(100, Math.floor((100 * bytes) / totalBytes))} %` : ''
+  return `${from === to ? 'on' : `from ${from} to`} ${to}${share}`
+}
 
 export const volumesRequest = ({ live }: PageSource, dependsOn?: number): CachedRequest => ({
   url: '/v1/volumes',
   maxAgeMs: 30_000,
-  dependsOn: [live.volumes.revision, live.machinesRevision, dependsOn].join(),
+  dependsOn: [
+    live.volumes.revision,
+    live.volumeStores.revision,
+    live.machinesRevision,
+    dependsOn,
+  ].join(),
 })
 
 export const volumeItems = (volumes: readonly VolumeRow[], page?: number): VolumesPage['volumes'] =>
   pageOf(problemsFirst(volumes, volumeHealth), page, (volume) => {
-    const { name, machine, machineName, status, driver, units, sinceMs } = volume
+    const { name, machine, machineName, driver, units, sinceMs, copies } = volume
+    const [health, state] = volumeState(volume)
     return {
       ...{ name, driver, sinceMs, units: units.slice(0, unitsPerVolumeMax) },
       machine: { id: machine, name: machineName ?? machine },
-      health: volumeHealth(volume),
-      state: status === 'ready' ? 'available' : status === 'missing' ? status : `machine ${status}`,
+      ...{ health, state, note: volumeNote(volume) },
+      copies: (copies?.standbys ?? []).map((each) => ({
+        machine: { id: each.machine, name: each.machineName },
+        takenMs: each.takenMs ?? null,
+      })),
     }
   })
 
