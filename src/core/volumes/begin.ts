@@ -194,7 +194,7 @@ function requireOneWriter(
   if (owner === undefined || unfenced === undefined || isOwnerOff === true) return
   throw failoverRefused(
     `${unfenced} has no fencing, and may still write to volume ${volume} on ${owner.name}`,
-    `switch ${owner.name} off, and run "jangada volume ${kind} ${volume} --owner-is-off"`,
+    `switch ${owner.name} off, and repeat the ${kind} with --owner-is-off`,
   )
 }
 
