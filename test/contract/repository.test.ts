@@ -49,7 +49,7 @@ void t.test('a directory', async (t) => {
   const repository = open(access, never)
   const packs = globSync(`${access.url}/data/*/*`)
   const [largest = ''] = packs.toSorted((a, b) => statSync(b).size - statSync(a).size)
-  const [{ id = '' } = {}] = await repository.list()
+  const id = (await repository.list())[0]?.id ?? ''
   writeFileSync(largest, randomBytes(statSync(largest).size))
   await t.rejects(buffer(repository.read('db.tar', id)), { code: 'JGD_BACKUP_DAMAGED' })
   rmSync(largest)

@@ -47,7 +47,7 @@ while sleep 0.5; do
   for url in $(field url); do timeout 5 wget -qO next $url/cgi-bin/orders && mv next cgi-bin/orders; done 2>/dev/null
 done`
 
-export async function importStandInProxy(rack: Rack): Promise<void> {
+async function importStandInProxy(rack: Rack): Promise<void> {
   const script = `cd $(mktemp -d); cat >proxy; chmod +x proxy; mkdir bin; cp $(command -v busybox) bin
     for name in $(busybox --list); do [ -e bin/$name ] || ln -s busybox bin/$name; done; tar -cf image.tar proxy bin
     tar -rhf image.tar -C / usr/bin/openssl $(ldd /usr/bin/openssl | grep -o '/[^ ]*' | cut -c2-)

@@ -158,7 +158,7 @@ type Entry = readonly [key: string, value: Saved]
 function adapt(key: string, value: Saved, model: VolumeModel, isNewCluster: boolean): Entry[] {
   const is = ({ prefix }: { readonly prefix: string }): boolean => key.startsWith(prefix)
   if (is(keyspace.volumes)) {
-    const [old = '', name = ''] = keyspace.volumes.partsOf(key)
+    const [old, name] = keyspace.volumes.partsOf(key)
     if (model.situationOf(name).records.length > 0) return []
     // A machine without a disk would create the volume empty.
     const machine = model.machines.machine(old)?.durable === false ? nowhere : old

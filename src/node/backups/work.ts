@@ -48,10 +48,12 @@ export async function forEachBundle(
     const chosen = bundle.volumes.filter((name) => pending.delete(name))
     try {
       const operation = await begin(work, { ...requestOf(volume, chosen), backupTask: task.id })
-      // If this fails too, the leader ends the operation.
-      await use(operation, chosen).finally(() =>
-        cancelOperation(store, operation.id).catch(() => {}),
-      )
+      try {
+        await use(operation, chosen)
+      } finally {
+        // If this fails too, the leader ends the operation.
+        await cancelOperation(store, operation.id).catch(() => {})
+      }
     } catch (error) {
       if (!isJangadaError(error) || signal.aborted || endsAttempt(error)) throw error
       for (const name of chosen) errors.set(name, error)

@@ -96,7 +96,7 @@ for (const at of [1, 3]) {
     await f.addTarget(cluster, { keep: { ...f.settings.keep, last: 1 } })
     for (const _ of [1, 2]) await f.backUp(cluster)
     const clusters = f.backupsIn(cluster).map(({ clusterId }) => clusterId === enrol.clusterId)
-    t.same(clusters.toSorted(), [false, true], 'it removes only its own backups')
+    t.same(clusters.map(String).toSorted(), ['false', 'true'], 'it removes only its own backups')
   })
 }
 
