@@ -16,6 +16,9 @@ const killAfterMs = 5000
 /** restic forgets at most this many snapshots in one call, so that the command line stays short. */
 const forgottenMax = 10_000
 
+/** restic 0.18 repeats a request for a quarter of an hour, even if the bucket does not exist or the keys are wrong. */
+const futileRetry = /retrying after.*(bucket does not exist|signature we calculated|access key id)/i
+
 export interface ResticDirectories {
   /** For restic's encrypted cache. */
   readonly cache: string
@@ -95,6 +98,7 @@ async function* runRestic(call: Call, args: readonly string[], input: Input = {}
     if (signal.aborted) stop()
     let stderr = ''
     child.stderr.on('data', (more) => (stderr = `${stderr}${more}`.slice(-stderrCharactersMax)))
+    child.stderr.on('data', () => futileRetry.test(stderr) && stop())
     const ended = once(child, 'close').catch(() => [undefined])
     const written = pipeline(input.stdin ?? [], child.stdin).catch((error: unknown) => ({ error }))
     try {
@@ -150,7 +154,7 @@ async function connectionOf({ url, passphrase, s3, ssh }: RepositoryAccess, cwd:
 const failures: readonly (readonly [RegExp, ErrorCode, string])[] = [
   [/wrong password/, 'JGD_BACKUP_PASSPHRASE', 'the passphrase is wrong for'],
   [
-    /unable to open config file.*(no such file|does not exist)/,
+    /unable to open config file.*(no such file|key does not exist|file does not exist)|bucket does not exist/,
     'JGD_BACKUP_NO_REPOSITORY',
     'there is no repository in',
   ],
@@ -167,7 +171,9 @@ function failureOf({ url }: RepositoryAccess, command = '', stderr: string): Jan
   const [, code = 'JGD_BACKUP_TARGET', what = `restic ${command} has failed for`] =
     failures.find(([pattern]) => pattern.test(stderr)) ?? []
   // Stack traces follow some errors.
-  const lines = stderr.split('\n').filter((line) => /^\S+ /.test(line))
+  const lines = stderr
+    .split('\n')
+    .filter((line) => /^\S+ /.test(line) && !/signal interrupt|context canceled/.test(line))
   const cause = [...new Set(lines)].slice(-3).join(' ').replaceAll(/\s+/g, ' ')
   const isPlain = code === 'JGD_BACKUP_PASSPHRASE' || code === 'JGD_BACKUP_NO_REPOSITORY'
   return new JangadaError(code, `${what} ${url}${isPlain ? '' : `: ${cause || 'no response'}`}`)
