@@ -32,10 +32,8 @@ export interface CleanupInput {
   readonly aside: readonly { readonly id: string }[]
   /** The volumes that have a record on this machine. */
   readonly recorded: ReadonlySet<string>
-  /** The operations on which this process works at the moment. */
+  /** The ids of the operations and sets on which this process works at the moment. */
   readonly busy: ReadonlySet<string>
-  /** The sets that it still copies. They are apart from `busy`, because a set has the id of its first tree. */
-  readonly copied: ReadonlySet<string>
   /** The operations whose volumes this process has released already. */
   readonly released: ReadonlySet<string>
   /** Whether another machine may build on the snapshot. */
@@ -99,7 +97,7 @@ function cleanupOfSnapshots(
   snapshots: readonly string[],
   input: CleanupInput,
 ): Cleanup[] {
-  const { machine, operations, copied } = input
+  const { machine, operations, busy } = input
   const deletions = (ids: readonly string[]): Cleanup[] =>
     ids.map((each) => ({ kind: 'deleteSnapshot', set: id, id: each }))
   const set = input.sets.find((each) => each.id === id)
@@ -108,7 +106,7 @@ function cleanupOfSnapshots(
       (each) => each.set === id && each.to === machine && holdsVolumes(each.phase),
     )
     if (set.owner !== machine && !set.standbys.includes(machine) && !isTarget)
-      return copied.has(id) ? [] : deletions(snapshots)
+      return busy.has(id) ? [] : deletions(snapshots)
     return deletions(surplusSnapshots(snapshots, set.epoch, (each) => input.isNeeded(set, each)))
   }
   const successor = operations.find((each) => isCommitted(each) && each.replaces.includes(id))
@@ -117,7 +115,7 @@ function cleanupOfSnapshots(
   if (successor?.deletesOldData === true || successor?.from === machine) return deletions(snapshots)
   // The set was forgotten, or an import has replaced it. Its newest copy may be all that is left of its data.
   const [newest = '', ...older] = snapshots.toSorted(newestFirst)
-  return copied.has(id)
+  return busy.has(id)
     ? []
     : [...deletions(older), { kind: 'setSnapshotAside', set: id, id: newest }]
 }

@@ -4,9 +4,9 @@ import type { VolumeOperation, VolumeSet, VolumeStoreReport } from '../records/s
 import { newestFirst, parseSnapshotId } from './snapshots.ts'
 
 export interface Machines {
-  machine(id: string): MachineRecord | undefined
-  report(machine: string): VolumeStoreReport | undefined
-  domainOf(machine: MachineRecord): string
+  readonly machine: (id: string) => MachineRecord | undefined
+  readonly report: (machine: string) => VolumeStoreReport | undefined
+  readonly domainOf: (machine: MachineRecord) => string
   readonly nowMs: number
 }
 

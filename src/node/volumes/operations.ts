@@ -7,7 +7,6 @@ import { Explainer } from '../../core/placement/explain.ts'
 import type { Snapshot } from '../../core/placement/types.ts'
 import * as keyspace from '../../core/records/keyspace.ts'
 import type { Stored } from '../../core/records/record.ts'
-import type { MachineRecord } from '../../core/records/schemas/machine.ts'
 import type { ScheduleRecord } from '../../core/records/schemas/schedule.ts'
 import type { UnitRecord, VolumeRecord } from '../../core/records/schemas/unit.ts'
 import {
@@ -108,7 +107,7 @@ export class VolumeModel {
   constructor(
     records: VolumeRecords,
     bundles: ReadonlyMap<string, Bundle>,
-    { machine, nowMs }: { machine(id: string): MachineRecord | undefined; readonly nowMs: number },
+    { machine, nowMs }: Pick<Situation, 'machine' | 'nowMs'>,
   ) {
     this.records = records
     this.#bundles = bundles

@@ -324,8 +324,7 @@ export class VolumeAgent {
     return cleanupOf({
       ...{ ...stored, machine, sets: plans.sets.values, operations: plans.operations.values },
       recorded: new Set(recorded),
-      busy: new Set(this.#work.keys()),
-      copied: new Set(this.#standbys.keys()),
+      busy: new Set([...this.#work.keys(), ...this.#standbys.keys()]),
       released: this.#released,
       isNeeded: (set, snapshot) => this.#source.isNeeded(set, snapshot),
     })

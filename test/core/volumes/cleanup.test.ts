@@ -6,7 +6,7 @@ import { a, b, c, nowMs, operation, operationId, set, setId, treeId } from './fi
 const cleanup = (input: Partial<CleanupInput>): string[] =>
   cleanupOf({
     ...{ machine: a, sets: [], operations: [], trees: [], snapshots: [], aside: [] },
-    ...{ recorded: new Set(), busy: new Set(), copied: new Set(), released: new Set() },
+    ...{ recorded: new Set(), busy: new Set(), released: new Set() },
     isNeeded: () => false,
     ...input,
   }).map(({ kind, id }) => `${kind} ${id}`)
@@ -42,14 +42,6 @@ t.test('a tree that may have been written is only set aside', async (t) => {
       [],
     )
 })
-
-t.test(
-  'the first owner of a set gives up its tree, which has the id of the set, as a standby',
-  async (t) => {
-    const input = { trees: [{ ...tree, id: setId }], sets: [set({ owner: b, standbys: [a] })] }
-    t.same(cleanup({ ...input, copied: new Set([setId]) }), [`setTreeAside ${setId}`])
-  },
-)
 
 t.test('old data is deleted only on the word of the operation that has replaced it', async (t) => {
   const input = { aside: [{ id: treeId }, { id: setId }], released: new Set([operationId]) }

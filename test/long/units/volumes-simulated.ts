@@ -20,7 +20,7 @@ const {
   allowPositionals: true,
   options: { seeds: { type: 'string', default: '200' }, seed: { type: 'string', default: '1' } },
 })
-const [first, count] = [Number(values.seed), Number(values.seeds)]
+const [first, count] = [Number(values.seed), part === 'kills' ? 0 : Number(values.seeds)]
 const say = (line: string): void => void process.stdout.write(`${line}\n`)
 let failures = 0
 const fail = (what: string) => (error: unknown) => {
@@ -28,10 +28,10 @@ const fail = (what: string) => (error: unknown) => {
   say(`${what} has failed: ${describeError(error)}`)
 }
 // Each simulation creates thousands of expected errors. Capturing their stack traces would be slow.
-if (count > 1) Error.stackTraceLimit = 0
+if (count !== 1) Error.stackTraceLimit = 0
 
 const totals = new Map<string, number>()
-for (let seed = first; part !== 'kills' && seed < first + count; seed += 1) {
+for (let seed = first; seed < first + count; seed += 1) {
   for (const [what, times] of (await runVolumeSeed(seed).catch(fail(`seed ${seed}`))) ?? [])
     totals.set(what, (totals.get(what) ?? 0) + times)
   const done = seed - first + 1

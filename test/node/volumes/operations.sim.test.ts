@@ -172,7 +172,7 @@ t.test('an import replaces one volume of a set, and a cut archive replaces nothi
   t.same(volumes.read('log')?.slice(0, oldLog.length), oldLog)
   t.same(volumes.readAside('data'), [oldData])
   await untilCopied(cluster)
-  t.equal(setOf(cluster)?.id, whole.id)
+  t.equal(setOf(cluster)?.tree, whole.id)
 })
 
 t.test('a service waits for the import of its new volume', async (t) => {
@@ -196,7 +196,7 @@ t.test(
     await untilCopied(cluster)
     second.losePower()
     await untilLost(cluster, second)
-    await request(cluster, 'DELETE', '/v1/volumes/data')
+    await request(cluster, 'DELETE', '/v1/volumes/data?force=true')
     t.equal((await untilWritten(cluster)).engine.volumes.read('data')?.length, 1)
     t.match(await untilPhase(cluster, moving), { deletesOldData: undefined })
     await until(

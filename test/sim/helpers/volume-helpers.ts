@@ -164,7 +164,7 @@ export function isolate({ network, machines }: SimulatedCluster, { host }: Simul
 }
 
 /** The records about volumes, and what each machine holds, for the report of a failure. */
-export function describeVolumes({ records, machines }: SimulatedCluster): string {
+function describeVolumes({ records, machines }: SimulatedCluster): string {
   const kinds = [
     records.volumes,
     records.volumeSets,

@@ -68,7 +68,7 @@ export async function runVolumeSeed(seed: number): Promise<Map<string, number>> 
   const counts = countOutcomes(cluster)
   const kinds = random.shuffle(faultKinds).slice(0, random.integer(2, faultKinds.length))
   repeat(random.pick([3000, 6000]), () => injectFault(tools, kinds))
-  repeat(1500, () => actAsOperator(tools))
+  repeat(1500, () => actAsOperator(tools, policy))
   const isLong = seed % longRunEvery === 0
   await cluster.runFor(isLong ? faultPhaseMs.long : faultPhaseMs.short)
   tools.isStopped = true
@@ -131,7 +131,7 @@ function takeAway(tools: FaultTools, machine: SimulatedMachine): void {
   })
 }
 
-function actAsOperator({ cluster, random }: FaultTools): void {
+function actAsOperator({ cluster, random }: FaultTools, policy: string): void {
   const api = cluster.leader?.machine.process?.server?.api
   if (api === undefined) return
   const context = storeContextOf(cluster)
@@ -139,11 +139,11 @@ function actAsOperator({ cluster, random }: FaultTools): void {
   const open = cluster.records.volumeOperations.values.filter(
     ({ phase }) => holdsVolumes(phase) || phase === 'ready',
   )
-  const redeploy = () => {
-    const rules = random.pick(['', 'Fencing=stop', copies, `${copies}\nFencing=stop`])
-    const body = { file: writerFile(rules, ['files']), desired: 'launched', replace: true }
-    return callApi(api, { method: 'PUT', url: '/v1/units/files.service', body })
+  const deploy = (unit: string, file: string) => {
+    const body = { file, desired: 'launched', replace: true }
+    return callApi(api, { method: 'PUT', url: `/v1/units/${unit}`, body })
   }
+  const rules = random.pick(['', 'Fencing=stop', copies, `${copies}\nFencing=stop`])
   const actions: (() => Promise<unknown>)[] = [
     () => beginOperation(context, { kind: 'move', volume }),
     () => beginOperation(context, { kind: 'move', volume, to: machine.id }),
@@ -151,7 +151,10 @@ function actAsOperator({ cluster, random }: FaultTools): void {
     () => beginOperation(context, { kind: 'export', volume }),
     async () => open.length > 0 && cancelOperation(context.store, random.pick(open).id),
     () => setDrain(context, machine.id, random.chance(0.4) ? drainOfAll : undefined),
-    redeploy,
+    () =>
+      random.chance(0.8)
+        ? deploy('files.service', writerFile(rules, ['files']))
+        : deploy('db.service', writerFile(policy, ['data', 'log', 'added'])),
   ]
   random.pick(actions)().catch(ignoreRefusal(cluster))
 }

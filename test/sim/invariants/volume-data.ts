@@ -65,7 +65,7 @@ function readRevision(
 ): void {
   for (const event of events) {
     if (event.kind === 'delete' && event.key.startsWith(volumes.prefix)) {
-      const [, volume = ''] = volumes.partsOf(event.key)
+      const [, volume] = volumes.partsOf(event.key)
       const history = histories.get(volume)
       if (history && !records.volumes.values.some((each) => each.name === volume))
         history.isReplaced = true

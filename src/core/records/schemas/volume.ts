@@ -16,7 +16,7 @@ export const volumeImagesMax = 16
 /** The patterns are strict, because machines use these values as file names. */
 export const volumeNamePattern = /^[a-zA-Z0-9][a-zA-Z0-9_.-]{1,254}$/
 export const volumeName = Type.String({ pattern: volumeNamePattern.source })
-/** The id of an operation. The tree and the set that an operation creates have its id. */
+/** The id of an operation. The tree that it creates has the same id. A set has an id of its own, in the same form. */
 export const operationId = Type.String({ pattern: '^[0-9a-f]{16}$' })
 /** See `core/volumes/snapshots.ts`. */
 export const snapshotId = Type.String({ pattern: '^\\d{1,15}-\\d{1,15}-\\d{1,15}$' })

@@ -218,13 +218,13 @@ export class VolumeController {
 
   async #areReady(
     units: readonly string[],
-    { id, replaces }: VolumeOperation,
+    { id, set: kept, replaces }: VolumeOperation,
     situation: Situation,
   ): Promise<boolean> {
     const machine = situation.records[0]?.machine ?? ''
     if (situation.machine(machine)?.status !== 'ready') return false
     // Until a new set has a copy, the copies of the old set are the only ones.
-    const set = situation.sets.find((each) => each.id === id && replaces.length > 0)
+    const set = situation.sets.find((each) => each.tree === id && !kept && replaces.length > 0)
     if (set && set.policy.copies > 1 && readyCopies(set, situation).length === 0) return false
     for (const unit of units) {
       const state = (await readLocalRecord(this.#context.store, keyspace.states, machine, unit))

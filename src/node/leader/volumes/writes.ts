@@ -46,7 +46,8 @@ export function stepWrites(
   const records = model
     .recordsOf(before.volumes)
     .filter(({ value }) => value.operation === before.id)
-  const sets = step.phase === 'starting' ? setWrites(operation, model) : { compare: [], then: [] }
+  const sets =
+    step.phase === 'starting' ? setWrites(context, operation, model) : { compare: [], then: [] }
   const event = eventOf(operation, situation)
   return {
     compare: [...compare, ...records.map((each) => unchanged(each.key, each)), ...sets.compare],
@@ -79,7 +80,11 @@ function volumeWrites(
 }
 
 /** The owner of a set changes, or a new set or none takes the place of the old sets. */
-function setWrites(operation: VolumeOperation, model: VolumeModel): GuardedWrites {
+function setWrites(
+  { entropy }: ControllerContext,
+  operation: VolumeOperation,
+  model: VolumeModel,
+): GuardedWrites {
   const { id, volumes, from, to, policy, images, sinceMs } = operation
   const old = model.records.sets.filter(({ value }) =>
     value.volumes.some((name) => volumes.includes(name)),
@@ -87,7 +92,9 @@ function setWrites(operation: VolumeOperation, model: VolumeModel): GuardedWrite
   const kept = old.find(({ value }) => value.id === operation.set)
   const holders = [...new Set([from, ...(old[0]?.value.standbys ?? [])])]
   const set: VolumeSet | undefined = policy && {
-    ...{ v: 1, id: kept?.value.id ?? id, volumes, owner: to, tree: id, policy, images, sinceMs },
+    ...{ v: 1, volumes, owner: to, tree: id, policy, images, sinceMs },
+    // `replaces` has ids of both sets and trees, so a set must not have the id of its first tree.
+    id: kept?.value.id ?? toHex(entropy.bytes(8)),
     epoch: (kept?.value.epoch ?? 0) + 1,
     standbys:
       kept === undefined ? [] : holders.filter((each) => each !== to).slice(0, 2 * policy.copies),

@@ -212,3 +212,23 @@ t.test('fencing does not count if it was added after the owner was cut off', asy
   await cluster.runFor(1000)
   await t.rejects(begin(cluster, failover), /may still write/)
 })
+
+t.test('later operations do not delete what a failover has set aside', async (t) => {
+  const cluster = await startVolumeCluster()
+  const first = await startWriter(cluster, byPolicy)
+  const operations = cluster.records.volumeOperations
+  const untilAllDone = () =>
+    until(cluster, 'all is done', () => operations.values.every(({ phase }) => phase === 'done'))
+  await untilAllDone()
+  const lostData = first.engine.volumes.read('data')
+  first.losePower()
+  await untilWritten(cluster)
+  first.restorePower()
+  await until(cluster, 'its data is set aside', () => first.engine.volumes.aside.size > 0)
+  await untilCopied(cluster)
+  await untilPhase(cluster, await begin(cluster, { kind: 'move', volume: 'data' }), 'starting')
+  t.equal((await startWriter(cluster, byPolicy, ['data', 'log'])).name, first.name)
+  await untilAllDone()
+  await cluster.runFor(1000)
+  t.ok(first.engine.volumes.readAside('data').includes(lostData!))
+})

@@ -43,7 +43,7 @@ export function noVolumeStore(): VolumeStore {
 export const archiveOf = (lines: readonly string[]): Uint8Array => utf8(JSON.stringify(lines))
 
 /** The content of an archive. Throws JGD_COMMAND_FAILED if it is cut short. */
-export const linesOf = (archive: Uint8Array): string[] => parse<string[]>(archive, 'tar')
+export const linesOf = (archive: Uint8Array): string[] => parse(archive, 'tar') as string[]
 
 /** What stands for the stream of `btrfs send`. Each volume keeps the first lines of the parent's, and adds others. */
 interface SendStream extends Omit<Snapshot, 'directories'> {
@@ -239,7 +239,7 @@ export class SimulatedVolumeStore implements VolumeStore {
   }
 
   async receive(name: SnapshotName, bytes: Bytes, signal: AbortSignal): Promise<void> {
-    const stream = parse<SendStream>(await this.#collect(bytes, signal), 'btrfs receive')
+    const stream = parse(await this.#collect(bytes, signal), 'btrfs receive') as SendStream
     await this.#step('add snapshot')
     signal.throwIfAborted()
     this.#requirePool()
@@ -346,9 +346,9 @@ const newTree = (isPooled: boolean, directories: Directories): Tree => ({
 const copyOf = (directories: Directories): Directories =>
   new Map([...directories].map(([name, each]) => [name, { ...each, lines: [...each.lines] }]))
 
-function parse<T>(bytes: Uint8Array, program: string): T {
+function parse(bytes: Uint8Array, program: string): unknown {
   try {
-    return JSON.parse(fromUtf8(bytes)) as T
+    return JSON.parse(fromUtf8(bytes))
   } catch {
     throw failed(`${program}: unexpected end of the stream`)
   }
