@@ -37,8 +37,8 @@ const regressionsInRealTime = [
 
 /**
  * The scenarios that each start a test cluster (a rack) and take up to three minutes. `npm test` leaves them out unless
- * a filter selects them. It keeps the scenarios of the main path: `blank-machines`, `failover` and `compose`.
- * The longest files come first.
+ * a filter selects them. It keeps the scenarios of the main path: `blank-machines`, `failover`, `compose` and
+ * `volumes`. The longest files come first.
  */
 export const longScenarios = [
   'test/scenarios/stack',
@@ -167,6 +167,7 @@ export const groups = [
     paths: [
       'test/scenarios/blank-machines',
       'test/scenarios/compose',
+      'test/scenarios/volumes',
       ...longScenarios,
       '.rack.test.ts',
       'test/scenarios/',

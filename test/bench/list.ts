@@ -253,6 +253,20 @@ const dashboard = defineBenchmark({
   },
 })
 
+const volumes = defineBenchmark({
+  sizes: {
+    runs,
+    megabytes: { full: 1000, smoke: 10 },
+    drainMegabytes: { full: [100, 5000], smoke: [10] },
+    seconds: { full: 20, smoke: 1 },
+  },
+  choices: { only: ['round', 'drain', 'transfer', 'pool'] },
+  async run(options, progress) {
+    const { benchVolumes } = await import('./volumes/volumes.ts')
+    return resultFromFigures(await benchVolumes(options, progress))
+  },
+})
+
 const boot = defineBenchmark({
   sizes: { runs, stormMachines: { full: 600, smoke: 50 }, tftpClients: { full: 10, smoke: 1 } },
   choices: { only: ['dhcp', 'files'] },
@@ -294,6 +308,7 @@ export const benchmarks: ReadonlyMap<string, Benchmark> = new Map(
     https,
     networks,
     jobs,
+    volumes,
     dashboard,
     boot,
     'power-on': powerOn,
