@@ -8,8 +8,7 @@ import t, { type Test } from 'tap'
 import { jangada } from '../../../rack/demo/expected-state.ts'
 import { storeDirectoryName } from '../../../src/platform/docker/volumes.ts'
 import { projectOn, serviceDefaults } from '../../scenarios/compose-fixture.ts'
-import { statusOf } from '../../../rack/demo/view.ts'
-import { startRack, waitFor } from '../../scenarios/rack-fixture.ts'
+import { startRack } from '../../scenarios/rack-fixture.ts'
 import {
   checksumsIn,
   dataHosts,
@@ -86,11 +85,7 @@ await t.test('the stream of a move is cut', long, async (t) => {
 
 await t.test('btrfs is missing on the owner, and then on the standby', long, async (t) => {
   await Promise.all(dataHosts.map(hideBtrfs))
-  await deploy('x-copies: 2, x-copy-interval: 1s')
-  const warning = /into the pool .* has failed: .* install the package btrfs-progs/
-  await waitFor(rack, 'an event names the package', async () =>
-    (await statusOf(rack, 'n1')).events.some(({ message }) => warning.test(message)),
-  )
+  await t.rejects(deploy('x-copies: 2, x-copy-interval: 1s'), /JGD_TOOL_MISSING.* btrfs-progs/)
   await checkWhole(t, 'n2')
   await restoreBtrfs('n2')
   t.match((await waitForFailedRound()).error, /install the package btrfs-progs/)
