@@ -74,7 +74,9 @@ const packagesPlugin = {
     build.onResolve({ filter: /.*/ }, dropUnusedModules(build))
     // axios 1.23 looks for the classes of `fetch` when it loads, and Node then loads all of undici. It uses `node:http`.
     build.onLoad({ filter: /\/axios\.cjs$/ }, ({ path }) => {
-      return { contents: `'use strict'; const globalThis = { BigInt };${readFileSync(path)}` }
+      return {
+        contents: `'use strict'; const globalThis = { BigInt };${readFileSync(path, 'utf8')}`,
+      }
     })
     build.onLoad({ filter: /.*/, namespace: 'stub' }, ({ path }) => {
       return { contents: stubSource(path), loader: 'js' }

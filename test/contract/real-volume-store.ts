@@ -99,7 +99,7 @@ await t.test('keeps owners, modes, attributes, hard links and holes', async (t) 
   ] as const) {
     const content = how === 'cp' ? 'engine' : store.readVolume(volume.name, undefined, signal)
     await store.writeVolume(tree, volume, content, signal)
-    await store.install(tree.id)
+    await store.install(tree.id, tree.id)
     t.equal(await sh(manifest, volume.name), original, `${how}, pooled: ${tree.isPooled}`)
   }
   const [snapshot, tree] = [{ set, id: '1-1-0' }, newId()]
@@ -108,7 +108,7 @@ await t.test('keeps owners, modes, attributes, hard links and holes', async (t) 
   await store.deleteSnapshot(snapshot)
   await store.receive(snapshot, standby.send(snapshot, undefined, signal), signal)
   await store.createTree(tree, snapshot)
-  await store.install(tree)
+  await store.install(tree, tree)
   t.equal(await sh(manifest, volume.name), original, 'send and receive')
   t.same(await containers.volume('rich'), { exists: true, isPooled: true, labels: volume.labels })
 })
@@ -117,7 +117,7 @@ await t.test('the engine fills an empty volume from the image', async (t) => {
   for (const isPooled of [false, true]) {
     const tree = { id: newId(), isPooled }
     await store.writeVolume(tree, { name: tree.id, labels: {} }, 'empty', signal)
-    await store.install(tree.id)
+    await store.install(tree.id, tree.id)
     const run = 'docker run --rm --network none -v "$1:/bin" busybox:jangada ls /bin'
     t.match(await sh(run, tree.id), 'busybox')
   }

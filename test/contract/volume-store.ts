@@ -55,7 +55,7 @@ async function installs(t: Test, subject: VolumeStoreSubject, isPooled: boolean)
   const [old, id, name] = [newId(), newId(), `data-${newId()}`]
   await write(store, old, false, name, ['old'])
   t.equal(await store.describe(name, false), undefined, 'the engine does not see a tree')
-  await store.install(old)
+  await store.install(old, old)
   await write(store, id, isPooled, name, ['first attempt'])
   await write(store, id, isPooled, name, ['new'])
   t.same(await treeOf(store, id), { id, isPooled, volumes: [name], wasInstalled: false })
@@ -63,13 +63,13 @@ async function installs(t: Test, subject: VolumeStoreSubject, isPooled: boolean)
 
   const removeContainer = await subject.use(name)
   t.match(await store.describe(name, false), { containers: [{ isRunning: false }] })
-  await t.rejects(store.install(id), { code: 'JGD_CONFLICT' })
+  await t.rejects(store.install(id, id), { code: 'JGD_CONFLICT' })
   await t.rejects(store.release([name], id), { code: 'JGD_CONFLICT' })
   t.same(await read(store, name), ['old'], 'a volume in use stays')
   await removeContainer()
 
-  await store.install(id)
-  await store.install(id)
+  await store.install(id, id)
+  await store.install(id, id)
   t.same(await read(store, name), ['new'])
   t.same(await store.describe(name, false), { labels: { team: 'blue' }, bytes: 0, containers: [] })
   t.ok((await store.describe(name, true))?.bytes)
@@ -85,7 +85,7 @@ async function installs(t: Test, subject: VolumeStoreSubject, isPooled: boolean)
   await store.release([name], last)
   t.equal(await store.describe(name, false), undefined)
   if (isPooled) {
-    await store.install(id)
+    await store.install(id, id)
     t.same(await read(store, name), ['new'], 'a tree in the pool can be installed again')
     await store.setTreeAside(id)
     await store.setTreeAside(id)
@@ -145,7 +145,7 @@ async function changesOwner(t: Test, subject: VolumeStoreSubject): Promise<void>
   let [tree, parent]: [string, string?] = [set]
   await write(a, tree, true, 'ballast', ballast)
   await write(a, tree, true, name, ['epoch 0'])
-  await a.install(tree)
+  await a.install(tree, tree)
   const owners = [a, b, c, b, a]
   for (const [epoch, owner] of owners.entries()) {
     const snapshot = { set, id: `${epoch}-1-0` }
@@ -167,7 +167,7 @@ async function changesOwner(t: Test, subject: VolumeStoreSubject): Promise<void>
     for (const store of [a, b, c]) if (parent) await store.deleteSnapshot({ set, id: parent })
     parent = snapshot.id
   }
-  await a.install(tree)
+  await a.install(tree, tree)
   t.same([await read(a, name), await read(a, 'ballast')], [['epoch 4'], ballast])
   t.same((await a.describe('ballast', false))?.labels, { team: 'blue' }, 'labels travel')
   await a.setTreeAside(set)

@@ -11,12 +11,10 @@ import {
   type VolumePolicy,
 } from '../../base/units/volume-policy.ts'
 import { networkFileSystems } from '../units/docker/volumes.ts'
-import { declaredName } from './declarations.ts'
+import { copyKeys, declaredName } from './declarations.ts'
 import { type Flag, namedVolumesOf, type ServicePlan } from './plan.ts'
 import { durationMs } from './process.ts'
 import type { Field } from './values.ts'
-
-export const copyKeys = ['x-copies', 'x-copy-interval', 'x-failover']
 
 /** A volume that asks for copies. */
 interface Request {

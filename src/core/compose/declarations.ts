@@ -5,6 +5,9 @@ import type { Field } from './values.ts'
 /** Every engine has these networks. */
 export const builtInNetworks: readonly string[] = ['host', 'bridge', 'none']
 
+/** The keys with which a volume asks for standby copies. */
+export const copyKeys = ['x-copies', 'x-copy-interval', 'x-failover']
+
 /** The full name of a top-level volume, network, config or secret. */
 export function declaredName(
   project: string,

@@ -7,7 +7,7 @@ import { holdsVolumes, isCommitted } from './next-step.ts'
 import { newestFirst, surplusSnapshots } from './snapshots.ts'
 
 export type Cleanup =
-  /** Takes the volumes out of the engine, and sets their data aside under `id`. */
+  /** Takes the volumes out of the engine, and sets their data aside, for the operation `id`. */
   | { readonly kind: 'release'; readonly id: string; readonly volumes: readonly string[] }
   | { readonly kind: 'setTreeAside' | 'deleteTree' | 'deleteAside'; readonly id: string }
   | {
@@ -120,14 +120,14 @@ function cleanupOfSnapshots(
     : [...deletions(older), { kind: 'setSnapshotAside', set: id, id: newest }]
 }
 
-/**
- * On another machine than `from`, an operation sets aside data that only has the same name, and that data stays. The tree
- * that an operation has built in the pool is set aside under the operation's id too, but later, and with newer data.
- */
-const isObsolete = (aside: string, { machine, operations, sets }: CleanupInput): boolean =>
-  operations.some(({ id, from, to, policy, replaces, deletesOldData }) => {
-    const mayBeTree =
-      to === machine && policy !== undefined && !sets.some(({ tree }) => tree === id)
-    const isReplaced = (id === aside && !mayBeTree) || replaces.includes(aside)
-    return deletesOldData === true && from === machine && isReplaced
-  })
+/** The id under which an operation sets aside the data of plain volumes. A tree is set aside under its own id. */
+export const plainAsideOf = (operation: string): string => `${operation}-plain`
+
+/** On another machine than `from`, an operation sets aside data that only has the same name, and that data stays. */
+const isObsolete = (aside: string, { machine, operations }: CleanupInput): boolean =>
+  operations.some(
+    ({ id, from, replaces, deletesOldData }) =>
+      deletesOldData === true &&
+      from === machine &&
+      [plainAsideOf(id), ...replaces].includes(aside),
+  )

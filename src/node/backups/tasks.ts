@@ -16,7 +16,7 @@ import {
   type StoreContext,
   unchanged,
 } from '../cluster-state/record-access.ts'
-import { requireNextRun } from '../schedules/calendar.ts'
+import { requireNextRun } from '../workloads/schedules/calendar.ts'
 import { cancelOperation } from '../volumes/client.ts'
 import { problemOf } from '../volumes/volume-agent.ts'
 

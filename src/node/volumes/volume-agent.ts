@@ -20,7 +20,7 @@ import {
   volumesTogetherMax,
   type WorkPhase,
 } from '../../core/records/schemas/volume.ts'
-import { type Cleanup, cleanupOf } from '../../core/volumes/cleanup.ts'
+import { type Cleanup, cleanupOf, plainAsideOf } from '../../core/volumes/cleanup.ts'
 import { newestFirst } from '../../core/volumes/snapshots.ts'
 import { pollUntil, sleep, type Timer } from '../../ports/clock.ts'
 import type { Bytes, StoredData } from '../../ports/engine/volume-store.ts'
@@ -185,7 +185,7 @@ export class VolumeAgent {
     for (;;) {
       work.signal.throwIfAborted()
       try {
-        await this.#engine.run('', () => data.install(id))
+        await this.#engine.run('', () => data.install(id, plainAsideOf(id)))
         delete work.error
         return
       } catch (error) {
@@ -335,7 +335,7 @@ export class VolumeAgent {
     const { kind, id } = cleanup
     this.#hasData = true
     if (kind === 'release') {
-      await data.release(cleanup.volumes, id)
+      await data.release(cleanup.volumes, plainAsideOf(id))
       this.#released.add(id)
     } else if (kind === 'deleteSnapshot' || kind === 'setSnapshotAside') {
       if (kind === 'setSnapshotAside') {

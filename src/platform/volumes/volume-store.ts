@@ -131,7 +131,7 @@ export class SystemVolumeStore implements Port.VolumeStore {
     })
   }
 
-  install(id: string): Promise<void> {
+  install(id: string, asideId: string): Promise<void> {
     return coded('install the volumes', async () => {
       const [area, { plain }] = [await this.#areaOf(id), await this.#locate()]
       const data = area.at('trees', id, 'data')
@@ -145,7 +145,7 @@ export class SystemVolumeStore implements Port.VolumeStore {
         if (found !== undefined) others.push(found)
       }
       await writeFile(area.at('trees', id, 'installed'), '', { flush: true })
-      await this.#engine.remove(others, plain.at('aside', id, 'data'))
+      await this.#engine.remove(others, plain.at('aside', asideId, 'data'))
       for (const [name, labels] of missing)
         await this.#engine.add(name, labels, path.join(data, name), area.isPooled)
     })

@@ -37,10 +37,10 @@ export interface VolumeStore {
     signal: AbortSignal,
   ): Promise<void>
   /**
-   * Makes the tree's volumes the engine's volumes, after `release` for their names. Changes nothing that it has done
+   * Makes the tree's volumes the engine's volumes, after `release` for their names and `asideId`. Changes nothing that it has done
    * before, but creates the engine's volumes again if those of a tree in the pool were removed.
    */
-  install(tree: string): Promise<void>
+  install(tree: string, asideId: string): Promise<void>
   /**
    * Removes the volumes from the engine, and ends their holds. The data of a plain volume is set aside under `id`. A tree
    * in the pool stays as it is. Rejects with JGD_CONFLICT while a container uses a volume.

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { type CleanupInput, cleanupOf } from '../../../src/core/volumes/cleanup.ts'
+import { type CleanupInput, cleanupOf, plainAsideOf } from '../../../src/core/volumes/cleanup.ts'
 import { a, b, c, nowMs, operation, operationId, set, setId, treeId } from './fixture.ts'
 
 /** What machine `a` does. */
@@ -57,11 +57,25 @@ t.test('old data is deleted only on the word of the operation that has replaced 
 t.test('a move into the pool does not delete its own tree after a failover', async (t) => {
   const pooled = { kind: 'pool', phase: 'done', from: a, to: a, policy: set().policy } as const
   const input = {
-    aside: [{ id: operationId }],
+    aside: [{ id: operationId }, { id: plainAsideOf(operationId) }],
     operations: [operation({ ...pooled, deletesOldData: true })],
   }
-  t.same(cleanup({ ...input, sets: [set({ tree: operationId })] }), [`deleteAside ${operationId}`])
-  t.same(cleanup({ ...input, sets: [set({ owner: b })] }), [])
+  t.same(cleanup(input), [`deleteAside ${plainAsideOf(operationId)}`])
+})
+
+t.test('a later move keeps the data that only had the same name as an earlier one', async (t) => {
+  const move = {
+    id: '0'.repeat(16),
+    phase: 'done',
+    from: a,
+    replaces: [operationId] as string[],
+  } as const
+  const input = {
+    aside: [{ id: operationId }, { id: plainAsideOf(operationId) }],
+    operations: [operation({ ...move, deletesOldData: true })],
+    released: new Set([move.id]),
+  }
+  t.same(cleanup(input), [`deleteAside ${operationId}`])
 })
 
 t.test(

@@ -15,8 +15,8 @@ import type {
   AlertsResponse,
   ReceiversResponse,
 } from '../../../src/node/api/alerts/response-schemas.ts'
-import { decideRemove } from '../../../src/node/jobs/decisions.ts'
-import { parseCalendar } from '../../../src/node/schedules/calendar.ts'
+import { decideRemove } from '../../../src/node/workloads/jobs/decisions.ts'
+import { parseCalendar } from '../../../src/node/workloads/schedules/calendar.ts'
 import { claimHost, pointHostsAt } from '../../sim/helpers/certificate-helpers.ts'
 import { eventMessages, putKey, startCluster, write } from '../../sim/helpers/cluster-helpers.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'

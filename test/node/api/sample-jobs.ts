@@ -3,7 +3,7 @@ import { instanceName } from '../../../src/base/units/jobs.ts'
 import { startingStatus } from '../../../src/core/jobs/progress.ts'
 import type { JobRecord, JobSpec, JobStatusRecord } from '../../../src/core/records/schemas/job.ts'
 import { jobs, jobStatuses, units } from '../../../src/core/records/keyspace.ts'
-import { firstAttempt, unitOf } from '../../../src/node/jobs/instance-units.ts'
+import { firstAttempt, unitOf } from '../../../src/node/workloads/jobs/instance-units.ts'
 import { clock, type Node, unitFile } from './fixture.ts'
 
 /** Writes a job that runs once for each number from 1 to `total`. */

@@ -5,7 +5,7 @@
 import t from 'tap'
 import { clusterSettings, machines, placements } from '../../../src/core/records/keyspace.ts'
 import type { MachinesResponse } from '../../../src/node/api/response-schemas.ts'
-import { decideStop } from '../../../src/node/jobs/decisions.ts'
+import { decideStop } from '../../../src/node/workloads/jobs/decisions.ts'
 import {
   putVotingRecord,
   settingsOf,

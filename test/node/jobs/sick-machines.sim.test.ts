@@ -1,7 +1,7 @@
 /** Jobs on a machine that stays ready, although its container engine does not work. */
 import t from 'tap'
 import { JangadaError } from '../../../src/base/errors.ts'
-import { decideStop } from '../../../src/node/jobs/decisions.ts'
+import { decideStop } from '../../../src/node/workloads/jobs/decisions.ts'
 import type { SimulatedMachine } from '../../sim/machine.ts'
 import { eventMessages, startCluster } from '../../sim/helpers/cluster-helpers.ts'
 import {

@@ -4,7 +4,7 @@
  */
 import t from 'tap'
 import { utcText } from '../../../src/base/units/schedules.ts'
-import { parseCalendar } from '../../../src/node/schedules/calendar.ts'
+import { parseCalendar } from '../../../src/node/workloads/schedules/calendar.ts'
 
 const lisbon = 'Europe/Lisbon'
 

@@ -10,7 +10,7 @@ import type {
   NewSchedule,
   ScheduleRow,
 } from '../../../src/node/api/jobs/schedule-response-schemas.ts'
-import { parseCalendar } from '../../../src/node/schedules/calendar.ts'
+import { parseCalendar } from '../../../src/node/workloads/schedules/calendar.ts'
 import {
   eventMessages,
   putKey,

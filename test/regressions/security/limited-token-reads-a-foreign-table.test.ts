@@ -1,7 +1,7 @@
 /** A limited token could start a job with the table of another job, and so read it, if it knew the table's digest. */
 import t from 'tap'
 import { utf8 } from '../../../src/base/encoding/bytes.ts'
-import { TableReader } from '../../../src/node/jobs/tables.ts'
+import { TableReader } from '../../../src/node/workloads/jobs/tables.ts'
 import { type AskOptions, unitFile } from '../../node/api/fixture.ts'
 import { makeJobsNode, newTokenOptions, recordOf } from '../../node/api/jobs/fixture.ts'
 

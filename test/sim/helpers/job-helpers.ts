@@ -18,9 +18,9 @@ import {
   decideStart,
   findJob,
   type FoundJob,
-} from '../../../src/node/jobs/decisions.ts'
-import { readResults } from '../../../src/node/jobs/packs.ts'
-import { storeTable } from '../../../src/node/jobs/tables.ts'
+} from '../../../src/node/workloads/jobs/decisions.ts'
+import { readResults } from '../../../src/node/workloads/jobs/packs.ts'
+import { storeTable } from '../../../src/node/workloads/jobs/tables.ts'
 import { timeoutMs } from './cluster-helpers.ts'
 import type { SimulatedCluster } from '../cluster.ts'
 import type { SimulatedProcess } from '../process.ts'

@@ -19,7 +19,7 @@ import {
   plainUpConfig,
   type UpConfig,
 } from '../../../src/daemon/config.ts'
-import { firstAttempt, unitOf } from '../../../src/node/jobs/instance-units.ts'
+import { firstAttempt, unitOf } from '../../../src/node/workloads/jobs/instance-units.ts'
 import { targetOf } from '../../../src/tools/cli/connection.ts'
 import { fakeSystemImage } from '../../sim/system-images.ts'
 import { ids, machine, placement, putUnitState, unitFile } from '../../node/api/fixture.ts'

@@ -123,7 +123,7 @@ export class VolumeGuard {
     waitsForAttach,
   }: ContainerUnitSpec): Promise<void> {
     const { containers, volumeStore } = this.#options
-    const needsPool = volumePolicy !== undefined && job === undefined && waitsForAttach !== true
+    const needsPool = volumePolicy !== undefined && job === undefined && !waitsForAttach
     for (const name of needs.volumes?.filter((each) => !isHostPathsVolume(each)) ?? []) {
       const { isPooled = false } = await containers.volume(name)
       if (!isPooled && !needsPool) continue

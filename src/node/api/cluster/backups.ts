@@ -20,7 +20,7 @@ import { list, namedSchema, string, strings } from '../fields.ts'
 import { findMachine } from '../machines/find-machine.ts'
 import type { Shape } from '../responses.ts'
 import { type Route, route } from '../route.ts'
-import { requireNextRun } from '../../schedules/calendar.ts'
+import { requireNextRun } from '../../workloads/schedules/calendar.ts'
 
 const secret = Type.String({ minLength: 1, maxLength: 8192, pattern: '^[^\\0]*$' })
 const sourceSchema = namedSchema('BackupSource', 'A target of this cluster needs only `url`.', {

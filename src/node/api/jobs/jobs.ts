@@ -10,8 +10,8 @@ import {
   decideStop,
   type FoundJob,
   type JobAndStatus,
-} from '../../jobs/decisions.ts'
-import { TableQuota } from '../../jobs/table-quota.ts'
+} from '../../workloads/jobs/decisions.ts'
+import { TableQuota } from '../../workloads/jobs/table-quota.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import type { Permissions } from '../../workloads/permissions.ts'

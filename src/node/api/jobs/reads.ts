@@ -5,7 +5,7 @@ import type { JobHistoryRecord, JobStatusRecord } from '../../../core/records/sc
 import { jobHistories, jobs, jobStatuses } from '../../../core/records/keyspace.ts'
 import { listRecords } from '../../cluster-state/follow.ts'
 import { readLocalRecord, type RecordReader } from '../../cluster-state/record-access.ts'
-import { findJob, type FoundJob, type JobAndStatus } from '../../jobs/decisions.ts'
+import { findJob, type FoundJob, type JobAndStatus } from '../../workloads/jobs/decisions.ts'
 import type { Listing } from '../response-schemas.ts'
 import type { ApiContext } from '../context.ts'
 import { hasJobAccess, type Permissions } from '../../workloads/permissions.ts'

@@ -13,7 +13,7 @@ import {
   readLocalRecord,
   type RecordReader,
 } from '../../cluster-state/record-access.ts'
-import { parseCalendar, requireNextRun } from '../../schedules/calendar.ts'
+import { parseCalendar, requireNextRun } from '../../workloads/schedules/calendar.ts'
 import {
   decidePause,
   decidePut,
@@ -21,7 +21,7 @@ import {
   type FoundSchedule,
   readSchedule,
   requireCapacity,
-} from '../../schedules/decisions.ts'
+} from '../../workloads/schedules/decisions.ts'
 import type { ApiContext } from '../context.ts'
 import { badRequest } from '../errors.ts'
 import { hasJobAccess, type Permissions } from '../../workloads/permissions.ts'

@@ -7,7 +7,7 @@ import { toHex } from '../../../base/encoding/bytes.ts'
 import { chooseSecondCopy } from '../../../core/jobs/second-copy.ts'
 import type { JobPackRecord } from '../../../core/records/schemas/job.ts'
 import type { JobsContext } from './context.ts'
-import { copyTimeoutMs, receiveBytes, storeBlob } from '../../jobs/tables.ts'
+import { copyTimeoutMs, receiveBytes, storeBlob } from '../../workloads/jobs/tables.ts'
 
 type StoredPack = Pick<JobPackRecord, 'digest' | 'key' | 'holder'>
 

@@ -16,7 +16,7 @@ import { readLocalRecord } from '../../cluster-state/record-access.ts'
 import type { JobsContext } from './context.ts'
 import type { Instance } from './instances.ts'
 import type { PackCopies } from './pack-copies.ts'
-import { encodeResults, readPack } from '../../jobs/packs.ts'
+import { encodeResults, readPack } from '../../workloads/jobs/packs.ts'
 
 /**
  * One transaction records a batch, so a batch must fit into one transaction, together with the unit records for the

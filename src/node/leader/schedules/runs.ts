@@ -20,9 +20,13 @@ import { type EarlierJob, findOverlap, outdatedJobs } from '../../../core/schedu
 import type { Operation } from '../../../core/store/types.ts'
 import { listAll } from '../../cluster-state/follow.ts'
 import type { Decision, RecordReader } from '../../cluster-state/record-access.ts'
-import { type DecisionContext, decideStart } from '../../jobs/decisions.ts'
+import { type DecisionContext, decideStart } from '../../workloads/jobs/decisions.ts'
 import type { MemberStore } from '../../replica/store/member-store.ts'
-import { type FoundSchedule, guardsOf, putScheduleEvent } from '../../schedules/decisions.ts'
+import {
+  type FoundSchedule,
+  guardsOf,
+  putScheduleEvent,
+} from '../../workloads/schedules/decisions.ts'
 
 interface RunContext extends DecisionContext {
   readonly store: DecisionContext['store'] & Pick<MemberStore, 'gate'>

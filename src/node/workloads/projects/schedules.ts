@@ -19,10 +19,10 @@ import {
   type StoreContext,
   timeSlicedReader,
 } from '../../cluster-state/record-access.ts'
-import { decideRemove, findJob, sampleInstance } from '../../jobs/decisions.ts'
-import { requireInstanceAllowed } from '../../jobs/instance-units.ts'
-import { parseSample } from '../../jobs/sample.ts'
-import { requireNextRun } from '../../schedules/calendar.ts'
+import { decideRemove, findJob, sampleInstance } from '../jobs/decisions.ts'
+import { requireInstanceAllowed } from '../jobs/instance-units.ts'
+import { parseSample } from '../jobs/sample.ts'
+import { requireNextRun } from '../schedules/calendar.ts'
 import {
   decidePause,
   decidePut,
@@ -30,7 +30,7 @@ import {
   type FoundSchedule,
   readSchedule,
   requireCapacity,
-} from '../../schedules/decisions.ts'
+} from '../schedules/decisions.ts'
 import type { Permissions } from '../permissions.ts'
 import { requireSecretAccess } from '../units/decisions.ts'
 

@@ -1,7 +1,11 @@
 import t from 'tap'
 import { utf8 } from '../../../../src/base/encoding/bytes.ts'
 import { jobInterruptions } from '../../../../src/core/records/keyspace.ts'
-import { findUnitProblem, firstAttempt, unitOf } from '../../../../src/node/jobs/instance-units.ts'
+import {
+  findUnitProblem,
+  firstAttempt,
+  unitOf,
+} from '../../../../src/node/workloads/jobs/instance-units.ts'
 import {
   type TestResponse,
   type AskOptions,

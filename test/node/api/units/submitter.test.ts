@@ -5,7 +5,7 @@
 import t from 'tap'
 import { units } from '../../../../src/core/records/keyspace.ts'
 import { parseContainerUnit } from '../../../../src/core/units/container-unit.ts'
-import { requireInstanceAllowed } from '../../../../src/node/jobs/instance-units.ts'
+import { requireInstanceAllowed } from '../../../../src/node/workloads/jobs/instance-units.ts'
 import { readRecord } from '../../../../src/node/cluster-state/record-access.ts'
 import { type TestResponse, unitFile } from '../fixture.ts'
 import { makeJobsNode, recordOf, newTokenOptions } from '../jobs/fixture.ts'

@@ -13,8 +13,8 @@ import {
   decideRerun,
   decideStop,
   findJob,
-} from '../../../../src/node/jobs/decisions.ts'
-import { storeTable } from '../../../../src/node/jobs/tables.ts'
+} from '../../../../src/node/workloads/jobs/decisions.ts'
+import { storeTable } from '../../../../src/node/workloads/jobs/tables.ts'
 import { putUnitState as unitState } from '../../api/fixture.ts'
 import { verifyAndCountResults, JobHarness } from '../../jobs/job-harness.ts'
 

@@ -4,7 +4,11 @@
  */
 import t from 'tap'
 import { clusterSettings, states, units } from '../../../../src/core/records/keyspace.ts'
-import { decideRemove, decideRerun, decideStop } from '../../../../src/node/jobs/decisions.ts'
+import {
+  decideRemove,
+  decideRerun,
+  decideStop,
+} from '../../../../src/node/workloads/jobs/decisions.ts'
 import {
   eventMessages,
   settingsOf,

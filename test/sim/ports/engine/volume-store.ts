@@ -155,14 +155,14 @@ export class SimulatedVolumeStore implements VolumeStore {
     tree.directories.set(name, { lines, labels })
   }
 
-  async install(id: string): Promise<void> {
+  async install(id: string, asideId: string): Promise<void> {
     await this.#step('mark installed')
     const { volumes } = this.#disk
     const tree = this.#tree(id)
     tree.wasInstalled = true
     for (const [name, directory] of [...tree.directories]) {
       if (volumes.get(name)?.tree === id) continue
-      await this.release([name], id)
+      await this.release([name], asideId)
       await this.#step('install volume')
       this.#requireUnused(name)
       volumes.set(name, { directory, ...(tree.isPooled && { tree: id }) })

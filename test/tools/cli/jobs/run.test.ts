@@ -5,7 +5,7 @@ import { jobs, placements, units } from '../../../../src/core/records/keyspace.t
 import { parseContainerUnit } from '../../../../src/core/units/container-unit.ts'
 import { formatUnexpanded } from '../../../../src/core/units/syntax/words.ts'
 import type { ApiContext } from '../../../../src/node/api/context.ts'
-import { firstAttempt, unitOf } from '../../../../src/node/jobs/instance-units.ts'
+import { firstAttempt, unitOf } from '../../../../src/node/workloads/jobs/instance-units.ts'
 import type { CliEnvironment } from '../../../../src/tools/cli/environment.ts'
 import { ids, placement, putUnitState } from '../../../node/api/fixture.ts'
 import { changeStatus, recordOf, storeResults } from '../../../node/api/jobs/fixture.ts'

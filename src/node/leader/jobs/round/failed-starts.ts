@@ -13,7 +13,7 @@ import { placements } from '../../../../core/records/keyspace.ts'
 import { putEvent } from '../../../cluster-state/events.ts'
 import { readLocalRecord, unchanged } from '../../../cluster-state/record-access.ts'
 import type { JobsContext } from '../context.ts'
-import { jobEvent } from '../../../jobs/events.ts'
+import { jobEvent } from '../../../workloads/jobs/events.ts'
 import type { Instance, InstancePlacement, InstancePlacements, Instances } from '../instances.ts'
 
 /** The scheduler places the instance on another machine within this time, if one has capacity. */

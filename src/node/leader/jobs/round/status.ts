@@ -14,7 +14,7 @@ import type { Stored } from '../../../../core/records/record.ts'
 import { putEvent } from '../../../cluster-state/events.ts'
 import { unchanged } from '../../../cluster-state/record-access.ts'
 import type { JobsContext } from '../context.ts'
-import { eventsBetween, exclusionEvent } from '../../../jobs/events.ts'
+import { eventsBetween, exclusionEvent } from '../../../workloads/jobs/events.ts'
 import type { Instance } from '../instances.ts'
 import type { Step } from './step.ts'
 

@@ -13,7 +13,7 @@ import {
   firstAttempt,
   instanceRange,
   unitOf,
-} from '../../../jobs/instance-units.ts'
+} from '../../../workloads/jobs/instance-units.ts'
 import type { Instance, Instances } from '../instances.ts'
 import type { ExcludedMachines } from './excluded-machines.ts'
 import type { EndedInstanceTracker } from './instance-ends.ts'

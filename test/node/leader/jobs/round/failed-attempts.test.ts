@@ -3,7 +3,11 @@ import { jobLimits } from '../../../../../src/base/units/jobs.ts'
 import { jobAttempts } from '../../../../../src/core/records/keyspace.ts'
 import { listRecords } from '../../../../../src/node/cluster-state/follow.ts'
 import { decideAndCommit } from '../../../../../src/node/cluster-state/record-access.ts'
-import { decideRemove, decideRerun, findJob } from '../../../../../src/node/jobs/decisions.ts'
+import {
+  decideRemove,
+  decideRerun,
+  findJob,
+} from '../../../../../src/node/workloads/jobs/decisions.ts'
 import { JobHarness } from '../../../jobs/job-harness.ts'
 
 const attemptsOf = async ({ store }: JobHarness) =>

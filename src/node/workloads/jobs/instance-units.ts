@@ -2,18 +2,18 @@
  * Converts between the instances of a job and the records of their units. A job has a table of parameters, and each
  * instance runs one or more rows of that table.
  */
-import { describeError, JangadaError } from '../../base/errors.ts'
-import type { JobInstance } from '../../base/units/jobs.ts'
-import type { JobPermissions, JobRecord, JobSpec } from '../../core/records/schemas/job.ts'
-import { units } from '../../core/records/keyspace.ts'
-import { prefixEnd } from '../../core/records/record.ts'
-import type { UnitRecord } from '../../core/records/schemas/unit.ts'
-import type { ParsedFile } from '../../core/units/privileged-settings.ts'
-import { instanceFile } from '../../core/units/sections/job-instance.ts'
-import { parseOptions, unitHash } from '../../core/units/syntax/options.ts'
-import { parseUnit } from '../../core/units/unit.ts'
-import type { KeyRange } from '../cluster-state/follow.ts'
-import { authorizeSubmit, requireFileSubmitterMaySubmit } from '../workloads/permissions.ts'
+import { describeError, JangadaError } from '../../../base/errors.ts'
+import type { JobInstance } from '../../../base/units/jobs.ts'
+import type { JobPermissions, JobRecord, JobSpec } from '../../../core/records/schemas/job.ts'
+import { units } from '../../../core/records/keyspace.ts'
+import { prefixEnd } from '../../../core/records/record.ts'
+import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
+import type { ParsedFile } from '../../../core/units/privileged-settings.ts'
+import { instanceFile } from '../../../core/units/sections/job-instance.ts'
+import { parseOptions, unitHash } from '../../../core/units/syntax/options.ts'
+import { parseUnit } from '../../../core/units/unit.ts'
+import type { KeyRange } from '../../cluster-state/follow.ts'
+import { authorizeSubmit, requireFileSubmitterMaySubmit } from '../permissions.ts'
 
 /** The keys of all units whose names begin with `JOB@`. */
 export function instanceRange(job: string): KeyRange {

@@ -2,19 +2,19 @@
  * Stores and reads the table of a job, which has one row of parameters for each run. The rows are grouped into
  * *blocks*. Each block is a blob: a file that the members store by its hash.
  */
-import { concat, fromUtf8, utf8 } from '../../base/encoding/bytes.ts'
-import { JangadaError } from '../../base/errors.ts'
-import { jobLimits, type JobRow } from '../../base/units/jobs.ts'
+import { concat, fromUtf8, utf8 } from '../../../base/encoding/bytes.ts'
+import { JangadaError } from '../../../base/errors.ts'
+import { jobLimits, type JobRow } from '../../../base/units/jobs.ts'
 import {
   type Block,
   BlockBuilder,
   findColumnsProblem,
   findRowProblem,
   toJobRow,
-} from '../../core/jobs/table.ts'
-import type { JobSpec, StoredTable } from '../../core/records/schemas/job.ts'
-import { limitSize } from '../blobs/blobs.ts'
-import type { Blobs } from '../blobs/blobs.ts'
+} from '../../../core/jobs/table.ts'
+import type { JobSpec, StoredTable } from '../../../core/records/schemas/job.ts'
+import { limitSize } from '../../blobs/blobs.ts'
+import type { Blobs } from '../../blobs/blobs.ts'
 
 /**
  * No valid block is larger. Reads need this limit because a client may pass any blob as a block, even a container

@@ -1,13 +1,13 @@
 /** Checks the file of a job before the job exists. */
-import { utf8 } from '../../base/encoding/bytes.ts'
-import { JangadaError } from '../../base/errors.ts'
-import { jobLimits, resultsPath } from '../../base/units/jobs.ts'
-import { parseContainerUnit } from '../../core/units/container-unit.ts'
-import { mountTargets } from '../../core/units/privileged-settings.ts'
-import { jobSection, jobSectionRefusal } from '../../core/units/sections/job-instance.ts'
-import { valuesOfKey } from '../../core/units/sections/service.ts'
-import { parseOptions } from '../../core/units/syntax/options.ts'
-import { unitFileError } from '../workloads/units/decisions.ts'
+import { utf8 } from '../../../base/encoding/bytes.ts'
+import { JangadaError } from '../../../base/errors.ts'
+import { jobLimits, resultsPath } from '../../../base/units/jobs.ts'
+import { parseContainerUnit } from '../../../core/units/container-unit.ts'
+import { mountTargets } from '../../../core/units/privileged-settings.ts'
+import { jobSection, jobSectionRefusal } from '../../../core/units/sections/job-instance.ts'
+import { valuesOfKey } from '../../../core/units/sections/service.ts'
+import { parseOptions } from '../../../core/units/syntax/options.ts'
+import { unitFileError } from '../units/decisions.ts'
 
 /** Parses `sample`, an instance made from `file`. Throws an error that lists the problems of `file`. */
 export function parseSample(

@@ -1,7 +1,7 @@
 /** Evaluates cron expressions with croner. The caller always passes the time, and no timer is started. */
-import { JangadaError } from '../../base/errors.ts'
-import type { ScheduleSettings } from '../../core/records/schemas/schedule.ts'
-import type { Calendar } from '../../core/schedules/due.ts'
+import { JangadaError } from '../../../base/errors.ts'
+import type { ScheduleSettings } from '../../../core/records/schemas/schedule.ts'
+import type { Calendar } from '../../../core/schedules/due.ts'
 
 let library: Promise<typeof import('croner')> | undefined
 

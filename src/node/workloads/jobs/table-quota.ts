@@ -4,18 +4,18 @@
  * the last hour. Every block is counted at its maximum size, because the records of jobs and schedules do not contain
  * the actual sizes.
  */
-import { toHex } from '../../base/encoding/bytes.ts'
-import { JangadaError } from '../../base/errors.ts'
-import { blockBytesMax } from '../../core/jobs/table.ts'
-import { clusterSettings, jobs, schedules } from '../../core/records/keyspace.ts'
-import type { JobSpec } from '../../core/records/schemas/job.ts'
-import { defaults } from '../../core/records/settings.ts'
-import type { Clock } from '../../ports/clock.ts'
-import type { Crypto } from '../../ports/crypto.ts'
-import { blocksOf, unusedMsMax } from '../blobs/blobs.ts'
-import { listRecords } from '../cluster-state/follow.ts'
-import { readLocalRecord, type RecordReader } from '../cluster-state/record-access.ts'
-import { timeSlicedReader } from '../cluster-state/record-access.ts'
+import { toHex } from '../../../base/encoding/bytes.ts'
+import { JangadaError } from '../../../base/errors.ts'
+import { blockBytesMax } from '../../../core/jobs/table.ts'
+import { clusterSettings, jobs, schedules } from '../../../core/records/keyspace.ts'
+import type { JobSpec } from '../../../core/records/schemas/job.ts'
+import { defaults } from '../../../core/records/settings.ts'
+import type { Clock } from '../../../ports/clock.ts'
+import type { Crypto } from '../../../ports/crypto.ts'
+import { blocksOf, unusedMsMax } from '../../blobs/blobs.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
+import { readLocalRecord, type RecordReader } from '../../cluster-state/record-access.ts'
+import { timeSlicedReader } from '../../cluster-state/record-access.ts'
 
 export interface TableQuotaContext {
   readonly store: RecordReader

@@ -2,10 +2,10 @@
  * The events about jobs. The instances of a job (the units that run its work) cause no events, because a million
  * instances would displace all other events.
  */
-import { templateOfJob } from '../../base/units/jobs.ts'
-import type { EventKindIn } from '../../core/records/event-kinds.ts'
-import type { JobStatusRecord, MachineExclusion } from '../../core/records/schemas/job.ts'
-import type { NewEvent } from '../cluster-state/events.ts'
+import { templateOfJob } from '../../../base/units/jobs.ts'
+import type { EventKindIn } from '../../../core/records/event-kinds.ts'
+import type { JobStatusRecord, MachineExclusion } from '../../../core/records/schemas/job.ts'
+import type { NewEvent } from '../../cluster-state/events.ts'
 
 /**
  * The `unit` of a job event is the template of the job's instances, so that a token limited to those units sees the

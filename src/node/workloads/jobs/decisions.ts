@@ -2,24 +2,24 @@
  * Decides how the records of a job change on a request from a user or a schedule. A job runs its container once for
  * each row of a table of parameters. The caller checks the sender's permissions.
  */
-import { JangadaError } from '../../base/errors.ts'
-import { instanceName, jobExistsError, jobLimits, type JobRow } from '../../base/units/jobs.ts'
-import { startingStatus } from '../../core/jobs/progress.ts'
-import { findColumnsProblem, rowCount } from '../../core/jobs/table.ts'
-import type { EventKindIn } from '../../core/records/event-kinds.ts'
-import type { JobRecord, JobSpec, JobStatusRecord } from '../../core/records/schemas/job.ts'
-import { jobAttempts, jobs, jobStatuses, units } from '../../core/records/keyspace.ts'
-import type { Stored } from '../../core/records/record.ts'
-import { instanceFile } from '../../core/units/sections/job-instance.ts'
-import { type EventWriter, putEvent } from '../cluster-state/events.ts'
-import { listAll } from '../cluster-state/follow.ts'
+import { JangadaError } from '../../../base/errors.ts'
+import { instanceName, jobExistsError, jobLimits, type JobRow } from '../../../base/units/jobs.ts'
+import { startingStatus } from '../../../core/jobs/progress.ts'
+import { findColumnsProblem, rowCount } from '../../../core/jobs/table.ts'
+import type { EventKindIn } from '../../../core/records/event-kinds.ts'
+import type { JobRecord, JobSpec, JobStatusRecord } from '../../../core/records/schemas/job.ts'
+import { jobAttempts, jobs, jobStatuses, units } from '../../../core/records/keyspace.ts'
+import type { Stored } from '../../../core/records/record.ts'
+import { instanceFile } from '../../../core/units/sections/job-instance.ts'
+import { type EventWriter, putEvent } from '../../cluster-state/events.ts'
+import { listAll } from '../../cluster-state/follow.ts'
 import {
   type Decision,
   readLocalRecord,
   readRecord,
   type RecordReader,
   unchanged,
-} from '../cluster-state/record-access.ts'
+} from '../../cluster-state/record-access.ts'
 import { jobEvent } from './events.ts'
 import { firstAttempt, instanceRange } from './instance-units.ts'
 

@@ -2,24 +2,27 @@
  * Decides how a user's request changes a schedule's records. The calling code must check the user's
  * permissions.
  */
-import { JangadaError } from '../../base/errors.ts'
-import { scheduledJobName, scheduleLimits } from '../../base/units/schedules.ts'
-import { sumOf } from '../../base/collections/sum.ts'
-import type { EventKindIn } from '../../core/records/event-kinds.ts'
-import { schedules, scheduleStatuses } from '../../core/records/keyspace.ts'
-import type { Stored } from '../../core/records/record.ts'
-import type { ScheduleRecord, ScheduleStatusRecord } from '../../core/records/schemas/schedule.ts'
-import { retainedJobsMax } from '../../core/schedules/earlier-jobs.ts'
-import type { Compare, Operation } from '../../core/store/types.ts'
-import { type EventWriter, type NewEvent, putEvent } from '../cluster-state/events.ts'
-import { listRecords } from '../cluster-state/follow.ts'
+import { JangadaError } from '../../../base/errors.ts'
+import { scheduledJobName, scheduleLimits } from '../../../base/units/schedules.ts'
+import { sumOf } from '../../../base/collections/sum.ts'
+import type { EventKindIn } from '../../../core/records/event-kinds.ts'
+import { schedules, scheduleStatuses } from '../../../core/records/keyspace.ts'
+import type { Stored } from '../../../core/records/record.ts'
+import type {
+  ScheduleRecord,
+  ScheduleStatusRecord,
+} from '../../../core/records/schemas/schedule.ts'
+import { retainedJobsMax } from '../../../core/schedules/earlier-jobs.ts'
+import type { Compare, Operation } from '../../../core/store/types.ts'
+import { type EventWriter, type NewEvent, putEvent } from '../../cluster-state/events.ts'
+import { listRecords } from '../../cluster-state/follow.ts'
 import {
   type Decision,
   readLocalRecord,
   readRecord,
   type RecordReader,
   unchanged,
-} from '../cluster-state/record-access.ts'
+} from '../../cluster-state/record-access.ts'
 import { jobEvent } from '../jobs/events.ts'
 
 export interface FoundSchedule {
