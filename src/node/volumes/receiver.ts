@@ -26,8 +26,8 @@ import {
 
 /** Measuring a volume walks all its files. */
 export const describeTimeoutMs = 600_000
-/** A move repeats its rounds until one is this short, because the units stop for the last one. */
-const shortRoundMs = 1000
+/** A move repeats its rounds until one is this small, because the units stop for the last one. */
+const smallRoundBytes = 16 * 2 ** 20
 const roundsMax = 5
 /** An import fails if its client sends nothing for this long. */
 const uploadIdleMs = 120_000
@@ -135,11 +135,14 @@ export class VolumeReceiver {
   }
 
   async #catchUp(set: VolumeSet, progress: Progress): Promise<void> {
-    const { clock } = this.#context
-    for (let round = 0, tookMs = Infinity; round < roundsMax && tookMs > shortRoundMs; round += 1) {
-      const startMs = clock.monotonicMs()
+    for (
+      let round = 0, bytes = Infinity;
+      round < roundsMax && bytes > smallRoundBytes;
+      round += 1
+    ) {
+      const before = progress.bytes
       await this.round(set, progress)
-      tookMs = clock.monotonicMs() - startMs
+      bytes = progress.bytes - before
     }
   }
 

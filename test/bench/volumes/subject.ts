@@ -66,7 +66,7 @@ export async function createSubject(rack: Rack, megabytes: number, command = 'ex
       await changePages(`/proc/${await rack.initPid(host)}/root${directory}/large`)
     },
     /** Resolves when the volume is in the pool, with this policy. */
-    async pool(copies: number, intervalSeconds: number): Promise<void> {
+    pool: async (copies: number, intervalSeconds: number): Promise<void> => {
       await deploy(`x-copies: ${copies}, x-copy-interval: ${intervalSeconds}s`)
       await waitForVolume(
         rack,
