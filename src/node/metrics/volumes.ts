@@ -24,7 +24,10 @@ export function volumeSamples(facts: VolumeFacts): Sample[] {
   })
   const ofPools = facts.reports.flatMap(({ machine: id, pool }) =>
     samplesOf(
-      { jangada_pool_free_bytes: pool?.freeBytes, jangada_pool_used_bytes: pool?.usedBytes },
+      {
+        jangada_pool_free_bytes: pool?.freeBytes,
+        jangada_pool_used_bytes: pool?.usedBytes,
+      },
       { machine: facts.machine(id)?.name ?? id },
     ),
   )

@@ -6,6 +6,7 @@ import * as Type from 'typebox'
 import { type ErrorCode, isJangadaError, JangadaError } from '../../base/errors.ts'
 import { count } from '../../core/records/fields.ts'
 import { volumeOperations } from '../../core/records/keyspace.ts'
+import { schemaGuard } from '../../core/records/schema-guard.ts'
 import { operationId, volumeName, type VolumeOperation } from '../../core/records/schemas/volume.ts'
 import { holdsVolumes } from '../../core/volumes/next-step.ts'
 import { sleep } from '../../ports/clock.ts'
@@ -30,11 +31,14 @@ const pollMs = 100
 export const checkArchive = checker(Type.Object({ operation: operationId, volume: volumeName }))
 const checkSize = checker(Type.Object({ found: Type.Optional(Type.Object({ bytes: count })) }))
 
+const isOperationId = schemaGuard(operationId)
+
 /** Rejects with JGD_NOT_FOUND ten minutes after the operation has ended. */
 export async function readOperation(store: RecordReader, id: string) {
-  const stored =
-    (await readLocalRecord(store, volumeOperations, id)) ??
-    (await readRecord(store, volumeOperations, id))
+  const stored = isOperationId(id)
+    ? ((await readLocalRecord(store, volumeOperations, id)) ??
+      (await readRecord(store, volumeOperations, id)))
+    : undefined
   if (stored !== undefined) return stored
   throw new JangadaError('JGD_NOT_FOUND', 'the operation has ended, or has never existed', {
     hint: 'jangada volumes',

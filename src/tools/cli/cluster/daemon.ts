@@ -2,7 +2,7 @@ import { bootLinksMax } from '../../../base/network/boot-links.ts'
 import { hasControlCharacters } from '../../../base/text/control-characters.ts'
 import { isRestrictedLabel, restrictedPrefix } from '../../../base/machines/restricted-label.ts'
 import { absolutePathOf, defineCommand, usageError } from '../command.ts'
-import { choice, text, repeatableText } from '../options.ts'
+import { choice, completes, text, repeatableText } from '../options.ts'
 import { isTokenGiven } from '../token-file.ts'
 import { joinTokenFileOption, readJoinToken } from './join.ts'
 import { machineConfig, machineOptions } from './machine-options.ts'
@@ -29,7 +29,10 @@ export const daemon = defineCommand({
           default: true,
           describe: 'Restart a deadlocked dockerd; --no-engine-restart only reports it',
         },
-        'volume-pool': text('Directory on btrfs for volumes with copies (default: a file)'),
+        'volume-pool': {
+          ...text('Directory on btrfs for volumes with copies (default: a file)'),
+          ...completes('directories'),
+        },
         socket: text('Socket on which the node serves the CLI (default /run/jangada/jangada.sock)'),
         'log-level': {
           default: 'info' as const,
