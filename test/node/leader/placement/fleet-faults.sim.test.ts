@@ -242,8 +242,9 @@ t.test(
     const before = runningContainers(cluster.machines)
     await cluster.runFor(60_000)
     // The agent may be in the middle of another attempt.
-    const isPulling = async () => (await unitRows(cluster, 'late.service'))[0]?.sub === 'pulling'
-    for (let step = 0; step < 40 && (await isPulling()); step += 1) await cluster.runFor(250)
+    const isTrying = async () =>
+      ['start', 'pulling'].includes((await unitRows(cluster, 'late.service'))[0]?.sub ?? '')
+    for (let step = 0; step < 40 && (await isTrying()); step += 1) await cluster.runFor(250)
     const [row] = await unitRows(cluster, 'late.service')
     t.match(row?.message, /late:1 cannot be pulled/)
     t.match(
