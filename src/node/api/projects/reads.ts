@@ -3,7 +3,7 @@ import { isJangadaError, JangadaError } from '../../../base/errors.ts'
 import { listNames } from '../../../base/text/text.ts'
 import { isProjectName, nameInProject, scheduleOfService } from '../../../base/units/projects.ts'
 import { byInstance, serviceOf } from '../../../base/units/services.ts'
-import { projects, schedules } from '../../../core/records/keyspace.ts'
+import { machines as machineRecords, projects, schedules } from '../../../core/records/keyspace.ts'
 import type { DeployedService, ProjectRecord } from '../../../core/records/schemas/project.ts'
 import type { UnitRecord } from '../../../core/records/schemas/unit.ts'
 import { unplacedUnitOf, verdictOf } from '../../../core/rollout/verdict.ts'
@@ -217,6 +217,11 @@ async function fitsNowhere(
 ): Promise<boolean> {
   try {
     const { machines } = await explainUnit(context, permissions, unit)
+    // The status of a service lags behind its placements, so the unit may have got a machine just now.
+    for (const { id } of machines.filter(({ verdict }) => verdict === 'placed')) {
+      const record = await readLocalRecord(context.store, machineRecords, id)
+      if (record?.value.status === 'ready') return false
+    }
     return !machines.some(({ verdict, isTemporary }) => verdict === 'possible' || isTemporary)
   } catch (error) {
     if (isJangadaError(error, 'JGD_UNIT_UNKNOWN')) return false
