@@ -1,10 +1,12 @@
-/**
- * Shortens the pauses of the garbage collector in processes with a large heap, such as voters with 100,000 units.
- */
+/** Tunes the garbage collector for a large heap, as on voters with 100,000 units, and for streams of bulk data. */
 import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 
 const largeHeapBytes = 128 * 2 ** 20
 const checkMs = 5000
+const bulkEndsAfterMs = 2000
+
+let isLarge = false
+let bulkTimer: NodeJS.Timeout | undefined
 
 /**
  * V8 rereads these flags on each use.
@@ -42,7 +44,21 @@ export function tuneGcWhenHeapIsLarge(): void {
   const timer = setInterval(() => {
     if (getHeapStatistics().total_heap_size < largeHeapBytes) return
     clearInterval(timer)
+    isLarge = true
     for (const flag of largeHeapV8Flags) setFlagsFromString(flag)
   }, checkMs)
   timer.unref()
+}
+
+/**
+ * Call this for each chunk of a long stream. Dead buffers count towards the heap's limit, so V8 would mark a small heap
+ * after every 10 MB, which takes more time than the stream itself. Until the chunks end, such a heap may grow fivefold.
+ */
+export function tuneGcForBulkData(): void {
+  if (isLarge || bulkTimer?.refresh()) return
+  setFlagsFromString('--heap-growing-percent=400')
+  bulkTimer = setTimeout(() => {
+    bulkTimer = undefined
+    if (!isLarge) setFlagsFromString('--heap-growing-percent=0')
+  }, bulkEndsAfterMs).unref()
 }

@@ -11,9 +11,11 @@ import { pipeline } from 'node:stream/promises'
 import { describeError, JangadaError } from '../../base/errors.ts'
 import type { Bytes } from '../../ports/engine/volume-store.ts'
 import { hasProgram, runCommand, searchPath } from '../commands.ts'
+import { tuneGcForBulkData } from '../runtime/large-heap.ts'
 
 /** The first error is the cause of the others. */
 const errorCharactersMax = 600
+const bulkBytesMin = 8 * 2 ** 20
 const capSysAdmin = 1n << 21n
 
 export interface Script {
@@ -53,7 +55,7 @@ export async function* streamScript(script: Script): Bytes {
   })
   const watched = async function* (): Bytes {
     try {
-      yield* input ?? []
+      if (input !== undefined) yield* maybeBulk(input)
     } catch (error) {
       inputErrors.push(error)
       stop()
@@ -64,7 +66,7 @@ export async function* streamScript(script: Script): Bytes {
   signal?.addEventListener('abort', stop)
   let hasEnded = false
   try {
-    yield* child.stdout
+    yield* maybeBulk(child.stdout)
     hasEnded = true
   } finally {
     if (!hasEnded) stop()
@@ -74,6 +76,15 @@ export async function* streamScript(script: Script): Bytes {
   signal?.throwIfAborted()
   if (inputErrors.length > 0) throw inputErrors[0]
   if (!(await closed)) throw failure(what, [...new Set(errors.trim().split('\n'))].join('; '))
+}
+
+async function* maybeBulk(chunks: Bytes): Bytes {
+  let bytes = 0
+  for await (const chunk of chunks) {
+    bytes += chunk.length
+    if (bytes > bulkBytesMin) tuneGcForBulkData()
+    yield chunk
+  }
 }
 
 function start({ text, args, isUnprivileged, writesOnly }: Script) {
