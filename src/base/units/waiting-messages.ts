@@ -32,11 +32,17 @@ export const otherVolumeOptionsMessage = (volume: string, machine: string): stri
 export const noPoolMessage = (volume: string, cause: string): string =>
   `volume ${volume} needs the pool: ${cause}`
 
-/** This wait ends without an operator. */
+/** This wait ends without an operator, and so does the next one. */
 export const lockedVolumeMessage = (volume: string): string =>
   `it waits while its volume ${volume} is copied`
 
-/** Whether an agent has reported one of these messages. */
+export const poolingMessage = (volume: string): string =>
+  `it waits until volume ${volume} is in the pool`
+
+export const isPoolingMessage = (message: string): boolean =>
+  /^it waits until volume \S+ is in the pool$/.test(message)
+
+/** Whether an agent has reported one of the other messages. */
 export const waitsForOperator = (message: string): boolean =>
   isStoppedRequirementMessage(message) ||
   /^volume \S+ (?:is missing on|needs the pool:|exists on \S+ with other driver options,) /.test(

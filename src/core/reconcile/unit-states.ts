@@ -7,6 +7,7 @@ import { chooseCurrentContainer, type OwnedContainer, isRunning, type UnitView }
 import { describeFailedCheck, describeRunResult, isFailedRun, isFailedPull } from './restart.ts'
 import type { DesiredUnit, FinalState, UnitState, UnitHistory, UnitRules } from './types.ts'
 import { isRegistryDigest } from '../../base/units/image-digests.ts'
+import { isPoolingMessage } from '../../base/units/waiting-messages.ts'
 import { registryDigestLabel } from './labels.ts'
 
 /**
@@ -163,7 +164,8 @@ export function pullingNewImage(view: UnitView): UnitState {
     ...oldContainerFields(view),
     message: typeof newImagePull === 'string' ? message : `${message}: ${newImagePull.message}`,
     ...(typeof newImagePull !== 'string' &&
-      newImagePull.tries >= blockedAfterTries && { isUpdateBlocked: true }),
+      newImagePull.tries >= blockedAfterTries &&
+      !isPoolingMessage(newImagePull.message) && { isUpdateBlocked: true }),
   }
 }
 

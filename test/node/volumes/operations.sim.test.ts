@@ -1,6 +1,8 @@
 /** Volumes move, and are imported and exported. `test/sim/invariants/volume-data.ts` checks the data at every start. */
 import t from 'tap'
+import { serviceStatuses } from '../../../src/core/records/keyspace.ts'
 import type { VolumeOperation } from '../../../src/core/records/schemas/volume.ts'
+import { listRecords } from '../../../src/node/cluster-state/follow.ts'
 import { cancelOperation } from '../../../src/node/volumes/client.ts'
 import type { SimulatedCluster } from '../../sim/cluster.ts'
 import { eventMessages } from '../../sim/helpers/cluster-helpers.ts'
@@ -16,6 +18,7 @@ import {
 } from '../../sim/helpers/unit-helpers.ts'
 import {
   begin,
+  deployWriter,
   machineWithId,
   ownerOf,
   setDrain,
@@ -61,6 +64,21 @@ t.test('a plain volume moves, and its old data stays until the service has run',
   await until(cluster, 'the old data is deleted', () => old.aside.size === 0)
   t.same([...to.engine.volumes.trees.keys()], [])
   t.match(await eventMessages(cluster, 'volume.finished'), [/move of volume data from m\d to m\d/])
+})
+
+t.test('an update that waits long for its volume to enter the pool has not failed', async (t) => {
+  const cluster = await startVolumeCluster()
+  const owner = await startWriter(cluster)
+  owner.engine.volumeTools.stepMsMax = 30_000
+  await deployWriter(cluster, 'VolumeCopies=1')
+  const phases = new Set<string>()
+  for (let second = 0; second < 600 && setOf(cluster) === undefined; second += 1) {
+    await cluster.runFor(1000)
+    const reading = listRecords(storeContextOf(cluster).store, serviceStatuses, 'local')
+    for (const { value } of await settled(cluster, reading)) phases.add(value.phase)
+  }
+  t.ok(setOf(cluster))
+  t.same([...phases], ['progressing'])
 })
 
 t.test('a move to a full disk stops nothing, and a cancelled move changes nothing', async (t) => {

@@ -18,6 +18,7 @@ import {
   missingVolumeMessage,
   noPoolMessage,
   otherVolumeOptionsMessage,
+  poolingMessage,
 } from '../../../base/units/waiting-messages.ts'
 import { ownerOf } from '../../../core/reconcile/labels.ts'
 import { textMax } from '../../../core/records/fields.ts'
@@ -133,7 +134,7 @@ export class VolumeGuard {
           throw new StartNotAllowed(noPoolMessage(name, describeError(error)))
         },
       )
-      if (!isPooled) throw new StartNotAllowed(`it waits until volume ${name} is in the pool`)
+      if (!isPooled) throw new StartNotAllowed(poolingMessage(name))
     }
   }
 
