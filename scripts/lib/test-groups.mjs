@@ -124,6 +124,7 @@ export const groups = [
       'test/node/replica/disk-failures',
       'test/daemon/machine/disk-setup',
       'test/platform/host/block-devices',
+      'test/platform/volumes/',
       'test/tools/offline/recover-fails',
       'test/contract/repository',
     ],

@@ -25,7 +25,7 @@ await runScript('build-image.mjs')
 const cluster = { bootLink: 'eth0', admission: 'sticky', kernelArguments } as const
 // `slowdown` below makes the clocks run slower. Without it, an emulated machine misses heartbeats, and its fencer stops
 // units.
-const blanks = [{ memoryMb: 2048, cpus: 1, diskBytes: 8 * 2 ** 30 }]
+const blanks = [{ memoryMb: 2048, cpus: 1, diskBytes: 16 * 2 ** 30 }]
 const rack = await startRack(t, { hosts: 1, blanks, cluster, slowdown: 3 })
 await importImage(rack, host)
 await rack.powerOnBlank('b1')
@@ -104,6 +104,17 @@ await t.test("Docker's data stays on the disk", async (t) => {
     '/dev/vda3',
     'the data is on the disk again after a manual unmount',
   )
+})
+
+await t.test('a volume with copies is on its own partition, and reaches its standby', async (t) => {
+  const script = 'echo written >/data/file; exec sleep 300000'
+  const command = `/usr/bin/docker run --init -v copied:/data ${image} sh -c "${script}"`
+  await startOnMachine('copied', command, 'VolumeCopies=2')
+  const pool = '/var/lib/docker/jangada/pool'
+  const device = onMachine(`df --output=source,fstype ${pool}/trees/*/data/copied/file`)
+  t.match(await waitForOutput(device, /btrfs/), /vda4/)
+  await waitForOutput(['sh', '-c', `cat ${pool}/snapshots/*/*/copied/file`], /^written$/m)
+  t.match(await rack.sh(host, onMachine('restic version && command -v ssh'), wait), /bin\/ssh/)
 })
 
 await t.test(
