@@ -343,6 +343,9 @@ export class SimulatedCluster {
         timeline: this.timeline,
         log: (machine) => (level, message, fields) => {
           if (message === 'snapshot written') this.effects.count('snapshot written')
+          // A controller survives its bugs, and only logs them. The logs on a disk may fail without a bug.
+          if (level === 'error' && /^cannot (?!.* log$)/.test(message))
+            this.#failure ??= { reason: new Error(`${message} ${describeFields(fields)}`) }
           if (level === 'debug' && !this.#isVerbose) return
           this.timeline.addLine(machine.name, `${level}: ${message} ${describeFields(fields)}`)
         },

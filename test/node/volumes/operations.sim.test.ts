@@ -69,16 +69,13 @@ t.test('a plain volume moves, and its old data stays until the service has run',
 t.test('an update that waits long for its volume to enter the pool has not failed', async (t) => {
   const cluster = await startVolumeCluster()
   const owner = await startWriter(cluster)
-  owner.engine.volumeTools.stepMsMax = 30_000
+  await cluster.runFor(5000)
+  owner.engine.volumeTools.measureMs = 20_000
   await deployWriter(cluster, 'VolumeCopies=1')
-  const phases = new Set<string>()
-  for (let second = 0; second < 600 && setOf(cluster) === undefined; second += 1) {
-    await cluster.runFor(1000)
-    const reading = listRecords(storeContextOf(cluster).store, serviceStatuses, 'local')
-    for (const { value } of await settled(cluster, reading)) phases.add(value.phase)
-  }
-  t.ok(setOf(cluster))
-  t.same([...phases], ['progressing'])
+  await cluster.runFor(15_000)
+  const statuses = listRecords(storeContextOf(cluster).store, serviceStatuses, 'local')
+  t.match(await settled(cluster, statuses), [{ value: { phase: 'progressing' } }])
+  await until(cluster, 'the volume is in the pool', () => setOf(cluster))
 })
 
 t.test('a move to a full disk stops nothing, and a cancelled move changes nothing', async (t) => {
@@ -224,6 +221,18 @@ t.test(
     )
   },
 )
+
+t.test('the controller goes on when a volume is removed just after an operation', async (t) => {
+  const cluster = await startVolumeCluster()
+  await startWriter(cluster, 'VolumeCopies=2')
+  await untilCopied(cluster)
+  await request(cluster, 'DELETE', '/v1/units/db.service')
+  await cluster.runFor(5000)
+  await request(cluster, 'DELETE', '/v1/volumes/data?force=true')
+  await until(cluster, 'the set is gone', () => setOf(cluster) === undefined)
+  await startWriter(cluster, 'VolumeCopies=2', ['other'])
+  t.equal((await untilCopied(cluster, 'other')).length, 1)
+})
 
 t.test('a volume does not move to a machine that has room for only one of its units', async (t) => {
   const cluster = await startVolumeCluster()

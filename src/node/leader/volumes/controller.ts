@@ -142,7 +142,8 @@ export class VolumeController {
           bundlesOf(units.values, records.sets, [...schedules.items.values()]),
         ),
       }
-    const machine = (id: string) => machines.get(id)?.value
+    // A volume without a record has the machine '', which is no valid key.
+    const machine = (id: string) => (id === '' ? undefined : machines.get(id)?.value)
     return new VolumeModel(records, this.#bundles.value, { machine, nowMs: clock.wallMs() })
   }
 

@@ -57,6 +57,8 @@ export class VolumeTools {
   hasBtrfs = true
   /** The longest time that one step takes, such as sending one chunk. */
   stepMsMax = 20
+  /** How long it takes to find the size of a volume. */
+  measureMs = 0
   /** Each stream that `send` has begun. */
   readonly sent: { readonly isIncremental: boolean; readonly lines: number }[] = []
   /** Called before each step that changes or sends data. It may end the process, and then the step is not done. */
@@ -119,7 +121,7 @@ export class SimulatedVolumeStore implements VolumeStore {
   }
 
   async describe(volume: string, measures: boolean): Promise<VolumeDescription | undefined> {
-    await this.#wait(2)
+    await this.#wait(2, measures ? this.#tools.measureMs : 0)
     const containers = this.#engine.usersOf(volume)
     const directory = this.#disk.volumes.get(volume)?.directory
     if (directory === undefined) return undefined
@@ -262,8 +264,9 @@ export class SimulatedVolumeStore implements VolumeStore {
   }
 
   /** Never resolves after the process has ended. */
-  #wait(msMax: number): Promise<void> {
-    return new Promise((resolve) => this.#clock.after(this.#random.fraction() * msMax, resolve))
+  #wait(msMax: number, extraMs = 0): Promise<void> {
+    const ms = this.#random.fraction() * msMax + extraMs
+    return new Promise((resolve) => this.#clock.after(ms, resolve))
   }
 
   #step(name: string): Promise<void> {
